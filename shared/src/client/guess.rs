@@ -14,14 +14,18 @@ use tokio::time::Instant;
 const SLOW_AFTER_MIN: Duration = Duration::from_millis(200);
 const SLOW_AFTER_MAX: Duration = Duration::from_secs(1);
 
+/// How long a search continues after a call last asked for it.
 const SEARCH_OUTLASTS_CALL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Guess {
     pub(super) address: Arc<str>,
+    /// When the node first replied, or was last confirmed as the leader. `None` while the guess is untested.
     confirmed_at: Option<Instant>,
+    /// The round-robin position in the list of addresses. It advances when the guessed node fails.
     turn: usize,
-    /// The earliest time at which a reply was due since the last reply arrived. Cancelled calls count too.
+    /// When the most overdue reply was expected. Any reply clears this. Cancelling a call does not, so that a series of
+    /// short calls can still detect a slow node.
     reply_due_at: Option<Instant>,
     slow_after: Duration,
     search: Option<Search>,
@@ -74,10 +78,13 @@ impl Guess {
         self.search = None;
     }
 
+    /// Sets the slowness threshold to twice the latency, within its bounds. One slow reply can at most double it.
     pub(super) fn record_latency(&mut self, latency: Duration) {
         self.slow_after = (2 * latency.min(self.slow_after)).clamp(SLOW_AFTER_MIN, SLOW_AFTER_MAX);
     }
 
+    /// Follows a redirect from `address` to `leader`. If the guess is already confirmed, the redirect may be stale. We
+    /// then only follow it if it comes from the guessed node, for a request that was sent since the confirmation.
     pub(super) fn record_redirect(&mut self, address: &str, leader: &str, sent_at: Instant) {
         if self.confirmed_at.is_none_or(|confirmed_at| *self.address == *address && confirmed_at <= sent_at) {
             self.address = leader.into();

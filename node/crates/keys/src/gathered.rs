@@ -10,14 +10,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Found, KeyValue, Range, SortBy, Span, history::History};
 
-/// The sort field (a number or the value), followed by the key as an ascending or descending tie-breaker.
+/// Orders the results of a sorted read: (numeric sort field, value, key, reversed key). A read sorts by at most one of
+/// the first two fields, and breaks ties with one of the last two. Unused fields are zero or empty.
 type SortKey = (i64, Bytes, Bytes, Reverse<Bytes>);
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Gathered {
     /// The result so far. A read in key order needs no sorting, and collects its keys here.
     found: Found,
-    /// The keys of a sorted read. Reversed, since keys mostly arrive ascending and `BTreeMap` is fastest at its front.
+    /// The results of a read that needs sorting, largest first. They mostly arrive in ascending order, so reversing the
+    /// order puts most inserts at the front of the `BTreeMap`, where they are fastest.
     sorted: BTreeMap<Reverse<SortKey>, KeyValue>,
 }
 
@@ -45,6 +47,7 @@ impl Gathered {
         }
     }
 
+    /// Evicts the large values of the collected keys from memory, keeping only their lengths.
     pub(crate) fn leave_values(&mut self) {
         self.found.keys.iter_mut().chain(self.sorted.values_mut()).for_each(KeyValue::leave_value);
     }
@@ -77,6 +80,8 @@ fn sort_key(range: &Range, kv: &KeyValue, ties_ascend: bool) -> SortKey {
         SortBy::Modified => (kv.modified, Bytes::new()),
         SortBy::Value => (0, kv.deciding_value().clone()),
     };
+    // A descending read returns its results in reverse sort order. To keep ties in ascending key order even then, we
+    // reverse the key here. Log formats before `EtcdReplies` do not do this.
     match range.descending && ties_ascend && range.sort_by != SortBy::Key {
         true => (number, value, Bytes::new(), Reverse(kv.key.clone())),
         false => (number, value, kv.key.clone(), Reverse::default()),

@@ -1,5 +1,5 @@
-//! The leader's background tasks for the key-value store. They compact its history, log when it is full, and enable
-//! pieces (applying large operations in several steps).
+//! The leader's background tasks for the key-value store. One compacts the history, and logs a warning when the store
+//! is full. The other turns on *pieces*: a mode in which replicas apply a large operation in several steps.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -17,7 +17,8 @@ const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 /// How often to check whether pieces are needed, while the store is changing and they are still disabled.
 const GROWTH_LOOKED_AT_EVERY: Duration = Duration::from_millis(20);
 
-/// Returns the store for the node's own operations. It has no sender unless auth is on, as old releases reject one.
+/// Returns a handle for operations that the node itself proposes. If authentication is enabled, they name the node as
+/// their sender. Otherwise they are anonymous, because old releases reject an operation that names a sender.
 fn as_node(store: &Store) -> Store {
     store.for_sender(if store.handle().key_auth().is_enabled { Sender::Node } else { Sender::Anonymous })
 }
@@ -100,8 +101,9 @@ impl Ages {
     }
 }
 
-/// Returns the revision to compact at, if a compaction is due. It is due when the history is too old, when it is twice
-/// as long as configured, or when the store is nearly full.
+/// Returns the revision to compact at, if a compaction is due. If `keep_for_s` is set, we compact up to `aged`, the
+/// newest revision that is older than that. Otherwise we compact once there are twice `keep_changes` old changes. In
+/// both cases, we compact earlier if the store or the node's memory is at least 75% full.
 fn due(keys: &Keys, settings: &KeySettings, aged: Option<i64>, memory: MemoryUse) -> Option<i64> {
     let aged = aged.filter(|revision| *revision > keys.compacted().max(1));
     let keep = if settings.keep_for_s > 0 { u64::MAX } else { settings.keep_changes };
@@ -115,10 +117,12 @@ fn due_by_count(keys: &Keys, keep: u64, bytes_max: u64, memory: MemoryUse) -> Op
         memory.reaches_percent(percent) && keys.memory_bytes() >= memory.limit / 32
             || keys.bytes() >= bytes_max / 100 * percent
     };
+    // Under pressure, keep less history than configured: at most half at 75% full, and a single change at 100%.
     let keep = match () {
         () if is_tight(100) => 1,
         () if is_tight(75) => keep.min(old_changes / 2).max(1),
         () => keep,
     };
+    // Wait until there are twice as many old changes as we keep, so that we do not compact after every write.
     keys.revision_before(keep).filter(|revision| old_changes / 2 >= keep && *revision > keys.compacted())
 }

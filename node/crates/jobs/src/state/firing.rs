@@ -1,7 +1,7 @@
 //! Fires schedules, when their time has come or when a run is requested.
 //!
-//! A run counts as missed once it is more than 10 s late. A manual run has no jitter or delay, enters the history, and
-//! follows the overlap policy.
+//! If a run is more than 10 s late, the schedule's catch-up policy decides whether it still runs or is recorded as
+//! missed. A manual run has no jitter or delay. Like any other run, it enters the history and obeys the overlap policy.
 
 use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::{JobId, JobState, Name};
@@ -40,7 +40,7 @@ pub(crate) enum RunPlan {
     Supersede(JobId),
     /// The run is skipped, because this job has not finished.
     Overlapped(JobId),
-    /// The run is skipped, because the group is full or the schedule's owner has reached their share.
+    /// The run is skipped, because the group is full or the schedule's owner has used up their quota (share).
     Full,
 }
 
@@ -62,7 +62,8 @@ impl Jobs {
         true
     }
 
-    /// Returns the job that the next run will cancel: a stuck job from a replaced definition that would block the run.
+    /// Returns the job that the next run will cancel, if any. After a schedule is redefined, the last job of the old
+    /// definition may be stuck retrying or waiting for a worker. If that job would block the next run, we cancel it.
     ///
     /// We cannot simply run alongside that job, because its next attempt could overlap with ours, and because it holds
     /// on to its unique and ordering keys.
@@ -84,6 +85,8 @@ impl Jobs {
     /// Decides what a run should do. Returns `None` if there is no such schedule.
     pub(crate) fn plan_run(&self, name: &Name, time_ms: u64, trigger: Trigger, at: At) -> Option<RunPlan> {
         let (schedule, state) = self.schedule(name)?;
+        // A group with too many live jobs skips runs. With `LargeBacklog`, schedules whose own queue is short are
+        // exempt, so that one queue's backlog does not stop them.
         let is_short = self.queue_counts(&schedule.job.queue).live() < SHORT_QUEUE_JOBS;
         let is_full = self.live.len() >= MANY_JOBS && !(self.format.has(Feature::LargeBacklog) && is_short);
         let owner = self.ledger.payer(Holding::Schedules, name);
@@ -131,6 +134,7 @@ impl Jobs {
             NewJob { run_at_ms: Some(run_at_ms), ..schedule.job.clone() }
         };
         let owner = self.ledger.payer(Holding::Schedules, name).cloned();
+        // Submit on behalf of the schedule's owner. We restore the original caller below.
         let caller = std::mem::replace(&mut self.ledger.caller, owner);
         let fire = match plan {
             RunPlan::Full => Fire::Full,
@@ -143,6 +147,7 @@ impl Jobs {
                 self.submit_scheduled(name, time_ms, &job, options, at)
             }
             RunPlan::Supersede(last) => {
+                // End the uniqueness period of the old job's key, so that the new job is not treated as a duplicate.
                 self.end_period_of(last);
                 self.change(last, at, |job| job.cancel(at));
                 self.submit_scheduled(name, time_ms, &job, options, at)
@@ -209,7 +214,8 @@ impl Jobs {
 }
 
 impl Schedules {
-    /// Applies the catch-up policy to an overdue schedule. Times from `due_ms` up to the returned time are missed.
+    /// Returns the earliest scheduled time that the catch-up policy still allows to run. The caller skips the runs that
+    /// were due before that time.
     fn runs_from_ms(&self, name: &Name, due_ms: u64, now_ms: u64) -> u64 {
         let on_time_ms = now_ms.saturating_sub(LATE_MS_MAX);
         let Some(schedule) = self.get(name).filter(|_| due_ms < on_time_ms) else { return due_ms };

@@ -18,7 +18,8 @@ use tokio_rusqlite::rusqlite::Connection;
 use super::{Cluster, Node, Steer, event::ClusterEvent};
 use crate::violation::Violation;
 
-/// Tickets for internal requests start here, so that a scenario's own clients are numbered without gaps.
+/// Tickets for the simulator's internal ("unnumbered") requests start here. They have a separate range, so that the
+/// requests of a scenario's own clients get consecutive tickets.
 pub(super) const UNNUMBERED: u64 = 1 << 32;
 
 /// Whether the ticket belongs to one of the scenario's own clients.
@@ -107,7 +108,8 @@ impl Cluster {
             ticket,
             Request::Op(Proposal { op, session: call, wait, user: user.map(Into::into), audit }),
         )?;
-        // If rounds take time, the request instead waits for whatever triggers the next round.
+        // Run the node's scheduler now, unless we simulate a busy node that batches its inputs (`round_us` > 0). On
+        // such a node, the request stays queued until some other event runs the scheduler.
         if self.options.round_us == 0 {
             self.handle(node, Vec::new())?;
         }
@@ -122,7 +124,8 @@ impl Cluster {
         }
     }
 
-    /// Sends an operation for a simulated program. The reply is kept for `take_outcome` and does not become an event.
+    /// Sends an operation on behalf of simulated code that polls for its own reply with `take_outcome`. The reply does
+    /// not appear in [`Cluster::take_events`].
     pub(super) fn ask_for_program(&mut self, node: NodeId, op: group::Op) -> Result<Ticket, Violation> {
         self.propose_for_program(node, Proposal::of(op))
     }

@@ -43,6 +43,7 @@ fn last_word(line: &str) -> (&str, &str) {
 pub fn hints(verbs: &Verbs, line: &str, names: &dyn Fn(&str) -> Vec<String>) -> Hints {
     let (before, typed) = line.split_at(line.rfind(' ').map_or(0, |at| at + 1));
     let words = split(before).unwrap_or_else(|_| before.split_whitespace().map(str::to_owned).collect());
+    // `named` is the number of words in the command's name. Its arguments follow them.
     let Some((parser, named)) = verbs.find(words.iter().map(String::as_str)) else { return Hints::default() };
     let text = |text: Option<&clap::builder::StyledStr>| text.map(ToString::to_string).unwrap_or_default();
     let usage = parser.clone().render_usage().to_string();
@@ -57,8 +58,11 @@ pub fn hints(verbs: &Verbs, line: &str, names: &dyn Fn(&str) -> Vec<String>) -> 
         given += usize::from(awaited.is_none() && !word.starts_with('-'));
         awaited = option.filter(|option| option.get_action().takes_values());
     }
+    // If the last positional argument takes several values, we keep offering it after its first value.
     let repeated =
         parser.get_positionals().last().filter(|last| last.get_num_args().is_some_and(|count| count.max_values() > 1));
+    // Returns the candidate values for an argument. Its placeholder in the usage line tells us which kind of object it
+    // names: `QUEUE` is a queue, a positional `FROM` is a node, and `NAME` is the kind in the command's first word.
     let values = |argument: &Arg| {
         let kind = argument.get_value_names().unwrap_or_default().concat().to_lowercase();
         let kind = match kind.split(|c: char| !c.is_alphabetic()).next().unwrap_or_default() {

@@ -10,13 +10,14 @@ pub(crate) fn damaged(name: &str) -> String {
     format!("{name}.damaged")
 }
 
-/// Sets a database or the mark aside, if it exists.
+/// Renames a database or the `mark` file to `NAME.damaged`. If the file does not exist, only removes any journals that
+/// it left behind.
 pub(crate) fn put_aside(files: &dyn Files, name: &str) -> Result<(), StorageError> {
     if exists(files, name)? { put_aside_as(files, name, name) } else { remove(files, name) }
 }
 
-/// Like [`put_aside`], but deletes an empty database instead of letting it replace an earlier one, which may be the
-/// last copy.
+/// Like [`put_aside`], but if the database is empty and `NAME.damaged` already exists, deletes the database instead.
+/// The existing `NAME.damaged` may hold the last copy of the data, so an empty file must not replace it.
 pub(crate) fn put_aside_unless_empty(
     files: &dyn Files,
     name: &str,
