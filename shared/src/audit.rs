@@ -93,6 +93,7 @@ impl Page {
     /// Returns true if an entry at or before this time could still change the page.
     #[must_use]
     pub fn reaches(&self, at_ms: u64) -> bool {
+        // `id(at_ms + 1, "", 0)` sorts after every id with the time `at_ms`.
         at_ms >= self.search.since_ms && id(at_ms + 1, "", 0) > self.complete_from
     }
 
@@ -130,6 +131,7 @@ impl Page {
         AuditReply { more: !self.complete_from.is_empty(), requests: self.entries.into_values().collect() }
     }
 
+    /// Drops the entries that are older than `id`, and records that the page is only complete from there on.
     fn begin_at(&mut self, id: String) {
         while let Some(oldest) = self.entries.first_entry().filter(|oldest| *oldest.key() < id) {
             self.bytes -= oldest.remove().encoded_len();
@@ -139,6 +141,7 @@ impl Page {
         }
     }
 
+    /// Returns true if the entry passes all of the search's filters. An empty filter passes every entry.
     fn matches(&self, entry: &Observation, names: Names<'_>) -> bool {
         let SearchAuditRequest { before, user, outcome, text, since_ms, until_ms, .. } = &self.search;
         let Some(asked) = request(entry) else { return false };

@@ -151,6 +151,7 @@ pub fn verify(chain: &[CertificateDer<'_>], authorities: &RootCertStore, file: &
     let (own, between) = chain.split_first().ok_or("there is no certificate")?;
     let is_node = matches!(Identity::of(own)?.owner, Owner::Node(_));
     let (own, file) = (EndEntityCert::try_from(own).map_err(|why| why.to_string())?, file.display());
+    // Every certificate needs the first usage. A node also accepts connections, so it needs the second too.
     let usages = [(KeyUsage::client_auth(), "clientAuth"), (KeyUsage::server_auth(), "serverAuth")];
     let algorithms = provider().signature_verification_algorithms.all;
     usages.into_iter().take(1 + usize::from(is_node)).try_for_each(|(usage, name)| {
@@ -243,6 +244,7 @@ pub fn chain_expires(chain: &[CertificateDer<'_>]) -> Result<SystemTime, String>
 /// Refuses a private key that others can read. A key owned by root may be group-readable, as on container platforms.
 fn check_private(path: &Path) -> Result<(), String> {
     let file = fs::metadata(path).map_err(|why| format!("{}: {why}", path.display()))?;
+    // The permission bits that must be clear. The mask for root leaves out the group's read bit.
     let (others, path) = (if file.uid() == 0 { 0o037 } else { 0o077 }, path.display());
     match file.mode() & others {
         0 => Ok(()),

@@ -1,4 +1,7 @@
 //! Clock arithmetic for a cluster in slow motion, shared by nodes and consoles.
+//!
+//! A `ClusterClock` is one speed setting. At the wall time `since_ms`, the cluster's time was `time_ms`. It advances at
+//! `speed_percent` until the wall time `until_ms`, and at normal speed after that.
 
 use crate::wire::ClusterClock;
 
@@ -30,6 +33,7 @@ impl ClusterClock {
         if speed_percent == self.speed_percent && wall_ms < self.until_ms {
             return ClusterClock { until_ms, ..*self };
         }
+        // `since_ms` orders the settings, so it must increase even if the wall clock has not.
         let since_ms = wall_ms.max(self.since_ms.saturating_add(1));
         ClusterClock { since_ms, time_ms: self.time_at(since_ms), speed_percent, until_ms }
     }

@@ -355,6 +355,7 @@ fn message_error(refused: &MessageRefused, term: Term, names: Names<'_>) -> Stri
     }
 }
 
+/// Returns `: REASON` to append to a sentence, or an empty string if the cause is unknown.
 fn because(cause: Option<&Cause>, names: Names<'_>) -> String {
     let Some(cause) = cause else { return String::new() };
     let node = || names(NodeId(cause.node));
@@ -380,6 +381,7 @@ fn because(cause: Option<&Cause>, names: Names<'_>) -> String {
     format!(": {why}")
 }
 
+/// Describes a fault that has started or, if `ended` is not empty, a fault that has ended.
 fn fault_on(node: &str, fault: &Fault, names: Names<'_>, ended: &str) -> String {
     let kind = fault.spec.as_ref().and_then(|spec| spec.fault.as_ref());
     let on = match kind.and_then(faults::peer) {

@@ -17,6 +17,7 @@ impl LimitsReply {
 impl WorkersReply {
     pub fn append(&mut self, next: WorkersReply) {
         for worker in next.workers {
+            // A worker may be registered in several groups. It only counts as quiet if it is quiet in all of them.
             match self.workers.binary_search_by(|known| known.name.cmp(&worker.name)) {
                 Ok(place) => {
                     self.workers[place].running += worker.running;

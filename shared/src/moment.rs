@@ -35,6 +35,8 @@ fn with_full_offset(text: &str) -> String {
 
 /// Refuses numbers that are more likely seconds, a date or a time of day.
 fn plausible(ms: u64) -> Result<u64, String> {
+    // The first range ends in 2001, and covers unix seconds and short dates. The second range covers numbers that read
+    // as `YYYYMMDDhhmmss`.
     match ms {
         1..1_000_000_000_000 | 19_700_000_000_000..22_000_000_000_000 => Err(format!(
             "as unix milliseconds this is {} UTC; expected milliseconds, or a time such as 2026-01-31T12:00:00Z",

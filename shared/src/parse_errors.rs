@@ -27,6 +27,7 @@ pub fn invisible_character(line: &str) -> Option<String> {
     let mut quote = None;
     let mut characters = line.chars().zip(1_usize..);
     while let Some((character, column)) = characters.next() {
+        // Track whether we are inside quotes. In double quotes, a backslash escapes the next character.
         match (quote, character) {
             (None, '#') => break,
             (None, '"' | '\'') => quote = Some(character),

@@ -1,4 +1,6 @@
 //! Counts of jobs by state, handler and error pattern. Nodes return partial counts, which this module adds up.
+//!
+//! Here a *group* is the set of jobs with the same state, handler and error pattern. It is not a Raft group.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -105,6 +107,7 @@ impl Tally {
             self.add_timing(timing);
         }
         self.bytes += summary.bytes;
+        // Count only the jobs that are in no group here, because `add_group` counts the others.
         self.jobs += summary.jobs_beyond(usize::MAX);
         summary.groups.into_iter().for_each(|group| self.add_group(group));
     }

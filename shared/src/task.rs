@@ -20,6 +20,7 @@ pub fn spawn_blocking<T: Send + 'static>(
 
 type Output = Box<dyn Any + Send>;
 
+/// Has no type parameters, so that tokio's code for blocking tasks is compiled only once.
 fn spawn_untyped(work: Box<dyn FnOnce() -> Output + Send>) -> JoinHandle<Output> {
     tokio::task::spawn_blocking(work)
 }

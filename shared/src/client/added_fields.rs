@@ -72,6 +72,7 @@ fn first_set(since: Release, fields: &[(&'static str, bool)]) -> Option<AddedFie
 }
 
 impl AddedField {
+    /// Returns a field of this operation that older nodes would ignore, if any is set.
     pub(super) fn of_call(request: &call::Request) -> Option<AddedField> {
         match request {
             call::Request::Submit(submit) => AddedField::of_job(submit.job.as_ref()?),
@@ -87,6 +88,7 @@ impl AddedField {
         }
     }
 
+    /// Like `of_call`, but skips fields that every node that accepts forwarded calls already knows.
     pub(super) fn of_forwarded_call(request: &call::Request) -> Option<AddedField> {
         AddedField::of_call(request).filter(|field| field.since > Release::FIRST_WITH_FORWARDING)
     }
@@ -107,7 +109,8 @@ impl AddedField {
         first_set(Release(0, 2), &options)
     }
 
-    /// A list changes nothing, but if the node ignored a filter, the caller might go on to act on the wrong jobs.
+    /// Returns a filter that older nodes would ignore. Listing changes nothing, but if the node ignored a filter, the
+    /// caller might go on to act on the wrong jobs.
     pub(super) fn of_list(list: &wire::ListRequest) -> Option<AddedField> {
         let filters = [
             ("words", !list.words.is_empty()),
@@ -124,6 +127,7 @@ impl AddedField {
         first_set(Release(0, 4), &[("key_prefixes", !grant.key_prefixes.is_empty()), ("roles", has_further_roles)])
     }
 
+    /// Fails if the node's release is older than this field.
     fn check(self, node: &NodeStatus) -> Result<(), Status> {
         let AddedField { name, since } = self;
         let release = Release::of(node);
@@ -173,7 +177,8 @@ impl NodeRelease {
         self.check(field, group).await
     }
 
-    /// The future is boxed, because holding a `NodeStatus` would enlarge the future of every call.
+    /// Fails if the node is too old for the field. The future is boxed, because holding a `NodeStatus` would enlarge
+    /// the future of every call.
     fn check(&self, field: AddedField, group: GroupId) -> BoxFuture<'_, Result<(), Status>> {
         Box::pin(async move {
             let mut known = self.known.lock().await;
@@ -192,6 +197,7 @@ impl NodeRelease {
         })
     }
 
+    /// Fetches the node's status. If the status is not accessible, returns an empty status, which allows all requests.
     async fn status(&self, group: GroupId) -> Result<NodeStatus, Status> {
         let mut request = Request::new(wire::StatusRequest::default());
         request.metadata_mut().insert(GROUP_HEADER, group.max(GroupId::FIRST).0.into());
@@ -208,6 +214,7 @@ impl NodeRelease {
     }
 }
 
+/// Turns a follower's refusal into a redirect to its leader.
 fn redirect(follower: &NodeStatus, refusal: &Status) -> Status {
     let mut status = Status::failed_precondition(refusal.message());
     if let Some(leader) = follower.known.iter().find(|member| member.node == follower.leader)

@@ -1,5 +1,5 @@
-//! A single attempt at the presumed leader. Starts a leader search if that node is slow, and updates the client's guess
-//! with the outcome.
+//! A single attempt to send a request to the presumed leader, which we call the *guess*. If that node is slow, the
+//! attempt starts a search for the leader. The outcome of the attempt updates the guess.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,11 +21,13 @@ pub(super) struct Attempt {
     pub(super) routes: Routes,
     pub(super) address: Arc<str>,
     pub(super) started: Instant,
+    /// The attempt's timeout.
     pub(super) limit: Duration,
     /// How long the request asks the node to wait, as in a long poll.
     pub(super) wait: Duration,
     /// Whether to abandon the attempt if its node is silent and another node is found to be the leader.
     pub(super) may_leave: bool,
+    /// Whether the attempt was abandoned in that way.
     pub(super) has_left: bool,
 }
 
@@ -75,6 +77,7 @@ impl Attempt {
             return Ok(left);
         }
         let mut known = self.routes.lock();
+        // The node is silent if it has not answered any of the search's probes since this attempt began.
         let is_silent = known.answered_question_at.get(&self.address).is_none_or(|at| *at <= self.started);
         let guess = known.guess(self.routes.group);
         // The search has confirmed another leader, so there is nothing left to search for.
@@ -88,6 +91,7 @@ impl Attempt {
         // Allow for a long poll's wait, but only if the node has already been confirmed as the leader.
         let due_at = if guess.is_confirmed() { now.max(self.started + self.wait) } else { now };
         let slow_at = guess.await_reply(due_at);
+        // Sleep until the node counts as slow. If a search is already running, check often for its result instead.
         if now < slow_at && !guess.is_searching(now) {
             return Ok(left.min(slow_at - now));
         }
@@ -106,6 +110,7 @@ impl Attempt {
         if guess.address != self.address {
             return;
         }
+        // A long poll is slow on purpose, so it says nothing about the node's latency.
         if self.wait.is_zero() {
             guess.record_latency(now - self.started);
         }
@@ -131,6 +136,7 @@ impl Attempt {
         if is_from_other_cluster(status) {
             self.routes.record_foreign(&self.address, status);
         }
+        // We could not reach the presumed leader at all, so probe all nodes right away.
         if was_guess && never_sent(status) {
             search::begin(&self.routes, Ask::All);
         }

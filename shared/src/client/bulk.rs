@@ -201,6 +201,7 @@ impl Client {
             };
             // A node cuts off the stream when the user's permissions change, even in the middle of the action.
             let is_cut_off = matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied);
+            // If any job may have been changed, the outcome is unknown. Otherwise we can report that nothing was done.
             return Err(if done > 0 || is_cut_off || is_undecided(&status) {
                 // Add the count if the connection broke (the status has a source). A node's own errors include it.
                 let count = if std::error::Error::source(&status).is_some() || is_silent {

@@ -128,11 +128,13 @@ impl CallStream {
 /// The callers waiting for an answer, by call number.
 #[derive(Default)]
 struct Pending {
+    /// The number of the most recent call.
     last: u64,
     callers: HashMap<u64, oneshot::Sender<Result<Outcome, Status>>>,
 }
 
 impl Pending {
+    /// Numbers a call, adds it to the frame, and remembers its caller.
     fn add(&mut self, frame: &mut wire::ForwardFrame, Asked { group, content, answer }: Asked) {
         self.last += 1;
         self.callers.insert(self.last, answer);
@@ -151,6 +153,7 @@ impl Pending {
         frame.calls.push(wire::Call { number: self.last, group: group.0, request });
     }
 
+    /// Delivers each answer in the frame to its caller.
     fn answered(&mut self, frame: wire::AnswerFrame) {
         for wire::Answer { number, outcome } in frame.answers {
             let Some(caller) = self.callers.remove(&number) else { continue };
@@ -236,6 +239,8 @@ async fn exchange(
     let mut idle_checks = interval_at(Instant::now() + FORWARDED_IDLE_TIMEOUT, FORWARDED_IDLE_TIMEOUT);
     idle_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_at_check = 0;
+    // A node announces that it is stopping with an empty frame. We then wait for the pending answers, and fail new
+    // calls without sending them.
     while !(is_stopping && pending.callers.is_empty()) {
         let takes_calls = pending.has_room() || is_stopping;
         tokio::select! {
@@ -262,6 +267,7 @@ async fn exchange(
                 None => return Status::unavailable("the stream of calls broke"),
             },
             _ = idle_checks.tick(), if matches!(whose, Whose::Forwarded) && pending.callers.is_empty() => {
+                // If no call was added since the previous check, the stream has been idle for a whole interval.
                 if std::mem::replace(&mut last_at_check, pending.last) == pending.last {
                     return Status::unavailable("the stream of calls was idle");
                 }

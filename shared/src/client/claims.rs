@@ -43,6 +43,7 @@ impl Client {
         let attempt_max = wait(&request) + ATTEMPT_MAX;
         let deadline = Deadline::after(2 * attempt_max).with_wait(wait(&request));
         let stopped = async || drop(stop.clone().wait_for(|stop| *stop).await);
+        // `is_sent` is true while some attempt may have leased jobs that we have not yet received.
         let (is_sent, request) = (watch::Sender::new(false), &request);
         let attempt = |route: Route, session| {
             let (is_sent, stopped) = (&is_sent, &stopped);
@@ -74,6 +75,7 @@ impl Client {
         }
     }
 
+    /// Sends a claim to the groups that hold its queues, in a cluster that may have several groups.
     pub(super) async fn claim_by(&self, claim: &ClaimRequest, deadline: Deadline) -> Result<ClaimReply, ClientError> {
         let groups = GroupSet::of_queues(&claim.queues, self.group_count(deadline.timeout).await?);
         let client = self.of_groups(groups);
@@ -100,6 +102,7 @@ impl Client {
     }
 }
 
+/// Returns how long the node may wait for a job before it answers this claim.
 pub(super) fn wait(claim: &ClaimRequest) -> Duration {
     Duration::from_millis(claim.wait_ms).min(CLAIM_WAIT_MAX)
 }

@@ -21,7 +21,7 @@ impl Credentials {
     }
 }
 
-/// The result accepts whichever cluster answers.
+/// Without a cluster id, the credentials accept whichever cluster answers.
 impl From<Credentials> for ClusterCredentials {
     fn from(credentials: Credentials) -> ClusterCredentials {
         ClusterCredentials { credentials, cluster_id: None }

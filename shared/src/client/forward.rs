@@ -78,6 +78,7 @@ impl Client {
             let mut client = GroupsClient::new(route.channel).max_decoding_message_size(FORWARD_BYTES_MAX);
             async move { client.forward(request).await.map(Response::into_inner) }
         };
+        // Only an actual operation changes state. Reads and predictions are safe to repeat.
         let repeat =
             if request.method() == Method::Call && !request.predict { Repeat::Forbidden } else { Repeat::Allowed };
         let reply = self

@@ -29,17 +29,21 @@ use crate::{
 /// The placeholder for a call that names no group.
 pub(super) const NO_GROUP: GroupId = GroupId(0);
 
+/// The state of a client that routes requests to groups by itself.
 #[derive(Debug)]
 pub(super) struct Router {
+    /// One client per group, created on first use.
     clients: OnceLock<Vec<Client>>,
     /// A client that names no group, and so leaves the routing to a node.
     unrouted: OnceLock<Box<Client>>,
+    /// A round-robin counter, for requests that any of several groups can serve.
     turn: AtomicUsize,
 }
 
 impl Default for Router {
     fn default() -> Router {
-        // Start at an arbitrary turn, or clients that submit one job each would all pick the same partition.
+        // Start the round robin at an arbitrary position, or clients that submit one job each would all pick the same
+        // partition.
         let turn = UNIX_EPOCH.elapsed().unwrap_or_default().subsec_micros() as usize;
         Router { clients: OnceLock::new(), turn: turn.into(), unrouted: OnceLock::new() }
     }
@@ -134,6 +138,7 @@ impl Client {
         })
     }
 
+    /// Executes an operation in a cluster with `count` groups.
     async fn call_groups(&self, request: &Request, count: usize, deadline: Deadline) -> Result<Outcome, ClientError> {
         let scope = Scope::of(request, count);
         let scope = scope.map_err(|message| ClientError::Refused { code: Code::InvalidArgument, message })?;
@@ -143,6 +148,7 @@ impl Client {
             (_, Scope::Each(groups) | Scope::Split(groups)) => groups,
         };
         let client = self.of_groups(groups);
+        // Whether we could split this request into one request per group, should the node refuse to do so.
         let has_parts = groups.only().is_none() && !matches!(request, Request::ChangeSchedule(_));
         match client.call_with(request.clone(), deadline.left(), client.attempt_max()).await {
             // Split the request ourselves. A 0.2.0 node does not forward, and no node accepts more leases in one

@@ -40,6 +40,7 @@ const PAGE_KEYS: i64 = 10_000;
 /// The pause after all nodes have been tried.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// The error with which the store refuses a request that lacks a login.
 const NO_USER: &str = "etcdserver: user name is empty";
 
 /// One key, or a range of keys.
@@ -106,6 +107,7 @@ impl std::fmt::Debug for Keys {
     }
 }
 
+/// The headers that we add to every request.
 #[derive(Clone, Default)]
 struct Headers {
     login: Arc<Mutex<Login>>,
@@ -243,6 +245,7 @@ impl Keys {
         self.put_after(Some(compare), put).await
     }
 
+    /// Performs `put` in a transaction if `compare` holds. Returns the new revision, or `None` if it does not hold.
     async fn put_after(&self, compare: Option<pb::Compare>, put: pb::PutRequest) -> Result<Option<i64>, ClientError> {
         let success = vec![pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }];
         let reply = self.txn(pb::TxnRequest { compare: Vec::from_iter(compare), success, failure: Vec::new() }).await?;
@@ -275,10 +278,12 @@ impl Keys {
                 }
                 page => page?,
             };
+            // Read all later pages at the revision of the first page.
             if request.revision == 0 {
                 request.revision = page.header.unwrap_or_default().revision;
             }
             keys.extend(page.kvs);
+            // The next page starts at the smallest key after the last one, which is that key plus a zero byte.
             match keys.last() {
                 Some(last) if page.more => request.key = [&last.key[..], b"\0"].concat().into(),
                 _ => return Ok((keys, request.revision)),
@@ -362,6 +367,7 @@ impl Keys {
         }
     }
 
+    /// Sends a request that must not be executed twice.
     async fn call<R: Clone, T, F>(&self, request: R, send: impl Fn(Node, R) -> F) -> Result<T, ClientError>
     where
         F: Future<Output = Result<Response<T>, Status>>,
@@ -369,6 +375,8 @@ impl Keys {
         self.attempts(request, Repeat::Forbidden, send).await
     }
 
+    /// Tries one node after another, logging in when needed. Retries only while the request is known to have had no
+    /// effect, and for at most `retry_for`.
     async fn attempts<R: Clone, T, F>(
         &self,
         request: R,
@@ -425,6 +433,7 @@ impl Keys {
                 false if is_undecided(&status) => return Err(ClientError::Unknown(describe(&status))),
                 false => return Err(ClientError::refused(&status)),
             }
+            // Pause after each full round of the nodes.
             if failures % self.routes.address_count() == 0 {
                 sleep(PAUSE).await;
             }
@@ -452,6 +461,7 @@ impl Keys {
         self.user.as_deref()?.split_once(':')
     }
 
+    /// Logs in and stores the token. With `is_optional`, it is not an error if authentication is disabled.
     async fn log_in(&self, attempt: &mut Attempt, node: Node, is_optional: bool) -> Result<(), Status> {
         let (name, password) = self.user().ok_or_else(|| {
             Status::unauthenticated("the keys of this cluster need a user: set ETCDCTL_USER=NAME:PASSWORD")

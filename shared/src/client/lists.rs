@@ -106,6 +106,7 @@ impl Client {
             None => self.slice(&request, Deadline::after(timeout)).await?,
         };
         while reply.more && reply.next_before > 0 {
+            // Stop at half the page size, to leave room for the slice that crosses that threshold.
             if let Some(last) = reply.jobs.last()
                 && (reply.jobs.len() >= limit || reply.encoded_len() > PAGE_BYTES / 2)
             {
@@ -132,15 +133,18 @@ impl Client {
         Ok(reply)
     }
 
+    /// Requests one slice of a search: the jobs that the node finds before its time is up.
     async fn slice(&self, request: &ListRequest, deadline: Deadline) -> Result<ListReply, ClientError> {
         let reply = self.read_queue(&request.queue, |client| client.list_group(request.clone(), deadline)).await;
         let reply = reply.map_err(ClientError::before_sending)?;
+        // A node that does not set `next_before_ms` is too old to know queries, and has ignored ours.
         if reply.next_before_ms.is_none() && !request.query.is_empty() {
             return Err(older_node());
         }
         Ok(reply)
     }
 
+    /// Sends one list request to this client's group.
     pub(super) async fn list_group(&self, request: ListRequest, deadline: Deadline) -> Result<ListReply, ClientError> {
         if self.origin.is_some() {
             return Box::pin(self.forward(Method::List, &request, deadline.left(), Duration::ZERO)).await;
@@ -162,6 +166,7 @@ pub(super) fn older_node() -> ClientError {
     ClientError::Refused { code: Code::Unimplemented, message }
 }
 
+/// Adds the next slice to the reply so far.
 fn append(reply: &mut ListReply, next: ListReply) {
     reply.jobs.extend(next.jobs);
     reply.scanned += next.scanned;

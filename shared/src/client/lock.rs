@@ -29,6 +29,7 @@ const SILENT_WAIT_MAX: Duration = Duration::from_secs(1);
 /// How often a watch is restarted, in case its node has been cut off from the cluster.
 const WATCH_MAX: Duration = Duration::from_secs(10);
 
+/// The pause before retrying a failed request.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Why a lock was not acquired.
@@ -171,6 +172,7 @@ impl Lock {
         lost.unwrap_or(Lost::NoAnswer)
     }
 
+    /// Waits until our key no longer exists with its original creation revision. Never returns if we hold no key.
     async fn key_deleted(&self) {
         let Some((key, created)) = &self.held else { return std::future::pending().await };
         let (own, mut seen) = (KeyRange::one(key.clone()), *created);
@@ -192,6 +194,7 @@ impl Lock {
         }
     }
 
+    /// Waits until our key, created at revision `token`, is among the `limit` oldest keys under `name`.
     async fn wait_for_turn(
         &self,
         name: &str,
@@ -251,6 +254,8 @@ impl Lock {
 /// Keeps renewing a lease. Returns once the lease has expired or may have expired.
 async fn renew(keys: &Keys, lease: i64, ttl: Duration, mut renewed: Instant) -> Lost {
     loop {
+        // Renew after a third of the TTL, and give each attempt a quarter, so that there is time to try another node.
+        // `renewed` is when the last successful renewal was sent.
         let attempts = async {
             sleep((ttl / 3).saturating_sub(renewed.elapsed())).await;
             loop {

@@ -435,6 +435,7 @@ fn reply_to<O: OperationRequest>(outcome: wire::answer::Outcome) -> Result<O::Re
     O::reply(outcome).ok_or_else(|| ClientError::Unknown("the node replied to another operation".into()))
 }
 
+/// Returns the outcome of a request that named a single lease.
 fn first(settled: Vec<wire::Settled>) -> Result<wire::Settled, ClientError> {
     settled.into_iter().next().ok_or_else(|| ClientError::Unknown("the node replied without an outcome".into()))
 }

@@ -19,7 +19,9 @@ type Answer = Result<Vec<SocketAddr>, String>;
 
 #[derive(Default)]
 struct Name {
+    /// The result of the last successful lookup.
     last: Vec<SocketAddr>,
+    /// Receives the result of the lookup in flight, if there is one.
     under_way: Option<watch::Receiver<Option<Answer>>>,
 }
 

@@ -97,7 +97,7 @@ impl NotConnected {
         matches!(self.cause, ProblemCause::Certificate | ProblemCause::TlsMismatch | ProblemCause::OtherCluster)
     }
 
-    /// Ranks the failure. When there are several, the highest-ranked failure is reported.
+    /// Ranks the failure: a rejection is highest, then a closed port. Of several failures, we report the highest.
     pub(super) fn rank(&self) -> (bool, bool) {
         (self.is_refusal(), self.cause == ProblemCause::ClosedPort)
     }

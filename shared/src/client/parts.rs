@@ -1,4 +1,4 @@
-//! Splits an operation by group, and merges the replies of the groups.
+//! Splits an operation into one request (*part*) per group, and merges the replies of the groups.
 
 use super::ClientError;
 use crate::{
@@ -15,6 +15,7 @@ pub fn part(request: &Request, group: GroupId, count: usize) -> Request {
     part
 }
 
+/// Keeps only the jobs for which `keeps` returns true. Visits the jobs in the order of the request.
 fn retain_jobs(request: &mut Request, mut keeps: impl FnMut(u64) -> bool) {
     match request {
         Request::Heartbeat(wire::HeartbeatLeasesRequest { leases, .. })
@@ -34,6 +35,7 @@ pub(super) fn merge(
 ) -> Result<Outcome, ClientError> {
     let done: GroupSet = outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).map(|(group, _)| *group).collect();
     let errors = outcomes.iter().filter_map(|(group, outcome)| Some((group.0, outcome.as_ref().err()?)));
+    // If any group failed, report one error. Prefer an unknown outcome, which must never be hidden.
     if let Some((group, error)) = errors.max_by_key(|(_, error)| matches!(error, ClientError::Unknown(_))) {
         return Err(match done.iter().next() {
             Some(_) => ClientError::Unknown(format!("done in {done}; in group {group}: {error}")),
@@ -50,7 +52,8 @@ pub(super) fn merge(
 #[must_use]
 pub fn sum(request: &Request, count: usize, replies: Vec<Outcome>) -> Outcome {
     let mut sum = replies.into_iter().reduce(add).expect("no scope is empty");
-    // The replies list the jobs group by group. Put them back into the order of the request.
+    // The replies list the jobs group by group, and we must restore the order of the request. Sorting the request's
+    // (group, position) pairs gives the original position of each item in the replies.
     let mut places = Vec::new();
     retain_jobs(&mut request.clone(), |job| {
         places.push((GroupSet::of_job(job, count).only(), places.len()));
@@ -66,12 +69,14 @@ pub fn sum(request: &Request, count: usize, replies: Vec<Outcome>) -> Outcome {
     sum
 }
 
+/// Reorders `items`. `places` gives the new position of each item.
 fn arrange<T>(items: &mut Vec<T>, places: impl Iterator<Item = usize>) {
     let mut placed = Vec::from_iter(places.zip(items.drain(..)));
     placed.sort_by_key(|(place, _)| *place);
     items.extend(placed.into_iter().map(|(_, item)| item));
 }
 
+/// Merges one more group's reply into `sum`. The log index becomes 0, because each group has its own log.
 fn add(mut sum: Outcome, next: Outcome) -> Outcome {
     use Outcome::*;
     match (&mut sum, next) {

@@ -121,6 +121,8 @@ impl Client {
         timeout: Duration,
         retry: impl Fn(wire::RetryRequest) -> Retry,
     ) -> Result<Revived, ClientError> {
+        // `waiting` maps the name of a job or batch to the jobs that wait for it. `own_names` maps each of those jobs
+        // to whether it is blocked, and to the names by which its own dependents refer to it.
         let (mut waiting, mut own_names) = (BTreeMap::<String, Vec<u64>>::new(), BTreeMap::new());
         // Index the cancelled jobs by what they wait for. Include blocked jobs, because an interrupted earlier call may
         // have retried them but not their dependents.
@@ -166,6 +168,7 @@ impl Client {
                 level.iter().filter_map(|name| waiting.get(name)).flatten().copied().collect::<BTreeSet<_>>();
             let children = Vec::from_iter(children.into_iter().filter_map(|id| Some((id, own_names.get(&id)?.0))));
             let retries = Vec::from_iter(children.into_iter().map(|(id, is_blocked)| {
+                // A blocked job needs no retry, but we still visit its dependents.
                 let retry = OptionFuture::from(
                     (!is_blocked).then(|| retry(wire::RetryRequest { id, keep_waiting: true, ..Default::default() })),
                 );

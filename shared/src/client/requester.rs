@@ -243,6 +243,7 @@ struct Attempts<'a> {
     routes: Routes,
     deadline: Deadline,
     repeat: Repeat,
+    /// Whether an earlier attempt may have been executed.
     maybe_done: bool,
     /// The error message, if the cluster was full.
     full: Option<String>,
@@ -259,6 +260,7 @@ struct Attempts<'a> {
     obstacle: Option<String>,
     /// The address and error of the last attempt.
     last: String,
+    /// Whether we have already told the user about the delay.
     is_reported: bool,
 }
 
@@ -289,6 +291,8 @@ impl Attempts<'_> {
         self.routes.next().map_err(Failed::Final)
     }
 
+    /// Returns true if we should probe a node before sending it the request. A request that cannot be repeated must not
+    /// go to an unresponsive node if another node could serve it.
     fn asks_first(&self) -> bool {
         self.repeat == Repeat::Forbidden && self.routes.searches() && self.routes.address_count() > 1
     }
@@ -305,6 +309,7 @@ impl Attempts<'_> {
         })
     }
 
+    /// Starts an attempt. Its timeout is the node's timeout, cut short by the deadline.
     fn begin(&self, route: &Route, attempt_max: Duration) -> Attempt {
         let node_timeout = self.timeouts.get(&route.address).copied().unwrap_or_default().max(attempt_max);
         let limit = self.deadline.left().saturating_add(self.deadline.grace).min(node_timeout);
@@ -376,6 +381,7 @@ impl Attempts<'_> {
                 } else {
                     NotConnected::in_status(status).map(|failure| failure.cause)
                 };
+                // Remember the first obstacle, but prefer an obstacle at a node that was named as the leader.
                 if let Some(cause) = cause.filter(|cause| *cause != ProblemCause::ClosedPort)
                     && (was_redirected || self.obstacle.is_none())
                 {
@@ -428,6 +434,7 @@ impl Attempts<'_> {
         self.was_redirected = attempt.record_redirect(status);
     }
 
+    /// Builds the failure for a call that the node refused because of its session.
     fn refused_by_session(&self, is_expired: bool, status: &Status) -> Failed {
         let maybe_done = self.maybe_done;
         let error = if maybe_done { ClientError::Unknown(self.last.clone()) } else { ClientError::refused(status) };
@@ -450,6 +457,7 @@ impl Attempts<'_> {
         Err(Failed::Final(self.not_done(format!("no node reachable: tried {}: {obstacle}", all.join(", ")))))
     }
 
+    /// Tells an interactive user, once, that the request is taking long.
     fn report_wait(&mut self) {
         let Deadline { start, timeout, .. } = self.deadline;
         if let Some(on_wait) = self.requester.on_wait
@@ -461,6 +469,7 @@ impl Attempts<'_> {
         }
     }
 
+    /// Returns the error for a request that has run out of time.
     fn out_of_time(&self) -> ClientError {
         let timeout = self.deadline.timeout.as_millis();
         let reason = match (self.last.as_str(), &self.obstacle) {

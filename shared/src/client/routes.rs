@@ -34,7 +34,9 @@ const ADDRESSES_MAX: usize = 128;
 pub(super) struct Route {
     pub(super) address: Arc<str>,
     pub(super) channel: Channel,
+    /// The stream for the client's own calls.
     pub(super) calls: CallStream,
+    /// The stream for the calls that a node forwards.
     pub(super) forwarded: CallStream,
     pub(super) release: NodeRelease,
 }
@@ -49,6 +51,7 @@ pub(super) enum Purpose {
     Forwarding,
 }
 
+/// One group's view of the known nodes. Clones share the connections and the leader guesses.
 #[derive(Clone, Debug)]
 pub(super) struct Routes {
     pub(super) group: GroupId,
@@ -59,6 +62,7 @@ pub(super) struct Routes {
     count: Arc<AtomicUsize>,
 }
 
+/// What a client knows about the nodes, across all groups.
 #[derive(Debug, Default)]
 pub(super) struct Known {
     credentials: ClusterCredentials,
@@ -71,7 +75,9 @@ pub(super) struct Known {
     guesses: BTreeMap<GroupId, Guess>,
     /// The most recently confirmed leader of any group, used as the initial guess for other groups.
     pub(super) last_confirmed: Option<Arc<str>>,
+    /// The addresses that a leader search is currently probing, by group.
     pub(super) being_asked: BTreeSet<(GroupId, Arc<str>)>,
+    /// When each address last answered a probe.
     pub(super) answered_question_at: BTreeMap<Arc<str>, Instant>,
 }
 
@@ -84,6 +90,7 @@ impl Routes {
         if addresses.is_empty() {
             return Err(ClientError::NotDone("expected the address of at least one node".into()));
         }
+        // By default, assume that the host of the first address also forwards the ports of the other nodes.
         if let Credentials::Tls { forwarded_by: None, .. } = credentials.unbound()
             && let Some((host, _)) = addresses[0].rsplit_once(':')
         {
@@ -126,10 +133,12 @@ impl Routes {
         (group != self.group).then(|| self.in_group(group))
     }
 
+    /// Returns true if this client searches for the leader by probing nodes.
     pub(super) fn searches(&self) -> bool {
         self.purpose != Purpose::Forwarding
     }
 
+    /// Returns the address of the presumed leader.
     pub(super) fn guessed(&self) -> Arc<str> {
         Arc::clone(&self.lock().guess(self.group).address)
     }
@@ -229,6 +238,7 @@ impl Known {
         self.guesses.entry(group).or_insert_with(|| Guess::new(address.as_str().into()));
     }
 
+    /// Returns the route to an address, creating it on first use.
     pub(super) fn route(&mut self, address: &str) -> Result<Route, ClientError> {
         if let Some(route) = self.open.get(address) {
             return Ok(route.clone());

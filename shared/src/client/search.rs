@@ -15,6 +15,7 @@ use tonic::{Request, Status};
 use super::{Channel, admin, guess::Ask, never_sent, requester::is_undecided, routes::Routes};
 use crate::{groups::GROUP_HEADER, ids::GroupId, task, wire::MembersRequest};
 
+/// The timeout for one probe.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Bounds on the backoff between probes to the same address.
@@ -32,6 +33,7 @@ pub(super) fn begin(routes: &Routes, at_first: Ask) {
         Ask::Guess => vec![guess.address.to_string()],
         Ask::All => known.addresses.clone(),
     };
+    // Skip the addresses that are already being probed, and mark the others.
     addresses.retain(|address| known.being_asked.insert((routes.group, address.as_str().into())));
     drop(known);
     for address in addresses {

@@ -52,9 +52,11 @@ struct Vote<'a> {
 }
 
 impl Vote<'_> {
+    /// Returns the value of a setting that has a majority, or else its current value, if there is one.
     fn decided<T: PartialEq>(&self, value_of: impl Fn(&ClusterSettings) -> T) -> Option<T> {
         let count =
             |files: &[&ClusterSettings], value: &T| files.iter().filter(|file| value_of(file) == *value).count();
+        // A value needs a majority, and at least one of its votes must come from an edited file.
         let wins = |value: &T| {
             let votes = count(self.files, value);
             votes >= self.majority && votes > count(self.unedited, value)
@@ -63,6 +65,7 @@ impl Vote<'_> {
         of_majority.or_else(|| self.current.map(&value_of))
     }
 
+    /// Like `decided`, but falls back to the largest value in any file.
     fn on<T: Ord>(&self, value_of: fn(&ClusterSettings) -> T) -> T {
         let largest = || self.files.iter().map(|file| value_of(file)).max();
         self.decided(value_of).or_else(largest).expect("a majority is not empty")

@@ -96,6 +96,7 @@ impl Given {
     pub(super) fn set(&self, file: &ClusterFile, node: &str) -> Result<ClusterFile, String> {
         let (table, name) = self.place();
         let node = file.node(node).map(|node| i64::try_from(node.id.0).unwrap_or(i64::MAX));
+        // Puts `value` into a copy of the file and parses the result, which checks the value's type.
         let read = |value: Value| {
             // Round-trip through text, to avoid compiling a second serializer and deserializer for all settings.
             let mut all: Table = file.to_toml().parse().expect("a cluster file is a table");

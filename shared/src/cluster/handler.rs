@@ -90,6 +90,7 @@ impl<'de> Deserialize<'de> for Handler {
 }
 
 impl Handler {
+    /// Checks that the handler is of exactly one kind, and only has settings that suit that kind.
     fn check(&self) -> Result<(), String> {
         let Handler {
             command,
@@ -149,6 +150,7 @@ fn url_mistake(text: &str, schemes: &[&str], may_have_user: bool) -> Option<Stri
     let (Some(scheme), Some(authority)) = (url.scheme_str(), url.authority()) else {
         return Some("it has no scheme or no host".into());
     };
+    // Split the authority, `USER@HOST:PORT`. `port` keeps its leading colon, and is empty if there is no port.
     let (user, place) =
         authority.as_str().rsplit_once('@').map_or((None, authority.as_str()), |(user, at)| (Some(user), at));
     let (host, port) = (authority.host(), place.strip_prefix(authority.host()).unwrap_or(place));

@@ -27,6 +27,7 @@ pub(super) fn line_in(table: &DeTable<'_>, text: &str, keys: &[&str]) -> Option<
     Some(line_at(text, value.span().start))
 }
 
+/// Returns the 1-based number of the line that contains a byte offset.
 pub(super) fn line_at(text: &str, offset: usize) -> usize {
     1 + text.as_bytes().iter().take(offset).filter(|byte| **byte == b'\n').count()
 }

@@ -27,6 +27,7 @@ impl ClusterFile {
         let mut is_whole = true;
         while let Err(error) = ClusterFile::deserialize(Deserializer::from(table.clone())) {
             mistakes.push(ClusterFileError::of_toml(path, &text, &error));
+            // An error that spans the whole file points to no setting that we could remove.
             let place = error.span().filter(|span| *span != table.span()).map(|span| span.start);
             let removed = place.and_then(|place| remove(table.get_mut(), place));
             is_whole &= removed.as_deref().is_some_and(|name| ENTRIES.contains(&name));
@@ -65,6 +66,7 @@ fn remove(table: &mut DeTable<'_>, place: usize) -> Option<String> {
     Some(name)
 }
 
+/// Like `remove`, for a list. Returns true if something was removed.
 fn remove_from_list(values: &mut DeArray<'_>, place: usize) -> bool {
     let mut tables = values.iter_mut().filter_map(|value| match value.get_mut() {
         DeValue::Table(table) => Some(table),

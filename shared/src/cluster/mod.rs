@@ -196,6 +196,7 @@ pub struct NodeEntry {
     pub joins: bool,
 }
 
+/// A node's entry as written in the file, before it is checked and gets its default name.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RawNode {

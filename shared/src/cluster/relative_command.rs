@@ -26,7 +26,8 @@ impl Handler {
         for place in [0].into_iter().chain(self.script_place()) {
             let name = &self.command[place];
             let Ok(beside) = path::absolute(file.with_file_name(name)) else { continue };
-            // A shell also looks for its script in PATH.
+            // A bare program name is looked up in PATH, and so is a shell's script. We leave such a name alone, unless
+            // the file exists next to the handler's file and is not in PATH.
             let is_searched = !name.contains('/') && (place == 0 || is_shell);
             if name.starts_with('/') || is_searched && (!beside.is_file() || self.is_in_search_path(name)) {
                 continue;

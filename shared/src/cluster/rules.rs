@@ -102,6 +102,8 @@ impl ClusterFile {
             ("http", node.http.as_ref(), "listen_http", node.listen_http),
             ("metrics", None, "metrics", node.metrics),
         ];
+        // Check that the node does not bind two ports to the same address. A port binds its `listen_` address if it has
+        // one, and otherwise its advertised address.
         let mut bound = BTreeSet::new();
         for (key, address, listen_key, listen) in ports {
             if let Some(address) = address

@@ -171,8 +171,8 @@ pub struct JobSettings {
     /// The disk space that each node may use for finished jobs. Beyond this, the oldest completed jobs are deleted
     /// first, then failed jobs.
     ///
-    /// The default is a share of the disks, and covers only completed jobs in queues without their own retention. Data
-    /// from before release 0.6.0 has no limit by default.
+    /// The default is a fraction of the disk size, and covers only completed jobs in queues without their own
+    /// retention. Data from before release 0.6.0 has no limit by default.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "super::units::mb")]
     pub keep_finished_mb: Option<u64>,
     /// Queues with their own retention. Their finished jobs are counted separately.

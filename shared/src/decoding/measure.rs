@@ -36,6 +36,7 @@ struct CallNumber {
     number: u64,
 }
 
+/// Decodes a message, after checking that the result will not take too much memory.
 pub(crate) fn decode<T: Message + Default>(encoded: Bytes) -> Result<T, Status> {
     T::decode(within_limits(type_name::<T>(), encoded)?).map_err(malformed)
 }
@@ -63,6 +64,7 @@ fn without_large_calls(frame: &Shape, mut encoded: &[u8]) -> Result<Vec<u8>, Sta
     let mut left_bytes = DECODED_BYTES_MAX;
     while !encoded.is_empty() {
         let field = next_field(&mut encoded)?;
+        // Keep each call that still fits into the frame's memory budget. Other fields are always kept.
         let checked = if field.number == CALLS_FIELD { check(frame, field.whole, DECODED_BYTES_MAX) } else { Ok(0) };
         let refusal = match checked {
             Ok(bytes) if bytes <= left_bytes => {
@@ -143,12 +145,14 @@ struct Encoded<'a> {
     value: &'a [u8],
 }
 
+/// Splits the next field off an encoded message, without decoding its value.
 fn next_field<'a>(rest: &mut &'a [u8]) -> Result<Encoded<'a>, Status> {
     let from_key = *rest;
     let (number, wire_type) = encoding::decode_key(rest).map_err(malformed)?;
     let from_value = *rest;
     encoding::skip_field(wire_type, number, rest, DecodeContext::default()).map_err(malformed)?;
     let mut value = &from_value[..from_value.len() - rest.len()];
+    // Strip the length prefix from the value.
     if wire_type == WireType::LengthDelimited {
         encoding::decode_varint(&mut value).map_err(malformed)?;
     }

@@ -21,6 +21,7 @@ pub(super) struct Schema {
     requests: HashMap<String, usize>,
 }
 
+/// What we need to know about a message type to estimate its decoded size.
 pub(super) struct Shape {
     pub(super) name: String,
     /// The memory taken by an empty message of this type.
@@ -72,6 +73,7 @@ impl Schema {
     }
 }
 
+/// Adds these message types and their nested types to `all`, each under its full name.
 fn collect<'a>(scope: &str, messages: &'a [DescriptorProto], all: &mut Vec<(String, &'a DescriptorProto)>) {
     for message in messages {
         let name = format!("{scope}.{}", message.name());

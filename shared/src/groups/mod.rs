@@ -53,11 +53,13 @@ fn group_of_partition(queue: &str, partition: usize, count: usize) -> GroupId {
     if count <= 1 {
         return GroupId::FIRST;
     }
+    // Hash the queue's base name. Group 1 holds no queues, so the result is one of the groups from 2 to `count`.
     let base = if queue.is_empty() { "default" } else { raftdeck_types::partitions(queue).0 };
     GroupId(2 + ((slot(base) + partition) % (count - 1)) as u64)
 }
 
-/// Hashes a name's tag to a slot. We use zlib's CRC-32 because it is available in every language.
+/// Hashes a name to a slot. If the name has a *tag* in braces, as in `{shop}.mail`, only the tag counts. We use zlib's
+/// CRC-32 because it is available in every language.
 fn slot(name: &str) -> usize {
     (crc32fast::hash(raftdeck_types::tag(name).as_bytes()) % SLOTS) as usize
 }

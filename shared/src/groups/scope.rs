@@ -7,7 +7,8 @@ use raftdeck_types::{partitions, tag};
 use super::{GROUPS_MAX, group_of_job, group_of_partition, group_of_queue, slot};
 use crate::{ids::GroupId, plain::shown, wire};
 
-/// A set of groups. In all methods, `count` is the total number of groups in the cluster.
+/// A set of groups, stored as a bit mask in which the lowest bit is group 1. In all methods, `count` is the total
+/// number of groups in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupSet(u64);
 
@@ -63,7 +64,7 @@ impl GroupSet {
         self.0.is_power_of_two().then(|| GroupId(u64::from(self.0.trailing_zeros()) + 1))
     }
 
-    /// Iterates over the groups, rotated by `turn`.
+    /// Iterates over the groups, starting at the group with index `turn` and wrapping around.
     pub fn in_turn(self, turn: usize) -> impl Iterator<Item = GroupId> {
         let count = self.0.count_ones() as usize;
         self.iter().cycle().skip(turn % count.max(1)).take(count)
@@ -138,6 +139,7 @@ impl GroupSet {
                 shown(other)
             ));
         }
+        // A job without any such name may go to any partition. Otherwise the name's hash picks the partition.
         Ok(match first.as_str() {
             "" => GroupSet::of_queue(&job.queue, count),
             name => group_of_partition(&job.queue, slot(name) % partitions.min(count - 1).max(1), count).into(),

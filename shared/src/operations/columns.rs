@@ -1,4 +1,5 @@
-//! The values used in the table of operations.
+//! The values used in the table of operations: roles, queues, and functions that return the groups that must execute a
+//! request. `count` is always the number of groups in the cluster.
 
 use crate::{
     groups::{GroupSet, Scope, group_of_queue, of_bulk},
@@ -64,6 +65,8 @@ pub(super) fn schedule(schedule: Option<&wire::Schedule>, count: usize) -> Scope
     Scope::Any(group_of_queue(job.map_or("", |job| &job.queue), count).into())
 }
 
+/// Returns the scope of a request that lists jobs. It must be split if the jobs are in several groups, and any group
+/// can execute it if the list is empty.
 pub(super) fn jobs(ids: impl IntoIterator<Item = u64>, count: usize) -> Scope {
     let groups: GroupSet = ids.into_iter().filter_map(|id| GroupSet::of_job(id, count).only()).collect();
     match groups.only() {

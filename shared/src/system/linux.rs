@@ -86,6 +86,7 @@ pub fn cpu_seconds(pid: u32) -> Option<f64> {
     Some(ticks_in(&read(pid, "stat")?)? as f64 / clock_ticks_per_second() as f64)
 }
 
+/// Adds up the fields `utime` and `stime`.
 fn ticks_in(stat: &str) -> Option<u64> {
     [14, 15].into_iter().map(|number| field(stat, number)?.parse::<u64>().ok()).sum()
 }
@@ -115,6 +116,7 @@ pub fn memory_limit_bytes() -> Option<u64> {
     limit_under(Path::new("/"))
 }
 
+/// Computes the memory limit from the `proc` and `sys` directories under `root`.
 fn limit_under(root: &Path) -> Option<u64> {
     let read = |path: &str| fs::read_to_string(root.join(path.trim_start_matches('/'))).unwrap_or_default();
     let number = |text: &str| text.trim().parse::<u64>().ok();
@@ -125,7 +127,8 @@ fn limit_under(root: &Path) -> Option<u64> {
     let group = groups.lines().filter_map(|line| {
         let (_, group) = line.split_once(':')?;
         let (controllers, path) = group.split_once(':')?;
-        // Above `memory.high`, the kernel throttles a process.
+        // An empty list of controllers means cgroup v2. There, `memory.high` counts as a limit too, because the kernel
+        // throttles a process that exceeds it.
         let (directory, files) = match controllers {
             "" => ("", &["memory.max", "memory.high"][..]),
             "memory" => ("/memory", &["memory.limit_in_bytes"][..]),
@@ -172,6 +175,7 @@ pub fn is_in_memory(path: &Path) -> bool {
         let mut words = line.split(' ').skip(1);
         Some((words.next()?, words.next()?))
     });
+    // The path belongs to the longest mount point that is a prefix of it.
     let nearest = mount.filter(|(at, _)| path.starts_with(at)).max_by_key(|(at, _)| at.len());
     nearest.is_some_and(|(_, kind)| matches!(kind, "tmpfs" | "ramfs"))
 }

@@ -133,7 +133,7 @@ impl Job {
         self.lease().grace(self.lease().stop_reason())
     }
 
-    /// Reports periodically.
+    /// Sends the buffered progress to the cluster every `REPORT_EVERY`.
     pub(super) async fn report_forever(&self) -> Infallible {
         loop {
             sleep(REPORT_EVERY).await;
@@ -147,6 +147,8 @@ impl Job {
         if new == Progress::default() || matches!(self.lease().stop_reason(), Some(Stop::Lost | Stop::Unrenewed)) {
             return;
         }
+        // Wait for a third of the lease, within bounds. If the report gets no answer, we put it back into the buffer,
+        // ahead of anything that was added meanwhile.
         match self.send(&new, REPORT_EVERY.max(Duration::from_millis(self.lease_ms / 3)).min(STEP_REPORT_TIMEOUT)).await
         {
             Ok(()) => {}

@@ -148,6 +148,7 @@ impl Leases {
         Ok(())
     }
 
+    /// Applies the cluster's answer to a renewal that was sent at `sent`.
     fn renewed(&self, id: &LeaseId, sent: Instant, renewal: &wire::LeaseRenewal) {
         // A job that ended during the renewal is no longer in the table.
         if let Some(state) = self.lock().get(id) {
@@ -171,10 +172,12 @@ impl Leases {
         all.filter(|(_, state)| state.stop != Some(Stop::Lost)).collect()
     }
 
+    /// Modifies the table of leases, and keeps the shared count up to date.
     fn change<T>(&self, change: impl FnOnce(&mut BTreeMap<LeaseId, watch::Sender<LeaseState>>) -> T) {
         let mut held = self.lock();
         let before = held.len() as u64;
         change(&mut held);
+        // If the table shrank, the wrapping addition subtracts from the count.
         self.count.fetch_add((held.len() as u64).wrapping_sub(before), Ordering::Relaxed);
     }
 

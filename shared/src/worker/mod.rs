@@ -2,9 +2,10 @@
 //!
 //! See `shared/examples/worker.rs` for a complete example. A node's built-in executor is also a worker.
 //!
-//! One loop claims a job for each free slot, another loop renews the leases, and each job runs in its own task. All
-//! calls share one stream to the leader. With several Raft groups, each group gets its own pair of loops, so that a
-//! group without a quorum does not stall the others. The groups share the worker's `slots`.
+//! The worker has `concurrency` *slots*, and each running job occupies a slot. One loop claims a job for each free
+//! slot, another loop renews the leases, and each job runs in its own task. All calls share one stream to the leader.
+//! With several Raft groups, each group gets its own pair of loops, so that a group without a quorum does not stall the
+//! others. The groups share the slots.
 //!
 //! ```text
 //! claim --> hold lease --> run the handler --> stop renewing the lease --> ack | fail | release | nothing
@@ -293,6 +294,7 @@ impl Worker {
         }
     }
 
+    /// Asks the cluster for its number of groups, retrying until it answers.
     async fn group_count(&self) -> Result<usize, ClientError> {
         if let Some(groups) = self.slow_motion_groups {
             return Ok(groups);
@@ -395,6 +397,7 @@ impl Worker {
         let awaits_jobs = slots.are_shared || self.slow_motion_groups.is_some();
         loop {
             let mut handlers = self.handlers.subscribe();
+            // Wait for free slots. Start over if the handlers change, since there may be jobs for a new handler.
             let room = async {
                 if self.handlers.borrow().is_paused {
                     std::future::pending::<()>().await;
@@ -413,6 +416,7 @@ impl Worker {
                 room = unless(stopping, room) => room,
             };
             let Some(mut free) = room else { return };
+            // Clean up the tasks of finished jobs.
             while jobs.try_join_next().is_some() {}
             let mut request = self.claim_request(free.num_permits());
             if has_changed(&handlers) {
@@ -431,6 +435,8 @@ impl Worker {
                         unless(stopping, sleep(CLAIM_PAUSE)).await;
                     }
                     for job in reply.jobs {
+                        // If the worker is stopping or the job's handler has just been removed, the job starts out as
+                        // stopped, which returns it to its queue.
                         let is_withdrawn = has_changed(&handlers) && self.handlers.borrow().get(&job.handler).is_none();
                         let stop = (is_withdrawn || *stopping.borrow()).then_some(Stop::Shutdown);
                         // Every job has a slot unless the cluster sent more than we claimed. Such extra jobs return to
@@ -493,6 +499,8 @@ impl Worker {
         let job = Job::new(job, lease, Arc::clone(&client));
         async move {
             let mut suspect = None;
+            // Before the handler starts, the job must be admitted (see `suspects`), have a fresh lease, and get
+            // capacity for its labels.
             let work = AssertUnwindSafe(async {
                 suspect = admission.inspect_err(|_| suspects::explain(&job))?;
                 job.lease().wait_until_fresh().await;

@@ -66,6 +66,7 @@ pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Out
         }
     };
     let mut backoff = Backoff::new("settling a job");
+    // Whether we have already replaced a refused report with a failure. We only do that once.
     let mut is_replaced = false;
     loop {
         let left = until.saturating_duration_since(Instant::now());

@@ -1,4 +1,5 @@
-//! The slots that limit a worker's concurrency. The claims in all groups share them.
+//! The slots that limit a worker's concurrency. Each running job occupies a slot, and all groups draw on the same
+//! slots. To *settle* a job is to report its outcome to the cluster.
 
 use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
@@ -20,6 +21,7 @@ pub(super) struct Slots {
     free: Arc<Semaphore>,
     /// Permits for finished jobs whose settlement is still in flight. There are as many as there are slots.
     settling: Arc<Semaphore>,
+    /// Maximum number of slots that one claim may take.
     claim_max: usize,
     /// The capacity of each label. We enforce it here because a group only counts its own jobs.
     labels: BTreeMap<String, Arc<Semaphore>>,

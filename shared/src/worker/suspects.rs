@@ -22,13 +22,16 @@ const SNOOZE_MIN: Duration = Duration::from_secs(1);
 /// The step that records the last attempt in which the job had to wait.
 const WAITED_STEP: &str = "raftdeck-isolated";
 
+/// What we remember about an admitted job.
 pub(super) struct Record {
+    /// The number of attempts in a row that lost their lease.
     losses: u32,
     is_last_attempt: bool,
     admitted_at: Instant,
 }
 
 impl Record {
+    /// Returns true if the two jobs must not run at the same time, by the rules in the module header.
     fn excludes(&self, other: &Record) -> bool {
         let (lesser, suspect) = if self.losses < other.losses { (self, other) } else { (other, self) };
         match lesser.losses {

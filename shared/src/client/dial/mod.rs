@@ -47,6 +47,7 @@ const BALANCER_TRIES: usize = 16;
 pub struct Dial {
     /// The expected node. With TLS, no other node is accepted. Without TLS, the caller must check this itself.
     pub node: Option<NodeId>,
+    /// Whether addresses other than loopback may be used.
     pub is_remote_allowed: bool,
     /// The timeout for each step of connecting.
     pub within: Duration,
@@ -67,6 +68,7 @@ impl Dial {
     }
 
     #[must_use]
+    /// Returns these options for a connection that must reach `node`.
     pub fn to(self, node: NodeId, is_remote_allowed: bool) -> Dial {
         Dial { node: Some(node), is_remote_allowed, ..self }
     }
@@ -110,7 +112,10 @@ enum Source {
 }
 
 impl Dialer {
+    /// Resolves the host and tries its addresses. Returns the first connection that succeeds.
     pub(super) async fn connect(&self) -> Result<Connection, NotConnected> {
+        // `lookup` resolves the host. If it fails or is slow, `others` fetches fallback addresses, at most once.
+        // Addresses from both sources queue in `waiting`, and `tries` holds the connection attempts in flight.
         let mut lookup = pin!(names::look_up(&self.host, self.port).fuse());
         let mut others = pin!(Fuse::terminated());
         let mut is_slow = pin!(sleep(HEAD_START));
@@ -169,12 +174,14 @@ impl Dialer {
                 () = sleep_until(next_at), if !waiting.is_empty() => {}
             }
         }
+        // Every address failed. A fallback address that the lookup also returned counts as coming from the lookup.
         let source = |tried: Option<(SocketAddr, Source)>| {
             tried.filter(|(address, _)| !current.contains(address)).map_or(Source::Lookup, |(_, source)| source)
         };
         Err(self.most_telling(failures.into_iter().map(|(tried, failure)| (source(tried), failure)).collect()))
     }
 
+    /// Returns the fallback addresses: the host's last known addresses, or else those of the `forwarded_by` host.
     async fn other_addresses(&self, with_last_known: bool) -> Vec<(SocketAddr, Source)> {
         let last = if with_last_known { names::last_known(&self.host, self.port) } else { Vec::new() };
         if !last.is_empty() && self.check_remote(&last).is_ok() {
@@ -188,6 +195,7 @@ impl Dialer {
         found.into_iter().map(|address| (address, Source::Forwarded { is_only })).collect()
     }
 
+    /// Fails if an address is not loopback and remote addresses are not allowed.
     fn check_remote(&self, addresses: &[SocketAddr]) -> Result<(), NotConnected> {
         match addresses.iter().find(|address| !self.dial.is_remote_allowed && !address.ip().is_loopback()) {
             Some(remote) => Err(NotConnected::new(
@@ -204,6 +212,7 @@ impl Dialer {
         let worst = |failures: Vec<(Source, NotConnected)>| failures.into_iter().max_by_key(|(_, why)| why.rank());
         let none = || NotConnected::new(ProblemCause::UnknownName, format!("{} has no address", self.host));
         let mut failure = worst(own).map_or_else(none, |(_, failure)| failure);
+        // If the name did not resolve, also report what went wrong at the forwarding host.
         if let (ProblemCause::UnknownName, Some((Source::Forwarded { .. }, other)), Some(by)) =
             (failure.cause, worst(others), &self.forwarded_by)
         {
@@ -212,6 +221,7 @@ impl Dialer {
         failure
     }
 
+    /// Connects to one address. If the address may be a load balancer, retries while the wrong node answers.
     async fn try_address(&self, address: SocketAddr, source: Source) -> Result<Connection, NotConnected> {
         let mut tries = if source == (Source::Forwarded { is_only: true }) { BALANCER_TRIES } else { 1 };
         loop {
@@ -223,6 +233,7 @@ impl Dialer {
         }
     }
 
+    /// Opens a TCP connection and, with TLS, performs the handshake.
     async fn try_once(&self, address: SocketAddr, checks_name: bool) -> Result<Connection, NotConnected> {
         #[cfg(feature = "_test-pipes")]
         if let Some(pipe) = super::pipes::connect(address) {
@@ -240,6 +251,8 @@ impl Dialer {
         Ok(Connection { stream: secured.map_err(|_| NotConnected::silent(limit))??, round_trip })
     }
 
+    /// Performs the TLS handshake and checks that the expected node answers. With `checks_name`, the node's certificate
+    /// must also be valid for our host name.
     async fn secure(
         &self,
         config: Arc<ClientConfig>,
@@ -273,6 +286,7 @@ impl Dialer {
     }
 }
 
+/// Classifies a failure to open a TCP connection.
 fn of_tcp(error: &io::Error) -> NotConnected {
     match error.kind() {
         io::ErrorKind::ConnectionRefused | io::ErrorKind::AddrNotAvailable => {
