@@ -1,4 +1,5 @@
-//! The trait for commands that change something. They work in three steps: read facts, make a plan, apply the plan.
+//! The trait for commands that change something. They work in three steps: read the *facts* (whatever the command must
+//! know about the cluster), make a plan from them, and apply the plan.
 //!
 //! Every caller runs these steps in the same order. `--dry-run` stops after planning, and the console's confirmation
 //! dialog replans whenever the cluster changes. A preview and a real run thus always agree on what the command refuses.
@@ -102,6 +103,7 @@ pub enum Statuses {
 }
 
 impl Statuses {
+    /// Fetches the node statuses, if planning needs them.
     pub(crate) async fn gather(self, context: &Context) -> Result<Snapshot, Failure> {
         match self {
             Statuses::Unused => Ok(Snapshot::default()),

@@ -1,4 +1,5 @@
-//! The context in which a command runs: its cluster, its output, and which optional facts its caller needs.
+//! The context in which a command runs: its cluster, its output, and which optional facts its caller needs. A *fact* is
+//! something that a command reads from the cluster before it plans a change.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -30,6 +31,7 @@ pub(crate) enum Need {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How much the caller needs the facts for warnings, and the facts for the preview.
 pub(crate) struct Needs {
     pub(crate) warning: Need,
     pub(crate) preview: Need,

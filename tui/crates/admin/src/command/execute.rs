@@ -39,6 +39,7 @@ pub trait Execute: clap::Args + Send + Sync + 'static {
     fn run(&self, context: &Context) -> impl Future<Output = Result<Outcome, Failure>>;
 }
 
+/// What a command does to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Impact {
     /// Doesn't change any existing cluster, but may write new files or start a throwaway cluster.
@@ -71,6 +72,7 @@ pub enum Shown {
     Followed,
 }
 
+/// What a finished command reports.
 #[derive(Clone, Debug)]
 pub struct Outcome {
     /// The output for humans.

@@ -96,6 +96,7 @@ impl Operation {
         Operation { verb, inverse: None, arity }
     }
 
+    /// Sets the verb to run instead if all the rows are paused.
     pub const fn undone_by(self, verb: &'static str) -> Operation {
         Operation { inverse: Some(verb), ..self }
     }

@@ -1,4 +1,5 @@
-//! A parsed command of any type, together with its command-line representation.
+//! A parsed command of any type, together with its command-line representation. A command that changes something first
+//! reads its *facts*, which are the inputs of its plan (see [`Change`](super::Change)).
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -30,8 +31,11 @@ const PHRASE_BYTES_MAX: usize = 16;
 #[derive(Clone)]
 pub struct Command {
     pub verb: &'static Verb,
+    /// The parsed arguments.
     value: Value,
+    /// The command's name and arguments as command-line words.
     words: Vec<String>,
+    /// Whether the words may contain a text that the operator searched for.
     is_search: bool,
     json: bool,
     is_dry_run: bool,
@@ -205,6 +209,7 @@ impl Command {
     /// Replaces the word `leader` with the current leader's name, so that a later election doesn't change the command's
     /// target. If there are several groups, uses the leader of the `selected` one.
     pub fn with_leader(mut self, cluster: &Snapshot, selected: Option<GroupId>) -> Result<Command, Failure> {
+        // If a node is actually named `leader`, the word refers to that node.
         if !self.names_leader() || cluster.node(LEADER).is_ok() {
             return Ok(self);
         }
@@ -223,6 +228,7 @@ impl Command {
         let resolve = |part: &str| {
             if part.trim_end_matches(SEPARATORS) == LEADER { part.replace(LEADER, &name) } else { part.to_owned() }
         };
+        // Replace the word in the parsed arguments and in the displayed words, keeping the separators.
         self.value.adjust(|arguments| {
             for nodes in arguments.nodes.into_iter().chain(&mut self.words) {
                 *nodes = nodes.split_inclusive(SEPARATORS).map(resolve).collect();

@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::{context::Context, execute::Outcome, preview::Preview};
 use crate::{failure::Failure, jobs::filter};
 
+/// The boxed future of one step of a command.
 pub(crate) type Step<'a, T> = LocalBoxFuture<'a, Result<T, Failure>>;
 
 /// A type-erased plan.

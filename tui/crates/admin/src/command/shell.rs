@@ -34,6 +34,7 @@ pub async fn run(mut command: Command, context: &Context) -> Result<(), Failure>
     let is_typed = !context.out.json && is_typed_by_person();
     let may_ask = is_typed && !command.has_yes();
     let shows_preview = is_typed && command.verb.shown == Shown::Message && command.risk() == Risk::Ordinary;
+    // Decide which optional facts to read. If we may prompt, we must know about every warning.
     let mut needs = Needs::SCRIPT;
     if may_ask {
         needs.warning = Need::Required;

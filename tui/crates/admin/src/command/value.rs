@@ -53,6 +53,7 @@ impl Value {
     }
 }
 
+/// The object-safe form of [`Execute`].
 pub(crate) trait AnyRead: Send + Sync {
     fn in_group(&self, group: GroupId) -> Option<Value>;
     fn run<'a>(&'a self, context: &'a Context) -> Step<'a, Outcome>;
@@ -68,6 +69,7 @@ impl<C: Execute> AnyRead for C {
     }
 }
 
+/// The object-safe form of [`Change`].
 pub(crate) trait AnyChange: Debug + Send + Sync {
     fn copy(&self) -> Box<dyn AnyChange>;
     fn adjustable(&mut self) -> Adjustable<'_>;

@@ -54,6 +54,7 @@ impl Verb {
         }
     }
 
+    /// Declares a command that changes something.
     pub const fn change<C: Change>(name: &'static str, help: &'static str) -> Verb {
         const { assert!(!matches!(C::IMPACT, Impact::ReadOnly), "read-only mode would allow this change") };
         Verb {
@@ -103,6 +104,7 @@ impl Verb {
     }
 }
 
+/// Adds `--dry-run` and `--yes` to a parser.
 fn with_change_options(mut parser: clap::Command) -> clap::Command {
     let flag = |id, long, help| Arg::new(id).long(long).action(ArgAction::SetTrue).help(help).help_heading("Changes");
     // `up` defines its own `--dry-run`, which prints each node's command line.

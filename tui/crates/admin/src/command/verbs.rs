@@ -43,6 +43,8 @@ impl Verbs {
                 parsers.push(verb.parser());
                 continue;
             };
+            // Verbs with the same first word are adjacent in the list. Add this verb to the previous parser if that has
+            // the right name, and otherwise start a new parent command.
             let parent = parsers.pop_if(|last| last.get_name() == first).unwrap_or_else(|| {
                 let family = self.families.iter().find(|family| family.name == first);
                 let family = family.expect("a verb of two words has a family, or follows the verb of its first word");
@@ -98,6 +100,7 @@ impl Verbs {
         let unknown = || format!("no such command: {name}");
         let parser = self.parser().find_subcommand(name).ok_or_else(unknown)?;
         let given = parser.clone().try_get_matches_from(words);
+        // For a verb of two words, the arguments belong to the second word's subcommand.
         let second = given.as_ref().ok().and_then(ArgMatches::subcommand);
         let verb = match second {
             Some((word, _)) => self.named(&format!("{} {word}", parser.get_name())),

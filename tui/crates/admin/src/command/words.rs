@@ -41,6 +41,7 @@ pub(crate) fn json_option() -> Arg {
 /// Returns a command's name and its non-default arguments, in the order in which its help lists them.
 pub(crate) fn of_matches(verb: &Verb, given: &ArgMatches) -> Vec<String> {
     let mut words: Vec<String> = verb.name.split(' ').map(str::to_owned).collect();
+    // The positional values that must come after `--`.
     let mut dashed = Vec::new();
     // Keep default values with `--merge`, where passing a default differs from omitting the option.
     let is_merge = matches!(given.try_get_one::<bool>("merge"), Ok(Some(true)));
@@ -57,6 +58,8 @@ pub(crate) fn of_matches(verb: &Verb, given: &ArgMatches) -> Vec<String> {
             continue;
         }
         for value in values.iter().map(|value| value.to_string_lossy().into_owned()) {
+            // A value that starts with a dash could be mistaken for an option. We join it to its option with `=`. If it
+            // is positional, it goes after `--`, and so do all later positional values, to keep their order.
             let is_number = argument.is_allow_negative_numbers_set() && value.parse().is_ok_and(f64::is_finite);
             let is_dashed =
                 value.starts_with('-') && value != "-" && !is_number && !argument.is_allow_hyphen_values_set();

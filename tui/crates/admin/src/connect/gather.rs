@@ -77,6 +77,7 @@ impl Answers<'_> {
         }
         let tried = Vec::from_iter(self.all.iter().map(|(member, _)| &*member.api));
         let failures = self.all.iter().filter_map(|(_, answer)| answer.as_ref().err());
+        // Report the most informative failure: a rejection if there is one, and a closed port only as a last resort.
         let obstacles = failures.filter(|why| why.cause != ProblemCause::ClosedPort);
         let why = match obstacles.max_by_key(|why| why.is_refusal()) {
             Some(why) => match why.cause {
@@ -99,6 +100,7 @@ impl Answers<'_> {
         self.all.iter().filter_map(|(_, answer)| answer.as_deref().ok())
     }
 
+    /// Builds a member's entry in the snapshot from its answer.
     fn report(&self, member: &Member, answer: &Result<Arc<Status>, NotConnected>) -> Node {
         let Member { name, id, api, peer } = member.clone();
         let mut node = Node { id: id.map(NodeId), peer, is_stopped: self.is_stopped(member), ..Node::default() };
@@ -130,6 +132,7 @@ impl Answers<'_> {
         Node { name: name.or(own_name).unwrap_or_else(|| api.clone()), api, ..node }
     }
 
+    /// Returns true if the member is a node of the local cluster directory and its process is not running.
     fn is_stopped(&self, member: &Member) -> bool {
         let Some(directory) = &self.target.directory else { return false };
         let local = directory.file.nodes.iter().find(|node| Some(node.id.0) == member.id);
@@ -166,12 +169,14 @@ impl Answers<'_> {
         informed.into_iter().flat_map(|status| &status.known).filter(is_wanted).map(Member::of_address).collect()
     }
 
+    /// Returns the nodes whose port refused the connection.
     fn closed_ports(&self) -> Vec<NodeId> {
         let closed =
             self.all.iter().filter(|(_, answer)| matches!(answer, Err(why) if why.cause == ProblemCause::ClosedPort));
         closed.filter_map(|(member, _)| member.id.map(NodeId)).collect()
     }
 
+    /// Returns true if any node that answered still hears from `node`.
     fn is_heard(&self, node: NodeId) -> bool {
         self.statuses().any(|status| hears(status, node.0))
     }
@@ -180,10 +185,12 @@ impl Answers<'_> {
 /// Queries nodes concurrently. A closed port means that the node has exited, unless its peers still hear from it.
 async fn ask_all<'a>(target: &'a Target, members: &[Member], timeout: Duration) -> Answers<'a> {
     let mut answers = ask_once(target, members, timeout).await;
+    // A node that has only just exited may still be heard. Give its peers time to notice, and ask again.
     if answers.closed_ports().into_iter().any(|node| answers.is_heard(node)) {
         tokio::time::sleep(NOTICE_DELAY).await;
         answers = ask_once(target, members, timeout).await;
     }
+    // Mark the links to the exited nodes as down in the other nodes' statuses.
     let mut ended = answers.closed_ports();
     ended.retain(|node| !answers.is_heard(*node));
     for status in answers.all.iter_mut().filter_map(|(_, answer)| answer.as_mut().ok()) {

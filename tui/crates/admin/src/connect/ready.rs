@@ -119,6 +119,7 @@ fn has_pending_link(snapshot: &Snapshot) -> bool {
     peers.any(|peer| peer.link() == LinkState::Down && members.iter().any(|status| status.node == peer.node))
 }
 
+/// Waits until all local nodes respond and every group has a leader.
 async fn elected(directory: &ClusterDirectory, started: &[(&NodeEntry, Started)]) -> Result<Snapshot, String> {
     let target = Target::of_directory(directory);
     until(directory, started, async || {
@@ -131,6 +132,8 @@ async fn elected(directory: &ClusterDirectory, started: &[(&NodeEntry, Started)]
             return Seen::NotYet(format!("{} did not answer", silent.join(", ")));
         }
         let health = &snapshot.health;
+        // A group is ready once it has a leader and a majority of its voters is present. With several groups, we also
+        // wait until the placement table names the group's preferred leader.
         let is_ready = |group: &Group| {
             let is_followed = group.network.voters.majority(|voter| !group.missing.contains(&voter));
             let awaits_table = health.has_several_groups() && group.wanted_leader.is_none();
@@ -159,6 +162,7 @@ pub async fn one(directory: &ClusterDirectory, node: &NodeEntry, started: &Start
 /// Waits until a node has applied the leader's current commit index, and all of the node's groups work again.
 pub async fn caught_up(directory: &ClusterDirectory, name: &str) -> Result<(), String> {
     let target = Target::of_directory(directory);
+    // Fix the commit indexes to reach when we first see them, so that new writes don't keep moving the goal.
     let (mut committed, mut of_groups) = (None, BTreeMap::new());
     until(directory, &[], async || {
         let snapshot = target.ask().await.snapshot();
@@ -182,6 +186,7 @@ pub async fn caught_up(directory: &ClusterDirectory, name: &str) -> Result<(), S
     .await
 }
 
+/// Returns how long to wait for the nodes: enough for several elections, plus time to read their databases.
 fn timeout(directory: &ClusterDirectory) -> Duration {
     // In slow motion, a single election takes seconds.
     let election = READY_TIMEOUT.max(5 * Duration::from_millis(directory.file.timing.election_max_ms));

@@ -31,6 +31,7 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The default directory of a local cluster.
 pub const DEFAULT_DIR: &str = ".raftdeck";
 
+/// The cluster that a command acts on, and how to reach it.
 #[derive(Clone, Debug)]
 pub struct Target {
     /// The nodes that we know of before contacting any of them.
@@ -56,6 +57,7 @@ pub struct Target {
     pub sessions: SessionPool,
 }
 
+/// What a command may do to the installed cluster, if it uses that cluster only because none was named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fallback {
     /// Refuse changes, since the operator may simply be in the wrong directory.
@@ -110,6 +112,7 @@ pub struct ClusterArgs {
     pub ignores_environment: bool,
 }
 
+/// Where the options or the environment say that the cluster is.
 #[derive(Debug, PartialEq, Eq)]
 enum Found {
     File(PathBuf),
@@ -128,11 +131,13 @@ impl ClusterArgs {
         std::env::var_os("RAFTDECK_TOKEN").is_some() && !self.ignores_environment && !self.names_credentials()
     }
 
+    /// Returns true if the options or the environment provide a certificate or a token.
     fn names_credentials(&self) -> bool {
         let is_in_environment = variable("RAFTDECK_CERT").is_some() || variable("RAFTDECK_TOKEN").is_some();
         self.cert.is_some() || self.token_file.is_some() || (is_in_environment && !self.ignores_environment)
     }
 
+    /// Locates the cluster, in the order of precedence given in the module header.
     fn find(&self, env: &dyn Fn(&str) -> Option<String>) -> Found {
         if let Some(file) = &self.cluster {
             Found::File(file.clone())
@@ -259,6 +264,7 @@ impl Target {
         Ok(tls.folder(&cluster_args.cluster_file("a token")?).join(AUTHORITIES))
     }
 
+    /// Locates the cluster and uses its default credentials, ignoring any certificate or token that the user gave.
     fn without_certificate(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
         match cluster_args.find(&variable) {
             Found::File(path) => {

@@ -38,6 +38,7 @@ impl Stopwatch {
         self.next_poll.is_none()
     }
 
+    /// Takes a reading, and returns the cluster time that has passed since the first reading.
     pub async fn elapsed(&mut self) -> Duration {
         if self.next_poll.is_some_and(|due| due <= Instant::now()) {
             self.poll().await;
@@ -65,6 +66,7 @@ impl Stopwatch {
         }
     }
 
+    /// Fetches the clock setting from the first node that responds.
     async fn poll(&mut self) {
         for member in &self.target.members {
             let answer = one_node::status(&self.target.credentials, &member.api, one_node::STATUS_TIMEOUT).await;

@@ -18,6 +18,7 @@ pub fn flip_jobs(data: &Path, flips_max: usize) -> io::Result<usize> {
         let bytes = fs::read(&path)?;
         let records = bytes.windows(HANDLER.len()).enumerate().rev().filter(|(_, window)| *window == HANDLER);
         for (at, _) in records.take(flips_max) {
+            // Turn the `e` of `echo` into a `d`.
             file.write_all_at(&[HANDLER[1] ^ 1], at as u64 + 1)?;
             flipped += 1;
         }

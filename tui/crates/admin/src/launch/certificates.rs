@@ -76,6 +76,7 @@ impl CertificateAuthority {
             let mut names = (1..).map(|number| directory.join(format!("ca.old-{number}.key")));
             write_private(&names.find(|name| !name.exists()).expect("the numbers do not end"), &old)?;
         }
+        // The new CA goes first in the file, followed by the CAs that were already trusted.
         let others = if path.exists() { fs::read_to_string(&path).map_err(|e| at(&path, &e))? } else { String::new() };
         write_private(&key_path, &pem("PRIVATE KEY", key.serialized_der()))?;
         write_public(&path, &(pem("CERTIFICATE", signed.der()) + &others))?;
@@ -101,6 +102,7 @@ impl CertificateAuthority {
         let key = KeyPair::try_from(&read_key(&path)?);
         let key = key.map_err(|_| at(&path, &format!("expected a key of {KEY_KINDS} in PKCS #8; {convert}")))?;
         let authorities = directory.join(AUTHORITIES);
+        // The file may list several CAs. Find the one that belongs to the key.
         for certificate in read_certificates(&authorities)? {
             let (_, read) = parse_x509_certificate(&certificate).map_err(|e| at(&authorities, &e))?;
             if *read.public_key().subject_public_key.data == *key.public_key_raw() {
@@ -126,6 +128,7 @@ impl CertificateAuthority {
             true => CertificateAuthority::open(directory)?.own,
             false => pem("CERTIFICATE", &read_certificates(&path)?[0]),
         };
+        // Check that every node certificate that is valid now would still be valid if we trusted only this CA.
         let draft = tempfile::NamedTempFile::new_in(directory).map_err(|e| at(directory, &e))?;
         fs::write(&draft, &kept).map_err(|e| at(directory, &e))?;
         let (before, after) = (read_authorities(&path)?, read_authorities(draft.path())?);
@@ -200,6 +203,7 @@ impl CertificateAuthority {
         }
         let replaced = self.directory.join(REPLACED);
         let copy = replaced.join(format!("client.{}.{}.crt", old.name, old.role));
+        // Don't overwrite an archived certificate that lasts even longer.
         if valid_client(&self.directory, &copy).is_some_and(|kept| kept.record.expires_ms > old.expires_ms) {
             return Ok(());
         }
@@ -213,6 +217,7 @@ impl CertificateAuthority {
         self.expires.duration_since(SystemTime::now()).map_err(|_| at(&self.directory.join(AUTHORITIES), &why))
     }
 
+    /// Generates a key, signs a certificate for it, and writes both files.
     fn sign(
         &self,
         files: &Files,
@@ -371,6 +376,7 @@ pub fn hosts_in(certificate: &Path) -> BTreeSet<String> {
     read().unwrap_or_default()
 }
 
+/// Returns the parameters for a certificate with this common name that is valid for `lasts` from now.
 fn params(name: &str, lasts: Duration) -> Result<CertificateParams, String> {
     let moment = |at: SystemTime| {
         let seconds = at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
@@ -412,6 +418,7 @@ fn write_public(path: &Path, text: &str) -> Result<(), String> {
     write(path, text, 0o644)
 }
 
+/// Replaces a file atomically, and gives it these permissions.
 pub(super) fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
     let directory = path.parent().unwrap_or(Path::new("."));
     let written = tempfile::NamedTempFile::new_in(directory).and_then(|mut draft| {

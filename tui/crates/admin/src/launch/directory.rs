@@ -3,7 +3,7 @@
 //! ```text
 //! DIR/cluster.toml     the cluster file, written by `up` or by the operator
 //! DIR/certs/           with TLS, the certificates
-//! DIR/owner            in a temporary cluster, the lock of the process that it ends with
+//! DIR/owner            in a temporary cluster, the lock held by the process that owns the cluster
 //! DIR/n1.id            the storage id of n1; with it, a node notices that its directory was emptied
 //! DIR/n1/              the data directory of node n1, and beside its data:
 //! DIR/n1/node.log        the log
@@ -62,6 +62,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(150);
 /// How long a stopping node gets after its jobs' drain period, before we kill it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long we wait for running jobs before telling the user about the delay.
 const SILENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// How long to wait for a killed process to exit.
@@ -80,6 +81,7 @@ pub struct ClusterDirectory {
     pub credentials: Credentials,
 }
 
+/// A node that has just been started.
 #[derive(Clone, Debug)]
 pub struct Started {
     pub process: Process,
@@ -199,6 +201,7 @@ impl ClusterDirectory {
     pub fn other_home(&self, node: &NodeEntry, pid: u32) -> Option<PathBuf> {
         let own = fs::metadata(self.home(node).join(LOG_DATABASE)).ok()?;
         let (path, open) = system::files_of(pid, |name| name == LOG_DATABASE).pop()?;
+        // Compare the log database that the process has open with ours. A deleted file has no links and doesn't count.
         let is_other = open.is_file() && open.nlink() > 0 && (open.dev(), open.ino()) != (own.dev(), own.ino());
         is_other.then(|| path.with_file_name(""))
     }
@@ -282,6 +285,7 @@ impl ClusterDirectory {
             .collect()
     }
 
+    /// Returns the program, arguments and environment with which to start a node.
     fn launch(&self, node: &NodeEntry) -> Result<Launch, String> {
         let mut arguments = vec!["--cluster".to_owned(), binary::text(&self.dir.join(CLUSTER_FILE))?];
         arguments.extend(["--node".to_owned(), node.name.clone()]);
@@ -306,6 +310,7 @@ impl ClusterDirectory {
         let home = self.home(node);
         fs::create_dir_all(&home).map_err(|e| format!("{}: cannot write {}: {e}", node.name, home.display()))?;
         let tabs = Vec::from_iter(self.file.nodes.iter().filter_map(|other| self.tab(other)));
+        // If the node gets a pane, it goes below the last pane that is open in this terminal.
         let above = tabs.iter().rfind(|tab| tab.terminal == *terminal).map_or("", |tab| &tab.id);
         let remaining = self.file.nodes.len().saturating_sub(tabs.len()).max(1);
         Tab::open(terminal, &home, Column { above, remaining })
@@ -369,6 +374,7 @@ impl ClusterDirectory {
         self.stop_with(nodes, Duration::ZERO)
     }
 
+    /// Stops nodes, giving their running jobs `drain` to finish.
     fn stop_with(&self, nodes: &[&NodeEntry], drain: Duration) -> Vec<Stopped> {
         let running: Vec<Option<Process>> = nodes.iter().map(|node| self.process(node)).collect();
         let mut ask_at = Instant::now() + drain.max(ASK_AGAIN_AFTER);

@@ -52,6 +52,7 @@ const ERASE_ALL: &str = "\x1b[H\x1b[2J\x1b[3J";
 const SAVE_CURSOR: &str = "\x1b7";
 const RESTORE_CURSOR: &str = "\x1b8";
 
+/// What a keeper reports when it starts.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Opened {
     pub(super) keeper: Process,
@@ -126,6 +127,7 @@ fn show_end(name: &str, ending: &str) {
     show(&format!("{title}{SAVE_CURSOR}{drawn}{RESTORE_CURSOR}"));
 }
 
+/// Starts the node, reports its process in the `launched` file, and waits for it to exit.
 async fn run_node(home: &Path, launch: &Launch) -> Result<ExitStatus, String> {
     let spawned = Command::from(launch.command()).env(banner::OWN_TERMINAL_VARIABLE, "1").spawn();
     let launched: Launched = match &spawned {

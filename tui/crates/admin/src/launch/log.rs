@@ -40,6 +40,7 @@ impl Log {
         }
         file.seek(SeekFrom::Start(from))?;
         self.read_bytes = from + file.take(self.max_bytes).read_to_end(&mut self.partial)? as u64;
+        // Return the complete lines, and keep the rest for the next call.
         let end = self.partial.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
         let whole: Vec<u8> = self.partial.drain(..end).collect();
         // After a skip, the first line is incomplete.

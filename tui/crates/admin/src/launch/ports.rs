@@ -15,6 +15,7 @@ const RANGE: std::ops::Range<u16> = 17_000..32_000;
 /// Distance between the API port and the peer port of a node, with `--base-port`.
 const PEER_STEP: u16 = 100;
 
+/// A node's API address and peer address.
 pub type Pair = (SocketAddr, SocketAddr);
 
 fn loopback(port: u16) -> SocketAddr {
@@ -63,6 +64,7 @@ pub struct Extra {
     pub option: &'static str,
     /// The distance between the ports of two nodes.
     pub step: u16,
+    /// Reads this port from a node's entry.
     pub of: fn(&NodeEntry) -> Option<&Address>,
     pub set: fn(&mut NodeEntry, Option<Address>),
 }

@@ -94,6 +94,7 @@ impl Tab {
         self.keeper.signal(keeper::LAUNCH_SIGNAL);
         let deadline = Instant::now() + LAUNCH_TIMEOUT;
         loop {
+            // Check this before reading the reply, so that we don't miss a reply written just before the keeper exited.
             let is_over = !self.keeper.is_alive() || Instant::now() > deadline;
             if let Some(launched) = keeper::read::<Launched>(&reply) {
                 return launched;

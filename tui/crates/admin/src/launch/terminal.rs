@@ -156,6 +156,7 @@ impl Terminal {
         self.is_own_tmux().then(|| format!("tmux -L {} attach", self.address))
     }
 
+    /// Returns the commands for opening a tab or a pane, whichever we use.
     fn opening(&self) -> &'static Opening {
         match (self.shape, &self.kind.pane) {
             (Shape::Pane, Some(pane)) => pane,
@@ -214,6 +215,7 @@ impl Terminal {
     /// Returns the command lines that open and arrange a tab. `is_first` means that there is no session with tabs yet.
     pub(super) fn plan(&self, values: Values<'_>, is_first: bool) -> Result<Vec<Vec<String>>, String> {
         let alternatives = self.usable(self.open_commands(), values)?;
+        // The last alternative starts a new tmux session, which only the first node needs.
         let open = if is_first && self.is_own_tmux() { alternatives.last() } else { alternatives.first() };
         let then = self.usable(self.opening().then.to_vec(), values)?;
         open.into_iter().chain(&then).map(|command| self.words(command, values)).collect()
@@ -252,6 +254,8 @@ impl Terminal {
         let line = shell_line(values.command);
         let caller = self.kind.id_variable.and_then(|variable| std::env::var(variable).ok()).unwrap_or_default();
         let Column { above, remaining } = values.column;
+        // The new pane is split off the pane above. It takes enough height for all the remaining panes, so that the
+        // panes end up equally tall.
         let rows = format!("{}%", 100 * remaining / (remaining + 1));
         let columns = if above.is_empty() { node_columns().to_string() } else { String::new() };
         let placeholders = [
@@ -283,6 +287,7 @@ impl Terminal {
         call.check()
     }
 
+    /// Starts a terminal command without waiting for it.
     fn call(&self, command: &str, values: Values<'_>) -> Result<Call, String> {
         let words = self.words(command, values)?;
         let (program, arguments) = words.split_first().ok_or("the command for the terminal is empty")?;
@@ -361,6 +366,7 @@ fn filled(word: &str, placeholders: &[(&str, &str)]) -> String {
     filled
 }
 
+/// Returns the width of the column of node panes.
 fn node_columns() -> u16 {
     let width = crossterm::terminal::size().map_or(0, |(columns, _)| columns);
     // One column is the border between the panes.

@@ -18,8 +18,9 @@
 //!
 //! We skip a command if any of its words ends up empty, since an empty id would refer to the user's current tab.
 //!
-//! We recognize our tabs by the processes in them, so we never close one of the user's tabs, even after a reboot.
+//! We recognise our tabs by the processes in them, so we never close one of the user's tabs, even after a reboot.
 
+/// A terminal program, and the commands that control it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Kind {
     /// The value of `--terminal`.
@@ -67,6 +68,7 @@ pub enum Address {
     Template,
 }
 
+/// The commands that open a tab or a pane.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Opening {
     /// Alternative commands. The next one is tried if a command fails.
