@@ -51,6 +51,7 @@ pub(super) async fn report_presented(context: Arc<GroupContext>, tls: Arc<Tls>, 
     }
 }
 
+/// Reports one batch of pending certificates to the leader, skipping those already in the log, then forgets the batch.
 async fn report_batch(context: &GroupContext, tls: &Tls, client: &Client) -> Result<(), ClientError> {
     let mut batch = tls.presented.pending();
     batch.truncate(RECORDED_AT_ONCE_MAX);
@@ -145,6 +146,7 @@ fn from_wire(message: &wire::ClientCertificate) -> Result<Certificate, Status> {
             "the name of a certificate has {length} characters, the limit is {COMMON_NAME_CHARS_MAX}"
         )));
     }
+    // A certificate without a role belongs to an etcd client.
     let kind = if message.role.is_empty() {
         CertificateKind::Etcd
     } else {

@@ -61,6 +61,7 @@ impl Configuration for ConfigService {
         let mut settings = read_settings(context, request.get_ref()).map_err(Status::invalid_argument)?;
         call::until_readable(context, 0).await?;
         let before = context.config.borrow().settings();
+        // If the new settings do not say whether retention is per group or cluster-wide, keep the current scope.
         settings.jobs.keep_finished_per.get_or_insert(before.retention_scope());
         let arguments =
             Vec::from_iter(before.differences(&settings).iter().map(|one| format!("{}={}", one.setting, one.file)));
@@ -94,6 +95,7 @@ fn read_settings(context: &NodeContext, request: &wire::ApplyConfigRequest) -> R
     ClusterSettings::parse(settings)
 }
 
+/// Returns a member's addresses with the requested changes applied, after validating them.
 fn changed_member(context: &NodeContext, request: wire::SetAddressesRequest) -> Result<MemberAddress, String> {
     let wire::SetAddressesRequest { node, peer, api, etcd, http } = request;
     let members = context.book.members();

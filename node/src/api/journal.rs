@@ -16,6 +16,7 @@ impl Journal for JournalService {
         let context = &self.0;
         let request = request.into_inner();
         let boot_id = context.observer.boot_id();
+        // A position from before this node's last restart is meaningless, so start from the beginning.
         let after = if request.boot_id == boot_id { request.after } else { 0 };
         let page = context.journal.page(after, boot_id);
         Ok(Response::new(JournalPage { cluster_id: context.cluster.cluster_id.clone(), node: context.node.0, ..page }))

@@ -21,6 +21,7 @@ const PAGE_BYTES_MAX: usize = 2 << 20;
 const PAGE_ENTRIES_MAX: usize = 10_000;
 const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Returns a page of our log entries after `after`, with the index and term of the entry that precedes them.
 pub(super) fn page(raft: &Raft, after: Index) -> ReadTailReply {
     let log = raft.log();
     let prev = after.clamp(log.start().index, log.last().0);
@@ -51,6 +52,7 @@ pub(super) async fn fetch(context: &NodeContext, group: GroupId, node: Option<u6
             Err(status) => return Err(failed(status.message())),
         };
         let prev = LogStart { index: Index(page.prev_index), term: Term(page.prev_term), ..LogStart::default() };
+        // Each page must continue the previous one. If it does not, the node's log has changed while we were reading.
         match tail.entries.last() {
             None => tail.start = prev,
             Some(last) if (last.index, last.term) == (prev.index, prev.term) => {}

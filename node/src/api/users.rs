@@ -93,6 +93,7 @@ impl Access for AccessService {
         let request = request.into_inner().request.unwrap_or_default();
         let op = operation(&caller, &request, &mut wire::ChangeUserReply::default()).map_err(as_final)?;
         call::until_readable(&self.context, 0).await?;
+        // Try the change on a copy of the users, as if it were the next log entry.
         let at = At { index: self.context.handle.replica_state().borrow().applied + 1, now_ms: wall_ms() };
         let mut copy = self.context.handle.users().clone();
         copy.apply(&op, at).map_err(|refusal| as_final(refused(&refusal)))?;
@@ -172,6 +173,7 @@ fn change(request: &wire::ChangeUserRequest, reply: &mut wire::ChangeUserReply) 
     })
 }
 
+/// Validates and converts a user's grant: its roles, and the queues and key prefixes that it is restricted to.
 fn grant(asked: &wire::Grant) -> Result<Grant, String> {
     let wire::Grant { queues, key_prefixes, .. } = asked;
     for (what, count, limit) in [

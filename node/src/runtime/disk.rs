@@ -28,6 +28,7 @@ pub struct Disk {
     pub latencies: Arc<Latencies>,
 }
 
+/// A disk task in flight.
 pub(super) type Running = BoxFuture<'static, Result<Done, StorageError>>;
 
 impl Disk {
@@ -47,6 +48,7 @@ impl Disk {
             if matches!(done, StateDone::Written { changes: Some(_), .. }) {
                 self.latencies.state_write.record([began.elapsed()], None);
             }
+            // These tasks change how much disk space we use, so measure the free space again.
             if matches!(done, StateDone::Written { .. } | StateDone::Installed | StateDone::Ended) {
                 self.free_space.measure();
             }

@@ -170,6 +170,7 @@ impl Driver {
         }
     }
 
+    /// Passes the elapsed ticks to the scheduler.
     fn take_ticks(&mut self, ticks: &mut Ticks) {
         let passed = ticks.take();
         // No ticks pass while the cluster clock is paused, but a fault can still force the election timer to expire.
@@ -179,6 +180,7 @@ impl Driver {
         let mut passed = passed.unwrap_or_default();
         if self.disk.group == GroupId::FIRST {
             if self.faults.expires_election_timeout() {
+                // The fault adds enough ticks to use up what is left of the election timeout.
                 let left = self.scheduler.replica().raft().election_clock().map_or(0, |(left, _)| left);
                 passed.count = passed.count.max(1) + left.saturating_sub(1);
             }
@@ -197,6 +199,7 @@ impl Driver {
         }
     }
 
+    /// Passes a message from the transport to the scheduler.
     fn hear(&mut self, message: FromPeer) {
         let scheduler = &mut self.scheduler;
         match message {
@@ -224,6 +227,7 @@ impl Driver {
         }
     }
 
+    /// Queues a request with the scheduler under a new ticket, or runs a query right away.
     fn take(&mut self, request: FromCaller) {
         match request {
             FromCaller::Request(request, caller) => {
@@ -252,6 +256,7 @@ impl Driver {
         self.scheduler.set_config(config.clone());
     }
 
+    /// Runs the scheduler once and acts on its output: starts disk tasks, sends messages, and answers callers.
     fn run_scheduler(&mut self) {
         self.follow_config();
         let now_ms = self.now_ms();
@@ -268,6 +273,7 @@ impl Driver {
             let running = if matches!(task, Task::Log(_)) { &self.log_task } else { &self.other_tasks };
             running.push(self.disk.perform(task));
         }
+        // Freeing a large structure is slow, so do it on another thread.
         if let Some(garbage) = garbage {
             spawn_blocking(|| drop(garbage));
         }
@@ -280,6 +286,7 @@ impl Driver {
                 caller.answer(response);
             }
         }
+        // The replica has been replaced, so the outcome of every outstanding request is unknown.
         if is_renewed {
             self.callers.drain().for_each(|(_, caller)| caller.answer(Err(Refused::Unknown)));
         }

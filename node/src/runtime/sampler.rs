@@ -59,6 +59,7 @@ fn group_figures(replica: &Replica, busiest: &mut BusiestQueues) -> Option<Group
     })
 }
 
+/// Keeps only the `SAMPLED_QUEUES_MAX` queues with the most available jobs, across all groups.
 fn keep_deepest_queues(groups: &mut [GroupFigures]) {
     let mut queues = Vec::new();
     for (place, group) in groups.iter_mut().enumerate() {

@@ -58,6 +58,7 @@ impl StateThread {
     ) -> Result<T, StorageError> {
         let ((answer, answered), own) = (oneshot::channel(), self.clone());
         self.reads.lock().expect("no holder panics").push_back(Box::new(move |conn| drop(answer.send(read(conn)))));
+        // Schedule a call that serves the queue. If a copy is running, it may serve our read before that call runs.
         let turn = self.call(move |conn| {
             own.serve_reads(conn);
             Ok(())

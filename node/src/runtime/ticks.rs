@@ -22,6 +22,7 @@ pub(crate) struct Ticks {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
+/// The ticks that have elapsed since they were last taken.
 pub(super) struct Passed {
     pub(super) count: u64,
     /// The process was suspended or starved of CPU for at least an election timeout.
@@ -60,6 +61,7 @@ impl Ticks {
         let last = std::mem::replace(&mut self.last, now);
         // In slow motion, also count slightly late ticks, or timers would lag behind messages on a busy machine.
         let tolerated = if cluster_time::is_controlled() { self.election_ms / 3 / self.tick_ms } else { 0 };
+        // Count up to the tick that the timer was set for, but always allow at least one tick.
         let count = now.min(self.next.max(last + 1) + tolerated) - last;
         let discarded_ms = (now - last - count) * self.tick_ms;
         (count > 0).then_some(Passed { count, has_slept: discarded_ms + self.tick_ms >= self.election_ms })

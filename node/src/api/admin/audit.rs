@@ -1,4 +1,6 @@
 //! Searches this node's copy of the audit log, both the replicated entries and the node-local files.
+//!
+//! The audit log is split into *trails* by kind of request, and we search each trail separately.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -84,7 +86,9 @@ fn check(SearchAuditRequest { limit, outcome, before, .. }: &SearchAuditRequest)
 }
 
 impl Search {
+    /// Adds the entries of one trail in one group, newest first, until they are too old for the page.
     async fn read_replica(&mut self, handle: &Handle, group: u64, trail: Trail) -> Result<(), Status> {
+        // `source` is part of each entry's ID. It names the group and the trail, such as `g1a`.
         let source = format!("g{group}{}", char::from(b'a' + trail as u8));
         let mut before = u64::MAX;
         loop {
@@ -118,7 +122,8 @@ impl Search {
     }
 }
 
-/// Returns a batch of entries before a position. Checks memory first: anything evicted is already in the database.
+/// Returns a batch of entries before a position, newest first. We check memory before the database, so that we cannot
+/// miss an entry: anything evicted from memory is already in the database.
 async fn entries_before(handle: &Handle, trail: Trail, before: u64) -> Result<Vec<(u64, Entry)>, Status> {
     let in_memory = handle.query(move |replica, _| {
         let log = &replica.machine().service().audit;

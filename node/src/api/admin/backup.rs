@@ -61,6 +61,7 @@ impl Backups {
         Backups { context, state_db, turn: Arc::new(Semaphore::new(1)) }
     }
 
+    /// Starts a backup, and returns the stream of its parts: a header, followed by the database in chunks.
     pub(super) fn begin(&self, request: BackupRequest) -> Result<Parts, Status> {
         let turn = Arc::clone(&self.turn).try_acquire_owned();
         let turn = turn.map_err(|_| Status::resource_exhausted("another backup of this node is under way"))?;
@@ -91,6 +92,7 @@ impl Backup {
 
     async fn make_and_send(&self, request: BackupRequest) -> Result<(), Status> {
         let BackupRequest { min_index, with_log, without_corrupt_jobs, log_node } = request;
+        // Wait until the state database has reached `min_index`. A backup with the log gets there by applying its tail.
         let mut replica_state = self.context.handle.replica_state();
         let caught_up = async {
             replica_state.wait_for(|replica_state| with_log || replica_state.persisted >= min_index).await.is_ok()
@@ -144,6 +146,7 @@ impl Backup {
         self.send_database(sealed).await
     }
 
+    /// Returns a consistent, read-only image of the state database.
     async fn freeze(&self) -> Result<Arc<Sealed>, Status> {
         match self.context.handle.freeze().await {
             Ok(sealed) => Ok(sealed),
@@ -160,6 +163,7 @@ impl Backup {
         }
     }
 
+    /// Fails if the disk has no room for a copy of the state database.
     async fn check_room(&self) -> Result<(), Status> {
         let size = |files: &dyn Files| files.size(STATE).map_err(|source| StorageError::Io { file: STATE, source });
         let bytes = self.on_disk(size).await?.unwrap_or_default();

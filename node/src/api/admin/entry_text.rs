@@ -19,6 +19,8 @@ pub(super) enum Shown {
     All,
 }
 
+/// Returns how much of an entry to show, as decided by its most restricted call. `may_see` says whether the reader may
+/// see a key-value operation.
 pub(super) fn shown(kind: &EntryKind, may_see: impl Fn(&raftdeck_keys::Op) -> bool) -> Shown {
     let EntryKind::Command(bytes) = kind else { return Shown::All };
     let calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
@@ -31,6 +33,7 @@ pub(super) fn shown(kind: &EntryKind, may_see: impl Fn(&raftdeck_keys::Op) -> bo
     of_calls.min().unwrap_or(Shown::All)
 }
 
+/// Returns a one-line description of an entry.
 pub(super) fn summary(kind: &EntryKind) -> String {
     let bytes = match kind {
         EntryKind::Noop => return "a leader's first entry".into(),
@@ -44,6 +47,7 @@ pub(super) fn summary(kind: &EntryKind) -> String {
         Err(error) => error.to_string(),
         Ok(Command { calls, .. }) if calls.is_empty() => "no calls".into(),
         Ok(Command { calls, .. }) => {
+            // Leave out the calls that the leader has added by itself, unless such a call is the entry's first.
             let mut calls = calls.iter().enumerate().filter(|(at, call)| *at == 0 || !call.op.is_added_by_leader());
             let named = Vec::from_iter(calls.by_ref().take(NAMED_MAX).map(|(_, call)| call.op.to_string())).join("; ");
             match calls.count() {
@@ -75,6 +79,7 @@ pub(super) fn details(kind: &EntryKind) -> Vec<String> {
     shown
 }
 
+/// Returns an indented line for each job in an operation.
 fn jobs(op: &Op) -> Vec<String> {
     use raftdeck_jobs::Op::{Ack, Fail, Heartbeat};
     let new = |NewJob { handler, queue, priority, payload, .. }: &NewJob| {

@@ -62,6 +62,7 @@ fn addition(context: &GroupContext, request: wire::AddMemberRequest) -> Result<C
     }
     let member = wire::MemberAddress { node, name, peer, api, etcd, http, moved: false };
     check_addresses(&member, &members).map_err(Status::invalid_argument)?;
+    // A removed node stays in the placement table until it has been replaced. Until then, its ID cannot be reused.
     let is_placed = context.table.borrow().as_ref().is_some_and(|table| table.nodes().contains_key(&NodeId(node)));
     if leads && is_placed && context.book.members().iter().all(|known| known.node != node) {
         return Err(Status::invalid_argument(format!(
@@ -157,6 +158,7 @@ async fn change(context: &GroupContext, control: Control) -> Result<wire::Change
     Ok(wire::ChangeReply { index: index.0 })
 }
 
+/// Submits a membership change. If the leader is removing itself, first checks that a successor can be elected.
 async fn ask_replica(context: &GroupContext, control: Control) -> Result<Index, RequestError> {
     if matches!(&control, Control::GuardedChange(change, _) if change.removed_node() == Some(context.node)) {
         Box::pin(succession::check(context)).await?;

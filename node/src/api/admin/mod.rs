@@ -76,6 +76,7 @@ impl Admin for AdminService {
     async fn status(&self, request: Request<wire::StatusRequest>) -> Result<Response<wire::NodeStatus>, Status> {
         let mut status = self.context.status().await.map_err(|e| stopping(&e))?;
         let principal = Caller::of(&request).principal;
+        // If the caller asks for the queues after a given name, replace the status's queues with that page.
         if let Some(after) = request.into_inner().queues_after {
             let only = principal.queues().cloned();
             let query = self.context.handle.query(move |replica, _| {
@@ -124,6 +125,7 @@ impl Admin for AdminService {
         let rows = entries
             .into_iter()
             .map(|entry| {
+                // Hide whatever the caller may not see. Details are only included when a single entry is requested.
                 let shown = shown(&entry.kind, |op| self.keys.shows(&caller, |rights| rights.may_see(op)));
                 let is_secret = shown == Shown::Nothing;
                 let summary = if is_secret { "operations on keys or their users".into() } else { summary(&entry.kind) };
@@ -221,6 +223,7 @@ impl Admin for AdminService {
         Ok(Response::new(wire::RecordBackupReply {}))
     }
 
+    /// Ends the group's hold, if it is held. With `trial`, only reports whether it is.
     async fn end_hold(&self, request: Request<wire::EndHoldRequest>) -> Result<Response<wire::EndHoldReply>, Status> {
         call::until_readable(&self.context, 0).await?;
         let is_held = self.context.handle.query(|replica, _| replica.machine().service().placement.is_held());

@@ -181,6 +181,7 @@ impl Reader {
     /// `position` is the number of earlier readers, and is used to stagger readers that connect at the same time.
     async fn run(mut self, position: u32, caller: wire::Origin) {
         let mut newest = self.context.observer.newest();
+        // `next` is the sequence number of the next observation to send. Sequence numbers restart with each boot.
         let same_boot = self.request.boot_id == self.context.observer.boot_id();
         let mut next = match self.request.from_seq {
             Some(seq) if same_boot => seq.clamp(1, *newest.borrow() + 1),
@@ -188,12 +189,14 @@ impl Reader {
             Some(_) => 1,
             None => *newest.borrow_and_update() + 1,
         };
+        // The replica states that the last status sent was based on.
         let mut pulses = Vec::new();
         // Send past observations right away, since an idle node may not produce another for a long time.
         let snapshot = |status| Event::Snapshot(wire::NodeStatus { caller: Some(caller), ..status });
         if !self.send_status(snapshot, next, &mut pulses).await || !self.send_observations(&mut next).await {
             return;
         }
+        // Offset this reader's timers by its position, so that the readers do not all wake up at once.
         let begun = Instant::now();
         let mut clock = interval_at(begun + STATUS_EVERY * position / OBSERVERS_MAX as u32, STATUS_EVERY);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -255,6 +258,8 @@ impl Reader {
         self.send(Event::Dropped(surplus)).await
     }
 
+    /// Sends all observations from `next` on that the reader wants, and advances `next`. Returns false if the reader
+    /// has gone.
     async fn send_observations(&mut self, next: &mut u64) -> bool {
         loop {
             let Page { dropped, observations } = self.context.observer.page(*next, PAGE_MAX);

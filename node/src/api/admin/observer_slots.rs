@@ -1,7 +1,8 @@
 //! Limits the number of observers on a node, and shares the slots fairly.
 //!
-//! A single client may use all slots while nobody else needs one. When they run out, a new observer evicts one from the
-//! host that holds the most. Failing that, it evicts one from the connection on its own host that holds the most.
+//! A single client may use all slots while nobody else needs one. When they run out, a new observer evicts an observer
+//! of the host that holds the most slots. If no host holds too many, it evicts an observer of the connection on its own
+//! host that holds the most.
 
 use std::{
     collections::BTreeMap,
@@ -65,6 +66,7 @@ impl Slots {
 
 /// Picks a slot to evict: the newest slot of the largest holder, provided that it has at least two more than `asking`.
 fn surplus<H: Ord>(slots: impl Iterator<Item = (u64, H)>, asking: &H) -> Option<u64> {
+    // For each holder: its number of slots, and its newest slot.
     let mut held: BTreeMap<H, (usize, u64)> = BTreeMap::new();
     for (number, holder) in slots {
         let (count, newest) = held.entry(holder).or_default();

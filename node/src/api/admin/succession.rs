@@ -13,9 +13,11 @@ use tokio::time::timeout;
 
 use crate::{context::GroupContext, handle::RequestError};
 
-/// This timeout plus the roll call that follows must stay below the client's timeout for one attempt.
+/// How long to wait for each voter's status. Together with the quorum check that follows, this must stay below the
+/// client's timeout for one attempt.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Fails if none of the remaining voters can reach a majority of them, going by the links in their statuses.
 pub(super) async fn check(context: &GroupContext) -> Result<(), RequestError> {
     let read = |replica: &Replica| (replica.raft().role(), replica.raft().membership().voters.clone());
     let (role, mut voters) = context.handle.query(move |replica, _| read(replica)).await?;

@@ -2,6 +2,9 @@
 //!
 //! Invariant: a request is recorded before its effect or atomically with it, so the entry survives even if the caller
 //! or this process dies.
+//!
+//! An entry is normally replicated as a *note* attached to its operation. Otherwise it is written to a local file, once
+//! before the request runs and again with the outcome.
 
 use std::time::Duration;
 
@@ -66,6 +69,7 @@ impl Record {
         self.is_replicated
     }
 
+    /// Returns the entry in the form in which it is replicated.
     pub(crate) fn note(&self, context: &GroupContext) -> Note {
         // The time and ID are assigned by the Raft log.
         let asked = OperatorRequest { id: String::new(), ..self.asked.clone() };
@@ -118,6 +122,7 @@ impl Record {
         reply
     }
 
+    /// Returns whether the request should be recorded even if it is refused.
     fn records_refusal(&self, context: &NodeContext) -> bool {
         match self.asked.request {
             // A mistyped name or ID might be a secret pasted in the wrong place.
@@ -128,6 +133,7 @@ impl Record {
         }
     }
 
+    /// Writes the entry to the local file. An outcome of `None` withdraws the entry written earlier.
     fn write(&self, context: &GroupContext, outcome: Option<Outcome>) {
         let mut asked = self.asked.clone();
         match outcome {
@@ -163,6 +169,7 @@ fn deletes_keys(asked: &OperatorRequest) -> bool {
     matches!(&asked.request, Some(Request::Etcd(call)) if call.method == "DeleteRange")
 }
 
+/// Chooses the trail (section of the audit log) for a request, by the kind of request and by who made it.
 fn trail(asked: &OperatorRequest, caller: &Caller) -> Trail {
     use Request::{CancelJob, ChangeJob, ChangeUser, DeleteJobs, Etcd, Event, RetryJob, SetSchedule};
     let principal = &caller.principal;

@@ -93,6 +93,7 @@ fn status(context: &GroupContext, error: &RequestError) -> Status {
     }
 }
 
+/// Returns a redirect. Its headers give the API addresses of all members, and of the leader if it is known.
 fn not_leader(book: &AddressBook, here: NodeId, leader: Option<NodeId>) -> Status {
     let mut header = MetadataMap::new();
     let members: Vec<String> = book.members().into_iter().map(|member| member.api).collect();

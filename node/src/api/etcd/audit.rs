@@ -46,6 +46,7 @@ impl Store {
         Some(self.record(caller, method, arguments, keys))
     }
 
+    /// Creates the audit entry for an action that deletes ranges. Returns `None` if it deletes at most single keys.
     fn record_of_deletion(&self, caller: &Caller, action: &Action) -> Option<Record> {
         let mut spans = Vec::new();
         add_deleted_ranges(action, &mut spans);
@@ -57,6 +58,7 @@ impl Store {
             keys.push(format!("more_ranges={}", spans.len() - RANGES_MAX));
         }
         let record = self.record(caller, "DeleteRange", Vec::new(), keys);
+        // Deleting every key counts as an administrative call, unless the caller is restricted to part of the store.
         let deletes_all = spans.contains(&&Span::prefix("")) && !caller.principal.is_limited();
         Some(if deletes_all { record.into_administration() } else { record })
     }
@@ -73,6 +75,7 @@ fn add_deleted_ranges<'a>(action: &'a Action, spans: &mut Vec<&'a Span>) {
     }
 }
 
+/// Formats a key range for the audit log.
 fn range(span: &Span) -> String {
     let name = |key: &Bytes| key[..key.len().min(KEY_BYTES_MAX)].escape_ascii().to_string();
     match span.single() {

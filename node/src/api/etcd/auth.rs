@@ -19,7 +19,8 @@ impl Store {
         Ok(Response::new(pb::AuthResponse { header: self.header(reply?.revision) }))
     }
 
-    /// Returns the current users and roles. The sender must be root, or `is_own` must return true for it.
+    /// Returns the current users and roles. The sender must be root, unless it is asking about its own user or role.
+    /// `is_own` decides that from the sender's name.
     async fn read<T>(&self, request: &Request<T>, is_own: impl FnOnce(&Auth, &str) -> bool) -> Result<Auth, Status> {
         self.catch_up().await?;
         let store = self.enter(request).await?;
@@ -50,6 +51,7 @@ impl auth_server::Auth for Store {
         let caller = Caller::of(&request);
         let pb::AuthPasswordRequest { name, password } = request.into_inner();
         self.catch_up().await?;
+        // If group 1's authentication guards this group, the user logs in against group 1's users.
         let group = self.guarding_group().unwrap_or(self.handle());
         if !group.key_auth().is_enabled {
             return Err(refused(Refusal::AuthNotEnabled));
@@ -146,6 +148,7 @@ impl auth_server::Auth for Store {
             Type::Readwrite => Access::ReadWrite,
         };
         let span = Span { key: permission.key, end: permission.range_end };
+        // A range that does not contain its own first key is empty, and thus invalid.
         if span.key.is_empty() || !span.contains(&span.key) {
             self.enter_as_root(&request).await?;
             return Err(refused(Refusal::RootIsNeeded)); // etcd returns the same error for an invalid range.

@@ -38,6 +38,7 @@ struct AllBulky;
 
 type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
 
+/// A response body that is polled on a blocking thread whenever a large message is waiting in it.
 struct Elsewhere {
     /// `None` if the whole body is large.
     bulky: Option<Bulky>,
@@ -59,6 +60,7 @@ pub(super) fn respond<T>(weight: usize, message: T) -> tonic::Response<T> {
     response
 }
 
+/// If a handler has marked the response, wraps its body so that large messages are encoded on a blocking thread.
 pub(super) fn offload(mut response: Response) -> Response {
     let bulky = response.extensions_mut().remove::<Bulky>();
     if bulky.is_none() && response.extensions().get::<AllBulky>().is_none() {
@@ -72,6 +74,7 @@ impl HttpBody for Elsewhere {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Polled {
+        // If a large message is waiting, move the body to a blocking thread and poll it once there.
         if self.polling.is_none() && self.bulky.as_ref().is_none_or(Bulky::is_waiting) {
             let mut body = std::mem::take(&mut self.body);
             self.polling = Some(spawn_blocking(move || {
@@ -79,6 +82,8 @@ impl HttpBody for Elsewhere {
                 (body, polled)
             }));
         }
+        // Take the body back. If it had no frame ready, we poll it again below, because the other thread polled it with
+        // a dummy waker that would never wake us.
         if let Some(polling) = &mut self.polling {
             let joined = ready!(Pin::new(polling).poll(context));
             self.polling = None;
@@ -97,6 +102,7 @@ impl Bulky {
         Marker(Arc::downgrade(&self.0))
     }
 
+    /// Returns whether a large message is waiting in the body.
     fn is_waiting(&self) -> bool {
         Arc::strong_count(&self.0) > 1
     }

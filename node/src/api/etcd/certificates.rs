@@ -20,6 +20,7 @@ use webpki::RawPublicKeyEntity;
 use x509_parser::{certificate::X509Certificate, parse_x509_certificate, time::ASN1Time, x509::X509Version};
 
 #[derive(Debug)]
+/// A set of trusted CAs, with rustls's verifier for them.
 struct CertificateAuthorities {
     verifier: Arc<dyn ClientCertVerifier>,
     certificates: Vec<CertificateDer<'static>>,
@@ -41,6 +42,7 @@ fn key_of<'a>(certificate: &X509Certificate<'a>) -> SubjectPublicKeyInfoDer<'a> 
     certificate.tbs_certificate.subject_pki.raw.into()
 }
 
+/// Returns whether `signature` is a valid signature of `message` by the key of `signer`, under any of `algorithms`.
 fn has_signed(
     signer: &X509Certificate<'_>,
     algorithms: &[&dyn SignatureVerificationAlgorithm],
@@ -71,6 +73,7 @@ impl CertificateAuthorities {
         })
     }
 
+    /// Verifies the certificate that a client has shown. `chain` holds its intermediate certificates.
     fn verify(
         &self,
         shown: &CertificateDer<'_>,
@@ -81,6 +84,7 @@ impl CertificateAuthorities {
         if parsed.version() != X509Version::V1 {
             return self.verifier.verify_client_cert(shown, chain, now);
         }
+        // rustls rejects version 1, so we check the issuer's signature and the validity period ourselves.
         let (signed, signature, algorithms) = (
             parsed.tbs_certificate.as_ref(),
             &parsed.signature_value.data,
@@ -96,6 +100,7 @@ impl CertificateAuthorities {
         if is_valid { Ok(ClientCertVerified::assertion()) } else { Err(CertificateError::Expired.into()) }
     }
 
+    /// Returns whether these CAs issued a chain, which starts with the client's own certificate.
     fn have_issued(&self, chain: &[CertificateDer<'_>]) -> bool {
         chain.split_first().is_some_and(|(shown, rest)| self.verify(shown, rest, UnixTime::now()).is_ok())
     }
@@ -157,6 +162,7 @@ impl ClientCertVerifier for ClientCertificates {
         shown: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        // Verify with the certificate's raw public key, so that version 1 certificates work too.
         let of_scheme = self
             .algorithms
             .mapping

@@ -44,6 +44,7 @@ impl Store {
     async fn hash(&self, revision: i64) -> Result<(i64, u32, i64), Status> {
         loop {
             let (now, compacted) = self.query(|keys| (keys.revision(), keys.compacted())).await?;
+            // Revision 0 means the current revision. etcd's hash has 32 bits, so we return the upper half of ours.
             let as_of = if revision == 0 { now } else { revision };
             match reader::hash(self.handle(), as_of).await? {
                 Err(Refusal::Compacted) if revision == 0 => {} // A compaction happened mid-scan, so retry.
@@ -94,6 +95,8 @@ impl Cluster for Store {
 impl Maintenance for Store {
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
         let (store, caller, request) = (self.enter(&request).await?, Caller::of(&request), request.into_inner());
+        // `kind` is `None` if the request names no alarm type. Listing then returns all alarms, and changing does
+        // nothing.
         let kind =
             [AlarmKind::NoSpace, AlarmKind::Corrupt].into_iter().find(|kind| alarm_type(*kind) == request.alarm());
         let alarms = match (request.action(), kind) {
@@ -146,6 +149,7 @@ impl Maintenance for Store {
         &self,
         request: Request<pb::DefragmentRequest>,
     ) -> Result<Response<pb::DefragmentResponse>, Status> {
+        // We only check the caller's rights, and otherwise do nothing.
         self.enter_as_root(&request).await?;
         Ok(Response::new(pb::DefragmentResponse { header: None })) // etcd sends no header either.
     }

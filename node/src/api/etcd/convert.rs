@@ -119,7 +119,8 @@ pub(crate) fn response(done: Done, header: pb::ResponseHeader) -> Response {
     part(done, Some(header), &mut [before, header.revision])
 }
 
-/// `revisions` holds the revision to report for this part, and the revision to switch to at the first write.
+/// Converts the result of an action, which may be nested in a transaction. Actions before a transaction's first write
+/// report the old revision, and all others report the new one. `revisions` is `[revision to report now, new revision]`.
 fn part(done: Done, header: Option<pb::ResponseHeader>, revisions: &mut [i64; 2]) -> Response {
     if !matches!(done, Done::Txn { .. }) && done.has_changed() {
         revisions[0] = revisions[1];

@@ -28,12 +28,14 @@ impl Drop for Handled {
     }
 }
 
+/// Wraps the routes in middleware that records each call's method, status code and duration.
 pub(super) fn layer(routes: Routes, context: Arc<GroupContext>) -> Routes {
     let count = move |request: Request, next: Next| {
         let (context, path, began) = (Arc::clone(&context), request.uri().path().to_owned(), Instant::now());
         async move {
             // Offload here, because a separate layer would clone the service once more per call.
             let response = bulky::offload(next.run(request).await);
+            // A call that fails at once has its status in the headers. Otherwise, the status follows in the trailers.
             let refused = Status::from_header_map(response.headers());
             let (code, response) = match refused.as_ref().and_then(as_in_go) {
                 Some(status) => (Some(status.code()), status.into_http()),
@@ -44,6 +46,7 @@ pub(super) fn layer(routes: Routes, context: Arc<GroupContext>) -> Routes {
                 return response;
             }
             context.observer.counts.calls.began(&path);
+            // A stream stays open after its headers. It counts as cancelled unless its trailers give another code.
             let is_open = code.is_none() && calls::kind(&path) != calls::UNARY;
             let mut handled = Handled {
                 context,

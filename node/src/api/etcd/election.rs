@@ -14,6 +14,7 @@ use super::{
     store::Store,
 };
 
+/// Unwraps a request's leader key, which is required.
 fn key_of(leader: Option<pb::LeaderKey>) -> Result<pb::LeaderKey, Status> {
     leader.ok_or_else(|| Status::unknown("\"leader\" field must be provided"))
 }
@@ -33,6 +34,7 @@ impl Election for Store {
         let pb::ProclaimRequest { leader, value } = request.into_inner();
         let pb::LeaderKey { key, rev, lease, .. } = key_of(leader)?;
         let put = Put { key: key.clone(), value, lease: LeaseId(lease), ..Put::default() };
+        // Only update the value if the caller's key still exists, which means that it has not lost its place.
         let txn = Txn { compares: vec![is_same(&key, rev)], success: vec![Action::Put(put)], failure: Vec::new() };
         match store.transact(txn).await? {
             (revision, true) => Ok(Response::new(pb::ProclaimResponse { header: store.header(revision) })),
@@ -68,6 +70,7 @@ impl Election for Store {
                         (None, found) => found?,
                     };
                     seen = revision;
+                    // Changes to other candidates' keys wake us too, so only respond if the leader's key has changed.
                     if let Some(leader) = leader.filter(|leader| leader.modified != sent) {
                         let sent = leader.modified;
                         let response =

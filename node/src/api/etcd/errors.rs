@@ -36,6 +36,7 @@ pub(crate) fn too_many() -> Status {
     Status::resource_exhausted("etcdserver: too many requests")
 }
 
+/// Converts the store's refusal to a status with the code that etcd uses for it.
 pub(crate) fn refused(refusal: Refusal) -> Status {
     use Refusal::*;
     let code = match refusal {

@@ -20,8 +20,9 @@ const CHANGES_MAX: usize = 1_000;
 /// Maximum number of watches on this node.
 const WATCHES_MAX: usize = 1_000_000;
 
-/// After waking many watches, the feed pauses for 1 ms per this many, a few times as long as their responses take. This
-/// batches the next changes, and keeps a key's watchers from slowing down its writers.
+/// After waking many watches, the feed pauses for 1 ms per `WATCHES_PER_MS` watches woken. That is a few times as long
+/// as sending their responses takes. The pause batches the next changes, and keeps a key's watchers from slowing down
+/// its writers.
 const WATCHES_PER_MS: u64 = 16;
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
@@ -71,13 +72,15 @@ impl Feed {
         (watches.spans().take(maximum).cloned().collect(), watches.spans().len())
     }
 
-    /// See [`Watches::advance`]. Also returns how long to pause before the next call.
+    /// Passes new changes to the watches (see [`Watches::advance`]). Returns the first revision that the feed has not
+    /// read yet, and how long to pause before the next call.
     pub(super) fn advance(&self, keys: &Keys) -> (i64, Duration) {
         let (mut watches, mut woken) = (self.lock(), 0);
         let unread = watches.advance(keys, CHANGES_MAX, |wake| {
             woken += 1;
             wake.notify_one();
         });
+        // Do not pause while there are watches and unread changes.
         let pause = match watches.spans().len() {
             0 => UNWATCHED_PAUSE,
             _ if unread <= keys.revision() => Duration::ZERO,

@@ -20,6 +20,7 @@ pub(crate) async fn serve_forwarded(
     request: &wire::KeysRequest,
     session: Option<SessionCall>,
 ) -> Result<Outcome, Status> {
+    // `origin` identifies the original caller. Check that this caller's credentials are still valid.
     let origin =
         wire::Origin::decode(&request.origin[..]).map_err(|error| Status::invalid_argument(error.to_string()))?;
     node.on_behalf_of(&origin, &context.book)?.check_current()?;
@@ -29,6 +30,7 @@ pub(crate) async fn serve_forwarded(
     let reply = with_timeout(context, CHANGE_MAX, execute(&context.handle, op, session, audit))
         .await?
         .map_err(session_refused)?;
+    // The forwarding node needs our applied index for linearizable reads (see `Store::catch_up`).
     let applied = context.handle.replica_state().borrow().applied;
     Ok(Outcome::Keys(wire::KeysReply { reply: encode(&reply, 256).into(), applied }))
 }

@@ -149,6 +149,7 @@ fn json_body(value: &Value) -> impl IntoResponse + use<> {
     ([(CONTENT_TYPE, "application/json")], value.to_string())
 }
 
+/// Handles a request to `/v3/PATH`, and maps any gRPC error to an HTTP status.
 async fn call(State(gateway): State<Gateway>, Path(path): Path<String>, request: HttpRequest<Body>) -> Response {
     gateway.call(&path, request).await.unwrap_or_else(|status| {
         let code = match status.code() {
@@ -173,6 +174,7 @@ fn error(status: &Status) -> Value {
 }
 
 impl Gateway {
+    /// Translates a JSON request to a gRPC call, makes the call, and translates the replies back to JSON.
     async fn call(&self, path: &str, request: HttpRequest<Body>) -> Result<Response, Status> {
         let found = CALLS.iter().find(|(known, ..)| *known == path);
         let method = found.and_then(|(_, service, method)| {
@@ -215,6 +217,7 @@ fn read(method: &MethodDescriptor, body: &[u8], items_max: usize) -> Result<Vec<
         return Err(Status::invalid_argument(why));
     }
     raftdeck_http::lists::check(body, items_max)?;
+    // An empty body counts as `{}`. For a stream, we read one message beyond the limit to detect an excess.
     let all = serde_json::Deserializer::from_slice(if body.trim_ascii().is_empty() { b"{}" } else { body })
         .into_iter::<&RawValue>();
     let options = DeserializeOptions::new().deny_unknown_fields(false);

@@ -23,6 +23,7 @@ impl Store {
         if action.has_many_parts() && !action.only_reads() {
             return Box::pin(self.act_large(action)).await;
         }
+        // Try the action as an ordinary operation. If the store refuses it for its size, retry it as a large one.
         match self.run(Op::Do(action.clone())).await {
             Err(costly) if is_too_costly(&costly) => {
                 let large = Box::pin(self.act_large(action)).await;
@@ -43,6 +44,7 @@ impl Store {
             .await
             .map(drop)
             .map_err(|_| timed_out())?;
+        // The outline is the reply without its keys. Read those from the history, within the usual reply limits.
         let (mut found, mut keys, mut bytes) = (Vec::new(), 0, 0);
         for range in outline.reads() {
             let read = self.read_here(Op::Do(Action::Range(range))).await.and_then(done);
@@ -65,6 +67,8 @@ impl Store {
     async fn read_range(&self, range: Range) -> Result<Reply, Status> {
         let op = || Op::Do(Action::Range(range.clone()));
         let mut known = None;
+        // A cached count is only valid at the revision it was taken at. The store may change during the scan, so we
+        // check the revision both before and after.
         if let Some(rest) = self.pages.take(&range).filter(|rest| range.revision_or(self.revision()) == rest.revision) {
             let mut reply = self.scan(op(), Scan::of_page).await?;
             if let Ok(Outcome::Done(Done::Range(found))) = &mut reply.outcome
@@ -84,6 +88,8 @@ impl Store {
         self.respond(reply).await
     }
 
+    /// Converts the store's reply to an etcd response, on a blocking thread if it has many keys. Fails if the response
+    /// exceeds the size limit.
     async fn respond(&self, reply: raftdeck_keys::Reply) -> Result<Reply, Status> {
         let (header, done) = (self.header(reply.revision).unwrap_or_default(), done(reply)?);
         let is_large = done.key_count() > INLINE_KEYS_MAX;
@@ -102,6 +108,7 @@ impl Store {
     }
 }
 
+/// Returns the total [`weight`] of a transaction's responses, which decides whether another thread encodes them.
 fn weight_of_txn(txn: &pb::TxnResponse) -> usize {
     let weigh = |reply: &Reply| match reply {
         Reply::ResponseRange(range) => weight(&range.kvs),

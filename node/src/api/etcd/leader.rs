@@ -15,13 +15,15 @@ use crate::handle::{Control, Handle, Proposal, RequestError};
 /// retry, and only the log can tell whether it has already been applied.
 const TURN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Waits for the large operation in flight to finish. Small operations then go first, and large ones follow in turn.
+/// Waits for the large operation in flight to finish. Waiting small operations then go first. Large operations queue on
+/// the `keys_turn` lock and follow one at a time, so for a large `op` this returns the lock's guard.
 async fn take_turn<'a>(handle: &'a Handle, op: &Op) -> Option<MutexGuard<'a, ()>> {
     let turn = if op.may_be_large() { Some(handle.keys_turn.lock().await) } else { None };
     let _ = handle
         .replica_state()
         .wait_for(|replica_state| replica_state.keys_in_flight.is_none() || !replica_state.leads)
         .await; // Fails if the node stops.
+    // Yield, so that the small operations that were woken with us are proposed first.
     if turn.is_some() {
         yield_now().await;
     }

@@ -18,6 +18,7 @@ const OPERATIONS_MAX: usize = 8;
 impl Store {
     /// Grants a lease. The TTL is raised to outlast an election, or the lease would expire on every leader failure.
     pub(super) async fn grant(&self, lease: i64, ttl_s: i64) -> Result<pb::LeaseGrantResponse, Status> {
+        // The minimum TTL is 1.5 times the longest election timeout, rounded up to whole seconds.
         let least_s = (self.context.cluster.timing.election_max_ms * 3).div_ceil(2000);
         let ttl_s = ttl_s.max(least_s.try_into().unwrap_or(i64::MAX));
         let lease = if lease == 0 { random_id() } else { lease };
@@ -37,6 +38,7 @@ impl Store {
         self,
         requests: Vec<Result<pb::LeaseKeepAliveRequest, Status>>,
     ) -> Vec<Result<pb::LeaseKeepAliveResponse, Status>> {
+        // If there are several requests and all of them are valid, renew their leases in a single operation.
         let leases: Option<Vec<_>> = requests.iter().map(|request| Some(LeaseId(request.as_ref().ok()?.id))).collect();
         if let Some(leases) = leases.filter(|leases| leases.len() > 1) {
             match self.run(Op::RenewAll { leases: leases.clone() }).await {
@@ -107,6 +109,7 @@ impl Lease for Store {
         let reply = store.run(if keys { Op::Lease { lease } } else { Op::LeaseTime { lease } }).await?;
         let header = store.header(reply.revision);
         let Ok(Outcome::Lease(lease)) = reply.outcome else { return Err(unexpected(&reply.outcome)) };
+        // As in etcd, a TTL of -1 means that the lease does not exist.
         let response = match lease {
             None => pb::LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() },
             Some(lease) => pb::LeaseTimeToLiveResponse {

@@ -12,6 +12,7 @@ impl Lock for Store {
     async fn lock(&self, request: Request<pb::LockRequest>) -> Result<Response<pb::LockResponse>, Status> {
         let store = self.enter(&request).await?;
         let pb::LockRequest { name, lease } = request.into_inner();
+        // Join the lock's queue, and wait until we are first in it.
         let (revision, place) = Place::take(&store, &name, lease, Bytes::new()).await?.hold(&name).await?;
         Ok(Response::new(pb::LockResponse { header: store.header(revision), key: place.key.clone() }))
     }

@@ -40,6 +40,7 @@ pub(super) fn is_same(key: &Bytes, created: i64) -> Compare {
 }
 
 impl Store {
+    /// Does a linearizable range read. Returns the store's revision and the keys found.
     pub(super) async fn find(&self, range: Range) -> Result<(i64, Found), Status> {
         let reply = self.run(Op::Do(Action::Range(range))).await?;
         let revision = reply.revision;
@@ -130,6 +131,7 @@ impl Drop for Place {
             return;
         }
         let (store, key) = (self.store.clone(), self.key.clone());
+        // Only delete the key if we were the last to write it, since a later call may have taken it over.
         let compares = vec![Compare {
             span: Span::one(key.clone()),
             relation: Relation::Equal,

@@ -63,6 +63,7 @@ impl Logins {
         }
     }
 
+    /// Checks a token's signature and age, and returns its user. Each successful use extends the token's lifetime.
     fn verify(&self, token: &str, auth: &Auth, now_ms: u64) -> Option<Sender> {
         let (signature, claims) = token.split_once(':')?;
         let (issued_ms, name) = claims.split_once(':')?;
@@ -71,6 +72,7 @@ impl Logins {
         let signature = blake3::Hash::from_hex(signature).ok().filter(|given| *given == sign(claims, &password))?;
         let is_recent = |at_ms: u64| now_ms.saturating_sub(at_ms) < self.ttl_ms;
         let mut used_ms = self.used_ms.lock().expect("no holder panics");
+        // If the token has not been used on this node yet, its age counts from when it was issued.
         if !is_recent(used_ms.get(&signature).copied().unwrap_or(issued_ms.parse().ok()?)) {
             return None;
         }

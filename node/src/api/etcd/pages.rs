@@ -34,6 +34,7 @@ impl Pages {
     /// Caches the remainder of a read, if it has more pages. `now` is the store's current revision.
     pub(crate) fn note(&self, range: &Range, found: &Found, now: i64) {
         let Some(last) = found.keys.last().filter(|_| found.more && range.is_page()) else { return };
+        // The next page starts at the smallest key after the last one, which is that key followed by a zero byte.
         let span = Span { key: [&last.key[..], b"\0"].concat().into(), end: range.span.end.to_vec().into() };
         let mut rests = self.0.lock().expect("no holder panics");
         if rests.len() == RESTS_MAX {

@@ -25,6 +25,7 @@ const ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
 /// bcrypt ignores any bytes beyond this length.
 const BCRYPT_BYTES_MAX: usize = 72;
 
+/// Maximum number of cached passwords. The cache is cleared when it is full.
 const REMEMBERED_MAX: usize = 100_000;
 
 /// Memory limit for queued logins, since anyone can attempt one. Each costs `LOGIN_BYTES` plus its password.
@@ -55,6 +56,7 @@ fn hash(password: &str, salt: [u8; 16], bcrypt_cost: Option<u8>) -> Password {
         pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ROUNDS, &salt, password.as_bytes(), &mut hash);
         return Password { salt, hash };
     };
+    // bcrypt hashes the password with a terminating NUL byte.
     let ended = Vec::from_iter(password.bytes().chain([0]).take(BCRYPT_BYTES_MAX));
     Password::of_bcrypt(cost, salt, bcrypt::bcrypt(cost.into(), salt, &ended).first_chunk().expect("it has 24 bytes"))
 }
@@ -69,6 +71,7 @@ impl Passwords {
     /// Hashes a new password. `may_use_bcrypt` must be false while any member might not support bcrypt.
     pub(crate) async fn hash(&self, password: String, may_use_bcrypt: bool) -> Result<Password, Status> {
         let cost = (may_use_bcrypt && password.len() <= BCRYPT_BYTES_MAX).then_some(self.bcrypt_cost);
+        // The blocking task owns the permit, so the permit stays taken even if the caller is cancelled.
         let permit = Arc::clone(&self.hashing).acquire_owned().await;
         task::spawn_blocking(move || (hash(&password, Uuid::new_v4().into_bytes(), cost), permit).0)
             .await
@@ -77,6 +80,7 @@ impl Passwords {
 
     /// Returns whether `password` matches the stored one. An unknown user takes as long as a wrong password.
     pub(crate) async fn verify(&self, password: String, stored: Option<Password>) -> Result<bool, Status> {
+        // For an unknown user, compare against a dummy hash, so that the timing does not reveal which users exist.
         let expected = stored.unwrap_or(Password::of_bcrypt(self.bcrypt_cost, [0; 16], &[0; 23]));
         // A `blake3::Hash` compares in constant time.
         let keyed = blake3::keyed_hash(&self.key, &[&expected.salt[..], password.as_bytes()].concat());

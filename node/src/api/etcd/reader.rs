@@ -49,6 +49,7 @@ pub(super) async fn read(handle: &Handle, scan: Scan, keys_max: usize) -> Result
 
 /// Reads the next piece, first loading from disk any values that it needs to compare or sort by.
 async fn step(handle: &Handle, mut scan: Scan) -> Result<ControlFlow<Reply, Scan>, Status> {
+    // `known` holds the values loaded so far, and `tried` holds the storage positions that we have tried to load.
     let (mut known, mut tried) = (Vec::<(u64, Bytes)>::new(), Vec::new());
     loop {
         let stepped = handle.query_with(known.clone(), |replica, _| {
@@ -61,6 +62,7 @@ async fn step(handle: &Handle, mut scan: Scan) -> Result<ControlFlow<Reply, Scan
             Ok(stepped) => return Ok(stepped),
             Err(waiting) => *waiting,
         };
+        // If the scan still lacks a value that we have already tried to load, retrying would loop forever.
         if absent.iter().any(|place| tried.binary_search(place).is_ok()) {
             return Err(Status::data_loss("the state database lacks the value of a key"));
         }
@@ -74,6 +76,7 @@ async fn step(handle: &Handle, mut scan: Scan) -> Result<ControlFlow<Reply, Scan
 pub(super) async fn hash(handle: &Handle, revision: i64) -> Result<Result<u64, Refusal>, Status> {
     let handle = handle.clone();
     in_own_task(async move {
+        // The hash is the sum of the keys' digests, so it does not depend on where the pages are split.
         let (mut sum, mut rest) = (digest(&revision), Some(Span::prefix("")));
         while let Some(span) = rest {
             let keys;

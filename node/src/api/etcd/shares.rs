@@ -1,5 +1,5 @@
-//! Limits the keys under a user's prefixes to that user's memory share. Keys have no owner, so a user without prefix or
-//! queue restrictions is not charged for any.
+//! Limits the memory used by the keys under a user's prefixes to that user's quota (share). Keys have no owner, so a
+//! user without prefix or queue restrictions is not charged for any keys.
 
 use std::{
     collections::BTreeMap,
@@ -31,6 +31,7 @@ struct Count {
 }
 
 impl HeldKeys {
+    /// Fails if the keys under the user's prefixes have used up the user's share of memory.
     pub(super) async fn check_share(
         &self,
         handle: &Handle,
@@ -44,6 +45,7 @@ impl HeldKeys {
         let name = Arc::clone(user);
         let query = handle.query(move |replica, _| {
             let state = replica.machine().service();
+            // A share is capped at half of the memory limit. If the whole store is below the share, we need not count.
             let share = state.jobs.share(&name).memory_bytes?.min(replica.memory_use().limit / 2);
             if state.keys.least_memory_bytes() < share {
                 return None;

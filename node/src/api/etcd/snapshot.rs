@@ -27,6 +27,7 @@ pub(super) async fn export(store: &Store) -> Result<Chunks, Status> {
     let permit = permit.map_err(|_| Status::resource_exhausted("another snapshot of this node is under way"))?;
     let (revision, leases, auth) =
         store.query(|keys| (keys.revision(), keys.lease_ttls(), keys.auth().clone())).await?;
+    // Read all keys as of that revision, page by page, up to the memory limit.
     let mut all: Vec<KeyValue> = Vec::new();
     let (mut bytes, bytes_max) = (0, store.context.budget.state_bytes);
     let mut rest = Some(Span::prefix(""));
@@ -49,6 +50,7 @@ pub(super) async fn export(store: &Store) -> Result<Chunks, Status> {
         .await
         .map_err(|_| stopped())?;
     let header = store.header(revision);
+    // The stream keeps the permit, so no other snapshot can start while this file is in memory.
     let chunks = stream::unfold((file, permit), move |(mut rest, permit)| async move {
         let blob = Some(rest.split_to(rest.len().min(CHUNK_BYTES))).filter(|blob| !blob.is_empty())?;
         Some((Ok(SnapshotResponse { header, remaining_bytes: rest.len() as u64, blob }), (rest, permit)))

@@ -1,5 +1,9 @@
 //! The etcd services' interface to a group's key-value store. It identifies the sender, serves reads locally, and
 //! forwards writes to the leader.
+//!
+//! The *caller* is the client as this node authenticated it. The *sender* is the caller's identity in the store: an
+//! etcd user or anonymous, possibly restricted to certain key prefixes. A large operation is applied in several steps,
+//! called *pieces*.
 
 use std::{
     ops::Deref,
@@ -89,7 +93,8 @@ pub(crate) struct Shared {
     pub(super) held: HeldKeys,
     /// Permits one snapshot at a time.
     pub(super) snapshots: Arc<Semaphore>,
-    /// The number of the last [`Store::catch_up`] round that started. `finished_round` is the last that succeeded.
+    /// Each [`Store::catch_up`] round asks the leader once for its applied index. This is the number of the last round
+    /// that started, and `finished_round` is the number of the last round that succeeded.
     started_round: AtomicU64,
     finished_round: Mutex<u64>,
 }
@@ -173,6 +178,7 @@ impl Store {
     /// Determines the caller's identity in this group's store. This combines the caller's key prefixes, this group's
     /// etcd users, and group 1's authentication (see [`Store::guarding_group`]).
     fn sender_of(&self, caller: &Caller, tokens: Tokens) -> Result<Sender, Refusal> {
+        // In a guarded group, the caller must be group 1's root. It then acts anonymously, as this group has auth off.
         let sender = if let Some(first) = self.guarding_group() {
             let auth = first.key_auth();
             auth.rights(&self.identify(caller, &auth).ok_or(Refusal::InvalidToken)?)?.check_root()?;
@@ -199,7 +205,8 @@ impl Store {
         has_replica && self.handle().key_auth().rights(&sender).is_ok_and(|rights| may_see(&rights))
     }
 
-    /// Returns the caller's etcd identity, or `None` if its token is invalid or it is required to be a user and is not.
+    /// Returns the caller's etcd identity. Returns `None` if the caller's token is invalid, or if the caller must be an
+    /// etcd user but is not.
     fn identify(&self, caller: &Caller, auth: &Auth) -> Option<Sender> {
         let sender =
             self.logins.identify(caller.login_token.as_deref(), caller.principal.certified_name(), auth, wall_ms)?;
@@ -333,6 +340,7 @@ impl Store {
     async fn propose(&self, op: Op, audit: Option<Box<Note>>) -> Result<Reply, Status> {
         let until = Instant::now() + PIECES_MAX;
         loop {
+            // Run the write locally if we lead. Forward it if we do not, or if we have just lost the leadership.
             let here = if self.leads() { self.run_here(op.clone(), audit.clone()).await? } else { None };
             let reply = match here {
                 Some(reply) => reply,
@@ -351,6 +359,7 @@ impl Store {
         let mut replica_state = self.handle().replica_state();
         loop {
             let ReplicaState { applied, keys_in_flight, .. } = *replica_state.borrow();
+            // The operation has finished once we have applied its first entry and it is no longer in flight.
             if applied >= index && keys_in_flight != Some(index) {
                 let mut reply = self.query(move |keys| keys.reply_to(index).cloned()).await?.ok_or_else(timed_out)?;
                 let is_whole = values::complete_reply(self.handle(), &mut reply).await.unwrap_or(false);
@@ -369,6 +378,7 @@ impl Store {
         Box::pin(async move { self.scan(op, Scan::new).await })
     }
 
+    /// Like [`Store::read_here`], but `begin` chooses how to scan.
     pub(super) async fn scan(&self, op: Op, begin: fn(Op) -> Scan) -> Result<Reply, Status> {
         let op = self.prepare(op)?;
         loop {
@@ -437,6 +447,7 @@ impl Store {
     pub(super) async fn full(&self) -> Result<Option<String>, Status> {
         let bytes_max = self.context.effective_file().keys.store_bytes();
         let query = self.handle().query(move |replica, _| {
+            // Probe the memory limit with a lease grant, as an example of a small write. We never propose it.
             let grant = Op::Grant { lease: LeaseId::NONE, ttl_s: 1 };
             (replica.machine().service().keys.full(bytes_max), replica.lacks_memory(&grant.into(), || 0))
         });
@@ -444,6 +455,7 @@ impl Store {
         Ok(full.or_else(|| memory.map(|used| used.describe(self.context.book.name_of(used.node), None))))
     }
 
+    /// Validates an operation against the limits, and attaches the sender to it.
     fn prepare(&self, op: Op) -> Result<Op, Status> {
         self.check_still_admitted()?;
         let settings = &self.context.cluster.keys;
@@ -521,6 +533,8 @@ impl Store {
             let round_at_arrival = self.started_round.load(Ordering::SeqCst);
             let caught_up = async {
                 let mut finished = self.finished_round.lock().await;
+                // A round that started before we arrived may have missed a write that we must see. So we run our own
+                // round, unless a later one has succeeded while we waited for the lock.
                 if *finished <= round_at_arrival {
                     let round = self.started_round.fetch_add(1, Ordering::SeqCst) + 1;
                     Box::pin(self.reach_leader()).await?;
@@ -532,6 +546,8 @@ impl Store {
         })
     }
 
+    /// Runs one round of [`Store::catch_up`]. A leader confirms its leadership. A follower asks the leader for its
+    /// applied index, and waits until it has applied that index too.
     async fn reach_leader(&self) -> Result<(), Status> {
         if self.leads() && self.handle().control(Control::Read).await.is_ok() {
             return Ok(());
@@ -574,6 +590,7 @@ pub(super) fn needs_leader<T>(request: &Request<T>) -> bool {
     request.metadata().get(NEEDS_LEADER).is_some_and(|value| value == "true")
 }
 
+/// Turns a reply that holds a refusal into an error.
 fn accepted(reply: Reply) -> Result<Reply, Status> {
     if let Err(refusal) = reply.outcome { Err(refused(refusal)) } else { Ok(reply) }
 }

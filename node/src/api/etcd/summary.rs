@@ -44,6 +44,7 @@ impl Store {
         Ok(all)
     }
 
+    /// Runs `summarize` on the store, after loading from disk the values that its rows will show.
     async fn with_values(
         &self,
         search_from: Option<Bytes>,

@@ -1,4 +1,6 @@
 //! Fills in the values missing from replies and events, from the replica's memory or from the state database.
+//!
+//! A key is *absent* if it carries only its value's length. A *place* is a change's position in the state database.
 
 use std::collections::HashMap;
 
@@ -44,6 +46,7 @@ pub(super) async fn complete(handle: &Handle, mut keys: Vec<&mut KeyValue>) -> R
     keys.retain(|key| key.is_absent());
     let (is_kept, mut rest) = (keys.len() <= KEPT_KEYS_MAX, &mut keys[..]);
     while !rest.is_empty() {
+        // Split off the next batch. It has at least one key, even if that key's value exceeds the size limit.
         let mut bytes = 0;
         let fits = |key: &&&mut KeyValue| {
             bytes += key.value_bytes();
@@ -59,15 +62,19 @@ pub(super) async fn complete(handle: &Handle, mut keys: Vec<&mut KeyValue>) -> R
     Ok(true)
 }
 
+/// Does the work of [`complete`] for one batch. If `is_kept` is set, offers the values to the replica's cache.
 async fn complete_part(handle: &Handle, keys: &mut [&mut KeyValue], is_kept: bool) -> Result<bool, Status> {
     let Some(changes) = look_up(handle, keys).await? else { return Ok(false) };
     let places = changes.iter().filter(|(_, change)| change.is_absent()).map(|(place, _)| *place);
     let stored = HashMap::<_, _>::from_iter(read_changes(handle, places.collect()).await?);
     for (key, (place, change)) in keys.iter_mut().zip(&changes) {
+        // Only use the row from disk if it is the same change. Otherwise, fall back to the copy in memory.
         let stored = stored.get(place).filter(|stored| (&stored.key, stored.modified) == (&key.key, key.modified));
         let whole = stored.unwrap_or(change);
         (key.value, key.absent_bytes) = (whole.value.clone(), whole.absent_bytes);
     }
+    // A value is still missing. If the store still lists its change, data is lost. Otherwise, a compaction removed the
+    // change while we were reading.
     if let Some(at) = keys.iter().position(|key| key.is_absent()) {
         let revision = keys[at].modified;
         let missing = Status::data_loss(format!("the state database lacks a value of revision {revision}"));

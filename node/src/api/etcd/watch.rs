@@ -32,7 +32,7 @@ use super::{
 };
 use crate::access::{Caller, Permit, Resource};
 
-/// For the user's quota, a watch counts as one extra watch for each this many bytes in its range's keys.
+/// A watch counts as one watch against the user's quota, plus one for every `WATCH_BYTES` in its range's bounds.
 const WATCH_BYTES: usize = 4096;
 
 /// Maximum number of a stream's requests to handle in one batch.
@@ -196,6 +196,8 @@ impl Stream {
         self.store.query(query).await.map_err(|_| Gone)
     }
 
+    /// Creates a watch and sends its first events. `now` is the current revision, and `compacted` that of the last
+    /// compaction.
     async fn create(&mut self, request: pb::WatchCreateRequest, (now, compacted): (i64, i64)) -> Result<(), Gone> {
         let created = pb::WatchResponse { header: self.store.header(now), created: true, ..Default::default() };
         let start = if request.start_revision == 0 { now + 1 } else { request.start_revision };
@@ -219,6 +221,7 @@ impl Stream {
         if start < 0 {
             return Err(Refusal::Compacted.to_string());
         }
+        // Check permissions first, so that a denied client gets that error even if its range is empty.
         let is_empty = !span.contains(&span.key);
         may_read(&self.store, &if is_empty { Span::one(span.key.clone()) } else { span.clone() })?;
         if is_empty {
@@ -264,6 +267,8 @@ impl Stream {
         for id in ids {
             self.send_changes(id).await?;
         }
+        // A progress notification for all watches reports the lowest revision that any watch has reached. If a watch
+        // still has events pending, it has no progress to report, and we try again next time.
         let mut progress = self.watches.values().map(|watch| watch.watcher.progress());
         if self.reports_all
             && let Some(revision) = progress.try_fold(self.store.revision(), |least, next| Some(least.min(next?)))
@@ -332,6 +337,8 @@ impl Stream {
         .await
     }
 
+    /// Sends a watch's events, split into fragments if the client asked for that. The events end just before revision
+    /// `next`.
     async fn send_events(&mut self, id: i64, Events { events, next }: Events) -> Result<(), Gone> {
         let Some(watch) = self.watches.get_mut(&id) else { return Ok(()) };
         if events.is_empty() {

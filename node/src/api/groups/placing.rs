@@ -1,4 +1,5 @@
-//! Checks an operator's change to the placement table. We collect the nodes' statuses, and [`RollCall`] decides.
+//! Checks an operator's change to the placement table. We take a *roll call*: we ask the nodes for their statuses, and
+//! [`RollCall`] decides whether enough healthy replicas have responded to carry out the change.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -18,6 +19,7 @@ use crate::{
 /// How long to wait for the nodes' statuses. It is well below the client's timeout, so that the client sees a refusal.
 const ROLL_CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Converts a request to an operation on the placement table.
 pub(super) fn operation(context: &NodeContext, request: &wire::PlaceRequest) -> Result<Op, Status> {
     if context.handles.len() == 1 {
         return Err(Status::aborted("this cluster has one group, and every node has a replica of it"));
@@ -70,6 +72,7 @@ fn candidates(replica: &Replica) -> BTreeSet<NodeId> {
     &replica.raft().membership().members() - &replica.progress().stalled_nodes().collect()
 }
 
+/// Decides whether `op` can be carried out, given the responses so far.
 fn judge(context: &NodeContext, roll_call: &RollCall, op: &Op) -> Result<wire::CheckPlaceReply, Status> {
     let describe = |blocker: Blocker| blocker.describe(|node| context.book.name_of(node));
     roll_call.check(op).map_err(|blocker| Status::aborted(describe(blocker)))?;
@@ -81,6 +84,8 @@ fn judge(context: &NodeContext, roll_call: &RollCall, op: &Op) -> Result<wire::C
     })
 }
 
+/// Returns a roll call to which no node has responded yet. Until a group's leader responds, all its replicas count as
+/// voters.
 fn empty_roll_call(table: &Table) -> RollCall {
     let draining = table.nodes().iter().filter(|(_, node)| matches!(node.state, State::Draining | State::Leaving));
     let groups = table.groups().iter().map(|(id, row)| {

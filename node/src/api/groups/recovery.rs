@@ -21,6 +21,7 @@ use crate::{
 };
 
 impl GroupsService {
+    /// Validates and converts a request. Nodes that the request does not list as answering are recorded as silent.
     pub(super) fn recovery_of(&self, request: &RecoverRequest) -> Result<Recovery, Status> {
         let (group, count) = (GroupId(request.group), self.context.handles.len());
         if group.position() >= count {
@@ -51,6 +52,7 @@ impl GroupsService {
         let handle = &self.context.handles[recovery.group.position()];
         let lineage = self.context.standing.borrow().lineage.clone();
         let row = self.context.table.borrow().as_ref().and_then(|table| table.groups().get(&recovery.group).cloned());
+        // If our replica of group 1 is empty, we had no users to check the caller against, so pass the user's name on.
         let has_users = self.context.handles[0].replica_state().borrow().applied > 0;
         let unchecked_user = if has_users { None } else { caller.principal.user().map(ToString::to_string) };
         let file_settings = Some(self.context.config.borrow().file_settings());

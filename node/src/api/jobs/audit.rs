@@ -5,6 +5,7 @@ use std::fmt::Display;
 use raftdeck_shared::wire::{self, call::Request, change_schedule_request::Change};
 
 #[derive(Default)]
+/// A list of `name=value` strings.
 struct Arguments(Vec<String>);
 
 /// Returns a request's arguments. Payloads are omitted, because audit logs end up in bug reports.
@@ -57,6 +58,7 @@ impl Arguments {
         self.add_some("waiting", limits.waiting);
         self.add_some("max_wait_ms", limits.max_wait_ms);
         self.add_some("max_discarded_ppm", limits.max_discarded_ppm);
+        // A request without any limits removes them all. Say so, instead of leaving the arguments empty.
         if self.0.is_empty() {
             self.add("limits", "none");
         }

@@ -41,6 +41,7 @@ impl Group {
                 let refused = if now.leads { Refused::NoMajority } else { Refused::NotLeader { leader: now.leader } };
                 return Err(self.status(&refused.into()));
             }
+            // Only look at the jobs once we have applied something newer than the caller has already seen.
             if now.applied > after_index && self.is_claimable(claim).await? {
                 return Ok(true);
             }

@@ -49,6 +49,7 @@ impl BulkActions for BulkService {
     async fn retry_dependents(&self, request: Request<RetryDependentsRequest>) -> Result<Response<Replies>, Status> {
         let caller = Caller::of(&request);
         let request = request.into_inner();
+        // This action has no counts to report, so its progress messages only serve as keepalives.
         let progress = request.progress.then(|| watch::channel(Counts::default()).1);
         let forwarder = self.forwarder.clone();
         Ok(self.stream(caller.clone(), progress, async move { retry_dependents(&forwarder, &caller, request).await }))
@@ -63,6 +64,8 @@ pub(super) fn prepare(
     BulkRun::new(forwarder.clone(), caller.clone(), request, bulk_arguments(request)).map_err(to_status)
 }
 
+/// Retries the jobs that depend on the given parents. If the request also names a job to retry, retries that job first,
+/// and adds it to the parents if its dependents can now run.
 pub(super) fn retry_dependents<'a>(
     forwarder: &'a Forwarder,
     caller: &'a Caller,
@@ -108,6 +111,7 @@ impl BulkService {
     }
 }
 
+/// Sends periodic progress messages if `progress` is set. Returns when the caller disconnects.
 async fn report_until_caller_leaves(
     progress: Option<watch::Receiver<Counts>>,
     replies: &mpsc::Sender<Result<BulkReply, Status>>,

@@ -15,6 +15,7 @@ use crate::{
     net::listener::{self, Services},
 };
 
+/// The HTTP API's view of this node, acting on behalf of one caller.
 struct ForCaller {
     forwarder: Forwarder,
     caller: Caller,
@@ -26,6 +27,7 @@ impl Node for ForCaller {
     }
 
     fn execute(&self, mut request: Request) -> Answer<'_, Outcome> {
+        // A claim that waits counts against the limit on waiting calls.
         let wait = match &mut request {
             Request::Claim(claim) => self.caller.begin_wait(&mut claim.wait_ms),
             _ => Wait::Uncounted,

@@ -73,6 +73,7 @@ impl Leader {
                 // Fail with "not found" if the job is outside the caller's queues.
                 self.read_job(wire::GetRequest { id: job.0, ..Default::default() }, caller).await?;
             }
+            // A delete names several jobs, so check each of them against the caller's queues.
             if let (Op::Delete(delete), Some(_)) = (&proposal.op, caller.principal.queues()) {
                 Box::pin(self.check_own(&delete.jobs, caller)).await?;
             }
@@ -123,6 +124,7 @@ impl Leader {
         let mut proposal = Proposal::of(Op::OPEN_SESSION);
         scope::confine(&mut proposal, &caller.principal)?;
         let applied = with_timeout(&self.group.context, CHANGE_MAX, self.group.handle().request(proposal)).await?;
+        // The mask makes the wire ID unique across groups (see `Group::session_mask`).
         match Applied::of_jobs(applied).reply {
             Reply::SessionOpened { session } => Ok(session.0 ^ self.group.session_mask()),
             other => Err(unexpected(&other)),

@@ -65,6 +65,7 @@ impl Leader {
         })
     }
 
+    /// Reads the state of a submit's parents and locks, and proposes the submit with those readings attached.
     async fn submit_checked(
         &self,
         submit: &Submit,
@@ -72,6 +73,7 @@ impl Leader {
         caller: &Caller,
     ) -> Result<Applied, PeerError> {
         let read = lookups::readings_for(&self.forwarder, &self.group, submit).await?;
+        // Collect the unfinished parents in other groups. Those groups must tell us when the parents finish.
         let live = read.parents.states.iter().filter(|(_, parent)| **parent == Parent::Live).map(|(id, _)| *id);
         let live = Vec::from_iter(live.filter(|id| id.group() != self.group.id().0));
         let mut submit = Submit { read: Some(read), ..submit.clone() };
@@ -107,8 +109,8 @@ impl Leader {
         join_all(Vec::from_iter(jobs.into_iter().map(hidden))).await.into_iter().flatten().collect::<BTreeSet<_>>()
     }
 
-    /// Sends watches to the parents' groups immediately, without waiting for the outbox. Otherwise, if our group failed
-    /// right after replying, the parents could be deleted before it recovers.
+    /// Asks the parents' groups right away to notify us when the parents finish (a *watch*), without waiting for the
+    /// outbox. Otherwise, if our group failed right after replying, the parents could be deleted before it recovers.
     async fn watch_now(&self, parents: Vec<JobId>) {
         let watches =
             self.group.read_jobs(move |jobs, _| Vec::from_iter(parents.iter().filter_map(|id| jobs.watch(*id)))).await;

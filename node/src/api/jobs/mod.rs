@@ -64,12 +64,14 @@ pub(super) fn start(parts: &[GroupParts], client: &Client, stop: &watch::Receive
     for group in groups.iter() {
         task::spawn(waiters::wake_until_stop(Arc::clone(group), stop.clone()));
     }
+    // Group 1 needs no outbox: either it is the only group, or it holds no jobs.
     for group in groups.iter().skip(1) {
         task::spawn(Outbox { group: Arc::clone(group), forwarder: forwarder.clone() }.send_forever());
     }
     for group in groups.iter() {
         task::spawn(across::diagnosis::follow_leader(forwarder.clone(), Arc::clone(group)));
     }
+    // Retention only needs coordinating if at least two groups hold jobs.
     if groups.len() > 2 {
         task::spawn(trim::trim_forever(forwarder.clone()));
     }

@@ -78,6 +78,7 @@ impl Details {
         }
     }
 
+    /// Converts the reply to a submit, and flags the new jobs that will expire before they are due.
     fn submitted(&self, reply: Reply) -> Result<Vec<wire::Submitted>, Status> {
         let Reply::Submitted(outcome) = reply else { return Err(unexpected(&reply)) };
         let jobs = outcome.map_err(|refusal| options::refused(&refusal))?;
@@ -135,8 +136,8 @@ pub(super) fn answer<O: Serve>(details: Details, applied: Applied) -> Result<O::
     }
 }
 
-/// Returns the reply's field for a finished job's final state, if it is empty. Finished jobs are eventually evicted
-/// from memory, after which only the state database has their state.
+/// If the reply is about a finished job but lacks the job's final state, returns that field for the caller to fill in.
+/// Finished jobs are eventually evicted from memory, after which only the state database has their state.
 pub(super) fn missing_state(reply: &mut Reply) -> Option<&mut Option<JobState>> {
     match reply {
         Reply::Cancelled(Ok(CancelOutcome::AlreadyFinished { state }))

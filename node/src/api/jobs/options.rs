@@ -67,6 +67,7 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
         let if_exists = choice::<IfExists>(&if_exists)?;
         options.push(JobOption::Unique(Unique { key: key.into(), until, if_exists }));
     }
+    // A dependency can name a job, a batch, or both. If it names neither, we pass it on as a dependency on job 0.
     for wire::After { job, if_failed, batch } in std::mem::take(after) {
         let if_failed = choice::<IfFailed>(&if_failed)?;
         options.extend((job > 0 || batch.is_empty()).then_some(JobOption::After { job: JobId(job), if_failed }));
@@ -78,7 +79,7 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
     }
     options.extend(weight.map(|weight| JobOption::Weight { weight, turn: 0 }));
     options.extend(expires_ms.map(|after_ms| JobOption::Expires { after_ms }));
-    // Sort and deduplicate, so that jobs with the same labels share a lane and each label counts only once.
+    // Sort and deduplicate, so that each label counts only once and jobs with the same labels queue together.
     options.extend(needs.iter().collect::<BTreeSet<_>>().into_iter().map(|label| JobOption::Needs(label.into())));
     options.extend((!batch.is_empty()).then(|| JobOption::Batch(batch.as_str().into())));
     options.extend(suspended.then_some(JobOption::Suspended));
@@ -125,7 +126,8 @@ pub(super) fn add_to_wire(option: &JobOption, job: &mut wire::NewJob) {
     }
 }
 
-/// Refuses a job whose parent ID does not belong to any of the cluster's groups, since it would wait forever.
+/// Refuses a job whose parent ID does not belong to any of the cluster's groups, since it would wait forever. With
+/// several groups, group 1 holds no jobs.
 pub(super) fn check_parents(op: &Op, groups: usize) -> Result<(), Status> {
     let Op::Submit(submit) = op else { return Ok(()) };
     submit.jobs.iter().flat_map(|(_, options)| options).try_for_each(|option| match option {

@@ -1,4 +1,6 @@
 //! Loads the payloads of claimed jobs that are only on disk, and prefetches those of the next jobs.
+//!
+//! The next jobs are those in the same *lane*: the list of available jobs that the claimed job came from.
 
 use std::{
     collections::HashMap,
@@ -38,6 +40,7 @@ impl Payloads {
     }
 }
 
+/// Returns the memory used by a cached job with a payload of this size.
 fn size(payload_bytes: usize) -> u64 {
     JOB_BYTES + payload_bytes as u64
 }
@@ -62,6 +65,7 @@ pub(super) async fn add(group: &Arc<Group>, jobs: &mut Vec<ClaimedJob>) -> Resul
         }
         let missed = Vec::from_iter(jobs.iter().filter(|job| job.absent.is_some()).map(|job| job.id));
         ahead.until_next = ahead.until_next.saturating_sub(jobs.len());
+        // Start a prefetch if it is due or the cache has missed, unless one is already running.
         let reads_ahead = !ahead.is_reading && (ahead.until_next == 0 || !missed.is_empty());
         ahead.is_reading |= reads_ahead;
         (missed, reads_ahead)
@@ -110,11 +114,13 @@ async fn read_ahead(group: Arc<Group>, like: ClaimedJob) {
         Vec::from_iter(jobs.next_absent(&like, AHEAD_JOBS).take_while(fits).map(|(id, _)| id))
     });
     let mut ids = next.await.unwrap_or_default();
+    // Prefetch again once half of these jobs have been claimed.
     let until_next = ids.len().max(2) / 2;
     ids.retain(|id| !group.payloads.lock().jobs.contains_key(id));
     let stored = read_payloads(&group, ids).await;
     let bytes: u64 = stored.iter().map(|job| size(job.payload.len())).sum();
     let mut ahead = group.payloads.lock();
+    // If the new jobs do not fit, empty the cache.
     if ahead.bytes + bytes > room {
         *ahead = Ahead::default();
     }

@@ -19,7 +19,8 @@ use crate::{
 /// Maximum number of keys, and of running jobs, to scan while blocking the replica.
 const LOOKED_AT_MAX: usize = 10_000;
 
-/// Maximum number of waits in a reply. Each names up to `BEHIND_MAX` jobs that it is waiting for.
+/// Maximum number of *waits* in a reply. A wait describes the jobs that are held back in one queue or for one key, and
+/// names up to `BEHIND_MAX` of the jobs that they are waiting for.
 const WAITS_MAX: usize = 200;
 const BEHIND_MAX: usize = 5;
 
@@ -74,6 +75,7 @@ fn waits(jobs: &Jobs, principal: &Principal) -> Vec<wire::Wait> {
         running.entry(&job.queue).or_default().push(job.id.0);
     }
     let queues = jobs.limited_queues().filter(|(queue, _)| jobs.withheld(queue) > 0).map(|(queue, limits)| {
+        // Only name the running jobs if it is the limit on running jobs that holds the queue back.
         let is_full =
             limits.running.is_some_and(|limit| jobs.queue_counts(queue).get(JobState::Running) >= limit.into());
         let behind =

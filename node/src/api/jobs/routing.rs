@@ -114,6 +114,7 @@ impl Router {
         self.group(self.choose(self.named(request), Scope::Each(groups))?)
     }
 
+    /// Picks the group for a call, given the group that it names (if any) and the groups that it concerns.
     fn choose(&self, named: Option<GroupId>, scope: Scope) -> Result<GroupId, Status> {
         let chosen = match (named, scope) {
             (_, Scope::Split(groups)) => Err(format!("the call has jobs of {groups}; send one call for each group")),
@@ -138,6 +139,7 @@ impl Router {
         self.misrouted(format!("a session belongs to one of the {count} groups; expected the header {GROUP_HEADER}"))
     }
 
+    /// Returns a routing error. Its header tells the client how many groups there are.
     fn misrouted(&self, why: String) -> Status {
         let mut status = Status::invalid_argument(why);
         status.metadata_mut().insert(GROUPS_HEADER, self.groups.len().into());
@@ -153,6 +155,7 @@ impl Group {
         user: Option<&str>,
     ) -> Result<Option<SessionCall>, Status> {
         let Some(wire::SessionCall { id, seq }) = call else { return Ok(None) };
+        // A session shared by all groups has the same ID everywhere. Any other wire ID must be unmasked.
         let session = Some(SessionId(id)).filter(|id| id.is_shared()).unwrap_or(SessionId(id ^ self.session_mask()));
         if self.group_count() > 1 && session.owner() != user.map_or(SessionOwner::NONE, SessionOwner::named) {
             let group = self.context.group.0;

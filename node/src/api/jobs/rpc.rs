@@ -57,7 +57,8 @@ impl JobsService {
     }
 }
 
-/// Returns `None` if the leader runs 0.2.0 and cannot serve forwarded reads. The caller must then be redirected.
+/// Converts the result of a forwarded read. Returns `None` if the leader runs 0.2.0, which cannot serve forwarded
+/// reads. We then fall back to the local replica, which redirects the caller.
 fn unless_older<T>(read: Result<T, Status>) -> Option<Answer<T>> {
     match read {
         Err(status) if status.code() == Code::Unimplemented => None,

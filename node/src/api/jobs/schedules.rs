@@ -41,6 +41,7 @@ impl Serve for wire::SetScheduleRequest {
         let mut job = schedule.job.ok_or_else(|| Status::invalid_argument("the schedule has no job"))?;
         let timing = Timing::parse(&schedule.cron).map_err(invalid)?;
         let zone = zone(timing.zone.unwrap_or(&schedule.time_zone))?;
+        // The cron expression can name a time zone too. If both name one, they must agree.
         if let Some(named) = timing.zone.filter(|_| !schedule.time_zone.is_empty())
             && zone != self::zone(&schedule.time_zone)?
         {
@@ -127,6 +128,7 @@ fn schedule_reply(index: Index, reply: Reply) -> Result<wire::ScheduleReply, Sta
     Ok(wire::ScheduleReply { changed, next_ms, submitted, index: index.0, job: None })
 }
 
+/// Looks up a time zone's rules by name. An empty name means UTC.
 fn zone(name: &str) -> Result<Zone, Status> {
     if name.is_empty() || name.eq_ignore_ascii_case("utc") {
         return Ok(Zone::default());
@@ -148,6 +150,7 @@ impl Group {
                 schedules.map_err(|name| Status::not_found(format!("there is no schedule {}", shown(&name))))?;
             return Ok(wire::SchedulesReply { schedules: self.with_last_jobs(vec![found]).await?, applied });
         }
+        // Read all schedules in batches. The reply reports the log index of the first batch.
         let mut schedules: Vec<wire::ScheduleStatus> = Vec::new();
         let mut first = None;
         loop {
@@ -181,6 +184,7 @@ impl Group {
         Ok(schedules)
     }
 
+    /// Runs `read` on the group's jobs. Returns its result and the applied log index.
     async fn schedules<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Jobs) -> T + Send + 'static,

@@ -1,4 +1,5 @@
-//! The `Shares` service, which lists users' resource usage, sets their shares, and frees what they hold.
+//! The `Shares` service. A user's *share* is their quota of memory and jobs. The service lists each user's usage, sets
+//! shares, and frees the resources that a user holds.
 
 use std::{cmp::Reverse, time::Duration};
 
@@ -82,12 +83,14 @@ impl Shares for SharesService {
 }
 
 impl SharesService {
+    /// Returns the group that serves a request. `groups` maps the number of groups to the groups that the call covers.
     fn group_of<T>(&self, request: &Request<T>, groups: fn(usize) -> GroupSet) -> Result<&Group, Status> {
         let router = &self.0.router;
         Ok(router.for_groups(request, groups(router.count()))?)
     }
 }
 
+/// Checks that the cluster has named users, and that `user` is a valid name.
 fn check_user(user: &str, caller: &Caller) -> Result<(), Status> {
     if caller.principal.user().is_none() {
         return Err(Status::out_of_range("shares need a cluster with TLS; without it, callers have no names"));
@@ -97,6 +100,7 @@ fn check_user(user: &str, caller: &Caller) -> Result<(), Status> {
         .map_err(|_| Status::invalid_argument("expected a user name of 1 to 64 characters: a-z A-Z 0-9 . _ -"))
 }
 
+/// Proposes an operation, and records `change` in the audit log.
 fn propose_audited<'a>(
     group: &'a Group,
     caller: &'a Caller,
@@ -114,7 +118,8 @@ fn propose_audited<'a>(
     })
 }
 
-/// Frees in steps, with backpressure from the state database. The first step records `change` in the audit log.
+/// Frees a user's resources in steps, for up to `FREE_FOR`. Pauses while the state database is behind. The first step
+/// records `change` in the audit log.
 fn free<'a>(
     group: &'a Group,
     caller: &'a Caller,

@@ -198,6 +198,7 @@ impl CallStream {
         self.pending.len() + self.lookups.len()
     }
 
+    /// Reads frames and sends answers, until the client has closed its side and every call has been answered.
     async fn run(
         mut self,
         mut calls: Streaming<impl Frame>,
@@ -260,6 +261,7 @@ impl CallStream {
         }
         let mut paired = Vec::with_capacity(calls.len());
         let mut calls = calls.into_iter();
+        // Consecutive calls usually have the same origin, so we identify the caller once for each such run.
         for same in origins.chunk_by(|one, other| one == other) {
             let caller = self.caller.on_behalf_of(&same[0], &self.forwarder.router.first().context.book).map(Arc::new);
             for call in calls.by_ref().take(same.len()) {
@@ -323,7 +325,8 @@ impl CallStream {
         Ok(())
     }
 
-    /// Takes the request out of a call if it names no group. Clients from 0.2.0 name group 1 in such calls.
+    /// If a call names no group, takes its request out so that we can fan it out to all the groups it affects. Clients
+    /// from 0.2.0 name group 1 in such calls, so we recognise theirs by the shared session.
     fn for_all_groups(&self, call: &mut wire::Call) -> Option<call::Request> {
         let names_none = |request: &mut call::Request| match call.group {
             _ if matches!(request, call::Request::Keys(_)) => false,
@@ -333,6 +336,7 @@ impl CallStream {
         if self.named.is_some() { None } else { call.request.take_if(names_none) }
     }
 
+    /// Starts calls that all belong to one group. Simple calls are handed to the replica in a single batch.
     fn take_for(&mut self, leader: &Arc<Leader>, calls: Vec<(wire::Call, Arc<Caller>)>) {
         let now = Instant::now();
         let mut proposals = Vec::with_capacity(calls.len());
@@ -438,6 +442,7 @@ impl CallStream {
             Ok(applied) => applied,
             Err(status) => return self.answer(number, Err(status)),
         };
+        // Answer right away, unless the reply needs a job's state or payloads from the state database.
         if operations::missing_state(&mut applied.reply).is_none() && payloads::lacking(&mut applied.reply).is_none() {
             return self.answer(number, convert(details, applied));
         }
@@ -447,6 +452,7 @@ impl CallStream {
         }));
     }
 
+    /// Queues the answer to a call, and releases its waiting slot if it has one.
     fn answer(&mut self, number: u64, outcome: Result<Outcome, Status>) {
         self.cancellable.remove(&number);
         let outcome = match (self.waits.remove(&number), outcome) {

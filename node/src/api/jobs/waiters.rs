@@ -68,6 +68,8 @@ pub(super) async fn wake_until_stop(group: Arc<Group>, mut stop: watch::Receiver
     *group.waiters.lock() = Waiting::default();
 }
 
+/// Checks the awaited jobs whenever a call is added or the replica changes. Wakes the calls whose jobs have finished,
+/// or all calls if we are no longer the leader.
 async fn wake(group: &Group) {
     let waiters = &group.waiters;
     let mut replica_state = group.handle().replica_state();

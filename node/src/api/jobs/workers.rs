@@ -15,7 +15,7 @@ use super::{
 };
 use crate::api::call::{peer_error::unexpected, refusal::stopping};
 
-/// Together, these two limits keep the worker list within one message.
+/// Maximum number of workers listed. With the limit on handlers per worker below, this keeps the list in one message.
 const LISTED_MAX: usize = 1000;
 const HANDLERS_LISTED_MAX: usize = 20;
 
@@ -75,6 +75,7 @@ impl Group {
         crate::api::call::until_readable(&self.context, request.min_index).await?;
         let query = self.handle().query(move |replica, _| {
             let workers = replica.machine().service().jobs.workers();
+            // Omit workers that are stopping and have no running jobs left.
             let alive = workers.filter(|(_, worker, running)| *running > 0 || !worker.stopping);
             let skipped = replica.machine().skipped().unwrap_or_default();
             wire::WorkersReply {
@@ -86,6 +87,7 @@ impl Group {
     }
 }
 
+/// Converts a worker and its number of running jobs to a row of the worker list.
 fn to_wire((name, worker, running): (&str, &Worker, u32), skipped: Skipped) -> wire::Worker {
     let labels =
         worker.labels.iter().map(|(name, capacity)| wire::Label { name: name.to_string(), capacity: *capacity });

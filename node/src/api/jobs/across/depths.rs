@@ -56,6 +56,7 @@ impl Forwarder {
     }
 }
 
+/// Returns the depths of the wanted queues in one group. If `own` is set, a page only lists those queues.
 fn of_group(jobs: &Jobs, wanted: &WantedQueues, own: Option<&BTreeSet<Name>>) -> Vec<QueueDepth> {
     let names: Vec<&str> = match (wanted, own) {
         (WantedQueues::Named(name), _) => vec![name],
@@ -83,6 +84,7 @@ fn depth(jobs: &Jobs, name: &str) -> QueueDepth {
     }
 }
 
+/// Adds up the partitions of one queue. The queue counts as paused only if all of its partitions are.
 fn sum(parts: &[QueueDepth]) -> QueueDepth {
     QueueDepth {
         name: parts[0].name.clone(),

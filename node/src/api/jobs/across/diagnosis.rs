@@ -54,6 +54,7 @@ pub(crate) async fn follow_leader(forwarder: Forwarder, group: Arc<Group>) {
     while replica_state.has_changed().is_ok() {
         sleep(INTERVAL).await;
         let wants_workers = context.problems.leaders().wants_workers;
+        // We only need the leader's problems if we are one of its followers, and in touch with it.
         let follows = has_replica(context) && replica_state.borrow().in_touch && !group.leads();
         if !wants_workers && !follows {
             context.problems.leaders().workers.remove(&group.id());
@@ -64,6 +65,8 @@ pub(crate) async fn follow_leader(forwarder: Forwarder, group: Arc<Group>) {
             Ok(reply) => reply,
             // If there is no answer (e.g. from an older release), keep what we already know.
             Err(error) => {
+                // If Raft still hears from the same leader but our call did not get through, then its API port is
+                // unreachable from here. Report that.
                 let now = *replica_state.borrow();
                 let still_follows = follows && now.in_touch && now.leader == leader;
                 if still_follows

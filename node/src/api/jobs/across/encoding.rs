@@ -8,14 +8,17 @@ use tonic::Status;
 
 use crate::api::call::peer_error::from_status;
 
+/// Serialises a request or reply.
 pub(super) fn pack(value: &impl Serialize) -> Vec<u8> {
     raftdeck_state_machine::encode(value, 64)
 }
 
+/// Decodes a Protobuf message.
 pub(super) fn message<T: Message + Default>(bytes: impl bytes::Buf) -> Result<T, Status> {
     T::decode(bytes).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
+/// Unwraps a reply from its Protobuf message, and deserialises it.
 pub(super) fn reply<T: DeserializeOwned>(bytes: Bytes) -> Result<T, PeerError> {
     raftdeck_state_machine::decode(&message::<Bytes>(bytes).map_err(from_status)?)
         .map_err(|error| PeerError::new(Cause::Unknown(Unknown::Internal), error.to_string()))
@@ -27,6 +30,7 @@ pub(super) fn kind(packed: &[u8]) -> Result<Kind, Status> {
     kind.ok_or_else(|| Status::unimplemented("this node does not know the request"))
 }
 
+/// Deserialises a request, skipping the kind that precedes it.
 pub(super) fn request<R: DeserializeOwned>(packed: &[u8]) -> Result<R, Status> {
     let decoded: Result<(Kind, R), _> = raftdeck_state_machine::decode(packed);
     decoded.map(|(_, request)| request).map_err(|error| Status::invalid_argument(error.to_string()))

@@ -40,10 +40,12 @@ impl Forwarder {
     ) -> BoxFuture<'a, Result<Outcome, Status>> {
         Box::pin(async move {
             let session = *request.session();
+            // A session that was opened in a single group cannot be used for a call that names no group.
             if session.is_some_and(|call| !SessionId(call.id).is_shared()) {
                 return Err(self.router.session_without_group());
             }
             let _quota = self.check(&mut request, caller)?;
+            // `turn` picks the partition for jobs that may go to any of them.
             let turn = self.router.turn(session);
             let outcome = fan_out::execute(self, caller, request, turn).await;
             outcome.map_err(|error| without_count(to_status(error)))

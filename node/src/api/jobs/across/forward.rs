@@ -81,6 +81,7 @@ impl Forwarder {
     ) -> BoxFuture<'a, Result<Outcome, Status>> {
         Box::pin(async move {
             let leader = self.leader_here(group)?;
+            // If we turn out to have lost the leadership, the call had no effect, and we forward it below.
             if leader.group.leads() {
                 match Box::pin(leader.call(request.clone(), caller)).await {
                     Err(status) if is_not_done(&status) => {}
@@ -89,6 +90,7 @@ impl Forwarder {
             }
             // Forward over a shared stream if possible. A long poll that finds no room there gets its own RPC.
             let wait_ms = if let call::Request::Claim(claim) = &request { claim.wait_ms } else { 0 };
+            // `grace` is the extra time allowed for the leader's answer: the write timeout, plus the claim's wait.
             let grace = self.limit(CHANGE_MAX) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
             let timeout = self.limit(LEADER_MAX);
             let place = if wait_ms > 0 { self.peers.place_to_wait() } else { None };
@@ -132,6 +134,7 @@ impl Forwarder {
         caller.origin(self.router.first().context.node)
     }
 
+    /// Wraps `message` in a request for a group's leader. `caller` is `None` if the node asks on its own behalf.
     pub(super) fn request(
         &self,
         group: GroupId,

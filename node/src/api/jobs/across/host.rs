@@ -94,6 +94,7 @@ impl Host for Forwarder {
         call: &Request,
         timeout: Duration,
     ) -> Result<Prediction, PeerError> {
+        // `at_leader` runs `here` if we lead the group, and otherwise `there` with the time that is left.
         let here =
             async { Box::pin(self.leader_here(group)?.predict(call.clone(), caller)).await }.map_err(from_status);
         let there = |left| async move {
@@ -127,6 +128,7 @@ impl Host for Forwarder {
     async fn audit(&self, group: GroupId, caller: &Caller, asked: wire::OperatorRequest, outcome: Outcome) {
         let context = &self.router.first().context;
         let record = Record::new(context, caller, asked);
+        // Try to store the entry in the group's replicated audit log. If that fails, write it to our local file.
         if ask(self, group, None, &AddToAudit(record.note(context), outcome.clone()), 2 * RECORD_MAX).await.is_ok() {
             record.announce(context, outcome);
         } else {

@@ -51,6 +51,7 @@ impl Forwarder {
         }
     }
 
+    /// Returns one page of jobs, merged from all `groups`.
     async fn page(&self, mut groups: GroupSet, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
         let limit = page::limit_of(request)?;
         let has_one_group = groups.only().is_some();
@@ -115,6 +116,8 @@ impl Forwarder {
         if id == 0 {
             return Ok(None);
         }
+        // We need the submit time of the job that ended the last page, unless there is only one group. If the caller
+        // did not send that time, look in our cache of page ends, and failing that read the job.
         if submitted_at_ms > 0 || has_one_group {
             return Ok(Some(Position { submitted_at_ms, id }));
         }
@@ -124,6 +127,7 @@ impl Forwarder {
         Ok(self.get(wire::GetRequest { id, ..Default::default() }, caller).await?.job.as_ref().map(position))
     }
 
+    /// Reads one group's jobs that are older than `start`.
     async fn part(
         &self,
         group: GroupId,
@@ -159,6 +163,7 @@ impl Forwarder {
     /// Counts matching jobs. Order does not matter for a count, so we go through the groups by descending job ID.
     async fn count(&self, groups: GroupSet, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
         let until = Instant::now() + SLICE;
+        // Each group has its own range of job IDs, so `before_id` also tells us which group to count next.
         let next_group = |before_id| groups.iter().filter(|group| job_id_offset(*group) < before_id).last();
         let mut before_id = if request.before_id == 0 { u64::MAX } else { request.before_id };
         let mut as_of = AsOf::parse(&request.as_of).map_err(to_status)?;

@@ -40,6 +40,7 @@ fn cluster_format(forwarder: &Forwarder) -> LogFormat {
 /// Recognises errors that mean the leader is too old for a request introduced in format `since`. Releases 0.3.0 and
 /// 0.4.0 report an unknown request kind as an invalid argument.
 pub(super) fn classify(forwarder: &Forwarder, group: GroupId, since: LogFormat, status: Status) -> PeerError {
+    // The leader can only be too old if the request is newer than the format that all nodes support.
     let may_be_unknown = since > cluster_format(forwarder).max(PEER_REQUESTS_SINCE);
     match status.code() {
         Code::InvalidArgument | Code::Unimplemented if may_be_unknown => from_status(older_leader(group)),

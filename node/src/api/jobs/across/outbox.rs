@@ -41,6 +41,7 @@ impl Outbox {
                 sender = changed;
                 deliveries.extend(batches.into_iter().map(|(to, batch)| self.deliver(GroupId(to), batch)));
             }
+            // Check the outbox again when the replica changes or reminders are due, but only once we are the leader.
             let changed = async {
                 let _ = timeout(Duration::from_millis(REMIND_EVERY_MS), replica_state.changed()).await;
                 let leads =
@@ -57,6 +58,7 @@ impl Outbox {
         }
     }
 
+    /// Sends a batch, then commits its receipt in our own group, if it needs one. Returns the receiving group's number.
     async fn deliver(&self, to: GroupId, batch: OutboxBatch) -> u64 {
         let delivery = async {
             send_batch(&self.forwarder, to, &batch, CHANGE_MAX).await?;

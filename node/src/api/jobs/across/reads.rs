@@ -59,6 +59,7 @@ impl Forwarder {
         let groups = GroupSet::all(self.router.count());
         let mut replies: FuturesUnordered<_> =
             groups.iter().map(|group| self.read_in(group, Method::Schedules, request, caller)).collect();
+        // If no group has the schedule, prefer any error over "not found": the group that failed might have it.
         let mut errors = Vec::new();
         while let Some(reply) = replies.next().await {
             match reply {
@@ -69,6 +70,7 @@ impl Forwarder {
         Err(errors.into_iter().max_by_key(|status| status.code() != Code::NotFound).expect("a group has queues"))
     }
 
+    /// Sends a read to all groups that hold queues, and merges their replies with `add`.
     async fn read_all<Reply: Message + Default>(
         &self,
         method: Method,
@@ -84,6 +86,7 @@ impl Forwarder {
         Ok(sum)
     }
 
+    /// Sends a read to one group's leader.
     async fn read_in<Reply: Message + Default>(
         &self,
         group: GroupId,

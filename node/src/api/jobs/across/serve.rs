@@ -63,6 +63,8 @@ async fn serve(leader: &Leader, request: wire::ForwardRequest, caller: &Caller) 
     Ok(match method {
         Method::Call if request.predict => predict(leader, &bytes, caller).await?.encode_to_vec(),
         Method::Call => {
+            // If the call had no effect, fail the RPC so that the sender retries. Any other error is the call's
+            // outcome.
             let outcome = match Box::pin(leader.call(request_of(&bytes)?, caller)).await {
                 Err(status) if is_not_done(&status) => return Err(status),
                 outcome => outcome.unwrap_or_else(|status| Outcome::Failure(calls::failure(&status))),
@@ -103,6 +105,7 @@ async fn predict(leader: &Leader, call: &[u8], caller: &Caller) -> Result<Vec<u8
     Ok(pack(&Box::pin(leader.predict(request_of(call)?, caller)).await?))
 }
 
+/// Answers a peer request (a node's internal request to a group's leader), dispatching on its kind.
 async fn answer_any(leader: &Leader, packed: &[u8], caller: &Caller) -> Result<Vec<u8>, Status> {
     let answer = match encoding::kind(packed)? {
         Kind::WrappedPrediction => return predict(leader, &encoding::request::<Vec<u8>>(packed)?, caller).await,
@@ -131,6 +134,7 @@ async fn answer_any(leader: &Leader, packed: &[u8], caller: &Caller) -> Result<V
     answer(leader, packed, caller).await
 }
 
+/// Decodes a peer request of type `R`, serves it, and encodes the reply.
 fn answer<'a, R: PeerRequest>(
     leader: &'a Leader,
     packed: &'a [u8],

@@ -14,6 +14,7 @@ const EVERY: Duration = Duration::from_secs(2);
 /// Trims finished jobs periodically, until the node stops.
 pub(crate) async fn trim_forever(forwarder: Forwarder) {
     let context = &forwarder.router.first().context;
+    // Warn once, the first time that we trim, unless the operator has chosen the retention scope explicitly.
     let mut needs_warning = context.cluster.jobs.keep_finished_per.is_none();
     let mut leadership = context.handle.leadership();
     while leadership.has_changed().is_ok() && leadership.wait_for(|state| state.leads).await.is_ok() {

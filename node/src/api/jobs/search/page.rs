@@ -40,6 +40,7 @@ const LIST_MAX: u32 = 1000;
 /// Maximum number of discarded jobs to count per list request.
 const DISCARDED_MAX: u32 = 100_000;
 
+/// Returns a page of matching jobs, newest first. If the request asks for a summary, counts the jobs instead.
 pub(crate) fn list<'a>(
     group: &'a Group,
     request: &'a wire::ListRequest,
@@ -70,6 +71,8 @@ pub(crate) fn list<'a>(
                 .map_err(to_status)?
         };
         reply.next_before_ms = Some(0);
+        // With several groups, the next page's position also needs a submit time, since job IDs only order jobs within
+        // a group. If no older job exists, this was the last page.
         if has_other_groups && reply.next_before > 0 && !request.summary {
             match position::time_before(group, JobId(reply.next_before)).await.map_err(to_status)? {
                 Some(time_ms) => reply.next_before_ms = Some(time_ms),
@@ -77,6 +80,7 @@ pub(crate) fn list<'a>(
             }
         }
         reply.more = reply.next_before > 0;
+        // Count the discarded jobs in the caller's queues.
         let own = Vec::from_iter(caller.principal.queues().into_iter().flatten().map(ToString::to_string));
         reply.discarded = group
             .read_state_db(move |conn, store| store.count_discarded(conn, &own, DISCARDED_MAX))
@@ -86,6 +90,7 @@ pub(crate) fn list<'a>(
     })
 }
 
+/// Returns the requested page size, where 0 means the default.
 pub(crate) fn limit_of(request: &wire::ListRequest) -> Result<usize, Status> {
     match request.limit {
         0 => Ok(LIST_DEFAULT as usize),
@@ -177,7 +182,7 @@ impl Collector for Counted {
     }
 }
 
-/// Counts jobs for one time slice.
+/// Counts matching jobs until `SLICE` has elapsed. The client resumes from `next_before` to count the rest.
 async fn count(search: &Search<'_, Group>, before: JobId, mut as_of: AsOf) -> Result<wire::ListReply, PeerError> {
     let until = Instant::now() + SLICE;
     let mut reply = wire::ListReply::default();
