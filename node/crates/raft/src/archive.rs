@@ -20,6 +20,7 @@ pub struct Archive {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Archived {
+    /// The term of the preceding entry, which an append that starts with this entry must carry.
     previous_term: Term,
     bytes: usize,
 }
@@ -53,7 +54,8 @@ impl Archive {
         self.bytes
     }
 
-    /// Returns the index at which the oldest `bytes_max` bytes or so end, or `None` if the archive is within that size.
+    /// If the archive is larger than `bytes_max`, returns the last index of the oldest entries that fit into that size
+    /// (at least one entry). Otherwise returns `None`.
     #[must_use]
     pub fn end_of_oldest(&self, bytes_max: usize) -> Option<Index> {
         if self.bytes <= bytes_max {
@@ -65,7 +67,8 @@ impl Archive {
     /// Archives entries that are being compacted. `previous_term` is the term of the entry before them.
     pub(crate) fn add(&mut self, mut previous_term: Term, entries: &[Entry]) {
         for entry in entries {
-            // Never archive entry 1: the first append is a special case that needs the entries' contents.
+            // Never archive entry 1. The very first append must extend to the first membership entry, which we can only
+            // find in the in-memory log (see `Node::send_entries`).
             if entry.index <= self.wanted_after.max(Index(1)) {
                 self.after = entry.index;
             } else {

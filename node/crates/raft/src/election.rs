@@ -57,6 +57,7 @@ impl Node {
 
     /// Returns a node that blocks the first election by not having granted its pre-vote. See the last invariant above.
     fn missing_founder(&self, votes: &BTreeMap<NodeId, bool>) -> Option<NodeId> {
+        // We always wait for members and for nodes known to have a log. Other bootstrap peers only get a limited time.
         let awaits_all = self.now < BOOTSTRAP_WAIT_TIMEOUTS * u64::from(self.config.election_ticks_max);
         let is_needed = |node| awaits_all || self.membership().contains(node) || self.peers_with_log.contains(&node);
         self.asked_first().into_iter().find(|node| is_needed(*node) && votes.get(node) != Some(&true))
@@ -184,12 +185,15 @@ impl Raft {
         if let Some(leader) = self.live_leader(candidate).filter(|_| !transfer) {
             return Some(VoteRefusal::LeaderAlive(leader));
         }
+        // A pre-vote asks about a future term, so that term must be higher than ours.
         if term < self.term() || (pre && term == self.term()) {
             return Some(VoteRefusal::StaleTerm);
         }
+        // We vote only once per term. Pre-votes are not binding, so they are exempt.
         if let Some(other) = self.node.voted_for().filter(|vote| !pre && *vote != candidate) {
             return Some(VoteRefusal::AlreadyVoted(other));
         }
+        // The candidate's log must be at least as up to date as ours: compare the last terms, then the indexes.
         let (own_index, own_last_term) = self.node.log.last();
         if (last_term, index) < (own_last_term, own_index) {
             return Some(VoteRefusal::LogBehind);
@@ -219,6 +223,8 @@ impl Raft {
         asked: Term,
         refused: Option<VoteRefusal>,
     ) {
+        // Before the first election we also ask non-voters. We take a refusal from one of them to mean that it has a
+        // log.
         let is_bootstrap_peer =
             pre && !self.node.membership().is_voter(voter) && self.node.asked_first().contains(&voter);
         if is_bootstrap_peer && refused.is_some() {
@@ -248,6 +254,7 @@ impl Raft {
         };
         let granted = votes.iter().filter(|(node, vote)| **vote && self.node.membership().is_voter(**node)).count();
         match self.node.membership().tally(votes) {
+            // A majority is not enough for the group's first election. Keep waiting for the remaining nodes.
             Tally::Won if pre && self.node.missing_founder(votes).is_some() => {}
             Tally::Won if pre => self.start_campaign(Cause::PreVoteWon { votes: granted }, false),
             Tally::Won => self.become_leader(granted),

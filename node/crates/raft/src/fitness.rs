@@ -30,6 +30,7 @@ impl Raft {
         }
     }
 
+    /// Returns whether this node should hold back from campaigning, to give a fit node the chance to win first.
     pub(crate) fn waits_for_fitter_node(&self) -> bool {
         let timeout_ticks = UNFIT_TIMEOUTS * u64::from(self.node.config.election_ticks_max);
         !self.may_lead(self.id()) && self.leaderless_ticks() < timeout_ticks
@@ -37,6 +38,8 @@ impl Raft {
 }
 
 impl Leader {
+    /// Returns whether we may transfer leadership to `peer`. It must be a fit voter that has lost neither log entries
+    /// nor its state machine, and has not asked for a snapshot.
     pub(crate) fn may_hand_over(&self, node: &Node, peer: NodeId) -> bool {
         let is_whole = self
             .followers

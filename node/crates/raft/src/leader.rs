@@ -54,6 +54,8 @@ impl Leader {
     pub(crate) fn ticks_until_due(&self, node: &Node) -> u64 {
         let next_heartbeat_at = self.heartbeat_at + u64::from(node.config.heartbeat_ticks);
         let owes_messages = self.thrift.is_busy || self.owes_commit_index(node);
+        // We need every tick on time if the next one may have work to do. Otherwise nothing is due until the next
+        // heartbeat.
         let may_stop_leading = node.commit > node.log.durable() || !self.hears_majority_at(node, next_heartbeat_at);
         if owes_messages || may_stop_leading || self.may_change_members(node) {
             return 1;
@@ -109,6 +111,7 @@ impl Leader {
     /// Starts a leadership transfer if our disk has stalled while the followers keep committing.
     fn hand_over_if_disk_stalls(&mut self, node: &mut Node) {
         let (durable, now) = (node.log.durable(), node.now);
+        // The disk is fine if it has all committed entries, or has made progress since the last tick.
         if node.commit <= durable || self.own_disk.durable != durable {
             self.own_disk = OwnDisk { durable, since: now };
         } else if now - self.own_disk.since >= u64::from(node.config.election_ticks_max) {
@@ -119,6 +122,7 @@ impl Leader {
                 self.may_hand_over(node, *peer) && is_in_contact
             };
             let able = self.followers.iter().filter(|(peer, progress)| is_able(peer, progress));
+            // Pick the follower with the most entries, breaking ties by the lowest id.
             let best = able.max_by_key(|(peer, progress)| (progress.matched(), Reverse(**peer)));
             if let Some(target) = best.map(|(peer, _)| *peer) {
                 node.begin_transfer(target, false);

@@ -129,6 +129,8 @@ impl Log {
         &self.archive
     }
 
+    /// Keeps only the archived entries after `index`. If that drops any, the next write tells the driver to drop them
+    /// too.
     pub(crate) fn archive_after(&mut self, index: Index) {
         self.start_unwritten |= self.archive.keep_after(index);
     }
@@ -220,6 +222,7 @@ impl Log {
         let tail = &self.entries[self.count_to(first.prev())..];
         let fits = |entry: &&Entry| {
             bytes += entry.weight_bytes();
+            // The second condition is only true for the first entry, which we include whatever its size.
             bytes <= bytes_max || bytes == entry.weight_bytes()
         };
         tail.iter().take(entries_max).take_while(fits).cloned().collect()
@@ -265,6 +268,8 @@ impl Log {
         let removed = self.entries.drain(self.count_to(keep)..);
         self.bytes -= removed.map(|e| e.weight_bytes()).sum::<usize>();
         self.memberships.retain(|(at, _)| *at <= keep);
+        // The removed entries no longer count as durable, even once the writes in flight complete (see the module
+        // comment).
         self.durable = self.durable.min(keep);
         self.unwritten = self.unwritten.min(from);
         for write in &mut self.in_flight {
@@ -301,6 +306,8 @@ impl Log {
             self.move_start(start);
             return;
         }
+        // Our log conflicts with the snapshot or ends before it, so discard it. Nothing is durable until the new start
+        // is written.
         self.entries.clear();
         self.bytes = 0;
         self.memberships.clear();

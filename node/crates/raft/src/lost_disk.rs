@@ -30,6 +30,7 @@ impl NewDirectory {
         if self.storage != storage {
             *self = NewDirectory::new(storage);
         }
+        // Only a reply to our verification heartbeat, or to a later one, proves that the directory is in use now.
         if let (Some(asked), Body::HeartbeatReply { read, .. }) = (self.asked, body) {
             self.has_answered |= *read >= asked;
         }
@@ -55,6 +56,7 @@ impl Leader {
 
     /// Sends a heartbeat to each new directory that we have not tried to verify yet.
     pub(crate) fn ask_new_directories(&mut self, node: &mut Node) {
+        // Use a new heartbeat round, so that a delayed reply to an earlier heartbeat cannot pass as the answer.
         let round = ReadRound(self.reads.round.0 + 1);
         for (peer, directory) in &mut self.new_directories {
             let Some(progress) = self.followers.get_mut(peer).filter(|_| directory.asked.is_none()) else { continue };
@@ -78,6 +80,7 @@ impl Leader {
         };
         let (peer, directory) = self.new_directories.iter().find(|(peer, directory)| is_replaced(**peer, directory))?;
         let mut next = membership.clone();
+        // A voter is promoted again once it has caught up. A learner keeps its existing promotion flag.
         let promote = next.voters.remove(peer) || next.learners.get(peer).is_some_and(|learner| learner.promote);
         next.learners.insert(*peer, Learner { promote, storage: Some(directory.storage) });
         (!next.voters.is_empty()).then_some(next)

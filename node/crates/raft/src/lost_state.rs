@@ -21,7 +21,8 @@ impl Raft {
         !self.is_damaged() && !self.lacks_state()
     }
 
-    /// Returns whether we are being offered a snapshot whose last entry was committed without this node.
+    /// Returns whether this node may discard its state machine. It may if it is being offered a snapshot whose last
+    /// entry is not in our log, since a majority must have committed that entry without this node.
     #[must_use]
     pub fn may_drop_state(&self) -> bool {
         let Some(receiving) = &self.node.receiving else { return false };
@@ -47,7 +48,8 @@ impl Raft {
 }
 
 impl Node {
-    /// Asks for a snapshot by sending a rejection. `prev` is taken from the append being rejected.
+    /// Asks the leader for a snapshot at index `at_least` or later. The request takes the form of a rejected append,
+    /// and `prev` is that append's `prev` index.
     pub(crate) fn ask_for_snapshot(&mut self, leader: NodeId, prev: Index, at_least: Index) {
         let damaged = self.damage().is_some();
         let rejection = Rejection { prev, hint: (Index(0), Term(0)), damaged, wants_snapshot: Some(at_least) };

@@ -51,11 +51,13 @@ pub(crate) struct Node {
     pub(crate) origin: Origin,
     /// The newest generation of the group that this node knows of.
     pub(crate) newest_generation: u32,
+    /// Whether this replica has halted for good, because the group continues with a different log. See `origin`.
     pub(crate) is_second_copy: bool,
     /// Non-members that turned out to have a log while ours was empty.
     pub(crate) peers_with_log: BTreeSet<NodeId>,
     /// The last hard state handed to the driver, and the write in which it last changed.
     written: (HardState, WriteSeq),
+    /// The last write handed to the driver.
     last_write: WriteSeq,
     /// Writes up to this one are on disk.
     persisted: WriteSeq,
@@ -95,6 +97,7 @@ impl Node {
         let log = Log::restore(start, entries);
         let (last, last_term) = log.last();
         assert!(applied <= last, "entry {applied} was applied, but the log ends at {last}");
+        // If the log starts after the last applied entry, we cannot replay the gap: the state machine has been lost.
         let lacks_state = applied < log.start().index;
         assert!(
             !lacks_state || applied == Index(0),
@@ -186,6 +189,7 @@ impl Node {
 
     pub(crate) fn restart_election_timer(&mut self) {
         let mut range = (self.config.election_ticks_min, self.config.election_ticks_max);
+        // Give each voter a separate slice of the range, so that their timers do not expire together.
         if self.config.spreads_timeouts {
             let voters = &self.membership().voters;
             if let Some(position) = voters.iter().position(|voter| *voter == self.id()) {

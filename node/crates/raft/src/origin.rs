@@ -46,12 +46,16 @@ impl Origin {
         self.id != 0
     }
 
+    /// Returns whether these are two different logs of the same generation. An unrecorded origin conflicts with
+    /// nothing.
     fn conflicts_with(self, other: Origin) -> bool {
         self.generation == other.generation && self.is_recorded() && other.is_recorded() && self.id != other.id
     }
 }
 
 impl Node {
+    /// Returns whether this replica must not lead or campaign, because it lost a conflict of origins or belongs to an
+    /// outdated generation.
     pub(crate) fn is_halted(&self) -> bool {
         self.is_second_copy || self.origin.generation < self.newest_generation
     }
@@ -107,8 +111,8 @@ impl Raft {
         }
     }
 
-    /// Returns whether a later generation replaces this replica's entries. False if the replica has lost its state,
-    /// since it then cannot tell.
+    /// Returns whether this replica has entries from an outdated generation, which the newest generation will replace.
+    /// Returns false if the replica has lost its state machine, because its own origin was recorded there.
     #[must_use]
     pub fn is_superseded(&self) -> bool {
         self.node.origin.generation < self.node.newest_generation
@@ -122,6 +126,7 @@ impl Raft {
         self.become_follower(None, Cause::Removed);
     }
 
+    /// Returns whether this replica has been halted by [`Raft::halt_as_second_copy`].
     #[must_use]
     pub fn is_second_copy(&self) -> bool {
         self.node.is_second_copy
@@ -149,6 +154,7 @@ impl Raft {
             return false;
         }
         self.learn_generation(said.generation);
+        // Drop a request from an outdated generation, and tell its sender about the newest one.
         if !is_answer && said.generation < self.node.newest_generation {
             self.tell_generation(envelope.from);
             return false;

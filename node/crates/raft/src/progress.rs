@@ -56,6 +56,7 @@ enum Mode {
     Snapshot {
         /// When the offer or chunk in flight was sent.
         asked_at: Option<u64>,
+        /// The number of bytes that the follower has stored, which is where the chunk in flight starts.
         offset: u64,
         /// Whether the offer or chunk in flight is a retry.
         is_repeated: bool,
@@ -167,6 +168,8 @@ impl Progress {
         self.wanted_snapshot
     }
 
+    /// Records that the follower accepts only a snapshot at `at_least` or later. On the first such request we give up
+    /// on the batches in flight, so that we can offer the snapshot at once.
     pub(crate) fn wants_snapshot(&mut self, at_least: Index) {
         if self.wanted_snapshot.replace(at_least).is_none() {
             self.probe_again();
@@ -187,6 +190,7 @@ impl Progress {
         if self.removed_until.is_some() && until.is_none() {
             (self.round, self.caught_up) = (None, false);
         }
+        // If the follower was already marked as removed, keep the original deadline.
         self.removed_until = match (self.removed_until, until) {
             (Some(earlier), Some(_)) => Some(earlier),
             (Some(_) | None, until) => until,
@@ -283,9 +287,12 @@ impl Progress {
     /// Records that we are sending the chunk at offset `at`, and updates the timeout from the previous round trip.
     pub(crate) fn sent_chunk(&mut self, at: u64, now: u64) {
         if let Mode::Snapshot { asked_at, offset, is_repeated, timeout_ticks } = &mut self.mode {
+            // A request for a later offset acknowledges the previous chunk. Measure its round trip, unless it was
+            // resent.
             if let Some(since) = asked_at.filter(|_| at > *offset && !*is_repeated) {
                 *timeout_ticks = 2 * (now - since);
             }
+            // The retry flag only carries over if the follower asks for the same chunk again.
             *is_repeated &= at == *offset;
             *asked_at = Some(now);
             *offset = at;
@@ -333,6 +340,7 @@ impl Progress {
         if overtaken || prev <= self.matched {
             return false;
         }
+        // Probe at the hint, but always before the rejected index and never before the match index.
         self.next = at.min(prev.prev()).max(self.matched).next();
         self.mode = Mode::Probing { asked_at: None };
         true
@@ -371,7 +379,8 @@ impl Progress {
         }
     }
 
-    /// Updates whether a learner has caught up. It has if its last round took less than `timeout` ticks and it has all
+    /// Updates whether a learner has caught up. In each *round*, the learner must reach the index that was our last
+    /// when the round began. It has caught up if its latest round took less than `timeout` ticks and it has all
     /// committed entries.
     pub(crate) fn measure(&mut self, last: Index, commit: Index, now: u64, timeout: u64) {
         let round = *self.round.get_or_insert(Round { goal: last, since: now });

@@ -79,6 +79,7 @@ impl Raft {
             // Otherwise a process that was starved of CPU would mistake the whole gap for silence from its leader.
             (Role::Follower { leader: Some(_) }, Some(heard_at)) => {
                 let overdue_at = heard_at + 2 * u64::from(self.node.config.heartbeat_ticks);
+                // Wake up one tick before the election timer expires at the latest.
                 let until_last_tick = self.node.election_timer.remaining(self.node.now).saturating_sub(1);
                 overdue_at.saturating_sub(self.node.now).min(until_last_tick).max(1)
             }
@@ -228,6 +229,7 @@ impl Raft {
         let led = matches!(&self.role, Role::Follower { leader: Some(leader) } if *leader == peer);
         if led && !self.node.config.always_wait {
             (self.node.last_leader_contact_at, self.node.leader_seen_at) = (None, self.node.now);
+            // Wait longer than one heartbeat interval, so that a leader that is alive after all can reset the timer.
             let min = self.node.config.heartbeat_ticks + 1;
             let max = min.max(self.node.config.election_ticks_min / 2);
             self.node.election_timer.shorten(self.node.now, (min, max));
@@ -248,6 +250,7 @@ impl Raft {
     /// that would announce the commit, and followers learn of it from the next append or heartbeat.
     pub fn commit_can_wait(&mut self, index: Index) {
         let Role::Leader(Leader { unhurried, .. }) = &mut self.role else { return };
+        // Extend the current run of such entries if this one follows it directly. Otherwise start a new run.
         if unhurried.last.next() != index {
             unhurried.after = index.prev();
         }

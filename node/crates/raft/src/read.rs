@@ -61,7 +61,8 @@ impl Leader {
         for read in waiting.iter_mut().filter(|read| read.round.is_none()) {
             read.round = Some((*round, node.commit));
         }
-        // A follower may be behind one of these reads and waiting to apply this index, so announce the commit promptly.
+        // One of these reads may have been requested by a follower, which must apply this index before it can answer.
+        // So we announce the commit index promptly, even if it was marked with `commit_can_wait`.
         self.unhurried.after = node.commit;
         // A leader that is the only voter confirms the round by itself.
         self.confirm_reads(node);

@@ -114,6 +114,7 @@ impl Leader {
         let removed_until = node.now + 2 * u64::from(node.config.election_ticks_max);
         let mut members = node.membership().members();
         members.remove(&node.id());
+        // Mark followers that are no longer members as removed. This leaves only the new members in `members`.
         for (peer, progress) in &mut self.followers {
             progress.set_removed(if members.remove(peer) { None } else { Some(removed_until) });
         }

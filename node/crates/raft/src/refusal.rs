@@ -48,6 +48,7 @@ impl Raft {
         if let Some(leader) = self.leader().filter(|leader| *term == self.term() && leader != from) {
             return Some(MessageRefusal::SecondLeader { leader });
         }
+        // A real leader has all committed entries, so nothing that it sends can conflict with ours.
         let contradiction = match body {
             Body::Append(append) => {
                 let entries = append.entries.iter().map(|entry| (entry.index, entry.term));
@@ -70,6 +71,7 @@ impl Raft {
         }
         match log.term_at(index) {
             Some(committed) => term != committed,
+            // The entry was compacted, so we only know that its term cannot exceed the term at the log's start.
             None => term > log.start().term,
         }
     }

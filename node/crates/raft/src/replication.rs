@@ -29,7 +29,8 @@ impl Leader {
         self.uncommitted_bytes += node.log.bytes() - bytes_before;
     }
 
-    /// Sends new entries to all followers except the spares (see `thrift`).
+    /// Sends new entries to all followers except the *spares*, which a busy leader does not need for a majority (see
+    /// `thrift`).
     pub(crate) fn send_entries(&mut self, node: &mut Node) {
         let spares = self.spares(node);
         for (peer, progress) in self.followers.iter_mut().filter(|(peer, _)| !spares.contains(peer)) {
@@ -62,7 +63,8 @@ impl Leader {
         self.followers.values().any(|progress| progress.lacks_commit(awaited))
     }
 
-    /// Returns the last committed entry that a follower may be waiting for.
+    /// Returns the last committed entry that a follower may be waiting to apply. If the committed entries end with a
+    /// run that was marked with `commit_can_wait`, this is the entry before that run.
     fn awaited_commit(&self, node: &Node) -> Index {
         let Unhurried { after, last } = self.unhurried;
         if last == node.commit { after } else { node.commit }
@@ -148,6 +150,7 @@ impl Node {
                 return self.offer_snapshot(peer, progress);
             }
             let prev = progress.next().prev();
+            // If the preceding entry has been compacted, the entries must come from the archive on disk.
             let Some(prev_term) = self.log.term_at(prev) else {
                 self.send_from_archive(peer, progress);
                 continue;
@@ -169,10 +172,13 @@ impl Node {
         }
     }
 
+    /// Returns whether a follower needs a snapshot, because its next entry is not even in the archive or because it
+    /// asked for one.
     pub(crate) fn needs_snapshot(&self, progress: &Progress) -> bool {
         progress.next() <= self.log.archive().after() || progress.wanted_snapshot().is_some()
     }
 
+    /// Queues an empty append, which the driver fills with the follower's next archived entries.
     fn send_from_archive(&mut self, peer: NodeId, progress: &mut Progress) {
         let prev = progress.next().prev();
         let batch = self.log.archive().batch(prev, self.config.batch_entries_max, self.config.batch_bytes_max);

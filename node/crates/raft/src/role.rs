@@ -111,7 +111,8 @@ pub(crate) struct NewDirectory {
     pub(crate) has_answered: bool,
 }
 
-/// The state of thrifty replication as of the last tick. See `thrift`.
+/// The state of thrifty replication as of the last tick. While a leader is busy, it delays appends to the followers
+/// that it does not need for a majority. See `thrift`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Thrift {
     /// The last index at that tick. Entries up to here are sent to all followers without delay.
@@ -119,8 +120,8 @@ pub(crate) struct Thrift {
     pub(crate) is_busy: bool,
 }
 
-/// The latest run of entries whose commit need not be announced. See
-/// [`Raft::commit_can_wait`](crate::Raft::commit_can_wait).
+/// The latest run of consecutive entries that no follower is waiting to apply, so that we need no extra message to
+/// announce their commit. See [`Raft::commit_can_wait`](crate::Raft::commit_can_wait).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Unhurried {
     /// The index just before the run.

@@ -81,6 +81,7 @@ impl Leader {
 impl Node {
     /// Offers our newest snapshot to a follower. If it is missing or too old, asks the driver to take one instead.
     pub(crate) fn offer_snapshot(&mut self, peer: NodeId, progress: &mut Progress) {
+        // The snapshot must reach the oldest entry that we can still send, and any index that the follower asked for.
         let at_least = self.log.archive().after().max(progress.wanted_snapshot().unwrap_or_default());
         match &self.snapshot {
             Some(meta) if meta.start.index >= at_least => {
@@ -103,6 +104,8 @@ impl Node {
 impl Node {
     /// Handles a snapshot offer by starting or resuming the download, unless we do not need the snapshot.
     pub(crate) fn handle_snapshot_offer(&mut self, leader: NodeId, meta: SnapshotMeta) {
+        // The snapshot is too old for us. Ask for a newer one if we need it, or else tell the leader how far we already
+        // are.
         if !self.can_use_snapshot(meta.start.index) {
             if self.lacks_state {
                 return self.ask_for_snapshot(leader, self.commit, self.commit);
@@ -111,6 +114,7 @@ impl Node {
             self.send_durable(leader, Body::Appended { index, damaged });
             return;
         }
+        // A repeated offer resumes the download. An offer of a different snapshot starts a new download.
         match &self.receiving {
             Some(receiving) if receiving.installing => {}
             Some(receiving) if receiving.meta == meta => self.ask_for_chunk(leader),
@@ -185,6 +189,8 @@ impl Raft {
         node.lacks_state = false;
         node.commit = index;
         node.delivered = index;
+        // Our log now matches the leader's at least up to the snapshot, but installing it may have discarded later
+        // entries.
         node.agreed = node.agreed.max(index).min(node.log.last().0);
         node.observe(Observation::SnapshotInstalled { index });
         node.check_damage();

@@ -16,12 +16,14 @@ use crate::{
     role::{Leader, Thrift},
 };
 
-/// A leader is busy if it appends and commits this many entries within a tick. Slow links or disks rule that out.
+/// A leader is busy if it both appends and commits at least this many entries within one tick. A leader with slow links
+/// or disks cannot commit that quickly, so it never counts as busy.
 const BUSY_ENTRIES: u64 = 2;
 
 impl Leader {
     /// Releases all entries so far to the spares, and decides whether to hold back new entries until the next tick.
     pub(crate) fn release_to_spares(&mut self, node: &Node) {
+        // `due` was our last index at the previous tick, so any commits beyond it are of entries appended since then.
         let is_busy = node.commit.0 >= self.thrift.due.0 + BUSY_ENTRIES;
         self.thrift = Thrift { due: node.log.last().0, is_busy };
     }
@@ -37,7 +39,8 @@ impl Leader {
         let stored = |voter| -> Option<Index> {
             if voter == node.id() { Some(node.log.durable()) } else { Some(replicating(voter)?.matched()) }
         };
-        // The voters that have stored the most form the majority. The rest are spares, unless entries are due to them.
+        // Sort the voters by how much they have stored, with ourselves first on a tie. The first ones form the
+        // majority. Each of the others is a spare, provided that we have sent it all entries from before the last tick.
         let mut voters = Vec::from_iter(membership.voters.iter().copied());
         voters.sort_by_key(|voter| (Reverse(stored(*voter)), *voter != node.id()));
         let was_sent_all_due =

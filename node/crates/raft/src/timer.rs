@@ -50,15 +50,18 @@ impl ElectionTimer {
     }
 }
 
-/// Returns the part of the timeout range assigned to the voter at `position`. The order of voters rotates each term.
+/// Returns the slice of the timeout range that belongs to the voter at `position`. Giving each voter its own slice
+/// avoids split votes in slow motion (see `Config::spreads_timeouts`). The order of the voters rotates each term.
 pub(crate) fn own_part((min, max): (u32, u32), position: u64, voters: u64, term: u64) -> (u32, u32) {
-    /// The first voter's head start, in percent of the range. In slow motion, it covers a pre-vote and a vote request.
+    /// The first voter's head start, in percent of the range. In slow motion, this is long enough for the voter to win
+    /// its pre-vote and request votes before the next timer expires.
     const HEAD_START: u64 = 47;
-    /// Each part is one percent wide, so the last one begins here.
+    /// Each slice is one percent wide, so the last slice begins here.
     const LAST_PART: u64 = 99;
 
     // Start the rotation near the end, so that the first election does not suggest that the lowest id always wins.
     let first = (term % voters + voters.saturating_sub(2)) % voters;
+    // The first voter's slice is at 0%. The others are spread evenly from `HEAD_START` to `LAST_PART`.
     let percent = match (position + voters - first) % voters {
         0 => 0,
         rank => HEAD_START + (LAST_PART - HEAD_START) * (rank - 1) / (voters - 2).max(1),

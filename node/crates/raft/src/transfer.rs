@@ -99,7 +99,8 @@ impl Leader {
 }
 
 impl Node {
-    /// Starts a transfer, unless one is in progress. The target must be an undamaged voter.
+    /// Starts a transfer, unless one is in progress. The target must be an undamaged voter. `asked_for` is true if a
+    /// caller requested the transfer and expects its outcome.
     pub(crate) fn begin_transfer(&mut self, target: NodeId, asked_for: bool) {
         if self.transfer.is_none() {
             self.transfer = Some(Transfer { target, since: self.now, campaign_requested: false, asked_for });

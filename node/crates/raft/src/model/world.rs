@@ -103,8 +103,10 @@ pub(super) struct World {
     hosts: Vec<Shared<Host>>,
     /// The messages in flight, sorted by link and then by the order of sending.
     network: Vec<Shared<Envelope>>,
+    /// How many events of each kind have happened so far.
     times: Times,
     history: Shared<History>,
+    /// The invariant that this state violates, if any. The exploration does not continue from such a state.
     pub(super) broken: Option<Invariant>,
 }
 
@@ -129,7 +131,7 @@ impl World {
         world
     }
 
-    /// The first message on each link.
+    /// Returns the first message on each link.
     fn heads(&self) -> impl Iterator<Item = &Shared<Envelope>> {
         let links = self.network.chunk_by(|one, other| (one.from, one.to) == (other.from, other.to));
         links.map(|link| &link[0])
@@ -176,6 +178,7 @@ fn place(node: NodeId) -> usize {
 }
 
 impl Bounds {
+    /// Builds the initial state, by starting the nodes and playing the prelude.
     fn first(&self) -> World {
         let hosts = (1..=self.nodes).map(|n| Host::start(self.config(NodeId(n), storage(NodeId(n))), Disk::default()));
         let hosts = hosts.map(|mut host| {
@@ -201,7 +204,7 @@ impl Bounds {
         World { network: Vec::new(), times: Times::default(), ..world }
     }
 
-    /// Node 1 leads, and its first entry is committed everywhere.
+    /// Returns a world in which node 1 leads, and its first entry is committed everywhere.
     fn with_leader(&self, world: &World) -> World {
         let campaigning = self.step(world, &Action::TimeOut(NodeId(1))).expect("a node times out");
         let elected = self.settle(campaigning, |_| true);
@@ -230,7 +233,8 @@ impl Bounds {
         }
     }
 
-    /// Lets one node act, and executes its output.
+    /// Runs `act` on one node, executes the node's output and checks the invariants. Returns `None` if `act` returns
+    /// false, which means that the action is not possible. A panic counts as a broken invariant.
     fn with(&self, world: &World, node: NodeId, act: impl FnOnce(&mut Host, &mut History) -> bool) -> Option<World> {
         let mut host = world.host(node).clone();
         let mut history = History::clone(&world.history);
@@ -256,6 +260,7 @@ impl Bounds {
         Some(next)
     }
 
+    /// Returns the world after an action, or `None` if the action is impossible or pointless in this world.
     fn step(&self, world: &World, action: &Action) -> Option<World> {
         let next = match action {
             Action::Deliver { envelope, copy: false } => {
