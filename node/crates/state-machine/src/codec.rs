@@ -51,6 +51,7 @@ impl Flavor for Buffer<'_> {
 
     #[inline]
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        // An encoded number has at most 10 bytes. Copying so few one by one is faster than calling `memmove`.
         if bytes.len() <= 10 {
             return bytes.iter().try_for_each(|byte| self.try_push(*byte));
         }
@@ -130,7 +131,8 @@ pub(crate) fn decode_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, DecodeE
     if rest.is_empty() { Ok(value) } else { Err(DecodeError::Trailing(rest.len())) }
 }
 
-/// The size of a stack buffer that saves us growing one on the heap. Larger values fall back to a second pass.
+/// The size of the stack buffer that we try to encode into first, to avoid growing a buffer on the heap. A value that
+/// does not fit is encoded again without this buffer.
 const SCRATCH_BYTES: usize = 1024;
 
 /// Returns a value's *digest*: a hash of its encoding, which is the same on every platform.

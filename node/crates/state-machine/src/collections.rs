@@ -12,10 +12,12 @@ use crate::{Footprint, tree_bytes, visits::visit};
 #[derive(Clone, Debug)]
 pub struct Map<K, V> {
     entries: BTreeMap<K, V>,
+    /// The heap usage of the keys and values, excluding the tree's own nodes.
     owned_bytes: u64,
 }
 
-/// A mutable reference to a value in a [`Map`]. Dropping it adds the value's new size to the map's total.
+/// A mutable reference to a value in a [`Map`]. Creating it subtracts the value's size from the map's total, and
+/// dropping it adds the value's new size.
 pub struct ValueMut<'a, V: Footprint> {
     value: &'a mut V,
     owned_bytes: &'a mut u64,
@@ -113,6 +115,7 @@ impl<K: Ord + Footprint, V: Footprint> Map<K, V> {
         match self.entries.entry(key) {
             Entry::Occupied(entry) => ValueMut::new(entry.into_mut(), owned_bytes),
             Entry::Vacant(entry) => {
+                // Count only the key here. The value is counted when the `ValueMut` is dropped.
                 *owned_bytes += entry.key().heap_bytes();
                 ValueMut { value: entry.insert(new()), owned_bytes }
             }
@@ -130,6 +133,7 @@ impl<K: Ord + Footprint, V: Footprint> Map<K, V> {
         let key_bytes = key.heap_bytes();
         self.owned_bytes += key_bytes + value.heap_bytes();
         let replaced = self.entries.insert(key, value)?;
+        // The key was already present, so it has now been counted twice.
         self.owned_bytes -= key_bytes + replaced.heap_bytes();
         Some(replaced)
     }

@@ -18,6 +18,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{DecodeError, LogFormat, SessionCall, SessionId, SessionOwner, codec};
 
+// The format versions of a command. See the module comment.
 const ALONE: u8 = 1;
 const IN_SESSION: u8 = 2;
 const TOGETHER: u8 = 3;
@@ -81,8 +82,9 @@ pub trait Operation: Clone + PartialEq + fmt::Debug + Send + 'static {
 pub struct Command<O: Operation> {
     /// The leader's log time when it created the entry, in Unix milliseconds. A machine's time is the highest so far.
     pub stamp_ms: u64,
-    /// The time known to have passed since the previous command, set if the timestamps may differ by more than that.
-    /// The excess is [`Skipped`](crate::Skipped), and does not count against leases.
+    /// The time that is known to have passed since the previous command. The leader sets this if the two timestamps may
+    /// be further apart than that, such as after a clock jump. The excess is [`Skipped`](crate::Skipped), and does not
+    /// count against leases.
     pub elapsed_ms: Option<u64>,
     /// The calls to apply, in order.
     pub calls: Vec<Call<O>>,

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::Table;
 
-/// More than a group issues per millisecond on average, yet low enough for its job ids to last a century.
+/// The numbers reserved per millisecond. This is more than a group issues on average, yet low enough for a group's
+/// range of job ids to last a century.
 const NUMBERS_PER_MS: u64 = 20;
 
 /// Caps the start of an epoch, so that a clock that is centuries ahead cannot push job ids into the next group's range.
@@ -35,7 +36,9 @@ impl Table for Epoch {
 /// The point at which a new epoch's numbers begin.
 #[derive(Clone, Copy, Debug)]
 pub struct EpochStart {
+    /// The epoch's first number, derived from the time.
     first: u64,
+    /// The number of log indexes that the restore or recovery skipped.
     skipped: u64,
 }
 
@@ -44,7 +47,8 @@ impl EpochStart {
         EpochStart { first: unix_ms.saturating_mul(NUMBERS_PER_MS).min(FIRST_NUMBER_MAX), skipped }
     }
 
-    /// Returns how far to advance `counter`. If it is already past the start, it skips as many numbers as the log did.
+    /// Returns how far to advance `counter` to reach the epoch's first number. If the counter is already there or
+    /// beyond, it instead advances by the number of skipped log indexes.
     #[must_use]
     pub fn distance_from(self, counter: u64) -> u64 {
         if counter < self.first { self.first - counter } else { self.skipped }

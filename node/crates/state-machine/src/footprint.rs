@@ -55,6 +55,7 @@ pub fn tree_bytes<T>(len: usize) -> u64 {
 
 impl Footprint for CompactString {
     fn heap_bytes(&self) -> u64 {
+        // A short string is stored inline. For a longer one, we assume that the allocator rounds up to 16 bytes.
         if self.len() <= size_of::<Self>() { 0 } else { self.len().next_multiple_of(16) as u64 }
     }
 }
@@ -86,6 +87,7 @@ impl<T: Footprint> Footprint for Box<T> {
 
 impl<T: Footprint> Footprint for std::sync::Arc<T> {
     fn heap_bytes(&self) -> u64 {
+        // The allocation also holds the two reference counts.
         size_of::<([usize; 2], T)>() as u64 + T::heap_bytes(self)
     }
 }

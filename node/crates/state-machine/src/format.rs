@@ -43,7 +43,7 @@ pub enum Feature {
     ValueRows,
     /// Sorts break ties by key. If a request has two errors, we report the same one as etcd.
     EtcdReplies,
-    /// Large operations on keys run in pieces.
+    /// A large operation on keys is applied in several steps (pieces).
     KeyPieces,
     /// A long payload keeps its row when the job finishes.
     PayloadStoredOnce,
@@ -57,7 +57,7 @@ pub enum Feature {
     Repair,
     /// A step of a bulk action is one operation.
     BulkSteps,
-    /// Data is charged to the user who added it, and a user can be limited to a share.
+    /// Data is charged to the user who added it, and a user can be limited to a quota (share).
     Shares,
     /// A claim can take jobs from its queues round-robin.
     RoundRobin,
@@ -139,7 +139,8 @@ impl Feature {
 /// The row that records the format in which a new log began. Written since [`Feature::RetentionBytes`].
 pub(crate) const FIRST_FORMAT_ROW: u64 = 2;
 
-/// Stores the log format, from format 5 on. Format 4 has no row, and is implied by a record of skipped time.
+/// Stores the log format, from format 5 on. A log in format 4 has no row here. We recognise that format by its record
+/// of skipped time instead (see `Machine::format`).
 #[derive(Clone, Debug)]
 pub(crate) struct FormatTable;
 

@@ -1,4 +1,7 @@
 //! Applies commands to a service, and takes care of log time, client sessions and persistence.
+//!
+//! Each entry has a *token*: its index plus an offset that changes with each restore or recovery (see `epoch`). Session
+//! ids and lease tokens are derived from it, so that they are never issued twice.
 
 use std::fmt;
 
@@ -120,6 +123,7 @@ impl<S: Service> Machine<S> {
     pub fn await_epoch(&mut self, count: u64) {
         self.applied += count;
         self.service.begin_new_cluster(0);
+        // Cancel out the skipped indexes, so that tokens only jump once the epoch begins.
         self.set_epoch(Epoch {
             token_offset: self.epoch().token_offset.wrapping_sub(count),
             pending_indexes: Some(count),
@@ -135,6 +139,7 @@ impl<S: Service> Machine<S> {
         self.applied.wrapping_add(self.epoch().token_offset)
     }
 
+    /// Moves the tokens, and the service's ids, forward to the start of the new epoch.
     fn begin_epoch(&mut self, start: EpochStart) {
         let token_offset = self.epoch().token_offset.wrapping_add(start.distance_from(self.last_token()));
         self.set_epoch(Epoch { token_offset, pending_indexes: None });
@@ -160,6 +165,7 @@ impl<S: Service> Machine<S> {
         self.service.set_skipped(skipped);
     }
 
+    /// Returns the steady time: the log time without clock jumps (see `skipped`).
     fn steady_ms(&self) -> u64 {
         self.skipped().unwrap_or_default().to_steady(self.now_ms)
     }
@@ -170,6 +176,7 @@ impl<S: Service> Machine<S> {
         self.applied = index;
     }
 
+    /// Runs a call without deduplicating it. The machine opens sessions itself, and passes all else to the service.
     fn run(&mut self, request: &Call<S::Op>, at: At, events: &mut Vec<S::Event>) -> S::Reply {
         let op = &request.op;
         if let Some(owner) = op.opens_session() {
@@ -186,6 +193,7 @@ impl<S: Service> Machine<S> {
             return SessionReply::Opened(session).into();
         }
         if let Some(format) = op.raises_format().filter(|format| *format > self.format()) {
+            // If the log is still unused, record this as its first format, for `began_with`.
             if format.has(Feature::RetentionBytes) && self.is_unused() {
                 self.format.insert(FIRST_FORMAT_ROW, format);
             }
@@ -221,6 +229,7 @@ impl<S: Service> Machine<S> {
                 (Answer { index: at.index, reply }, ran)
             }
         };
+        // Mark the session as used. `ran` is the call to store for retries, if it was new and its reply must be kept.
         self.sessions.touch(call.session, steady_ms, ran);
         answer
     }
@@ -231,6 +240,7 @@ impl<S: Service> Machine<S> {
         (last.seq == call.seq && last.request_digest == op.request_digest()).then(|| Self::repeat(&self.service, last))
     }
 
+    /// Rebuilds the answer to a session's last call from its stored reply.
     fn repeat(service: &S, last: &LastCall) -> Answer<S::Reply> {
         let reply = service.repeat_reply(&last.reply, last.index);
         Answer { index: last.index, reply: reply.expect("written by this machine, or checked when it was restored") }

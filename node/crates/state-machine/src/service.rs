@@ -34,8 +34,9 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// Returns the earliest time at which [`Operation::TICK`] would change something. May be in the past.
     fn next_due_ms(&self) -> Option<u64>;
 
-    /// Returns a counter that increases by one for every few milliseconds of work in [`Service::apply`]. When it does,
-    /// the replica handles its other inputs before applying the next entry. The counter is not replicated.
+    /// Returns a counter that increases by one for every few milliseconds of work in [`Service::apply`]. Whenever it
+    /// has increased, the replica handles its other inputs before applying the next entry. The counter is not
+    /// replicated.
     fn pieces_done(&self) -> u64 {
         0
     }
@@ -66,7 +67,8 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// Tells the service that these records are durable, so it may drop those that it does not need in memory.
     fn records_persisted(&mut self, records: &Self::Records);
 
-    /// Partly evicts durable records that are still in use, until those fully in memory take at most `warm_bytes`.
+    /// Evicts parts of durable records from memory, although the records are still in use. Stops once the records that
+    /// remain fully in memory take at most `warm_bytes`.
     fn evict(&mut self, _records: &Self::Records, _warm_bytes: u64) {}
 
     /// Returns the ids of the evicted values that must be loaded before an entry with this operation is applied.
@@ -77,6 +79,7 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// Loads evicted values back into memory, after evicting others down to `warm_bytes`.
     fn load_values(&mut self, _values: &[(u64, Bytes)], _warm_bytes: u64) {}
 
+    /// Returns the values to persist outside of the tables, including the given log time and state hash.
     fn meta(&self, now_ms: u64, state_hash: u64) -> Self::Meta;
 
     /// Finishes restoring a service whose tables have been loaded.

@@ -13,8 +13,9 @@
 //!
 //! - Of all entries with the same session and number, at most one takes effect.
 //! - The others get that entry's answer and log index, or are refused.
-//! - Expiry depends only on the log. A session expires when it has been idle for too long in steady time. Also, the
-//!   least recently used sessions are evicted when there are too many, or when their answers are too large.
+//! - Expiry depends only on the log. A session expires when it has been idle for too long in steady time (log time
+//!   without clock jumps). Also, the least recently used sessions are evicted when there are too many, or when their
+//!   answers are too large.
 //! - Calls in an expired session are refused and never run, because we can no longer tell whether they ran before.
 //! - A number below the last one is refused, since the client has moved on. So is a number reused for another request.
 //! - A long poll that returned nothing has changed nothing, so its answer is not stored and a retry runs it again.
@@ -52,6 +53,7 @@ impl SessionOwner {
 
     /// Hashes a user name. The chance that two collide is one in eight million, and only administrators choose names.
     pub fn named(name: &str) -> Self {
+        // Keep the 23 bits that fit between the index and the `SHARED` bit of a session id. 0 is reserved for `NONE`.
         Self((digest(&name) >> (INDEX_BITS + 1)).max(1))
     }
 }
@@ -247,14 +249,17 @@ impl Sessions {
         }
     }
 
-    /// Expires the owner's least recently used session if the owner is at its share, to protect other owners' sessions.
+    /// If the owner has reached its share of the sessions, expires its least recently used session. This keeps one
+    /// owner from pushing out the sessions of others.
     fn make_room_for(&mut self, owner: SessionOwner) {
+        // An owner's sessions form two ranges of ids, one with the `SHARED` bit and one without.
         let from = |first: SessionId| {
             let is_own = move |id: &SessionId| id.0 >> INDEX_BITS == first.0 >> INDEX_BITS;
             self.table.after(&first).take_while(move |(id, _)| is_own(id))
         };
         let own = || from(SessionId::new(owner, 0)).chain(from(SessionId::shared(owner, 0)));
         let share = self.limits.sessions_max.div_ceil(OWNER_SHARE);
+        // Check the cached count first, so that we only scan the ranges when the owner may be at its limit.
         if self.count_of.get(&owner).is_some_and(|count| *count >= share)
             && own().count() >= share
             && let Some((active_ms, session)) = own().map(|(id, entry)| (entry.active_ms, *id)).min()
@@ -263,6 +268,7 @@ impl Sessions {
         }
     }
 
+    /// Expires sessions until both their number and the size of their stored answers are within the limits.
     fn expire_surplus(&mut self) {
         while self.table.len() > self.limits.sessions_max
             && let Some(&(active_ms, session)) = self.by_age.first()

@@ -151,6 +151,7 @@ impl<T: Table> Tracked<T> {
         self.lent.as_ref().and_then(|key| self.get(key)).map_or(0, T::heap_bytes)
     }
 
+    /// Counts the `lent` row's current size in `owned_bytes` again, now that the caller has finished modifying it.
     fn end_loan(&mut self) {
         self.owned_bytes += self.lent_bytes();
         self.lent = None;
@@ -203,10 +204,12 @@ impl<T: Table> Tracked<T> {
     where
         T::Key: Borrow<Q>,
     {
+        // On the row's first change since the last write, take its digest out of the sum.
         if let Some(digest) = self.rows.get_mut(key)?.digest.take() {
             self.digest = self.digest.wrapping_sub(digest);
             self.changed.extend(self.rows.get_key_value(key).map(|(key, _)| key.clone()));
         }
+        // The caller may resize a value that owns heap memory, so leave its size out of the total until `end_loan`.
         if std::mem::needs_drop::<T::Value>() {
             self.end_loan();
             let (key, row) = self.rows.get_key_value(key)?;
@@ -233,6 +236,7 @@ impl<T: Table> Tracked<T> {
         self.end_loan();
         let (key, TrackedValue { value, digest }) = self.rows.remove_entry(key)?;
         self.owned_bytes -= key.owned_bytes() + T::heap_bytes(&value);
+        // A row without a digest is already in `changed`, and already excluded from the sum.
         if let Some(digest) = digest {
             self.digest = self.digest.wrapping_sub(digest);
             self.changed.insert(key);
@@ -284,6 +288,7 @@ impl<T: Table> Persisted for Tracked<T> {
 
     fn check(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError> {
         self.load(key, record)?;
+        // `load` has added the row's digest to the sum, which is all that we need from it.
         if T::IS_LARGE {
             self.rows.pop_first();
         }
