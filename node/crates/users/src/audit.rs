@@ -1,8 +1,8 @@
 //! The replicated audit log. An entry is added atomically with the change that it describes.
 //!
-//! Entries live in the state database, and stay in memory only until they have been written. An entry's key is its
-//! *position*: the total size of all earlier entries in its trail. This lets us drop the oldest entries by size without
-//! reading them.
+//! The log is divided into *trails* by kind of action. Entries live in the state database, and stay in memory only
+//! until they have been written. An entry's key is its *position*: the total size of all earlier entries in its trail.
+//! This lets us drop the oldest entries by size without reading them.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ pub enum Trail {
     Applications,
     /// Actions of users who are limited to certain queues or keys.
     Teams,
-    /// Changes to users and their shares.
+    /// Changes to users and their quotas (shares).
     Access,
 }
 
@@ -53,6 +53,7 @@ pub struct Note {
     pub trail: Trail,
     /// The user, the address and the arguments, as an encoded `Observation`.
     pub request: Vec<u8>,
+    /// Whether to add an entry even if the operation is refused.
     pub records_refusal: bool,
 }
 
@@ -117,6 +118,7 @@ impl Default for AuditLog {
 }
 
 impl AuditLog {
+    /// Appends an entry to the note's trail, and drops the oldest entries if the trail is then too large.
     pub fn add(&mut self, note: &Note, outcome: Outcome, at: At) {
         if matches!(outcome, Outcome::Refused(_)) && !note.records_refusal {
             return;
@@ -183,6 +185,7 @@ impl Persisted for Unwritten {
     }
 
     fn load(&mut self, _: Key, record: &[u8]) -> Result<(), DecodeError> {
+        // Entries are not kept in memory, so we only check that the record decodes.
         raftdeck_state_machine::decode_record::<Entry>(record).map(drop)
     }
 }

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 /// Maximum number of names with recorded certificates.
 pub const CERTIFICATE_NAMES_MAX: usize = 10_000;
 
-/// A lower limit for etcd-port certificates, which may come from another team's CA and must not fill the table.
+/// A lower limit that applies to certificates for the etcd port. These may come from another team's CA, and must not be
+/// able to fill the table.
 const ETCD_NAMES_MAX: usize = 5_000;
 
 /// Maximum number of CAs that are remembered for one name and role. A rotation needs two.
@@ -108,6 +109,7 @@ impl Certificates {
         all.filter(move |(_, certificate)| certificate.expires_ms > now_ms)
     }
 
+    /// Records a certificate, unless it adds nothing to the inventory. Fails if there is no room for a new name.
     pub(crate) fn record(&mut self, name: &CompactString, new: Certificate, now_ms: u64) -> Result<(), TooManyNames> {
         if !self.lacks(name, new, now_ms) {
             return Ok(());
@@ -116,6 +118,7 @@ impl Certificates {
             self.table.remove(&expired);
         }
         let mut own = self.table.get(name).cloned().unwrap_or_default();
+        // Drop the name's expired records, and the record that the new one replaces.
         own.retain(|old| old.expires_ms > now_ms && old.kind != new.kind);
 
         // Only evict a record with the same role, so that every role stays listed.
@@ -131,6 +134,7 @@ impl Certificates {
         Ok(())
     }
 
+    /// Returns a name whose certificates have all expired, if there is one.
     fn expired_name(&self, now_ms: u64) -> Option<&CompactString> {
         let (name, _) = self.table.iter().find(|(_, own)| own.iter().all(|one| one.expires_ms <= now_ms))?;
         Some(name)

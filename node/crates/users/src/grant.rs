@@ -33,6 +33,7 @@ impl Grant {
         if self.key_prefixes.is_empty() { of_queues.collect() } else { self.key_prefixes.clone() }
     }
 
+    /// Returns whether the user is restricted to certain queues or keys.
     pub fn is_limited(&self) -> bool {
         !self.queues.is_empty() || !self.key_prefixes.is_empty()
     }

@@ -28,14 +28,15 @@ pub struct Forwarded {
     pub user: String,
     /// `None` if the forwarding node runs release 0.4.0 or earlier.
     pub proof: Option<Proof>,
-    /// The grant that the forwarding node found. We compare it with ours to detect an outdated table of users. It is
-    /// only used as is if there is no proof and no such user.
+    /// The grant that the forwarding node found. We compare it with ours to detect an outdated table of users. We only
+    /// trust it if the request has no proof and our table has no such user.
     pub grant: Grant,
     /// The index in group 1 at which the forwarding node looked up the grant.
     pub users_index: u64,
 }
 
 impl Users {
+    /// Checks the caller's proof, and returns its permissions.
     pub fn authenticate(&self, name: &str, proof: Proof, now_ms: u64) -> Result<Grant, Denial> {
         self.verify(name, proof, now_ms)?;
         match (self.grant(name), proof) {
@@ -61,6 +62,7 @@ impl Users {
             None if self.is_disabled(&caller.user) => Err(Denial::Disabled),
             None => Ok(self.grant(&caller.user).unwrap_or_else(|| caller.grant.clone())),
         };
+        // If we disagree with the forwarding node and its table is newer, our result may be outdated. Ask for a retry.
         if found.as_ref() != Ok(&caller.grant) && own_index < caller.users_index { Err(Denial::Behind) } else { found }
     }
 
@@ -68,6 +70,8 @@ impl Users {
         self.get(name).is_some_and(|user| user.is_disabled)
     }
 
+    /// Checks that a token is known and unexpired, or that a certificate's user is not disabled. Disabling a user
+    /// revokes its tokens, so tokens need no such check.
     fn verify(&self, name: &str, proof: Proof, now_ms: u64) -> Result<(), Denial> {
         let mut tokens = self.get(name).into_iter().flat_map(|user| &user.tokens);
         match proof {

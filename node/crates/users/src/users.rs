@@ -45,7 +45,7 @@ pub struct Op {
     pub change: Change,
 }
 
-/// Add new variants at the end, because the log stores a variant by its position.
+/// A change to a user. Add new variants at the end, because the log stores a variant by its position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     /// Adds the user, or replaces its role and queues and enables it. Its tokens stay valid.
@@ -204,6 +204,7 @@ impl Users {
         Ok(())
     }
 
+    /// Returns the user, first adding it as a disabled viewer if it does not exist. Fails if the table is full.
     fn get_or_add(&mut self, name: &CompactString) -> Result<&mut User, Refusal> {
         if self.users.get(name).is_none() && self.users.len() < USERS_MAX {
             let user = User { role: Role::Viewer, queues: BTreeSet::new(), is_disabled: true, tokens: Vec::new() };
@@ -216,6 +217,8 @@ impl Users {
         self.users.get(name)
     }
 
+    /// Returns a user's permissions: its row in the grant table if there is one, or else the role and queues in
+    /// [`User`].
     pub fn grant(&self, name: &str) -> Option<Grant> {
         let user = self.get(name)?;
         Some(
