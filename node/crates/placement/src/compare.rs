@@ -30,6 +30,7 @@ impl Load {
 /// The effect of one node joining or leaving.
 #[derive(Debug)]
 pub struct Change {
+    /// The number of replicas that move to another node.
     pub moves: usize,
     /// A lower bound on the moves needed to reach `load`: the sum of the nodes' gains.
     pub minimum: usize,
@@ -58,7 +59,8 @@ pub fn compare(nodes: usize, groups: usize, replicas: usize, zones: usize) -> Re
     measure(&table, zone(last + 1), replicas)
 }
 
-/// Measures each scheme for a running cluster. The table starts from the placement `now`, if that fits `nodes`.
+/// Measures each scheme for a running cluster. `now` is its current placement. The table starts from that placement if
+/// all groups have the same number of replicas, and all of those are on `nodes`.
 pub fn compare_running(nodes: &BTreeMap<NodeId, Zone>, now: &Layout) -> Result<[Comparison; 3], Refusal> {
     check_range("nodes", nodes.len(), MAX_NODES)?;
     let replicas = now.values().map(|group| group.len()).max().unwrap_or(0);
@@ -69,6 +71,7 @@ pub fn compare_running(nodes: &BTreeMap<NodeId, Zone>, now: &Layout) -> Result<[
         }
         table = settle(&table);
     }
+    // The hypothetical new node joins the zone with the fewest nodes.
     let smallest = nodes.values().min_by_key(|zone| nodes.values().filter(|other| other == zone).count());
     measure(&table, *smallest.unwrap_or(&Zone(0)), replicas)
 }
@@ -86,6 +89,7 @@ fn measure(table: &Table, zone: Zone, replicas: usize) -> Result<[Comparison; 3]
             let after = place(table);
             let moves = after.iter().map(|(id, nodes)| nodes.difference(&before[id]).count()).sum();
             let new = Load::of(table, &after);
+            // A node that has just joined is last in the list, and had no replicas before.
             let gains = new.0.iter().zip(load.0.iter().chain(&[0])).map(|(new, old)| new.saturating_sub(*old));
             Change { moves, minimum: gains.sum(), load: new }
         };

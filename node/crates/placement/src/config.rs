@@ -1,4 +1,7 @@
 //! Cluster-wide configuration: the settings and the members' addresses. Only group 1 stores it.
+//!
+//! Each node also has its own *cluster file* with settings. The cluster uses the settings that a majority of these
+//! files agree on, until an administrator applies settings explicitly.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,14 +43,16 @@ impl raftdeck_state_machine::Table for AgreedSettings {
     type Value = AgreedSettings;
 }
 
-/// The cluster files as of the last membership change. Their values do not count as edits, so they change no setting.
+/// The members' cluster files as of the last membership change. We record them so that only later edits to a file count
+/// as a change of settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordedFiles {
     pub voters: BTreeSet<NodeId>,
     pub members: BTreeSet<NodeId>,
     /// The members that have not reported their files since the change.
     pub unseen: BTreeSet<NodeId>,
-    /// The files that differ from the log, as TOML. For a setting that has since been edited, this has the log's value.
+    /// The settings (as TOML) of each member whose file differs from the settings in the log. If a setting has since
+    /// been edited in the file, we store the log's value for it instead.
     pub unedited: BTreeMap<NodeId, String>,
 }
 
@@ -57,7 +62,7 @@ impl raftdeck_state_machine::Table for RecordedFiles {
     type Value = RecordedFiles;
 }
 
-/// Add new variants at the end, because the log stores a variant by its position.
+/// A change to [`StoredConfig`]. Add new variants at the end, because the log stores a variant by its position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigChange {
     Settings(String),

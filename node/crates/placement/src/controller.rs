@@ -4,6 +4,7 @@ use raftdeck_raft::{NodeId, Term};
 
 use crate::{Group, Move, Observed, Order, State, Table, goal};
 
+/// Maximum number of moves that a node takes part in at once, as either source or target.
 const MOVES_PER_NODE: usize = 2;
 
 /// Why a replica is moved, most urgent first.
@@ -35,6 +36,7 @@ pub fn plan(table: &Table, observed: &Observed, term: Term, dead_after_ms: u64) 
     if next.groups.values().all(|group| group.active_move().is_none()) {
         balance_leaders(&mut next, observed);
     }
+    // The order contains only the rows that we changed.
     (term > table.term || next != *table).then(|| Order {
         term,
         epoch: table.epoch,
@@ -48,6 +50,8 @@ fn end_moves(table: &mut Table, observed: &Observed) {
     for (id, group) in &mut table.groups {
         let Some(moving) = group.moving else { continue };
         let has_target = observed.answers(moving.to) && table.nodes[&moving.to].state == State::Active;
+        // A report only counts if it is about the group's current row. An abandoned move ends once the group confirms
+        // that it has seen this row. A running move is abandoned if its target or the group's quorum is lost.
         match observed.reports.get(id).filter(|report| report.epoch == group.epoch) {
             Some(report) if report.has_moved => group.complete_move(),
             Some(_) if moving.abandoned => group.moving = None,
@@ -65,6 +69,7 @@ fn begin_moves(table: &mut Table, observed: &Observed) {
         State::Draining | State::Leaving => Reason::Drain,
         _ => Reason::Balance,
     };
+    // Propose one move for each group that is not moving already and has a replica on the wrong node.
     let mut wanted = Vec::new();
     for (id, group) in table.groups.iter().filter(|(_, group)| group.moving.is_none()) {
         let Some(&from) = group.replicas.difference(&goal[id]).min_by_key(|from| reason(**from)) else { continue };
@@ -76,6 +81,7 @@ fn begin_moves(table: &mut Table, observed: &Observed) {
         wanted.extend(to.map(|to| (reason(from), *id, from, *to)));
     }
     wanted.sort_unstable();
+    // `busy` lists a node once for each move that it takes part in.
     let active = table.groups.values().filter_map(Group::active_move);
     let mut busy = active.flat_map(|moving| [moving.from, moving.to]).collect();
     for (_, id, from, to) in wanted {
@@ -85,7 +91,8 @@ fn begin_moves(table: &mut Table, observed: &Observed) {
     }
 }
 
-/// Changes the groups' preferred leaders. Transfers finish within an election timeout, so the limit applies per order.
+/// Changes the groups' preferred leaders. A leadership transfer finishes within an election timeout, so we do not track
+/// running transfers: the limit per node only applies within one order.
 fn balance_leaders(table: &mut Table, observed: &Observed) {
     let goal = goal::leaders(table, observed);
     let mut busy = Vec::new();

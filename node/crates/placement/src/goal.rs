@@ -16,12 +16,18 @@ use crate::{
     table::Layout,
 };
 
-// Each cost outweighs any sum of those below it.
+// The costs of a placement, most important first. Each cost outweighs any sum of those below it.
+/// A replica or leader is on a node that we want to empty, or a leader is on a node that does not answer.
 const UNWANTED: Cost = 1 << 100;
+/// A group has another replica in the same zone. Charged once for each earlier replica there.
 const SAME_ZONE: Cost = 1 << 80;
+/// Charged once for each replica that the node already has, which evens out the load.
 const NODE_LOAD: Cost = 1 << 60;
+/// A replica or leader that an operator has pinned is moved.
 const PINNED: Cost = 1 << 50;
+/// A replica has to be copied to a new node.
 const COPY: Cost = 1 << 40;
+/// A group's leadership has to be transferred.
 const TRANSFER: Cost = 1 << 20;
 /// Ties are broken by a hash below this value. Otherwise the same nodes would share all their groups, and could not
 /// take over replicas when one of them dies.
@@ -38,10 +44,12 @@ pub(crate) fn replicas(table: &Table, observed: &Observed) -> Layout {
     groups.values_mut().filter(|group| group.active_move().is_some()).for_each(|group| group.complete_move());
     assign(table, groups.iter().map(|(id, group)| (*id, group.replicas.len())), |id, node| {
         let (group, state) = (&groups[&id], table.nodes[&node].state);
+        // A new replica needs an active, responsive node, and a group that can commit the membership change.
         if !group.replicas.contains(&node) {
             return (state == State::Active && observed.answers(node) && observed.has_quorum(id, group))
                 .then_some(COPY);
         }
+        // The node already has a replica. A negative cost is a reward for leaving the replica where it is.
         Some(match (state, observed.answers(node)) {
             (State::Active, true) if group.is_pinned => -PINNED,
             (State::Active, true) if node == group.leader => -TRANSFER,
@@ -77,6 +85,7 @@ fn assign(
     groups: impl Iterator<Item = (GroupId, usize)>,
     cost: impl Fn(GroupId, NodeId) -> Option<Cost>,
 ) -> Layout {
+    // Each unit of flow is one replica. It travels from its group through a zone and a node to the sink.
     let mut network = Network::new();
     let vertices: Vec<usize> = table.nodes.keys().map(|_| network.add_vertex()).collect();
     vertices.iter().for_each(|vertex| network.add_rising(*vertex, SINK, NODE_LOAD));
@@ -95,6 +104,7 @@ fn assign(
         }
         (0..count).for_each(|_| network.send(source));
     }
+    // A group is placed on a node if the edge from the group's zone vertex to that node carries flow.
     let mut placement = Layout::new();
     for (group, node, _) in choices.into_iter().filter(|(_, _, edge)| network.is_full(*edge)) {
         placement.entry(group).or_default().insert(node);

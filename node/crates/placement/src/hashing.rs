@@ -7,12 +7,14 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{State, Table, table::Layout};
 
+/// The number of points that each node has on the ring.
 const VIRTUAL_NODES: u64 = 64;
 
 fn hash<const N: usize>(numbers: [u64; N]) -> u64 {
     xxh3_64(numbers.map(u64::to_le_bytes).as_flattened())
 }
 
+/// Returns a pseudo-random number that is fixed for this pair of group and node.
 pub(crate) fn score(group: GroupId, node: NodeId) -> u64 {
     hash([group.0, node.0])
 }
@@ -35,6 +37,8 @@ fn place(table: &Table, rank: impl Fn(GroupId, NodeId) -> u64) -> Layout {
     let choose = |group, count| -> BTreeSet<NodeId> {
         let mut nodes: Vec<_> = table.nodes.iter().filter(|(_, node)| node.state == State::Active).collect();
         nodes.sort_by_cached_key(|(id, _)| rank(group, **id));
+        // A node's `turn` is the number of better-ranked nodes in its zone. A stable sort by turn puts the best node of
+        // every zone first, then the second best of every zone, and so on.
         let mut seen = BTreeMap::new();
         let mut turn = |zone| *seen.entry(zone).and_modify(|count| *count += 1).or_insert(0);
         let mut turns: Vec<_> = nodes.into_iter().map(|(id, node)| (turn(node.zone), *id)).collect();

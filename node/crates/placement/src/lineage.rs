@@ -1,4 +1,7 @@
 //! The records in group 1 that ensure that each group is bootstrapped only once, unless an operator recovers it.
+//!
+//! A *recovery* restarts a group that has lost its majority from one surviving replica. Each recovery begins a new
+//! *generation* of the group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +37,7 @@ pub struct Lineage {
 }
 
 impl Lineage {
+    /// Returns whether this is one of the cluster's original data directories, which may bootstrap a group.
     pub fn may_found(&self, node: NodeId, storage: StorageId) -> bool {
         self.charter.get(&node) == Some(&storage)
     }
@@ -74,7 +78,8 @@ impl Recovery {
 }
 
 impl Table {
-    /// Makes the recovery's node the group's leader, and replaces unreachable replicas. The reconciler adds the rest.
+    /// Updates the group's row for a recovery: the surviving node becomes the leader, and unreachable replicas are
+    /// replaced where possible. The reconciler later adds the other replicas to the group.
     pub(crate) fn recover(&mut self, recovery: &Recovery) -> Result<(), Refusal> {
         let Recovery { group, node, silent, .. } = recovery;
         let row = self.groups.get(group).ok_or(Refusal::NoGroup(*group))?;
@@ -95,6 +100,8 @@ impl Table {
             let next = free.min_by_key(rank).expect("the old replicas are enough");
             replicas.insert(next);
         }
+        // If group 1 itself is recovered, the table may have lost recent changes. We then skip to the new generation's
+        // range of epochs and stamp every row with it, so that all groups accept these rows as the newest.
         let first = if *group == GroupId::FIRST { u64::from(recovery.generation) * EPOCHS_PER_GENERATION } else { 0 };
         self.epoch.0 = self.epoch.0.max(first) + 1;
         for (id, row) in &mut self.groups {

@@ -43,10 +43,13 @@ impl Network {
         self.add(from, Edge { to, room: usize::MAX, cost: 0, rise });
     }
 
+    /// Adds an edge and its reverse, and returns the edge's index. The reverse edge has no capacity until flow is sent.
     fn add(&mut self, from: usize, edge: Edge) -> usize {
         let number = self.edges.len();
         self.outgoing[from].push(number);
         self.outgoing[edge.to].push(number ^ 1);
+        // Sending a unit lowers the reverse cost by `rise`. Start it `rise` higher, so that it then refunds that unit
+        // exactly.
         let reverse = Edge { to: from, room: 0, cost: edge.rise - edge.cost, rise: edge.rise };
         self.edges.extend([edge, reverse]);
         number
@@ -64,6 +67,7 @@ impl Network {
         let mut queue = VecDeque::from([(source, 0)]);
         distance[source] = 0;
         while let Some((vertex, so_far)) = queue.pop_front() {
+            // Paths end at the sink. Also skip a queue entry if we have since found a cheaper path to its vertex.
             if vertex == SINK || so_far > distance[vertex] {
                 continue;
             }

@@ -9,7 +9,8 @@ use crate::{Epoch, Group};
 /// A group leader's report. The leader only reports while its membership is committed and not joint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// The [`Group::epoch`] that the group follows. It must never act on an older one, even under a new leader.
+    /// The [`Group::epoch`] of the table row that the group is acting on. The group must never go back to an older row,
+    /// even under a new leader.
     pub epoch: Epoch,
     /// Whether the group has completed that epoch's move.
     pub has_moved: bool,
@@ -22,7 +23,8 @@ pub struct Observed {
     pub silent_ms: BTreeMap<NodeId, u64>,
     /// The latest report of each group. A report may be stale or missing.
     pub reports: BTreeMap<GroupId, Report>,
-    /// The groups whose leader has answered. They have a quorum even if, after a recovery, their row suggests not.
+    /// The groups whose leader has answered. Such a group has a quorum even if most replicas in its table row are
+    /// silent, which can happen after a recovery.
     pub led: BTreeSet<GroupId>,
 }
 

@@ -23,7 +23,9 @@ const TRANSFER_EVERY_MS: u64 = 5_000;
 pub enum Step {
     /// Propose [`crate::Op::Follow`].
     Follow(Group),
+    /// Propose this membership.
     Change(Membership),
+    /// Transfer leadership to this node.
     Transfer(NodeId),
 }
 
@@ -34,6 +36,7 @@ pub struct Reconciler {
     /// A follower that has been silent for longer than this is not made a voter or leader.
     silent_ticks: u64,
     term: Term,
+    /// The earliest time at which we may start a leadership transfer.
     transfer_after_ms: u64,
     /// The epoch of the row that the group was following when this term began.
     inherited: Option<Epoch>,
@@ -72,6 +75,8 @@ impl Reconciler {
         if !is_settled(raft) || raft.hands_over() {
             return None;
         }
+        // On the first step of a new term, delay transfers and remember which row we took over from the previous
+        // leader.
         if std::mem::replace(&mut self.term, raft.term()) != raft.term() {
             self.transfer_after_ms = self.transfer_after_ms.max(now_ms + LEADS_AT_LEAST_MS);
             self.inherited = own.followed().map(|followed| followed.epoch);
@@ -92,7 +97,8 @@ impl Reconciler {
         let current = raft.membership();
         let wanted = wanted_voters(row, current);
         let next = self.next_membership(current, &wanted, &ready, removed);
-        // If we are about to lose our vote, try to hand over first, so that our clients still get their answers.
+        // Choose a node to transfer leadership to. The first choice is the preferred leader. If we are about to lose
+        // our vote, any wanted voter will do: handing over first means that our clients still get their answers.
         let others = wanted.iter().filter(|_| !next.voters.contains(&raft.id()));
         let is_able = |node: &&NodeId| wanted.contains(node) && ready.contains(node) && raft.may_lead(**node);
         let successor = [&row.leader].into_iter().chain(others).find(is_able).filter(|node| **node != raft.id());
@@ -111,6 +117,8 @@ impl Reconciler {
         }
     }
 
+    /// Returns the membership that takes the group one step closer to the `wanted` voters. `ready` has the nodes that
+    /// are responsive, undamaged and caught up.
     fn next_membership(
         &self,
         current: &Membership,
@@ -122,10 +130,12 @@ impl Reconciler {
         // If a removed node comes back, give it no data and no vote, since the operator may stop it at any time.
         let wanted: BTreeSet<NodeId> =
             wanted.iter().copied().filter(|node| current.voters.contains(node) || !removed.contains(node)).collect();
+        // Drop the learners that we no longer want. Group 1 keeps them, because every node must be a member of it.
         let (mut next, keeps_all) = (current.clone(), self.group == GroupId::FIRST);
         next.learners.retain(|node, _| keeps_all || wanted.contains(node));
         // The core re-promotes a voter that has lost its disk. Prevent that if we no longer want the voter.
         next.learners.iter_mut().for_each(|(node, learner)| learner.promote &= wanted.contains(node));
+        // A wanted node that is not a member yet joins as a learner.
         let missing = wanted.iter().filter(|node| !current.contains(**node) && !keeps_all);
         next.learners.extend(missing.map(|node| (*node, Learner::default())));
 
@@ -137,6 +147,7 @@ impl Reconciler {
         let voters: BTreeSet<NodeId> = wanted.iter().copied().filter(may_vote).collect();
         let has_quorum = voters.intersection(ready).count() > voters.len() / 2;
         if has_quorum && voters.len() >= voters_min {
+            // Promote the new voters, keeping their data directories. In group 1, the old voters become learners.
             for node in voters.difference(&current.voters) {
                 next.storages.extend(next.learners.remove(node).and_then(|learner| Some((*node, learner.storage?))));
             }
@@ -149,7 +160,8 @@ impl Reconciler {
     }
 }
 
-/// Returns the voters that the group should have. A move that was abandoned too late still completes.
+/// Returns the voters that the group should have. If a move was abandoned after its nodes had already been swapped, we
+/// treat the move as complete.
 fn wanted_voters(row: &Group, current: &Membership) -> BTreeSet<NodeId> {
     let mut row = row.clone();
     if row.moving.is_some_and(|moving| !moving.abandoned) || has_moved(&row, current) {

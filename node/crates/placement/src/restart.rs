@@ -85,6 +85,7 @@ impl Readiness {
         self.voters == self.wanted && self.outgoing.is_empty() && self.voters.is_subset(&self.ready)
     }
 
+    /// Returns how many of `voters` are ready, not counting `node`.
     fn others(&self, voters: &BTreeSet<NodeId>, node: NodeId) -> usize {
         voters.intersection(&self.ready).filter(|other| **other != node).count()
     }
@@ -111,7 +112,8 @@ pub fn next_restart(
             return RestartStep::Wait(group.obstacle(*node, kind));
         }
     }
-    // Pick the first node with no temporary obstacle. If every node has one, wait and report the first.
+    // Pick the first node that has no temporary (`passing`) obstacle. Waiting cannot cure a group with too few voters,
+    // so that obstacle is `lasting`. If every node has a temporary obstacle, we wait and report the first.
     let mut first = None;
     for node in left {
         let obstacles = groups.iter().filter_map(|group| group.needs(*node));

@@ -36,8 +36,11 @@ pub fn check_majority(voters: &BTreeSet<NodeId>, healthy: &BTreeSet<NodeId>) -> 
 /// Why replicas cannot move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blocker {
+    /// The group has no quorum, so it cannot move its replica off `node`.
     NoQuorum { group: GroupId, node: NodeId },
+    /// The node that should receive a replica does not respond.
     SilentTarget(NodeId),
+    /// Without `node`, only `usable` nodes could hold replicas, but a group needs `needed`.
     NoSpare { node: NodeId, usable: usize, needed: usize },
 }
 
@@ -100,6 +103,7 @@ impl RollCall {
         Ok(())
     }
 
+    /// Checks that the group has a healthy majority. Passes if the group has no replica on `node`.
     fn check_quorum(&self, group: GroupId, node: NodeId) -> Result<(), Blocker> {
         match self.groups.get(&group) {
             Some(members) if members.replicas.contains(&node) => {

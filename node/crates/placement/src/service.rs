@@ -113,7 +113,7 @@ impl raftdeck_state_machine::Table for Stored {
     type Value = Stored;
 }
 
-/// The key of the only record.
+/// Each state machine table in this file has at most one record, which is stored under this key.
 const KEY: u64 = 1;
 
 impl Placement {
@@ -121,6 +121,7 @@ impl Placement {
         self.stored.get(&KEY)?.table.as_ref()
     }
 
+    /// Returns the placement table row that this group is acting on, as last recorded by [`Op::Follow`].
     pub fn followed(&self) -> Option<&Group> {
         self.stored.get(&KEY)?.followed.as_ref()
     }
@@ -149,8 +150,8 @@ impl Placement {
         self.files.get(&KEY)
     }
 
-    /// Returns whether the settings are safe from a membership change. They are not if they were agreed from the
-    /// cluster files and the log cannot record those files yet.
+    /// Returns whether a membership change would leave the settings as they are. The settings are at risk only if they
+    /// come from a majority of the cluster files, and the log has no [`RecordedFiles`] yet.
     pub fn keeps_settings(&self) -> bool {
         self.recorded_files().is_some() || self.config().version > 0 || self.agreed().version == 0
     }
@@ -164,14 +165,17 @@ impl Placement {
     pub fn creation(&self, mut table: Table, members: &Membership) -> Option<Op> {
         let (group, generation) = (GroupId::FIRST, self.origin().generation);
         let silent = table.groups[&group].replicas.clone();
-        // If group 1 was recovered before it had a table, the new table may give its only voter no vote. Fix that.
+        // If group 1 was recovered before it had a table, the new table may not list the surviving voter as a replica.
+        // In that case we apply the recovery to the table too, treating the listed replicas as unreachable.
         if let Some(&node) = members.voters.first().filter(|_| generation > 0 && members.voters.is_disjoint(&silent)) {
-            // If the cluster file lacks the node, it is added later.
+            // This fails if the node is not in the cluster file. We ignore that, because the node is added later.
             let _ = table.recover(&Recovery { group, node, generation, silent });
         }
         if self.was_placed() {
             return Some(Op::Create(table));
         }
+        // For a new cluster, record each member's data directory as the *charter* (see `Lineage`). If any directory is
+        // still unknown, we return `None`.
         let storage = |node| members.storages.get(node).copied().or_else(|| members.learners.get(node)?.storage);
         let founders = table.nodes.keys().filter(|node| members.contains(**node));
         let charter = founders.map(|node| Some((*node, storage(node)?))).collect::<Option<_>>()?;
@@ -184,6 +188,8 @@ impl Placement {
     }
 
     pub fn apply(&mut self, op: &Op) -> Result<(), Refusal> {
+        // Work on a copy, so that a refused operation changes nothing. Operations that do not use `stored` return
+        // early.
         let mut stored = self.stored.get(&KEY).cloned().unwrap_or_default();
         let table = stored.table.as_mut().ok_or(Refusal::NoTable);
         match op.clone() {
@@ -265,7 +271,8 @@ impl Placement {
         [&mut self.stored, &mut self.origins, &mut self.config, &mut self.agreed, &mut self.files, &mut self.hold]
     }
 
-    /// Returns this state's contribution to the state hash, or 0 if empty. Origins are compared per message instead.
+    /// Returns this state's contribution to the state hash, or 0 if the state is empty. Origins are left out, because
+    /// Raft already compares them on every message.
     pub fn digest(&self) -> u64 {
         self.stored
             .digest()

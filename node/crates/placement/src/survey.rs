@@ -11,9 +11,11 @@ use crate::{Group, Observed, Op, Report, Table, Zone, plan};
 pub struct Survey {
     term: Term,
     table: Table,
+    /// The members of group 1, which are all the nodes in the cluster.
     members: Vec<NodeId>,
     observed: Observed,
     dead_after_ms: u64,
+    /// The zone of each node that has answered our query.
     zones: BTreeMap<NodeId, Zone>,
 }
 
@@ -40,6 +42,7 @@ impl Survey {
         let members = raft.membership().members();
         let others = members.iter().chain(table.nodes.keys()).filter(|node| **node != raft.id());
         let silent = others.filter_map(|node| {
+            // If we have no record of hearing from the node, count it as silent for as long as we have led.
             let ms = last_contact.get(node).copied().flatten().map_or(led_ms, |ticks| ticks * tick_ms);
             // Round the time, so that successive surveys are equal while nothing changes.
             (ms >= silent_after_ms).then_some((*node, if ms >= dead_after_ms { dead_after_ms } else { 0 }))
@@ -58,6 +61,7 @@ impl Survey {
 
     /// Returns the nodes to query: new ones, and possible leaders of groups that are moving or seem to lack a quorum.
     pub fn to_ask(&self) -> Vec<NodeId> {
+        // A group is "open" if we need a report from its leader, which could be any node that the group uses.
         let is_open = |group: &Group| group.moving.is_some() || !self.observed.hears_majority(group);
         let moves = |node| self.table.groups.values().any(|group| is_open(group) && group.uses(node));
         let is_needed =

@@ -66,6 +66,7 @@ impl Group {
         self.moving.filter(|moving| !moving.abandoned)
     }
 
+    /// Replaces the move's source with its target, as a replica and, if it was the preferred leader, in that role too.
     pub(crate) fn complete_move(&mut self) {
         let Some(Move { from, to, .. }) = self.moving.take() else { return };
         self.replicas.remove(&from);
@@ -126,6 +127,7 @@ pub(crate) fn check_range(what: &'static str, value: usize, limit: usize) -> Res
 pub struct Table {
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     pub(crate) groups: BTreeMap<GroupId, Group>,
+    /// Each group's initial voters.
     pub(crate) founders: BTreeMap<GroupId, BTreeSet<NodeId>>,
     pub(crate) epoch: Epoch,
     /// The term of the newest controller.
@@ -161,6 +163,7 @@ impl Table {
         self.set_state(id, State::Draining)
     }
 
+    /// Sets a node's state. `Leaving` is final: making such a node active is refused, and other states are ignored.
     pub(crate) fn set_state(&mut self, id: NodeId, state: State) -> Result<(), Refusal> {
         let node = self.nodes.get_mut(&id).ok_or(Refusal::NoNode(id))?;
         match (node.state, state) {
@@ -190,9 +193,11 @@ impl Table {
         Ok(())
     }
 
-    /// Moves the group's replica from `from` to `to`. If `from` is `None`, moves the leadership instead.
+    /// Carries out an operator's request to move the group's replica from `from` to `to`. If `from` is `None`, moves
+    /// the leadership instead. Either way, the group becomes pinned.
     pub(crate) fn move_by_hand(&mut self, id: GroupId, from: Option<NodeId>, to: NodeId) -> Result<(), Refusal> {
         let group = self.groups.get_mut(&id).ok_or(Refusal::NoGroup(id))?;
+        // `holder` must already have a replica: it is the source of a replica move, or the target of a leadership move.
         let (state, holder) = (self.nodes.get(&to).ok_or(Refusal::NoNode(to))?.state, from.unwrap_or(to));
         match from {
             _ if state != State::Active => return Err(Refusal::NotActive(to)),
