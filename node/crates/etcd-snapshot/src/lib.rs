@@ -30,6 +30,7 @@ const SECTOR_BYTES: usize = 512;
 /// An upper bound on revisions and versions. No real store reaches it, and it leaves headroom against overflow.
 const NUMBER_MAX: i64 = 1 << 62;
 
+/// The keys in the `meta` bucket that hold the revision of the last finished and the last scheduled compaction.
 const COMPACTIONS: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
 
 /// Why a file cannot be restored.
@@ -97,9 +98,11 @@ pub fn read(mut snapshot: Bytes) -> Result<Contents, SnapshotError> {
     let (changes, meta) = file.bucket("key")?.zip(file.bucket("meta")?).ok_or(SnapshotError::Foreign)?;
     let changes = changes.into_iter().map(change).collect::<Result<Vec<_>, _>>()?;
     let mut compactions = meta.iter().filter(|(name, _)| COMPACTIONS.iter().any(|known| name == known));
+    // Use the later of the two compaction revisions, or -1 if the store was never compacted.
     let compacted = compactions.try_fold(-1, |last, (_, position)| revision(position).map(|own| own.max(last)))?;
     let lease = |(_, value): Pair| decode(value).map(|StoredLease { id, ttl_s }| (LeaseId(id), ttl_s));
     let leases = file.bucket("lease")?.into_iter().flatten().map(lease).collect::<Result<_, _>>()?;
+    // The store's revision is not recorded, so we derive it from the last change or compaction. An empty store is at 1.
     let revision = changes.last().map_or(1, |last| last.modified).max(compacted);
     Ok(Contents { revision, compacted, changes, leases, auth: users::read(&mut file)? })
 }
@@ -112,6 +115,7 @@ pub fn write(Contents { compacted, changes, leases, auth, revision: _ }: Content
         changes.into_iter().zip(0..).map(|(KeyValue { key, value, created, modified, version, lease, .. }, within)| {
             let (mut position, stored) =
                 (position(modified, within), StoredKey { key, created, modified, version, value, lease: lease.0 });
+            // Version 0 means a deletion, which etcd marks with a `t` (tombstone) after the position.
             position.extend((version == 0).then_some(b't'));
             (position, stored.encode_to_vec())
         });
@@ -130,6 +134,8 @@ fn decode<T: Message + Default>(value: Bytes) -> Result<T, SnapshotError> {
     T::decode(value).map_err(|_| Corrupt("a record cannot be read"))
 }
 
+/// Returns the revision in a position. A position is the revision (8 bytes, big-endian), `_`, the index within that
+/// revision (8 bytes), and an optional `t`.
 fn revision(position: &[u8]) -> Result<i64, SnapshotError> {
     let is_position = matches!(position.len(), 17 | 18) && position[8] == b'_';
     let revision = position.first_chunk().map(|bytes| i64::from_be_bytes(*bytes));
@@ -138,6 +144,7 @@ fn revision(position: &[u8]) -> Result<i64, SnapshotError> {
         .ok_or(Corrupt("a revision is out of range"))
 }
 
+/// Decodes a row of the `key` bucket, and checks that the stored key is consistent with its position.
 fn change((position, value): Pair) -> Result<KeyValue, SnapshotError> {
     let (revision, StoredKey { key, created, modified, version, value, lease }) =
         (revision(&position)?, decode(value)?);

@@ -72,11 +72,13 @@ fn password(text: &str) -> Option<Password> {
     if let Some(both) = text.strip_prefix(PBKDF2) {
         return parts(both).and_then(|(salt, hash)| Some(Password { salt, hash: hash.try_into().ok()? }));
     }
+    // Otherwise we expect bcrypt's format, `$VERSION$COST$` followed by the salt and digest.
     let ["", "2a" | "2b" | "2y", cost, both] = text.splitn(4, '$').collect::<Vec<_>>()[..] else { return None };
     let (cost, (salt, digest)) = (cost.parse().ok().filter(|cost| (4..=31).contains(cost))?, parts(both)?);
     Some(Password::of_bcrypt(cost, salt, &digest.try_into().ok()?))
 }
 
+/// Formats a password hash for storage. This is the inverse of [`password`].
 fn text(password: Password) -> String {
     let (prefix, digest) = password
         .bcrypt()
@@ -84,12 +86,14 @@ fn text(password: Password) -> String {
     prefix + &BASE64.encode(password.salt) + &BASE64.encode(digest)
 }
 
+/// Reads the users, the roles and the authentication state. Missing buckets count as empty.
 pub(crate) fn read(file: &mut File) -> Result<Auth, SnapshotError> {
     let mut auth = Auth::default();
     for (name, value) in file.bucket("auth")?.into_iter().flatten() {
         match &name[..] {
             b"authEnabled" => auth.is_enabled = value != [0][..],
             b"authRevision" => {
+                // Cap the revision, to leave headroom against overflow.
                 auth.revision = value.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes).min(u64::MAX / 2));
             }
             _ => {}
@@ -119,6 +123,7 @@ pub(crate) fn read(file: &mut File) -> Result<Auth, SnapshotError> {
     if auth.lacks_root() { Err(Corrupt("authentication is enabled, and there is no root")) } else { Ok(auth) }
 }
 
+/// Returns the names and rows of the three buckets that store `Auth`.
 pub(crate) fn buckets(Auth { is_enabled, revision, users, roles }: Auth) -> [(&'static str, Vec<OwnedPair>); 3] {
     let user = |(name, User { password, roles }): (String, User)| {
         let options = Some(StoredOptions { no_password: password.is_none() });

@@ -1,7 +1,10 @@
 //! Reads a bbolt file, which we treat as untrusted input.
 //!
 //! Invariant: time and memory are proportional to the file's size. We never read a page twice, and we limit the total
-//! size of the rows.
+//! size of the rows (key-value pairs).
+//!
+//! A page header has the page id (8 bytes), the kind (2), the number of elements (2) and the number of overflow pages
+//! (4). In a tree, it is followed by one header per element, and then by the elements' keys and values.
 
 use std::collections::BTreeSet;
 
@@ -24,9 +27,11 @@ pub(crate) type Pair = (Bytes, Bytes);
 pub(crate) struct File {
     bytes: Bytes,
     page_bytes: usize,
+    /// The pages read so far. A page that is reached twice means that the file is corrupt.
     visited: BTreeSet<usize>,
     /// How many more bytes of rows we may read. Running out means that rows overlap.
     left: usize,
+    /// The rows of the root tree: each bucket's name, and the value that locates its tree.
     buckets: Vec<Pair>,
 }
 
@@ -36,10 +41,12 @@ fn number(bytes: &[u8], at: usize, length: usize) -> Option<u64> {
     Some(digits.iter().rfold(0, |number, byte| number << 8 | u64::from(*byte)))
 }
 
+/// Like [`number`], but returns a `usize`, and fails if the number lies outside of `bytes`.
 fn size(bytes: &[u8], at: usize, length: usize) -> Result<usize, SnapshotError> {
     number(bytes, at, length).and_then(|number| number.try_into().ok()).ok_or(OUTSIDE)
 }
 
+/// Returns `length` bytes from offset `at` without copying them, or `None` if they are out of bounds.
 fn part(bytes: &Bytes, at: usize, length: usize) -> Option<Bytes> {
     Some(bytes.slice(at..at.checked_add(length).filter(|end| *end <= bytes.len())?))
 }
@@ -52,6 +59,7 @@ pub(crate) fn has_magic(start: &[u8]) -> bool {
 /// Returns the transaction id, page size and root page from the metadata at offset `at`, if it is valid.
 fn meta(file: &[u8], at: usize) -> Option<(u64, usize, usize)> {
     let meta = file.get(at..)?.get(HEADER_BYTES..)?;
+    // The fields that we use are at these offsets: version 4, page size 8, root page 16, transaction id 48.
     let is_healthy =
         number(meta, META_BYTES, 8)? == fnv1a(&meta[..META_BYTES]) && number(meta, 4, 4)? == u64::from(VERSION);
     is_healthy.then_some((
@@ -64,6 +72,8 @@ fn meta(file: &[u8], at: usize) -> Option<(u64, usize, usize)> {
 impl File {
     pub(crate) fn open(bytes: Bytes) -> Result<File, SnapshotError> {
         let first = meta(&bytes, 0).ok_or(Corrupt("its first page is not that of bbolt, version 2"))?;
+        // The second copy of the metadata is one page further on. If it is valid, use whichever copy has the higher
+        // transaction id.
         let (_, page_bytes, root) = meta(&bytes, first.1).map_or(first, |second| second.max(first));
         // Allow twice the file's size, because a small bucket is stored inline in its parent row and is read twice.
         let mut file = File { left: 2 * bytes.len(), bytes, page_bytes, visited: BTreeSet::new(), buckets: Vec::new() };
@@ -83,6 +93,7 @@ impl File {
         self.rows(root, 0).map(Some)
     }
 
+    /// Returns a page together with its overflow pages, which follow it directly in the file.
     fn page(&mut self, id: usize) -> Result<Bytes, SnapshotError> {
         let missing = Corrupt("a page is missing");
         let at = id.checked_mul(self.page_bytes).ok_or(missing)?;
@@ -97,6 +108,7 @@ impl File {
     /// Returns the rows of a tree, all of which must have these flags.
     fn rows(&mut self, root: Bytes, flags: usize) -> Result<Vec<Pair>, SnapshotError> {
         let (mut rows, mut pages) = (Vec::<Pair>::new(), vec![root]);
+        // Walk the tree depth first. Children are pushed in reverse, so that we visit the leaves in key order.
         while let Some(page) = pages.pop() {
             let elements = (1..=size(&page, 10, 2)?).map(|place| place * HEADER_BYTES);
             match size(&page, 8, 2)? as u16 {
@@ -105,6 +117,9 @@ impl File {
                     .try_for_each(|at| self.page(size(&page, at + 8, 8)?).map(|child| pages.push(child)))?,
                 LEAF => {
                     for at in elements {
+                        // A leaf element has four 4-byte fields: flags, the key's offset from this element, the key's
+                        // length and the value's length. We slice the key and value together, and then split off the
+                        // key.
                         let (start, key_bytes) = (at.saturating_add(size(&page, at + 4, 4)?), size(&page, at + 8, 4)?);
                         let mut value =
                             part(&page, start, key_bytes.saturating_add(size(&page, at + 12, 4)?)).ok_or(OUTSIDE)?;

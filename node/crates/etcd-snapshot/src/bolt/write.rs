@@ -17,6 +17,7 @@ pub(crate) type OwnedPair = (Vec<u8>, Vec<u8>);
 
 /// Returns a file with these buckets.
 pub(crate) fn file(buckets: Vec<(&str, Vec<OwnedPair>)>) -> Vec<u8> {
+    // Reserve the first two pages for the metadata, which we can only write once we know the root page.
     let mut file = vec![0; 2 * PAGE_BYTES];
     add_page(&mut file, FREELIST, 0, &[]);
     // A bucket's value is its root page, followed by a counter that etcd does not use.
@@ -26,6 +27,7 @@ pub(crate) fn file(buckets: Vec<(&str, Vec<OwnedPair>)>) -> Vec<u8> {
     let roots = roots.collect();
     let root = add_tree(&mut file, roots, true);
     let (pages, mut metas) = ((file.len() / PAGE_BYTES) as u64, Vec::new());
+    // Write both copies of the metadata. They differ only in their transaction id.
     for transaction in [0, 1] {
         let mut meta = [MAGIC, VERSION, PAGE_BYTES as u32, 0].map(u32::to_le_bytes).concat();
         meta.extend([root, 0, FREELIST_PAGE, pages, transaction].map(u64::to_le_bytes).concat());
@@ -40,6 +42,8 @@ pub(crate) fn file(buckets: Vec<(&str, Vec<OwnedPair>)>) -> Vec<u8> {
 fn add_tree(file: &mut Vec<u8>, mut rows: Vec<OwnedPair>, has_buckets: bool) -> u64 {
     rows.sort();
     let mut kind = LEAF;
+    // Each pass writes one level of the tree. The first key and page number of each node become a row of the next
+    // level.
     while rows.len() > ELEMENTS_MAX {
         // Split the rows evenly, because a branch must not be left with a single child.
         let count = rows.len().div_ceil(ELEMENTS_MAX);
@@ -56,6 +60,7 @@ fn add_tree(file: &mut Vec<u8>, mut rows: Vec<OwnedPair>, has_buckets: bool) -> 
 fn add_node(file: &mut Vec<u8>, kind: u16, rows: &[OwnedPair], has_buckets: bool) -> u64 {
     let (mut headers, mut data) = (Vec::new(), Vec::new());
     for (at, (key, value)) in rows.iter().enumerate() {
+        // The key comes after the remaining element headers (including this one) and the data of earlier rows.
         let offset_from_header = ((rows.len() - at) * HEADER_BYTES + data.len()) as u32;
         data.extend(key);
         if kind == LEAF {
