@@ -24,6 +24,7 @@ pub fn parse(text: &str) -> Option<Duration> {
     }
     let text = text.to_ascii_lowercase();
     let mut rest = text.trim();
+    // All parts share this iterator, so a unit that is repeated or out of order is not found.
     let mut units = UNITS.iter();
     let mut us = 0.0;
     loop {

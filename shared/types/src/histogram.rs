@@ -15,6 +15,8 @@ impl<const BITS: u32, const BUCKETS: usize> Default for Histogram<BITS, BUCKETS>
 
 impl<const BITS: u32, const BUCKETS: usize> Histogram<BITS, BUCKETS> {
     pub fn add(&mut self, value: u64) {
+        // The value's bucket is `2^doublings` wide. Each doubling skips `2^BITS` buckets, and the value's leading bits
+        // select the bucket from there.
         let doublings = value.checked_ilog2().unwrap_or(0).saturating_sub(BITS);
         let bucket = (u64::from(doublings) << BITS) + (value >> doublings);
         let count = &mut self.0[(bucket as usize).min(BUCKETS - 1)];
@@ -30,11 +32,13 @@ impl<const BITS: u32, const BUCKETS: usize> Histogram<BITS, BUCKETS> {
     /// Returns the range of the bucket that contains the given percentile, or `None` if the histogram is empty.
     pub fn percentile(&self, percent: u64) -> Option<Range<u64>> {
         let total: u64 = self.0.iter().copied().map(u64::from).sum();
+        // Find the bucket in which the running count reaches the percentile's rank.
         let mut left = Some((total * percent).div_ceil(100)).filter(|_| total > 0)?;
         let bucket = self.0.iter().position(|count| {
             left = left.saturating_sub((*count).into());
             left == 0
         })? as u64;
+        // Invert the calculation in `add` to get the bucket's range.
         let doublings = (bucket >> BITS).saturating_sub(1);
         let start = (bucket - (doublings << BITS)) << doublings;
         Some(start..start + (1 << doublings))

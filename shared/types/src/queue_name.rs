@@ -12,6 +12,7 @@ const PARTITIONS_MAX: usize = 63;
 
 /// Splits a queue name into the part before `@` and the number of partitions.
 pub fn partitions(queue: &str) -> (&str, usize) {
+    // A count such as `02` or `+2` would parse, but would give one queue several spellings.
     let parts = queue.split_once('@').filter(|(_, count)| !count.starts_with(['0', '+']));
     parts.and_then(|(base, count)| Some((base, count.parse().ok()?))).unwrap_or((queue, 1))
 }
@@ -36,6 +37,7 @@ pub fn queue_name(what: Subject, queue: &str) -> Result<(), Invalid> {
     at_most(what, queue.len(), NAME_BYTES_MAX, " bytes")?;
     let (base, count) = partitions(queue);
     between(Subject::NumberOfPartitions, count, 1, PARTITIONS_MAX, "")?;
+    // Remove the braces around the tag. What remains must be a valid plain name.
     name(what, &base.replacen(&format!("{{{}}}", tag(base)), tag(base), 1)).map_err(|_| Invalid {
         what,
         value: format!("{queue:?}"),

@@ -1,7 +1,8 @@
 //! How the election timeout relates to the round trip between nodes.
 //!
-//! One ratio determines the timing that `init` writes, the warnings about slow links, and when a distant leader hands
-//! over. A cluster is therefore healthy as long as its round trip is the one that it was configured for.
+//! A single ratio determines the timeouts that `init` writes, the warnings about slow links, and when a distant leader
+//! hands over leadership. These therefore agree: a cluster counts as healthy as long as its round trip time does not
+//! exceed the time that it was configured for.
 
 /// The minimum election timeout, in round trips.
 const PER_ELECTION_TIMEOUT: u64 = 4;

@@ -21,6 +21,7 @@ pub fn lease(lease_ms: u64) -> Result<(), Invalid> {
     between(Subject::Lease, lease_ms, LEASE_MS_MIN, LEASE_MS_MAX, " ms")
 }
 
+/// Checks that a name is not empty, is within the length limit, and uses only the allowed characters.
 pub fn name(what: Subject, value: &str) -> Result<(), Invalid> {
     if value.is_empty() {
         return Err(Invalid { what, value: "empty".into(), limit: "at least one character is needed".into() });
@@ -39,6 +40,7 @@ pub fn at_least_one(what: Subject, count: usize) -> Result<(), Invalid> {
     Err(Invalid { what, value: "empty".into(), limit: "at least one is needed".into() })
 }
 
+/// Checks that `value` does not exceed `limit`. `unit` follows the value in the error, as in `" bytes"`.
 pub fn at_most<T: PartialOrd + fmt::Display + Copy>(
     what: Subject,
     value: T,

@@ -42,6 +42,7 @@ pub fn error_pattern(error: &str) -> String {
     let is_in_token = |c: char| c.is_ascii_alphanumeric() || ".:-_@+".contains(c);
     let mut pattern = Masker::default();
     let mut rest = error_line(error);
+    // Copy the text between tokens unchanged. A token is a run of words joined by punctuation, such as an address.
     while let Some(start) = rest.find(|c: char| c.is_ascii_alphanumeric()) {
         pattern.text += &rest[..start];
         rest = &rest[start..];
@@ -55,6 +56,7 @@ pub fn error_pattern(error: &str) -> String {
 
 #[derive(Default)]
 struct Masker {
+    /// The pattern so far.
     text: String,
     /// The previous word, in lower case. Empty at the start and after a code, and `*` after a mask.
     last_word: String,
@@ -71,7 +73,8 @@ impl Masker {
         if token.contains('@') || token.parse::<IpAddr>().is_ok() || token.parse::<SocketAddr>().is_ok() {
             return self.add_mask();
         }
-        // A part of a UUID or of a MAC address may have no digit.
+        // Five or more hex parts suggest a UUID or a MAC address. We then mask every hex part, even one without a
+        // digit.
         let hex_parts = token.split(['-', ':', '_', '.']).filter(|part| is_hex(part)).count();
         let is_hex_id = hex_parts >= 5;
         for part in token.split_inclusive(|c: char| !c.is_ascii_alphanumeric()) {
@@ -95,6 +98,7 @@ impl Masker {
         }
     }
 
+    /// Returns whether `word` is a status or exit code, judging by the text around it. `after` is the rest of the line.
     fn is_code(&self, word: &str, after: &str) -> bool {
         let is_in_path = self.text.ends_with('/');
         if word.len() > CODE_DIGITS_MAX || is_in_path || word.contains(|c: char| c.is_ascii_lowercase()) {
@@ -109,6 +113,8 @@ impl Masker {
         if BEFORE_CODES.iter().any(|before| self.last_word.ends_with(before)) && !begins_message {
             return true;
         }
+        // Otherwise, accept only an HTTP error status: one that is followed by a reason (`404 Not Found`), set off by
+        // punctuation, or introduced by a word such as `got`.
         let has_reason = matches!(after.as_bytes(), [b' ', b'A'..=b'Z', b'a'..=b'z', ..]);
         let stands_apart = self.text.ends_with(": ") || self.text.ends_with(['(', '[']);
         let is_announced = BEFORE_STATUSES.contains(&self.last_word.as_str());

@@ -38,6 +38,7 @@ fn escape_at(bytes: &[u8]) -> Option<(char, usize)> {
 /// The length of an escape such as `\u00fc`.
 const UNIT_ESCAPE_BYTES: usize = 6;
 
+/// Parses one `\uXXXX` escape into a UTF-16 code unit.
 fn utf16_unit(escape: &[u8]) -> Option<u16> {
     let digits = escape.strip_prefix(b"\\u").filter(|digits| digits.iter().all(u8::is_ascii_hexdigit))?;
     u16::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()

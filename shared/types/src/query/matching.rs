@@ -79,6 +79,7 @@ impl Query {
 }
 
 impl Term {
+    /// Returns the text that this condition searches for in the payload, or `None` if it does not read the payload.
     fn payload_text(&self) -> Option<&str> {
         match &self.test {
             Test::Text(TextField::Payload | TextField::RowOrPayload, text) => Some(text),
@@ -117,6 +118,7 @@ impl Term {
 }
 
 impl JobFields<'_> {
+    /// Returns the text that a plain word search looks at: the job's main fields, joined by spaces.
     fn row(&self) -> String {
         [&self.id.to_string(), self.state.as_str(), self.queue, self.handler, self.worker, self.error].join(" ")
     }
@@ -146,8 +148,10 @@ fn any_matches(patterns: &[Pattern], name: &str) -> bool {
     !name.is_empty() && patterns.iter().any(matches)
 }
 
+/// Returns `Some` if `name` matches `glob`, which must contain a `*`.
 fn matches_glob(glob: &str, name: &str) -> Option<()> {
     let mut parts = glob.split('*');
+    // The first and last parts must match the ends of the name. The other parts must appear between them, in order.
     let mut rest = name.strip_prefix(parts.next()?)?.strip_suffix(parts.next_back()?)?;
     for part in parts {
         rest = rest.split_once(part)?.1;

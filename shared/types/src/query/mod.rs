@@ -276,7 +276,8 @@ impl Query {
         named.unwrap_or_default()
     }
 
-    /// Returns whether a match stays the same while an unfinished job waits, runs and fails.
+    /// Returns whether the query's result for a job is unaffected by the job waiting, running and being retried. This
+    /// requires that the query allows all unfinished states, and tests no field that an attempt changes.
     #[doc(hidden)]
     #[must_use]
     pub fn ignores_progress(&self) -> bool {

@@ -129,6 +129,7 @@ impl Query {
     }
 }
 
+/// Parses one condition, such as `queue:mail`, `!age>1h` or a plain search text.
 fn parse_term(word: &str) -> Result<Term, QueryError> {
     let malformed = |expected: &str| QueryError::Malformed { condition: excerpt(word), expected: expected.to_owned() };
     let text_of = |value: &str| match unquote(value) {
@@ -136,7 +137,8 @@ fn parse_term(word: &str) -> Result<Term, QueryError> {
         Some(text) => Ok(text),
         None => Err(malformed(r#"quotes around the whole value, and \" for one inside"#)),
     };
-    // Refuse search text that looks like syntax. It would find nothing, and so match every job when negated.
+    // Refuse unquoted search text that looks like query syntax. Such a search would find nothing, so its negation would
+    // match every job.
     let searched = |value: &str| {
         if !value.starts_with('"') && value.contains([',', '*', '|', '(', ')']) {
             return Err(malformed("one plain text, or quotes to search for , * | ( or ) themselves"));
@@ -153,6 +155,7 @@ fn parse_term(word: &str) -> Result<Term, QueryError> {
     let mut is_negated = word.starts_with('!');
     let body = word.strip_prefix('!').unwrap_or(word);
     let (name, mut rest) = body.split_at(body.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(body.len()));
+    // Treat `field!=value` as a negated `field=value`.
     if !name.is_empty() && rest.starts_with("!=") {
         is_negated = !is_negated;
         rest = &rest[1..];
@@ -160,6 +163,8 @@ fn parse_term(word: &str) -> Result<Term, QueryError> {
     let operator =
         OPERATORS.iter().find_map(|(operator, comparison)| Some((*comparison, rest.strip_prefix(operator)?)));
     let Some((comparison, value)) = operator else {
+        // Text that starts with a quote or a digit, such as `12:30`, may contain operator characters. In any other
+        // text, they suggest a mistyped condition.
         let is_text = body.starts_with(|c: char| c == '"' || c.is_ascii_digit());
         if !is_text && body.contains([':', '=', '<', '>', '!']) {
             return Err(malformed("FIELD:VALUE or !FIELD:VALUE, without brackets, or text in quotes"));
@@ -239,6 +244,7 @@ impl NameField {
     }
 }
 
+/// Splits `text` at each separator that is not inside double quotes. Within quotes, a backslash escapes a quote.
 fn split_outside_quotes(text: &str, is_separator: fn(char) -> bool) -> Vec<&str> {
     let mut is_quoted = false;
     let mut is_escaped = false;
@@ -270,6 +276,7 @@ fn unquote(value: &str) -> Option<String> {
     }
 }
 
+/// Shortens `text` and replaces its control characters, so that it can be quoted in a one-line error.
 fn excerpt(text: &str) -> String {
     text.chars().take(QUOTED_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
@@ -318,6 +325,7 @@ impl fmt::Display for Term {
     }
 }
 
+/// Puts `text` in quotes, unless it is plain enough to parse back unchanged without them.
 fn quote(text: &str) -> String {
     if !matches!(text, "and" | "or" | "not") && text.chars().all(|c| c.is_alphanumeric() || "._-@{}/".contains(c)) {
         return text.to_owned();
