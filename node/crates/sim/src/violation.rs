@@ -97,6 +97,7 @@ pub enum Violation {
     /// A job was released before its parent had finished with an outcome that allows the job to run.
     #[error("job {child} was released at {index}, although job {parent} had not ended as it must")]
     RanEarly { child: JobId, parent: JobId, index: Index },
+    /// A job did not get the result of its completed parent.
     #[error("job {child} did not get the result of job {parent}")]
     WrongResult { child: JobId, parent: JobId },
     /// A worker got a job of a paused queue.

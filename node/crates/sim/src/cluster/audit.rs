@@ -8,6 +8,8 @@ use raftdeck_users::audit::{Note, Trail};
 
 use crate::Violation;
 
+/// Returns the audit note to attach to an operation. Returns `None` if we do not audit this kind of operation, or if
+/// the replica does not replicate the audit log.
 pub(super) fn note(op: &Op, replica: &Replica) -> Option<Box<Note>> {
     use raftdeck_jobs::Op::{Cancel, ChangeJob, Delete, PauseQueue, Purge, SendEvent, SetLimits};
     let trail = match op {
@@ -24,6 +26,7 @@ pub(super) fn note(op: &Op, replica: &Replica) -> Option<Box<Note>> {
 pub(super) struct Expected(BTreeSet<u64>);
 
 impl Expected {
+    /// Records a committed entry if it must appear in the audit log.
     pub(super) fn committed(&mut self, entry: &Entry) {
         let EntryKind::Command(bytes) = &entry.kind else { return };
         let mut calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
@@ -33,6 +36,7 @@ impl Expected {
         }
     }
 
+    /// Checks that a replica's audit log reaches the last recorded entry that the replica has applied.
     pub(super) fn check(&self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
         let machine = replica.machine();
         match self.0.range(..=machine.applied()).next_back() {

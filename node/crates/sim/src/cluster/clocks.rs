@@ -17,14 +17,15 @@ pub(super) const FLASH_US: u64 = 300_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Readings {
-    /// For each node, its recent readings of clocks that were ahead: (clock's owner, ms ahead) to time of reading in
-    /// µs.
+    /// The clocks that each node has recently seen running ahead. The inner map is keyed by the clock's owner and its
+    /// lead in milliseconds, and holds the virtual time of the reading in microseconds.
     ahead: BTreeMap<NodeId, BTreeMap<(NodeId, i64), u64>>,
     /// How far log time may be ahead.
     allowed_ms: i64,
 }
 
 impl Cluster {
+    /// Returns how far a wall clock time is ahead of virtual time.
     fn ahead_ms(&self, unix_ms: u64) -> i64 {
         unix_ms.cast_signed() - (EPOCH_MS + self.now_us / 1000).cast_signed()
     }
@@ -68,10 +69,12 @@ impl Cluster {
     fn allow_log_time(&mut self, id: NodeId) {
         let (Some(heard), Some(node)) = (self.readings.ahead.get_mut(&id), self.nodes.get(&id)) else { return };
         // Readings stay relevant for an election timeout on a slow clock, plus a short pause of the process.
+        // The factor of 25 converts milliseconds and a percentage to microseconds (10), and allows 2.5 timeouts.
         let lately_us = self.options.timing.election_max_ms * 25 * node.clock.tick_percent.max(100);
         heard.retain(|_, at_us| self.now_us - *at_us <= lately_us);
         let membership = node.up.as_ref().map(|up| up.scheduler.replica().raft().membership());
         if let Some(membership) = membership.filter(|membership| !membership.voters.is_empty()) {
+            // Take each voter's largest lead, and find the lead that a majority of the voters has reached.
             let maximum = |voter| heard.range((voter, 0)..=(voter, i64::MAX)).next_back().map_or(0, |((_, ms), _)| *ms);
             self.readings.allowed_ms = self.readings.allowed_ms.max(membership.reached(maximum));
         }

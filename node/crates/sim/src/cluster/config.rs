@@ -13,6 +13,7 @@ use crate::Violation;
 pub(super) struct Expected(BTreeMap<u64, ConfigChange>);
 
 impl Expected {
+    /// Records the configuration changes in a committed entry.
     pub(super) fn committed(&mut self, entry: &Entry) {
         let EntryKind::Command(bytes) = &entry.kind else { return };
         for call in Command::decode(bytes).into_iter().flat_map(|command| command.calls) {
@@ -24,6 +25,7 @@ impl Expected {
         }
     }
 
+    /// Checks that a replica's configuration reflects the last change that the replica has applied.
     pub(super) fn check(&self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
         let machine = replica.machine();
         let Some((&index, change)) = self.0.range(..=machine.applied()).next_back() else { return Ok(()) };

@@ -157,6 +157,7 @@ impl Cluster {
         let Some(up) = self.nodes.get_mut(&id).and_then(|n| n.up.as_mut()) else { return Ok(()) };
         let Some(waited) = up.paused.take() else { return Ok(()) };
         let shortest_us = 1000 * self.options.timing.election_min_ms;
+        // If the pause lasted at least an election timeout, first tell the node that it has been asleep.
         let slept = (now - up.paused_at >= shortest_us).then_some(Input::Slept);
         self.release_tasks(id);
         self.handle(id, slept.into_iter().chain(waited).collect())
@@ -190,8 +191,9 @@ impl Cluster {
 
     /// Crashes a node and returns its drive for the caller to damage.
     ///
-    /// The mark is synced first, because a node cannot detect that both its log and its mark have lost the last few
-    /// milliseconds. That limitation is documented in `node/crates/replica/src/storage/log/mark.rs`.
+    /// The mark is a file that records how far the log has been written. We sync it first, because a node cannot detect
+    /// that both its log and its mark have lost the last few milliseconds. That limitation is documented in
+    /// `node/crates/replica/src/storage/log/mark.rs`.
     pub fn damage(&mut self, id: NodeId, by_corruption: bool) -> Option<&Drive> {
         self.sync_mark(id);
         self.crash(id);

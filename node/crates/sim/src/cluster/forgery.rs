@@ -15,11 +15,13 @@ pub(crate) fn forge(forgery: Forgery, from: NodeId, to: &Raft) -> Option<Envelop
         Body::Append(Append { prev, entries, commit })
     };
     let (term, body) = match forgery {
+        // A vote request with the highest possible term, which would leave no term for later elections.
         Forgery::Term => {
             let last = (Index(u64::MAX), Term(u64::MAX));
             (Term(u64::MAX), Body::RequestVote { pre: false, transfer: true, last })
         }
         Forgery::Entry if commit == Index(0) => return None,
+        // An append that would overwrite the last committed entry.
         Forgery::Entry => {
             let prev = commit.prev();
             (next_term, append((prev, log.term_at(prev).unwrap_or_default()), EntryKind::Noop))

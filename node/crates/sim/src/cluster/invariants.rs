@@ -29,15 +29,18 @@ pub(crate) struct Checks {
     committed_in: Vec<Term>,
     /// For each entry, a hash of the log up to and including that entry.
     chains: BTreeMap<(Index, Term), u64>,
+    /// For each applied index, the first node that reached it and the hash of that node's state.
     states: BTreeMap<u64, (NodeId, u64)>,
     audited: super::audit::Expected,
     configured: super::config::Expected,
     seen: BTreeMap<NodeId, Seen>,
+    /// The candidate that each node voted for, keyed by the voter, its data directory and the term.
     votes: BTreeMap<(NodeId, StorageId, Term), NodeId>,
     /// Nodes whose disks were damaged at any time.
     damaged: BTreeSet<NodeId>,
-    /// Nodes that have learned of a newer generation. Their disks may report damage until they have installed its
-    /// snapshot. The value is then set to the end of their log. Once a later entry is durable, the damage must be gone.
+    /// Nodes that have learned of a newer generation, which begins when an operator recovers the group. Such a node may
+    /// report damage until it has installed the new generation's snapshot. We then store the end of its log here. Once
+    /// a later entry is durable, the node must no longer report damage.
     superseded: BTreeMap<NodeId, Option<Index>>,
     /// The nodes that granted a pre-vote to a candidate in a term.
     pre_votes: BTreeMap<(NodeId, Term), BTreeSet<NodeId>>,
@@ -99,6 +102,7 @@ impl Checks {
         &self.base
     }
 
+    /// Returns the position of a log index in `committed`.
     fn place(&self, index: Index) -> usize {
         usize::try_from(index.0 - self.base.index.0 - 1).expect("a simulated log is short")
     }
@@ -137,6 +141,7 @@ impl Checks {
         if one == voted_for { Ok(()) } else { Err(Violation::VotedTwice { node, term, one, other: voted_for }) }
     }
 
+    /// Updates the node's entry in `superseded`.
     fn follow_superseded(&mut self, node: NodeId, raft: &Raft) {
         if raft.is_superseded() {
             self.superseded.insert(node, None);
@@ -179,6 +184,7 @@ impl Checks {
         }
         let applied = replica.machine().applied();
         let has_new_state = seen.compared.replace(applied) != Some(applied);
+        // `news` is the first index that this node may have committed since we last checked it.
         let news = seen.commit.max(self.base.index).next();
         let led = leads.then_some((raft.term(), last, last_term));
         *seen = Seen { term: raft.term(), commit: raft.commit(), now_ms, led, ..*seen };
@@ -246,6 +252,7 @@ impl Checks {
         for entry in log.range(first, last) {
             let (index, term) = (entry.index, entry.term);
             let differs = Violation::LogsDiffer { node, index, term };
+            // Extend the hash of the log before this entry. Logs that share the entry must arrive at the same hash.
             let before = match (index.prev(), log.term_at(index.prev())) {
                 (Index(0), _) => 0,
                 (prev, Some(prev_term)) => *self.chains.get(&(prev, prev_term)).ok_or(differs.clone())?,
@@ -365,6 +372,7 @@ impl Checks {
             return Err(Violation::LeaderWithoutVote { leader: node, term });
         }
         let log = raft.log();
+        // The leader has an entry if it has compacted that index, or if its log holds the same entry there.
         let has = |e: &Entry| {
             e.index < log.start().index
                 || log.term_at(e.index) == Some(e.term) && log.get(e.index).is_none_or(|l| l == e)
@@ -386,6 +394,7 @@ impl Checks {
         memberships: &[&Membership],
         committed_memberships: &[&Membership],
     ) -> Result<(), Violation> {
+        // An index that is not above the highest acknowledged one may be the answer to a retried call.
         let earlier_memberships = if index <= self.acknowledged { committed_memberships } else { &[] };
         self.acknowledged = self.acknowledged.max(index);
         if index <= self.base.index {
@@ -448,6 +457,7 @@ fn membership_follows(node: NodeId, replica: &Replica, index: Index) -> Result<(
     if before.voters.is_empty() {
         return Ok(()); // A joining node has no previous membership.
     }
+    // The voters may only change by entering a joint membership, which keeps the old voters as `outgoing`.
     let follows = match (before.is_joint(), now.is_joint()) {
         (false, false) => before.voters == now.voters,
         (false, true) => now.outgoing == before.voters,

@@ -20,11 +20,13 @@ pub(super) struct Departures {
     left: BTreeSet<Ticket>,
     /// For each abandoned waiting claim, the last log index at the time its caller left.
     claims: BTreeMap<Ticket, Index>,
+    /// The requests that the scheduler has dropped because their callers had left.
     dropped: BTreeSet<Ticket>,
 }
 
 impl Departures {
-    /// Tells the scheduler whether a caller has left. If so, the scheduler drops the request.
+    /// Returns whether a request's caller has left. The scheduler calls this and drops such requests, so we record the
+    /// request as dropped.
     pub(super) fn is_gone(&mut self, ticket: Ticket) -> bool {
         let is_gone = self.left.contains(&ticket);
         if is_gone {

@@ -119,6 +119,8 @@ impl Options {
     }
 }
 
+/// An event in the queue. `LinkLost` and `Reset` tell the node `at` that its connection to `peer` has ended. A reset
+/// also implies that the peer's process is gone.
 #[derive(Clone, Debug)]
 enum Scheduled {
     Tick(NodeId),
@@ -154,7 +156,8 @@ struct Up {
     /// The last tick delivered to the scheduler. `slept_ticks` counts the ticks that have passed since.
     last_tick: u64,
     slept_ticks: u64,
-    /// When to sync the mark. `None` if the log has not been written since the last sync.
+    /// When to sync the mark, the file that records how far the log has been written. `None` if the log has not been
+    /// written since the last sync.
     mark_due_us: Option<u64>,
 }
 
@@ -164,6 +167,7 @@ impl Up {
         (now_us - self.started_us) / 1000
     }
 
+    /// Returns the log writes that have begun but not completed.
     fn writes_in_flight(&self) -> &[Write] {
         match self.tasks.get(&Lane::Log) {
             Some(Task::Log(LogTask::Append(writes))) => writes,
@@ -196,7 +200,7 @@ struct Node {
     bootstrapped: Option<StorageId>,
     /// The offset of a byte in the snapshot that reads back wrong.
     misread_byte: Option<usize>,
-    /// Incremented on each start, so that events from an earlier run can be ignored.
+    /// The run number. Incremented on each start, so that events from before a restart can be ignored.
     run: u64,
     up: Option<Up>,
     /// Whether the node is switched off. It then ignores attempts to start it.
@@ -221,7 +225,7 @@ pub struct Cluster {
     tick_us: u64,
     rng: StdRng,
     now_us: u64,
-    /// Pending events, ordered by time and then by sequence number. Each records the run of its node.
+    /// Pending events, keyed by time and then by sequence number. Each event is stored with its node's run number.
     queue: BTreeMap<(u64, u64), (u64, Scheduled)>,
     last_event: u64,
     requests_dropped: u64,
@@ -339,6 +343,7 @@ impl Cluster {
     /// If an invariant is broken.
     pub fn step(&mut self) -> Result<(), Violation> {
         let done = self.event();
+        // After a violation, show the observer the final status of every node.
         if let (Err(_), Some(watch)) = (&done, &mut self.watch) {
             watch.request_all();
         }
@@ -346,6 +351,7 @@ impl Cluster {
         done
     }
 
+    /// Pops the next event, advances time to it, and passes it to its node.
     fn event(&mut self) -> Result<(), Violation> {
         let Some(((at, _), (run, event))) = self.queue.pop_first() else { return Ok(()) };
         self.now_us = at;
@@ -384,6 +390,7 @@ impl Cluster {
                 return self.end_task(node, lane).and_then(|()| self.handle(node, Vec::new()));
             }
         };
+        // Ignore events that were scheduled before the node last crashed.
         if self.nodes[&node].run != run || !self.is_up(node) {
             return Ok(());
         }
@@ -560,6 +567,7 @@ impl Cluster {
         let names = calls.iter().filter_map(|call| {
             let Op::Jobs(op) = &call.op else { return None };
             let form = Logged::of(op, call.user.as_deref());
+            // A variant's name is the start of its debug output. Format each variant only once.
             if kinds.insert(discriminant(&form)) {
                 format!("{form:?}").split('(').next().map(String::from)
             } else {
@@ -583,10 +591,12 @@ impl Cluster {
         std::mem::take(&mut self.events)
     }
 
+    /// Records an event for [`Cluster::take_events`].
     fn happened(&mut self, what: ClusterEvent) {
         self.events.push((self.now_us, what));
     }
 
+    /// Queues an event to happen after `after_us`, and records the node's current run number with it.
     fn schedule(&mut self, after_us: u64, node: NodeId, event: Scheduled) {
         let run = self.nodes.get(&node).map_or(0, |n| n.run);
         self.last_event += 1;

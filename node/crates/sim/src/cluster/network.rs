@@ -39,6 +39,7 @@ impl NetworkConditions {
     }
 }
 
+/// Classifies a message, so that a fault can affect only one kind of traffic.
 pub(crate) fn traffic_of(body: &Body) -> Traffic {
     match body {
         Body::RequestVote { .. } | Body::Vote { .. } => Traffic::Votes,
@@ -62,8 +63,10 @@ pub(crate) struct Network {
     pub(crate) links: BTreeMap<(NodeId, NodeId), NetworkConditions>,
     /// The sender, receiver and kind of the messages to drop.
     cut: BTreeSet<(NodeId, NodeId, Traffic)>,
-    /// For each clogged link, the kind of message to hold back, and the messages held so far.
+    /// For each clogged link, the kind of message to hold back, and the messages held so far. A clog delays messages,
+    /// whereas a cut drops them.
     clogged: BTreeMap<(NodeId, NodeId), (Traffic, Vec<Envelope>)>,
+    /// Recent messages that may be replayed.
     kept: VecDeque<Envelope>,
     /// How many messages were lost, duplicated and replayed.
     pub(crate) counts: BTreeMap<&'static str, u64>,

@@ -34,7 +34,7 @@ pub(super) struct Watch {
     observer: Observer,
     /// Whether the observer gets the answers to clients.
     with_answers: bool,
-    /// The run of each node; `None` while it is down.
+    /// Each node's run number, which changes when the node restarts. `None` while the node is down.
     pub(super) runs: BTreeMap<NodeId, Option<u64>>,
     /// The last summary of each node's keys.
     pub(super) keys: BTreeMap<NodeId, Arc<wire::KeysSummary>>,
@@ -119,6 +119,7 @@ impl Watch {
         }
     }
 
+    /// Sends the collected updates to the observer as one frame.
     pub(super) fn send(&mut self, at_us: u64) {
         self.last_frame_us = at_us;
         let frame = Frame { at_us, updates: std::mem::take(&mut self.updates) };
@@ -128,6 +129,7 @@ impl Watch {
         }
     }
 
+    /// Converts a cluster event to updates. If a node observed something, adds that node to `changed`.
     pub(super) fn happened(&mut self, at_us: u64, event: &ClusterEvent, changed: &mut BTreeSet<NodeId>) {
         match event {
             ClusterEvent::Observed(node, event) => {
@@ -153,6 +155,7 @@ impl Watch {
         self.order
     }
 
+    /// Numbers a replica's event, and adds it to the next frame.
     fn observed(&mut self, at_us: u64, node: NodeId, event: Event) {
         let (at_ms, logical) = self.next_number(at_us);
         let seq = self.seqs.entry(node).or_default();

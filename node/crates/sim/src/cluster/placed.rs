@@ -97,10 +97,12 @@ impl Cluster {
         self.replica(id)?.machine().service().placement.table()
     }
 
+    /// Returns the membership that a starting replica bootstraps with, according to the placement table.
     pub(super) fn bootstrap_by_table(&mut self, id: NodeId, started: &Started) -> Membership {
         let first_table = self.first_table.as_ref().filter(|first| first.nodes().contains_key(&id) && !started.joins);
         let node = self.nodes.get_mut(&id).expect("the node exists");
         if self.group == GroupId::FIRST {
+            // The node's other replicas read this when they start.
             node.first = (started.storage, started.machine.service().placement.clone());
         }
         let is_empty = started.restart.start.index == Index(0) && started.restart.entries.is_empty();
@@ -117,8 +119,9 @@ impl Cluster {
         self.passed_on[&ticket].is_some()
     }
 
-    /// Lets a replica take one step towards the placement table in its node's replica of group 1. `first` is group 1,
-    /// or `None` if this group is group 1. Returns whether the replica is being deleted.
+    /// Lets a replica take one step towards its place in the placement table, which it reads from its own node's
+    /// replica of group 1. `first` is group 1, or `None` if this group is group 1. Returns whether the replica is being
+    /// deleted.
     pub(crate) fn follow_table(
         &mut self,
         id: NodeId,
@@ -134,6 +137,7 @@ impl Cluster {
         };
         let mut standing = Standing::of(own_first);
         standing.may_found &= !node.joins;
+        // Group 1 follows its own table. We clone that table, since the scheduler is borrowed mutably below.
         let own_table = own_first.machine().service().placement.table().filter(|_| first.is_none()).cloned();
         let table = first.map_or(own_table.as_ref(), |first| first.stored_table(id));
         let Some(table) = table else { return Ok(false) };
@@ -163,6 +167,7 @@ impl Cluster {
         let Some(leader) = self.leader().and_then(|leader| self.replica(leader)) else { return false };
         let Some(row) = leader.machine().service().placement.followed() else { return false };
         let membership = leader.raft().membership();
+        // A node is whole if it is up, undamaged, caught up, and agrees with the leader on the membership.
         let is_whole = |node: &NodeId| {
             self.replica(*node).map(|replica| replica.raft()).is_some_and(|raft| {
                 let has_caught_up = raft.commit() >= self.damaged_at.max(leader.raft().log().membership_index());

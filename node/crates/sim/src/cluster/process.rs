@@ -81,6 +81,7 @@ impl Cluster {
         self.start_replica(id, started, bootstrap, seed)
     }
 
+    /// Creates a node's scheduler from the state found on its disk, and schedules its first tick.
     fn start_replica(
         &mut self,
         id: NodeId,
@@ -163,6 +164,7 @@ impl Cluster {
         self.checks.started(id, self.nodes[&id].up.as_ref().expect("the node is up").scheduler.replica())
     }
 
+    /// Returns the memory budget of a node, for the number of groups in this cluster.
     pub(crate) fn budget(&self) -> Budget {
         let count = self.first_table.as_ref().map_or(1, |table| table.groups().len());
         let file =
@@ -181,6 +183,7 @@ impl Cluster {
         let founders = self.nodes.iter().filter_map(|(id, n)| Some((*id, n.bootstrapped?)));
         let storages: BTreeMap<NodeId, StorageId> = founders.collect();
         let unbound = Membership::of(storages.keys().copied());
+        // `storage` only matches a founder's original data directory if the node has not lost its disk.
         let is_first = storages.values().any(|first| *first == storage);
         if self.options.bound && is_first { Membership { storages, ..unbound } } else { unbound }
     }

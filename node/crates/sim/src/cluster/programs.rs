@@ -1,4 +1,5 @@
-//! Serves the simulated programs on a node's machine: forwards their requests to the leader, and reports their watches.
+//! Supports simulated programs, which are clients of the key-value store that run on a node's machine. Forwards their
+//! requests to the leader, and reports their watches.
 
 use std::task::Poll;
 

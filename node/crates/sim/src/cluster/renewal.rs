@@ -1,6 +1,8 @@
 //! Operations that replace a replica's state: deleting the replica, recovering the group from one surviving replica,
 //! and restoring a backup into a new cluster.
 //!
+//! A recovery starts a new *generation* of the group, whose log begins far beyond the end of the old log.
+//!
 //! Invariant: the new state has every acknowledged job that its source had, and never reuses a job id.
 
 use std::collections::BTreeSet;
@@ -32,6 +34,7 @@ pub(crate) struct ExpectedJobs {
     ids: BTreeSet<JobId>,
     /// The number of jobs that the generation or the restored cluster started with.
     earlier: u64,
+    /// Whether the group has never been recovered or restored, so that its job ids still start at the beginning.
     is_first_epoch: bool,
 }
 
@@ -75,6 +78,8 @@ impl Cluster {
         if members.majority_of(has_history) { Ok(()) } else { Err(Violation::VoterDeleted { node: id }) }
     }
 
+    /// Returns the committed membership if the node votes in it. Returns `None` if the node has no vote, or belongs to
+    /// an old generation.
     fn membership_that_counts(&self, id: NodeId) -> Option<&Membership> {
         let raft = self.replica(id)?.raft();
         self.committed_membership().filter(|members| !raft.is_superseded() && members.counts(id, raft.storage()))
@@ -95,6 +100,7 @@ impl Cluster {
         }
         up.is_recovering = true;
         self.handle(id, Vec::new())?;
+        // The simulated disk sometimes kills the process in the middle of a recovery.
         if self.nodes[&id].disk.drive().is_dead() {
             self.crash(id);
         }

@@ -1,4 +1,5 @@
-//! Runs a node's scheduler, checks its output against the invariants, and delivers its messages, replies and tasks.
+//! Runs a node's scheduler, checks its output against the invariants, and delivers its messages, replies and tasks. A
+//! *round* is one run of the scheduler, in which it handles all its pending inputs as a batch.
 
 use std::collections::BTreeSet;
 
@@ -113,6 +114,7 @@ impl Cluster {
         Ok(tasks.into_iter().filter_map(|task| self.begin_task(id, task)).collect())
     }
 
+    /// Handles a scheduler's response. Control requests (`Steer`) are answered here, and operations in `reply`.
     pub(super) fn respond(&mut self, id: NodeId, ticket: Ticket, response: Response) -> Result<(), Violation> {
         let is_steered = self.up_mut(id).is_some_and(|up| up.steering.remove(&ticket));
         let answer = match response {
@@ -127,6 +129,8 @@ impl Cluster {
         Ok(())
     }
 
+    /// Handles the reply to a state machine operation: loads any values and payloads from disk, checks the invariants,
+    /// and passes the reply to the caller.
     fn reply(&mut self, id: NodeId, ticket: Ticket, mut reply: Outcome<group::Reply>) -> Result<(), Violation> {
         if let Ok(Applied { reply: group::Reply::Keys(reply), .. }) = &mut reply
             && let Ok(raftdeck_keys::Outcome::Done(done)) = &mut reply.outcome
@@ -174,8 +178,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Loads the payloads of cold jobs from disk. Removes and returns the jobs whose payload cannot be read. Unlike a
-    /// real server, this does not wait for a repair.
+    /// Loads the job payloads that are not in memory from disk. Removes and returns the jobs whose payload cannot be
+    /// read. Unlike a real server, this does not wait for a repair.
     fn add_payloads(&mut self, id: NodeId, jobs: &mut Vec<ClaimedJob>) -> Vec<ClaimedJob> {
         let mut requests = Vec::new();
         for job in jobs.iter_mut().filter(|job| job.absent.is_some()) {
@@ -203,6 +207,8 @@ impl Cluster {
         value.map(|value| (key.value, key.absent_bytes) = (value, 0)).is_some()
     }
 
+    /// Checks that an automatic membership change does not promote a learner too early. Changes that an operator asked
+    /// for (`is_asked_to`) are exempt.
     fn check_promotion(&self, id: NodeId, observed: &Observed, is_asked_to: bool) -> Result<(), Violation> {
         let Observation::MembershipChanged { index, .. } = observed.what else { return Ok(()) };
         let Some(replica) = self.replica(id).filter(|_| !is_asked_to) else { return Ok(()) };
@@ -212,6 +218,7 @@ impl Cluster {
         })
     }
 
+    /// Checks that a reply's log entry is durable on a majority, and that no job id is assigned twice.
     fn check_reply(&mut self, reply: &Result<Applied, Refused>) -> Result<(), Violation> {
         let Ok(Applied { index, reply }) = reply else { return Ok(()) };
         if let Reply::Claimed(jobs) = reply
@@ -239,6 +246,7 @@ impl Cluster {
         Ok(())
     }
 
+    /// Sends a message over the simulated network, and schedules its arrivals.
     fn post(&mut self, envelope: &Envelope) -> Result<(), Violation> {
         self.checks.sent(envelope)?;
         if self.network.hold_up(envelope) {
@@ -246,6 +254,7 @@ impl Cluster {
         }
         let arrivals = self.network.fate(envelope, &mut self.rng);
         if let Some(watch) = &mut self.watch {
+            // The arrivals may include replays of older messages. The observer is only told about this message.
             let own = arrivals.iter().find(|(_, arriving)| arriving == envelope && self.network.passes(envelope));
             watch.sent(envelope, own.map(|(delay_us, _)| *delay_us));
         }

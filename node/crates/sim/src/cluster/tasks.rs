@@ -48,6 +48,7 @@ impl Cluster {
             up.stuck.push(lane);
             return Ok(());
         }
+        // Sometimes crash in the middle of a write that truncates the log.
         if lane == Lane::Log
             && node.disk.truncates(up.writes_in_flight())
             && self.rng.random_bool(self.options.crash_truncating)
@@ -79,8 +80,10 @@ impl Cluster {
         Ok(())
     }
 
+    /// Performs a task on the node's disk, and simulates corrupt snapshots.
     fn perform(&mut self, id: NodeId, task: Task) -> Result<Done, StorageError> {
         let node = self.nodes.get_mut(&id).expect("the node exists");
+        // To make a snapshot byte read back wrong, flip a bit before the read and flip it back afterwards.
         let misread = node.misread_byte.filter(|_| matches!(task, Task::File(FileTask::ReadChunk { .. })));
         misread.inspect(|byte| _ = node.disk.drive().flip(STATE, *byte, 0));
         let done = node.disk.perform(self.group, task);
@@ -107,6 +110,7 @@ impl Cluster {
         }
     }
 
+    /// Syncs the mark, the file that records how far the log has been written. Crashes the node if that fails.
     pub(crate) fn sync_mark(&mut self, id: NodeId) {
         if let Some(Err(error)) = self.nodes.get_mut(&id).map(|node| node.disk.sync_mark()) {
             self.disk_failed(id, &error);

@@ -72,6 +72,7 @@ impl Cluster {
         if is_due {
             watch.next_status_us = self.now_us + STATUS_EVERY_US;
         }
+        // Compare each node's run number with the last one reported, to detect crashes and restarts.
         for (id, node) in &self.nodes {
             let run = node.up.is_some().then_some(node.run);
             let before = watch.runs.insert(*id, run).flatten();
@@ -133,6 +134,7 @@ impl Cluster {
             peer.link = link.into();
             peer.heard_ms = watch.last_contact_us.get(&(id, other)).map(|at| (self.now_us - at) / 1000);
         }
+        // A cut of all traffic is reported as on a real node. A cut of only one kind of traffic is described in text.
         let (whole, part): (Vec<_>, Vec<_>) = self.network.cuts(id).partition(|(_, traffic)| *traffic == Traffic::All);
         status.faults =
             whole.into_iter().map(|(to, _)| cut(id, to, self.network.is_cut(to, id, Traffic::All))).collect();

@@ -34,6 +34,7 @@ pub(crate) fn break_finished_jobs_in_use(drive: &Drive, conn: &Connection) -> ru
     Ok(())
 }
 
+/// Returns the file offset of the `finished` table's root page. The first byte there holds the page type.
 fn first_byte_of_finished(conn: &Connection) -> rusqlite::Result<u32> {
     let sql = "select (rootpage - 1) * page_size from sqlite_schema, pragma_page_size where name = 'finished'";
     conn.query_row(sql, [], |row| row.get(0))
@@ -54,6 +55,7 @@ pub(super) fn flip_job(conn: &Connection, job: i64) -> rusqlite::Result<bool> {
     Ok(false)
 }
 
+/// Opens the state database of a node that is down, checkpoints it, and runs `read` on it.
 fn after_checkpoint<T>(drive: &Drive, read: impl FnOnce(&Connection) -> rusqlite::Result<T>) -> rusqlite::Result<T> {
     drive.reopen();
     let read = drive.connect(STATE).and_then(|conn| {

@@ -140,6 +140,7 @@ impl Disk {
         self.open.as_mut().expect("the node is up")
     }
 
+    /// Writes to the log, and updates our record of the entries on disk.
     pub(crate) fn write(&mut self, writes: &[Write]) -> Result<WriteSeq, StorageError> {
         if self.truncates(writes) {
             self.keep_replaced(writes);
@@ -164,7 +165,8 @@ impl Disk {
         self.replaced.extend((0..=end.0).rev().map(Index).zip(rows));
     }
 
-    /// Restores the old row of a replaced entry. Returns whether the entry was ever replaced.
+    /// Restores the old row of a replaced entry, as if the write that replaced it had been lost. Returns whether the
+    /// entry was ever replaced.
     pub(crate) fn age(&self, index: Index) -> bool {
         let Some(row) = self.replaced.get(&index) else { return false };
         self.drive.reopen();
@@ -210,13 +212,15 @@ impl Disk {
         self.open.as_ref().is_some_and(|open| corruption::flip_job(&open.state_conn, job.0.cast_signed()) == Ok(true))
     }
 
+    /// Corrupts the checksum of a log entry.
     pub(crate) fn corrupt_entry(&self, index: Index) {
         let open = self.open.as_ref().expect("the node is up");
+        // The low 48 bits of a row's key are the log index.
         let sql = "update entries set crc = crc + 1 where key % (1 << 48) = ?";
         open.log_conn.execute(sql, [index.0.cast_signed()]).expect("the disk works");
     }
 
-    /// Syncs the mark, if the node is up.
+    /// Syncs the mark, the file that records how far the log has been written. Does nothing if the node is down.
     pub(crate) fn sync_mark(&mut self) -> Result<(), StorageError> {
         self.open.as_ref().map_or(Ok(()), |open| open.log.mark().sync())
     }
@@ -228,6 +232,7 @@ impl Disk {
 
     /// Performs a scheduler task. Tasks that replace the replica are sometimes interrupted by a crash.
     pub(crate) fn perform(&mut self, group: GroupId, task: Task) -> Result<Done, StorageError> {
+        // Estimate how many file operations the task takes, so that the crash can fall anywhere within it.
         let operations = match task {
             Task::Log(LogTask::Delete) | Task::State(StateTask::Clear) => 4 * OPERATIONS_MAX,
             Task::State(StateTask::Recover(_)) => 8 * OPERATIONS_MAX,
@@ -327,6 +332,7 @@ impl Holds {
 
     /// Applies a write.
     fn note(&mut self, write: &Write) {
+        // Drop the entries that the write replaces, then those that it compacts, and append the new ones.
         let keep = usize::try_from(write.from.0.saturating_sub(self.start.0.0 + 1)).expect("simulated logs are short");
         self.terms.truncate(keep);
         if let Some(LogStart { index, term, .. }) = write.start {

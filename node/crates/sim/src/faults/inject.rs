@@ -101,6 +101,7 @@ pub(crate) fn inject_at(
             }
         }
         Kind::Cut | Kind::CutOneWay => {
+            // Split the nodes into two random sides, and cut the links from `left` to the other side.
             let left: Vec<NodeId> = ids.iter().copied().filter(|_| rng.random_bool(0.5)).collect();
             for (from, to) in left.iter().flat_map(|from| ids.iter().map(move |to| (*from, *to))) {
                 match (left.contains(&to), kind) {
@@ -136,6 +137,7 @@ pub(crate) fn inject_at(
     Ok(Injected::Fault(kind, hit))
 }
 
+/// Runs `work` on a node's drive, if the node exists.
 fn drive(cluster: &Cluster, node: NodeId, work: impl FnOnce(&Drive)) {
     if let Some(drive) = cluster.drive(node) {
         work(drive);

@@ -12,7 +12,8 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use crate::cluster::{Options, network::NetworkConditions};
 
-/// A kind of fault or operator action.
+/// A kind of fault or operator action. A *deaf* leader receives no messages, and a *mute* leader cannot send any. A
+/// clock *flash* sets a clock far ahead for a moment. See `inject` for what each kind does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Crash,
@@ -211,7 +212,9 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
+    /// Chooses a random plan.
     pub(crate) fn draw(rng: &mut StdRng, seed: u64) -> Plan {
+        // `share` is the probability that each kind of fault is enabled.
         let share = rng.random_range(0.2..0.9);
         let is_drawn = |kind: &Kind| match kind {
             Kind::RestoreCopy => seed.is_multiple_of(RESTORE_COPY_EVERY),
@@ -250,10 +253,12 @@ impl Plan {
         }
     }
 
+    /// Whether the plan can set a wall clock to the wrong time.
     pub(crate) fn moves_clocks(&self) -> bool {
         self.kinds.iter().any(|kind| *kind == Kind::ClockJump || OF_CLOCKS.contains(kind))
     }
 
+    /// Returns the cluster options for this plan.
     pub(crate) fn options(&self, nodes: u64, seed: u64) -> Options {
         Options {
             conditions: self.conditions.clone(),

@@ -1,8 +1,11 @@
 //! A workload for features that span groups: jobs that wait for parents in other groups, events for groups that were
 //! down, and sessions shared by all groups.
 //!
-//! Parents are completed, cancelled, retried and deleted at random. The leaders use the server's own `OutboxSender`,
-//! `Arrival` and `Lookup`, while outbox batches and their answers are lost, delayed and duplicated.
+//! Parents are completed, cancelled, retried and deleted at random. A group notifies other groups through its outbox.
+//! The leaders use the server's own `OutboxSender`, `Arrival` and `Lookup`, while outbox batches and their answers are
+//! lost, delayed and duplicated.
+//!
+//! Throughout this file, `at` is a group's position in the list of groups, where group 1 has position 0.
 //!
 //! # Invariants
 //!
@@ -44,6 +47,7 @@ const DELIVERY_MS: u64 = 1_500;
 /// A leader: the position of its group, its node, and its term.
 type Leader = (usize, NodeId, Term);
 
+/// An outbox batch on its way to the group with the id `to`.
 #[derive(Clone, Debug)]
 struct Delivery {
     from: Leader,
@@ -81,6 +85,7 @@ enum Later {
     GiveUp(Leader, u64),
 }
 
+/// The state of the workload.
 pub(super) struct Across {
     rng: StdRng,
     senders: BTreeMap<Leader, OutboxSender>,
@@ -194,10 +199,12 @@ impl Across {
         self.delay(groups, Later::Request(at, op, None, purpose));
     }
 
+    /// Records that a group may have deleted the jobs that finished before `before_ms`.
     fn may_delete(&mut self, at: usize, before_ms: u64) {
         self.trimmed_ms.entry(at).and_modify(|known| *known = before_ms.max(*known)).or_insert(before_ms);
     }
 
+    /// Submits a job that waits for `parent` to the group at `at`.
     fn submit_child(&mut self, groups: &[Cluster], at: usize, parent: JobId) {
         let if_failed = [IfFailed::Cancel, IfFailed::Run, IfFailed::Only][self.rng.random_range(0..3)];
         let mut options = vec![JobOption::After { job: parent, if_failed }];
@@ -225,6 +232,7 @@ impl Across {
         }
     }
 
+    /// Schedules a retry of a job. Like a real leader, first reads the job and the current state of its parents.
     fn retry(&mut self, groups: &[Cluster], job: JobId) {
         let group = &groups[place(job)];
         let lookup = leader(group)
@@ -244,6 +252,7 @@ impl Across {
         self.delay(groups, Later::Request(place(job), op, None, Purpose::Retry(job)));
     }
 
+    /// Schedules an action after a random delay, which is usually short but sometimes up to two seconds.
     fn delay(&mut self, groups: &[Cluster], later: Later) {
         let max_ms = if self.rng.random_bool(0.1) { 2_000 } else { 60 };
         self.later.push((now_ms(groups) + self.rng.random_range(0..max_ms), later));
@@ -274,6 +283,7 @@ impl Across {
         Ok(std::mem::take(&mut self.reached))
     }
 
+    /// Takes the batches that are due from each leader's outbox, and schedules their delivery.
     fn send_batches(&mut self, groups: &[Cluster]) {
         let (mut senders, count) = (BTreeMap::new(), groups.len() as u64);
         for (at, group) in groups.iter().enumerate().skip(1) {
@@ -322,6 +332,8 @@ impl Across {
         Ok(())
     }
 
+    /// Handles a batch on the receiving leader: looks up the jobs that it refers to, and proposes the resulting
+    /// operation.
     fn receive(&mut self, groups: &[Cluster], node: NodeId, batch: OutboxBatch, delivery: Delivery) {
         let at = GroupId(delivery.to).position();
         let Some(machine) = groups[at].replica(node).map(|replica| replica.machine()) else { return };
@@ -335,6 +347,7 @@ impl Across {
         }
     }
 
+    /// Confirms a delivery to its sender. The receipt that the sender must commit is sometimes lost.
     fn confirm(&mut self, groups: &[Cluster], Delivery { from, to, batch }: Delivery) {
         self.reached.push(if matches!(batch, OutboxBatch::Reminders(_)) {
             "reminder-delivered"
@@ -349,6 +362,7 @@ impl Across {
         self.later.push((now_ms(groups) + 150, Later::GiveUp(from, to)));
     }
 
+    /// Handles the answer to a request: checks it, and schedules any follow-up request.
     fn answered(
         &mut self,
         groups: &[Cluster],
@@ -356,6 +370,7 @@ impl Across {
         purpose: Purpose,
         applied: &Applied,
     ) -> Result<(), Violation> {
+        // A call in a session must always get the same answer, unless a restore or recovery has lost the first one.
         if let Purpose::Child { call: Some(call), .. } = purpose
             && matches!(&applied.reply, Reply::Submitted(_) if !applied.reply.is_outdated())
             && let Some(first) = self.answers.insert((call.session, call.seq), applied.clone())
@@ -464,6 +479,8 @@ impl Across {
             // Only check children that the parent released, not those that an operator retried or cancelled.
             let is_released = child.history.len() == 1
                 || child.numbered_events().any(|(number, event)| number == 1 && event.what == HistoryKind::Unblocked);
+            // `Run` allows any outcome. `Cancel` needs the parent to complete, and `Only` needs it to finish in some
+            // other way.
             let allows = |end: &Option<JobState>| {
                 if_failed == IfFailed::Run
                     || end.is_some_and(|end| (end == JobState::Completed) == (if_failed == IfFailed::Cancel))
@@ -533,6 +550,7 @@ fn leader(group: &Cluster) -> Option<(NodeId, &Machine)> {
     group.leader().and_then(|node| Some((node, group.replica(node)?.machine())))
 }
 
+/// Returns the job state of each replica that is up.
 fn machines(group: &Cluster) -> impl Iterator<Item = &Jobs> {
     group.ids().into_iter().filter_map(|node| Some(&group.replica(node)?.machine().service().jobs))
 }
@@ -547,6 +565,7 @@ fn has_skipped(groups: &[Cluster]) -> bool {
     groups.iter().any(|group| group.base().0 > 0)
 }
 
+/// Reads a parent from its group's leader. Returns `None` if that is not possible right now.
 fn read_parent(groups: &[Cluster], parent: JobId) -> Option<Lookup> {
     let from = &groups[place(parent)];
     let (node, machine) = leader(from)?;

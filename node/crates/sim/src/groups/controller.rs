@@ -1,4 +1,6 @@
-//! Runs a placement controller on each node that believes it leads group 1, like `node/src/runtime/controller.rs`.
+//! Runs a placement controller on each node that believes it leads group 1, like `node/src/runtime/controller.rs`. The
+//! controller takes a *survey*, in which it asks the nodes about their replicas, and then decides on a change to the
+//! placement table.
 
 use std::collections::BTreeMap;
 
@@ -39,6 +41,7 @@ impl Controller {
         }
     }
 
+    /// Proposes the pending decision if there is one, and otherwise takes a new survey when that is due.
     pub(super) fn step(&mut self, nodes: &mut Nodes, timeouts: Timeouts, rng: &mut StdRng) -> Result<(), Violation> {
         let (now_ms, first) = (nodes.now_ms(), nodes.first());
         let waits = now_ms < self.sleeps_until_ms || self.proposed.is_some_and(|ticket| !first.is_answered(ticket));
@@ -50,10 +53,12 @@ impl Controller {
             self.proposed = Some(nodes.groups[0].place(self.node, op)?);
             return Ok(());
         }
+        // After a long gap between surveys, such as a pause, count the controller's time in office from now.
         if now_ms - std::mem::replace(&mut self.surveyed_ms, now_ms) > 2 * ANSWER_TIMEOUT_MS {
             self.since_ms = now_ms;
         }
         let Some(table) = first.stored_table(self.node) else {
+            // There is no table yet, so propose to create it.
             let placement = &replica.machine().service().placement;
             self.decided = placement.creation(nodes.first_table.clone(), replica.raft().membership());
             return Ok(());

@@ -18,12 +18,14 @@ use crate::{cluster::Cluster, violation::Violation};
 /// interval.
 const OPERATOR_TIMEOUT_MS: u64 = 3_000;
 
+/// The operator's recovery work, with one case per group.
 pub(super) struct Rescue {
     groups: Vec<Case>,
 }
 
 #[derive(Default)]
 struct Case {
+    /// When the group last had a working leader, or when the operator last ordered or completed a recovery.
     led_ms: u64,
     /// The generation of the last recovery that the operator ordered.
     generation: u32,
@@ -65,6 +67,7 @@ impl Rescue {
         self.groups[group.group().position()].generation > group.generation() || nodes.first().generation() > 0
     }
 
+    /// Orders a recovery for each group that has been leaderless for too long, and tries to carry out pending orders.
     pub(super) fn step(&mut self, nodes: &mut Nodes, rng: &mut StdRng) -> Result<Act, Violation> {
         let now_ms = nodes.now_ms();
         for (at, case) in self.groups.iter_mut().enumerate() {
@@ -96,6 +99,8 @@ impl Rescue {
     }
 }
 
+/// Returns the group's leader if it is in touch with its peers, and a majority of its voters is up with their known
+/// disks.
 fn working_leader(group: &Cluster) -> Option<NodeId> {
     let raft = group.replica(group.leader()?)?.raft();
     let can_commit = raft
@@ -117,6 +122,7 @@ fn order(nodes: &mut Nodes, at: usize, generation: u32, rng: &mut StdRng) -> Res
     let best = replicas.max_by_key(|raft| (raft.origin().generation, raft.log().last().1, raft.log().last().0));
     let Some(best) = best.filter(|_| at == 0 || controller.is_some()) else { return Ok(None) };
     let has_set_aside = group.drive(best.id()).is_some_and(|drive| drive.file_bytes("log.db.damaged").is_some());
+    // If even the best log is empty, recover from the damaged files that were set aside, or from nothing.
     let source = match best.log().last().0 {
         Index(0) if group.group() == GroupId::FIRST => return Ok(None),
         Index(0) if has_set_aside && rng.random_bool(0.8) => Source::SetAside,

@@ -85,12 +85,14 @@ fn is_placed_well(table: &Table, row: &Group) -> Result<(), String> {
     let replicas = |node| rows().filter(|row| row.uses(node)).count();
     let leaders = |node| rows().filter(|row| row.leader == node).count();
     for to in nodes.keys().copied().filter(|node| is_active(*node)) {
+        // Only move the leadership if the counts differ by more than one. Otherwise the move would just swap them.
         if row.uses(to) && (!is_active(row.leader) || leaders(to) + 1 < leaders(row.leader)) {
             return Err(format!("{to} should lead"));
         }
         for &from in row.replicas.iter().filter(|_| !row.uses(to)) {
             let staying = || row.replicas.iter().filter(|node| **node != from);
             let in_zone = |node| staying().filter(|other| nodes[other].zone == nodes[&node].zone).count();
+            // Tuples compare in order: spreading over zones comes first, and the number of replicas breaks ties.
             if !is_active(from) || (in_zone(to), replicas(to) + 1) < (in_zone(from), replicas(from)) {
                 return Err(format!("the replica on {from} should move to {to}"));
             }

@@ -57,6 +57,7 @@ const FOR_CONTROLLER: [(Kind, &str); 3] = [
     (Kind::PauseLeader, "controller-paused-in-move"),
 ];
 
+/// Runs one seed: first the phase with faults, and then the phase in which the cluster must settle.
 pub(crate) fn run(seed: u64, options: &SwarmOptions) -> Outcome {
     let mut run = GroupsRun::new(seed, options);
     let ended = catch_unwind(AssertUnwindSafe(|| run.live().and_then(|()| run.rest())));
@@ -133,8 +134,10 @@ impl GroupsRun<'_> {
         self.nodes.first().ids().into_iter().try_for_each(|node| self.nodes.add(node))?;
         // Each fault gets its own generator, so that skipping one fault does not change the others.
         let mut schedule = StdRng::seed_from_u64(self.rng.random());
-        // A third of the seeds allow disasters and restores. These can lose data, so such seeds check less.
+        // A third of the seeds allow disasters and restores, which are the highest numbers in the `match` below. These
+        // can lose data, so such seeds check less.
         let kinds = if schedule.random_bool(0.33) { 28 } else { 23 };
+        // `waiting` holds a fault from `FOR_CONTROLLER` until a replica is moving.
         let (mut next_ms, mut number, mut waiting) = (self.plan.every_us / 1000, 0, None);
         while self.nodes.now_ms() < self.options.seconds * 1000 {
             if self.rng.random_bool(0.3) {
@@ -181,6 +184,7 @@ impl GroupsRun<'_> {
         usize::from(self.nodes.groups.len() > 1)..self.nodes.groups.len()
     }
 
+    /// Makes a random group lose its majority, and lets the operator start recovering groups.
     fn strike(&mut self, number: u32, rng: &mut StdRng) {
         let Some((rescue, harm)) = disaster::strike(&mut self.nodes, rng) else { return };
         self.rescue.get_or_insert(rescue);
@@ -263,6 +267,7 @@ impl GroupsRun<'_> {
             for (workload, group) in self.workloads.iter_mut().zip(&mut self.nodes.groups) {
                 workload.resume(group)?;
             }
+            // `rest` holds the first reason why the cluster has not settled yet.
             let mut rest = invariants::at_rest(&self.nodes, &self.table).and(self.across.at_rest(&self.nodes.groups));
             if self.routine.is_some() || self.controllers.values().any(|controller| controller.settled.is_none()) {
                 rest = rest.and(Err((GroupId::FIRST, "the controller or the operator is busy".into())));
@@ -343,7 +348,8 @@ impl GroupsRun<'_> {
         self.table.groups().values().any(|row| row.moving.is_some())
     }
 
-    /// Returns a group's log base. If a recovery or restore has changed it, resets the expectations of the workload.
+    /// Returns a group's log base, the index after which its current history starts. If a recovery or restore has
+    /// changed the base, resets the expectations of the workload.
     fn follow_base(&mut self, at: usize) -> Index {
         let base = self.nodes.groups[at].base();
         if std::mem::replace(&mut self.bases[at], base) != base {
@@ -352,6 +358,7 @@ impl GroupsRun<'_> {
         base
     }
 
+    /// Passes each group's new events to the workloads and the transcript.
     fn take_events(&mut self) -> Result<(), Violation> {
         for at in 0..self.nodes.groups.len() {
             let base = self.follow_base(at);
@@ -386,6 +393,7 @@ impl GroupsRun<'_> {
         Ok(())
     }
 
+    /// Adds the statistics of the current cluster to the run's counts.
     fn count(&mut self) {
         let (Nodes { groups, deleted, .. }, counts) = (&self.nodes, &mut self.counts);
         counts.simulated_us = groups[0].now_us();
@@ -413,6 +421,7 @@ impl GroupsRun<'_> {
         self.say(|| format!("fault {number}: {name} {node}"));
     }
 
+    /// Counts that the run has reached a situation of interest.
     fn reach(&mut self, situation: &'static str) {
         *self.counts.reached.entry(situation).or_default() += 1;
     }

@@ -70,6 +70,7 @@ impl Nodes {
         Ok(true)
     }
 
+    /// Replaces a node's disk with an empty one, in all groups.
     pub(super) fn new_disk(&mut self, node: NodeId) {
         self.groups.iter_mut().filter_map(|group| group.damage(node, false)).for_each(Drive::lose);
     }
@@ -95,6 +96,7 @@ impl Nodes {
         self.drives(node).for_each(|drive| drive.limit(Some(drive.used_bytes() + free_bytes)));
     }
 
+    /// Returns group 1, which stores the placement table.
     pub(super) fn first(&self) -> &Cluster {
         &self.groups[0]
     }
@@ -122,6 +124,8 @@ impl Nodes {
         self.groups.iter().all(|group| !group.is_needed(node) || group.may_lose(node)) && self.first().is_needed(node)
     }
 
+    /// Starts and stops replicas to match their nodes, lets them follow the placement table, and advances time by one
+    /// step.
     pub(super) fn step(&mut self) -> Result<(), Violation> {
         let step = self.now_ms() / STEP_MS;
         let (first, others) = self.groups.split_first_mut().expect("there are groups");
@@ -137,6 +141,7 @@ impl Nodes {
             }
             if (step + node.0).is_multiple_of(FOLLOW_EVERY) {
                 first.follow_table(node, None, &[])?;
+                // Tell each replica how much memory the node's other job groups use.
                 let taken = |group: &Cluster| {
                     (group.group(), group.replica(node).map_or(0, |replica| replica.memory_use().bytes))
                 };

@@ -16,6 +16,7 @@ pub(super) fn act(nodes: &mut Nodes, rng: &mut StdRng) -> Result<Option<(&'stati
     let Some(leader) = first.leaders().into_iter().choose(rng) else { return Ok(None) };
     let Some(table) = first.stored_table(leader) else { return Ok(None) };
     let is_member = |id| first.replica(leader).is_some_and(|replica| replica.raft().membership().contains(id));
+    // First finish any removal: a leaving node that has no replicas left is removed from group 1.
     let may_go = |id| table.nodes()[&id].state == State::Leaving && table.check_empty(id).is_ok() && is_member(id);
     if let Some(node) = table.nodes().keys().copied().find(|id| may_go(*id)) {
         return nodes.groups[0]
@@ -28,6 +29,7 @@ pub(super) fn act(nodes: &mut Nodes, rng: &mut StdRng) -> Result<Option<(&'stati
     let inactive = table.nodes().iter().filter(|(_, node)| node.state != State::Active).choose(rng);
     let inactive = inactive.map_or(any, |(id, _)| *id);
     let new = NodeId(first.ids().len() as u64 + 1);
+    // Sometimes target the destination of a move, or the leader of group 1 if nothing is moving.
     let victim = if rng.random_bool(0.3) { row.moving.map_or(leader, |moving| moving.to) } else { holder };
     let (name, node, op) = match rng.random_range(0..12) {
         0..2 if !first.is_off(victim) && nodes.may_lose(victim) => {

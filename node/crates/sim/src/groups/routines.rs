@@ -22,7 +22,8 @@ pub(super) struct Routine {
 }
 
 enum Task {
-    /// Drains the machines, gives each a new disk, and puts them back into service.
+    /// Drains the machines, gives each a new disk, and puts them back into service. The counters say how many machines
+    /// have completed each of these stages.
     NewDisks {
         machines: Vec<NodeId>,
         drained: usize,
@@ -55,6 +56,7 @@ impl Routine {
         now_ms >= self.until_ms
     }
 
+    /// Performs the routine's next action, if one is due and the cluster is ready for it.
     pub(super) fn step(&mut self, nodes: &mut Nodes, rng: &mut StdRng) -> Result<Act, Violation> {
         if nodes.now_ms() < self.next_ms {
             return Ok(None);
@@ -102,6 +104,7 @@ impl Routine {
                 }
             }
         }
+        // Nothing is left to do, so mark the routine as over.
         self.until_ms = 0;
         Ok(None)
     }

@@ -1,4 +1,5 @@
-//! An operator's bulk actions. The operator selects jobs with a query on any node, and acts on them in its next turn.
+//! An operator's bulk actions. The operator selects jobs with a query on any node, and acts on them with its next
+//! request. The jobs may change in between.
 //!
 //! Invariant: a bulk cancel of available jobs never stops a job that has started running since it was selected.
 
@@ -21,6 +22,7 @@ pub(super) struct BulkActions {
 }
 
 impl BulkActions {
+    /// Sends the action for the previous selection, and then makes a new selection.
     pub(super) fn ask(&mut self, cluster: &mut Cluster, node: NodeId, rng: &mut StdRng) -> Result<(), Violation> {
         if let Some(step) = self.selected.take() {
             let ticket = cluster.request(node, Op::BulkStep(step.clone()))?;
@@ -46,6 +48,7 @@ impl BulkActions {
         }
     }
 
+    /// Checks that the last bulk cancel did not ask a running job to stop.
     pub(super) fn check(&self, cluster: &Cluster, node: NodeId) -> Result<(), Violation> {
         let (Some((_, ids)), Some(index), Some(replica)) = (&self.asked, self.applied, cluster.replica(node)) else {
             return Ok(());

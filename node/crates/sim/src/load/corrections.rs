@@ -16,7 +16,7 @@ use crate::{cluster::Cluster, violation::Violation};
 /// The name of the schedule, and of its queue, handler and worker.
 const OWN: &str = "corrected";
 
-/// One in this many workloads includes this developer.
+/// One in this many workloads includes this developer, starting with the seed `FIRST_SEED`.
 const EVERY: u64 = 28;
 const FIRST_SEED: u64 = 19;
 
@@ -57,6 +57,7 @@ impl Corrections {
             Reply::ScheduleRan(Err(RunRefusal::Overlapped { job, state: JobState::Retryable }))
             | Reply::ScheduleRetried(RunOutcome { job, .. }) => {
                 let replaced = self.replacements.range(..index).next_back();
+                // The job that blocked this run must not have been submitted before the last change of the definition.
                 if self.submitted.get(job).zip(replaced).is_some_and(|(submitted, replaced)| submitted < replaced) {
                     let invariant = "a job in backoff from a replaced definition blocks no run";
                     return Err(Violation::Feature { invariant, evidence: format!("{applied:?}") });
@@ -89,6 +90,7 @@ impl Corrections {
     }
 }
 
+/// Chooses the next request: defines the schedule, runs it by hand, or claims or fails its last job.
 fn draw(jobs: &Jobs, rng: &mut StdRng) -> Op {
     let state = jobs.schedule(OWN).map(|(_, state)| state);
     if state.is_none() || rng.random_bool(0.25) {

@@ -33,7 +33,8 @@ const USERS: [&str; 2] = ["ann", "bob"];
 /// The highest limit that this client sets on its queue's running jobs.
 const RUNNING_MAX: u32 = 4;
 
-/// The highest job share that this client sets. Only the first user submits jobs, and only once it has a share.
+/// The highest share (a user's quota of live jobs) that this client sets. Only the first user submits jobs, and only
+/// once it has a share.
 const SHARE_MAX: u64 = 4;
 
 #[derive(Debug, Default)]
@@ -42,7 +43,8 @@ pub(super) struct Features {
     /// The numbers of the current worker and the current schedule.
     worker: u32,
     schedule: u32,
-    /// The workers that were told to be quiet, each with the index of that entry. They stay quiet for good.
+    /// The workers that were told to be quiet (to take no more jobs), each with the index of that entry. They stay
+    /// quiet for good.
     quiet: BTreeMap<Name, u64>,
     /// The index of the entry that paused the current schedule.
     paused: Option<u64>,
@@ -53,6 +55,7 @@ pub(super) struct Features {
 }
 
 impl Features {
+    /// Returns a fresh client, whose worker and schedule names have not been used before.
     pub(super) fn successor(&self) -> Features {
         Features { worker: self.worker + 2, schedule: self.schedule + 1, ..Features::default() }
     }
@@ -76,6 +79,7 @@ impl Features {
         Ok(Some((ticket, op)))
     }
 
+    /// Chooses a random operation, and the user who sends it, if any.
     fn draw(&mut self, jobs: &Jobs, rng: &mut StdRng) -> (Op, Option<&'static str>) {
         let worker = Name::from(format!("w{}", self.worker));
         let own = || jobs.live().filter(|job| job.queue == OWN);
@@ -89,6 +93,7 @@ impl Features {
             Op::Claim(Claim { worker, queues, handlers, max_jobs: 3, lease_ms: 1_500, round_robin })
         };
         let is_limited = jobs.queue_limits(OWN) != QueueLimits::default();
+        // The first operation always sets the queue's limit, which `check` relies on.
         let op = match (if is_limited { rng.random_range(0..26) } else { 0 }, own().choose(rng)) {
             (0, _) => {
                 let limits = QueueLimits { running: Some(rng.random_range(2..=RUNNING_MAX)), ..QueueLimits::default() };
@@ -215,6 +220,8 @@ impl Features {
             // A retry by the operator overrides whatever the job was waiting for.
             let is_retried = last(HistoryKind::Retried).is_some() || job.history_dropped > 0;
             let rests = |what| matches!(what, HistoryKind::Suspended | HistoryKind::Snoozed);
+            // Look for a claim directly after a suspension or snooze. The numbers reveal gaps where history was
+            // dropped.
             let mut pairs = job.numbered_events().zip(job.numbered_events().skip(1));
             let is_taken = pairs.any(|((number, event), (next_number, next))| {
                 next_number == number + 1 && rests(event.what) && next.what == HistoryKind::Claimed
@@ -255,6 +262,8 @@ impl Features {
                 invariant("a queue runs no more jobs than its limit", running <= RUNNING_MAX)?;
                 // Once a worker's registration expires, it is no longer quiet and can claim jobs again.
                 let is_known = jobs.workers().any(|(name, ..)| name == lease.worker);
+                // Tokens grow with the log index, so a higher token means that the job was claimed after the worker
+                // became quiet.
                 let is_quiet =
                     is_known && self.quiet.get(&lease.worker).is_some_and(|index| lease.token > jobs.token_at(*index));
                 invariant("a quiet worker gets no job", !is_quiet)?;
@@ -264,6 +273,7 @@ impl Features {
     }
 }
 
+/// Checks that the first user's usage matches their live jobs, and stays within their share.
 fn check_share(jobs: &Jobs, live: &[std::sync::Arc<Job>]) -> Result<(), (&'static str, JobId)> {
     let own = Vec::from_iter(live.iter().filter(|job| job.options.owner().is_some_and(|owner| owner == USERS[0])));
     let newest = own.last().map_or(JobId(0), |job| job.id);

@@ -69,8 +69,9 @@ pub(crate) struct Workload {
     /// For each idempotency key, its job and the index of the submit.
     jobs_by_key: BTreeMap<String, (JobId, Index)>,
     callers: [Caller; CALLERS],
+    /// The pending requests of the session clients: the client's position in `callers`, and its call.
     asked: BTreeMap<Ticket, (usize, Option<SessionCall>)>,
-    /// The first answer to each call.
+    /// The first answer to each call, keyed by session id and sequence number.
     answers: BTreeMap<(u64, u64), Applied>,
     /// Whether the workload may create leases in the key-value store.
     has_keys: bool,
@@ -165,6 +166,7 @@ impl Workload {
         cluster.request(node, Op::Submit(Submit::of(vec![job]))).map(drop)
     }
 
+    /// Chooses a random job operation. Worker reports use a lease that was received earlier, which may have ended.
     fn op(&mut self, rng: &mut StdRng) -> Op {
         // Favour recent leases, because most older ones have ended.
         let newest = if rng.random_bool(0.5) { 5 } else { usize::MAX };
@@ -215,6 +217,8 @@ impl Workload {
                 self.last_key += u64::from(rng.random_bool(0.8));
                 let key = rng.random_bool(0.5).then(|| format!("key-{}", self.last_key));
                 let delay_ms = if rng.random_bool(0.3) { 500 } else { 0 };
+                // The payload of a job with a key depends only on that key, so that a repeated submit has the same
+                // payload.
                 let number = if key.is_some() { self.last_key as usize % 32 } else { rng.random_range(0..200) };
                 let delay_ms = if key.is_some() { 0 } else { delay_ms };
                 NewJob {
@@ -263,6 +267,7 @@ impl Workload {
         if let Reply::Claimed(jobs) = &applied.reply {
             jobs.iter().try_for_each(payloads::check)?;
             self.leases.extend(jobs.iter().map(|j| (j.id, j.token)));
+            // Remember only the 50 newest leases.
             let surplus = self.leases.len().saturating_sub(50);
             self.leases.drain(..surplus);
         }
@@ -352,6 +357,7 @@ impl Workload {
         for job in touched {
             let (Some(claimed), Some(settled)) = (self.claimed.get(&job), self.settled.get(&job)) else { continue };
             for (token, index) in settled.iter().copied() {
+                // The report is stale if a lease with a higher token was claimed at an earlier index.
                 let newer = claimed.range(LeaseToken(token.0 + 1)..).find(|(_, claimed_at)| **claimed_at < index);
                 if let Some((&newer, _)) = newer {
                     return Err(Violation::StaleLease { job, token, newer, index });

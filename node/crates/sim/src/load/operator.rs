@@ -58,6 +58,7 @@ pub(crate) struct Operator {
     bulk: BulkActions,
 }
 
+/// An unanswered pause (`paused` is true) or resume, and the moment at which it began.
 #[derive(Clone, Copy, Debug)]
 struct Asked {
     paused: bool,
@@ -162,6 +163,7 @@ impl Operator {
         let history: Vec<(u64, Fire)> = jobs.schedule_history(EACH_SECOND).collect();
         for pair in history.windows(2) {
             let [(time_ms, fire), (next_ms, _)] = *pair else { continue };
+            // Entries must be one second apart, unless an entry records missed times.
             if fire != Fire::Missed && next_ms != time_ms + 1000 {
                 return Err(Violation::TimeLost { node, time_ms: time_ms + 1000, next_ms });
             }
@@ -185,6 +187,7 @@ impl Operator {
         leader.map_or(Ok(()), |leader| self.set(cluster, leader, false))
     }
 
+    /// Pauses or resumes the default queue.
     fn set(&mut self, cluster: &mut Cluster, node: NodeId, paused: bool) -> Result<(), Violation> {
         self.moment += 1;
         let began = self.moment;
@@ -226,10 +229,12 @@ impl Operator {
         }
     }
 
+    /// Checks that a claim at `index` got no job from the queue while the queue was paused.
     fn claimed(&self, index: Index, jobs: &[ClaimedJob]) -> Result<(), Violation> {
         let Some((pause, began)) = self.pauses.range(..index).next_back() else { return Ok(()) };
         // If one entry contains both the resume and the claim, the resume may have come first.
         let resumed = self.resumes.range(*pause..=index).next().is_some();
+        // The queue may also have been resumed by a request that is still unanswered, or whose outcome is unknown.
         let may_be = self.open.values().any(|asked| !asked.paused) || self.lost.is_some_and(|lost| lost > *began);
         let queue = NewJob::default().queue;
         match jobs.iter().find(|job| job.queue == queue).map(|job| job.id) {

@@ -8,12 +8,13 @@ use crate::violation::Violation;
 /// Payloads of at least this size may be compressed.
 const LONG_BYTES: usize = 1024;
 
-/// Returns a payload in the form that a node would propose. One number in 16 gives long text, and one long random
-/// bytes.
+/// Returns the payload for a number, in the form that a node would propose. Of every 16 numbers, one gives long text
+/// and one gives long random bytes. The others give `number` zero bytes.
 pub(super) fn numbered(number: usize) -> Payload {
     if number % 16 < 2 { long(LONG_BYTES + number).compressed() } else { vec![0; number].into() }
 }
 
+/// Returns the long payload of this size: repeated digits for an even size, and random bytes for an odd size.
 fn long(size: usize) -> Payload {
     let mut bytes = Vec::from_iter(size.to_string().bytes().cycle().take(size));
     if size % 2 == 1 {
@@ -22,6 +23,7 @@ fn long(size: usize) -> Payload {
     bytes.into()
 }
 
+/// Checks that a claimed job's payload is intact, if it is a long one.
 pub(super) fn check(job: &ClaimedJob) -> Result<(), Violation> {
     let size = job.payload.len();
     if size < LONG_BYTES || job.payload == long(size) {

@@ -25,6 +25,7 @@ enum Lasting {
     Registration(Name),
 }
 
+/// The earliest virtual time at which an item may expire.
 #[derive(Clone, Copy, Debug)]
 struct Promise {
     until_us: u64,
@@ -53,6 +54,7 @@ impl Promises {
         cluster.request_keys(node, raftdeck_keys::Op::Grant { lease, ttl_s: ttl_s.into() }).map(drop)
     }
 
+    /// Records the expiry times that an answer promises.
     pub(super) fn answered(&mut self, ticket: Ticket, applied: &Applied) {
         let Some((op, asked_us)) = self.asked.remove(&ticket) else { return };
         let mut promise = |what, ms: u64| {
@@ -83,6 +85,7 @@ impl Promises {
         let Some(machine) = cluster.replica(node).map(|replica| replica.machine()) else { return Ok(()) };
         self.open.retain(|_, promise| cluster.now_us() + SLACK_US < promise.until_us);
         for (what, promise) in &mut self.open {
+            // A missing item only counts as expired if this node has applied the entry from which the item exists.
             if !what.has_ended(machine) {
                 promise.since.get_or_insert(machine.applied());
             } else if promise.since.is_some_and(|since| since <= machine.applied()) {
@@ -98,6 +101,7 @@ impl Lasting {
     /// Whether this item has expired. Only meaningful if the state machine once had it.
     fn has_ended(&self, machine: &Machine) -> bool {
         let state = machine.service();
+        // Search the history of one attempt: from the claim at the token's index up to the next claim.
         let attempt_has = |job: &JobId, token: &LeaseToken, what| {
             let history = state.jobs.job(*job).into_iter().flat_map(|job| job.history.clone());
             let later =

@@ -63,6 +63,7 @@ impl Cluster {
         Ok(())
     }
 
+    /// Describes the state of all nodes in one line, for error messages.
     pub(crate) fn describe(&self) -> String {
         let line = |id| {
             let replica = self.replica(id);

@@ -1,5 +1,5 @@
-//! Runs a scenario's programs on a simulated cluster. Polling at fixed times and in a fixed order keeps runs
-//! repeatable.
+//! Runs a scenario's programs on a simulated cluster. A program is an async client of the key-value store that runs on
+//! a node's machine. We poll the programs at fixed times and in a fixed order, so that runs are repeatable.
 
 use std::{
     fmt,
@@ -46,6 +46,7 @@ impl fmt::Debug for Executor {
 }
 
 impl Executor {
+    /// Returns the host for a program on this node, and starts polling if it is the first program.
     pub(crate) fn host(&mut self, node: NodeId, now_us: u64) -> SimulatedHost {
         self.due_us.get_or_insert(now_us);
         SimulatedHost { node, shared: Arc::clone(&self.shared) }
@@ -83,6 +84,7 @@ impl SimulatedHost {
         let result = Arc::new(Mutex::new(Poll::Pending));
         let (node, caller) = (self.node, Arc::downgrade(&result));
         locked(&self.shared).waits.push(Box::new(move |cluster| {
+            // Hold the result weakly, so that we stop checking when the caller drops the future.
             let Some(result) = caller.upgrade() else { return Ok(false) };
             *locked(&result) = check(cluster, node)?;
             Ok(locked(&result).is_pending())

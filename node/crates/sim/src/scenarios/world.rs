@@ -113,6 +113,7 @@ impl Simulated {
         Ok(is_over && until_us < next_us)
     }
 
+    /// Sends a scenario's request to a node.
     fn ask(&mut self, node: NodeId, request: &Request) -> Result<(), Stop> {
         let change = match request {
             Request::Submit(count) => {
@@ -183,6 +184,7 @@ impl Simulated {
         Ok(())
     }
 
+    /// Performs a scenario's action on a node, such as a crash or a disk fault.
     fn do_to(&mut self, action: NodeAction, node: NodeId) -> Result<(), Stop> {
         match action {
             NodeAction::Timeout => self.cluster.time_out(node)?,
@@ -232,6 +234,7 @@ impl Simulated {
         self.cluster.damage(node, false).expect("the node exists")
     }
 
+    /// Changes one of the network's conditions.
     fn conditions(&mut self, sky: Condition) {
         let mut conditions = self.cluster.conditions().clone();
         match sky {
@@ -310,6 +313,7 @@ impl World for Simulated {
                 while !self.advance(until_us)? {}
             }
             Statement::Load(jobs) => {
+                // A rate of 0 jobs per second turns the load off.
                 let each_us = 1_000_000_u64.checked_div(*jobs);
                 self.load = each_us.map(|each_us| (each_us, self.cluster.now_us() + each_us));
             }

@@ -131,6 +131,7 @@ impl SeedRun<'_> {
 
     fn phases(&mut self) -> Result<(), Violation> {
         self.live()?;
+        // `content` is the term whose leader must stay in office during the last phase, if there is such a term.
         let content = self.majority()?;
         self.rest(content)?;
         let members = Vec::from_iter(self.cluster.members());
@@ -172,6 +173,7 @@ impl SeedRun<'_> {
         Ok(())
     }
 
+    /// Injects the fault with this number, unless the options skip it.
     fn inject(&mut self, number: u32) -> Result<(), Violation> {
         if self.options.only.as_ref().is_some_and(|only| !only.contains(&number)) {
             return Ok(());
@@ -211,6 +213,7 @@ impl SeedRun<'_> {
         }
     }
 
+    /// Passes the cluster's new events to the workload and the transcript, and counts the situations reached.
     fn take_answers(&mut self) -> Result<(), Violation> {
         for (at_us, event) in self.cluster.take_events() {
             if let Some(line) = transcript::line(&event).filter(|_| self.options.transcript) {
@@ -247,6 +250,7 @@ impl SeedRun<'_> {
             repair_node(&mut self.cluster, id)?;
         }
         self.cluster.find_corruption()?;
+        // `core` is the majority that we heal.
         let Some(core) = self.draw_majority() else { return Ok(None) };
         let highest = self.highest_term();
         *self.counts.reached.entry("majority-healed").or_default() += 1;

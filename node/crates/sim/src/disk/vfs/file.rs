@@ -109,6 +109,7 @@ impl File {
         self.old_bytes.extend_from_slice(&self.bytes[offset..offset + old_len]);
     }
 
+    /// Makes all changes durable. A sector that a failed sync lost is only restored if it has been written again.
     pub(super) fn sync(&mut self) {
         if !self.lost.is_empty() {
             for sector in self.changes.iter().flat_map(Change::sectors) {
@@ -177,6 +178,7 @@ impl File {
             Survivors::All => cached,
             Survivors::Drawn(rng) => self.lengths[rng.random_range(0..self.lengths.len())],
         };
+        // A sector lost by a failed sync is no longer lost if a later write to it reached the disk.
         self.lost.retain(|number, _| sectors.get(*number).is_none_or(|s| s.kept == 0));
         // Undo the other changes, newest first.
         for change in self.changes.iter().rev() {
@@ -184,6 +186,7 @@ impl File {
                 let sector = &mut sectors[number];
                 sector.changes -= 1;
                 if sector.changes >= sector.kept {
+                    // Only the oldest change that we undo can be torn, so that part of it stays on disk.
                     let stays = if sector.changes == sector.kept { sector.torn } else { 0.0 };
                     undo(&mut self.bytes, change, &self.old_bytes, number, stays);
                 }

@@ -53,6 +53,7 @@ pub(super) struct Shared {
     pub(super) operations: u64,
     /// Successful operations since the first call of [`super::Drive::watched`], with their files.
     pub(super) watched: Option<Vec<(Operation, String)>>,
+    /// The operation count at which the process is killed.
     pub(super) kill_at: Option<u64>,
     /// The kinds of operation that are scheduled to fail, each with the number that will succeed first.
     pub(super) failing: BTreeMap<Operation, u64>,
@@ -93,6 +94,7 @@ impl Shared {
         Ok(())
     }
 
+    /// Fails if the process that opened a handle in `run` has ended.
     pub(super) fn check(&self, run: u64) -> io::Result<()> {
         if self.is_dead || run != self.run { Err(io::Error::other("the process has ended")) } else { Ok(()) }
     }
@@ -158,6 +160,7 @@ impl Shared {
         Ok(())
     }
 
+    /// Syncs a file. If the sync fails and the process lives on, a random half of the unsynced sectors is lost.
     pub(super) fn sync(&mut self, name: &str, run: u64) -> io::Result<()> {
         if let Err(error) = self.begin(Operation::Sync, name, run) {
             if self.check(run).is_ok() {
@@ -184,6 +187,7 @@ impl Shared {
         Ok(())
     }
 
+    /// Simulates a power failure. Unsynced creations, deletions and writes may each be undone.
     pub(super) fn crash(&mut self, survivors: &mut Survivors<'_>) {
         self.is_dead = true;
         let mut happened = |rng_odds: f64| match survivors {

@@ -24,6 +24,7 @@ pub(super) struct Writer {
 impl Writer {
     /// Performs a write from SQLite, substituting our own salts.
     pub(super) fn write(&mut self, file: &mut File, offset: usize, data: &[u8], mut draw: impl FnMut() -> u64) {
+        // The log header holds the salts in bytes 16..24, and the checksum of its first 24 bytes in 24..32.
         if offset == 0 && data.len() == HEADER_BYTES {
             let mut header = [0; HEADER_BYTES];
             header.copy_from_slice(data);
@@ -38,6 +39,8 @@ impl Writer {
         let at = offset - rest;
         match rest {
             0 if data.len() == FRAME_HEADER_BYTES => {
+                // A frame header holds the page number and database size (0..8), the salts (8..16) and the checksum
+                // (16..24). Keep the first part, and copy our salts from the log header.
                 let mut header = [0; FRAME_HEADER_BYTES];
                 header[..8].copy_from_slice(&data[..8]);
                 header[8..16].copy_from_slice(&file.bytes()[16..24]);
@@ -57,10 +60,12 @@ impl Writer {
         }
     }
 
-    /// Writes the checksum of a complete frame.
+    /// Writes the checksum of a complete frame, which starts at the file offset `at`.
     fn seal(&mut self, file: &mut File, frame: usize, at: usize) {
         let bytes = file.bytes();
         let page = at + FRAME_HEADER_BYTES..at + FRAME_HEADER_BYTES + page_bytes(bytes);
+        // Each checksum continues from the previous one. Unless we have that cached, read it from the previous frame's
+        // header, or from the log header for the first frame.
         let before = self.sum.filter(|_| self.frames == frame).unwrap_or_else(|| match frame {
             0 => get(&bytes[24..32]),
             _ => get(&bytes[at - page.len() - 8..at - page.len()]),
@@ -90,11 +95,13 @@ fn is_big_endian(header: &[u8]) -> bool {
     header[3] & 1 == 1
 }
 
+/// Decodes two big-endian words.
 fn get(bytes: &[u8]) -> [u32; 2] {
     let word = |at: usize| u32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
     [word(0), word(4)]
 }
 
+/// Encodes a checksum as two big-endian words.
 fn put(bytes: &mut [u8], sum: [u32; 2]) {
     bytes[..4].copy_from_slice(&sum[0].to_be_bytes());
     bytes[4..8].copy_from_slice(&sum[1].to_be_bytes());

@@ -58,6 +58,7 @@ impl Client {
         }
     }
 
+    /// Submits jobs of 4 to 8 kB until `count` have been acknowledged.
     pub(super) fn submit(&mut self, group: &mut Cluster, count: usize) -> Result<bool, Violation> {
         if self.submitted >= count {
             return Ok(self.in_flight(group) == 0);
@@ -106,6 +107,7 @@ impl Client {
         !self.flipped.is_empty()
     }
 
+    /// Claims jobs until every job in the `WORK` queue has been delivered.
     pub(super) fn work(&mut self, group: &mut Cluster) -> Result<bool, Violation> {
         if self.in_flight(group) == 0 && !self.to_run.is_empty() {
             let (queues, handlers) = (vec![WORK.into()], vec![HANDLER.into()]);
@@ -124,6 +126,7 @@ impl Client {
         Ok(self.to_run.is_empty())
     }
 
+    /// Whether all corrupted backlog jobs are readable again.
     pub(super) fn is_repaired(&self, group: &Cluster) -> bool {
         self.flipped.iter().all(|(node, job)| group.stored_job(*node, *job).is_ok())
     }
@@ -136,6 +139,7 @@ impl Client {
         Ok(self.to_cancel.is_empty())
     }
 
+    /// Purges the backlog until the first corrupted job is gone from all healthy nodes.
     pub(super) fn purge(&mut self, group: &mut Cluster, healthy: &[NodeId]) -> Result<bool, Violation> {
         let (_, job) = self.flipped[0];
         let is_gone = healthy.iter().all(|node| matches!(group.stored_job(*node, job), Ok(None)));
@@ -145,6 +149,7 @@ impl Client {
         Ok(is_gone)
     }
 
+    /// Sends a purge unless a request is in flight. Returns whether a purge has been answered.
     pub(super) fn purge_again(&mut self, group: &mut Cluster) -> Result<bool, Violation> {
         if self.in_flight(group) == 0 {
             self.ask(group, Op::Purge(Purge { queue: Some(BACKLOG.into()), state: None, older_than_ms: 0 }))?;
@@ -152,6 +157,7 @@ impl Client {
         Ok(self.is_purged)
     }
 
+    /// Handles an answer, and checks that the group has not refused the request or damaged a job.
     pub(super) fn happened(&mut self, now_ms: u64, event: ClusterEvent) -> Result<(), Violation> {
         let ClusterEvent::Answered(ticket, answer) = event else { return Ok(()) };
         let Some((_, op)) = self.asked.remove(&ticket) else { return Ok(()) };

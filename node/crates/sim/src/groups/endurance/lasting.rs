@@ -63,6 +63,7 @@ impl Lasting {
             Lasting::HangingDisk => group.hang_disk(node),
             Lasting::SlowDisk { write_us } => group.slow_disk(node, write_us),
             Lasting::OneWayLink { can_send } => {
+                // A node that can send loses its incoming links. Otherwise it loses its outgoing ones.
                 for (from, to) in links(group, node).into_iter().filter(|(_, to)| (*to == node) == can_send) {
                     group.cut_one_way(from, to, Traffic::All);
                 }
@@ -104,6 +105,7 @@ impl Lasting {
     }
 }
 
+/// Returns a node's links in both directions, as (sender, receiver).
 fn links(group: &Cluster, node: NodeId) -> Vec<(NodeId, NodeId)> {
     group.ids().into_iter().filter(|peer| *peer != node).flat_map(|peer| [(node, peer), (peer, node)]).collect()
 }

@@ -1,5 +1,6 @@
 //! An endurance run with lasting faults. Memory and disks are small, and a minority of the nodes stays broken until the
-//! `way_back` phase. Each healthy node also has a flipped bit in some of its jobs.
+//! `way_back` phase, in which the faults end and the nodes must catch up. Each healthy node also has a flipped bit in
+//! some of its jobs.
 //!
 //! Clients submit more jobs than fit into memory, run some of them, and cancel and purge the rest. Invariants:
 //! - each group keeps acknowledging requests, and refuses none for lack of memory or disk space;
@@ -107,6 +108,7 @@ impl<'a> EnduranceRun<'a> {
         }
     }
 
+    /// Runs all phases in order.
     fn phases(&mut self) -> Result<(), Violation> {
         self.say("a new cluster, with faults that last");
         let ids = self.nodes.first().ids();
@@ -168,6 +170,7 @@ impl<'a> EnduranceRun<'a> {
         }
     }
 
+    /// Advances all groups by one step, keeps the faults going, and checks the invariants.
     fn step(&mut self) -> Result<(), Violation> {
         self.disks.iter().for_each(|(node, bytes)| self.nodes.share_disk(*node, *bytes));
         self.nodes.step()?;
@@ -208,6 +211,7 @@ impl<'a> EnduranceRun<'a> {
     }
 }
 
+/// Checks that a healthy node is up and undamaged, and stays within its size limits.
 fn check_healthy(group: &Cluster, node: NodeId) -> Result<(), Violation> {
     let Some(replica) = group.replica(node).filter(|replica| replica.raft().is_whole()) else {
         return Err(Violation::NotServed(format!(

@@ -14,6 +14,7 @@ use rand::{RngExt as _, seq::IteratorRandom as _};
 use super::EnduranceRun;
 use crate::{cluster::Cluster, violation::Violation};
 
+/// How long a group may go without a commit before it must be diagnosed as stalled.
 const DETECTION_MS: u64 = 10_000;
 const OUTAGE_MS: u64 = 14_000;
 const CHECK_INTERVAL_MS: u64 = 1_000;
@@ -65,6 +66,7 @@ impl EnduranceRun<'_> {
         }
     }
 
+    /// Crashes a node, hangs its disk, or cuts its links in one direction.
     fn break_node(&mut self, node: NodeId, ids: &[NodeId]) -> Result<(), Violation> {
         // Leave at least one node running to report its status.
         if self.rng.random_ratio(1, 4) && self.down.len() + 1 < ids.len() {

@@ -28,6 +28,7 @@ const LIGHT_JOB_BYTES: usize = 100;
 const LOG_BYTES: usize = 6 << 20;
 
 impl EnduranceRun<'_> {
+    /// Ends the lasting faults and waits for all nodes to catch up. Then does the same for one random setback.
     pub(super) fn find_way_back(&mut self) -> Result<(), Violation> {
         self.is_on_way_back = true;
         let broken = Vec::from_iter(std::mem::take(&mut self.broken));
@@ -68,8 +69,8 @@ impl EnduranceRun<'_> {
         Ok(())
     }
 
-    /// Setback: the disk has the advised size, too small for a snapshot beside the state, and the node is needed at
-    /// once.
+    /// Setback: the node falls behind, and its disk has no room for a snapshot beside its current state, although it
+    /// has the recommended size. As soon as the node restarts, it is needed for a majority.
     fn half_full_disk(&mut self, node: NodeId) -> Result<(), Violation> {
         self.fall_behind(node, 700)?;
         self.leave_free(node, FREE_BYTES_MIN as usize + self.state_bytes(node) / 2);
@@ -118,7 +119,8 @@ impl EnduranceRun<'_> {
         })
     }
 
-    /// Setback: the leader is corrupt. It must not get its group back, although the placement table wants it to lead.
+    /// Setback: the leader's state database is corrupt. After handing over, the node must not lead again while it is
+    /// corrupt, even though the placement table prefers it.
     fn corrupt_leader(&mut self, _: NodeId) -> Result<(), Violation> {
         self.submit(30)?;
         self.until("the cancels", Client::cancel)?;
@@ -251,6 +253,7 @@ impl EnduranceRun<'_> {
         self.nodes.drives(node).map(state_bytes).max().unwrap_or(0)
     }
 
+    /// Resizes a node's disk so that exactly `free_bytes` are free.
     fn leave_free(&mut self, node: NodeId, free_bytes: usize) {
         self.set_disk(node, self.nodes.drives(node).map(Drive::used_bytes).sum::<usize>() + free_bytes);
     }
@@ -280,6 +283,7 @@ fn state_bytes(drive: &Drive) -> usize {
     drive.save().get(raftdeck_replica::storage::STATE).map_or(0, Vec::len)
 }
 
+/// Whether every replica is in touch with its group, is able to lead, and has applied its group's index in `commits`.
 fn are_all_back(groups: &[Cluster], commits: &[Index]) -> bool {
     let is_back = |group: &Cluster, node: NodeId, commit: Index| {
         group.scheduler(node).is_some_and(|scheduler| {

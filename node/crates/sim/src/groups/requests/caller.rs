@@ -40,6 +40,7 @@ impl KnownUsers {
         self.0.lock().expect("no holder panics")
     }
 
+    /// Updates the users from the node's replica of group 1.
     pub(super) fn publish(&self, machine: &Machine) {
         *self.lock() = (machine.service().users.clone(), machine.applied());
     }

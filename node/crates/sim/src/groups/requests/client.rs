@@ -1,4 +1,4 @@
-//! The client that the stories use to act on a cluster and to inspect it.
+//! The client that the stories (scripted tests) use to act on a cluster and to inspect it.
 
 use std::sync::Arc;
 
@@ -32,10 +32,12 @@ pub(super) struct Client {
     pub(super) group_count: usize,
 }
 
+/// Returns a violation of `invariant` unless `holds` is true.
 pub(super) fn check(holds: bool, invariant: &'static str, evidence: impl std::fmt::Debug) -> Result<(), Violation> {
     if holds { Ok(()) } else { Err(Violation::Feature { invariant, evidence: format!("{evidence:?}") }) }
 }
 
+/// Builds a change that makes a user an admin of these queues, or of all queues if the list is empty.
 pub(super) fn grant(queues: &[String]) -> Change {
     Change::set(Grant { queues: queues.iter().map(Into::into).collect(), ..Grant::of(Role::Admin) })
 }
@@ -66,6 +68,7 @@ impl Client {
         GroupSet::of_queues(&[queue.to_owned()], self.group_count).only().expect("a queue has one group")
     }
 
+    /// Returns a random number less than `below`.
     pub(super) async fn draw(&self, below: usize) -> usize {
         self.runtime.with(move |world| world.rng.random_range(0..below)).await
     }
@@ -78,10 +81,12 @@ impl Client {
         self.runtime.until(move |world| world.group(group).leader()).await
     }
 
+    /// Records that the run has reached a situation of interest.
     pub(super) async fn reached(&self, what: &'static str) {
         self.runtime.with(move |world| world.reached.push(what)).await;
     }
 
+    /// Runs `work` with faults enabled, and then waits for the cluster to settle.
     pub(super) async fn with_faults<T>(&self, work: impl Future<Output = T>) -> T {
         self.runtime.with(|world| world.has_faults = true).await;
         let outcome = work.await;
@@ -169,6 +174,7 @@ impl Client {
         self.at_leader(GroupId(id.group()), read).await
     }
 
+    /// Checks that all these jobs are in the given state.
     pub(super) async fn expect(
         &self,
         jobs: &[JobId],

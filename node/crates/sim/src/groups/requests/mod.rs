@@ -1,5 +1,6 @@
 //! Tests requests that span groups, using the server's own code in [`raftdeck_cross_group`]. A run starts a new cluster
-//! and plays the `stories` on it. Each story sends requests under faults and checks its own invariants.
+//! and plays the `stories` on it. A story is a scripted test that sends requests under faults and checks its own
+//! invariants.
 
 mod caller;
 mod client;
@@ -47,6 +48,7 @@ fn new_world(seed: u64) -> Result<World, Violation> {
     Ok(World::new(nodes, rng))
 }
 
+/// Steps the cluster and the async tasks in turn, until the stories have ended or time is up.
 fn tell_stories(options: &SwarmOptions, outcome: &mut Outcome) -> Result<(), Violation> {
     let mut world = new_world(outcome.seed)?;
     let mut controllers = Controllers::default();

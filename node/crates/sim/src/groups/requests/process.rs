@@ -82,6 +82,7 @@ impl Processes {
 }
 
 impl Process {
+    /// Simulates the trip of a request or reply over the network, which may delay or lose it.
     async fn travel(&self) -> Result<(), PeerError> {
         match self.runtime.with(World::travel_ms).await {
             None => return Err(PeerError::new(Cause::Unknown(Unknown::Unreachable), "the connection has broken")),
@@ -116,6 +117,7 @@ impl Process {
         timeout(self, time, attempts).await.ok_or_else(silent)?
     }
 
+    /// Predicts on the leader what a call would do, without proposing it.
     async fn prediction(self, group: GroupId, caller: Caller, call: Proposal) -> Result<Prediction, PeerError> {
         let group = self.group(group)?;
         group.must_lead()?;
@@ -125,6 +127,7 @@ impl Process {
         group.query(move |replica| replica.predict(call.into_call(), unix_ms)).await
     }
 
+    /// Proposes a forwarded call on the leader, and converts the reply to its wire form.
     async fn execute(self, group: GroupId, caller: Caller, proposal: Proposal) -> Result<answer::Outcome, PeerError> {
         self.users.review(caller)?;
         let applied = self.group(group)?.propose(proposal).await?;

@@ -72,6 +72,8 @@ impl<'a> RemovalRun<'a> {
         Ok(RemovalRun { world: World::new(nodes, rng), voters, answers: BTreeMap::new(), options, outcome })
     }
 
+    /// Gives a minority different cluster files, and then removes voters one by one. The setting that the original
+    /// majority agreed on must stay in force throughout.
     fn shrink(mut self) -> Result<(), Violation> {
         let outvoted = self.draw_voters(self.largest_minority());
         self.edit_files(self.voters.clone(), KEEP_AGREED);
@@ -93,6 +95,7 @@ impl<'a> RemovalRun<'a> {
         self.expect_setting(KEEP_EDITED, "edited files change a setting")
     }
 
+    /// Tries to remove a random voter while a minority may be down, and checks the leader's verdict.
     fn remove_with_nodes_down(&mut self) -> Result<(), Violation> {
         let count = if self.world.rng.random_bool(0.7) { self.largest_minority() } else { 0 };
         let down = self.draw_voters(count);
@@ -233,6 +236,7 @@ impl<'a> RemovalRun<'a> {
         Err(Violation::Feature { invariant: KEEPS_QUORUM, evidence: format!("no progress for {TIMEOUT_MS} ms") })
     }
 
+    /// Runs long enough for the cluster to settle.
     fn rest(&mut self) -> Result<(), Violation> {
         let end_ms = self.world.nodes.now_ms() + REST_MS;
         while self.world.nodes.now_ms() < end_ms {

@@ -12,6 +12,7 @@ use tokio::{sync::oneshot, task::coop::unconstrained};
 use super::world::World;
 
 type Task = (Option<NodeId>, BoxFuture<'static, ()>);
+/// A closure that a task has queued to run on the [`World`].
 type Access = Box<dyn FnOnce(&mut World) + Send>;
 
 /// The handle that tasks use to sleep, to spawn other tasks, and to access the [`World`].
@@ -102,6 +103,7 @@ impl Executor {
                 _ => task.as_mut().poll(&mut context).is_pending(),
             });
             let accesses = std::mem::take(&mut self.runtime.queues().accesses);
+            // Stop once a pass makes no progress: no task has finished, been spawned, or asked to access the world.
             if accesses.is_empty() && self.tasks.len() == count && self.runtime.queues().spawned.is_empty() {
                 return;
             }

@@ -27,6 +27,7 @@ pub(super) struct World {
     pub(super) reached: Vec<&'static str>,
     /// The node that currently has a fault, and until when.
     faulty: Option<(NodeId, u64)>,
+    /// The node that is cut off, for forwarded requests as well as for Raft.
     unreachable: Option<NodeId>,
     files: BTreeMap<NodeId, Arc<ClusterFile>>,
     /// The default size bound for finished jobs, which a real node derives from its disk. 0 means no bound.
@@ -35,6 +36,7 @@ pub(super) struct World {
     configured: Vec<Basis>,
 }
 
+/// The inputs to one node's configuration. We only rebuild the configurations when these change.
 #[derive(PartialEq)]
 struct Basis {
     starts: Vec<u64>,

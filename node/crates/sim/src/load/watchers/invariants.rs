@@ -40,10 +40,13 @@ impl Received {
     /// Checks that a response contains exactly the next events due, and ends at a revision boundary.
     pub(super) fn events(&mut self, events: &[Event], truth: &Truth) -> Result<(), Violation> {
         let Some(last) = events.last().map(|event| event.change.modified) else { return Ok(()) };
+        // Take one extra event, to check below whether the response ends in the middle of a revision.
         let due: Vec<&Event> = self.due(truth).take(events.len() + 1).collect();
         for (at, event) in events.iter().enumerate() {
             let (change, earlier) = (&event.change, &events[..at]);
             let is_same = |other: &Event| (other.change.modified, &other.change.key) == (change.modified, &change.key);
+            // Name the first guarantee that this event breaks, if any. The match is on the expected event at this
+            // position, or `None` if a different event was expected.
             let invariant = match due.get(at).filter(|real| is_same(real) && real.change.value == change.value) {
                 _ if !self.wants(event) => "filter",
                 _ if earlier.iter().any(|other| other.change.modified > change.modified) => "ordered",
@@ -65,6 +68,7 @@ impl Received {
         Ok(())
     }
 
+    /// Checks a progress report. The watcher must already have all its events up to `revision`.
     pub(super) fn progress(&mut self, revision: i64, truth: &Truth) -> Result<(), Violation> {
         let missing = self.due(truth).next().filter(|missing| missing.change.modified <= revision);
         if missing.is_some() || !(self.next - 1..=truth.revision).contains(&revision) {
@@ -95,6 +99,7 @@ impl Received {
         truth.events[first..].iter().filter(|event| self.wants(event))
     }
 
+    /// Whether an event passes the watcher's filter. A deletion has version 0.
     fn wants(&self, event: &Event) -> bool {
         let is_skipped = if event.change.version == 0 { self.interest.skips_deletes } else { self.interest.skips_puts };
         !is_skipped && self.interest.span.contains(&event.change.key)

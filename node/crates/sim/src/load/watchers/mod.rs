@@ -46,6 +46,7 @@ struct Watcher {
 }
 
 impl Watchers {
+    /// Returns the watchers for a seed, if it has any.
     pub(crate) fn of(seed: u64) -> Option<Watchers> {
         (seed % 10 == 5).then(|| {
             let mut rng = StdRng::seed_from_u64(!seed);
@@ -76,6 +77,7 @@ impl Watchers {
         complete
     }
 
+    /// Updates the reference model, checks the keys of these nodes against it, and lets the watchers read.
     fn watch(&mut self, cluster: &Cluster, nodes: &[NodeId]) -> Result<(), Violation> {
         self.truth.follow(cluster.committed_entries())?;
         for (what, times) in std::mem::take(&mut self.truth.reached) {

@@ -1,8 +1,9 @@
 //! A reference model of the key-value store, which applies the committed log without using the store's code.
 //!
-//! The model applies each operation in a single step. It knows nothing about users, alarms, clocks, or operations that
-//! are applied in pieces. For those, a real state machine runs beside it. That machine only tells the model which
-//! operations were refused, and in which entry an operation or a lease ends.
+//! The real store applies a large operation *in pieces*, spread over several log entries. The model applies each
+//! operation in a single step, and knows nothing about users, alarms or clocks. For those, a real state machine runs
+//! beside it. That machine only tells the model which operations were refused, and in which entry an operation or a
+//! lease ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,6 +66,7 @@ impl Truth {
                     self.apply(op.split().1, &reply)?;
                 }
             }
+            // If the real store has just finished an operation in pieces, apply that operation to the model now.
             if let Some((index, op)) =
                 self.begun.take_if(|(index, _)| self.machine.service().keys.in_flight() != Some(*index))
             {
@@ -106,6 +108,7 @@ impl Truth {
         Violation::Keys { revision: self.revision, evidence }
     }
 
+    /// Applies an operation to the model. For reads, writes and transactions, also checks the real store's reply.
     fn apply(&mut self, op: &Op, reply: &Reply) -> Result<(), Violation> {
         use Refusal::{Busy, Corrupt, Denied, EmptyUser, NoSpace};
         match (op, &reply.outcome) {
@@ -116,6 +119,7 @@ impl Truth {
             (Op::Grant { lease, .. }, _) => _ = self.leases.insert(*lease),
             (Op::Revoke { lease }, _) if self.leases.contains(lease) => self.end_lease(*lease),
             (Op::Do(action) | Op::Large(action), outcome) => {
+                // Save the state, so that we can roll back if the action is refused halfway.
                 let (keys, events) = (self.keys.clone(), self.events.len());
                 let expected = self.run(action).map(Outcome::Done);
                 if expected.is_err() {
@@ -186,6 +190,7 @@ impl Truth {
         })
     }
 
+    /// Evaluates a transaction's comparison. If no key matches, compares with an empty key whose fields are all zero.
     fn holds(&self, compare: &Compare) -> bool {
         let found = self.contents[&self.revision].values().filter(|key| compare.span.contains(&key.key));
         let (mut found, missing) = (Vec::from_iter(found), KeyValue::default());
@@ -223,6 +228,7 @@ impl Truth {
         deleted
     }
 
+    /// Advances to the revision of the last event, and saves the keys as of that revision.
     fn end_revision(&mut self) {
         self.revision = self.events.last().map_or(1, |event| event.change.modified);
         self.contents.entry(self.revision).or_insert_with(|| self.keys.clone());

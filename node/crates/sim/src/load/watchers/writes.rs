@@ -12,8 +12,8 @@ const KEYS: [&str; 5] = ["a/1", "a/2", "a/3", "b/1", "b/2"];
 /// The only lease that expires.
 const SHORT: LeaseId = LeaseId(3);
 
-/// Generates an operation for a store at about this revision. Applying in pieces is only enabled after 20 revisions, so
-/// that each run has entries both with and without it.
+/// Generates an operation for a store at about this revision. We only let the store apply large operations in pieces
+/// (over several entries) after 20 revisions, so that each run covers both modes.
 pub(super) fn draw(rng: &mut StdRng, revision: i64) -> Op {
     let lease = LeaseId(rng.random_range(0..=SHORT.0));
     let op = match rng.random_range(0..200) {
@@ -55,6 +55,7 @@ pub(super) fn draw(rng: &mut StdRng, revision: i64) -> Op {
             Op::Do(put(rng, key, lease))
         }
     };
+    // A quarter of the operations come from one of these clients, and the rest from the node itself.
     let senders = [Sender::Anonymous, Sender::Certified { name: "user".into() }];
     op.sent_by(senders.get(rng.random_range(0..8)).unwrap_or(&Sender::Node))
 }

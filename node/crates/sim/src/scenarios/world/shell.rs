@@ -45,11 +45,13 @@ impl Timed {
 }
 
 impl Simulated {
+    /// Runs a command line. Faults that last are recorded in `timed`, so that they end on time.
     pub(super) fn shell(&mut self, line: &ShellLine) -> Result<(), Stop> {
         let arguments = arguments(line)?;
         if line.is_submit() {
             return self.submit(line);
         }
+        // A `/` separates the sides of a network partition.
         let sides = arguments.split('/').map(|side| self.named(side)).collect::<Result<Vec<_>, _>>()?;
         let nodes = sides.concat();
         let has = |flag: &str| line.words().contains(&flag);
@@ -147,6 +149,7 @@ impl Simulated {
         names.split([',', ' ']).filter(|name| !name.is_empty()).map(|name| self.node(name)).collect()
     }
 
+    /// Resolves a node's name. For `leader`, waits until there is a leader.
     fn node(&mut self, name: &str) -> Result<NodeId, Stop> {
         if name == "leader" {
             return self.wait_for(Cluster::leader)?.map_or_else(|| unexpected("there is no leader"), Ok);

@@ -17,6 +17,7 @@ const USER: &str = "tenant";
 pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     let queues = client.queues("own");
     client.add_user(USER, &queues, None).await;
+    // The cancel must affect only the user's jobs that existed at the count: neither `foreign` nor `late`.
     let foreign = client.submit_to_each(&client.queues("foreign")).await;
     let counted = client.submit_to_each(&queues).await;
     let child = client.submit(&queues[0], &counted[..1]).await;
@@ -46,6 +47,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     Ok(())
 }
 
+/// Returns the applied index of each queue's group, as a count would. A bulk action uses these to skip newer jobs.
 async fn count(client: &Client, queues: &[String]) -> AsOf {
     let mut as_of = AsOf { now_ms: None, applied: [].into() };
     for queue in queues {

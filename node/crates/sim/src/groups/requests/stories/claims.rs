@@ -20,6 +20,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     client.add_user(USER, &[], None).await;
     let claim = ClaimRequest { wait_ms: 5_000, ..claim_of(&queues) };
 
+    // A waiting claim must get a job that is submitted later, to any of its groups.
     let submit_later = async {
         client.runtime.sleep(300).await;
         client.submit(&queues[client.draw(queues.len()).await], &[]).await
@@ -27,6 +28,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     let (got, job) = join(client.claim(client.any_node().await, USER, claim.clone()), submit_later).await;
     check(got.as_ref().is_ok_and(|got| *got == [job]), "a claim waits in all its groups", got)?;
 
+    // A repeated claim in a session must get the same job, even if that job's group is silent for a while.
     let session = SessionId::shared(SessionId(0).owner(), 1);
     for queue in &queues {
         client.commit(client.group_of(queue), Op::JoinSession(session)).await;
@@ -53,6 +55,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     Ok(())
 }
 
+/// Makes a group unreachable for forwarded requests, for [`SILENCE_MS`].
 async fn silence(client: &Client, group: GroupId) {
     client.runtime.with(move |world| world.silence = Some((group, world.nodes.now_ms() + SILENCE_MS))).await;
 }

@@ -14,6 +14,7 @@ mod submit_bulk;
 use super::client::{Client, REST_MS};
 use crate::violation::Violation;
 
+/// Runs all stories in turn. Each story's entry point is called `tell`.
 pub(super) async fn tell_all(client: Client) -> Result<(), Violation> {
     client.runtime.sleep(REST_MS).await;
     claims::tell(&client).await?;

@@ -37,6 +37,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     let archived = finish(client, &archives, 1).await;
     let finished = finish(client, &queues, KEEP_FEW + 1).await;
 
+    // Lowering the limit in one node's file must delete nothing. Lowering it in all files must take effect.
     let odd = client.any_node().await;
     edit(client, &few, move |node| node == odd).await;
     client.with_faults(let_delete(client)).await;
@@ -49,6 +50,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     expect(client, &finished, &finished[finished.len() - kept..], "each replica keeps the newest jobs").await?;
     expect(client, &archived, &archived, "the general rule deletes no job of a queue with its own").await?;
 
+    // Raise the limit again, while one leader is cut off from group 1 and only knows the lower limit.
     let stale = client.leader(client.group_of(&queues[0])).await;
     client.runtime.with(move |world| world.leave_behind(stale, [GroupId::FIRST])).await;
     edit(client, &many, move |node| node != stale).await;
@@ -62,6 +64,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     Ok(())
 }
 
+/// Writes `settings` to the cluster files of the nodes that `is_edited` selects.
 pub(super) async fn edit(client: &Client, settings: &JobSettings, is_edited: impl Fn(NodeId) -> bool + Send + 'static) {
     let settings = settings.clone();
     let edit = move |world: &mut World| {
@@ -82,6 +85,7 @@ pub(super) async fn finish(client: &Client, queues: &[String], count: usize) -> 
     finished
 }
 
+/// Runs enough trim rounds for the replicas to delete the jobs that have expired.
 pub(super) async fn let_delete(client: &Client) {
     for _ in 0..ROUNDS {
         let round = |host: Process| async move { trim(&host).await };

@@ -29,6 +29,7 @@ fn cancel_all() -> BulkRequest {
     BulkRequest { action: "cancel".into(), query: "state:available".into(), ..Default::default() }
 }
 
+/// Checks that requests sent through a node with outdated users cannot use permissions that have been revoked.
 async fn through_a_stale_node(client: &Client) -> Result<(), Violation> {
     let queues = client.queues("guarded");
     let jobs = client.submit_to_each(&queues).await;
@@ -59,6 +60,7 @@ async fn through_a_stale_node(client: &Client) -> Result<(), Violation> {
     client.expect(&jobs, JobState::Available, "no revoked user acts").await
 }
 
+/// Checks that a leader with outdated users does not refuse a user that was just added.
 async fn at_a_stale_leader(client: &Client) -> Result<(), Violation> {
     let queues = client.queues("granted");
     let stale = client.leader(client.group_of(&queues[0])).await;
