@@ -1,5 +1,6 @@
 //! Limits how many tests run clusters at the same time, however many threads the test harness uses.
 //!
+//! There is a fixed number of *slots*. An ordinary test takes one slot, and a test that must run alone takes them all.
 //! Tests are admitted in order of arrival, and keep their permit until their thread ends. A test never waits while it
 //! holds a permit, so tests with several clusters cannot deadlock.
 
@@ -46,6 +47,8 @@ pub(crate) fn all_slots() -> usize {
     SLOTS_MAX.min(cores + 1)
 }
 
+/// Waits until this many slots are free, and takes them. Does nothing if this thread already has a permit, or is not a
+/// test's thread.
 fn admit(slots: usize) {
     let Some(test) = report::test_name() else { return };
     PERMIT.with(|permit| {

@@ -189,6 +189,7 @@ impl Cluster {
         self.created_with_timing(options, timing(), &[])
     }
 
+    /// Creates and starts a cluster with `raftdeck up`, and loads the cluster file that it writes.
     fn created_with_timing(mut self, options: &str, timing: Timing, variables: &[(&str, &str)]) -> Cluster {
         let line = format!("up --bg --base-port {} {options}", self.ports.base());
         let words = Vec::from_iter(line.split(' '));
@@ -446,6 +447,7 @@ pub fn node_binary() -> PathBuf {
     binary("raftdeck-node")
 }
 
+/// Builds a `raftdeck` command that starts its nodes from the node binary under test.
 fn raftdeck(arguments: &[&str]) -> Command {
     let mut command = process::command(binary("raftdeck"));
     command.args(arguments).env("RAFTDECK_NODE_PROGRAM", node_binary()).stdin(Stdio::null());

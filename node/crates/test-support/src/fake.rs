@@ -289,6 +289,7 @@ async fn answer_calls(
         tokio::select! {
             biased;
             Some(first) = pending.next() => {
+                // Put any other answers that are already complete into the same frame.
                 let mut answers = vec![first];
                 while answers.len() < FRAME_ANSWERS_MAX
                     && let Some(Some(answer)) = pending.next().now_or_never()

@@ -12,6 +12,7 @@ use std::{
 use raftdeck_shared::cluster::NodeEntry;
 use tokio::net::TcpSocket;
 
+/// The first port of the first block.
 const FIRST: u16 = 10_000;
 const BLOCKS: u16 = 70;
 
@@ -40,11 +41,15 @@ impl Ports {
     #[must_use]
     pub fn reserve() -> Ports {
         static NEXT: AtomicU32 = AtomicU32::new(0);
+        // Start at a block that depends on the process id, so that concurrent test processes rarely compete.
         let next = || (std::process::id() + NEXT.fetch_add(1, Ordering::Relaxed)) % u32::from(BLOCKS);
         (0..BLOCKS).find_map(|_| Ports::of_block(next() as u16)).expect("a free block of ports")
     }
 
+    /// Tries to reserve a block. Returns `None` if it is reserved or any of its ports is in use.
     fn of_block(block: u16) -> Option<Ports> {
+        // Two blocks interleave within each 200 ports: the odd block's ranges fill the gaps after those of the even
+        // block.
         let base = FIRST + block / 2 * 2 * PEER + block % 2 * RUN;
         let reserved = base + RUN - 1;
         let reservation = TcpListener::bind(loopback(reserved)).ok()?;

@@ -27,6 +27,7 @@ pub fn lacks(programs: &[&str]) -> bool {
     missing.inspect(|program| skip(&format!("{program} is not installed"))).is_some()
 }
 
+/// Records how long a test took.
 pub(crate) fn time(test: &str, took: Duration) {
     append("test-times", &format!("{:.1} {test}", took.as_secs_f64()));
 }
@@ -36,6 +37,7 @@ pub(crate) fn test_name() -> Option<String> {
     thread::current().name().filter(|name| name.contains("::")).map(str::to_owned)
 }
 
+/// Appends a line to a file in the report directory, if that directory is set.
 fn append(file: &str, line: &str) {
     let Some(directory) = env::var_os("RAFTDECK_TEST_REPORT") else { return };
     let file = File::options().create(true).append(true).open(Path::new(&directory).join(file));

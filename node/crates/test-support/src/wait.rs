@@ -95,6 +95,7 @@ pub async fn with_stopped_clock<T>(future: impl Future<Output = T>) -> T {
     value
 }
 
+/// The state of a wait in progress.
 struct Wait<'a> {
     what: &'a str,
     timeout: Duration,
@@ -116,6 +117,7 @@ impl<'a> Wait<'a> {
         if self.began.elapsed() >= self.timeout {
             self.fail("last seen");
         }
+        // Pause four times as long as the probe took, within bounds, to leave most of the CPU to the nodes.
         let pause = (4 * self.probe_began.elapsed()).clamp(PAUSE_MIN, PAUSE_MAX);
         self.probe_began = Instant::now() + pause;
         pause
