@@ -1,4 +1,5 @@
-//! A benchmark case: the load and the cluster that produce one result.
+//! A benchmark case: the load and the cluster that produce one result. The workloads w1 to w4 are described in the
+//! [crate documentation](crate).
 
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ pub(crate) const CLIENTS_OF_BULKS_AND_KILLS: u16 = 16;
 /// The number of producers for w3, and also the number of workers.
 pub(crate) const PRODUCERS: u16 = 64;
 
+/// The default maximum number of unfinished jobs in w3.
 pub(crate) const DEPTH_DEFAULT: u32 = 64;
 pub(crate) const NODES_DEFAULT: u8 = 3;
 
@@ -40,6 +42,7 @@ pub struct Case {
     pub(crate) window: Duration,
     /// Requests per second for an open loop, or `None` for a closed loop.
     pub(crate) rate: Option<u32>,
+    /// Whether to also measure the latency of an fdatasync and of a round trip.
     pub(crate) limits: bool,
     pub(crate) existing: Existing,
 }

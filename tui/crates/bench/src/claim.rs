@@ -17,6 +17,7 @@ pub(crate) const LEASE_MS: u64 = 10_000;
 /// The number of jobs per claim when draining a queue.
 const REST: u32 = 200;
 
+/// Builds a claim for jobs with the same queue and handler as `job`.
 pub(crate) fn claim(job: &NewJob, max_jobs: u32, wait_ms: u64) -> ClaimRequest {
     ClaimRequest {
         worker: "bench".to_owned(),

@@ -77,12 +77,14 @@ pub(crate) async fn jobs(case: &Case, client: &Client) -> Result<Vec<NewJob>, Er
     let count = client.group_count(CALL_TIMEOUT).await?;
     let groups = GroupSet::all(count).iter();
     let queues = case.queues.map_or(groups.clone().count(), usize::from).min(case.clients.into());
+    // A queue's group follows from its name, so try random names until one falls into the wanted group.
     let job_in = |group| std::iter::repeat_with(|| job(case)).find(|job| group_of_queue(&job.queue, count) == group);
     Ok(groups.cycle().take(queues).filter_map(job_in).collect())
 }
 
 /// Returns bytes that compress badly and are the same in every run.
 fn payload(bytes: usize) -> Bytes {
+    // A xorshift generator with a fixed seed.
     let mut x = 0x9E37_79B9_7F4A_7C15_u64;
     let mut next = || {
         x ^= x << 13;

@@ -37,6 +37,7 @@ struct Rest {
 }
 
 impl Rest {
+    /// Chooses the largest bulk size that stays within the limits on both bytes and jobs.
     fn new(jobs: u64, payload_bytes: usize) -> Rest {
         let by_bytes = BULK_BYTES_MAX.checked_div(payload_bytes).unwrap_or(BULK_JOBS_MAX);
         Rest { left: AtomicU64::new(jobs), bulk: by_bytes.clamp(1, BULK_JOBS_MAX) as u64 }
@@ -45,6 +46,7 @@ impl Rest {
     /// Returns the size of the next bulk, or `None` when no jobs are left.
     fn next(&self) -> Option<usize> {
         let take = |left: u64| Some(left.saturating_sub(self.bulk));
+        // `fetch_update` returns the number that was left before we took this bulk.
         let left = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).unwrap_or(0);
         let jobs = left.min(self.bulk);
         (jobs > 0).then(|| usize::try_from(jobs).unwrap_or(BULK_JOBS_MAX))

@@ -118,6 +118,7 @@ impl Table {
     }
 }
 
+/// The results in one row of a table. `point` is the value of the growing quantity.
 #[derive(Debug)]
 struct Measurement {
     point: u64,

@@ -79,6 +79,7 @@ fn longest_pause(answers: &[Instant], killed: Instant) -> Option<Duration> {
     let pauses = answers[from..].windows(2).map(|pair| pair[1] - pair[0]);
     // Without an answer before the kill, the pause starts with the kill.
     let first = (after == 0).then(|| answers.first().map(|first| *first - killed)).flatten();
+    // Give up if no answer came after the kill.
     answers.get(after)?;
     pauses.chain(first).max()
 }

@@ -58,6 +58,7 @@ struct Lives {
     room: Semaphore,
     ledger: Mutex<Ledger>,
     tally: Arc<Tally>,
+    /// Set once we have stopped waiting for the remaining jobs. Tells the workers to exit.
     drained: AtomicBool,
 }
 
@@ -98,6 +99,7 @@ impl Ledger {
         life.submit = id.map_or(Submit::Failed, Submit::Acknowledged);
         if id.is_some() {
             self.acknowledged += 1;
+            // A worker can complete the job before its producer gets the answer to the submit.
             self.completed += usize::from(life.completed);
         }
     }
@@ -110,6 +112,7 @@ impl Ledger {
             return false;
         }
         self.completed += usize::from(matches!(life.submit, Submit::Acknowledged(_)));
+        // If the submit failed, the producer has already returned the permit.
         life.submit != Submit::Failed
     }
 
@@ -179,6 +182,7 @@ impl Lives {
         self.ledger.lock().expect("no holder panics")
     }
 
+    /// Builds the job with this number, and stamps its payload.
     fn stamped(&self, begun: Instant, number: usize) -> NewJob {
         let job = &self.jobs[number % self.jobs.len()];
         let mut payload = BytesMut::with_capacity(job.payload.len());
@@ -189,6 +193,7 @@ impl Lives {
         NewJob { payload: payload.freeze(), key, ..job.clone() }
     }
 
+    /// Records the completion of the job with this payload, using the time and number in its stamp.
     fn completed(&self, mut payload: Bytes) {
         if payload.len() < STAMP_BYTES {
             return;
@@ -215,6 +220,7 @@ impl Lives {
     }
 }
 
+/// Submits jobs until the run stops. Each job takes a permit, which is returned when the job is completed.
 async fn produce(client: Arc<Client>, lives: Arc<Lives>, turns: Arc<Turns>) {
     loop {
         // Get the permit first, so that in a closed loop the wait for it does not count towards the job's latency.

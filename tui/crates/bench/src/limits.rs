@@ -44,6 +44,7 @@ fn fsync_us(dir: &Path) -> Result<f64, Error> {
     let failed = |e: std::io::Error| Error::Failed(format!("{}: {e}", dir.display()));
     let path = dir.join(format!("raftdeck-fsync-{}", std::process::id()));
     let mut file = OpenOptions::new().create_new(true).append(true).open(&path).map_err(failed)?;
+    // Unlink the file at once. We keep writing through the open handle, and leave nothing behind if we are killed.
     let removed = std::fs::remove_file(&path);
     let mut times = nanoseconds();
     let end = Instant::now() + LENGTH;
@@ -78,6 +79,7 @@ fn record(times: &mut Histogram<u64>, start: Instant) {
     times.saturating_record(u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX));
 }
 
+/// Returns the median in microseconds, rounded to one decimal.
 fn median_us(times: &Histogram<u64>) -> f64 {
     (times.value_at_quantile(0.5) as f64 / 100.0).round() / 10.0
 }

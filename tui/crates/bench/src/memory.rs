@@ -83,6 +83,7 @@ async fn connections(cluster: &dyn Cluster) -> Result<Vec<HealthClient<raftdeck_
     Ok(open)
 }
 
+/// Returns the resident memory of each node, after a pause for work in flight.
 async fn nodes_bytes(cluster: &dyn Cluster) -> Result<BTreeMap<String, u64>, Error> {
     tokio::time::sleep(CALM).await;
     let mut all = Usage::now(&cluster.pids()).rss_bytes();
@@ -98,6 +99,7 @@ fn growth(before: &BTreeMap<String, u64>, after: &BTreeMap<String, u64>) -> u64 
     median(before.iter().filter_map(|(name, before)| Some(after.get(name)?.saturating_sub(*before))))
 }
 
+/// Returns the median, or 0 if there are no values. For an even count, returns the lower of the middle two.
 pub(crate) fn median(values: impl Iterator<Item = u64>) -> u64 {
     let mut values: Vec<u64> = values.collect();
     values.sort_unstable();

@@ -257,10 +257,12 @@ fn ascending(values: &[f64]) -> Vec<usize> {
     places
 }
 
+/// Rounds to one decimal.
 fn tenths(value: f64) -> f64 {
     (value * 10.0).round() / 10.0
 }
 
+/// Formats a duration in a suitable unit.
 pub(crate) fn time(us: u64) -> String {
     match us {
         0..1_000 => format!("{us} us"),

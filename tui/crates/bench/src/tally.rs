@@ -1,7 +1,8 @@
 //! Counts the answers during one repetition.
 //!
-//! The rate counts the answers that arrive within the window. The latencies cover the requests that start within it,
-//! whenever they finish. This makes the rate exact at both ends, and includes even requests that outlast the window.
+//! The *window* is the measured period after the warm-up. The rate counts the answers that arrive within the window.
+//! The latencies cover the requests that start within it, whenever they finish. This makes the rate exact at both ends,
+//! and includes even requests that outlast the window.
 
 use std::{
     ops::Range,

@@ -16,12 +16,14 @@ use std::{
 
 use tokio::sync::Semaphore;
 
+/// Gives the clients their *turns*: each turn is the permission to send one request.
 #[derive(Debug)]
 pub(crate) struct Turns {
     stopped: AtomicBool,
     open: Option<Open>,
 }
 
+/// The state of an open loop. `due` has a permit for each request that is due but not yet taken by a client.
 #[derive(Debug)]
 struct Open {
     schedule: Schedule,
@@ -57,7 +59,8 @@ impl Turns {
         turns
     }
 
-    /// Releases the requests that are due. Returns when the next one is due, or `None` if the loop is stopped.
+    /// Releases the requests that are due. `given` counts those released so far. Returns when the next request is due,
+    /// or `None` if the loop is stopped.
     fn give(&self, given: &mut u64) -> Option<Instant> {
         let open = self.open.as_ref().filter(|_| !self.stopped.load(Ordering::Relaxed))?;
         let due = open.schedule.due_by(Instant::now());
@@ -94,6 +97,7 @@ impl Turns {
 }
 
 impl Schedule {
+    /// Returns when request `n` is due.
     fn at(&self, n: u64) -> Instant {
         let (whole, part) = (n / u64::from(self.rate), n % u64::from(self.rate));
         self.start + Duration::from_secs(whole) + Duration::from_nanos(part * 1_000_000_000 / u64::from(self.rate))

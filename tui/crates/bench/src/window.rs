@@ -1,4 +1,4 @@
-//! The measured window, and the result of one repetition.
+//! The window, which is the measured period after the warm-up, and the result of one repetition.
 
 use std::{
     collections::BTreeMap,
@@ -24,11 +24,15 @@ const WARM_UP: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) counts: Counts,
+    /// The average number of CPU cores that each process used during the window.
     pub(crate) cores: BTreeMap<String, f64>,
     pub(crate) rss_bytes: BTreeMap<String, u64>,
+    /// For w3, the acknowledged jobs that were never completed.
     pub(crate) lost: Option<u64>,
     pub(crate) done_twice: Option<u64>,
+    /// In an open loop, the requests that were due within the window but not sent.
     pub(crate) unsent: Option<u64>,
+    /// For w4, the longest time without an answer.
     pub(crate) gap_ms: Option<f64>,
 }
 

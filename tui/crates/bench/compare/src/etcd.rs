@@ -20,6 +20,7 @@ mod wire {
     tonic::include_proto!("etcdserverpb");
 }
 
+/// The number of keys that the `reads` workload reads from.
 const READ_KEYS: usize = 1000;
 
 /// Maximum number of puts by which the writer of a watched key may be ahead of the average watcher.
@@ -85,6 +86,7 @@ async fn reads(readers: Vec<Client>, options: &Options) -> Result<()> {
     }
     for (index, reader) in readers.into_iter().enumerate() {
         let meter = meter.clone();
+        // Start each client at a different key.
         let mut number = index * READ_KEYS / options.clients;
         let mut keys = KvClient::new(reader.channel.clone());
         clients.spawn_local(async move {
@@ -104,6 +106,8 @@ async fn reads(readers: Vec<Client>, options: &Options) -> Result<()> {
 /// event counts as one operation.
 async fn watch(watchers: Vec<Client>, options: &Options) -> Result<()> {
     let meter = Meter::new(options);
+    // A put takes one permit per watcher, and each delivered event returns one. This keeps the writer from running far
+    // ahead of the watchers.
     let room = Rc::new(Semaphore::new(PUTS_AHEAD_MAX * watchers.len()));
     let mut clients = Clients::new();
     for watcher in &watchers {

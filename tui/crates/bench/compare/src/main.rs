@@ -1,9 +1,9 @@
 //! A load generator for comparing Raftdeck with other systems. `compare.py` starts a cluster, and then calls this
 //! program to run one workload against it.
 //!
-//! The program prints one line of JSON after the warm-up, and one after each window. It exits with an error if a
-//! request fails, so that refused requests never count as throughput. All clients share one thread, which leaves the
-//! other cores to the nodes.
+//! A run consists of a warm-up and several *windows*, which are the periods that we measure. The program prints one
+//! line of JSON after the warm-up, and one after each window. It exits with an error if a request fails, so that
+//! refused requests never count as throughput. All clients share one thread, which leaves the other cores to the nodes.
 
 mod etcd;
 mod meter;

@@ -17,6 +17,7 @@ const LATENCY_US_MAX: u64 = 3_600_000_000;
 
 pub type Clients = JoinSet<Result<()>>;
 
+/// Collects the latencies of the current window. Payloads carry their send time as nanoseconds since `epoch`.
 pub struct Meter {
     epoch: Instant,
     window_start: Cell<Instant>,
@@ -68,6 +69,7 @@ impl Meter {
     /// Runs the clients through the warm-up and all windows, and then stops them. Fails if a client ends early.
     pub async fn measure(&self, mut clients: Clients, options: &Options) -> Result<()> {
         for length in options.lengths() {
+            // Clients run forever, so the timeout is the normal end of a window.
             if let Ok(ended) = timeout(length, clients.join_next()).await {
                 ended.context("there are no clients")???;
                 bail!("a client ended before the last window");

@@ -19,6 +19,7 @@ use crate::{
     workloads::{PREFETCH, Producer, Queue, Worker},
 };
 
+/// Maximum number of commands that are written between two flushes.
 const WRITE_COMMANDS_MAX: usize = 1024;
 
 /// The size of the I/O buffers. They let small messages share a system call, while larger ones bypass them.
@@ -40,6 +41,7 @@ struct Connection {
 }
 
 impl Connection {
+    /// Connects to a server, and spawns one task that writes commands and one that reads messages.
     async fn open(endpoint: &str, name: String) -> Result<Rc<Connection>> {
         let socket = TcpStream::connect(endpoint).await?;
         socket.set_nodelay(true)?;
@@ -68,6 +70,7 @@ impl Connection {
         Ok(connection)
     }
 
+    /// Reads from the server until it closes the connection, and routes each message to its inbox.
     async fn read(&self, mut input: BufReader<OwnedReadHalf>) -> Result<()> {
         let mut line = String::new();
         while input.read_line(&mut line).await? > 0 {
@@ -89,6 +92,7 @@ impl Connection {
         Ok(())
     }
 
+    /// Subscribes to a new subject, on which the caller can receive replies.
     fn inbox(self: &Rc<Self>) -> Result<Inbox> {
         let (sender, messages) = mpsc::unbounded_channel();
         let id = self.inboxes.borrow().len();

@@ -101,6 +101,7 @@ impl Payloads {
         payloads
     }
 
+    /// Returns a new payload that carries `time`.
     pub fn make(&mut self, time: u64) -> Vec<u8> {
         match self.content {
             Content::Random => self.noise(time),
@@ -122,6 +123,7 @@ impl Payloads {
         }
     }
 
+    /// Returns random bytes, of which the first eight hold the timestamp.
     fn noise(&mut self, time: u64) -> Vec<u8> {
         let count = self.bytes.div_ceil(size_of::<u64>());
         let mut words: Vec<_> = (0..count).map(|_| self.random.draw().to_le_bytes()).collect();
@@ -131,6 +133,7 @@ impl Payloads {
         payload
     }
 
+    /// Returns a JSON payload. Adds as many prepared events as fit, and pads with words to reach the exact size.
     fn json(&mut self, time: u64) -> String {
         let id = self.random.draw();
         let name = self.random.pick(&self.names);

@@ -91,6 +91,7 @@ impl Producer for Publisher {
     }
 }
 
+/// Forwards the broker's confirms and refusals to a [`Publisher`].
 struct Confirms(mpsc::UnboundedSender<Result<()>>);
 
 #[async_trait::async_trait]

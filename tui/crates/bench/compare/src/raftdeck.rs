@@ -47,6 +47,7 @@ async fn next_frame(outgoing: &mut mpsc::UnboundedReceiver<wire::Call>) -> Optio
     Some(wire::CallFrame { calls, ..Default::default() })
 }
 
+/// A `Calls` stream. Answers can arrive in any order, so `waiting` finds each caller by the number of its call.
 struct Connection {
     calls: mpsc::UnboundedSender<wire::Call>,
     next_number: Cell<u64>,
@@ -135,6 +136,7 @@ pub struct Client {
 }
 
 impl Client {
+    /// Returns the next claimed job, and claims more if none is left.
     async fn next_job(&mut self) -> Result<wire::ClaimedJob> {
         loop {
             if let Some(job) = self.claimed.pop_front() {

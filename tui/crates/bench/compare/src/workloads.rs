@@ -78,6 +78,7 @@ pub async fn closed_loop(producers: Vec<impl Producer>, options: &Options) -> Re
 /// Measures whole jobs. A job's latency runs from the start of its submit to the end of its completion.
 async fn end_to_end(queue: &impl Queue, producers: Vec<impl Producer>, options: &Options) -> Result<()> {
     let meter = Meter::new(options);
+    // Each unfinished job holds a permit: the producer takes it, and the worker returns it.
     let room = Rc::new(Semaphore::new(options.in_flight));
     let mut clients = Clients::new();
     for number in 0..options.clients {
@@ -132,7 +133,8 @@ async fn fixed_rate(producers: Vec<impl Producer>, options: &Options) -> Result<
     Ok(())
 }
 
-/// Yields each request's due time when it arrives. Uses a thread, because tokio's timers round up to milliseconds.
+/// Yields each request's due time as soon as that time has come. Uses a thread, because tokio's timers round up to
+/// milliseconds.
 fn start_schedule(rate: u32, length: Duration) -> mpsc::UnboundedReceiver<Instant> {
     let (sender, receiver) = mpsc::unbounded_channel();
     let requests = (length.as_secs_f64() * f64::from(rate)) as u64;
