@@ -10,7 +10,7 @@ use raftdeck_shared::plain::plain;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// Refused or failed: exit code 1.
+    /// The command was refused or failed: exit code 1.
     Refused(String),
     /// The arguments are wrong: exit code 2.
     Usage(String),

@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// The environment variable that marks a child process of the console. A child can't stop the console from reading.
 pub(crate) const TAKEN_VARIABLE: &str = "RAFTDECK_IN_CONSOLE";
 
+/// Held by the thread that is currently reading the terminal.
 static INPUT: Mutex<()> = Mutex::new(());
 
 /// Held while waiting for `INPUT`. Mutexes aren't fair, so the console would otherwise relock `INPUT` straight away.

@@ -72,6 +72,7 @@ impl Audit {
     }
 }
 
+/// Parses an RFC 3339 time, or an age such as `2h`, into Unix milliseconds.
 fn time(text: &str) -> Result<u64, &'static str> {
     let ago = || duration(text).ok().map(|ago| now_ms().saturating_sub(ms(ago)));
     moment::parse(text)
@@ -104,6 +105,7 @@ struct Line<'a> {
     id: &'a str,
 }
 
+/// The `request` field of a JSON line: what the operator asked for. Exactly one kind is reported for each entry.
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Asked<'a> {
@@ -124,6 +126,7 @@ async fn run(target: &Target, args: &Audit, out: &Out) -> Result<Outcome, Failur
     let mut missing = Vec::from_iter(missing.into_iter().map(|node| node.source));
     // A removed node that is still running refuses the search. Do not report it as missing.
     missing.retain(|name| !snapshot.node(name).is_ok_and(|row| snapshot.is_removed(row.id)));
+    // The page is sorted oldest first, so the id of its first request is the cursor for the next, older page.
     if let Some(oldest) = page.requests.first().and_then(audit::request).filter(|_| page.more && !out.json) {
         target.caller.tell(&format!("for older requests, add --before {}", plain(&oldest.id)));
     }

@@ -18,6 +18,7 @@ use crate::{
 pub const COLUMNS: Columns =
     &[column("age", 0), column("at", 2), column("node", 3), column("user", 1), column("from", 4), column("request", 0)];
 
+/// Maximum number of requests to fetch in one search.
 pub const REQUESTS_MAX: u32 = 500;
 
 /// The text that identifies a backup request in the audit log.
@@ -78,7 +79,8 @@ pub async fn latest(reader: &Reader, text: &str) -> Result<Partial<Vec<Entry>>, 
     let snapshot = reader.snapshot().await?;
     let mut all = found.requests;
     all.reverse();
-    // A backup sends one request per group. Collapse them into one entry.
+    // A backup sends one request per group, so we collapse those requests into one entry. The list is sorted newest
+    // first, and `dedup_by` passes the later element as `a`, so `b` is the newer request.
     all.dedup_by(|a, b| backup_by(a).is_some() && backup_by(a) == backup_by(b) && b.at_ms - a.at_ms < BACKUP_MS);
     let entry = |seen: &Observation| {
         let asked = audit::request(seen)?;
@@ -94,6 +96,7 @@ pub async fn latest(reader: &Reader, text: &str) -> Result<Partial<Vec<Entry>>, 
     Ok(Partial { found: all.iter().filter_map(entry).collect(), missing })
 }
 
+/// Returns the user who made the request if it is a backup request, and `None` for any other request.
 fn backup_by(seen: &Observation) -> Option<&str> {
     match &seen.what {
         Some(What::Operator(asked)) if matches!(asked.request, Some(Asked::Backup(_))) => Some(&asked.principal),

@@ -47,6 +47,8 @@ impl Change for Client {
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
         check_name("client", &self.name).map_err(Failure::Usage)?;
         let place = Place::with_ca(context).await?;
+        // The preview needs to know which rights the name already has. Ask the cluster if it is running, and otherwise
+        // fall back to the certificates in the local directory.
         if let Some(cluster) = connect(context, &place)
             && let Some(list) = context.for_hint(AccessList::read(&cluster)).await
         {
@@ -111,7 +113,7 @@ impl Client {
     }
 }
 
-/// Returns `None` if the cluster has no TLS yet, or there are no usable credentials.
+/// Returns a reader for the cluster. Returns `None` if the cluster has no TLS yet, or if we have no usable credentials.
 pub(super) fn connect(context: &Context, place: &Place) -> Option<Reader> {
     place.file.tls.as_ref()?;
     let target = context.target().ok()?;

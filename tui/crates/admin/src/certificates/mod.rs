@@ -1,4 +1,7 @@
-//! `cert`: the certificates of a cluster with TLS.
+//! `cert`: creates, renews, checks and lists the certificates of a cluster with TLS.
+//!
+//! The commands work on the files in a local certificate directory (see [`Place`]), which holds the certificate
+//! authority (CA) and the node and client certificates that the CA has signed.
 
 mod client;
 pub mod rows;
@@ -55,6 +58,7 @@ pub struct Ca {
     days: u32,
 }
 
+/// The action that `cert ca` takes.
 #[derive(Clone, Debug)]
 pub enum CaStep {
     Create,
@@ -257,6 +261,7 @@ impl Execute for List {
     }
 }
 
+/// Parses a host name, an IP address, or a wildcard such as `*.example.com`.
 fn host_or_wildcard(text: &str) -> Result<String, String> {
     text.strip_prefix("*.").map_or_else(|| host(text), |domain| Ok(format!("*.{}", host(domain)?)))
 }
@@ -267,6 +272,7 @@ pub struct Place {
     path: PathBuf,
     file: ClusterFile,
     directory: PathBuf,
+    /// The certificates that were in the directory before the command ran.
     existing: Vec<Listed>,
     /// Whether the directory has a CA that the running cluster does not trust.
     has_unknown_ca: bool,
@@ -316,6 +322,7 @@ impl Place {
         preview
     }
 
+    /// Returns an outcome that lists the files that were written.
     fn written(&self, files: &[String]) -> Outcome {
         let text = format!("{}: {}", self.directory.display(), files.join(", "));
         Outcome::new(&Written { folder: &self.directory, files }, text)
@@ -398,6 +405,8 @@ fn problems(directory: &Path, file: &ClusterFile) -> Result<Vec<Checked>, String
     let test = |path: &Path| {
         let files = Files::beside(path);
         let Identity { cluster, owner } = Certificate::load(&files)?.identity;
+        // Find out whether the certificate is for a node, first by its file name and then by its owner. A node's
+        // certificate must have the node's id, and must cover the host in the node's API address.
         let named = file.nodes.iter().find(|node| Files::of_node(directory, &node.name) == files);
         if let Some(node) = named.or_else(|| file.nodes.iter().find(|node| owner == Owner::Node(node.id))) {
             Certificate::load_node(&files, &file.cluster_id, node.id)?;
@@ -426,7 +435,8 @@ fn problems(directory: &Path, file: &ClusterFile) -> Result<Vec<Checked>, String
         if has_expired { Err(format!("{}: the authority has expired", path.display())) } else { Ok(()) }
     };
     let mut paths = BTreeSet::from_iter(paths(directory)?);
-    // A per-machine directory holds only its own node's certificate. Any other directory must have one for every node.
+    // Also check the paths where the nodes' certificates should be, so that we report missing ones. Skip this in a
+    // per-machine directory, which has no CA key and holds only its own node's certificate.
     let nodes = Vec::from_iter(file.nodes.iter().map(|node| Files::of_running_node(directory, &node.name).certificate));
     if directory.join(AUTHORITY_KEY).exists() || nodes.iter().filter(|path| path.exists()).count() > 1 {
         paths.extend(nodes);
@@ -456,6 +466,7 @@ fn verdict(path: &Path) -> String {
     }
 }
 
+/// Runs `cert check`: prints a line for each certificate, and fails if any certificate is unusable.
 fn check(directory: &Path, file: &ClusterFile) -> Result<Outcome, Failure> {
     let all = problems(directory, file)?;
     if all.iter().all(|checked| checked.file == AUTHORITIES) {

@@ -52,6 +52,7 @@ impl Listed {
     }
 }
 
+/// Lists the certificates in a directory, followed by the replaced client certificates that are still valid.
 pub fn listed(directory: &Path) -> Result<Vec<Listed>, String> {
     let mut all = Vec::new();
     let mut replaced = paths(&directory.join(REPLACED)).unwrap_or_default();
@@ -68,6 +69,8 @@ pub fn listed(directory: &Path) -> Result<Vec<Listed>, String> {
             });
             continue;
         };
+        // The CA file may hold several independent authorities, so we list each of them. Any other file holds a single
+        // chain, whose first certificate identifies the owner.
         for certificate in chain.iter().take(if is_ca { usize::MAX } else { 1 }) {
             let (owner, expires) = match is_ca {
                 true => ("authority".to_owned(), expires(certificate)),
@@ -118,6 +121,7 @@ pub fn paths(directory: &Path) -> Result<Vec<PathBuf>, String> {
     Ok(paths)
 }
 
+/// Converts a duration to whole days, rounding down.
 pub fn days(time: Duration) -> u32 {
     u32::try_from(time.as_secs() / SECONDS_PER_DAY).unwrap_or(u32::MAX)
 }

@@ -48,6 +48,7 @@ const QUEUES_MAX: usize = 200;
 /// How long `status` waits for an election or leadership transfer before it reports an outage.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The polling interval while we wait for an election.
 const ELECTION_LOOK_EACH: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Serialize)]
@@ -87,6 +88,7 @@ struct Report {
     /// A line for each group whose queues are missing.
     #[serde(skip)]
     missing_queues: Vec<String>,
+    /// The number of queues that exist but are not listed in `queues`.
     #[serde(skip)]
     other_queues: u64,
 }
@@ -124,6 +126,8 @@ fn counts_as_json<S: serde::Serializer>(all: &[QueueStatus], serializer: S) -> R
     serializer.collect_seq(all.iter().map(queues::list::Counts::of))
 }
 
+/// Builds the report from the nodes' statuses. The leader, term and quorum are those of the first group. The caller
+/// fills in the problems.
 fn report(snapshot: &Snapshot) -> Report {
     let leader = snapshot.leader();
     let health = &snapshot.health;
@@ -134,7 +138,8 @@ fn report(snapshot: &Snapshot) -> Report {
     let not_ok = all.iter().filter(|group| group.state != State::Ok);
     let first = snapshot.newest().and_then(|status| status.groups.first());
     let name = |id: NodeId| snapshot.name(id);
-    // Without a leader, the nodes that answer may not know the latest members.
+    // We leave a removed node out of the table once it stops answering. This requires a leader, because without one the
+    // nodes that answer may not know the latest members.
     let has_left = |node: &&Node| snapshot.is_removed(node.id) && !node.answers() && health.first().leader.is_some();
     let (removed, nodes): (Vec<_>, Vec<_>) = snapshot.nodes.iter().partition(has_left);
     let is_learner = |node: &Node| first.zip(node.id).is_some_and(|(group, id)| group.learners.contains(&id.0));
@@ -237,6 +242,7 @@ impl Report {
     }
 }
 
+/// Prints the status of a cluster that has just been started.
 pub fn print(snapshot: &Snapshot, out: &Out) -> Result<(), Failure> {
     // Nodes that have just started may still look unreachable, so only report disk and clock problems.
     let mut problems = diagnose(snapshot);
@@ -245,6 +251,7 @@ pub fn print(snapshot: &Snapshot, out: &Out) -> Result<(), Failure> {
     out.print(&report, || report.text(out.columns))
 }
 
+/// Fetches the status of all nodes, narrowed to one group if the user selected a group.
 async fn gather(target: &Target) -> Result<Snapshot, Failure> {
     let snapshot = target.snapshot().await?;
     Ok(if target.group.is_some() { snapshot.of_selected_group() } else { snapshot })
@@ -253,6 +260,7 @@ async fn gather(target: &Target) -> Result<Snapshot, Failure> {
 async fn run(target: &Target, width: Option<usize>) -> Result<Outcome, Failure> {
     let mut snapshot = gather(target).await?;
     let start = Instant::now();
+    // Give an election a moment to finish, so that we don't report a routine leader change as an outage.
     let may_elect = |snapshot: &Snapshot| {
         report(snapshot).outages.iter().max() == Some(&State::Electing) || snapshot.unreachable_leader().is_some()
     };
@@ -262,6 +270,7 @@ async fn run(target: &Target, width: Option<usize>) -> Result<Outcome, Failure> 
     }
     let problems = diagnose(&snapshot);
     let mut report = Report { problems, ..report(&snapshot) };
+    // A node's status lists the queues of only one group. With several groups, we have to ask each group.
     if !report.groups.is_empty() {
         let all = queues::list::read(&Reader::of(target)?.with_snapshot(snapshot.clone().into()), usize::MAX).await?;
         report.queues = all.found.iter().take(QUEUES_MAX).map(Queue::sum).collect();

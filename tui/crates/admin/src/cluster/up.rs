@@ -135,6 +135,7 @@ struct UpReport {
     leader: Option<String>,
 }
 
+/// Creates the cluster directory if necessary, starts the nodes that are not running, and prints the cluster's status.
 async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<Outcome, Failure> {
     let dir = cluster_args.local_dir("up")?;
     let is_new = !ClusterDirectory::exists(&dir);
@@ -202,6 +203,7 @@ impl NewCluster {
         let addresses = match self.base_port {
             Some(base) => ports::from_base(base, nodes)?,
             None => {
+                // Keep the etcd and HTTP ports of all nodes out of the search for free API and peer ports.
                 let extras = self
                     .extra_ports()
                     .flat_map(|(extra, first)| (first..=u16::MAX).step_by(extra.step.into()).take(nodes.into()));
@@ -210,6 +212,7 @@ impl NewCluster {
         };
         let mut file = new_file(addresses);
         file.groups = self.group_settings(nodes, groups)?;
+        // Assign the nodes to zones round-robin. Without `--zones`, the range is empty and no node gets a zone.
         for (node, zone) in file.nodes.iter_mut().zip((1..=self.zones.unwrap_or(0)).cycle()) {
             node.zone = format!("z{zone}");
         }
@@ -241,6 +244,7 @@ impl NewCluster {
                 ..default
             });
         }
+        // The cluster has a single group, so reject the options that only make sense with several groups.
         let option = match () {
             () if self.replicas.is_some_and(|replicas| replicas != nodes) => "--replicas",
             () if self.zones.is_some() => "--zones",
@@ -250,6 +254,7 @@ impl NewCluster {
         Err(Failure::Usage(format!("{option} needs --groups of 2 or more: a single group has a replica on every node")))
     }
 
+    /// Returns the optional services (etcd and HTTP) that the user asked for, each with the first node's port.
     fn extra_ports(&self) -> impl Iterator<Item = (ports::Extra, u16)> {
         [(ports::ETCD, self.etcd_port), (ports::HTTP, self.http_port)]
             .into_iter()
@@ -280,6 +285,7 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterD
         };
         return Err(format!("this cluster was created with {}; {how}", count(has, "node")).into());
     }
+    // `edit` builds an error that ends with the path of the cluster file, which the user has to edit.
     let edit = |why: &str| Err(format!("this cluster {why} {}", dir.join(CLUSTER_FILE).display()).into());
     let replicas = if file.groups.count == 1 { has } else { file.groups.replicas };
     for (noun, wanted, has) in [("group", args.groups, file.groups.count), ("replica", args.replicas, replicas)] {
@@ -377,6 +383,7 @@ fn dry_run(
     Ok(Outcome::of_nodes(&nodes, text))
 }
 
+/// Formats the closing message of `up`: how many nodes were started, and some commands to try next.
 fn next_steps(directory: &ClusterDirectory, dir: &Path, started: usize) -> String {
     let what = if started == 0 { "already running".to_owned() } else { format!("{} started", count(started, "node")) };
     let tab = directory.file.nodes.iter().find_map(|node| directory.tab(node));
@@ -450,6 +457,7 @@ impl Change for Down {
     async fn apply(&self, directory: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let nodes: Vec<&NodeEntry> = directory.file.nodes.iter().collect();
         join_all(nodes.iter().map(|node| ready::adopt(&directory, node))).await;
+        // While `notice` is alive, the user is told if running jobs are delaying the shutdown.
         let notice = (!self.now).then(|| directory.tell_if_jobs_take_long(context.out.caller.clone()));
         let stopped = if self.now { directory.stop_now(&nodes) } else { directory.stop(&nodes) };
         drop(notice);

@@ -21,6 +21,7 @@ use crate::{
 pub(super) const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 const DAY: Duration = Duration::from_secs(86_400);
 
+/// Returns the warnings for a change of the settings from `old` to `new`, in a cluster with `groups` Raft groups.
 pub(super) async fn warnings(
     target: &Target,
     old: &ClusterSettings,
@@ -46,6 +47,7 @@ pub(super) async fn warnings(
         warnings.push("the history of keys may become shorter".to_owned());
     }
     let defaults = ClusterSettings::of(&ClusterFile::default(), old.retention_scope()).values();
+    // Warn about each setting that changes to its default value, since the file may have omitted it by accident.
     let reset = old.differences(new).into_iter().filter(|change| defaults.get(&change.setting) == Some(&change.file));
     warnings.extend(reset.map(|change| format!("{} returns to its default", change.setting)));
     warnings
@@ -63,6 +65,7 @@ impl Rule {
         Rule { jobs: settings.keep_finished, days: settings.keep_finished_days }
     }
 
+    /// Returns the rule for a queue. Values that the queue does not set come from the general rule.
     fn of_queue(settings: &JobSettings, queue: &str) -> Rule {
         let own = settings.queues.get(queue);
         Rule {
@@ -76,7 +79,9 @@ impl Rule {
     }
 }
 
+/// Returns true if the new settings may keep fewer finished jobs than the old ones.
 fn keeps_fewer_jobs(old: &ClusterSettings, new: &ClusterSettings) -> bool {
+    // A limit that used to apply to each group separately is stricter once all groups have to share it.
     let joins_groups = old.retention_scope() == RetentionScope::Group && new.retention_scope() != RetentionScope::Group;
     // A queue that loses its own rule has to share the general limit with the other queues.
     let drops_rule = old.jobs.queues.keys().any(|queue| !new.jobs.queues.contains_key(queue));
@@ -88,6 +93,7 @@ fn keeps_fewer_jobs(old: &ClusterSettings, new: &ClusterSettings) -> bool {
 /// Counts the finished jobs that exceed the retention settings. For per-group limits, assumes an even spread of jobs.
 async fn count_excess(target: &Target, settings: &ClusterSettings, groups: usize) -> Result<u64, Failure> {
     let client = target.client()?;
+    // If the limit applies per group, multiply it by the number of groups that can hold the jobs.
     let in_groups = |rule: Rule, holders: GroupSet| match settings.retention_scope() {
         RetentionScope::Group => Rule { jobs: rule.jobs.saturating_mul(holders.iter().count() as u64), ..rule },
         _ => rule,
@@ -111,6 +117,8 @@ pub(super) fn without_own_rules(query: Query, settings: &JobSettings) -> Result<
     Ok(query.and(format!("!{own}").parse()?))
 }
 
+/// Counts the jobs matching `query` that `rule` would delete. The count limit and the age limit both delete the oldest
+/// jobs, so the result is the larger of the two numbers rather than their sum.
 async fn excess(client: &Client, query: Query, rule: Rule) -> Result<u64, Failure> {
     let too_many = summarize(client, &query).await?.jobs.saturating_sub(rule.jobs);
     let too_old = summarize(client, &query.older_than(DAY * rule.days)).await?.jobs;

@@ -107,6 +107,7 @@ struct NodeDifference<'a> {
     file: String,
 }
 
+/// Compares each node's own cluster file with the cluster's settings.
 async fn compare_nodes(context: &Context) -> Result<Outcome, Failure> {
     let (config, settings) = read(context).await?;
     let files = config.members.iter().filter_map(|member| member.file.as_ref());
@@ -123,6 +124,7 @@ async fn compare_nodes(context: &Context) -> Result<Outcome, Failure> {
         {
             differences.push(NodeDifference { node, setting, cluster, file });
         }
+        // Handlers are defined in each node's file, so report any handler that another node has and this node lacks.
         for handler in handlers.iter().copied().filter(|handler| !file.handlers.contains(handler)) {
             let setting = format!("handlers.{handler}");
             differences.push(NodeDifference { node, setting, cluster: "set".into(), file: "unset".into() });
@@ -187,6 +189,7 @@ impl Change for Apply {
     }
 
     async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        // If the user confirmed a preview, make sure that neither the settings nor the file have changed since.
         let condition = Condition::if_confirmed(Some(plan.clone()), context);
         condition.check("the settings or the file", Comparison::read(context, &self.file)).await?;
         let changes = plan.changes();

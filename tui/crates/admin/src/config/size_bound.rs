@@ -16,11 +16,14 @@ use crate::{
     jobs::text::count_jobs,
 };
 
+/// The limit on the disk space that finished jobs may use.
 pub(super) struct SizeBound {
     /// The limit per node. `None` if there is no limit, or if the leader doesn't report it.
     pub(super) node_bytes: Option<u64>,
     /// How many groups on a node share the limit. `None` if the leader doesn't report it.
     parts: Option<u64>,
+    /// Whether `keep_finished_mb` is set explicitly. An explicit limit covers all finished jobs. The default limit
+    /// covers only completed jobs, and only in queues that have no retention rule of their own.
     is_set: bool,
 }
 
@@ -34,6 +37,7 @@ impl SizeBound {
         }
     }
 
+    /// Returns the limit for a single group.
     pub(super) fn group_bytes(&self) -> Option<u64> {
         Some(self.node_bytes? / self.parts?)
     }
@@ -105,6 +109,7 @@ fn jobs_in(summary: &JobSummary, bytes: u64) -> u64 {
     bytes.div_ceil(job_bytes.max(1)).min(summary.jobs)
 }
 
+/// Estimates how many finished jobs exceed the size limit in `settings`, summed over all groups.
 async fn count_excess(target: &Target, settings: &JobSettings, groups: usize) -> Result<Excess, Failure> {
     let client = target.client()?;
     let bound = SizeBound::of(&client.config(CALL_TIMEOUT).await?, settings);

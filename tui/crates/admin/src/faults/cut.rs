@@ -32,6 +32,7 @@ pub struct Cut {
 }
 
 impl Cut {
+    /// Parses the sides, and checks that a one-way cut has exactly two of them.
     fn sides(&self, cluster: &Snapshot) -> Result<Sides, Failure> {
         let sides = Sides::parse(&self.sides, cluster)?;
         match sides.0.len() {
@@ -78,6 +79,8 @@ impl SetFaults for Cut {
                 true => vec![(a, Fault::OneWayCut(OneWayCutFault { peer: b.0 }))],
                 false => vec![(a, cut(b)), (b, cut(a))],
             };
+            // Inject the cut at every end that we can reach. A single end is enough to block the link, but if we can
+            // reach no end of some link, we refuse the whole cut.
             let before = faults.len();
             faults.extend(ends.into_iter().filter(|(node, _)| answers(*node)));
             if faults.len() == before {
@@ -132,6 +135,7 @@ impl Sides {
             }
             sides.push(nodes);
         }
+        // A single side is cut off from all other nodes, so those nodes form the second side.
         if let [only] = sides.as_slice() {
             let rest: Vec<NodeId> =
                 cluster.nodes.iter().filter_map(|node| node.id).filter(|node| !only.contains(node)).collect();
@@ -174,12 +178,14 @@ impl Sides {
                 });
                 return format!("{}: quorum in {}", cluster.names(side, ","), groups.as_deref().unwrap_or("no group"));
             }
+            // Judge the side by its best-connected node. `share` counts the voters that this node still reaches.
             let best = after.best_of(&side.iter().copied().collect::<BTreeSet<_>>());
             let share = best.map(|node| after.share_of(node)).unwrap_or_default();
             let verdict = if share.is_majority() { "quorum" } else { "no quorum" };
             format!("{}: {} of {} voters, {verdict}", cluster.names(side, ","), share.have, share.of)
         };
         let cut = self.0.concat();
+        // Voters that are on no side keep all their links, and get a line of their own.
         let free: Vec<NodeId> = after.voters.all().into_iter().filter(|id| !cut.contains(id)).collect();
         let rest = (!free.is_empty()).then(|| format!("{} still reaches every side", cluster.names(&free, ",")));
         self.0.iter().map(of_side).chain(rest).collect()

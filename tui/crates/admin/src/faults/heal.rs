@@ -44,10 +44,12 @@ impl Heal {
                 (Err(why), None) => return Err(why),
             });
         }
+        // Group the arguments by node, so that we send each node a single request.
         let order = |node: &'a Node| {
             let ids = named.iter().filter(|(one, _)| one.api == node.api).map(|(_, id)| *id);
             let ids: Vec<Option<u64>> = ids.collect();
-            // If a node is named without an id, heal all its faults.
+            // If the node was also named without an id, collecting into an `Option` gives `None`. That becomes the
+            // empty list, which heals all of the node's faults.
             (!ids.is_empty()).then(|| (node, ids.into_iter().collect::<Option<_>>().unwrap_or_default()))
         };
         Ok(cluster.nodes.iter().filter_map(order).collect())

@@ -115,6 +115,7 @@ impl ForRows for Kill {
 }
 
 impl Kill {
+    /// Returns the reason why the node cannot be killed, if any.
     fn check(&self, cluster: &Snapshot, node: &Node) -> Result<(), String> {
         if !self.hard {
             node.check_faults()
@@ -128,6 +129,7 @@ impl Kill {
     }
 }
 
+/// Kills a local node with SIGKILL, records that in the audit log, and returns the pid.
 fn by_signal(target: &Target, node: &Node) -> Result<u32, String> {
     let directory = target.local("kill --hard").map_err(|failure| failure.message().to_owned())?;
     let pid = directory.kill(&node.name)?;
@@ -135,6 +137,7 @@ fn by_signal(target: &Target, node: &Node) -> Result<u32, String> {
     Ok(pid)
 }
 
+/// Kills a node by injecting a fault that makes it exit, and returns the pid.
 async fn by_fault(target: &Target, node: &Node) -> Result<u32, String> {
     let before = one_node::status(&target.credentials, &node.api, CALL_TIMEOUT).await.ok();
     end_process(target, &node.name, &node.api, before.as_ref()).await
@@ -163,6 +166,7 @@ async fn end_process(target: &Target, name: &str, api: &str, before: Option<&Sta
     let killed =
         one_node::inject(&target.credentials, api, Fault::Kill(KillFault {}), Duration::ZERO, target.caller.label())
             .await;
+    // The node may die before it replies, so only an explicit refusal counts as an error.
     if let Err(status) = killed
         && one_node::refused(&status)
     {

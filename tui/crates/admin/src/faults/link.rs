@@ -61,6 +61,7 @@ impl Link {
 
 impl SetFaults for Link {
     fn question(&self, _: &Snapshot) -> Result<String, Failure> {
+        // The description does not mention the peer, so any node id will do.
         let what = faults::words(&self.towards(NodeId(0)));
         Ok(match self.one_way {
             true => format!("Disturb messages from {} to {}: {what}?", self.a, self.b),
@@ -73,6 +74,7 @@ impl SetFaults for Link {
         if a == b {
             return Err(Failure::Usage(format!("{} has no link to itself", self.a)));
         }
+        // Each node disturbs only the messages that it sends, so the reverse direction needs a second fault on `b`.
         let back = (!self.one_way).then(|| (b, self.towards(a)));
         Ok(std::iter::once((a, self.towards(b))).chain(back).collect())
     }

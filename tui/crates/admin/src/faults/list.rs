@@ -42,6 +42,7 @@ impl Resource for Faults {
     async fn read(&self, reader: &Reader) -> Result<Partial<Report>, Failure> {
         let snapshot = reader.snapshot().await?;
         let mut faults = Vec::new();
+        // List the active faults of all nodes first, and then the faults that have ended.
         for has_ended in [false, true] {
             for status in snapshot.statuses() {
                 // Skip faults from newer releases, for which we have no kind to report to scripts.

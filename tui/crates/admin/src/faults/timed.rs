@@ -52,6 +52,7 @@ impl<F: Args> Timed<F> {
     }
 }
 
+/// Parses the duration of a fault, which must be positive and at most `TTL_MAX`.
 pub(super) fn lasts(text: &str) -> Result<Duration, String> {
     let lasts = values::duration(text)?;
     if lasts.is_zero() || lasts > TTL_MAX {
@@ -74,10 +75,13 @@ pub(super) trait SetFaults: Args + Clone + Debug + Send + Sync + 'static {
     /// Returns the arguments that name nodes.
     fn nodes_mut(&mut self) -> Vec<&mut String>;
 
+    /// Returns the question that asks the user to confirm the command.
     fn question(&self, cluster: &Snapshot) -> Result<String, Failure>;
 
+    /// Returns the faults to inject.
     fn faults(&self, cluster: &Snapshot) -> Result<Faults, Failure>;
 
+    /// Reports the faults that were injected. By default, this prints a line for each fault.
     fn outcome(&self, _: &Snapshot, faults: Vec<Set>, lasts: Duration) -> Result<Outcome, Failure> {
         let line = |Set { id, kind: _, what, place }: &Set| {
             format!("{place}: {what} for {} (`heal {id}` ends it sooner)", format_duration(lasts))
@@ -125,6 +129,7 @@ impl<F: SetFaults> Change for Timed<F> {
     }
 }
 
+/// A fault that has been injected, as we report it to the user.
 #[derive(Debug, Serialize)]
 pub(super) struct Set {
     id: String,
@@ -225,6 +230,8 @@ fn ends_process(fault: &Fault) -> bool {
 /// depends on it.
 fn cost(cluster: &Snapshot, faults: &Faults) -> String {
     let group = cluster.health.first();
+    // Remove the slow links and disks from a copy of the network. If the remainder (`spared`) still has a quorum,
+    // commits do not have to wait for them.
     let mut spared = group.network.clone();
     for (node, fault) in faults {
         match fault {

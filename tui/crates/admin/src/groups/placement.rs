@@ -9,6 +9,7 @@ use crate::{
     failure::Failure,
 };
 
+/// The width of each scheme's column, in characters.
 const COLUMN: usize = 22;
 
 const NOTE: &str = "This is a calculation. Clusters use the table: see `raftdeck groups`.";
@@ -68,6 +69,8 @@ struct Scheme<'a> {
     leave: Option<Moves>,
 }
 
+/// The effect of a node joining or leaving: how many replicas the scheme moves, the minimum number of moves that would
+/// give the same distribution, and the resulting imbalance.
 #[derive(Serialize)]
 struct Moves {
     moves: usize,

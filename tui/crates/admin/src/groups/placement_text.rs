@@ -1,4 +1,5 @@
-//! Formats three placement schemes side by side.
+//! Formats a table that compares three schemes for placing replicas on nodes: a hash ring, rendezvous hashing, and a
+//! placement table.
 
 use raftdeck_placement::{Change, Comparison};
 
@@ -10,7 +11,8 @@ imbalance: the replicas of the fullest node, divided by the mean
 minimum: no fewer moves can give each node its new number of replicas
 Ring and rendezvous show one draw: another hash function gives other figures.";
 
-/// Formats a row for each node, followed by the effect of one node joining and of one node leaving.
+/// Formats a row for each node, followed by the effect of one node joining and of one node leaving. `nodes` yields the
+/// row labels, `joins` and `leaves` name those two nodes, and `column` is the width of a scheme's column.
 pub fn text(
     schemes: &[Comparison; 3],
     nodes: impl Iterator<Item = String>,
@@ -22,6 +24,7 @@ pub fn text(
         format!("{label:<13}{ring:<column$} {rendezvous:<column$} {table}").trim_end().to_owned() + "\n"
     };
     let mut text = row("replicas on", &|s| s.scheme.to_owned());
+    // Draw one `#` per replica. If any node has more than `BAR` replicas, scale all bars down to fit.
     let maximum = schemes.iter().flat_map(|s| s.load.0.iter().copied()).fold(BAR, usize::max);
     let bar = |count: usize| format!("{count:>2} {}", "#".repeat((count * BAR).div_ceil(maximum)));
     for (node, label) in nodes.enumerate() {

@@ -1,4 +1,5 @@
-//! Changes the placement table, and waits for the groups to converge on it.
+//! Changes the placement table, and waits for the groups to converge on it. The table says which nodes should hold each
+//! Raft group's replicas, and which node should lead the group.
 
 use std::time::{Duration, Instant};
 
@@ -56,6 +57,8 @@ pub async fn until<T>(
             Some(done) => return Ok(done),
             None => "no node with the new placement answers".into(),
         };
+        // If there is a progress line, update it in place. Otherwise print a new line, but only when the reason for
+        // waiting has changed, and at most once per `PROGRESS_EVERY`.
         if progress.is_shown() {
             progress.show(|| format!("waiting, {why}"));
         } else if why != printed && printed_at.elapsed() >= PROGRESS_EVERY {

@@ -18,16 +18,17 @@ use crate::{
     progress::ProgressLine,
 };
 
+/// An action, and the query that selects the jobs to apply it to.
 #[derive(Debug)]
 pub(crate) struct Bulk {
     pub(crate) action: BulkAction,
     pub(crate) query: Query,
-    /// The value of `--as-of`.
+    /// The value of `--as-of`: a token from an earlier count, which restricts the action to the jobs counted then.
     pub(crate) as_of: Option<String>,
     pub(crate) count: Option<Count>,
 }
 
-/// The count that the preview shows.
+/// The number of matching jobs that the preview shows, and the `as_of` token of that count.
 #[derive(Debug)]
 pub(crate) struct Count {
     pub(crate) jobs: u64,
@@ -69,6 +70,7 @@ impl Bulk {
         let reply = client.bulk(request, CALL_TIMEOUT, show).await?;
 
         let mut text = format!("{participle} {} in {}", count_jobs(reply.done), span_ms(ms(started.elapsed())));
+        // `skipped` includes the jobs that the node refused, which the caller reports. The rest have changed.
         match reply.skipped.saturating_sub(reply.refused) {
             0 => {}
             changed if is_bound => text += &format!("; left {changed} that came or changed after the count"),

@@ -18,6 +18,7 @@ use crate::{command::Outcome, connect::CALL_TIMEOUT};
 /// Maximum number of concurrent job lookups.
 const PARALLEL_MAX: usize = 16;
 
+/// The result of looking up a job by its id.
 #[derive(Debug)]
 pub(crate) enum Found {
     /// The job, with its payload and result removed.
@@ -54,6 +55,8 @@ pub(super) struct JobReport {
     pub(super) index: u64,
 }
 
+/// Looks up jobs concurrently, and returns the results in the order of `ids`. Fails if the user lacks access or the
+/// cluster does not answer.
 pub(crate) async fn look_up(client: &Client, ids: &[u64]) -> Result<Vec<Found>, ClientError> {
     let get = async |id: &u64| match client.get(JobId(*id), 0, CALL_TIMEOUT).await.map(|reply| reply.job) {
         Ok(Some(job)) => {

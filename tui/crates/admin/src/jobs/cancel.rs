@@ -23,6 +23,7 @@ use crate::{
     failure::Failure,
 };
 
+/// A note for the preview, which explains why `retry` cannot fully undo a cancellation.
 pub(crate) const NO_WAY_BACK: &str =
     "A later retry runs them at once, whenever they were due, unless retention has deleted them.";
 
@@ -76,6 +77,7 @@ impl ForRows for Cancel {
     }
 }
 
+/// Returns an error message if the job has already completed or been discarded, and so cannot be cancelled.
 fn too_late(id: u64, state: JobState) -> Option<String> {
     let is_over = matches!(state, JobState::Completed | JobState::Discarded);
     is_over.then(|| format!("job {id} already {}", job_state(state.into())))

@@ -1,4 +1,4 @@
-//! `suspend`, `unsuspend` and `terminate`.
+//! `suspend`, `unsuspend` and `terminate`: change the state of the jobs that are selected by id or by filter.
 
 use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
@@ -165,6 +165,8 @@ fn all_wait_for_their_time(selected: &Selected, state: JobState) -> bool {
     found.iter().all(|found| found.job().is_some_and(waits))
 }
 
+/// Predicts why the node would refuse the action: the job does not exist, or is in a state that the action does not
+/// apply to.
 fn refusal(change: BulkAction, found: &Found) -> Option<String> {
     found.refusal(|job| {
         let state = states::from_number(job.state)?;

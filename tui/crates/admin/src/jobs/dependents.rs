@@ -43,6 +43,7 @@ pub(crate) enum Dependents {
 impl Dependents {
     const NONE: Dependents = Dependents::Counted { jobs: 0, expired: 0 };
 
+    /// Returns a sentence about what happens to the dependents if the selected jobs are cancelled.
     pub(crate) fn if_cancelled(self) -> String {
         let effect = "cancelled too, unless submitted with --if-failed run or only";
         match self {
@@ -73,9 +74,12 @@ pub(crate) async fn count(selection: &Selection, action: BulkAction, target: &Ta
     }
 }
 
+/// Reads the selected jobs (`parents`) and all jobs that might depend on them (`candidates`), and counts the candidates
+/// that really do.
 async fn read_and_count(selection: &Selection, action: BulkAction, target: &Target) -> Result<Dependents, Failure> {
     let client = target.client()?.interactive(|_| {});
     let is_retry = action == BulkAction::Retry;
+    // Start with the jobs that were selected by id. Cancelling a job that has already finished affects no dependents.
     let mut parents = Vec::new();
     for found in by_id::look_up(&client, &selection.ids).await? {
         if let Found::Job(job) = found
@@ -87,6 +91,7 @@ async fn read_and_count(selection: &Selection, action: BulkAction, target: &Targ
     if selection.is_by_id() && !is_retry && parents.iter().all(|job| job.dependents.is_empty()) {
         return Ok(Dependents::NONE);
     }
+    // A retry can revive jobs that a failed parent cancelled. A cancellation affects jobs that are still blocked.
     let state = if is_retry { JobState::Cancelled } else { JobState::Blocked };
     let mut query = Query::default().in_states(&[state]);
     let now_ms = raftdeck_text::now_ms();
@@ -97,6 +102,7 @@ async fn read_and_count(selection: &Selection, action: BulkAction, target: &Targ
     }
     let mut candidates = list(&client, &query).await?;
     candidates.retain(|job| !is_retry || !job.cancelled_by.is_empty());
+    // Listing the jobs that match a filter can be slow, so only do it if there are any candidates.
     if !selection.is_by_id() && !candidates.is_empty() {
         parents = list(&client, &selection.query(action)?).await?;
     }
@@ -105,6 +111,7 @@ async fn read_and_count(selection: &Selection, action: BulkAction, target: &Targ
     Ok(Dependents::Counted { jobs: found.len(), expired })
 }
 
+/// Reads all pages of the jobs that match `query`.
 async fn list(client: &Client, query: &Query) -> Result<Vec<Job>, Failure> {
     let mut request = ListRequest {
         query: query.to_string(),
@@ -125,7 +132,9 @@ async fn list(client: &Client, query: &Query) -> Result<Vec<Job>, Failure> {
     }
 }
 
+/// Returns the candidates that wait for any of `parents`, directly or transitively.
 fn descendants<'a>(parents: &[Job], candidates: &'a [Job]) -> Vec<&'a Job> {
+    // Index the candidates by the names of the jobs and batches that they wait for, then walk down from the parents.
     let mut children: BTreeMap<&str, Vec<&Job>> = BTreeMap::new();
     for job in candidates {
         for name in &job.waits_for {

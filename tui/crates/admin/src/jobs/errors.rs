@@ -17,6 +17,7 @@ use crate::{
     list::{Columns, Missing, ObjectId, Partial, Reader, Resource, Row, column},
 };
 
+/// The states that count as failed.
 pub const STATES: &[JobState] = &[JobState::Retryable, JobState::Discarded];
 
 #[derive(Debug, Args)]
@@ -45,6 +46,7 @@ impl Resource for Errors {
         let reply = filter::search(&reader.client, request, &reader.target.caller).await?;
         let summary = reply.summary.unwrap_or_default();
         self.filter.warn_of_mistakes(summary.jobs, &Context::of_target(&reader.target, false)).await;
+        // The node returns only the largest error groups. Tell the user how many jobs are in none of those.
         if let others @ 1.. = summary.jobs_beyond(usize::MAX) {
             reader.target.caller.tell(&format!("{others} more jobs are in smaller groups"));
         }

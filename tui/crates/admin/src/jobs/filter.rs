@@ -1,4 +1,7 @@
 //! The options that select jobs, and the search that they start on the nodes.
+//!
+//! A summary counts jobs in groups ([`JobGroup`]) that have the same state, handler and error pattern. These are
+//! unrelated to the Raft groups that a reply may list as unavailable.
 
 use std::{ops::ControlFlow, time::Duration};
 

@@ -124,6 +124,7 @@ impl Listed<'_> {
     }
 }
 
+/// Returns a job's row for the command line, which has a few more fields than the console's row.
 fn table_row(job: &Job) -> Row {
     row(job, now_ms())
         .field("clock", clock(job.submitted_at_ms))
@@ -131,6 +132,7 @@ fn table_row(job: &Job) -> Row {
         .field("error", String::from_iter(plain(error_line(&job.error)).chars().take(ERROR_CHARS)))
 }
 
+/// Returns a job's row for the console. Jumping from the row shows the jobs with the same state and handler.
 pub fn row(job: &Job, now_ms: u64) -> Row {
     let tone = match job_state(job.state) {
         "running" => Tone::Focus,
@@ -165,6 +167,7 @@ pub fn row(job: &Job, now_ms: u64) -> Row {
 
 /// Summarises a job's progress, its worker, what it waits for, and its latest log line or error.
 fn remarks(job: &Job) -> String {
+    // Show progress only while the job is running, which we can tell from its lease token.
     let progress = job.progress.clone().filter(|_| job.token.is_some()).unwrap_or_default();
     let after = match job_state(job.state) {
         "blocked" => format!("after {}", job.waits_for.join(", ")),

@@ -13,7 +13,7 @@ const UNIX_SECONDS: Range<u64> = 1_000_000_000..100_000_000_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Moment {
     pub(crate) unix_ms: u64,
-    /// The number may have been meant as a date or a time of day.
+    /// Whether the value was a bare number that the user may have meant as a date or a time of day.
     is_doubtful: bool,
 }
 
@@ -25,6 +25,7 @@ impl FromStr for Moment {
             Ok(unix_ms) => return Ok(Moment { unix_ms, is_doubtful: false }),
             Err(refusal) => refusal,
         };
+        // The strict parser refused the text. Accept it anyway if it is a number that does not look like Unix seconds.
         match text.trim().parse() {
             // `+60` is no unix time, although Rust parses it as a number.
             Ok(unix_ms) if !UNIX_SECONDS.contains(&unix_ms) && !text.contains('+') => {

@@ -33,6 +33,7 @@ impl FromArgMatches for Named {
     }
 }
 
+/// `Named` adds no arguments of its own. It implements `Args` only so that a command can flatten it in.
 impl Args for Named {
     fn augment_args(parser: clap::Command) -> clap::Command {
         parser

@@ -38,6 +38,7 @@ pub async fn unknown_queue(context: &Context, queue: &str) -> Option<String> {
     unknown_in(&Query::default().in_queues([queue]), context).await.pop()
 }
 
+/// Returns a warning if a name that the query mentions matches no job and is not otherwise known.
 async fn check(mention: &Mention, reader: &Reader) -> Result<Option<String>, Failure> {
     if has_job(mention, reader).await? {
         return Ok(None);
@@ -63,7 +64,8 @@ async fn check(mention: &Mention, reader: &Reader) -> Result<Option<String>, Fai
 /// every node's status.
 async fn has_job(mention: &Mention, reader: &Reader) -> Result<bool, Failure> {
     let request = ListRequest { query: mention.jobs().to_string(), limit: 1, ..ListRequest::default() };
-    // For a queue, give up after the first slice: listing the queues is faster than searching all jobs.
+    // A node scans the jobs in slices, one per request. For a queue, give up after the first slice, because listing the
+    // queues is faster than searching all jobs.
     let after_first_slice =
         if mention.kind == NameKind::Queue { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
     let reply = reader.client.search(request, reader.timeout, |_| after_first_slice).await?;
@@ -86,6 +88,7 @@ async fn queue_names(reader: &Reader) -> Result<Vec<String>, Failure> {
     Ok(names)
 }
 
+/// Returns the known handler names: those of recent jobs, of the cluster file, and of registered workers.
 async fn handler_names(reader: &Reader) -> Result<Vec<String>, Failure> {
     let mut names = Vec::from_iter(newest_jobs(reader).await?.into_iter().map(|job| job.handler));
     names.extend(reader.target.file.iter().flat_map(|file| file.handlers.keys().cloned()));

@@ -109,6 +109,7 @@ impl JobArgs {
         runnable(job)
     }
 
+    /// Returns the job's dependencies on other jobs and on batches. They all share the `--if-failed` policy.
     fn after(&self) -> Vec<After> {
         let after = After { if_failed: self.if_failed.as_str().into(), ..After::default() };
         let batches = self.after_batch.iter().map(|batch| After { batch: batch.clone(), ..after.clone() });
@@ -117,6 +118,7 @@ impl JobArgs {
 
     fn unique(&self) -> Option<Unique> {
         let key = self.unique.clone()?;
+        // `--unique-until` always has a default value, which we must drop if the user gave `--unique-for` instead.
         let until = if self.unique_for.is_some() { String::new() } else { self.unique_until.clone() };
         Some(Unique { key, until, period_ms: self.unique_for.map_or(0, ms), if_exists: self.if_exists.as_str().into() })
     }
@@ -135,6 +137,7 @@ fn runnable(job: NewJob) -> Result<NewJob, Failure> {
 
 /// Merges a schedule's job: takes the options that the user gave from `new`, and all others from `old`.
 pub(crate) fn merge_job(named: &Named, mut new: NewJob, old: NewJob) -> Result<NewJob, Failure> {
+    // Unless the user gave `--if-failed`, the new dependencies inherit the policy of the old ones.
     if let Some(kept) = old.after.first().filter(|_| !named.has("if_failed")) {
         for after in &mut new.after {
             after.if_failed.clone_from(&kept.if_failed);
@@ -174,6 +177,8 @@ pub(crate) fn merge_job(named: &Named, mut new: NewJob, old: NewJob) -> Result<N
     })
 }
 
+/// Merges the uniqueness options. `--unique-until` and `--unique-for` exclude each other, so giving either of them
+/// replaces both old values.
 fn merge_unique(named: &Named, new: Unique, old: Unique) -> Unique {
     let if_exists = named.pick("if_exists", new.if_exists, old.if_exists);
     if named.has("unique_until") || named.has("unique_for") {

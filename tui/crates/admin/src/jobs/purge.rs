@@ -1,4 +1,7 @@
 //! `purge`: deletes finished jobs.
+//!
+//! Jobs that are selected by a filter are normally deleted with a bulk request. If that fails and the filter is simple
+//! enough, we fall back to a "plain purge", which is a single [`PurgeRequest`].
 
 use std::collections::BTreeSet;
 
@@ -78,6 +81,7 @@ impl ForRows for Purge {
 }
 
 impl Purge {
+    /// Deletes all jobs that match the filter.
     async fn all(&self, bulk: &Bulk, client: &Client, context: &Context) -> Result<Outcome, Failure> {
         let request = bulk.request(context);
         // A plain purge cannot be restricted to the jobs that the preview counted, so `as_of` rules it out.
@@ -89,6 +93,7 @@ impl Purge {
                 });
                 Ok(Outcome::new(&PurgedByFilter { filter, purged: reply.done }, text))
             }
+            // The node is too old for bulk requests, found a corrupt job record, or did not answer.
             (
                 Err(ClientError::Refused { code: Code::Unimplemented | Code::DataLoss, .. } | ClientError::Unknown(_)),
                 Some(plain),
@@ -112,6 +117,7 @@ impl Purge {
             older_than_ms,
             session: None,
         };
+        // A plain purge can only filter by queue, age and a single state. Check that no other condition is set.
         let is_simple =
             states.len() <= 1 && request == ListRequest { states, queue, older_than_ms, ..Default::default() };
         is_simple.then_some(purge)
@@ -152,6 +158,7 @@ struct PurgedById {
     unfinished: Vec<u64>,
 }
 
+/// Deletes jobs by id. The outcome is a failure if any of them has not finished.
 async fn delete(client: &Client, ids: &[u64]) -> Result<Outcome, Failure> {
     // To keep deletes idempotent, the node treats an unknown job as deleted. Look the jobs up first, so that we can
     // report which ones did not exist.

@@ -121,8 +121,10 @@ impl Retry {
         }
     }
 
+    /// Predicts why the node would refuse to retry a job: it has completed, or is running.
     fn refusal(&self, job: &Job) -> Option<String> {
-        // The job may have been retried before, without its dependents.
+        // With `--dependents`, a running or completed job is not an error. It may have been retried earlier without its
+        // dependents, which can still be retried now.
         if self.dependents {
             return None;
         }
@@ -141,6 +143,7 @@ impl Retry {
         Ok((client.call(request, CALL_TIMEOUT).await?, Revived::default()))
     }
 
+    /// Retries a single job by its id, and describes the result.
     async fn one(&self, client: &Client, id: u64) -> Result<Outcome, String> {
         let failed = |error| job_error(id, &error);
         let (reply, revived) = self.call(client, id).await.map_err(failed)?;
@@ -168,6 +171,7 @@ impl Retry {
         Ok(Outcome::new(&report, text))
     }
 
+    /// Retries all jobs that match the filter, at the given rate.
     async fn all(&self, bulk: &Bulk, client: &Client, context: &Context) -> Result<Outcome, Failure> {
         let Retry { rate, force, dependents, .. } = *self;
         let request = BulkRequest { rate, force, dependents, ..bulk.request(context) };

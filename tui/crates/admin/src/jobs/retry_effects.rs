@@ -39,11 +39,13 @@ pub(crate) fn add_timing(jobs: &Jobs, preview: &mut Preview) {
     }
 }
 
+/// Counts the jobs that have expired or are not due yet. For a filter, the nodes compute these counts instead.
 fn timing_of(found: &[Found], now_ms: u64) -> JobTiming {
     let mut timing = JobTiming::default();
     for job in found.iter().filter_map(Found::job) {
         let Some(state) = states::from_number(job.state) else { continue };
-        // Our clock may be behind the cluster's, which set these timestamps.
+        // Our clock may be behind the cluster's clock. The current time cannot be earlier than a timestamp that the
+        // cluster has already put on the job.
         let now_ms = now_ms.max(job.finished_at_ms.unwrap_or(job.submitted_at_ms));
         timing.append(JobTiming::of_job(state, job.run_at_ms, job.expires_at_ms, now_ms));
     }

@@ -22,14 +22,17 @@ use crate::{
     failure::Failure,
 };
 
+/// What we have read about the selected jobs, for use in the plan and its preview.
 #[derive(Debug)]
 pub struct Selected {
     action: BulkAction,
     pub(crate) jobs: Jobs,
     pub(crate) dependents: Dependents,
+    /// Warnings about names in the filter that match nothing.
     unknown_names: Vec<String>,
 }
 
+/// The selected jobs: either looked up by id, or counted by a filter.
 #[derive(Debug)]
 pub(crate) enum Jobs {
     /// The jobs were not read, either because no preview is shown or because the read failed.
@@ -51,6 +54,7 @@ pub struct JobsPlan {
     pub(crate) dependents: Dependents,
 }
 
+/// The jobs that a plan acts on.
 #[derive(Debug)]
 pub(crate) enum Scope {
     Ids(Vec<u64>),
@@ -68,6 +72,8 @@ impl Selected {
         let target = context.target()?;
         let jobs = async {
             let read = Box::pin(read_jobs(selection, &query, context));
+            // The preview of a retry or of `--older-than 0s` may contain warnings, so we also read the jobs when no
+            // preview is shown.
             let may_warn = action == BulkAction::Retry || selection.has_idle_filter();
             if may_warn { context.for_warning(read).await } else { context.for_preview(read).await }
         };
@@ -127,6 +133,7 @@ impl Selected {
         if let Some(groups) = left_out {
             preview.now += &format!("; {groups}");
         }
+        // Record the count's `as_of` token, so that an equivalent command can be restricted to the jobs counted here.
         if selection.as_of.is_none() {
             preview.binding = vec!["--as-of".to_owned(), summary.as_of.clone()];
         }
@@ -160,6 +167,7 @@ fn describe(summary: &JobSummary) -> String {
     if let more @ 1.. = summary.jobs_beyond(1) {
         text += &format!(", and {more} more");
     }
+    // If the remaining groups include other states, break their jobs down by state.
     if others.iter().any(|group| group.state != largest.state) {
         let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
         for group in others {

@@ -7,6 +7,7 @@ use raftdeck_text::ms;
 use super::filter::{EMPTY_VALUE, JobFilter};
 use crate::{command::verb::DRY_RUN, failure::Failure, list::object::ObjectId};
 
+/// The clap ids of all filter options. A command needs either job ids or a filter, and cannot take both.
 const FILTERS: [&str; 9] =
     ["query", "states", "queue", "handler", "batch", "error", "payload", "older_than", "newer_than"];
 
@@ -67,7 +68,8 @@ impl Selection {
             return Err(Failure::Usage(format!("invalid value '' for '--error <TEXT>': {EMPTY_VALUE}")));
         }
         let mut query = self.filter.request().conditions().map_err(|error| Failure::Usage(error.to_string()))?;
-        // Options such as `--older-than 0s` exclude no job.
+        // Options such as `--older-than 0s` exclude no job and leave the query empty. Spell out "all jobs" in that
+        // case.
         if query.is_empty() {
             query = "queue:*".parse().expect("it is a query");
         }

@@ -174,6 +174,7 @@ pub fn with_details(mut row: Row, job: &Job) -> Row {
         .field("worker", &*job.worker)
         .field("token", job.token.or(job.completed_token));
     for (label, text) in job_details(job) {
+        // A detail with an empty label is a further line of the previous field.
         match row.fields.last_mut() {
             Some((_, Value::Text(lines), _)) if label.is_empty() => *lines += &format!("\n{text}"),
             _ => row = row.field(label, text),
@@ -184,6 +185,7 @@ pub fn with_details(mut row: Row, job: &Job) -> Row {
         let note = error_line(&step.note);
         clean(&format!("+{after:<6} entry {:<7} attempt {:<3} {}  {note}", step.index, step.attempt, step.what))
     };
+    // `payload_bytes` is the original size, so a shorter payload has been truncated.
     let is_cut = job.payload_bytes > job.payload.len() as u64;
     row.field("history", Vec::from_iter(job.history.iter().map(step)).join("\n"))
         .toned("error", &*job.error, Tone::Bad)

@@ -34,6 +34,8 @@ pub async fn with_retries(target: &Target, job: NewJob) -> Result<Submitted, Fai
         target.client_of_caller()?.with_sessions(target.sessions.clone()).with_listener(reporter.clone());
     // The timeout must cover a failover, which takes much longer in slow motion.
     let limit = if is_slow_motion(target) { 3 * CALL_TIMEOUT } else { CALL_TIMEOUT };
+    // In the console, the user can stop the cluster's clock. We then measure `limit` on that clock, and give the client
+    // a real-time timeout that is long enough not to interfere.
     let outcome = if follows_clock(target) {
         let submit = Box::pin(client.submit(job, STANDSTILL_MAX));
         time::timeout(target, limit, submit).await.unwrap_or_else(|| Err(no_reply(limit)))
@@ -75,7 +77,8 @@ fn is_slow_motion(target: &Target) -> bool {
     target.file.as_ref().is_some_and(|file| file.timing.is_slow_motion())
 }
 
-/// Returns true if our timeout runs on the cluster's clock. Individual attempts then rely on the nodes' own timeouts.
+/// Returns true if our timeout runs on the cluster's clock, which is the case in the console in slow motion. Individual
+/// attempts then rely on the nodes' own timeouts.
 fn follows_clock(target: &Target) -> bool {
     is_slow_motion(target) && !target.caller.is_command_line()
 }
@@ -111,6 +114,7 @@ impl Reporter {
         true
     }
 
+    /// Reports the final step: whether the job was accepted or refused, or whether the outcome is unknown.
     fn ended(&self, outcome: &Result<Submitted, ClientError>) {
         self.show(Step::Ended(match outcome {
             Ok(job) => Told::Done { job: job.id, index: job.index },

@@ -178,6 +178,7 @@ impl Change for Submit {
     }
 }
 
+/// Parses `LOCK:TOKEN`. It splits at the last colon, so the lock's name may contain colons.
 fn fence(text: &str) -> Result<Fence, &'static str> {
     let fence =
         text.rsplit_once(':').and_then(|(lock, token)| Some(Fence { lock: lock.into(), token: token.parse().ok()? }));
@@ -195,6 +196,7 @@ async fn count_waiting(target: &Target, job: &NewJob, node: Option<&str>) -> Res
     }
     let health = &snapshot.health;
     let holders = GroupSet::of_new_job(job, health.groups().len())?;
+    // The job needs a quorum in at least one of the groups that could hold it. States are ordered from best to worst.
     if !holders.iter().filter_map(|id| health.group(id)).any(|group| group.state < State::NoQuorum) {
         return Err(format!("queue {} cannot accept jobs: there is no quorum", job.queue).into());
     }
@@ -203,6 +205,7 @@ async fn count_waiting(target: &Target, job: &NewJob, node: Option<&str>) -> Res
     Ok(queues.iter().find(|queue| queue.name == job.queue).map_or(0, |queue| queue.sum().waiting()))
 }
 
+/// Submits the jobs and prints their ids. With `--wait`, prints how each job ended instead.
 async fn send(target: &Target, args: &Submit, submission: Submission, out: &Out) -> Result<(), Failure> {
     let file_count = submission.file_count();
     let Submission { template, bulks, .. } = submission;
@@ -215,6 +218,7 @@ async fn send(target: &Target, args: &Submit, submission: Submission, out: &Out)
         };
         return finish(&client, &[(submitted, None)], wait, out).await;
     }
+    // With a single `--file`, we print only the job's id. Otherwise each id is followed by its file name.
     let is_single = args.bulk.is_empty() && file_count == 1;
     let mut waiting = Vec::new();
     let (mut done, progress) = (0, ProgressLine::new(&target.caller));
@@ -230,6 +234,7 @@ async fn send(target: &Target, args: &Submit, submission: Submission, out: &Out)
         progress.clear();
         let files = bulk.into_iter().map(|path| (!is_single).then_some(path));
         waiting.extend(submitted.into_iter().zip(files));
+        // Without `--wait`, print the ids now, so that the user has them even if a later request fails.
         if wait.is_none() {
             finish(&client, &std::mem::take(&mut waiting), None, out).await?;
         }
@@ -244,6 +249,7 @@ pub(crate) fn refuse_stdin(payload: Option<&OsStr>) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Returns the payload from the command line, or reads it from stdin if it is `-`.
 pub(crate) fn payload(given: Option<&OsStr>, caller: &Caller) -> Result<Bytes, Failure> {
     if !caller.is_command_line() {
         refuse_stdin(given)?;
@@ -328,6 +334,7 @@ fn bulks(files: &[PathBuf]) -> Result<Vec<Vec<PathBuf>>, Failure> {
         if bytes > limits::PAYLOAD_BYTES_MAX as u64 {
             return Err(format!("{}: {}", path.display(), too_large(bytes)).into());
         }
+        // Add the file to the current request if it fits. `room_bytes` is the space that is left in that request.
         match bulks.last_mut() {
             Some(bulk) if bulk.len() < limits::BULK_JOBS_MAX && bytes <= room_bytes => bulk.push(path.clone()),
             _ => {
@@ -411,6 +418,8 @@ fn report<'a>(job: &Submitted, ended: Option<&'a Job>, file: Option<String>) -> 
     SubmitReport { job: JobReport { id: job.id, state, index: job.index }, progress, duplicate: job.duplicate, file }
 }
 
+/// Waits until a job reaches a final state, and returns it. If the deadline passes first, the error describes the job's
+/// last known state.
 pub async fn wait_final(client: &Client, job: &Submitted, deadline: Instant) -> Result<Job, Failure> {
     let Submitted { id, index, .. } = *job;
     let last_seen = match client.wait(JobId(id), deadline.saturating_duration_since(Instant::now())).await {
@@ -420,6 +429,7 @@ pub async fn wait_final(client: &Client, job: &Submitted, deadline: Instant) -> 
         Err(ClientError::NotDone(_) | ClientError::Unknown(_)) => None,
     };
     let state = job_state(last_seen.as_ref().map_or(job.state, |seen| seen.state));
+    // The job may have finished between the end of the wait and our last read.
     match last_seen {
         Some(finished) if state.parse().is_ok_and(JobState::is_final) => Ok(finished),
         unfinished => {

@@ -5,7 +5,7 @@ use raftdeck_jobs::JobState;
 use raftdeck_shared::{client::ClientError, plain::plain, states, wire};
 use raftdeck_text::values::{count, date_time};
 
-/// `1 job`, `2 jobs`.
+/// Formats a number of jobs, such as `1 job` or `2 jobs`.
 pub fn count_jobs(number: u64) -> String {
     count(usize::try_from(number).unwrap_or(usize::MAX), "job")
 }
@@ -68,6 +68,7 @@ pub fn job_details(job: &wire::Job) -> Vec<(&'static str, String)> {
         ("history", Vec::from_iter(dropped)),
     ];
     let mut lines = Vec::new();
+    // Only the first line of each detail gets the label. `take` leaves an empty label for the following lines.
     for (mut label, texts) in parts {
         lines
             .extend(texts.iter().filter(|text| !text.is_empty()).map(|text| (std::mem::take(&mut label), plain(text))));
@@ -78,6 +79,7 @@ pub fn job_details(job: &wire::Job) -> Vec<(&'static str, String)> {
 /// Formats one line of the dependency tree.
 fn dependency(wire::Dependency { depth, name, handler, state, finished, total }: &wire::Dependency) -> String {
     let branch = depth.checked_sub(1).map(|depth| "   ".repeat(depth.min(50) as usize) + "`- ").unwrap_or_default();
+    // An entry without a handler is not a single job, so we show how much of it has finished instead of a state.
     let status =
         if handler.is_empty() { progress_bar(*finished, *total) } else { format!("({handler}) {}", job_state(*state)) };
     format!("{branch}{name} {status}").trim_end().to_owned()

@@ -126,6 +126,7 @@ impl Delete {
         } else {
             (CompareTarget::Mod, TargetUnion::ModRevision(revision + 1))
         };
+        // The transaction deletes only if every key in the range was created (or modified) at or before `revision`.
         let is_older = pb::Compare {
             key: key.clone(),
             range_end: end.clone(),

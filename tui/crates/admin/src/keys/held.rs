@@ -43,6 +43,7 @@ pub struct Hold<'a> {
 pub async fn run(target: &Target, hold: &Hold<'_>, command: &[OsString]) -> Result<(), Failure> {
     let mut signals = Signals::listen()?;
     let mut lock = Lock::new(&target.keys()?, hold.ttl).await?;
+    // Run the rest in an inner block, so that we release the lock below however the block ends.
     let done = async {
         let token = signals.or(&hold.what, take(&mut lock, hold)).await?;
         let mut running = Running::start(command, token)?;
@@ -81,6 +82,7 @@ async fn take(lock: &mut Lock, Hold { key, limit, value, what, .. }: &Hold<'_>) 
     })
 }
 
+/// Lists the holders of a lock. A holder is named by the value of its key, or by the key if the value is empty.
 fn holders(keys: &[KeyValue]) -> String {
     let names = keys.iter().map(|key| match key.value.is_empty() {
         true => String::from_utf8_lossy(&key.key).into_owned(),

@@ -1,4 +1,4 @@
-//! `leases`: the leases of keys.
+//! `leases`: lists the leases in the key-value store. When a lease expires, the keys attached to it are deleted.
 
 use clap::Args;
 use raftdeck_shared::wire::LeaseRow;

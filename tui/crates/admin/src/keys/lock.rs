@@ -113,6 +113,7 @@ fn own_name() -> String {
     format!("{}:{}", raftdeck_shared::system::host_name().unwrap_or_default(), std::process::id())
 }
 
+/// Counts the clients that hold or wait for a lock or an election. Each of them has a key under `NAME/`.
 async fn count_contenders(context: &Context, group: InGroup, name: &str) -> Result<usize, Failure> {
     let target = group.select(context.target()?).await?;
     let (keys, _) = target.keys()?.read_all(KeyRange::prefix(format!("{name}/"))).await?;

@@ -114,6 +114,7 @@ struct Found {
     revision: i64,
 }
 
+/// Prints the value of one key, or a `key = value` line for each key with the prefix.
 async fn get(keys: &Keys, range: &Range, out: &Out) -> Result<Outcome, Failure> {
     let (found, revision) = keys.read_all(range.keys()).await?;
     if found.is_empty() && !range.prefix {
@@ -143,8 +144,9 @@ async fn watch(keys: &Keys, range: &Range, mut from: i64, out: &Out) -> Result<(
             if response.canceled {
                 return Err(response.cancel_reason.into());
             }
-            // Advance the revision to resume from. The first response carries the current revision, but earlier changes
-            // may still follow it, so we only use it if no start revision was given.
+            // Advance the revision to resume from. The first response (`created`) carries the store's current revision,
+            // but earlier changes may still follow. We therefore use that response's revision only if we have no start
+            // revision.
             if from == 0 || !response.created {
                 from = from.max(response.header.unwrap_or_default().revision + 1);
             }

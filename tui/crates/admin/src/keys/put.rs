@@ -104,6 +104,8 @@ impl Change for Put {
             return Outcome::after_handover(held::run(&target, &hold, &self.command).await);
         }
         let keys = target.keys()?;
+        // If the user confirmed a preview, write only if the key is still at the revision that the preview showed.
+        // `plan` has already checked that revision against `--if-revision`.
         let condition = if context.is_confirmed() { shown } else { self.if_revision };
         let revision = match condition {
             None => keys.put(key.clone(), value).await?,

@@ -16,6 +16,7 @@ impl Range {
     pub(super) fn keys(&self) -> KeyRange {
         match self.key.clone() {
             key if self.prefix => KeyRange::prefix(key),
+            // etcd does not allow an empty key, so we use the smallest possible key instead.
             key if key.is_empty() => KeyRange::one("\0"),
             key => KeyRange::one(key),
         }

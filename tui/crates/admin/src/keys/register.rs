@@ -34,6 +34,7 @@ pub enum Call {
 /// The value that was read or written; `None` if the key does not exist.
 pub type Answer = Result<Option<String>, ClientError>;
 
+/// Sends one call to the node at `api`, and returns the node's answer.
 pub async fn call(target: &Target, api: &str, call: Call) -> Answer {
     let channel = target.credentials.channel(api).map_err(|error| ClientError::NotDone(error.to_string()))?;
     match time::timeout(target, TIMEOUT, send(KvClient::new(channel), call)).await {

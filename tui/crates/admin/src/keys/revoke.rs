@@ -94,6 +94,7 @@ impl ForRows for Revoke {
     }
 }
 
+/// Looks up the keys that are attached to a lease. Fails if the lease certainly does not exist.
 async fn attached(target: &Target, lease: i64) -> Result<Attached, Failure> {
     let message =
         FindKeysRequest { words: vec![format!("{lease:x}")], without_keys: true, ..FindKeysRequest::default() };

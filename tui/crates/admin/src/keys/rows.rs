@@ -26,9 +26,12 @@ pub(super) fn key_id(whole: &[u8]) -> Option<ObjectId> {
     (!whole.is_empty()).then(|| ObjectId::Key(whole.to_vec()))
 }
 
+/// Builds a key's row. `key.key` and `key.value` are shortened for display. The `whole_` fields hold the exact bytes,
+/// but only if the node sent them.
 pub fn key_row(key: &KeyRow) -> Row {
     let name = if key.whole_key.is_empty() { key.key.as_bytes() } else { &key.whole_key };
     let value = key.whole_value.as_deref();
+    // Work out why the console must not offer to edit the value, if there is a reason.
     let refusal = match value.map(str::from_utf8) {
         _ if key.lease != 0 => Some("it has a lease, which a new value would take off"),
         Some(Ok(text)) if !text.contains('\0') => None,
@@ -52,10 +55,12 @@ fn word(bytes: &[u8]) -> Option<&str> {
     str::from_utf8(bytes).ok().filter(|text| !text.is_empty() && !text.contains('\0'))
 }
 
+/// Fetches the locks and leases of the selected group, without its keys.
 pub(super) async fn locks_and_leases(reader: &Reader) -> Result<KeysSummary, Failure> {
     find(reader, reader.target.group, FindKeysRequest { without_keys: true, ..FindKeysRequest::default() }).await
 }
 
+/// Reports the remaining `things` as missing if the node truncated its list.
 pub(super) fn beyond_limit(things: &str, has_more: bool) -> Vec<Missing> {
     Vec::from_iter(has_more.then(|| Missing::new(&format!("further {things}"), "a node lists only the first ones")))
 }

@@ -1,4 +1,4 @@
-//! `services`: the keys below `services/`.
+//! `services`: lists the service instances that have registered a key under `services/`.
 
 use clap::Args;
 use raftdeck_shared::{client::KeyRange, etcd::etcdserverpb::KeyValue};

@@ -26,6 +26,7 @@ impl Resource for Watches {
 
     async fn read(&self, reader: &Reader) -> Result<Partial<Vec<Watched>>, Failure> {
         let snapshot = reader.snapshot().await?;
+        // Each node knows only its own watches, so ask every node that may have a replica of the group.
         let is_replica = |node: &&Node| snapshot.is_in(snapshot.group, node.id) != Some(false);
         let nodes = Vec::from_iter(snapshot.nodes.iter().filter(is_replica));
         let calls = nodes.iter().map(|node| {

@@ -33,6 +33,7 @@ pub struct Partial<T> {
     pub missing: Vec<Missing>,
 }
 
+/// A source of rows that could not be read, and the reason.
 #[derive(Debug)]
 pub struct Missing {
     /// A group, such as `g3`, or the name of a node.
@@ -62,6 +63,7 @@ impl<T> Partial<T> {
     }
 }
 
+/// Reads from a cluster on behalf of a list. It caches connections and the snapshot of the nodes' statuses.
 #[derive(Clone, Debug)]
 pub struct Reader {
     pub target: Arc<Target>,
@@ -108,6 +110,7 @@ impl Reader {
         self.admin_status(to, message, call).await.map_err(|status| client::describe(&status))
     }
 
+    /// Like [`Reader::admin`], but returns the gRPC status as the error.
     pub(crate) async fn admin_status<M, T, F: Future<Output = Result<Response<T>, Status>>>(
         &self,
         (address, group): (&str, Option<GroupId>),
@@ -120,6 +123,7 @@ impl Reader {
         reply.map_err(silent)?.map(Response::into_inner)
     }
 
+    /// Returns the cached connection to a node, creating it on first use.
     pub fn channel(&self, address: &str) -> Result<Channel, String> {
         let mut channels = self.channels.lock().expect("no holder panics");
         if !channels.contains_key(address) {
@@ -135,11 +139,13 @@ impl Reader {
         read: impl Fn(Arc<Client>, Duration) -> F,
         append: fn(&mut T, T),
     ) -> Result<Partial<T>, Failure> {
+        // Try a single request first, unless we already know that some group has no leader.
         if self.snapshot.get().is_none_or(|snapshot| leaderless(snapshot).is_empty()) {
             let error = match read(Arc::clone(&self.client), self.timeout).await {
                 Ok(found) => return Ok(Partial::complete(found)),
                 Err(error) => error,
             };
+            // Reading the groups separately does not help if the request was refused, or if there is only one group.
             if matches!(error, ClientError::Refused { .. })
                 || !self.snapshot().await.is_ok_and(|snapshot| snapshot.group_count() > 1)
             {

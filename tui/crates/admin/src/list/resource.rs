@@ -16,6 +16,7 @@ use crate::{
 /// A list, implemented on its command's argument type. The table, the `--json` output and the console's rows are all
 /// derived from its report.
 pub trait Resource: Args + Send + Sync + 'static {
+    /// The roles to which the console offers this list.
     const ROLES: Roles;
 
     const COLUMNS: Columns;
@@ -25,6 +26,7 @@ pub trait Resource: Args + Send + Sync + 'static {
 
     type Report: Serialize;
 
+    /// Reads the report from the cluster, noting any nodes or groups that did not answer.
     fn read(&self, reader: &Reader) -> impl Future<Output = Result<Partial<Self::Report>, Failure>>;
 
     fn rows(report: &Self::Report) -> Vec<Row>;
@@ -75,6 +77,7 @@ async fn list<R: Resource>(resource: &R, target: &Target, width: Option<usize>) 
     })
 }
 
+/// The JSON of a partial list: the report, plus the names of the nodes or groups whose rows are missing.
 #[derive(Serialize)]
 struct Incomplete<'a, T> {
     #[serde(flatten)]

@@ -15,6 +15,7 @@ use raftdeck_text::{
 
 use super::object::ObjectId;
 
+/// One row of a list. It has named fields, which are displayed, and named arguments, which are not.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Row {
     /// A stable id that the cursor and marks follow across refreshes. It can also serve as the start of a page.
@@ -25,6 +26,7 @@ pub struct Row {
     pub jobs: Option<Query>,
     /// Whether the object is paused, suspended, quiet or draining. Decides the direction of a toggle action.
     pub is_paused: bool,
+    /// The name, value and colour of each field.
     pub fields: Vec<(&'static str, Value, Tone)>,
     /// Raw values for forms and filters. The `y` key copies `copy` or `command` in a list, and `content` on a detail
     /// page.
@@ -36,11 +38,13 @@ impl Row {
         Row { id: id.to_string(), ..Row::default() }
     }
 
+    /// Adds an object that actions on this row apply to.
     pub fn of(mut self, object: impl Into<Option<ObjectId>>) -> Row {
         self.objects.extend(object.into());
         self
     }
 
+    /// Sets the jobs to show when the user jumps from this row.
     pub fn leading_to(self, jobs: Query) -> Row {
         Row { jobs: Some(jobs), ..self }
     }
@@ -49,6 +53,7 @@ impl Row {
         Row { is_paused, ..self }
     }
 
+    /// Adds a field with the given colour. A missing value or an empty text adds nothing.
     pub fn toned(mut self, name: &'static str, value: impl Into<Value>, tone: Tone) -> Row {
         self.fields.extend(Some((name, value.into(), tone)).filter(|(_, value, _)| *value != Value::None));
         self
@@ -63,6 +68,7 @@ impl Row {
         self.toned(name, text, Tone::Title).argument(name, Some(text))
     }
 
+    /// Adds an argument, unless `text` is `None`.
     pub fn argument(mut self, name: &'static str, text: Option<impl ToString>) -> Row {
         self.arguments.extend(text.map(|text| (name, text.to_string())));
         self
@@ -72,6 +78,7 @@ impl Row {
         self.fields.iter().find(|(known, ..)| *known == name).map(|(_, value, tone)| (value, *tone))
     }
 
+    /// Returns the argument with the given name.
     pub fn given(&self, name: &str) -> Option<&str> {
         self.arguments.iter().find(|(known, _)| *known == name).map(|(_, text)| &**text)
     }
@@ -167,6 +174,7 @@ impl Value {
             (Some(Value::Text(a)), Some(Value::Text(b))) => natural(a).cmp(&natural(b)),
             (Some(Value::Number(a) | Value::Span(a)), Some(Value::Number(b) | Value::Span(b))) => b.cmp(a),
             (Some(Value::Time(a) | Value::Age(a)), Some(Value::Time(b) | Value::Age(b))) => a.cmp(b),
+            // The values are of different kinds or missing. Numbers sort first, then other values, then missing ones.
             _ => (a.is_none(), !a.is_some_and(Value::is_number)).cmp(&(b.is_none(), !b.is_some_and(Value::is_number))),
         }
     }
@@ -177,6 +185,7 @@ pub fn lines(bytes: &[u8]) -> Vec<String> {
     let mut all = Vec::new();
     for line in without_colours(bytes).split_inclusive(|byte| *byte == b'\n') {
         let line = line.strip_suffix(b"\r\n").or(line.strip_suffix(b"\n")).unwrap_or(line);
+        // Expand tabs, escape control characters, and wrap. An empty line yields no chunks, so it is added separately.
         let parts = Vec::from_iter(line.split(|byte| *byte == b'\t').map(escaped));
         let characters = Vec::from_iter(parts.join("    ").chars());
         all.extend(characters.chunks(CHARS_MAX).map(|part| clean(&String::from_iter(part))));
@@ -191,8 +200,11 @@ fn indented(bytes: &[u8]) -> Option<String> {
     serde_json::from_str::<serde::de::IgnoredAny>(text).ok()?;
     let (mut out, mut depth, mut is_quoted, mut is_escaped) = (String::new(), 0_usize, false, false);
     let line = |depth: usize| format!("\n{}", "  ".repeat(depth.min(20)));
+    // Copy the text character by character. The first match updates the state and breaks the line before a closing
+    // bracket, unless the brackets are empty. The second adds the whitespace that follows a character.
     for c in text.chars() {
         match c {
+            // A string ends at an unescaped quote. A backslash escapes the next character, unless it is itself escaped.
             _ if is_quoted => (is_quoted, is_escaped) = (is_escaped || c != '"', !is_escaped && c == '\\'),
             '"' => is_quoted = true,
             '{' | '[' => depth += 1,

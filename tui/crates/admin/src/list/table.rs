@@ -5,6 +5,7 @@ use raftdeck_text::{abbreviation::abbreviate, cells};
 
 use super::row::Row;
 
+/// The number of spaces between columns.
 const GAP: usize = 2;
 
 pub type Columns = &'static [Column];
@@ -54,6 +55,7 @@ pub fn table(columns: &[Column], width: Option<usize>, rows: &[Row]) -> String {
     if total(&whole, &kept) <= room {
         return draw(&heads, rows, &kept, &whole);
     }
+    // The table is too wide. Switch to the short headings, and drop optional columns, heaviest first, until it fits.
     let short: Vec<String> = columns.iter().map(Column::short_heading).collect();
     let mut widths = widths(&short, rows);
     let mut optional: Vec<usize> = (0..columns.len()).filter(|at| columns[*at].weight > 0).collect();
@@ -80,11 +82,13 @@ pub fn table(columns: &[Column], width: Option<usize>, rows: &[Row]) -> String {
     text
 }
 
+/// Returns the width that each column needs for its heading and all its cells.
 fn widths(heads: &[String], rows: &[Vec<String>]) -> Vec<usize> {
     let width = |column: usize| rows.iter().map(|row| cells::width(&row[column])).fold(heads[column].len(), usize::max);
     (0..heads.len()).map(width).collect()
 }
 
+/// Returns the width of a table with the `kept` columns, including the gaps between them.
 fn total(widths: &[usize], kept: &[usize]) -> usize {
     kept.iter().map(|column| widths[*column]).sum::<usize>() + GAP * kept.len().saturating_sub(1)
 }
@@ -94,6 +98,7 @@ fn is_numeric(rows: &[Vec<String>], column: usize) -> bool {
     !rows.is_empty() && rows.iter().all(|row| is_number(&row[column]))
 }
 
+/// Formats the headings and rows of the `kept` columns, padding or abbreviating each cell to its column's width.
 fn draw(heads: &[String], rows: &[Vec<String>], kept: &[usize], widths: &[usize]) -> String {
     let mut lines = vec![String::new(); 1 + rows.len()];
     for &column in kept {

@@ -61,7 +61,7 @@ impl Change for LoadArgs {
     async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let (target, out) = (context.target()?, &context.out);
         let mut signals = Signals::of(&target.caller).context("load")?;
-        // Fails at once without a cluster, or if it accepts no jobs.
+        // Make one call first, so that we fail at once if the cluster is unreachable or refuses us.
         target.client_of_caller()?.members(CALL_TIMEOUT).await?;
         let mut load = Load::start(Arc::new(target.client()?), self.rate);
         let until = async {
@@ -108,9 +108,11 @@ impl Second {
         }
     }
 
+    /// Completes the second's statistics with the time, the number of unfinished jobs, and the latency figures.
     fn finish(mut self, open: usize) -> Second {
         (self.at_ms, self.open) = (now_ms(), open);
         self.latencies.sort_unstable();
+        // Convert to milliseconds, rounded to one decimal place.
         let ms = |latency: &Duration| (latency.as_secs_f64() * 10_000.0).round() / 10.0;
         self.submit_p50_ms = self.latencies.get(self.latencies.len() / 2).map(ms);
         self.submit_max_ms = self.latencies.last().map(ms);
@@ -135,6 +137,7 @@ async fn watch(load: &mut Load, until: impl Future<Output = ()>, out: &Out) -> R
     let mut until = std::pin::pin!(until);
     let mut seconds = interval(Duration::from_secs(1));
     seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // An interval's first tick completes immediately, so skip it.
     seconds.tick().await;
     let (mut second, mut rows) = (Second::default(), 0);
     loop {

@@ -50,6 +50,7 @@ const CONCURRENT_READS: usize = 16;
 /// The event in a job's history that shows a retry by the operator.
 const RETRIED: &str = "retried";
 
+/// The number of acknowledged jobs, and what has become of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     pub acknowledged: u64,
@@ -93,6 +94,7 @@ enum State {
     Lost,
 }
 
+/// What we know about one acknowledged job.
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     /// The log index of the submit.
@@ -115,11 +117,13 @@ enum Finding {
     Deleted,
 }
 
+/// The ledger's state: the jobs that we still check, by id, and the totals of all others.
 #[derive(Debug, Default)]
 struct Book {
     entries: BTreeMap<u64, Entry>,
     /// The tally of the jobs that we no longer check.
     closed: Tally,
+    /// The number of checks so far, which serves as the sequence number for `last_check`.
     checks: u64,
 }
 
@@ -134,6 +138,7 @@ impl Book {
         }
     }
 
+    /// Records the result of a check. If the job no longer exists, we stop checking it.
     fn take(&mut self, id: u64, finding: &Finding) {
         let Some(entry) = self.entries.get_mut(&id) else { return };
         self.checks += 1;
@@ -147,12 +152,14 @@ impl Book {
         self.close(id);
     }
 
+    /// Stops checking a job, and adds it to the `closed` tally.
     fn close(&mut self, id: u64) {
         if let Some(entry) = self.entries.remove(&id) {
             self.closed.add(&entry);
         }
     }
 
+    /// Stops checking all finished jobs except the `FINISHED_MAX` with the highest ids.
     fn close_oldest(&mut self) {
         let finished = self.entries.iter().rev().filter(|(_, entry)| entry.state != State::Open);
         for id in Vec::from_iter(finished.skip(FINISHED_MAX).map(|(id, _)| *id)) {
@@ -177,15 +184,18 @@ impl Book {
 }
 
 impl Entry {
+    /// Updates the entry from the job's current state in the cluster, and detects a second completion.
     fn compare(&mut self, job: &Job) {
         self.state = match states::from_number(job.state) {
             Some(JobState::Completed) => State::Completed,
             Some(state) if state.is_final() => State::EndedOtherwise,
             _ => State::Open,
         };
+        // A retry by the operator allows another completion, so count only the completions since the last retry.
         let since_retry = job.history.iter().rev().take_while(|event| event.what != RETRIED);
         let completions = since_retry.filter(|event| event.what == JobState::Completed.as_str()).count();
         self.has_completed_twice |= completions > 1;
+        // If a failover undid a completion, the history shows only the second one. We can still tell from its token.
         if self.state == State::Completed {
             let was_retried = job.history.iter().any(|event| event.what == RETRIED);
             let is_another = self.completed_token.is_some() && self.completed_token != job.completed_token;
@@ -264,6 +274,7 @@ async fn find(cluster: &Reader, id: u64, entry: Entry, read_timeout: Duration) -
     match cluster.client.get(JobId(id), entry.index, read_timeout).await {
         Ok(reply) => Some(Finding::Found(Box::new(reply.job?))),
         Err(ClientError::Refused { code: Code::NotFound, .. }) => {
+            // The job is gone. It only counts as lost if the audit log shows no request that may have deleted it.
             let request =
                 SearchAuditRequest { limit: REQUESTS_MAX, since_ms: entry.acknowledged_ms, ..Default::default() };
             let log = timeout(read_timeout, search(cluster, &request)).await.ok()?.ok()?.found;

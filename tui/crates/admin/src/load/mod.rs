@@ -60,6 +60,7 @@ pub type Clients = watch::Receiver<Arc<Client>>;
 pub struct Load {
     submitting: JoinSet<()>,
     news: mpsc::UnboundedReceiver<News>,
+    /// The ids of the acknowledged jobs that have not finished yet.
     open: BTreeSet<u64>,
     pub totals: Totals,
     /// The number of child jobs that correctly waited for their parent.
@@ -88,12 +89,14 @@ pub struct Totals {
 pub enum News {
     Acknowledged {
         id: u64,
+        /// The latency of the submit.
         after: Duration,
     },
     Unanswered,
     Ended {
         id: u64,
         finished_at_ms: u64,
+        /// The job's final state if it ended as expected, or else a description of what went wrong.
         verdict: Result<JobState, String>,
     },
     Gone {
@@ -194,6 +197,8 @@ impl Load {
 /// Submits jobs at a steady rate. Each gets its own task, so that one waiting for a leader doesn't delay the next.
 async fn submit_steadily(clients: Clients, rate: u32, queues: Option<Vec<String>>, news: mpsc::UnboundedSender<News>) {
     let mut interval = interval(Duration::from_secs(1) / rate.max(1));
+    // Each job, or parent and child pair, holds a semaphore permit (a slot) until it finishes. The number of slots is
+    // only limited if we submit pairs.
     let slots = queues.as_ref().map_or(Semaphore::MAX_PERMITS, |_| (OPEN_SECONDS * rate as usize).max(OPEN_MIN));
     let (slots, queues) = (Arc::new(Semaphore::new(slots)), queues.unwrap_or_default());
     let submitter = Arc::new(Submitter { clients, news, newest: Mutex::default() });
@@ -206,7 +211,9 @@ async fn submit_steadily(clients: Clients, rate: u32, queues: Option<Vec<String>
             }
         };
         let (submitter, (job, meant)) = (Arc::clone(&submitter), job(number));
-        // Rotate through all pairs of queues.
+        // If `queues` is given, every fifth job becomes a parent and a child. `turn` counts these pairs. The parent's
+        // queue rotates with each pair, and the distance to the child's queue grows by one after each full rotation.
+        // This covers all combinations of queues.
         let (turn, all) = (number as usize / 5, queues.len());
         let pair =
             (all > 0 && number % 5 == 1).then(|| [turn, turn + 1 + turn / all].map(|at| queues[at % all].clone()));
@@ -221,6 +228,7 @@ async fn submit_steadily(clients: Clients, rate: u32, queues: Option<Vec<String>
     }
 }
 
+/// Submits and tracks individual jobs, and reports their events to the [`Load`].
 struct Submitter {
     clients: Clients,
     news: mpsc::UnboundedSender<News>,
@@ -233,6 +241,7 @@ impl Submitter {
         let _ = self.news.send(news); // The reader may have gone.
     }
 
+    /// Submits a job and tracks it until it finishes. `meant` is its expected final state.
     async fn run(&self, job: NewJob, meant: JobState, parent: Option<&Submitted>) {
         let due = Duration::from_millis(job.delay_ms);
         if let Some(submitted) = self.submit(job).await {
@@ -241,6 +250,7 @@ impl Submitter {
         }
     }
 
+    /// Submits a delayed parent to the queue `first` and a dependent child to the queue `second`, and tracks both.
     async fn run_pair(&self, job: NewJob, [first, second]: [String; 2]) {
         let Some(parent) = self.submit(NewJob { queue: first, delay_ms: PARENT_DELAY_MS, ..job.clone() }).await else {
             return;
@@ -250,12 +260,15 @@ impl Submitter {
         self.follow(&parent, JobState::Completed, None).await;
     }
 
+    /// Submits a job and reports whether it was acknowledged. Returns `None` if it was not.
     async fn submit(&self, job: NewJob) -> Option<Submitted> {
         let (client, before) = (self.clients.borrow().clone(), self.newest.lock().expect("no holder panics").clone());
         let asked = Instant::now();
         let submitted = client.submit(job, CALL_TIMEOUT).await.inspect_err(|_| self.tell(News::Unanswered)).ok()?;
         let (id, group) = (submitted.id, group_of_job(submitted.id));
         self.tell(News::Acknowledged { id, after: asked.elapsed() });
+        // Concurrent submits may be acknowledged in any order, so we compare the id only with those that had been
+        // acknowledged before this submit was sent.
         if let Some(before) = before.get(&group).filter(|before| **before >= id) {
             self.tell(News::Violation(format!("job {id} got its id after job {before}: ids are used again")));
         }
@@ -306,6 +319,7 @@ fn judge_order(child: u64, parent: Option<&Job>) -> News {
 
 /// Returns the job with the given number, and its expected final state.
 fn job(number: u64) -> (NewJob, JobState) {
+    // Of every 20 jobs, one fails on purpose, three sleep for a while, and the others just echo their payload.
     let (handler, payload, meant) = match number % 20 {
         19 => ("fail", format!("job {number} fails on purpose"), JobState::Discarded),
         4 | 9 | 14 => ("sleep", "300".to_owned(), JobState::Completed),

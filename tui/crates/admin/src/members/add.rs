@@ -124,6 +124,7 @@ impl Change for Add {
         if has_groups && self.learner {
             return Err("--learner needs a cluster with one group; with several, `drain` keeps a node empty".into());
         }
+        // With several groups, the node always joins as a learner. The controller decides which groups it votes in.
         let learner_only = self.learner || has_groups;
         let (id, newcomer, request) = match &target.directory {
             Some(directory) if self.api.is_none() => {
@@ -139,6 +140,7 @@ impl Change for Add {
                 (NodeId(request.node), Newcomer::Remote(Box::new(request.clone())), Some(request))
             }
         };
+        // If an earlier run already sent the request, skip the leader's check and resume waiting.
         if let Some(request) = &request {
             check_role(&members, request)?;
             if is_begun(&members, request) {
@@ -163,6 +165,7 @@ impl Change for Add {
         } else {
             let after = cluster.health.after(&[Disruption::AddVoter(addition.id)]);
             let needed = after.first().network.voters.current.len() / 2 + 1;
+            // The snapshot does not know the new node yet. Add it to a copy, so that the description can name it.
             let mut named = cluster.clone();
             named.nodes.push(Node { id: Some(addition.id), name: self.node.clone(), ..Node::default() });
             preview.after = named.describe_quorum(&after);
@@ -193,6 +196,8 @@ impl Change for Add {
         if !addition.is_begun {
             let add = async |left| client.add_member(request.clone(), left).await;
             let begun = begin(&client, self.within, |members| is_begun(members, &request), add).await;
+            // Undo the local node only if the request certainly failed. If its outcome is unknown, the node may have
+            // become a member, and must keep running.
             if let (Some(own), Err(ClientError::Refused { .. } | ClientError::NotDone(_))) = (&own, &begun) {
                 own.undo();
             }
@@ -244,6 +249,8 @@ impl Add {
         // The node reports its other addresses from its own cluster file.
         let own = status.known.iter().find(|known| known.node == status.node);
         let wire::MemberAddress { peer: own_peer, etcd, http, .. } = own.cloned().unwrap_or_default();
+        // Choose the peer address: `--peer` if given, then the address at which the leader has already reached the
+        // node, and finally the address that the node reports.
         let working_peer = member.filter(|member| !is_unreached(member)).map(|member| member.peer.clone());
         let peer = self.peer.clone().or(working_peer).unwrap_or_else(|| own_peer.clone());
         if peer.is_empty() {
@@ -319,6 +326,7 @@ fn local_id(
 ) -> Result<NodeId, Failure> {
     let mut ids = Vec::from_iter(members.members.iter().map(|member| member.node));
     if let Some(node) = directory.file.node(name) {
+        // A node without `joins` was a founding member. If it is not a member now, it must have been removed.
         if !node.joins && !ids.contains(&node.id.0) {
             return Err(format!("{} was removed from the cluster: choose another name", node.name).into());
         }
@@ -336,6 +344,7 @@ fn local_id(
     ids.extend(snapshot.draining());
     let known = snapshot.statuses().flat_map(|status| &status.known);
     ids.extend(known.filter(|known| known.name != name).map(|known| known.node));
+    // Give a node named `n4` the id 4 if that is free. Otherwise use the id after the highest one in use.
     let own_number = name.strip_prefix('n').and_then(|n| n.parse().ok());
     let next = 1 + ids.iter().max().copied().unwrap_or_default();
     Ok(NodeId(own_number.filter(|id| *id > 0 && !ids.contains(id)).unwrap_or(next)))
@@ -370,13 +379,14 @@ fn add_to_file(
     Ok((directory, node))
 }
 
-/// Whether a member was added, but has never answered a leader.
+/// Returns true if a learner has never answered a leader. The leader learns its storage id from its first answer.
 fn is_unreached(member: &wire::Member) -> bool {
     member.role() == MemberRole::Learner && member.storage_id.is_empty()
 }
 
-/// Returns true if the node is a member with the requested role or awaiting promotion. A learner that never answered at
-/// other addresses does not count, so that a typo can be corrected.
+/// Returns true if the addition has already begun: the node is a member that has the requested role or awaits
+/// promotion. We make an exception for a learner that has never answered and whose addresses differ from those in the
+/// request. This lets the user correct a mistyped address by repeating the command.
 fn is_begun(members: &MembersReply, request: &AddMemberRequest) -> bool {
     let Some(member) = members.members.iter().find(|member| member.node == request.node) else { return false };
     let is_mistyped = is_unreached(member) && (member.peer != request.peer || member.api != request.api);
@@ -413,6 +423,7 @@ async fn joined(
         let Some(member) = members.members.iter().find(|m| m.node == request.node) else {
             return Ok(Seen::NotYet(format!("{name} is not a member after {after}: run the command again")));
         };
+        // A voter is done once the membership change has settled. A learner is done once it has answered the leader.
         let is_done = match member.role() {
             MemberRole::Voter => members.settled,
             MemberRole::Learner => request.learner_only && !member.storage_id.is_empty(),
@@ -441,6 +452,7 @@ async fn joined(
 async fn filled(target: &Target, node: NodeId, timeout: Duration) -> Result<usize, Failure> {
     let start = Instant::now();
     placing::until(target, 0, timeout, |snapshot| {
+        // We are done once no replica is moving. If the node has no replicas yet, give the controller time to start.
         let moves = snapshot.health.groups().iter().filter(|group| group.moving.is_some()).count();
         Ok(match drain::replicas(snapshot, node) {
             replicas if moves == 0 && (replicas > 0 || start.elapsed() >= FIRST_MOVE_TIMEOUT.min(timeout)) => {

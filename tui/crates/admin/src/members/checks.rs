@@ -34,6 +34,7 @@ pub(super) async fn member_change(
         }
         verdict => verdict?,
     };
+    // Unless the leader promises that the change leaves the settings alone, compare the members' files ourselves.
     if !verdict.keeps_settings {
         older_leader::check_files(client, leaving).await?;
     }

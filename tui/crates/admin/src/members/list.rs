@@ -163,6 +163,7 @@ fn last_known(snapshot: &Snapshot, status: &Status) -> MembersReply {
 /// Members answer every heartbeat, so one that has been silent for longer than this is probably down.
 const SILENT_MS: u64 = 1_500;
 
+/// Returns the remarks for a member's `note` column. `leader` is the leader's id, or 0 if there is none.
 fn notes(member: &wire::Member, leader: u64) -> String {
     let is_silent = member.heard_ms.is_none_or(|ago| ago > SILENT_MS);
     let notes = [

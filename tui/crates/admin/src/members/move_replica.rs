@@ -93,6 +93,7 @@ impl Change for Move {
         let new = NodeId(request.to);
         let start = Instant::now();
         let index = placing::change(target, Placing::Replica(request)).await?;
+        // Wait until the new node has the replica. `stays` is false if the controller is already moving it away again.
         let stays =
             placing::until(target, index, self.within, |snapshot| match snapshot.health.group(GroupId(group)) {
                 Some(row) if row.replicas.contains(&new) => {

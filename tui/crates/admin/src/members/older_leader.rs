@@ -20,6 +20,8 @@ use tonic::Code;
 
 use crate::{connect::CALL_TIMEOUT, failure::Failure};
 
+/// Checks that the remaining voters still have a quorum after `leaving` is removed. Any other change passes, as does
+/// any change in a cluster with several groups.
 pub(super) fn member_change(
     snapshot: &Snapshot,
     members: &MembersReply,
@@ -38,12 +40,14 @@ pub(super) fn member_change(
     }
     let damaged = members.members.iter().filter(|member| member.damaged).map(|member| NodeId(member.node));
     let healthy = &healthy_nodes(health.first()) - &damaged.collect::<BTreeSet<_>>();
+    // The remaining voters only have a quorum if a majority of them are healthy and connected.
     let connected = largest_reach(&(&voters & &healthy), &Vec::from_iter(snapshot.statuses().map(Status::message)));
     let shortfall = check_majority(&voters, &connected).err();
     let no_quorum = shortfall.map(|shortfall| shortfall.describe(|node| snapshot.name(node)));
     Ok(CheckMemberChangeReply { no_quorum, keeps_settings: false })
 }
 
+/// Checks a change to the placement table. For a drain, also checks that other nodes can take over the replicas.
 pub(super) fn placing(snapshot: &Snapshot, change: Change) -> Result<CheckPlaceReply, Failure> {
     let roll_call = roll_call(snapshot);
     let describe = |blocker: Blocker| blocker.describe(|node| snapshot.name(node));
@@ -64,6 +68,7 @@ pub(super) fn placing(snapshot: &Snapshot, change: Change) -> Result<CheckPlaceR
     }
 }
 
+/// Builds the input for the placement checks: which nodes respond, which are draining, and each group's members.
 fn roll_call(snapshot: &Snapshot) -> RollCall {
     let health = &snapshot.health;
     let groups = health.groups().iter().map(|group| {
@@ -78,6 +83,7 @@ fn roll_call(snapshot: &Snapshot) -> RollCall {
     }
 }
 
+/// Returns the voters that the group's best-connected voter reaches, except those that are resyncing or stalled.
 fn healthy_nodes(group: &Group) -> Nodes {
     let network = &group.network;
     let unable = &network.resyncing | &network.stalled;

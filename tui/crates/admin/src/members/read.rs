@@ -45,6 +45,7 @@ pub async fn ask(
     Ok(client.members(timeout.min(CALL_TIMEOUT)).await?)
 }
 
+/// Finds a member by its name or id.
 pub fn find<'a>(members: &'a MembersReply, wanted: &str) -> Result<&'a wire::Member, String> {
     find_node(&members.members, wanted, name, |member| Some(member.node))
 }

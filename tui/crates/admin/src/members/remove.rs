@@ -113,6 +113,8 @@ impl Change for Remove {
         let member = match find(&members, &self.node) {
             Ok(member) => member,
             Err(why) => {
+                // The node is not a member. If it is still in the local cluster file, an earlier `remove` did not get
+                // to clean up, so we finish that now.
                 let node =
                     target.directory.as_ref().and_then(|directory| directory.file.node(&self.node)).ok_or(why)?;
                 return Ok(Removal {
@@ -172,6 +174,7 @@ impl Change for Remove {
                 drain::empty(target, *id, self.within).await?;
                 self.remove(&client, &removal).await?;
             }
+            // No node can take over the replicas, so mark the node as draining but don't wait for the drain.
             Departure::Unreplaced { .. } => {
                 placing::change(target, Placing::Drain(id.0)).await?;
                 self.remove(&client, &removal).await?;
@@ -179,6 +182,7 @@ impl Change for Remove {
         }
         let took_ms = ms(start.elapsed());
 
+        // If the node runs in the local cluster directory, stop it and remove it from the cluster file.
         let mut pid = None;
         let mut data = None;
         if let Some(directory) = &target.directory
@@ -235,6 +239,7 @@ async fn departure(
     }
 }
 
+/// Describes how many groups will be a replica short after a forced removal.
 fn lacking(replicas: usize) -> String {
     format!("{} will lack a replica until you add a node", count(replicas, "group"))
 }
@@ -258,6 +263,7 @@ impl Remove {
             let how = format!("the cluster may still finish this, `raftdeck remove {name}` continues it");
             format!("{name} is not removed yet: {why}; {how}")
         };
+        // The removal has begun if the node is either no longer listed, or listed as outgoing.
         let is_begun =
             |members: &MembersReply| members.members.iter().all(|m| m.node != id || m.role() == MemberRole::Outgoing);
         match begin(client, self.within, is_begun, request).await {

@@ -173,6 +173,7 @@ fn plan_rolling(cluster: &Snapshot, timeout: Duration) -> (Plan, Preview) {
         Preview::new("Restart all nodes, one after the other?", cluster.quorum(), "all nodes run as new processes");
     preview.note = "Nodes that are down start first. A node stops only while no quorum needs it.".into();
 
+    // A group with only one or two voters loses its quorum, and so pauses, whenever one of them restarts.
     let pauses = |group: &Group| (1..VOTERS_WITH_SPARE).contains(&group.replicas.len());
     if let Some(groups) = cluster.group_names(pauses) {
         let affected = if health.has_several_groups() { &groups } else { "the cluster" };
@@ -210,6 +211,7 @@ async fn restart(target: &Target, directory: &ClusterDirectory, node: &NodeEntry
     Ok(started.process.pid)
 }
 
+/// Restarts all local nodes, one at a time. If a step fails, the outcome still lists the nodes restarted so far.
 async fn rolling(
     target: &Target,
     directory: &ClusterDirectory,
@@ -252,6 +254,7 @@ async fn next<'a>(
     timeout: Duration,
 ) -> Result<Option<&'a NodeEntry>, Failure> {
     let own = || directory.file.nodes.iter();
+    // `left` holds the nodes that still need a restart, and `down` the nodes that have no running process.
     let left: Nodes = own().map(|node| node.id).filter(|id| !restarted.contains(id)).collect();
     let mut commits = BTreeMap::new();
     poll::until(timeout, async || {
@@ -260,6 +263,7 @@ async fn next<'a>(
         let health = &snapshot.health;
         let groups: Vec<Readiness> =
             health.groups().iter().map(|group| readiness(&snapshot, group, &mut commits)).collect();
+        // If no node answers, the only safe step is to start a node that is already down.
         if snapshot.statuses().next().is_none() && left.is_disjoint(&down) {
             return Ok(Seen::NotYet("no node answers, so it is unknown which one can be stopped safely".into()));
         }
@@ -271,6 +275,7 @@ async fn next<'a>(
             ))),
             RestartStep::Restart(node) => Ok(Seen::Done(directory.file.by_id(node))),
             RestartStep::Done => Ok(Seen::Done(None)),
+            // `Interrupt` means that the restart costs the group its quorum. Go ahead if the preview warned of that.
             RestartStep::Interrupt(obstacle) if pausing.contains(&obstacle.group) => {
                 Ok(Seen::Done(directory.file.by_id(obstacle.node)))
             }
@@ -295,6 +300,8 @@ async fn next<'a>(
 /// it with a leader. A replica has caught up once it reaches that index.
 fn readiness(snapshot: &Snapshot, group: &Group, commits: &mut BTreeMap<GroupId, u64>) -> Readiness {
     let commit = group.leader.map(|_| *commits.entry(group.id).or_insert(group.commit));
+    // A replica is ready if it is in touch with the leader of the current term, has caught up, and is not frozen,
+    // missing or resyncing.
     let ready = snapshot.statuses().filter(|status| {
         let node = NodeId(status.node);
         let follows = reports::replica(status, group.id).is_some_and(|own| {
@@ -302,6 +309,7 @@ fn readiness(snapshot: &Snapshot, group: &Group, commits: &mut BTreeMap<GroupId,
         });
         follows && !is_frozen(status) && !group.missing.contains(&node) && !group.network.resyncing.contains(&node)
     });
+    // `wanted` is the set of replicas that the group should have once any move has finished.
     let mut wanted = group.replicas.clone();
     if let Some((from, to)) = group.moving {
         wanted.remove(&from);
@@ -324,6 +332,7 @@ fn readiness(snapshot: &Snapshot, group: &Group, commits: &mut BTreeMap<GroupId,
     }
 }
 
+/// Describes what stands in the way of a restart.
 fn describe(snapshot: &Snapshot, Obstacle { group, node, kind }: Obstacle) -> String {
     let name = snapshot.name(node);
     let group =

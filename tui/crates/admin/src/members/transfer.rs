@@ -38,6 +38,7 @@ pub struct Transfer {
     group: InGroup,
 }
 
+/// A planned leadership transfer to the node `to`.
 #[derive(Debug)]
 pub struct Handover {
     to: NodeId,

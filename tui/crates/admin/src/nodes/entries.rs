@@ -14,6 +14,7 @@ use crate::{
     list::{Columns, Partial, Reader, Resource, Row, column},
 };
 
+/// Maximum number of entries per page.
 pub const PAGE_MAX: u64 = 100;
 
 #[derive(Clone, Debug, Args)]
@@ -63,6 +64,7 @@ pub async fn read(
         let message = LogRangeRequest { from, limit: limit as u32, with_payload: false };
         reader.admin((&node.api, group), message, |mut admin, request| async move { admin.log_range(request).await })
     };
+    // The first request only serves to find the log's first and last index, to which we clamp the range.
     let mut log = range(u64::MAX, 1).await?;
     let newest = newest.min(log.last);
     let oldest = (newest + 1).saturating_sub(count).max(log.first);

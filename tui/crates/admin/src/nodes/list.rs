@@ -129,6 +129,7 @@ impl Listed {
     }
 }
 
+/// Returns a node's row in the `nodes` list, including the problems in `findings` that concern this node.
 pub fn row(snapshot: &Snapshot, node: &Node, findings: &[Finding]) -> Row {
     let row = Row::new(&node.name)
         .of(node.id.map(ObjectId::Node))
@@ -139,6 +140,7 @@ pub fn row(snapshot: &Snapshot, node: &Node, findings: &[Finding]) -> Row {
         return row.toned("state", state, Tone::Bad).field("api", &*node.api).field("peer", node.peer.as_deref());
     };
     let is_draining = status.draining.contains(&status.node);
+    // `status.groups` is empty in a single-group cluster. Only then does a node have a single Raft role to show.
     let (state, tone) = match status.groups.len() {
         _ if is_draining => ("draining", Tone::Warn),
         _ if !status.faults.is_empty() => ("has faults", Tone::Warn),

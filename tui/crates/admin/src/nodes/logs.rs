@@ -71,10 +71,12 @@ impl Tail {
         Tail { node: node.to_owned(), log: Log::new(path, 0, TAIL_BYTES), time: String::new() }
     }
 
+    /// Returns the complete lines that have been appended since the last call.
     fn more(&mut self) -> io::Result<Vec<Line>> {
         Ok(self.log.more()?.iter().map(|line| self.line(line)).collect())
     }
 
+    /// Tags a line with its node and time. A line without a timestamp inherits the time of the previous line.
     fn line(&mut self, line: &str) -> Line {
         if let Some(time) = line.split_whitespace().next().filter(|word| is_time(word)) {
             time.clone_into(&mut self.time);

@@ -89,6 +89,7 @@ impl Change for Reload {
             }
         }
         let failed = (!errors.is_empty()).then(|| errors.join("; "));
+        // If at least one node reloaded, report those results along with the errors.
         match failed {
             Some(why) if nodes.is_empty() => Err(why.into()),
             failed => Ok(Outcome { failed, ..Outcome::of_nodes(&nodes, lines.join("\n")) }),

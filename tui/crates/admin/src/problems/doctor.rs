@@ -49,9 +49,11 @@ impl Execute for Doctor {
     }
 }
 
+/// The number of audit entries and of log lines to include in the report.
 const AUDIT_LINES: u32 = 1_000;
 const LOG_LINES: usize = 20_000;
 
+/// The placeholder for a value that may be a secret.
 const REMOVED: &str = "(removed)";
 
 #[derive(Serialize)]
@@ -168,12 +170,14 @@ fn machine() -> String {
     format!("raftdeck {}\n{}\n", version::with_commit(), system::describe().join("\n"))
 }
 
+/// Replaces the handlers' arguments, literal environment and header values, and URL paths with [`REMOVED`].
 fn without_secrets(mut file: ClusterFile) -> ClusterFile {
     for handler in file.handlers.values_mut() {
         handler.command.iter_mut().skip(1).for_each(|argument| REMOVED.clone_into(argument));
         let values = handler.env.values_mut().chain(handler.headers.values_mut());
         values.filter(|value| matches!(value, Text::Given(_))).for_each(|value| *value = Text::Given(REMOVED.into()));
-        // A webhook's path often contains its secret.
+        // A webhook's path often contains its secret. Keep only the scheme, host and port, which also drops any
+        // `user:password@` before the host.
         for url in handler.url.iter_mut().chain(&mut handler.proxy) {
             let Some((scheme, rest)) = url.split_once("://") else { continue };
             let place =

@@ -49,6 +49,7 @@ impl Resource for Incidents {
     }
 }
 
+/// Reads all pages of one node's journal into `history`.
 async fn add_journal(history: &mut History, reader: &Reader, address: &str) -> Result<(), Failure> {
     let mut client = JournalClient::new(reader.channel(address)?);
     let mut next = Some(JournalRequest::default());
@@ -72,6 +73,7 @@ pub fn row(incident: &Incident) -> Row {
         .argument("at_ms", Some(since_ms))
 }
 
+/// Returns the value for an incident's duration. An incident without a duration has not ended yet.
 pub fn duration(ms: Option<u64>) -> Value {
     ms.map_or("ongoing".into(), Value::Span)
 }

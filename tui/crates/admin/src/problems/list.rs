@@ -1,4 +1,5 @@
-//! `problems`: lists the findings of the cluster diagnosis.
+//! `problems`: lists the problems (findings) that the diagnosis detects in the cluster. With `--since`, it lists
+//! incidents instead, which also include problems that have ended.
 
 use std::time::Duration;
 
@@ -73,6 +74,7 @@ pub fn row(finding: &Finding) -> Row {
     with_fields(Row::new(&row_id(finding)), finding).field("for", finding.since_ms.map(Value::Age))
 }
 
+/// Adds the fields that the rows of findings and incidents have in common.
 pub(crate) fn with_fields(row: Row, finding: &Finding) -> Row {
     let effects = Vec::from_iter(finding.effects.iter().map(|effect| format!("{}: {}", effect.object, effect.detail)));
     let groups = Vec::from_iter(finding.groups.iter().map(|group| format!("g{group}")));

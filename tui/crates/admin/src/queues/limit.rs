@@ -79,6 +79,7 @@ impl Limit {
         })
     }
 
+    /// Returns the limits given on the command line, after validating them.
     fn named(&self) -> Result<QueueLimits, Failure> {
         let limits = QueueLimits {
             queue: self.queue.clone(),
@@ -97,6 +98,7 @@ impl Limit {
         Ok(limits)
     }
 
+    /// Reads the limits that each of the queue's partitions has stored.
     async fn stored(&self, client: &Client) -> Result<Vec<QueueLimits>, Failure> {
         of_partitions(client, &self.queue, client.group_count(CALL_TIMEOUT).await?).await
     }
@@ -118,6 +120,7 @@ fn validate(limits: &QueueLimits) -> Result<(), raftdeck_jobs::Invalid> {
     limits.validate()
 }
 
+/// Parses a rate such as `100/1m`. A bare unit, as in `100/m`, means one of that unit.
 fn rate(text: &str) -> Result<Rate, String> {
     let period = |text: &str| duration(text).or_else(|_| duration(&format!("1 {text}"))).ok();
     let parts = text.split_once('/').and_then(|(jobs, per)| Some((jobs.trim().parse().ok()?, period(per)?)));
@@ -125,6 +128,7 @@ fn rate(text: &str) -> Result<Rate, String> {
     Ok(Rate { jobs, period_ms: ms(period) })
 }
 
+/// Parses `--max-wait`. The result 0 means unlimited.
 fn max_wait_ms(text: &str) -> Result<u64, String> {
     match duration(text).map(ms) {
         Ok(ms @ 1_000..) => Ok(ms),
@@ -174,12 +178,14 @@ impl Change for Limit {
     async fn read(&self, context: &Context) -> Result<Facts, Failure> {
         // Validate the arguments first, so that they are rejected even if the cluster is down.
         let named = self.named()?;
+        // Older releases don't support these two limits, so a preview checks the nodes' releases first.
         if named.max_wait_ms.is_some() || named.max_discarded_ppm.is_some() {
             let request = call::Request::SetLimits(SetLimitsRequest { limits: Some(named), session: None });
             context.for_preview(releases::check(&context.target()?, request)).await?;
         }
         let reader = Reader::of(&context.target()?)?;
         let read = async { of_partitions(&reader.client, &self.queue, reader.snapshot().await?.group_count()).await };
+        // `--merge` cannot work without the old limits. Otherwise we only need them to warn about limits being lifted.
         let old = async { if self.merge.is_set { read.await.map(Some) } else { context.for_warning(read).await } };
         let (old, unknown_queue) = tokio::join!(old, names::unknown_queue(context, &self.queue));
         Ok(Facts { old: old?, unknown_queue })
@@ -200,6 +206,7 @@ impl Change for Limit {
         if !self.none {
             preview.warnings = Merge::lifted_limits(&preview.changes);
         }
+        // An undo sets the same limits on all partitions, so only offer one if they all have the same limits now.
         if new != *old && other_partitions.iter().all(|other| other == old) {
             preview = preview.with_undo(&undo::on_name("limit", &self.queue, &options_for(old)));
         }

@@ -25,6 +25,7 @@ use crate::{
 };
 
 pub const UNLIMITED: &str = "unlimited";
+/// Parts per million in one percent.
 pub const PPM_PER_PERCENT: f64 = 10_000.0;
 
 #[derive(Debug, Args)]
@@ -69,10 +70,12 @@ impl Resource for Limits {
     }
 }
 
+/// Reads the limits of all queues, and the jobs that they hold back.
 pub async fn read(reader: &Reader) -> Result<Partial<LimitsReply>, Failure> {
     let all = reader
         .of_all_groups(|client, timeout| async move { client.limits(timeout).await }, LimitsReply::append)
         .await?;
+    // A queue with `@` in its name is partitioned over several groups, each of which stores its own copy of the limits.
     let has_partitions = all.found.queues.iter().any(|limits| limits.queue.contains('@'));
     if has_partitions && reader.snapshot().await?.group_count() > 1 {
         compare_partitions(reader).await
@@ -93,6 +96,7 @@ async fn compare_partitions(reader: &Reader) -> Result<Partial<LimitsReply>, Fai
     let have_all_answered = read.missing.is_empty();
     read.found.queues.sort_by(|a, b| a.queue.cmp(&b.queue));
     for parts in read.found.queues.chunk_by(|a, b| a.queue == b.queue) {
+        // A partition without limits is not listed at all. We can only detect that if every group has answered.
         let lacks_one =
             have_all_answered && parts.len() < GroupSet::of_queue(&parts[0].queue, group_count).iter().count();
         if lacks_one || parts.iter().any(|part| *part != parts[0]) {

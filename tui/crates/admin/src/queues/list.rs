@@ -74,6 +74,7 @@ impl Resource for Queues {
     }
 }
 
+/// A queue, combined from all groups. A partitioned queue has a partition (part) in each of several groups.
 #[derive(Clone, Debug, Default)]
 pub struct Queue {
     pub name: String,
@@ -104,6 +105,7 @@ pub async fn read(reader: &Reader, pages_max: usize) -> Result<Partial<Vec<Queue
                 continue;
             }
         };
+        // If the group has more queues than we read, report its list as incomplete.
         if status.other_queue_count > 0 {
             missing.push(Missing::new(&format!("a part of {group}"), "`raftdeck queues` lists all"));
         } else {
@@ -115,6 +117,8 @@ pub async fn read(reader: &Reader, pages_max: usize) -> Result<Partial<Vec<Queue
             queues.entry(part.name.clone()).or_insert_with(new).parts.insert(*group, part);
         }
     }
+    // A group does not list a partition that has never been used. If its list is complete, we can conclude that the
+    // partition is not paused.
     for queue in queues.values_mut() {
         let mut holders = GroupSet::of_queue(&queue.name, count).iter();
         queue.has_unused_part = holders.any(|group| complete.contains(&group) && !queue.parts.contains_key(&group));
@@ -155,7 +159,7 @@ impl Queue {
         Queue { name: status.name.clone(), parts, has_groups: group.is_some(), has_unused_part: false, at_ms }
     }
 
-    /// Adds up the counts of its partitions.
+    /// Adds up the counts of the queue's partitions. The queue counts as paused only if all its partitions are.
     pub fn sum(&self) -> QueueStatus {
         let count = |state| self.parts.values().fold(0, |sum: u64, part| sum.saturating_add(part.count(state)));
         let is_running = self.has_unused_part || self.parts.values().any(|part| !part.paused);
@@ -194,6 +198,7 @@ impl Queue {
             ("cancelled", JobState::Cancelled, Tone::Plain),
             ("discarded", JobState::Discarded, Tone::Bad),
         ] {
+            // Most queues have no blocked or suspended jobs, so we omit those counts when they are zero.
             let is_shown = count(state) > 0 || !matches!(state, JobState::Blocked | JobState::Suspended);
             row = row.toned(title, is_shown.then_some(count(state)), if count(state) == 0 { Tone::Dim } else { tone });
         }
@@ -205,6 +210,7 @@ impl Queue {
             .argument("handler", Some(Vec::from_iter(handlers().map(|figures| &*figures.handler)).join(" ")))
     }
 
+    /// Formats one handler's statistics as a line of text.
     fn describe(&self, figures: &HandlerFigures) -> String {
         let percentiles = |p50, p99| format!("{} (p99 {})", span_ms(p50), span_ms(p99));
         let wait = percentiles(figures.wait_p50_ms, figures.wait_p99_ms);

@@ -78,6 +78,7 @@ impl Named {
         }
     }
 
+    /// Builds a preview that describes the queue's current state.
     fn preview(&self, question: String, after: String) -> Preview {
         match self {
             Named::Exists(queue) => {
@@ -136,6 +137,7 @@ impl Change for Pause {
         let after = format!("{} running jobs finish; the others wait until you resume", named.count(JobState::Running));
         let mut preview = named.preview(question, after);
         preview.note = "The queue still accepts submits.".into();
+        // Only offer `resume` as an undo if we know that no part of the queue is paused already.
         let is_running = match named {
             Named::Exists(queue) => !queue.has_paused_part(),
             Named::Absent { .. } => true,

@@ -30,12 +30,14 @@ impl Resource for Throttled {
     }
 }
 
+/// The jobs that are held back in one queue, or under one ordering key of a queue.
 #[derive(Debug, Serialize)]
 pub struct Wait {
     queue: String,
     key: String,
     waiting: u64,
     next: Option<u64>,
+    /// Up to five of the jobs that they are waiting for. If this is empty, they are waiting for the rate limit.
     behind: Vec<u64>,
 }
 

@@ -33,6 +33,7 @@ const HANDLER: &str = "echo";
 /// The lease that each worker has claimed, by worker name.
 type Leases = BTreeMap<String, Option<LeaseRef>>;
 
+/// The state that background requests update when their answers arrive.
 #[derive(Debug, Default)]
 struct Known {
     /// Answers and their arrival times, by request serial number.
@@ -94,6 +95,7 @@ impl Clients {
         Clients { runtime, credentials, known, sent, requests, calls, nodes, running, ended }
     }
 
+    /// Returns a checkpoint that [`Clients::go_back`] can rewind to.
     pub(super) fn mark(&self) -> ClientsCheckpoint {
         ClientsCheckpoint { requests: self.requests.len(), leases: self.known().leases.clone() }
     }
@@ -162,7 +164,10 @@ impl Clients {
         });
     }
 
-    /// Makes a session's next call, or repeats an earlier one. Returns false if the session isn't open yet.
+    /// Submits a job in the session of the client `who`. Returns false if the session isn't open yet.
+    ///
+    /// `again` selects the sequence number: `None` makes a new call, `Some(None)` repeats the latest call, and
+    /// `Some(Some(seq))` uses the number `seq`.
     pub(super) fn call(&mut self, api: &str, who: &str, again: Option<Option<u64>>) -> Result<bool, String> {
         let Some(calls) = self.calls.get_mut(who) else { return Err(format!("{who} has no session")) };
         let Some(id) = self.known.lock().expect("no holder panics").sessions.get(who).copied() else {
@@ -177,6 +182,7 @@ impl Clients {
         Ok(true)
     }
 
+    /// Claims one job for the worker `who`, and remembers the lease for a later [`Clients::ack`].
     pub(super) fn claim(&mut self, api: &str, who: &str, lease_ms: u64) {
         let (who, known) = (who.to_owned(), Arc::clone(&self.known));
         self.known().leases.remove(&who);
@@ -247,6 +253,7 @@ impl Clients {
         });
     }
 
+    /// Returns a future that runs an operator command on its own thread. Dropping `Clients` waits for such commands.
     fn run(&self, command: Command, target: Target) -> impl Future<Output = Reply> + use<> {
         let running = self.running.clone();
         async move {
@@ -288,6 +295,7 @@ fn open(credentials: &ClusterCredentials, api: &str) -> Result<Channel, Status> 
     credentials.channel(api).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
+/// Classifies a reply as done, refused, or of unknown outcome.
 fn answer(reply: Reply) -> Answer {
     match reply {
         Ok(reply) => Answer { state: RequestState::Done, reply },

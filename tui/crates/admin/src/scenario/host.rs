@@ -12,6 +12,7 @@ use raftdeck_shared::{
 };
 use tokio::runtime::Handle;
 
+/// The environment of a client program: a clock, and access to the key-value store through one node.
 #[derive(Clone, Debug)]
 pub struct RealHost {
     pub(super) runtime: Handle,
@@ -77,6 +78,7 @@ impl Host for RealHost {
     }
 
     async fn watch(&self, Span { key, end }: Span, after: i64, changes: Changes) -> Option<()> {
+        // To watch only for deletions, ask etcd to filter out puts.
         let filters = Vec::from_iter((changes == Changes::Deletions).then_some(FilterType::Noput.into()));
         self.keys.changed(WatchCreateRequest { filters, ..KeyRange { key, end }.watch(after + 1) }).await.then_some(())
     }

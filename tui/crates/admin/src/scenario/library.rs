@@ -48,6 +48,7 @@ pub struct Entry {
     pub number: usize,
     pub name: String,
     pub text: String,
+    /// The parsed text. A lesson is a scenario that is divided into steps for the reader.
     pub scenario: Scenario,
     pub lesson: Lesson,
 }

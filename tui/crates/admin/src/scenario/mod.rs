@@ -1,4 +1,5 @@
-//! Runs scenarios and lessons on real clusters. They are the simulator's files, checked against what the nodes report.
+//! Runs scenarios and lessons on real clusters. A scenario is a script of faults, requests and expectations. We use the
+//! same files as the simulator, but check the expectations against what the real nodes report.
 
 mod clients;
 mod host;
@@ -45,6 +46,7 @@ pub async fn play(
         lines.iter().try_for_each(|line| {
             let stopped = |stop: Stop| format!("line {}: {}: {stop}", line.number, line.text.trim());
             let line = player.fill(line).map_err(stopped)?;
+            // Skip lines without a command, and the `cluster` line, since the cluster is already running.
             let Some(command) = line.command.as_ref().filter(|command| !matches!(command, Statement::Cluster { .. }))
             else {
                 return Ok(());

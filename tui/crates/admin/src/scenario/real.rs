@@ -60,6 +60,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a line that refers to `leader` waits for one to be elected.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// A real cluster, as a scenario sees it.
 #[derive(Debug)]
 pub struct Real {
     pub(super) runtime: Handle,
@@ -133,6 +134,7 @@ impl Real {
     fn directory_to_damage(&self, what: &str, nodes: &[NodeId]) -> Result<ClusterDirectory, Stop> {
         let directory = self.directory(what)?;
         let snapshot = self.snapshot();
+        // A running node reports whether it allows faults. For a node that is down, we go by the rest of the cluster.
         let is_enabled_in_cluster =
             directory.file.enable_faults || snapshot.statuses().any(|status| status.faults_enabled);
         for node in nodes {
@@ -191,6 +193,7 @@ impl Real {
         Ok(())
     }
 
+    /// Returns the target with the current cluster file, since the scenario may have added or removed nodes.
     fn target_now(&self) -> Result<Target, Stop> {
         match &self.target.directory {
             Some(_) => {
@@ -217,6 +220,7 @@ impl Real {
         self.heal_listed(nodes, |fault| fault.spec.and_then(|spec| spec.fault).as_ref().is_some_and(&is_meant))
     }
 
+    /// Like [`Real::heal`], but `is_meant` sees the whole fault record, including its label.
     fn heal_listed(&self, nodes: &[NodeId], is_meant: impl Fn(&wire::Fault) -> bool) -> Result<(), Stop> {
         let snapshot = self.snapshot();
         let is_named = |row: &&Node| nodes.is_empty() || nodes.iter().any(|node| row.id == Some(*node));
@@ -229,6 +233,7 @@ impl Real {
         healed.map(drop).map_err(|status| unexpected(one_node::why(&status)))
     }
 
+    /// Sends a scenario's request to a node in the background.
     fn ask(&mut self, node: NodeId, request: &Request) -> Result<(), Stop> {
         let api = self.api(node)?;
         let operate = |words: &[&str]| command::Command::parse(words.iter().copied()).map_err(Stop::Unexpected);
@@ -264,7 +269,8 @@ impl Real {
         self.nodes().get(&node)?.as_ref().map(|status| status.last)
     }
 
-    /// Waits until a node has answered or logged a request. In the simulator, this happens instantly.
+    /// Waits until a node has answered the latest request, or its log has grown beyond the index `before`. In the
+    /// simulator, this happens instantly.
     fn wait_until_taken(&mut self, node: NodeId, before: Option<u64>) -> Result<(), Stop> {
         let until = self.elapsed() + ACCEPT_TIMEOUT;
         while !self.clients.is_answered() && self.last(node) <= before && self.elapsed() < until {
@@ -285,6 +291,7 @@ impl Real {
         Ok(())
     }
 
+    /// Performs an action, such as a crash or a disk fault, on each of the given nodes.
     pub(super) fn do_to(&mut self, action: NodeAction, nodes: &[NodeId]) -> Result<(), Stop> {
         let all = |fault: Fault| nodes.iter().map(|node| (*node, fault)).collect();
         match action {
@@ -344,6 +351,7 @@ impl Real {
     /// Sets the conditions of all links.
     fn network(&mut self, condition: Condition) -> Result<(), Stop> {
         let ms = |us: u64| u32::try_from(us / 1000).unwrap_or(u32::MAX);
+        // Link faults use parts per million, so 1% is 10,000.
         match condition {
             Condition::Loss(percent) => self.conditions.loss_ppm = u32::from(percent) * 10_000,
             Condition::Duplicate(percent) => self.conditions.duplicate_ppm = u32::from(percent) * 10_000,
@@ -378,6 +386,7 @@ impl Real {
         if let Some((_, load)) = self.load.take() {
             load.abort();
         }
+        // `each` is the interval between submits. The division fails if `jobs` is zero, which leaves the load stopped.
         let Some(each) = Duration::from_secs(1).checked_div(u32::try_from(jobs).unwrap_or(u32::MAX)) else {
             return Ok(());
         };
@@ -516,6 +525,7 @@ impl World for Real {
 
     fn answered_us(&self, client: u64) -> Option<u64> {
         let (_, at) = self.clients.answer(client)?;
+        // We recorded the arrival in real time, which we can only convert if the scenario runs in real time too.
         if !self.stopwatch.borrow().is_real_time() {
             return None;
         }
@@ -523,6 +533,7 @@ impl World for Real {
     }
 
     fn lead(&mut self, node: NodeId, leader: Option<NodeId>) -> Result<(), Stop> {
+        // If there is a leader, ask it to hand over. Otherwise, make the node start an election.
         let Some(leader) = leader else { return self.do_to(NodeAction::Timeout, &[node]) };
         // Ignore errors, since a failed transfer is retried.
         let _ = self.runtime.block_on(clients::transfer(&self.target.credentials, &self.api(leader)?, node.0));

@@ -24,6 +24,7 @@ const JOBS_MAX: u64 = 100;
 /// Timeout for each call while restoring jobs. A leader has already been elected by then.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The state of the cluster and of the scenario at one point in a lesson.
 #[derive(Clone, Debug, Default)]
 pub struct State {
     leader: Option<NodeId>,
@@ -49,8 +50,9 @@ impl State {
 
     fn of_nodes(nodes: &Nodes) -> State {
         let up = || nodes.iter().filter_map(|(id, status)| Some((*id, status.as_ref()?)));
+        // A deposed leader may still believe that it leads, so take the leader with the highest term.
         let leader = up().filter(|(_, status)| status.role() == Role::Leader).max_by_key(|(_, status)| status.term);
-        // With several groups, the controller chooses leaders and voters.
+        // With several groups, the controller chooses leaders and voters, so we don't record them.
         let leader = leader.filter(|(_, status)| status.groups.is_empty());
         let faults = up().flat_map(|(id, status)| {
             status.faults.iter().filter_map(move |fault| Some((id, fault.spec.as_ref()?.fault?)))
@@ -99,6 +101,7 @@ impl State {
         world.load(0)?;
         world.heal(&[], |_| true)?;
         let now = State::of_nodes(&world.nodes());
+        // `missing` returns the nodes that are up in `from` but down in `to`.
         let missing = |from: &State, to: &State| from.up.difference(&to.up).copied().collect::<Vec<_>>();
         world.do_to(NodeAction::Start, &missing(self, &now))?;
         self.lead(player)?;
@@ -114,6 +117,7 @@ impl State {
         self.lead(player)
     }
 
+    /// Makes the recorded leader, if any, the leader again.
     fn lead(&self, player: &mut Player<Real>) -> Result<(), Stop> {
         self.leader.map_or(Ok(()), |leader| player.run(&Statement::Lead(leader)).map(drop))
     }

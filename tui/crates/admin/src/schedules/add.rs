@@ -101,6 +101,7 @@ impl Add {
         }
     }
 
+    /// Describes the change. Fails if a different schedule of this name exists and the user did not ask to replace it.
     fn preview(&self, stored: &Stored, new: &wire::Schedule) -> Result<Preview, Failure> {
         let job = new.job.clone().unwrap_or_default();
         let after = format!("{} at {}, queue {}", job.handler, new.cron, job.queue);
@@ -146,6 +147,7 @@ impl Add {
 
 /// Takes the settings that the user gave from `new`, and all others from `old`.
 fn merge(named: &Named, new: wire::Schedule, old: wire::Schedule) -> Result<wire::Schedule, Failure> {
+    // The time zone can be given either with `--time-zone` or as part of the cron expression.
     let names_zone = named.has("time_zone") || Timing::parse(&new.cron).is_ok_and(|timing| timing.zone.is_some());
     Ok(wire::Schedule {
         name: new.name,
@@ -172,6 +174,7 @@ pub struct AddFacts {
 pub struct AddPlan {
     schedule: wire::Schedule,
     is_merged: bool,
+    /// The definition that the preview was based on, or `None` if we did not read it.
     shown: Option<Definition>,
 }
 
@@ -195,6 +198,8 @@ impl Change for Add {
         let client = context.target()?.client_of_caller()?;
         let payload = payload(self.payload.as_deref(), &context.out.caller)?;
         let lookup = find(&client, &self.name);
+        // `--merge` cannot work without the old schedule. `--replace` needs it to warn about settings that would be
+        // lost. A plain add needs it only for the preview.
         let stored = if self.merge.is_set {
             Some(lookup.await?)
         } else if self.replace {
@@ -252,6 +257,7 @@ fn omission(change: &Difference) -> Option<String> {
     let Some(new) = &change.new else {
         return Some(format!("{name} was not given, so it is removed from the schedule; --merge keeps it"));
     };
+    // The setting still has a value. Warn if it has changed to the default that clap declares for its option.
     let command = Add::augment_args(clap::Command::new("add"));
     let option = command.get_arguments().find(|option| option.get_long() == Some(name))?;
     let is_default = option.get_default_values().iter().any(|default| default == new);
@@ -297,6 +303,7 @@ fn settings(schedule: &wire::Schedule) -> Values<29> {
     ]
 }
 
+/// Stores the schedule, then reads it back to report its next run times.
 async fn add(client: &Client, args: &Add, plan: AddPlan) -> Result<Outcome, Failure> {
     let AddPlan { schedule, is_merged, .. } = plan;
     let is_over = schedule.end_ms.is_some_and(|end_ms| end_ms < values::now_ms());

@@ -168,6 +168,7 @@ impl Change for RunNow {
     type Plan = Option<Definition>;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        // Older releases don't support manual runs, so a preview checks the nodes' releases first.
         let request = ChangeScheduleRequest { run: true, ..Default::default() };
         context.for_preview(releases::check(&context.target()?, wire::call::Request::ChangeSchedule(request))).await?;
         context.for_preview(existing(context, &self.name)).await
@@ -183,6 +184,7 @@ impl Change for RunNow {
     async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let request = ChangeScheduleRequest { name: self.name.clone(), run: true, ..Default::default() };
         let reply = send(context, shown, request).await?;
+        // If the schedule's last job was waiting for a retry, the node may retry it instead of submitting a new job.
         let verb = if reply.submitted == 0 { "retried" } else { "submitted" };
         Ok(done(&self.name, &reply, &format!("{verb} job {}", reply.job())))
     }
@@ -198,6 +200,7 @@ impl ForRows for RunNow {
     }
 }
 
+/// Predicts the effect of a manual run, which depends on whether the schedule's last job has finished.
 fn effect_of_run(status: &wire::ScheduleStatus) -> String {
     let overlap = status.schedule.as_ref().map_or("", |schedule| &schedule.overlap);
     let last = status.last_job();
@@ -231,6 +234,7 @@ pub struct BackfillFacts {
 pub struct BackfillPlan {
     range: TimeRange,
     shown: Option<Definition>,
+    /// The end of the range as the preview shows it, which is never later than the time of the preview.
     shown_until_ms: u64,
 }
 
@@ -286,6 +290,8 @@ async fn change(
     send(context, shown, request).await
 }
 
+/// Sends the request. `shown` is the definition that the preview was based on. If the user confirmed that preview and
+/// the schedule has changed since, this fails instead.
 async fn send(
     context: &Context,
     shown: Option<Definition>,

@@ -167,6 +167,7 @@ fn trouble(status: &ScheduleStatus) -> Option<String> {
     let is_stuck = matches!(state, JobState::Blocked | JobState::Suspended);
     let error = (!status.last_error.is_empty())
         .then(|| format!(" (attempt {}: {})", status.last_attempt, plain(&status.last_error)));
+    // With `--overlap skip`, an unfinished job also holds up the schedule's future runs, so we point that out.
     let skips = status.schedule.as_ref().is_some_and(|schedule| schedule.overlap == "skip") && status.next_ms.is_some();
     let blocks = if status.last_superseded {
         "; its definition was replaced, so the next run cancels it"

@@ -27,6 +27,7 @@ struct ScheduleReport<'a> {
     job: Option<u64>,
 }
 
+/// Builds the result of a change. `what` says what happened, and the text goes on to list up to three upcoming runs.
 pub(super) fn outcome(name: &str, reply: &ScheduleReply, what: &str, upcoming_ms: &[u64]) -> Outcome {
     let ScheduleReply { changed, next_ms, submitted, index, job } = *reply;
     let report = ScheduleReport { name, changed, next_ms, upcoming_ms, submitted, index, job };

@@ -53,6 +53,7 @@ pub(super) async fn existing(context: &Context, name: &str) -> Result<wire::Sche
     }
 }
 
+/// Builds the error for an unknown schedule, suggesting a similar name if there is one.
 pub(super) async fn no_such_schedule(context: &Context, client: &Client, name: &str) -> Failure {
     let all = context.for_hint(client.schedules("", CALL_TIMEOUT)).await.unwrap_or_default().schedules;
     let names = all.into_iter().filter_map(|status| Some(status.schedule?.name));

@@ -36,8 +36,10 @@ pub struct Account {
     certificates: BTreeMap<Option<Role>, Validity>,
 }
 
-/// Field order matters: among certificates with the same role, we list the greatest, preferring trusted and then later
-/// expiry.
+/// Whether a certificate is trusted, and when it expires.
+///
+/// If a name has several certificates with the same role, we list the best one according to the derived ordering. The
+/// field order therefore matters: a trusted certificate wins, and then the one that expires last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Validity {
     is_trusted: bool,
@@ -199,6 +201,7 @@ impl Account {
         row.field("certificates", self.certificate_list())
     }
 
+    /// Returns the row for a name that has only certificates. We show it as if it were a user with their roles.
     fn row_without_user(&self) -> Row {
         let roles = self.certified_roles();
         let grant = Grant { roles: roles.iter().map(Role::to_string).collect(), ..Grant::default() };
@@ -212,6 +215,7 @@ impl Account {
         row
     }
 
+    /// Returns the roles that a certificate really grants. If a user has the same name, the user's roles apply instead.
     fn roles_in_force(&self, certified: Option<Role>, validity: Validity) -> Vec<String> {
         let Some(role) = certified else { return Vec::new() };
         if !validity.is_trusted {

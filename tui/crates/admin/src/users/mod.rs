@@ -1,4 +1,7 @@
 //! `user` and `token`: manage the users of a cluster with TLS.
+//!
+//! A user's rights (a grant) consist of roles, and optionally of the queues and key prefixes that the user is limited
+//! to. They override the role in any certificate with the user's name.
 
 pub mod access;
 mod list;
@@ -64,6 +67,7 @@ impl Set {
             Some(list) if self.merge.is_set => self.merged_with(list)?,
             Some(_) | None => wire::Grant::default(),
         };
+        // Each option that was given replaces its whole list. The other lists come from `kept`.
         let named_or = |named: &[String], kept: &[String]| if named.is_empty() { kept } else { named }.to_vec();
         let roles = named_or(&Vec::from_iter(self.role.iter().map(Role::to_string)), kept.all_roles());
         let mut grant = wire::Grant {
@@ -73,8 +77,8 @@ impl Set {
         };
         match &roles[..] {
             [role] if grant.key_prefixes.is_empty() => grant.role.clone_from(role),
-            // Leave `role` empty so that an older leader refuses the grant. Otherwise it would accept it and silently
-            // ignore the prefixes.
+            // Several roles, or any key prefixes, go with the newer `roles` field. We leave `role` empty so that an
+            // older leader refuses the grant. Otherwise that leader would accept it and silently ignore the prefixes.
             _ => grant.roles = roles,
         }
         Ok(grant)
@@ -166,6 +170,7 @@ fn lost_celery_keys(name: &str, old: &wire::Grant, new: &wire::Grant) -> Option<
     Some(format!("user {name} loses Celery's keys; to keep them, add --key-prefix {}", lost.join(",")))
 }
 
+/// Returns true if a grant is limited to certain queues or key prefixes.
 fn is_limited(grant: &wire::Grant) -> bool {
     !grant.queues.is_empty() || !grant.key_prefixes.is_empty()
 }
@@ -306,6 +311,7 @@ impl ForRows for Remove {
 fn gained_by_removal(account: &Account) -> Option<String> {
     let user = account.user.as_ref()?;
     let grant = user.grant.clone().unwrap_or_default();
+    // An enabled admin without limits already has every right, so its certificates cannot gain any.
     if !user.disabled && !is_limited(&grant) && grant.all_roles().contains(&Role::Admin.to_string()) {
         return None;
     }

@@ -86,6 +86,8 @@ impl Facts {
         self.account()?.user.as_ref()
     }
 
+    /// Fails if the user does not exist. Passes if we could not read the access list, and leaves the check to the
+    /// leader.
     pub(super) fn require_user(&self) -> Result<(), Failure> {
         match &self.list {
             Some(list) if self.user().is_none() => Err(no_user(list, &self.request.name)),
@@ -93,6 +95,7 @@ impl Facts {
         }
     }
 
+    /// Builds the plan and its preview, or fails if the leader has said that it would refuse the request.
     pub(super) fn plan(&self, question: String, after: &str) -> Result<(Plan, Preview), Failure> {
         if let Some(refusal) = &self.refusal {
             return Err(refusal.into());
@@ -146,6 +149,8 @@ impl Plan {
     pub(super) async fn send(self, context: &Context) -> Result<wire::ChangeUserReply, Failure> {
         let target = context.target()?;
         let reply = target.client_of_caller()?.change_user(self.request, CALL_TIMEOUT).await?;
+        // Warn about nodes that may still apply the old rights. A new token takes no rights away, so it needs no
+        // warning.
         if !reply.unconfirmed_nodes.is_empty() && reply.created.is_none() {
             let nodes = plain(&reply.unconfirmed_nodes.join(", "));
             target
@@ -156,6 +161,7 @@ impl Plan {
     }
 }
 
+/// Describes the account as it is stored after a change. `typed` is the grant that was given on the command line.
 fn describe_stored(account: Option<&Account>, typed: &wire::Grant) -> String {
     let Some(account) = account else { return "is removed".to_owned() };
     match &account.user {

@@ -21,7 +21,7 @@ pub fn user_row(user: &User) -> Row {
         .argument("queue", Some(grant.queues.join(",")))
 }
 
-/// Such as `role worker; queues: mail; keys: shop/*`.
+/// Formats a user's rights, such as `role worker; queues: mail; keys: shop/*`.
 pub fn describe_grant(grant: &Grant) -> String {
     format!("role {}; queues: {}; keys: {}", role_list(grant.all_roles()), queue_list(&grant.queues), key_list(grant))
 }
@@ -38,6 +38,8 @@ pub fn role_list(roles: &[impl ToString]) -> String {
     Vec::from_iter(roles.iter().map(ToString::to_string)).join(", ")
 }
 
+/// Describes the keys that a user may access. A user who is limited to some queues and has no key prefixes may only
+/// access the keys that Celery uses for those queues.
 fn key_list(grant: &Grant) -> String {
     match &grant.key_prefixes[..] {
         [] if grant.queues.is_empty() => "all".into(),

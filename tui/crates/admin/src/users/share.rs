@@ -1,4 +1,7 @@
-//! `share`: sets per-user limits on memory and jobs, lists each user's usage, and frees what a user holds.
+//! `share`: sets per-user quotas, lists each user's usage, and frees what a user holds.
+//!
+//! A share is a user's quota: the maximum memory and number of unfinished jobs that the user may hold in each Raft
+//! group.
 
 use clap::{ArgGroup, Args};
 use raftdeck_cluster::snapshot::Snapshot;
@@ -75,6 +78,7 @@ pub struct UserFacts<T> {
     unknown: Option<String>,
 }
 
+/// Reads a user's share. Returns an empty share if the user has no limits in any group.
 async fn current(context: &Context, user: &str) -> Result<Share, Failure> {
     let mut shares = usage(context, user).await?.into_iter().filter_map(|usage| usage.share);
     Ok(shares.find(|share| share.memory_bytes.is_some() || share.jobs.is_some()).unwrap_or_default())
@@ -164,6 +168,7 @@ struct Stored {
     jobs_max: Option<u64>,
 }
 
+/// Stores a share and reports it. A share without any limits removes the user's quota.
 async fn set(context: &Context, share: Share) -> Result<Outcome, Failure> {
     context.target()?.client_of_caller()?.set_share(share.clone(), CALL_TIMEOUT).await?;
     let Share { user, memory_bytes, jobs } = share;
@@ -272,6 +277,7 @@ pub struct Usage {
     holdings: Vec<Holding>,
 }
 
+/// The number and memory use of one kind of object that a user holds.
 #[derive(Debug, Serialize)]
 struct Holding {
     kind: String,

@@ -104,6 +104,7 @@ impl Worker {
     }
 }
 
+/// Serialises labels as a map from name to capacity.
 fn capacities<S: Serializer>(labels: &[Label], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_map(labels.iter().map(|label| (&label.name, label.capacity)))
 }

@@ -47,6 +47,7 @@ impl Change for Quiet {
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
         let client = context.target()?.client_of_caller()?;
+        // A preview requires the list of workers. Without a preview we still try to read it, to catch a misspelt name.
         match context.for_preview(client.workers(CALL_TIMEOUT)).await? {
             Some(listed) => Ok(Some(listed)),
             None => Ok(context.for_hint(client.workers(CALL_TIMEOUT)).await),
@@ -93,6 +94,7 @@ impl ForRows for Quiet {
 }
 
 impl Quiet {
+    /// Builds the error for a worker that is not registered, suggesting a similar name if there is one.
     fn unregistered(&self, listed: &WorkersReply) -> Failure {
         let refusal = WorkerRefusal::Unknown(self.worker.as_str().into());
         let names = Vec::from_iter(listed.workers.iter().filter(|worker| !worker.stopping).map(|worker| &worker.name));
@@ -106,6 +108,7 @@ impl Quiet {
     }
 }
 
+/// Returns the words that complete "the worker gets ...".
 fn gets(is_quiet: bool) -> &'static str {
     if is_quiet { "no new jobs" } else { "jobs again" }
 }
