@@ -1,4 +1,5 @@
-//! Makes the results of operations independent of which values are in memory. An evicted value is called *absent*.
+//! Makes the results of operations independent of which values are in memory. An evicted value is called *absent*. We
+//! identify a value by its *place*, the sequence number of the change that wrote it (see `history`).
 //!
 //! - An operation that *depends* on values (it compares, sorts or keeps them) runs only once they are in memory. The
 //!   replica, or the caller of a [`Scan`](crate::Scan), asks which values are absent, reads them from disk, and
@@ -28,6 +29,7 @@ pub(crate) struct Needs {
 }
 
 impl Needs {
+    /// Adds the ranges that an action may need.
     pub(crate) fn action(&mut self, action: &Action) {
         match action {
             Action::Range(range) => self.range(range),
@@ -37,12 +39,14 @@ impl Needs {
         }
     }
 
+    /// Adds the ranges of a transaction's value comparisons, and those that the actions in its branches may need.
     pub(crate) fn branches<'a>(&mut self, compares: &[Compare], actions: impl Iterator<Item = &'a Action>) {
         let of_values = compares.iter().filter(|compare| matches!(compare.target, Target::Value(_)));
         self.spans.extend(of_values.map(|compare| (compare.span.clone(), 0)));
         actions.for_each(|action| self.action(action));
     }
 
+    /// Adds a read's range if the read sorts by value, or if it returns values and returned values are needed.
     pub(crate) fn range(&mut self, range: &Range) {
         if !range.count_only && (range.sort_by == SortBy::Value || self.returns && !range.keys_only) {
             self.spans.push((range.span.clone(), range.revision));
@@ -61,15 +65,17 @@ impl Needs {
         }
     }
 
+    /// Iterates over the ranges and their revisions, skipping duplicates.
     fn distinct(&self) -> impl Iterator<Item = &(Span, i64)> {
         let mut seen = BTreeSet::new();
         self.spans.iter().filter(move |(span, named)| seen.insert((&span.key, &span.end, *named)))
     }
 
     /// Returns the places of the absent values in these ranges. A range without a revision of its own is checked at
-    /// each of `revisions`. If `piece` is set, only the next piece of each range is checked.
+    /// each of `revisions`. If `piece` is set, we only check as much of each range as that work budget covers.
     pub(crate) fn absent(&self, history: &History, revisions: &[i64], piece: Option<usize>) -> Vec<u64> {
         let mut places = Vec::new();
+        // If no value is absent, the filter skips all the scans.
         for (span, named) in self.distinct().filter(|_| history.changes.absent_bytes() > 0) {
             for revision in if *named > 0 { std::slice::from_ref(named) } else { revisions } {
                 let next = piece.map(|mut piece| history.split(span, *revision, &mut piece).0);
@@ -103,11 +109,13 @@ impl Keys {
         self.absent_for_entry(&needs)
     }
 
-    /// Like [`Keys::absent_for`], for the operation in flight. Only non-empty right after a restore.
+    /// Like [`Keys::absent_for`], but for the large operation that is in flight (see `pieces`). Its values are never
+    /// evicted, so the result is empty except right after a restore.
     pub fn absent_in_flight(&self) -> Vec<u64> {
         self.absent_for_entry(&self.needs_in_flight())
     }
 
+    /// Returns an empty `Needs` for a log entry. Before format 4, the entry also needs the values that it returns.
     fn needs_of_entry(&self) -> Needs {
         Needs { returns: !self.history.format.has(Feature::ValueRows), spans: Vec::new() }
     }
@@ -118,7 +126,8 @@ impl Keys {
         needs
     }
 
-    /// Checks the current revision, and also the changes of any operation in flight, which an entry may see.
+    /// Returns the places of the absent values that a log entry needs. We check the current revision. If an operation
+    /// is in flight, we also check its unfinished changes (as revision `i64::MAX`), because the entry may see them.
     fn absent_for_entry(&self, needs: &Needs) -> Vec<u64> {
         let revisions = [self.revision(), i64::MAX];
         needs.absent(&self.history, &revisions[..1 + usize::from(self.in_flight().is_some())], None)
@@ -149,7 +158,8 @@ impl Keys {
         self.history.put_at(&key.key, key.modified)
     }
 
-    /// Loads values read from the state database, given by place, after evicting others down to `warm_bytes`.
+    /// Loads values that were read from the state database, each given with its place. First evicts other values until
+    /// at most `warm_bytes` of them remain, unless the operation in flight needs values.
     pub fn load_values(&mut self, values: &[(u64, Bytes)], warm_bytes: u64) {
         if self.needs_in_flight().spans.is_empty() {
             self.history.changes.cool(warm_bytes);
@@ -157,7 +167,7 @@ impl Keys {
         values.iter().for_each(|(place, value)| self.history.changes.load_value(*place, value));
     }
 
-    /// Records that all changes taken so far are in the state database.
+    /// Records that all changes handed to storage so far are on disk, so that their values may be evicted.
     pub fn persisted(&mut self) {
         self.history.changes.persisted();
     }

@@ -22,6 +22,7 @@ pub struct Auth {
     /// Incremented by every change to the users, roles or `is_enabled`.
     pub revision: u64,
     pub users: BTreeMap<String, User>,
+    /// Each role's permissions, by role name.
     pub roles: BTreeMap<String, BTreeMap<Span, Access>>,
 }
 
@@ -278,6 +279,8 @@ impl Rights<'_> {
             Self::Both(both) => return both.iter().try_for_each(|rights| rights.check_keys(keys, wanted)),
             Self::Ranges(ranges) => ranges,
         };
+        // Both the keys and the ranges are sorted, so one pass is enough. Whenever a range contains the first key that
+        // is not covered yet, we skip to the first key beyond that range.
         let mut uncovered = keys.first();
         for (span, _) in ranges.iter().filter(|(_, access)| [wanted, Access::ReadWrite].contains(access)) {
             if uncovered.is_some_and(|key| span.contains(key)) {
@@ -289,6 +292,7 @@ impl Rights<'_> {
 
     /// Requires access to all keys that an action names, in both branches of a transaction.
     pub fn check_action(&self, action: &Action) -> Result<(), Refusal> {
+        // A write that returns the previous value also needs read access.
         let write = |also_reads| if also_reads { Access::ReadWrite } else { Access::Write };
         match action {
             Action::Range(range) => self.check(&range.span, Access::Read),

@@ -20,7 +20,9 @@ const RESERVE_SHARE: u64 = 8;
 /// The space used by Celery's current keys. Their history does not count, because it is compacted when space runs low.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CeleryUse {
+    /// How much the keys count towards the store's size limit.
     pub store_bytes: u64,
+    /// The same, but without the parts of values that can be evicted from memory.
     pub memory_bytes: u64,
 }
 
@@ -32,6 +34,7 @@ impl CeleryUse {
         CeleryUse { store_bytes: part(self.store_bytes), memory_bytes: part(self.memory_bytes) }
     }
 
+    /// Returns the space that one version of a key uses. Deletions and keys outside the quota use none.
     fn of(change: &KeyValue) -> CeleryUse {
         if change.is_deleted() || !is_counted(&change.key) {
             return CeleryUse::default();
@@ -56,6 +59,7 @@ impl Keys {
 
     /// Returns why an operation that [adds to Celery's keys](Op::adds_to_celery) exceeds this quota, if it does.
     pub fn celery_refusal(&self, op: &Op, quota: CeleryUse) -> Option<String> {
+        // Only a write that contains no results, such as a notice, may use the reserve.
         let has_result = op.has_put(&|put| put.value.first().is_some_and(|mark| *mark != NOTICE));
         let quota = if has_result { quota.for_results() } else { quota };
         let check = |what: &str, used: u64, limit: u64| {
@@ -74,6 +78,7 @@ impl Op {
         self.has_put(&|put| is_counted(&put.key))
     }
 
+    /// Returns whether any put in the operation, in any branch, satisfies `matches`.
     fn has_put(&self, matches: &impl Fn(&Put) -> bool) -> bool {
         matches!(self.split().1, Op::Do(action) | Op::Large(action) if has_put(action, matches))
     }

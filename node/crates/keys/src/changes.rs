@@ -1,8 +1,8 @@
 //! Stores the changes to keys, indexed by *place* (their sequence number), and evicts their values from memory.
 //!
-//! Most long values are *absent*: only the state database has them. Values are evicted oldest first, and only once they
-//! are on disk. Each replica evicts on its own, so replicated state must not depend on what is in memory (see
-//! `absent`).
+//! Most long values are *absent*: only the state database has them. A value that could be evicted but is still in
+//! memory is *warm*. Values are evicted oldest first, and only once they are on disk. Each replica evicts on its own,
+//! so replicated state must not depend on what is in memory (see `absent`).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -27,6 +27,7 @@ const LOADED_WARM_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Changes {
+    /// The changes in order of place, by page number (`place / PAGE_PLACES`).
     pages: BTreeMap<u64, Vec<Slot>>,
     count: usize,
     /// The sum of the digests of all changes.
@@ -35,12 +36,12 @@ pub(crate) struct Changes {
     warm: VecDeque<u64>,
     warm_bytes: u64,
     absent_bytes: u64,
-    /// The last place that was added, the last that storage has taken, and the last that storage has written.
+    /// The places of the last change that was added, that was handed to storage, and that is on disk, respectively.
     last: u64,
     taken: u64,
     written: u64,
     rows: Rows,
-    /// See [`Values::checked`].
+    /// The sum of the digests of the heads read during a check. See [`Values::checked`].
     heads_digest: u64,
 }
 
@@ -71,6 +72,8 @@ impl Changes {
         self.count
     }
 
+    /// Returns the digest of all changes. The second term is 0 unless a check found that the rows in `values` do not
+    /// match their heads.
     pub(crate) fn digest(&self, values: &Values) -> u64 {
         self.digest.wrapping_add(self.heads_digest.wrapping_sub(values.checked))
     }
@@ -105,6 +108,7 @@ impl Changes {
         self.keep(Slot { place, digest, change });
     }
 
+    /// Adds a change to memory and updates the totals, without writing a row.
     fn keep(&mut self, slot: Slot) {
         (self.last, self.count, self.digest) = (slot.place, self.count + 1, self.digest.wrapping_add(slot.digest));
         self.absent_bytes += u64::from(slot.change.absent_bytes);
@@ -115,6 +119,7 @@ impl Changes {
         self.pages.entry(slot.place / PAGE_PLACES).or_default().push(slot);
     }
 
+    /// Removes a change, and queues the deletion of its rows.
     pub(crate) fn remove(&mut self, place: u64, values: &mut Values) -> Option<KeyValue> {
         let page = self.pages.get_mut(&(place / PAGE_PLACES))?;
         let Slot { digest, change, .. } = page.remove(position(page, place)?);
@@ -128,6 +133,7 @@ impl Changes {
         self.warm_bytes -= if change.may_be_absent() { change.value.len() as u64 } else { 0 };
         self.rows.delete.push(place.to_key());
         values.rows.delete.extend((change.value_bytes() >= APART_BYTES_MIN).then(|| place.to_key()));
+        // Removed changes stay in `warm`. Purge them only when they dominate it, which amortises the cost.
         if self.warm.len() > 2 * self.count + PAGE_PLACES as usize {
             self.warm = std::mem::take(&mut self.warm).into_iter().filter(|place| self.get(*place).is_some()).collect();
         }
@@ -169,6 +175,7 @@ impl Changes {
     }
 }
 
+/// Returns the index of the change with this place within its page.
 fn position(page: &[Slot], place: u64) -> Option<usize> {
     // A page has no gaps until it is compacted, so try the direct offset first.
     let without_gaps = (place % PAGE_PLACES) as usize;
@@ -182,6 +189,7 @@ pub fn is_head(record: &[u8]) -> bool {
     read_row(Key::Number(0), record).is_ok_and(|slot| slot.change.is_absent())
 }
 
+/// Decodes a row, which is either a full change or a head.
 fn read_row(key: Key, record: &[u8]) -> Result<Slot, DecodeError> {
     let place = u64::from_key(key).ok_or_else(|| DecodeError::Malformed("the place of a change".into()))?;
     match decode_record::<KeyValue>(record) {

@@ -71,6 +71,7 @@ impl Visit {
         }
     }
 
+    /// Adds a key to the size totals.
     fn add(&mut self, key: &[u8], value_bytes: usize) {
         /// The size of the numeric fields that accompany a key.
         const OVERHEAD: usize = 32;
@@ -80,6 +81,7 @@ impl Visit {
 }
 
 impl Allowance {
+    /// Charges for a whole action, including the branch that a transaction would take. `puts` collects the puts so far.
     fn spend_all<'a>(
         &mut self,
         action: &'a Action,
@@ -104,8 +106,9 @@ impl Allowance {
         Ok(())
     }
 
-    /// Charges for the next piece of a visit, and returns the rest of the visit. After the last piece, also charges an
-    /// upper bound on the bytes returned. `puts` are the transaction's earlier puts, whose keys the read would see too.
+    /// Charges for as much of a visit as the work budget `left` covers (a *piece*), and returns the rest of the visit.
+    /// After the last piece, also charges an upper bound on the bytes returned. `puts` are the transaction's earlier
+    /// puts, whose keys the read would see too.
     pub(crate) fn spend<'a>(
         &mut self,
         mut visit: Visit,
@@ -126,6 +129,8 @@ impl Allowance {
             take(&mut self.keys, 1)?;
             visit.add(&put.key, put.value.len());
         }
+        // We don't know which keys the reply will have. It can be no larger than all keys together, nor than the
+        // maximum number of keys at the largest size.
         match rest {
             Some(span) => Ok(Some(Visit { span, ..visit })),
             None => take(&mut self.bytes, visit.sum.min(visit.largest.saturating_mul(visit.returned))).map(|()| None),
@@ -133,6 +138,7 @@ impl Allowance {
     }
 }
 
+/// Subtracts `amount` from a budget, or refuses the action if the budget is too small.
 fn take(from: &mut usize, amount: usize) -> Result<(), Refusal> {
     *from = from.checked_sub(amount).ok_or(Refusal::TooCostly)?;
     Ok(())

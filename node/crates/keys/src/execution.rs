@@ -1,4 +1,5 @@
-//! Executes an action in pieces. The state between two pieces is an `Execution`, which can be persisted.
+//! Executes an action in *pieces*: limited amounts of work, between which the replica can do other things. The state
+//! between two pieces is an `Execution`, which can be persisted.
 //!
 //! Execution has two passes. The first only reads: it evaluates the comparisons, finds any reason to refuse the action,
 //! and lists the steps to run. The second runs those steps. This way, nothing can fail after the first change.
@@ -30,6 +31,7 @@ pub(crate) struct Execution {
     allowance: Option<Allowance>,
     /// The remaining work of the first pass, as a stack.
     checks: Vec<Check>,
+    /// The remaining work of the second pass, in order.
     steps: VecDeque<Step>,
     /// The results of the finished steps. Closing a transaction replaces its steps' results with a single one.
     done: Vec<Done>,
@@ -38,16 +40,20 @@ pub(crate) struct Execution {
 /// A unit of work in the first pass. In checks and steps, a span is the part of the range still to be processed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Check {
+    /// Plans an action, by pushing the checks that it needs.
     Action(Action),
+    /// Charges the cost of reading a range to the budget.
     Visit(Visit),
     /// Evaluates the comparisons, last to first. `has_key` says whether the current one's range has had a key so far.
     Decide {
         txn: Txn,
         has_key: bool,
     },
+    /// Queues a step for the second pass, now that its checks have passed.
     Passed(Step),
 }
 
+/// A unit of work in the second pass.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Step {
     Read(Range, Gathered),
@@ -86,11 +92,13 @@ impl Execution {
 
     /// Runs until the work budget `left` is used up or the next step is a write. Returns the result once finished.
     pub(crate) fn read(&mut self, keys: &Keys, left: &mut usize) -> Result<Option<Done>, Refusal> {
+        // First pass: run the checks.
         while *left > 0
             && let Some(check) = self.checks.pop()
         {
             self.check(check, keys, left)?;
         }
+        // Second pass, once all checks have passed: run the steps that only read.
         while self.checks.is_empty() {
             self.unreadable.map_or(Ok(()), Err)?;
             let done = match self.steps.front_mut() {
@@ -104,6 +112,7 @@ impl Execution {
                     let revision = range.revision_or(self.before + i64::from(self.writes));
                     let ((piece, rest), count) = keys.history.split_and_count(&range.span, revision, left);
                     gathered.add(range, (piece, count), revision, &keys.history);
+                    // Continue with the rest of the range, unless we have reached the limit and need no full count.
                     if let Some(rest) = rest.filter(|_| !(self.counts_partly && gathered.is_full())) {
                         range.span = rest;
                         continue;
@@ -132,6 +141,8 @@ impl Execution {
                     done
                 }
                 Some(Step::Delete { delete, count, previous }) => {
+                    // Deleting a key costs `CHANGE_WORK` times as much as visiting it. Convert the budget to visits for
+                    // the split, and convert the used part back.
                     let maximum = left.div_ceil(CHANGE_WORK);
                     let mut unused = maximum;
                     let (span, rest) = keys.history.split(&delete.span, revision, &mut unused);
@@ -195,6 +206,7 @@ impl Execution {
         self.done.push(done);
     }
 
+    /// Runs one check of the first pass. Any work that remains is pushed back onto the stack.
     fn check(&mut self, check: Check, keys: &Keys, left: &mut usize) -> Result<(), Refusal> {
         match check {
             Check::Action(action) => self.plan(action, keys)?,
@@ -205,6 +217,7 @@ impl Execution {
                 self.checks.extend(allowance.spend(visit, &keys.history, puts, left)?.map(Check::Visit));
             }
             Check::Decide { mut txn, has_key } => {
+                // If no comparisons are left, they have all held.
                 let Some(mut compare) = txn.compares.pop() else {
                     self.branch(txn.success, true);
                     return Ok(());
@@ -212,6 +225,8 @@ impl Execution {
                 let (piece, rest) = keys.history.split(&compare.span, self.before, left);
                 let mut found = keys.history.read(&piece, self.before).peekable();
                 let has_key = has_key || found.peek().is_some();
+                // The comparison fails if any key fails it. If the whole range turns out to be empty, we compare
+                // against a missing key instead.
                 if !found.all(|key| compare.accepts(key)) || (rest.is_none() && !has_key && !compare.accepts_missing())
                 {
                     self.branch(txn.failure, false);
@@ -228,6 +243,7 @@ impl Execution {
         Ok(())
     }
 
+    /// Pushes the checks for the chosen branch of a transaction. They go onto a stack, so we push them in reverse.
     fn branch(&mut self, actions: Vec<Action>, succeeded: bool) {
         self.checks.push(Check::Passed(Step::Close { succeeded, actions: actions.len() }));
         self.checks.extend(actions.into_iter().rev().map(Check::Action));

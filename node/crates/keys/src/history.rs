@@ -108,8 +108,8 @@ impl History {
         changes.filter(move |change| change.modified == revision && change.is_deleted())
     }
 
-    /// Splits a range into its next piece and the rest, and subtracts the piece's cost from `left`, which must not be
-    /// 0. See [`crate::Keys::split_span`].
+    /// Splits a range into a *piece* (as many keys as the work budget `left` covers) and the rest, if any. Subtracts
+    /// the piece's cost from `left`, which must not be 0. See [`crate::Keys::split_span`].
     pub(crate) fn split(&self, span: &Span, revision: i64, left: &mut usize) -> (Span, Option<Span>) {
         self.split_and_count(span, revision, left).0
     }
@@ -154,6 +154,7 @@ impl History {
             });
             (of_keys.collect::<BTreeMap<_, _>>().into_iter().collect(), None)
         } else {
+            // Otherwise, scan the revision's changes in order. If we reach the limit, there may be more.
             let after = if after == 0 { self.place_before(revision, places) } else { after };
             let changes: Vec<_> = self.after(after).take(limit).take_while(is_of_revision).collect();
             let next = changes.last().map(|(place, _)| *place).filter(|_| changes.len() == limit);
@@ -171,6 +172,7 @@ impl History {
     /// Returns the last of these changes at or before `revision`.
     fn as_of(&self, places: &VecDeque<u64>, revision: i64) -> Option<(u64, &KeyValue)> {
         let at = |place: &u64| (*place, self.change(*place));
+        // Most reads want the newest change, so try that before searching.
         places.back().map(at).filter(|(_, newest)| newest.modified <= revision).or_else(|| {
             let count = places.partition_point(|place| self.change(*place).modified <= revision);
             Some(at(&places[count.checked_sub(1)?]))
@@ -216,7 +218,8 @@ impl History {
         Event { change: change.clone(), previous: previous.cloned() }
     }
 
-    /// Returns whether [`History::clean`] has any work to do.
+    /// Returns whether [`History::clean`] has any work to do: whether the change after the place `after` is older than
+    /// `revision`.
     pub(crate) fn has_unclean(&self, after: u64, revision: i64) -> bool {
         self.changes.after(after).next().is_some_and(|(_, change)| change.modified < revision)
     }

@@ -53,11 +53,13 @@ impl KeyValue {
         &self.value
     }
 
-    /// Returns whether the value may be evicted. A shared lock's values stay, because fences read its limit from them.
+    /// Returns whether the value may be evicted. Short values always stay in memory. So do the values of a lock with
+    /// several holders, because checking a fencing token reads the maximum number of holders from them.
     pub(crate) fn may_be_absent(&self) -> bool {
         self.value.len() > KEPT_VALUE_BYTES_MAX && lock_limit(&self.value) == 1
     }
 
+    /// Evicts the value if it may be evicted, keeping only its size.
     pub(crate) fn leave_value(&mut self) {
         if self.may_be_absent() {
             self.absent_bytes = u32::try_from(self.value.len()).expect("a value fits into a log entry");
@@ -65,6 +67,7 @@ impl KeyValue {
         }
     }
 
+    /// Returns the key with its value evicted, if it may be evicted.
     pub(crate) fn without_value(mut self) -> Self {
         self.leave_value();
         self

@@ -5,8 +5,9 @@
 //! for that long. If not, as after a restart of all nodes, we record a time (`from_ms`) at which all leases count as
 //! renewed. Neither case has to update every lease.
 //!
-//! The table uses steady time minus these pauses, so a clock jump never expires a lease. Arguments named `now_ms`, and
-//! all results, are in log time.
+//! *Log time* is the time in the log entries. *Steady time* is log time minus any clock jumps. The table uses steady
+//! time minus the pauses, so a clock jump never expires a lease. Arguments named `now_ms`, and all results, are in log
+//! time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,7 +86,9 @@ const ROW: u64 = 1;
 pub(crate) struct Leases {
     pub(crate) table: Tracked<LeaseTable>,
     pub(crate) pauses: Tracked<PauseTable>,
+    /// The offset between log time and steady time.
     pub(crate) skipped: Skipped,
+    /// The keys attached to each lease.
     keys: BTreeMap<LeaseId, BTreeSet<Bytes>>,
     /// The leases ordered by expiry, ignoring `from_ms`.
     due: BTreeSet<(u64, LeaseId)>,
@@ -120,6 +123,7 @@ impl Leases {
         }
     }
 
+    /// Counts a new leader, if counting has started.
     pub(crate) fn leader_changed(&mut self) {
         if let Some(pauses) = self.pauses.get_mut(&ROW) {
             pauses.new_leaders = pauses.new_leaders.saturating_add(1);
@@ -188,8 +192,9 @@ impl Leases {
         self.due.first().map(|(due_ms, _)| self.clock().to_log(*due_ms))
     }
 
-    /// Returns the next expired lease, treating all leases as renewed no earlier than `from_ms`. Each lease that only
-    /// survives thanks to `from_ms` is updated, which costs one unit of `left`. The search stops when `left` is 0.
+    /// Returns the next expired lease, treating all leases as renewed no earlier than `from_ms`. If a lease only
+    /// survives thanks to `from_ms`, we store that as its renewal time, which costs one unit of the work budget `left`.
+    /// The search stops when `left` is 0.
     pub(crate) fn next_ended(&mut self, from_ms: u64, now_ms: u64, left: &mut usize) -> Option<LeaseId> {
         let now_ms = self.clock().to_steady(now_ms);
         while *left > 0

@@ -12,7 +12,8 @@ pub const TTL_MAX_S: i64 = 9_000_000_000;
 pub(crate) const TICK_CHANGES_MAX: usize = 5_000;
 pub(crate) const TICK_LEASES_MAX: usize = 500;
 
-/// The work budget of one log entry, which takes a few milliseconds. Visiting a key costs 1, plus 1 per KiB of data.
+/// The work budget of one log entry (a *piece*), which takes a few milliseconds. Visiting a key costs 1, plus 1 per KiB
+/// of data.
 pub const PIECE_WORK: usize = 10_000;
 
 /// The work of changing one key or lease.
@@ -27,7 +28,8 @@ pub(crate) const REPLIES_KEPT: usize = 16;
 /// Maximum total size of all users and roles.
 pub(crate) const AUTH_BYTES_MAX: usize = 256 << 10;
 
-/// Maximum number of keys that a transaction visits or a delete returns. Without pieces, also limits a delete's size.
+/// Maximum number of keys that a transaction visits or a delete returns. Until large operations run in pieces, this
+/// also limits the number of keys that a delete removes.
 pub(crate) const VISITED_KEYS_MAX: usize = 100_000;
 
 /// Maximum number of bytes that a transaction returns and compares, or that a delete returns.

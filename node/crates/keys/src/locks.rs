@@ -2,7 +2,8 @@
 //!
 //! A client that holds or waits for the lock `NAME` has a key under `NAME/`, attached to its lease. The oldest key
 //! holds the lock, and its creation revision is the fencing token. If a lock allows several holders, each value ends
-//! with that limit.
+//! with that limit. A *fence* is a lock name and token on a job submit, which only succeeds if the token holds the
+//! lock.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +21,7 @@ const FENCES_MAX: usize = 1_000;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fences {
     revision: i64,
+    /// Whether each (lock, token) pair holds its lock.
     checked: BTreeMap<(String, i64), bool>,
 }
 
@@ -43,6 +45,7 @@ impl Keys {
     /// If the client with `token` holds the lock, returns the token of the lock's oldest holder.
     pub fn oldest_holder(&self, lock: &str, token: i64) -> Option<i64> {
         let queue = self.page(&Span::prefix(format!("{lock}/")), self.revision(), QUEUE_MAX + 1).unwrap_or_default();
+        // The client holds the lock if its key has a lease, and fewer clients are ahead of it than the lock admits.
         let ahead = queue.iter().filter(|key| key.created < token).count();
         let own = queue.iter().find(|key| key.created == token && key.lease != LeaseId::NONE);
         let holds = queue.len() <= QUEUE_MAX && own.is_some_and(|own| ahead < lock_limit(&own.value));

@@ -45,7 +45,8 @@ pub enum Op {
         alarm: Alarm,
         is_raised: bool,
     },
-    /// Limits each later entry to about this much work. Larger operations then continue in the following ticks.
+    /// Limits each later log entry to about this much work (one *piece*). A larger operation stays *in flight*, and
+    /// continues in the following ticks.
     Pieces {
         work: usize,
     },
@@ -224,6 +225,7 @@ impl Action {
         }
     }
 
+    /// Returns whether any branch of the action puts a key.
     fn puts(&self) -> bool {
         match self {
             Self::Put(_) => true,
@@ -232,6 +234,7 @@ impl Action {
         }
     }
 
+    /// Returns the approximate size of the action: its keys and values, plus 32 bytes per action or comparison.
     fn weight_bytes(&self) -> usize {
         32 + match self {
             Self::Range(range) => range.span.key.len() + range.span.end.len(),
@@ -283,8 +286,8 @@ impl Op {
         }
     }
 
-    /// Returns whether the operation is refused while another is in flight. Granting and renewing leases is not, since
-    /// leases must stay alive.
+    /// Returns whether the operation is refused while a large operation is in flight. Grants and renewals are exempt,
+    /// since leases must stay alive. So are outage reports and lease reads that involve no keys.
     pub fn waits_for_others(&self) -> bool {
         !matches!(
             self.split().1,

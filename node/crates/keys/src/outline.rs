@@ -55,6 +55,7 @@ impl Outline {
         self.walk(&mut |_| found.next().expect("a result for each read"))
     }
 
+    /// Builds the full reply, calling `read` for each range that it needs from the history.
     fn walk(&self, read: &mut dyn FnMut(Range) -> Found) -> Done {
         let (before, after) = (self.revision - i64::from(self.done.has_changed()), self.revision);
         Walk { read, before, after, put: BTreeSet::new(), deleted: Vec::new() }.complete(&self.action, &self.done)
@@ -64,6 +65,7 @@ impl Outline {
 /// Replays the actions that ran, in order, to work out what each one saw.
 struct Walk<'a> {
     read: &'a mut dyn FnMut(Range) -> Found,
+    /// The store's revisions before and after the whole action.
     before: i64,
     after: i64,
     /// The keys put and the ranges deleted so far. Validation ensures that a key does not change again after a put.
@@ -72,12 +74,15 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
+    /// Returns the full result of one action, given its result without keys (`done`).
     fn complete(&mut self, action: &Action, done: &Done) -> Done {
         match (action, done) {
             (Action::Txn(txn), Done::Txn { succeeded, done }) => {
                 let done = txn.branch(*succeeded).iter().zip(done).map(|(action, done)| self.complete(action, done));
                 Done::Txn { succeeded: *succeeded, done: done.collect() }
             }
+            // A read of a past revision, or one that precedes all changes, can come straight from the history. Any
+            // other read must see the transaction's changes so far.
             (Action::Range(range), _) if range.revision > 0 || self.put.is_empty() && self.deleted.is_empty() => {
                 Done::Range((self.read)(Range { revision: range.revision_or(self.before), ..range.clone() }))
             }
@@ -98,11 +103,13 @@ impl Walk<'_> {
 
     /// Returns the keys in `span` as they were after the actions so far.
     fn keys(&mut self, span: &Span) -> Vec<KeyValue> {
+        // Start with the keys before the transaction, minus those that it has deleted so far.
         let mut keys = (self.read)(Range { revision: self.before, ..Range::of(span.clone()) }).keys;
         keys.retain(|kv| !self.deleted.iter().any(|deleted| deleted.contains(&kv.key)));
         if span.bounds().is_none_or(|bounds| self.put.range::<[u8], _>(bounds).next().is_none()) {
             return keys;
         }
+        // Add the keys that it has put so far. They do not change again, so we can read them at the final revision.
         let new = (self.read)(Range { revision: self.after, ..Range::of(span.clone()) }).keys;
         let all = keys.into_iter().chain(new.into_iter().filter(|kv| self.put.contains(&kv.key)));
         all.map(|kv| (kv.key.clone(), kv)).collect::<BTreeMap<_, _>>().into_values().collect()

@@ -23,12 +23,13 @@ pub(crate) enum Task {
     EndLease(LeaseId),
 }
 
+/// An operation in flight.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct UnderWay {
     /// The index of the entry that started the operation.
     index: u64,
     task: Task,
-    /// The store's revision, last place and key count before the operation.
+    /// The store's revision, the sequence number of its last change, and its key count, all from before the operation.
     revision: i64,
     places: u64,
     key_count: usize,
@@ -36,6 +37,7 @@ pub(crate) struct UnderWay {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct PiecesRecord {
+    /// The work budget of one log entry.
     piece_work: usize,
     in_flight: Option<UnderWay>,
 }
@@ -94,10 +96,12 @@ impl Pieces {
         if let Task::Action(execution) = &self.in_flight()?.task { Some(execution) } else { None }
     }
 
+    /// Returns whether the operation in flight is deleting this lease.
     pub(crate) fn is_ending(&self, lease: LeaseId) -> bool {
         matches!(self.in_flight(), Some(UnderWay { task: Task::EndLease(ending), .. }) if *ending == lease)
     }
 
+    /// Resets the work budget if this is a new log entry. All operations in one entry share a budget.
     pub(crate) fn begin_entry(&mut self, at: At) {
         if self.entry.0 != at.index {
             self.entry = (at.index, 0);
@@ -109,6 +113,7 @@ impl Pieces {
         self.table.get(&ROW).map_or(usize::MAX, |row| row.piece_work.saturating_sub(self.entry.1))
     }
 
+    /// Charges work to the current entry's budget, and adds it to this process's total.
     pub(crate) fn spend(&mut self, work: usize) {
         self.entry.1 += work;
         let piece = self.table.get(&ROW).map_or(PIECE_WORK, |row| row.piece_work);
@@ -116,7 +121,8 @@ impl Pieces {
         self.done = (pieces + (rest / piece) as u64, rest % piece);
     }
 
-    /// Refuses an operation if another is in flight or this entry's budget is used up, unless it need not wait.
+    /// Refuses an operation if another is in flight or this entry's budget is used up. Some lease operations are exempt
+    /// (see [`Op::waits_for_others`]), but a lease cannot be granted again while it is being deleted.
     pub(crate) fn admit(&self, op: &Op) -> Result<(), Refusal> {
         let waits = match op {
             Op::Grant { lease, .. } => self.is_ending(*lease),
@@ -165,6 +171,8 @@ impl Keys {
         let Some(in_flight) = self.pieces.table.get_mut(&ROW).and_then(|row| row.in_flight.take()) else { return };
         let index = in_flight.index;
         let Some(mut outcome) = self.work_on(in_flight, work) else { return };
+        // The operation has finished. Keep its reply for the caller to fetch, and evict the oldest if there are too
+        // many.
         self.leave_values(&mut outcome);
         let reply = Reply { revision: self.revision(), outcome };
         let replies = &mut self.pieces.replies;
@@ -189,6 +197,7 @@ impl Keys {
         if self.places() > in_flight.places {
             self.show_revision(in_flight.revision + i64::from(outcome.is_some()));
         }
+        // Save an unfinished operation. It is replicated state, so it must not depend on which values are in memory.
         if outcome.is_none() {
             if let (Task::Action(execution), true) = (&mut in_flight.task, self.history.format.has(Feature::ValueRows))
             {
@@ -216,11 +225,13 @@ impl Keys {
     /// Removes expired leases, as far as this entry's budget allows.
     pub(crate) fn end_leases(&mut self, from_ms: u64, at: At) {
         for count in 0..TICK_LEASES_MAX {
+            // Updating a lease costs `CHANGE_WORK`, so convert the budget to a number of leases and back.
             let maximum = self.pieces.left().div_ceil(CHANGE_WORK);
             let mut unused = maximum;
             let ended = self.leases.next_ended(from_ms, at.now_ms, &mut unused);
             self.pieces.spend((maximum - unused) * CHANGE_WORK);
-            // A lease that expires in pieces blocks writers. If this one does not fit, give it a fresh tick instead.
+            // A lease that expires over several pieces blocks writers. If this lease's keys do not fit in the remaining
+            // budget, we leave it for the next tick. The first lease of a tick always starts.
             let fits = |lease: &LeaseId| count == 0 || self.leases.keys(*lease).len() < unused;
             let Some(lease) = ended.filter(fits) else { return };
             if self.begin(Task::EndLease(lease), at) != Ok(Outcome::Revoked) {

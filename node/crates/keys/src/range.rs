@@ -86,7 +86,8 @@ impl Range {
         self.select(history.read(&self.span, self.revision_or(i64::MAX)), history.format.has(Feature::EtcdReplies))
     }
 
-    /// Builds the reply from all keys in the range, which must be in key order.
+    /// Builds the reply from all keys in the range, which must be in key order. With `ties_ascend`, keys that tie in a
+    /// descending sort are returned in ascending key order.
     pub(crate) fn select<'a>(&self, all: impl Iterator<Item = &'a KeyValue>, ties_ascend: bool) -> Found {
         if self.count_only {
             return Found { count: length(all.count()), ..Found::default() };
@@ -111,6 +112,8 @@ impl Range {
     }
 
     fn sort(&self, keys: &mut [&KeyValue], ties_ascend: bool) {
+        // A descending read is a stable ascending sort followed by a reversal. Reversing beforehand too leaves ties in
+        // ascending key order.
         if self.descending && ties_ascend && self.sort_by != SortBy::Key {
             keys.reverse();
         }

@@ -1,4 +1,4 @@
-//! Reads in pieces, so that the replica can send heartbeats in between.
+//! Runs a large read in *pieces* of a limited number of keys, so that the replica can send heartbeats in between.
 //!
 //! All pieces are read at the same revision, so the reply is the same as for a single read. If that revision is
 //! compacted in the meantime, a read of the current keys starts over, and a read of an older revision is refused.
@@ -11,6 +11,7 @@ use crate::{Keys, LeaseView, Op, Outcome, Refusal, Reply, Span, absent::Needs, e
 #[derive(Debug)]
 pub struct Scan {
     op: Op,
+    /// Whether the scan stops at the read's limit, instead of counting all keys in the range.
     counts_partly: bool,
     /// `None` before the first piece.
     progress: Option<ScanState>,
@@ -28,6 +29,7 @@ enum ScanState {
 }
 
 impl ScanState {
+    /// Returns the revision that the scan reads at.
     fn revision(&self) -> i64 {
         match self {
             Self::Action(execution) => execution.before,
@@ -35,7 +37,7 @@ impl ScanState {
         }
     }
 
-    /// Returns `None` if the operation needs no pieces.
+    /// Creates the state for the first piece. Returns `None` if the operation is small enough to run at once.
     fn begin(op: &Op, store: &Keys, piece_keys: usize, counts_partly: bool) -> Option<ScanState> {
         match op {
             Op::Do(action) if action.has_range() || action.has_many_parts() => {
@@ -54,6 +56,7 @@ impl ScanState {
         }
     }
 
+    /// Reads one piece with the work budget `left`. Returns the outcome if that was the last piece.
     fn advance(&mut self, store: &Keys, mut left: usize) -> Result<Option<Outcome>, Refusal> {
         match self {
             Self::Action(execution) => Ok(execution.read(store, &mut left)?.map(Outcome::Done)),
@@ -88,7 +91,8 @@ impl Scan {
         if let Some(ScanState::Action(execution)) = &self.progress { execution.key_count() } else { 0 }
     }
 
-    /// Returns the places of the values to load before the next [`Scan::step`].
+    /// Returns the evicted values that the caller must load before the next [`Scan::step`]. Each is identified by its
+    /// *place*, the sequence number of its change.
     pub fn absent(&self, store: &Keys, piece_keys: usize) -> Vec<u64> {
         let so_far = self.progress.as_ref().filter(|progress| progress.revision() >= store.compacted());
         let mut needs = Needs::default();
@@ -103,6 +107,7 @@ impl Scan {
     /// Reads the next piece (sized as in [`Keys::split_span`]). Returns the reply when done, or else the scan.
     pub fn step(mut self, store: &Keys, piece_keys: usize) -> ControlFlow<Reply, Scan> {
         let (sender, op) = self.op.split();
+        // If our revision has been compacted since the last piece, discard the progress and start over.
         let so_far = self.progress.take().filter(|progress| progress.revision() >= store.compacted());
         let Some(mut progress) = so_far.or_else(|| ScanState::begin(op, store, piece_keys, self.counts_partly)) else {
             return ControlFlow::Break(store.read(&self.op).expect("the operation only reads"));

@@ -1,4 +1,8 @@
 //! The store itself, which applies operations to the keys' history and to the leases.
+//!
+//! A change's *place* is its sequence number (see `history`). A large operation runs in *pieces* over several log
+//! entries, and is *in flight* until the last one (see `pieces`). An *absent* value has been evicted from memory (see
+//! `absent`).
 
 use raftdeck_state_machine::{At, Feature, Footprint as _, LogFormat, Persisted, Skipped, Table, Tracked};
 use serde::{Deserialize, Serialize};
@@ -26,6 +30,7 @@ pub struct Keys {
     restrictions: Restrictions,
 }
 
+/// The store's persisted counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Numbers {
     /// The revision of the last change. An empty store is at revision 1, as in etcd.
@@ -141,12 +146,15 @@ impl Keys {
         }
     }
 
+    /// Resets the count of new leaders after an operation or tick. The count tells us whether an outage report is
+    /// complete.
     fn end_entry(&mut self) {
         if self.history.format.has(Feature::SteadyTime) {
             self.leases.count_leaders();
         }
     }
 
+    /// Renews a lease and returns its TTL, or 0 if the lease does not exist or is being deleted.
     fn renew(&mut self, lease: LeaseId, at: At) -> i64 {
         if self.pieces.is_ending(lease) { 0 } else { self.leases.renew(lease, at.now_ms) }
     }
@@ -169,6 +177,7 @@ impl Keys {
         self.end_entry();
     }
 
+    /// Garbage-collects the next batch of compacted history.
     fn clean(&mut self) {
         let Numbers { compacted, cleaned, .. } = self.numbers();
         if self.history.has_unclean(cleaned, compacted) {
@@ -204,6 +213,7 @@ impl Keys {
         self.history.format = format;
     }
 
+    /// Restarts the TTLs of all leases, if there is a new leader and we have not extended them by its outage.
     fn begin_leases(&mut self, at: At) {
         if self.numbers().has_new_leader {
             let steady_ms = self.leases.clock().to_steady(at.now_ms);
@@ -260,9 +270,11 @@ impl Keys {
         }
     }
 
+    /// Checks that a put's lease exists, and that its key exists if the put keeps the key's value or lease.
     pub(crate) fn check_put(&self, put: &Put, is_in_txn: bool) -> Result<(), Refusal> {
         let lacks_lease = put.lease != LeaseId::NONE && !self.leases.has(put.lease);
         let lacks_key = (put.keeps_value || put.keeps_lease) && self.history.newest(&put.key).is_none();
+        // If both are missing, we report the lease. Since `EtcdReplies`, a put in a transaction reports the key.
         match () {
             () if lacks_key && (!lacks_lease || is_in_txn && self.history.format.has(Feature::EtcdReplies)) => {
                 Err(Refusal::NoKey)
@@ -272,6 +284,7 @@ impl Keys {
         }
     }
 
+    /// Checks that a revision is neither compacted nor in the future. 0 means the current revision.
     pub(crate) fn is_readable(&self, revision: i64) -> Result<(), Refusal> {
         let Numbers { revision: newest, compacted, .. } = self.numbers();
         match revision {
@@ -302,6 +315,7 @@ impl Keys {
         }
     }
 
+    /// Applies a put at `revision`. Returns the key's previous version if the put asks for it.
     pub(crate) fn put(&mut self, put: &Put, revision: i64) -> Option<KeyValue> {
         let previous = self.history.newest(&put.key).cloned();
         let old = previous.as_ref();
@@ -354,6 +368,7 @@ impl Keys {
         self.restrictions.set_auth(auth);
     }
 
+    /// Marks the history before `revision` as compacted. Later ticks remove it.
     fn compact(&mut self, revision: i64) -> Result<Outcome, Refusal> {
         let Numbers { revision: newest, compacted, .. } = self.numbers();
         if revision <= compacted {
@@ -389,6 +404,7 @@ impl Keys {
         Some(Reply { revision: now, outcome })
     }
 
+    /// Runs an action without changing the store. Returns `None` if it reaches a put or a delete.
     fn look(&self, action: &Action, now: i64) -> Option<Done> {
         match action {
             Action::Range(range) => {
@@ -425,8 +441,8 @@ impl Keys {
     }
 
     /// Returns the events in `span` from revision `from` on, in whole revisions. Looks at about `limit` changes, and
-    /// never more than twice that. It cannot get past a larger revision, which [`crate::Watches`] reads in pieces
-    /// instead.
+    /// never more than twice that. If a single revision has more changes, this makes no progress, and
+    /// [`crate::Watches`] reads that revision in pieces instead.
     ///
     /// # Errors
     /// If `from` has been compacted, returns the revision of the compaction.
@@ -435,6 +451,8 @@ impl Keys {
         if from < compacted {
             return Err(compacted);
         }
+        // Find the first change beyond the maximum of `2 * limit`. We stop before its revision, so that no revision is
+        // split, and also before the hidden revision of an operation in flight.
         let first = self.history.place_before(from, places);
         let last = self
             .history
@@ -595,6 +613,7 @@ impl Keys {
 
     /// Like [`Keys::restore`], for tables that have lost rows. `lost_values` are the sorted places of the lost values.
     pub fn restore_without(&mut self, lost_values: &[u64], now_ms: u64) {
+        // If the history has changes beyond the last recorded place, the counters are stale. Advance them.
         let last = self.history.after(self.places()).last().map(|(place, change)| (place, change.modified));
         if let Some((place, revision)) = last {
             self.change_numbers(|numbers| {

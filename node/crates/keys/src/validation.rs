@@ -27,12 +27,13 @@ impl Action {
         self.parts() > TXN_PARTS_MAX
     }
 
+    /// Counts the actions and comparisons, including those in nested transactions.
     fn parts(&self) -> usize {
         let Self::Txn(txn) = self else { return 1 };
         1 + txn.compares.len() + txn.actions().map(Self::parts).sum::<usize>()
     }
 
-    /// `actions_max` is what remains of the limit after the enclosing transactions.
+    /// Validates an action. `actions_max` is what remains of the limit after the enclosing transactions.
     fn validate(&self, actions_max: usize) -> Result<(), Refusal> {
         match self {
             Self::Range(range) => has_key(&range.span.key),
@@ -82,6 +83,7 @@ struct Touched<'a> {
 }
 
 impl<'a> Touched<'a> {
+    /// Collects the keys that these actions may change. Fails if two of the actions conflict.
     fn by(actions: &'a [Action]) -> Result<Touched<'a>, Refusal> {
         let mut all = Touched::default();
         for action in actions {
@@ -107,6 +109,7 @@ impl<'a> Touched<'a> {
         Ok(all)
     }
 
+    /// For each key in `span` that is put, yields whether the key must already exist.
     fn put_in(&self, span: &Span) -> impl Iterator<Item = bool> {
         span.bounds()
             .map(|bounds| self.put.range::<[u8], _>(bounds))
@@ -115,7 +118,10 @@ impl<'a> Touched<'a> {
             .map(|(_, must_exist)| *must_exist)
     }
 
+    /// Adds the keys of a later action. Fails if that action conflicts with the earlier ones.
     fn add(&mut self, other: Touched<'a>) -> Result<(), Refusal> {
+        // A put conflicts with an earlier delete of its key, unless the deleted range is open-ended (its end is `\0`)
+        // and the put does not need the key to exist.
         let is_put_again = |span: &&Span| other.put_in(span).any(|must_exist| must_exist || span.end != b"\0"[..]);
         let is_twice = other.put.keys().any(|key| self.put.contains_key(key))
             || !other.put.is_empty() && self.deleted.iter().any(is_put_again)

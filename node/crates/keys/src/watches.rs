@@ -46,7 +46,9 @@ pub struct Watches<W> {
     bytes_max: u64,
     last_id: u64,
     watches: BTreeMap<WatchId, Watch<W>>,
+    /// The watches on single keys, by key.
     of_key: BTreeMap<Bytes, BTreeSet<WatchId>>,
+    /// The watches on ranges of keys.
     of_range: BTreeSet<WatchId>,
 }
 
@@ -57,7 +59,8 @@ struct Watch<W> {
     next: i64,
     /// Whether the watch may have events to take.
     is_behind: bool,
-    /// While we read a large revision `next` in pieces: the place reached, and the events so far.
+    /// A revision with too many changes is read over several calls (*pieces*). While we read the revision `next` that
+    /// way, this holds the sequence number of the last change read, and the events so far.
     gathered: (u64, Vec<Event>),
     waker: W,
 }
@@ -118,6 +121,7 @@ impl<W> Watches<W> {
                 events.into_iter().for_each(|event| self.push(event));
                 self.next = next;
             }
+            // Either we have no watches or position yet, or our position has been compacted.
             None | Some(Err(_)) => self.restart_at(keys.revision() + 1, wake),
         }
         self.next
@@ -140,14 +144,17 @@ impl<W> Watches<W> {
         for id in keys.iter().filter_map(|key| self.of_key.get(*key)).flatten().chain(of_range) {
             let Some(watch) = self.watches.get_mut(id) else { continue };
             let span = &watch.interest.span;
+            // The watch is affected if the first changed key at or after its range's start lies within the range.
             let is_concerned = keys.range::<&[u8], _>(&span.key[..]..).next().is_some_and(|key| span.contains(key));
             if is_concerned && !watch.is_behind && watch.next < end {
+                // The watch was up to date, so it can skip straight to the new events.
                 (watch.is_behind, watch.next) = (true, watch.next.max(self.next));
                 wake(&watch.waker);
             }
         }
     }
 
+    /// Buffers an event, and evicts the oldest events if the buffer is full.
     fn push(&mut self, event: Event) {
         self.bytes += event.bytes();
         self.buffer.push_back(event);
@@ -171,13 +178,15 @@ impl<W> Watches<W> {
         Taken::Some(watch.deliver(events, self.next))
     }
 
-    /// Like [`Watches::take`], but reads the history. For a large revision, only the last of several calls has events.
+    /// Like [`Watches::take`], but reads the history. A large revision takes several calls, and the last call returns
+    /// all of its events.
     ///
     /// # Errors
     /// If the next events have been compacted, returns the revision of the compaction.
     pub fn take_from_history(&mut self, id: WatchId, keys: &Keys, limit: usize) -> Result<Events, i64> {
         let Some(watch) = self.watches.get_mut(&id) else { return Ok(Events::default()) };
         let events = keys.events(&watch.interest.span, watch.next, limit)?;
+        // If we made no progress although the revision exists, it is too large to read at once.
         if events.next == watch.next && watch.next <= keys.revision() {
             return Ok(watch.gather(keys, limit, self.next));
         }
@@ -218,6 +227,7 @@ impl<W> Watch<W> {
         (self.next, self.is_behind, self.gathered) = (next, next < buffer_end, Default::default());
     }
 
+    /// Drops the events and previous versions that the client did not ask for.
     fn select(&self, events: &mut Vec<Event>) {
         let Interest { skips_puts, skips_deletes, with_previous, .. } = self.interest;
         events.retain(|event| if event.change.is_deleted() { !skips_deletes } else { !skips_puts });
