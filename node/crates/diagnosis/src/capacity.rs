@@ -13,12 +13,14 @@ const WARNS_FROM_PERCENT: u64 = 80;
 const WARNS_UNTIL_PERCENT: u64 = 78;
 
 const MINUTE_MS: u64 = 60_000;
+/// The minimum time between two stored samples.
 const SAMPLE_MS: u64 = 30_000;
 
 /// Usage counts as growing steadily if it grew in this many consecutive intervals. We extrapolate from the slowest
 /// interval, so that one large file does not look like a trend.
 const INTERVALS: u64 = 3;
 const INTERVAL_MS: u64 = 10 * MINUTE_MS;
+/// We warn if steady growth would exhaust the resource within this time.
 const HORIZON_MINUTES: u64 = 240;
 
 /// We also detect fast growth, using intervals of one sample. We only extrapolate that for this long.
@@ -90,7 +92,7 @@ impl Capacity {
         Capacity { resource, scope: Scope::default(), used, limit, holder: None }
     }
 
-    /// Returns the capacities of a group's job service.
+    /// Returns the capacities of a group's job service, including each user's quota (their *share*).
     pub fn of_jobs(jobs: &Jobs) -> Vec<Capacity> {
         let of_queues = jobs.limited_queues().filter_map(|(queue, limits)| {
             let row = Capacity::new(Resource::WaitingJobs, jobs.queue_counts(queue).waiting(), limits.waiting?.into());
@@ -143,6 +145,7 @@ impl Capacity {
         }
     }
 
+    /// Builds the warning. `minutes_left` is the estimated time until the limit, or `None` if usage is not growing.
     fn problem(&self, minutes_left: Option<u64>) -> Problem {
         let outlook = match minutes_left {
             _ if self.room() == 0 => "the limit is reached".to_owned(),
@@ -163,12 +166,14 @@ impl Capacity {
     }
 }
 
+/// Returns the `ROWS_MAX` rows that are closest to their limits.
 fn fullest(mut rows: Vec<Capacity>) -> Vec<Capacity> {
     rows.sort_by_key(|row| std::cmp::Reverse(row.percent()));
     rows.truncate(ROWS_MAX);
     rows
 }
 
+/// How much of a resource was free (its *room*) at one time.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     at_ms: u64,
@@ -192,6 +197,7 @@ impl History {
         }
     }
 
+    /// Returns the newest sample that is at least `ms` older than `now`.
     fn before(&self, now: Sample, ms: u64) -> Option<Sample> {
         self.samples.iter().rfind(|sample| now.at_ms.saturating_sub(sample.at_ms) >= ms).copied()
     }
@@ -215,6 +221,7 @@ impl History {
     }
 }
 
+/// Returns how many minutes `room` would last at the rate of use between two samples. `None` if usage did not grow.
 fn minutes_left(room: u64, from: Sample, to: Sample) -> Option<u64> {
     let taken = from.room.saturating_sub(to.room);
     let ms = (u128::from(room) * u128::from(to.at_ms - from.at_ms)).checked_div(taken.into())?;
@@ -235,6 +242,7 @@ impl Forecast {
             let mut history = before.remove(&key).unwrap_or_default();
             let now = Sample { at_ms: uptime_ms, room: row.room() };
             history.add(now);
+            // Once we have warned, use twice the horizon, so that the warning does not flap.
             let fills_within = |interval_ms, horizon: u64| {
                 let horizon = if history.has_warned { 2 * horizon } else { horizon };
                 history.steady_minutes_left(now, interval_ms).is_some_and(|minutes| minutes < horizon)

@@ -9,6 +9,7 @@ pub fn stalled_ms(voters: &[&GroupStatus]) -> Option<u64> {
     let stalled = || voters.iter().filter(|voter| voter.commit_stalled_ms > 0);
     // If an up-to-date voter has an uncommitted entry, a working leader would have committed that entry or its own.
     let has_pending = stalled().any(|voter| voter.commit == commit && voter.last > commit);
+    // Without such an entry, we only report a stall if a majority of these voters see it.
     if !has_pending && 2 * stalled().count() <= voters.len() {
         return None;
     }

@@ -19,8 +19,9 @@ const DAY_TOKEN_WARNS_BEFORE_MS: u64 = 6 * HOUR_MS;
 const CALLS_MIN: u32 = 3;
 const APART_MS: u64 = 5_000;
 
-/// How long we remember a use, which is long enough for a daily program. Refusals are critical, so they end sooner.
+/// How long we remember a credential's last use. This is long enough for a program that runs daily.
 const USE_PAUSE_MS_MAX: u64 = 26 * HOUR_MS;
+/// How long we remember a refusal. Refusals are critical problems, so they expire sooner.
 const REFUSAL_PAUSE_MS_MAX: u64 = 15 * MINUTE_MS;
 
 const USERS_MAX: usize = 2_000;
@@ -59,8 +60,9 @@ struct Calls {
     first_ms: u64,
     last_ms: u64,
     count: u32,
+    /// The time of the last call that was included in `count`.
     counted_ms: u64,
-    /// The typical pause between calls. It rises to a longer pause at once, and at most halves with each shorter one.
+    /// The typical pause between calls. A longer pause replaces it at once, while a shorter pause at most halves it.
     pause_ms: u64,
 }
 
@@ -79,29 +81,36 @@ impl Calls {
         }
     }
 
+    /// Returns whether the client is still active at `at_ms`: it has made enough calls, and the last was less than
+    /// three typical pauses ago.
     fn go_on_at(&self, at_ms: u64) -> bool {
         self.count >= CALLS_MIN && at_ms.saturating_sub(self.last_ms) < self.pause_ms.saturating_mul(3)
     }
 }
 
+/// The use of one credential.
 #[derive(Clone, Copy, Debug)]
 struct Use {
     calls: Calls,
+    /// When we first refused the credential, unless we have accepted it since.
     refused_ms: Option<u64>,
 }
 
 #[derive(Debug, Default)]
 struct User {
     uses: BTreeMap<Credential, Use>,
+    /// The user's refused calls, and the reason for the latest refusal.
     refusals: Option<(Calls, &'static str)>,
     /// A problem from before this node restarted.
     inherited: Option<Problem>,
 }
 
+/// The recent uses and refusals of credentials, by user name.
 #[derive(Debug, Default)]
 pub struct Credentials(BTreeMap<String, User>);
 
 impl Credentials {
+    /// Records a successful call. If the user has too many credentials, evicts the least recently used.
     pub fn accepted(&mut self, user: &str, credential: Credential, now_ms: u64) {
         let Some(user) = self.user(user) else { return };
         let used = user.uses.entry(credential).or_insert(Use { calls: Calls::new(now_ms), refused_ms: None });
@@ -135,7 +144,7 @@ impl Credentials {
         }
     }
 
-    /// A disabled user is refused on purpose, so its credentials raise no problem.
+    /// Forgets disabled users. They are refused on purpose, so their credentials raise no problem.
     pub fn forget_disabled_users(&mut self, is_disabled: impl Fn(&str) -> bool) {
         self.0.retain(|name, _| !is_disabled(name));
     }
@@ -164,6 +173,7 @@ impl Credentials {
         refused.into_iter().chain(expiring).take(REPORTED_MAX).collect()
     }
 
+    /// Returns a user's record, creating it if necessary. Returns `None` if we already track too many users.
     fn user(&mut self, name: &str) -> Option<&mut User> {
         if !self.0.contains_key(name) && self.0.len() < USERS_MAX {
             self.0.insert(name.to_owned(), User::default());
@@ -173,6 +183,7 @@ impl Credentials {
 }
 
 impl User {
+    /// Reports a client that keeps calling and being refused.
     fn refused(&self, now_ms: u64) -> Option<Problem> {
         let (calls, why) = self.refusals.filter(|(calls, _)| calls.go_on_at(now_ms))?;
         let problem = Kind::CredentialRefused.problem(0, format!("requests are refused: {why}"));
@@ -193,6 +204,8 @@ impl User {
                 credential.expires_ms
             };
             let is_recent = now_ms.saturating_sub(end_ms.max(used.calls.last_ms)) < REFUSAL_PAUSE_MS_MAX;
+            // Only report a credential that has ended, was in use at the time, and has not been replaced. It must have
+            // ended recently, unless the user is locked out.
             if end_ms > now_ms
                 || !(is_recent || is_locked_out)
                 || !used.calls.go_on_at(end_ms)
@@ -211,6 +224,7 @@ impl User {
         self.uses.values().any(|other| other.calls.last_ms > used.calls.last_ms)
     }
 
+    /// Reports a credential that is in use and expires soon.
     fn expiring(&self, now_ms: u64) -> Option<Problem> {
         // Allow a grace period, so that the warning does not flap for a program that calls in bursts.
         let is_in_use = |used: &Use| {

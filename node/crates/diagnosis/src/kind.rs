@@ -104,6 +104,7 @@ pub enum Kind {
     FaultInjected,
 }
 
+/// The fixed properties of a kind. `hint` is the remedy in a few words, and `advice` is the full remedy.
 struct Description {
     kind: Kind,
     name: &'static str,
@@ -566,7 +567,8 @@ impl Kind {
         )
     }
 
-    /// Returns whether this kind explains late or lost work. Each flow has one such problem, whose kind may change.
+    /// Returns whether this kind explains late or lost work. The jobs of one queue and handler (a *flow*) have one such
+    /// problem, whose kind may change.
     pub fn is_of_work(self) -> bool {
         matches!(
             self,

@@ -22,6 +22,7 @@ const STABLE_MS: u64 = 600_000;
 /// Allows a daily backup to be two hours late.
 const BACKUP_HOURS_MAX: u64 = 26;
 
+/// The measurements of a node that the rules are evaluated on.
 #[derive(Clone, Debug, Default)]
 pub struct NodeSample {
     pub node: u64,
@@ -43,6 +44,7 @@ pub struct NodeSample {
     pub monitored_ms: u64,
     /// Zero once the certificate has expired, and `None` without TLS.
     pub certificate_left_ms: Option<u64>,
+    /// The size of the `*.damaged` files in the data directory.
     pub set_aside_bytes: u64,
     /// Why the last configuration reload failed.
     pub reload_error: Option<String>,
@@ -128,6 +130,7 @@ fn slow_links(sample: &NodeSample) -> Vec<Problem> {
     // Scale with the election timeout, since a multi-region cluster raises that for its expected latency.
     let limit_ms = SLOW_ROUND_TRIP_MS.max(round_trip::slow_ms(sample.election_timeout_ms));
     let measured = &sample.median_round_trips_ms;
+    // If there are several links and all are slow, blame this node rather than each of its peers.
     if measured.len() > 1
         && let Some(ms) = measured.values().min().filter(|ms| **ms >= limit_ms)
     {

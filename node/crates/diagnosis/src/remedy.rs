@@ -69,6 +69,7 @@ impl Command {
         }
     }
 
+    /// Describes what the command does, as a phrase that follows the command in the remedy's text.
     fn effect(&self) -> &'static str {
         match self {
             Command::Resume { .. } => "lets its jobs start",
@@ -94,6 +95,7 @@ fn on(verb: &[&str], name: &str) -> Vec<String> {
     words(&[verb, separator, &[name]].concat())
 }
 
+/// Returns a flag and its value, joined by `=` if the value could be mistaken for an option.
 fn option(flag: &str, name: &str) -> Vec<String> {
     if name.starts_with('-') { vec![format!("{flag}={name}")] } else { words(&[flag, name]) }
 }

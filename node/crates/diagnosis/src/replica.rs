@@ -6,18 +6,21 @@ use raftdeck_shared::wire::{MB, Problem};
 
 use crate::Kind;
 
+/// A follower counts as silent if it has not answered for this long.
 const SILENT_MS: u64 = 3_000;
 
 /// A follower is behind if it lacks entries committed this long ago. A limit in entries would depend on the load.
 const LAG_MS: u64 = 10_000;
 
+/// We report frequent elections if there are more than this many within `ELECTIONS_WINDOW_MS`.
 const ELECTIONS_MAX: usize = 4;
 const ELECTIONS_WINDOW_MS: u64 = 15 * 60_000;
 
 /// A group counts as stable again once its leader has lasted this long.
 const STABLE_MS: u64 = 120_000;
 
-/// The problem text for a held group. It is also shown as the reason why each of the group's jobs waits.
+/// The problem text for a group that is *held* (does no work) after a restore. It is also shown as the reason why each
+/// of the group's jobs waits.
 pub const HELD: &str = "held since its restore: nothing is claimed, scheduled or deleted";
 
 /// The resource name in the problem that reports jobs deleted before their retention ended.
@@ -65,6 +68,7 @@ pub struct FollowerSample {
     pub silent_ms: u64,
     /// Whether the follower is receiving a snapshot and making progress.
     pub is_loading_snapshot: bool,
+    /// The log index at which the follower's state was found to differ from the leader's.
     pub differs_at: Option<u64>,
 }
 
@@ -77,7 +81,9 @@ struct Commit {
 /// What the rules need to remember from a replica's earlier samples.
 #[derive(Debug, Default)]
 pub struct ReplicaHistory {
+    /// The commit indexes of the last `LAG_MS`, oldest first.
     commits: VecDeque<Commit>,
+    /// The commit index as of `LAG_MS` ago.
     old_commit: u64,
     elections_ms: VecDeque<u64>,
     term: u64,
@@ -115,6 +121,7 @@ impl ReplicaHistory {
         while let Some(old) = self.commits.pop_front_if(|commit| now_ms.abs_diff(commit.at_ms) >= LAG_MS) {
             self.old_commit = old.index;
         }
+        // Count a new term as an election once we are in contact with its leader. The first term we see does not count.
         if !sample.is_out_of_touch && sample.term != self.term {
             if self.term > 0 {
                 self.elections_ms.push_back(now_ms);
@@ -154,7 +161,7 @@ fn commits_stalled(sample: &ReplicaSample) -> Option<Problem> {
     (!sample.is_out_of_touch).then_some(Problem { since_ms, ..problem })
 }
 
-/// Before the first election, it is not this node's fault that there is no leader.
+/// Reports a replica that has no contact with a leader. Before the first election, that is not this node's fault.
 fn cut_off(sample: &ReplicaSample) -> Option<Problem> {
     let is_cut_off = sample.is_out_of_touch && sample.term > 0;
     is_cut_off.then(|| Kind::CutOff.problem(sample.node, "cut off: no contact with a leader"))
@@ -187,6 +194,7 @@ fn no_room_for_snapshot(sample: &ReplicaSample) -> Option<Problem> {
     Some(Kind::LowDisk.problem(sample.node, format!("no disk space for a snapshot of {mb} MB")))
 }
 
+/// Reports that some voters are missing, and that the rest are only just a majority.
 fn quorum_at_risk(sample: &ReplicaSample) -> Option<Problem> {
     let is_missing = |follower: &&FollowerSample| {
         sample.voters.contains(&follower.node)

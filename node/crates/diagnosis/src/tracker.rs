@@ -76,6 +76,7 @@ impl Tracked {
         !matches!(self.stage, Stage::Pending { .. })
     }
 
+    /// Returns the journal record for the end of the problem, with our best estimate of when it ended.
     fn end(self, now_ms: u64) -> JournalRecord {
         let at_ms = match self.stage {
             Stage::Dormant { restored_ms } => restored_ms,
@@ -128,6 +129,7 @@ impl Tracker {
             }
             let mut known = before.remove(&identity);
             if new.stage == Stage::Copied {
+                // A copy with a different start time is a new incident, so end the earlier one.
                 let earlier = known.take_if(|known| known.problem.since_ms != new.problem.since_ms);
                 records.extend(earlier.filter(Tracked::is_in_journal).map(|earlier| earlier.end(now_ms)));
             } else {
@@ -142,6 +144,8 @@ impl Tracker {
             }
             self.0.insert(identity, new);
         }
+        // The remaining problems were not found this time. End them, unless they were never reported or are still
+        // dormant.
         for (identity, gone) in before {
             match gone.stage {
                 Stage::Pending { .. } => {}

@@ -153,6 +153,7 @@ impl Inspection<'_> {
         })
     }
 
+    /// Explains why a job is waiting behind its ordering key, if it is. A *line* is the jobs that share a key.
     fn held_by_key(&self, job: &Job) -> Option<String> {
         let line = self.jobs.line_of(job)?;
         if !line.waiting.contains(&job.id) || self.jobs.is_paused(&job.queue) {
@@ -164,6 +165,7 @@ impl Inspection<'_> {
         })
     }
 
+    /// Returns what prevents these jobs from starting. `waits_since_ms` is when they became available.
     pub(crate) fn obstacle(&self, demand: Demand<'_>, waits_since_ms: u64) -> Obstacle {
         let Demand { queue, handler, .. } = demand;
         if self.jobs.is_paused(queue) {
@@ -175,6 +177,8 @@ impl Inspection<'_> {
         let last_start = self.jobs.activity(queue, handler).and_then(|activity| activity.last_start.as_ref());
         let is_flowing = last_start.is_some_and(|start| self.age_ms(start.at_ms) < IDLE_MS);
         let is_stalled = !is_flowing && self.now_ms.saturating_sub(waits_since_ms) >= IDLE_MS;
+        // Be slow to blame missing workers. We only say that a worker serves other queues once the jobs have stalled,
+        // and a matching job that is running shows that there is a worker.
         match self.lack_of_workers(demand, last_start.map(|start| start.worker.as_str())) {
             Obstacle::OtherQueues(_) if !is_stalled => Obstacle::BusyWorkers { with: None },
             Obstacle::NoWorker { .. } | Obstacle::OtherQueues(_) | Obstacle::Unavailable(_)
@@ -249,6 +253,7 @@ impl Inspection<'_> {
         let lately_ms = self.now_ms.saturating_sub(IDLE_MS);
         // If we cannot run the handler but another node can, that node shows up as the last worker.
         let unavailable = self.executors.unavailable.get(handler);
+        // Collect the workers that could run the jobs: the last one that did, the executors, and registered workers.
         let mut unregistered = Vec::new();
         if labels.is_empty() {
             unregistered.extend(last_worker);
@@ -266,6 +271,7 @@ impl Inspection<'_> {
         let mut absent: Option<(&str, Presence)> = None;
         let mut quiet = None;
         let mut elsewhere = None;
+        // Classify each worker as set quiet, serving other queues, busy or absent. A busy worker normally settles it.
         for name in unregistered.into_iter().chain(registered.map(|(name, ..)| name)) {
             if self.jobs.is_worker_quiet(name) {
                 quiet.get_or_insert(name);

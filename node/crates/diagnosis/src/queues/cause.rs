@@ -1,4 +1,6 @@
-//! Explains why a flow's work is unfinished.
+//! Explains why a *flow* (the jobs of one queue and handler) has unfinished work.
+//!
+//! A *run* is a running attempt at a job. A *setback* is an attempt that failed, snoozed its job, or lost its worker.
 
 use raftdeck_jobs::{Activity, Backlog, FlowId, FlowSetbacks, Job, JobState, Presence, Rate, Series, Setback};
 use raftdeck_shared::wire::{Problem, problem::Fix};
@@ -19,8 +21,11 @@ use crate::{
 const POISON_FROM: u32 = 3;
 
 pub(super) enum Cause<'a> {
+    /// Jobs are waiting to start, and this obstacle is in their way.
     Waiting(Backlog<'a>, Obstacle),
+    /// Jobs keep having setbacks. This is one of the oldest such jobs.
     Retried(Retried),
+    /// A running job appears to be stuck.
     Stuck(&'a LongRun<'a>),
 }
 
@@ -71,6 +76,7 @@ impl<'a> Cause<'a> {
         }
     }
 
+    /// Builds the problem that reports this cause.
     pub(super) fn describe(&self, work: &DueWork<'_>, trend: &Trend) -> Problem {
         match self {
             Cause::Waiting(backlog, obstacle) if obstacle.lets_nothing_start() => {
@@ -105,6 +111,7 @@ pub(super) fn of_flow(kind: Kind, flow: &FlowId, detail: String) -> Problem {
     about(kind, &flow.queue, &flow.handler, detail)
 }
 
+/// Builds the problem for a backlog. Pauses and limits are reported for the whole queue, the rest for the handler.
 fn waiting(work: &DueWork<'_>, backlog: Backlog<'_>, obstacle: &Obstacle) -> Problem {
     let of_handler = |kind| of_flow(kind, work.flow, format!("{obstacle} ({} waiting)", backlog.jobs));
     let available = work.inspection.jobs.queue_counts(backlog.queue).get(JobState::Available);
@@ -126,6 +133,7 @@ fn waiting(work: &DueWork<'_>, backlog: Backlog<'_>, obstacle: &Obstacle) -> Pro
     }
 }
 
+/// Builds the problem for jobs that keep having setbacks.
 fn retried(work: &DueWork<'_>, oldest: &Job) -> Problem {
     let flow = work.flow;
     let handler = &flow.handler;
@@ -157,6 +165,7 @@ pub(super) fn failures(inspection: Inspection<'_>, flow: &FlowId, activity: &Act
     failing_worker(inspection, flow, activity).or_else(|| Some(of_flow(Kind::HandlerFailing, flow, detail?)))
 }
 
+/// Blames a worker that keeps failing attempts while other workers complete theirs.
 pub(super) fn failing_worker(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> Option<Problem> {
     // Require a long series. Among many workers that occasionally fail, one will have a short series by chance.
     let is_to_blame = |series: &&Series| {
@@ -178,6 +187,7 @@ pub(super) fn failing_worker(inspection: Inspection<'_>, flow: &FlowId, activity
     })
 }
 
+/// Reports a job that has lost its worker at least `POISON_FROM` times in a row.
 pub(super) fn poison_job(job: &Job) -> Option<Problem> {
     let lost = job.lost_attempts().max(if job.lease.is_none() && job.end.settled.is_none() { job.attempt } else { 0 });
     let detail = format!("job {} has lost its worker {lost} times in a row", job.id);
@@ -211,6 +221,7 @@ fn stuck(work: &DueWork<'_>, run: &LongRun<'_>) -> Problem {
     Problem { since_ms, job: job.id.0, worker: worker.to_string(), ..of_flow(Kind::JobStuck, work.flow, detail) }
 }
 
+/// Adds the schedule's name and skipped runs to a problem, if the job is blocking its schedule.
 fn with_skipped_runs(mut problem: Problem, job: &Job, work: &DueWork<'_>) -> Problem {
     if let Some(skipped) = Skipped::behind(job, work.inspection) {
         problem.schedule = skipped.schedule.into();
@@ -219,6 +230,7 @@ fn with_skipped_runs(mut problem: Problem, job: &Job, work: &DueWork<'_>) -> Pro
     problem
 }
 
+/// Adds a suggestion to double `limit` to a problem.
 pub(super) fn raising(fix: Fix, limit: u32, problem: Problem) -> Problem {
     Problem { fix: fix.into(), fix_jobs: limit.saturating_mul(2), ..problem }
 }
@@ -227,6 +239,7 @@ fn rate(per_second: f64) -> String {
     if per_second < 0.1 { format!("{:.1}/min", 60.0 * per_second) } else { format!("{per_second:.1}/s") }
 }
 
+/// Formats a duration.
 fn span(ms: u64) -> String {
     match ms {
         ..1_000 => format!("{ms} ms"),

@@ -1,4 +1,5 @@
-//! Checks the jobs that wait behind their ordering keys. We count them per queue, and judge them like a flow.
+//! Checks the jobs that are *held* behind an earlier job with the same ordering key. We count them per queue, and
+//! decide whether they are late with the same rules as other work (see `lateness`).
 
 use std::collections::BTreeMap;
 
@@ -16,13 +17,15 @@ use crate::{
     waiting::{Inspection, Obstacle},
 };
 
-/// It is normal for fewer jobs than this to wait behind keys. If the job ahead of them is late, its flow reports that.
+/// It is normal for fewer jobs than this to wait behind keys. If the job ahead of them is late, that job is reported.
 const HELD_JOBS_MIN: u64 = 20;
 
+/// The trend of the held jobs in each queue that has many.
 #[derive(Debug, Default)]
 pub(super) struct HeldJobs(BTreeMap<Name, Watch>);
 
 impl HeldJobs {
+    /// Samples each queue's held jobs, and returns the problems. `known` has the problems reported so far.
     pub(super) fn examine(&mut self, inspection: Inspection<'_>, known: &[Problem]) -> Vec<Problem> {
         let Inspection { jobs, now_ms, .. } = inspection;
         let mut before = std::mem::take(&mut self.0);
@@ -62,6 +65,7 @@ fn rate_limit(inspection: Inspection<'_>, queue: &str) -> Option<Rate> {
     (keys > 0).then(|| Rate { jobs: rate.jobs.saturating_mul(keys), ..rate })
 }
 
+/// Summarises the state of a queue's `held` jobs for `Watch::judge`.
 fn situation(inspection: Inspection<'_>, queue: &str, held: u64, trend: &Trend) -> Situation {
     let jobs = inspection.jobs;
     let counts = jobs.queue_counts(queue);
@@ -69,7 +73,9 @@ fn situation(inspection: Inspection<'_>, queue: &str, held: u64, trend: &Trend) 
     let latest = trend.latest();
     let max_wait_ms = inspection.max_wait_ms(queue);
     let waited_ms = inspection.age_ms(trend.since_ms);
+    // At the recent completion rate, clearing the held jobs would take at least the maximum wait.
     let needs_too_long = 1000.0 * held as f64 * latest.seconds >= max_wait_ms as f64 * latest.completions;
+    // Nothing finishes or runs, no rate limit explains that, and every available job is held.
     let is_blocked = latest.completions == 0.0
         && rate_limit.is_none()
         && counts.get(JobState::Running) == 0

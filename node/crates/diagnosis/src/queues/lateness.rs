@@ -18,20 +18,24 @@ use crate::{
     waiting::{Demand, IDLE_MS, Obstacle},
 };
 
-/// Stalled work is reported after the maximum wait divided by the first number, and paused work by the second.
+/// Stalled work is reported after the maximum wait divided by this number.
 pub(super) const STANDSTILL_DIVISOR: u64 = 3;
+/// Paused work is reported after the maximum wait divided by this number.
 const PAUSED_DIVISOR: u64 = 20;
 
 /// A few runs that make no progress but hold up no other jobs are reported after this multiple of the maximum wait.
 const LONE_RUN_FACTOR: u64 = 4;
 
+/// The inputs for deciding whether some work is late.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Situation {
     pub(super) now_ms: u64,
     pub(super) max_wait_ms: u64,
     /// The age of the oldest job.
     pub(super) age_ms: u64,
+    /// The severity, if any of the work is older than the maximum wait.
     pub(super) overdue: Option<Severity>,
+    /// Whether the work has stalled.
     pub(super) stands_still: bool,
     /// The rate limit that holds the work back.
     pub(super) rate_limit: Option<Rate>,
@@ -39,10 +43,12 @@ pub(super) struct Situation {
     pub(super) is_known: bool,
 }
 
+/// What we remember about some work between samples.
 #[derive(Debug)]
 pub(super) struct Watch {
     pub(super) trend: Trend,
-    /// When the work was last draining. For one maximum wait after that we ignore its age, as more bulks may arrive.
+    /// When the work was last draining. For one maximum wait after that, we ignore the work's age, as more batches of
+    /// jobs may arrive.
     pub(super) drained_ms: u64,
 }
 
@@ -57,6 +63,7 @@ impl Watch {
         }
     }
 
+    /// Returns the severity if the work is late, and `None` otherwise.
     pub(super) fn judge(&mut self, situation: Situation) -> Option<Severity> {
         let Situation { now_ms, max_wait_ms, age_ms, overdue, stands_still, rate_limit, is_known } = situation;
         let severity = overdue.unwrap_or(Severity::Warning);
@@ -74,6 +81,8 @@ impl Watch {
             // Keep a reported problem open, as a warning, until the work has caught up.
             return is_known.then_some(Severity::Warning);
         }
+        // The work is not draining. Overdue work is late unless it was draining recently. If nothing is overdue, a
+        // reported problem stays open until completions keep up with arrivals.
         let is_late = match overdue {
             Some(_) => is_known || now_ms.saturating_sub(self.drained_ms) >= max_wait_ms,
             None => is_known && !self.trend.is_level(),
@@ -108,6 +117,7 @@ fn overdue(work: &DueWork<'_>) -> Option<Severity> {
     // Jobs that snooze while others complete are less urgent than failing jobs.
     let only_snooze = retried.iter().all(|retried| retried.job.setback() == Some(Setback::Snoozed))
         && inspection.age_ms(work.last_completion_ms()) < max_wait_ms;
+    // Find out for how long a retried or stuck job has made its schedule skip runs.
     let runs = &work.runs[..work.runs.len().min(SEVERAL as usize)];
     let silent_jobs = runs.iter().filter(|run| run.symptom != Symptom::Overruns).map(|run| run.job);
     let begun = retried.iter().map(|retried| &*retried.job).chain(silent_jobs);
@@ -145,6 +155,7 @@ fn stands_still(work: &DueWork<'_>, cause: &Cause<'_>, trend: &Trend) -> bool {
         }
         Cause::Retried(retried) => {
             let limit_ms = if retried.job.setback() == Some(Setback::Snoozed) { allowed_ms } else { IDLE_MS };
+            // Retries count as a stall if every attempt fails and nothing completes, or if they block a schedule.
             let affects_all = work.all_attempts_fail() && work.jobs() + work.held() >= SEVERAL;
             let blocks_schedule = retried.age_ms >= allowed_ms && Skipped::behind(&retried.job, inspection).is_some();
             (affects_all && without_completion_ms(retried.since_ms) >= limit_ms) || blocks_schedule

@@ -1,5 +1,5 @@
 //! Detects lost work: more discards than a queue tolerates, a discarded run of a schedule, or attempts that are wasted
-//! on workers that keep dying or fail every job.
+//! on workers that keep dying or fail every job. A *flow* is the jobs of one queue and handler.
 
 use std::collections::BTreeMap;
 
@@ -17,17 +17,20 @@ const LOSS_COUNTS_MS: u64 = 120_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Losses {
-    /// Problems taken over from before this scan. `None` before the first step.
+    /// The problems that were reported before this node began its scan as leader. `None` before the first step.
     inherited: Option<Vec<Inherited>>,
 }
 
+/// The losses found by one step of the scan.
 pub(super) struct Lost {
     pub(super) of_flows: BTreeMap<FlowId, Problem>,
-    /// Any further failing schedules of a flow that already has one. Each is reported until its own next success.
+    /// If several schedules of one flow are failing, the problems of all but the first. Each schedule is reported until
+    /// it next succeeds.
     pub(super) of_further_schedules: Vec<Problem>,
 }
 
 impl Losses {
+    /// Finds the current losses. `known` has the problems reported so far.
     pub(super) fn examine(&mut self, inspection: Inspection<'_>, known: &[Problem]) -> Lost {
         let mut found = BTreeMap::new();
         for (flow, activity) in inspection.jobs.activities() {
@@ -70,6 +73,7 @@ impl Losses {
     }
 }
 
+/// Reports a flow that is discarding more jobs than its queue tolerates.
 fn discards(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> Option<Problem> {
     let goes_on = |discards: &&Discards| !discards.series.is_over(activity.completed, inspection.now_ms);
     let Discards { series, reason, .. } = activity.losses.excessive_discards().find(goes_on)?;
@@ -142,6 +146,7 @@ impl Inherited {
         Inherited { problem: Problem { node: 0, ..problem.clone() }, at_ms: now_ms }
     }
 
+    /// Returns whether the problem should stay open, because we have no evidence that it has ended.
     fn lasts(&self, inspection: Inspection<'_>) -> bool {
         let jobs = inspection.jobs;
         let Problem { queue, handler, schedule, job, last_ms, .. } = &self.problem;

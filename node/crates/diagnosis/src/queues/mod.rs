@@ -55,10 +55,13 @@ const WORKER_VISITS_MAX: usize = 20_000;
 /// The state of the incremental scan. A node starts a new scan whenever it becomes the leader.
 #[derive(Debug, Default)]
 pub struct Scan {
+    /// The flows whose trend we track.
     flows: BTreeMap<FlowId, Flow>,
+    /// The flows that were late in the last step.
     late: BTreeSet<FlowId>,
-    /// Where the search for new flows resumes.
+    /// Where the search for backlogs resumes.
     last_lane: LaneId,
+    /// Where the search for flows with setbacks (failed, snoozed or lost attempts) resumes.
     last_with_setbacks: FlowId,
     has_begun: bool,
     held: HeldJobs,
@@ -78,6 +81,7 @@ struct Flow {
 impl Scan {
     /// Runs one step of the scan and returns the current problems. `known` has the group's job problems so far.
     pub fn step(&mut self, inspection: Inspection<'_>, known: &[Problem]) -> Vec<Problem> {
+        // On the first step, treat the flows that already have problems as late, so that we judge them right away.
         if !std::mem::replace(&mut self.has_begun, true) {
             self.late.extend(known.iter().filter(|problem| Kind::of(problem).is_of_work()).map(flow_of));
         }
@@ -122,6 +126,7 @@ impl Scan {
         let judged_max = (WORKER_VISITS_MAX / jobs.workers().size_hint().0.max(1)).clamp(1, JUDGED_MAX);
         let mut judged = BTreeSet::new();
         let mut young = Vec::new();
+        // Search the next backlogs. Old ones are judged now, while for young ones we only start tracking the trend.
         let after = std::mem::take(&mut self.last_lane);
         for (visited, backlog) in (1..).zip(jobs.backlogs_after(&after)) {
             let age_ms = inspection.age_ms(backlog.oldest_ms);
@@ -136,6 +141,7 @@ impl Scan {
                 break;
             }
         }
+        // Add the next flows with setbacks, and those with long runs. At the end of the list, the search starts over.
         let next = Vec::from_iter(jobs.flows_with_setbacks_after(&self.last_with_setbacks).take(judged_max).cloned());
         self.last_with_setbacks = next.get(judged_max - 1).cloned().unwrap_or_default();
         judged.extend(next);
@@ -169,6 +175,7 @@ impl Flow {
         } else if inspection.age_ms(self.limited_ms) >= IDLE_MS {
             self.limit = None;
         }
+        // With a per-key rate limit, the limit is the bottleneck as long as recent completions cover the waiting jobs.
         if work.has_key_rate() && work.waiting() as f64 <= self.watch.trend.latest().completions {
             self.limited_ms = inspection.now_ms;
         }
@@ -180,6 +187,7 @@ impl Flow {
         work.setbacks.is_some() || !work.runs.is_empty()
     }
 
+    /// Returns the flow's problem if its work is late.
     fn judge(&mut self, work: DueWork<'_>, was_late: bool, known: &[Problem]) -> Option<Problem> {
         let work = &DueWork { limited_ms: self.limited_ms, was_late, ..work };
         let cause = Cause::of(work, self.limit.as_ref())?;

@@ -29,12 +29,13 @@ impl Report {
     }
 }
 
-/// Ignores the group when comparing, since all problems in a report belong to the same one.
+/// Returns whether `problems` already has this problem. We ignore the group, since a report only covers one group.
 fn contains(problems: &[Problem], wanted: &Problem) -> bool {
     let mut alike = problems.iter().filter(|problem| problem.queue == wanted.queue);
     alike.any(|problem| Identity::of(&Problem { group: wanted.group, ..problem.clone() }) == Identity::of(wanted))
 }
 
+/// Creates a problem about a queue and, unless `handler` is empty, one of its handlers.
 pub(crate) fn about(kind: Kind, queue: &str, handler: &str, detail: impl Into<String>) -> Problem {
     Problem { queue: queue.to_owned(), handler: handler.to_owned(), ..kind.problem(0, detail) }
 }

@@ -1,8 +1,10 @@
 //! Finds running jobs that may be stuck. A hung worker still sends heartbeats, so we go by timeouts and progress.
 //!
-//! A run without a timeout or progress is reported as stuck after the maximum wait if other jobs are waiting or five
-//! runs are affected. Otherwise it is reported after four times as long. If jobs keep piling up behind it, a third of
-//! the maximum wait is enough.
+//! A *run* is a running attempt at a job. A run with no timeout and no progress is reported as stuck after:
+//!
+//! - a third of the queue's maximum wait, if jobs keep piling up behind it;
+//! - the maximum wait, if other jobs are waiting or five runs are affected;
+//! - four times the maximum wait otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +27,7 @@ pub(super) struct Runs {
     reports: BTreeMap<JobId, (ProgressMark, u64)>,
 }
 
+/// A summary of a job's progress, by which we notice when it changes.
 #[derive(Debug, PartialEq, Eq)]
 struct ProgressMark {
     done: u64,
@@ -54,6 +57,8 @@ pub(super) enum Symptom {
 pub(super) type LongRuns<'a> = BTreeMap<FlowId, Vec<LongRun<'a>>>;
 
 impl Runs {
+    /// Returns the runs that may be stuck. To bound the work, we only examine the runs found last time, those that
+    /// `known` problems are about, and the next slice of the running jobs.
     pub(super) fn find_long<'a>(&mut self, inspection: Inspection<'a>, known: &[Problem]) -> LongRuns<'a> {
         let jobs = inspection.jobs;
         self.reports.retain(|job, _| jobs.running(*job).is_some());
@@ -110,6 +115,7 @@ impl Runs {
             Some((last, seen_ms)) if *last == mark => *seen_ms,
             Some(_) => now_ms,
             None if self.reports.len() < VISITED_MAX => first_ms,
+            // We have no room to track this job, so assume that it is making progress.
             None => return Some(now_ms),
         };
         self.reports.insert(job.id, (mark, seen_ms));

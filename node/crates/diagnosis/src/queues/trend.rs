@@ -32,6 +32,7 @@ pub(super) struct Sample {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Interval {
     pub(super) seconds: f64,
+    /// The change in the number of unfinished jobs. Negative if the backlog shrank.
     pub(super) rise: f64,
     pub(super) completions: f64,
 }
@@ -45,7 +46,8 @@ impl Interval {
         }
     }
 
-    /// Assumes that jobs complete evenly at the rate limit. In reality they start in bursts, which may be hours apart.
+    /// Recomputes the interval as if jobs completed evenly at the rate limit, if there is one. In reality they start in
+    /// bursts, which may be hours apart.
     fn at_rate(self, limit: Option<Rate>) -> Interval {
         let Some(rate) = limit else { return self };
         let completions = f64::from(rate.jobs) * 1000.0 * self.seconds / rate.period_ms as f64;
@@ -89,6 +91,7 @@ impl Trend {
         self.samples.iter().rfind(|sample| self.now.at_ms.saturating_sub(sample.at_ms) >= ms)
     }
 
+    /// Returns the interval covering the last `ms`, or all samples if they do not reach back that far.
     fn last(&self, ms: u64) -> Interval {
         Interval::between(self.ago(ms).unwrap_or(&self.samples[0]), &self.now)
     }
@@ -97,13 +100,15 @@ impl Trend {
         self.last(SHORT_MS)
     }
 
+    /// Splits the last `span_ms` into three intervals. Returns `None` if the samples do not reach back that far.
     fn thirds(&self, span_ms: u64, limit: Option<Rate>) -> Option<[Interval; 3]> {
         let bounds = [self.ago(span_ms)?, self.ago(span_ms / 3 * 2)?, self.ago(span_ms / 3)?, &self.now];
         Some([0, 1, 2].map(|third| Interval::between(bounds[third], bounds[third + 1]).at_rate(limit)))
     }
 
-    /// Returns the whole window if the backlog rose in each third of it, so that a single bulk does not count as
-    /// growth. With `is_moving`, jobs must also have completed in each third.
+    /// Returns the whole window if the backlog rose in each third of it, so that a single bulk submit does not count as
+    /// growth. Each third must account for over a tenth of the rise. With `is_moving`, jobs must also have completed in
+    /// each third.
     fn growth(&self, span_ms: u64, limit: Option<Rate>, is_moving: bool) -> Option<Interval> {
         let whole = self.last(span_ms).at_rate(limit);
         let rises =
@@ -122,6 +127,7 @@ impl Trend {
             let Some(whole) = self.growth(span_ms, limit, true) else { return false };
             let unfinished = self.now.unfinished as f64;
             let is_beyond_chance = whole.rise > GROWTH_DEVIATIONS * (whole.arrivals() + whole.completions).sqrt();
+            // At this completion rate, clearing the backlog would take at least the maximum wait.
             let needs_too_long = 1000.0 * unfinished * whole.seconds / whole.completions >= max_wait_ms as f64;
             if span_ms == SHORT_MS {
                 // This may be an import that is about to end, so only judge the backlog's current size.
@@ -151,6 +157,7 @@ impl Trend {
         self.ago(LONG_MS).is_none() && self.ends_in_time(without_arrivals)
     }
 
+    /// Returns whether the backlog shrank significantly over the last `span_ms`, and fast enough to be gone in a day.
     fn has_shrunk(&self, span_ms: u64) -> bool {
         let interval = self.last(span_ms);
         // In a quiet queue, a short interval may happen to have no arrivals.
@@ -162,6 +169,7 @@ impl Trend {
             && self.ends_in_time(interval)
     }
 
+    /// Returns whether the backlog would be gone within `DRAIN_SECONDS_MAX` if it kept changing as it did in `pace`.
     fn ends_in_time(&self, pace: Interval) -> bool {
         self.now.unfinished as f64 * pace.seconds < -pace.rise * DRAIN_SECONDS_MAX
     }

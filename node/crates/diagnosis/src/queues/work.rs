@@ -1,4 +1,7 @@
 //! Measures a flow's due work: the jobs that have come due and are still unfinished, in any state.
+//!
+//! A *flow* is the jobs of one queue and handler. A *setback* is an attempt that failed, snoozed its job, or lost its
+//! worker.
 
 use std::sync::Arc;
 
@@ -37,7 +40,8 @@ pub(super) struct DueWork<'a> {
 pub(super) struct Retried {
     pub(super) job: Arc<Job>,
     pub(super) since_ms: u64,
-    /// Excludes a running attempt until it has failed. Excludes waiting for a rate limit, unless all attempts fail.
+    /// How long the job has been due. A running attempt is not counted until it has failed. Time spent waiting for a
+    /// rate limit is not counted either, unless all attempts fail.
     pub(super) age_ms: u64,
 }
 
@@ -49,6 +53,7 @@ pub(super) struct Skipped {
 }
 
 impl Skipped {
+    /// Returns the runs that were skipped because of this job. `None` if there are none, or the schedule is paused.
     pub(super) fn behind(job: &Job, inspection: Inspection<'_>) -> Option<Skipped> {
         let (schedule, at_ms) = job.options.scheduled()?;
         let (_, state) = inspection.jobs.schedule(schedule)?;
@@ -90,11 +95,14 @@ impl<'a> DueWork<'a> {
         self.inspection.jobs.held_in(&self.flow.queue)
     }
 
+    /// Returns the number of due jobs: those that wait, have had a setback, or have been running for too long. We
+    /// subtract the overlaps, so that each job counts once.
     pub(super) fn jobs(&self) -> u64 {
         let set_back = self.setbacks.map_or(0, |setbacks| setbacks.jobs() - setbacks.available());
         self.waiting() + set_back + self.overdue_runs().filter(|run| run.job.setback().is_none()).count() as u64
     }
 
+    /// Iterates over the long runs that have lasted for at least the maximum wait.
     pub(super) fn overdue_runs(&self) -> impl Iterator<Item = &'a LongRun<'a>> {
         let max_wait_ms = self.max_wait_ms();
         self.runs.iter().take_while(move |run| self.inspection.age_ms(run.since_ms) >= max_wait_ms)
@@ -124,6 +132,7 @@ impl<'a> DueWork<'a> {
         retried.collect()
     }
 
+    /// Returns whether the flow's last several attempts have all had setbacks.
     pub(super) fn all_attempts_fail(&self) -> bool {
         let (in_a_row, completed) =
             self.activity.map_or((0, 0), |activity| (activity.setbacks_in_a_row, activity.completed));
@@ -149,7 +158,7 @@ impl<'a> DueWork<'a> {
         self.activity.map_or(0, |activity| activity.last_completion_ms)
     }
 
-    /// Returns the time since which a backlog has had no start even though its limits allowed one.
+    /// Returns since when none of a backlog's jobs has started, even though the queue's limits allowed it.
     pub(super) fn untouched_since_ms(&self, backlog: Backlog<'_>) -> u64 {
         // Ignore the flow's last start if the backlog needs labels. That job may have needed different ones.
         let last_start_ms = self.last_start_ms().filter(|_| backlog.labels().is_empty());
