@@ -28,6 +28,7 @@ fn leads(status: &wire::NodeStatus) -> bool {
 
 /// Checks a condition. The error describes what was found instead.
 pub(crate) fn check(world: &mut impl World, programs: &Programs, expect: &Expect) -> Result<(), String> {
+    // First handle the conditions that do not need the nodes' statuses.
     match expect {
         Expect::Client(client, state) => {
             let found = world.answer(*client).map_or(RequestState::Waiting, |answer| answer.state);
@@ -120,6 +121,7 @@ pub(crate) fn check(world: &mut impl World, programs: &Programs, expect: &Expect
     }
 }
 
+/// Succeeds if `is_so`. Otherwise fails with the description from `found`.
 fn holds(is_so: bool, found: impl FnOnce() -> String) -> Result<(), String> {
     if is_so { Ok(()) } else { Err(found()) }
 }
@@ -136,10 +138,12 @@ fn words(membership: &wire::Membership) -> String {
     describe::membership(membership, &|node| node.to_string())
 }
 
+/// Returns whether `found` and `wanted` are the same set of nodes.
 fn are(found: impl Iterator<Item = u64>, wanted: &[NodeId]) -> bool {
     found.collect::<BTreeSet<_>>() == wanted.iter().map(|node| node.0).collect()
 }
 
+/// Checks that the nodes have the same log, commit index and state. An empty `wanted` means all nodes that are up.
 fn equal(nodes: &Nodes, wanted: &[NodeId]) -> Result<(), String> {
     let all = match wanted {
         [] => up(nodes).collect(),

@@ -1,6 +1,8 @@
 //! A lesson is a scenario that is divided into steps, with explanations, questions and views to look at.
 //!
-//! Invariant: a lesson is a valid scenario. The extra parts are only for the reader, and do not affect the cluster.
+//! A *part* is a line that addresses the reader, such as an explanation or a question (see [`Part`]).
+//!
+//! Invariant: a lesson is a valid scenario. The parts do not affect the cluster.
 
 use std::time::Duration;
 
@@ -21,13 +23,14 @@ impl Scenario {
         Scenario { lines: lines.collect() }
     }
 
-    /// Returns the scenario with short pauses between commands and texts, as on real nodes, so that each text gets its
-    /// own timestamp.
+    /// Returns the scenario with a short pause wherever it switches between commands and texts for the reader. Each
+    /// text then gets its own timestamp, as it would on real nodes.
     #[must_use]
     pub fn with_moments(&self) -> Scenario {
         let mut lines: Vec<Line> = Vec::new();
-        let mut after_text = None; // None: there is no cluster yet.
+        let mut after_text = None; // Whether the last line was a text. `None` until the cluster has started.
         for line in &self.lines {
+            // Lines that neither act nor address the reader count as the same kind as the line before.
             let is_text = match line.command {
                 None | Some(Statement::Let(..) | Statement::Expect(_)) => after_text,
                 Some(Statement::Lesson(_)) => after_text.map(|_| true),
@@ -107,6 +110,7 @@ impl Lesson {
             }
         }
         let missing = |message: &str| ParseError { line: last, message: message.into() };
+        // Check that the last question has an answer, by pretending that another step follows.
         question.check(&Part::Step(String::new())).map_err(|message| missing(&message))?;
         let title = title.ok_or_else(|| missing("expected a title, such as: title The leader dies"))?;
         if steps.is_empty() {

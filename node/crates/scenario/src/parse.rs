@@ -50,6 +50,7 @@ impl Scenario {
         let mut has_cluster = false;
         // `kill leader` kills the leading node, unless a program is named `leader`.
         let mut has_program_leader = false;
+        // Values in braces are not known until the scenario runs, so we parse with placeholders (`samples`).
         for (number, text) in (1..).zip(text.lines()).filter(|(_, text)| !text.starts_with("  ")) {
             let wrong = |message: String| ParseError { line: number, message };
             let mut command = with_values(text, |words| samples.value(words)).map_err(wrong)?;
@@ -321,6 +322,7 @@ fn value_name(word: &str) -> Result<String, String> {
     }
 }
 
+/// Parses the optional speed of a `cluster` command.
 fn timing(words: &[&str]) -> Option<Timing> {
     match words {
         [] => Some(Timing::default()),
@@ -336,6 +338,7 @@ fn cluster_size(word: &str) -> Result<u64, String> {
     size.ok_or_else(|| format!("expected 1 to {NODES_MAX} nodes, got {word}"))
 }
 
+/// Parses the `COUNT [replace TIME]` that follows `groups` in a `cluster` command.
 fn groups(word: &str, rest: &[&str]) -> Result<GroupSettings, String> {
     let count = word.parse().ok().filter(|count| (2..=GROUPS_MAX).contains(count));
     let count = count.ok_or_else(|| format!("expected 2 to {GROUPS_MAX} groups, got {word}"))?;
@@ -354,6 +357,7 @@ fn batch(word: &str) -> Result<usize, String> {
     entries.ok_or_else(|| format!("expected a batch of 1 to 1024 entries, got {word}"))
 }
 
+/// Parses the arguments of `cut`: either just nodes, or two sides separated by `/` (both ways) or `->` (one way).
 fn cut(words: &[&str]) -> Result<Statement, String> {
     let Some(middle) = words.iter().position(|w| matches!(*w, "/" | "->")) else {
         let (left, right) = (nodes(words)?, Vec::new());
@@ -364,6 +368,7 @@ fn cut(words: &[&str]) -> Result<Statement, String> {
     };
     let (left, mut right) = (&words[..middle], &words[middle + 1..]);
     let mut what = Traffic::All;
+    // If the last word is not a node, it names the kind of message to drop.
     if let [sides @ .., last] = right
         && node(last).is_err()
     {
@@ -417,6 +422,7 @@ fn percent(word: &str) -> Result<u8, String> {
     part.ok_or_else(|| format!("expected a percentage from 0% to 100%, got {word:?}"))
 }
 
+/// Parses a fixed delay such as `5ms`, or a range such as `5ms..50ms`.
 fn delay(word: &str) -> Result<Statement, String> {
     let (minimum, maximum) = word.split_once("..").unwrap_or((word, word));
     let (minimum, maximum) = (duration_us(minimum)?, duration_us(maximum)?);
@@ -426,6 +432,7 @@ fn delay(word: &str) -> Result<Statement, String> {
     Ok(Statement::Network(Condition::Delay(minimum, maximum)))
 }
 
+/// Parses a signed clock offset, such as `+5s`.
 fn ahead_ms(word: &str) -> Result<i64, String> {
     let invalid = || format!("expected a clock setting such as +5s, -300ms or rate 120%, got {word:?}");
     let (sign, time) = match word.split_at_checked(1) {

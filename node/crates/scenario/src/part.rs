@@ -11,7 +11,7 @@ pub const VIEWS: [&str; 9] =
 /// The panes of the console's cluster view.
 pub const PANES: [&str; 5] = ["nodes", "logs", "links", "events", "groups"];
 
-/// A part of a lesson.
+/// A line of a lesson that addresses the reader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
     Title(String),
@@ -86,6 +86,7 @@ fn letter_of(word: &str) -> Result<char, String> {
     letter.ok_or_else(|| format!("expected a letter such as a, got {word:?}"))
 }
 
+/// Parses the arguments of `look`: a view, optionally followed by nodes. The cluster view may have a pane first.
 fn look(view: &str, place: &[&str]) -> Result<Part, String> {
     if !VIEWS.contains(&view) {
         return Err(format!("expected a view ({}), got {view:?}", VIEWS.join(", ")));

@@ -23,7 +23,9 @@ const READY_US: u64 = 30_000_000;
 pub struct Player<W> {
     pub world: W,
     programs: Programs,
+    /// The values that `let` has named.
     names: Names,
+    /// The number of requests sent so far. Each request comes from a new client.
     clients: u64,
     /// When the last action started, and how long after that the last `until` was satisfied.
     acted_us: u64,
@@ -135,6 +137,7 @@ impl<W: World> Player<W> {
         }
     }
 
+    /// Starts background programs one at a time, waiting for each to become ready. Returns the events.
     fn spawn(&mut self, programs: &[Program]) -> Result<Vec<String>, Stop> {
         let mut lines = Vec::new();
         for program in programs {
@@ -150,6 +153,7 @@ impl<W: World> Player<W> {
         Ok(lines)
     }
 
+    /// Stops a background program. With `revoke`, also revokes its lease instead of leaving it to expire.
     fn end(&mut self, name: &str, revoke: bool) -> Result<(), Stop> {
         let (node, lease) = self.programs.kill(name).map_err(Stop::Unexpected)?;
         if let Some(lease) = lease.filter(|_| revoke) {
@@ -161,6 +165,7 @@ impl<W: World> Player<W> {
         Ok(())
     }
 
+    /// Makes a node the leader, retrying until `LEAD_US` has passed. Returns the events.
     fn lead(&mut self, node: NodeId) -> Result<Vec<String>, Stop> {
         let (until_us, mut lines) = (self.world.now_us() + LEAD_US, Vec::new());
         loop {
@@ -250,6 +255,7 @@ fn named(command: &Statement) -> Vec<NodeId> {
     }
 }
 
+/// Returns the nodes named in an expectation.
 fn named_in(expect: &Expect) -> Vec<NodeId> {
     match expect {
         Expect::Leader(node)

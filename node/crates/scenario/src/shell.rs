@@ -70,13 +70,14 @@ impl ShellLine {
     }
 }
 
-/// Returns whether a line that is not a valid statement was meant as command-line syntax. Some verbs exist in both, and
-/// a mistyped statement should get that statement's error.
+/// Returns whether a line that is not a valid statement was meant as command-line syntax. Some verbs exist in both
+/// syntaxes, and a mistyped statement should get the statement parser's error.
 pub(crate) fn is_meant(words: &[&str]) -> bool {
     let has_form_of_shell = |word: &&str| word.starts_with("--") || word.contains(',') || *word == "leader";
     match words {
         [BINARY | "kill" | "restart" | "link" | "freeze" | "heal", ..] => true,
         ["submit", first, ..] => words::node(first).is_err(),
+        // A `cut` statement has at most one slash, as a word of its own. Any other slash means command-line syntax.
         ["cut", sides @ ..] if sides.concat().matches('/').count() > usize::from(sides.contains(&"/")) => true,
         ["cut" | "disk" | "clock" | "timeout", rest @ ..] => rest.iter().any(has_form_of_shell),
         _ => false,

@@ -42,6 +42,7 @@ pub(crate) struct Facts<'a> {
 }
 
 impl Facts<'_> {
+    /// Returns the value for the words between a pair of braces.
     pub(crate) fn value(&self, words: &[&str]) -> Result<String, String> {
         let known = |word: &str| self.names.get(word).cloned();
         match words {
@@ -77,6 +78,7 @@ impl Facts<'_> {
         followers.nth(index).map(|(id, _)| id.to_string()).ok_or_else(|| format!("there is no follower {number}"))
     }
 
+    /// Returns a number from a node's status: its term, its job count or one of its log indexes.
     fn number(&self, what: &str, node: NodeId) -> Result<String, String> {
         let status = self.nodes.get(&node).and_then(Option::as_ref).ok_or_else(|| format!("{node} is down"))?;
         let number = match what {
@@ -166,12 +168,14 @@ impl Samples {
         }
     }
 
+    /// Returns the placeholder node for `key`, assigning an unused one the first time.
     fn node(&mut self, key: &str) -> String {
         let next = format!("n{}", SAMPLE_FIRST + self.0.len());
         self.0.entry(key.to_owned()).or_insert(next).clone()
     }
 }
 
+/// Returns whether a word names a number in a node's status.
 fn is_number(what: &str) -> bool {
     matches!(what, "term" | "jobs") || LogIndex::parse(what).is_ok()
 }

@@ -29,6 +29,7 @@ pub enum Stop {
     /// The simulator has detected a broken invariant.
     #[error("{0}")]
     Violation(String),
+    /// An expectation failed, or the command could not be executed.
     #[error("{0}")]
     Unexpected(String),
 }

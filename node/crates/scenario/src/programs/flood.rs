@@ -7,9 +7,10 @@ use std::cmp::Reverse;
 
 use super::{Host, Process, locked};
 
+/// How often a program reads its neighbours' ids.
 const ROUND_US: u64 = 100_000;
 
-/// An id (a program's name) and the number of links that it has crossed.
+/// An id (a program's name) and the number of links that it has crossed. For equal ids, the shorter path ranks higher.
 pub(super) type Highest = (String, Reverse<usize>);
 
 impl<H: Host> Process<H> {

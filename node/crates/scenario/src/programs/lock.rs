@@ -5,7 +5,8 @@ use raftdeck_keys::{KeyValue, LeaseId, Span, lock_value};
 use super::{Changes, Host, Process, Recipe};
 
 impl<H: Host> Process<H> {
-    /// Acquires the lock named after the recipe. Returns the program's key, whose creation revision is the token.
+    /// Acquires the lock that is named after the program's recipe (its kind, such as `lock` or `master`). Returns the
+    /// program's key, whose creation revision is the fencing token.
     pub(super) async fn acquire(&self, lease: LeaseId) -> KeyValue {
         let recipe = self.program.recipe;
         let limit = if let Recipe::Lock(limit) = recipe { limit } else { 1 };
@@ -14,6 +15,7 @@ impl<H: Host> Process<H> {
         loop {
             let (revision, mut queue) = self.list(&all).await;
             queue.sort_by_key(|key| key.created);
+            // Our position in the queue is the number of contenders ahead of us. If we have no key yet, add one.
             let Some(ahead) = queue.iter().position(|key| key.key == own) else {
                 self.retry(|| self.host.put(&own, &value, lease, None)).await;
                 continue;

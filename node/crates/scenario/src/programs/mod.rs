@@ -29,8 +29,11 @@ pub enum Recipe {
     Lock(usize),
     /// Waits for a lock, and watches its whole queue.
     Herd,
+    /// Elects a leader by passing ids between neighbours, without using keys.
     Flood,
+    /// Competes to be the master, which assigns tasks to workers.
     Master,
+    /// Registers as a worker, and watches for its tasks.
     Worker,
 }
 
@@ -65,7 +68,9 @@ pub struct Program {
 pub enum Figure {
     /// How often a watch has woken the program since any program was last stopped or killed.
     Wakeups,
+    /// The fencing token of the program's lock.
     Token,
+    /// The number of tasks assigned to a worker.
     Tasks,
 }
 
@@ -105,6 +110,7 @@ struct Running {
 struct Board {
     /// In the order in which they were started.
     running: Vec<Running>,
+    /// The number of lease ids used so far.
     leases: i64,
 }
 
@@ -116,7 +122,7 @@ pub fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
 #[derive(Debug, Default)]
 pub(crate) struct Programs {
     board: Arc<Mutex<Board>>,
-    /// In the same order as on the board.
+    /// The handles that stop the programs, in the same order as `Board::running`.
     tasks: Vec<AbortHandle>,
 }
 

@@ -1,5 +1,5 @@
-//! A running program. It follows its recipe while it can renew its lease, and starts over with a new lease when it
-//! cannot.
+//! A running program. It follows its *recipe* (the algorithm that it was spawned with) while it can renew its lease,
+//! and starts over with a new lease when it cannot.
 
 use std::{
     future::pending,
@@ -37,11 +37,14 @@ impl<H: Host> Process<H> {
         }
     }
 
+    /// Acquires the lock and holds it forever.
     async fn hold(&self, lease: LeaseId) {
         self.acquire(lease).await;
         pending::<()>().await;
     }
 
+    /// Runs `work` with a lease. Whenever the lease may have expired, cancels the work and restarts it with a new
+    /// lease.
     async fn with_leases<F: Future<Output = ()>>(&self, work: impl Fn(LeaseId) -> F) {
         loop {
             let (lease, granted_us) = self.retry(|| self.grant()).await;
@@ -51,7 +54,8 @@ impl<H: Host> Process<H> {
         }
     }
 
-    /// Requests a lease. Each attempt uses a new id, because another client may have taken the last one.
+    /// Requests a lease, and returns it with the time of the request. Each attempt uses a new id, because another
+    /// client may have taken the last one.
     async fn grant(&self) -> Option<(LeaseId, u64)> {
         let lease = {
             let mut board = locked(&self.board);
@@ -104,6 +108,7 @@ impl<H: Host> Process<H> {
         }
     }
 
+    /// Updates what this program believes about itself, which is what the scenario's expectations check.
     pub(super) fn believe(&self, change: impl FnOnce(&mut Belief)) {
         if let Some(own) = locked(&self.board).running.iter_mut().find(|one| one.program == self.program) {
             change(&mut own.belief);

@@ -11,6 +11,8 @@ const TASKS: &str = "tasks/";
 const TASK_COUNT: usize = 4;
 
 impl<H: Host> Process<H> {
+    /// Waits to be elected, then keeps all tasks assigned. Each write is conditional on our election key (`fence`), so
+    /// a deposed master cannot change anything.
     pub(super) async fn master(&self, lease: LeaseId) {
         let fence = self.acquire(lease).await;
         loop {
@@ -24,6 +26,7 @@ impl<H: Host> Process<H> {
         }
     }
 
+    /// Registers as a worker, then keeps count of the tasks assigned to it.
     pub(super) async fn worker(&self, lease: LeaseId) {
         let (key, address) = (format!("{WORKERS}{}", self.program.name), self.program.node.to_string());
         self.retry(|| self.host.put(&key, &address, lease, None)).await;
