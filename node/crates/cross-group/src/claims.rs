@@ -1,4 +1,7 @@
 //! Serves a claim that spans several groups. A long poll waits on all of them, but claims from only one at a time.
+//!
+//! We first ask each group for a *prediction*: what the claim would do there, without running it. A group is *silent*
+//! if it did not answer our last request.
 
 use std::time::Duration;
 
@@ -14,7 +17,7 @@ use raftdeck_shared::{
 
 use crate::{Cause, Host, OTHER_GROUP_MAX, PeerError, ask, lookups::ReadParents, timeout};
 
-/// The timeout for a group that did not answer last time. A group that is down must not slow down the others' workers.
+/// The timeout for a silent group. It is short, so that a group that is down does not slow down claims in the others.
 const SILENT_MAX: Duration = Duration::from_millis(50);
 
 /// How long a claim with a session waits for a group that has just stopped answering.
@@ -33,7 +36,8 @@ struct Claiming<'a, H: Host> {
     end: Duration,
 }
 
-/// Claims jobs from the first of `groups` that has any. `turn` selects the group to try first.
+/// Claims jobs from the first of `groups` that has any. `turn` is a round-robin position that selects the group to try
+/// first.
 pub async fn claim<H: Host>(
     host: &H,
     caller: &H::Caller,
@@ -52,6 +56,7 @@ pub async fn claim<H: Host>(
             Err(error) => failure = failure.or(Some(error)),
         }
     }
+    // The result if we get no job: an empty reply, or an error if no group answered.
     let mut nothing = match failure {
         Some(error) if predictions.is_empty() => Err(error),
         _ => Ok(ClaimReply::default()),
@@ -124,6 +129,7 @@ impl<'a, H: Host> Claiming<'a, H> {
         };
         loop {
             let asked = join_all(Vec::from_iter(groups.in_turn(turn).map(predict))).await;
+            // We need not wait if the claim has no session, or if we have found the group that already ran it.
             if self.claim.session.is_none() || asked.iter().any(|(_, own)| matches!(own, Ok(Prediction::Done))) {
                 return Ok(asked);
             }
@@ -161,7 +167,7 @@ impl<'a, H: Host> Claiming<'a, H> {
         }
     }
 
-    /// Waits until the claim would get a job in `group`, then returns it. Only fails if the caller is refused.
+    /// Waits until the claim would get a job in `group`, then returns the group. Only fails if the caller is refused.
     async fn wait_in(&self, group: GroupId, after_index: u64) -> Result<GroupId, PeerError> {
         loop {
             let claim = Some(ClaimRequest { wait_ms: self.time_left().as_millis() as u64, ..self.claim.clone() });

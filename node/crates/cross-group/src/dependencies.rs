@@ -27,6 +27,7 @@ pub struct Branch {
     name: String,
     handler: String,
     state: Option<JobState>,
+    /// For a dependency on a batch, the number of its jobs that have finished, and the number of all its jobs.
     finished: u64,
     total: u64,
     /// The job's ID, if it belongs to another group.
@@ -109,6 +110,7 @@ pub async fn add_relatives<H: Host>(
         Some((tree, shown(jobs.dependents(&job), &queues), Vec::from_iter(jobs.watchers(id))))
     });
     let Some((tree, own, watchers)) = own.await? else { return Ok(()) };
+    // Ask the groups that watch this job for their dependents, while we fetch the remote parts of the tree.
     let request = ReadChildren(id);
     let asks = watchers.into_iter().map(|group| ask(host, GroupId(group), Some(caller), &request, GROUP_MAX));
     let (tree, others) = join(with_other_groups(host, tree, caller), join_all(Vec::from_iter(asks))).await;
@@ -125,6 +127,8 @@ pub async fn add_relatives<H: Host>(
     Ok(())
 }
 
+/// Replaces each row for a job in another group with that job's subtree. Once a group has failed to answer, or the time
+/// is up, we leave the rows as they are.
 async fn with_other_groups<H: Host>(host: &H, mut tree: Vec<Branch>, caller: &H::Caller) -> Vec<Branch> {
     let end = host.now() + host.limit(GROUP_MAX);
     let mut silent = Vec::new();
@@ -154,6 +158,7 @@ fn tree(jobs: &Jobs, queues: &Queues, id: JobId, depth: u32) -> Vec<Branch> {
     tree
 }
 
+/// Appends a job's row, followed by its dependencies. If the job is unknown or hidden, the row only has its ID.
 fn add_job(jobs: &Jobs, queues: &Queues, id: JobId, depth: u32, tree: &mut Vec<Branch>) {
     let named = Branch { depth, name: Condition::Finished(id).to_string(), ..Branch::default() };
     match jobs.job(id).filter(|job| queues.contains(&job.queue)) {
@@ -165,6 +170,7 @@ fn add_job(jobs: &Jobs, queues: &Queues, id: JobId, depth: u32, tree: &mut Vec<B
     }
 }
 
+/// Appends a row for each condition of a blocked job, until the tree has `SHOWN_MAX` rows.
 fn add_conditions(jobs: &Jobs, queues: &Queues, job: &Job, depth: u32, tree: &mut Vec<Branch>) {
     for condition in job.conditions() {
         if tree.len() == SHOWN_MAX || job.state != JobState::Blocked {
@@ -174,6 +180,7 @@ fn add_conditions(jobs: &Jobs, queues: &Queues, job: &Job, depth: u32, tree: &mu
         match condition {
             Condition::Finished(id) => add_job(jobs, queues, id, depth, tree),
             Condition::Batch(name) => {
+                // A batch condition's name has the form "QUEUE BATCH".
                 let batch = name.split_once(' ').and_then(|(queue, name)| jobs.batch(queue, name)).unwrap_or_default();
                 let finished = batch.completed + batch.failed;
                 tree.push(Branch { finished, total: finished + batch.live, ..named });

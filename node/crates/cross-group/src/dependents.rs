@@ -31,7 +31,7 @@ const PAGE_MAX: usize = 100;
 /// Maximum number of IDs in a reply, so that it fits in a message.
 const DEPENDENTS_MAX: usize = 500_000;
 
-/// Requests [`Job::awaited_as`] for these jobs.
+/// Requests the conditions by which other jobs can wait for these jobs ([`Job::awaited_as`]).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AwaitedAs(Vec<JobId>);
 
@@ -63,6 +63,7 @@ pub struct FindDependents {
 pub struct Dependents {
     /// Each job, along with the conditions that other jobs use to wait for it.
     found: Vec<(JobId, Vec<Condition>)>,
+    /// The found jobs that were cancelled, and should be retried.
     cancelled: Selection,
     /// The next request continues after this job.
     next: Option<JobId>,
@@ -97,6 +98,7 @@ impl PeerRequest for FindDependents {
                 .ok_or_else(|| PeerError::new(Cause::OlderPeer, "the group has no index of its cancelled jobs yet"))?,
         );
 
+        // Keep the lowest IDs from both sources. If they fill the page, there may be another.
         let ids = Vec::from_iter(ids.into_iter().take(PAGE_MAX));
         let cancelled = Selection { jobs: Vec::new(), read, ignores_progress: false, bytes: 0 };
         let mut page = Dependents { found: Vec::new(), cancelled, next: ids.get(PAGE_MAX - 1).copied() };
@@ -117,6 +119,7 @@ async fn look_up_all(group: &impl LocalGroup, ids: Vec<JobId>) -> Result<Vec<Loo
     group.completed(lookups.await?).await
 }
 
+/// Iterates over the jobs that were found and that the caller may see.
 fn visible<'a>(lookups: &'a [Lookup], caller: Option<&impl Caller>) -> impl Iterator<Item = &'a Job> {
     lookups.iter().filter_map(Lookup::job).filter(move |job| caller.is_none_or(|caller| caller.may_use(&job.queue)))
 }
@@ -135,6 +138,7 @@ pub async fn retry<H: Host>(host: H, caller: H::Caller, parents: &[JobId]) -> Re
     outcome
 }
 
+/// Retries the dependents of these jobs, as part of `action`.
 pub(crate) async fn retry_in<H: Host>(action: &mut Action<H>, parents: &[JobId]) -> Result<BulkReply, PeerError> {
     let mut walk = Walk { action, revived: Revived::default(), passed: BTreeSet::new(), next_level: BTreeSet::new() };
     let outcome = walk.run(parents).await;
@@ -142,6 +146,7 @@ pub(crate) async fn retry_in<H: Host>(action: &mut Action<H>, parents: &[JobId])
     let partly = |error: PeerError| PeerError::unknown(format!("not all dependents were retried: {}", error.message));
     match outcome {
         Ok(()) => {}
+        // A group has no index of dependents, so fall back to listing all cancelled jobs.
         Err(PeerError { cause: Cause::OlderPeer, .. }) => {
             let rest = action.host.retry_unindexed(&action.caller, parents).await.map_err(partly)?;
             retried.extend(rest.retried);
@@ -160,11 +165,14 @@ pub(crate) async fn retry_in<H: Host>(action: &mut Action<H>, parents: &[JobId])
     })
 }
 
+/// The state of a breadth-first walk over the dependents.
 struct Walk<'a, H: Host> {
     action: &'a mut Action<H>,
+    /// The jobs that were retried or refused so far.
     revived: Revived,
     /// The jobs whose dependents we have already searched for, or queued a search for.
     passed: BTreeSet<JobId>,
+    /// The conditions whose dependents we search for next.
     next_level: BTreeSet<Condition>,
 }
 

@@ -1,6 +1,9 @@
 //! Serves operations for callers that do not name a group, by sending them to the right groups and merging the replies.
 //!
-//! Such a caller has a session with the same ID in every group. Each group executes its part of a call only once, so
+//! A call's *part* for a group is the call narrowed to that group's jobs or queues. A *prediction* is a group's answer
+//! to what a call would do, without running it.
+//!
+//! The caller has a session with the same ID in every group. Each group executes its part of a call only once, so
 //! retrying the call on any node completes just the missing parts. A group that was down when the session was opened
 //! reports it as expired, and the caller opens a new one.
 
@@ -39,11 +42,12 @@ pub async fn open_session<H: Host>(host: &H, caller: &H::Caller, session: Sessio
     if joined.iter().any(|joined| matches!(joined, Ok(false))) {
         return Err(PeerError::new(Cause::NotDone(NotDone::Superseded), "the id of the session is in use"));
     }
+    // Succeed if any group with queues has joined. Group 1 has none, so we skip it.
     joined.into_iter().skip(1).reduce(Result::or).expect("a group has queues").map(drop)
 }
 
-/// Executes a validated operation in the groups that it affects. `turn` selects a partition, and must be the same for
-/// every attempt of a session call.
+/// Executes a validated operation in the groups that it affects. `turn` is a round-robin position that selects a
+/// partition. It must be the same for every attempt of a session call.
 pub async fn execute<H: Host>(
     host: &H,
     caller: &H::Caller,
@@ -141,6 +145,8 @@ impl<H: Host> FanOut<'_, H> {
                 Err(error) => errors.push(error),
             }
         }
+        // All groups failed, so report the most telling error. An unknown outcome ranks first, since the change may
+        // have happened. "Not found" ranks last, since all groups but one are expected to say that.
         let weight = |error: &PeerError| {
             (error.is_unknown(), error.cause != Cause::Refused(Refusal::NotFound), !error.is_not_done())
         };
@@ -192,6 +198,7 @@ impl<H: Host> FanOut<'_, H> {
         let group_of = |job| {
             Ok(GroupSet::of_new_job(job, self.host.group_count())?.in_turn(turn).next().expect("a job has a group"))
         };
+        // Work out which group each job goes to.
         let homes: Vec<GroupId> =
             bulk.jobs.iter().map(group_of).collect::<Result<_, String>>().map_err(PeerError::invalid)?;
         let groups = GroupSet::from_iter(homes.iter().copied());
@@ -204,6 +211,7 @@ impl<H: Host> FanOut<'_, H> {
         });
         let predictions: Vec<Prediction> =
             join_all(Vec::from_iter(asks)).await.into_iter().collect::<Result<_, _>>()?;
+        // A group that has already run its part tells us that an earlier attempt got that far.
         let is_begun = predictions.contains(&Prediction::Done);
         let mut outcomes = Vec::new();
         // If a group would refuse its part, send that part first to get the actual error.
@@ -230,7 +238,8 @@ impl<H: Host> FanOut<'_, H> {
     }
 }
 
-/// Returns all groups' replies, or an error. If one group failed after another succeeded, the outcome is unknown.
+/// Returns all groups' replies, or an error. If one group failed and another succeeded, the outcome is unknown.
+/// `is_begun` says that some group already succeeded in an earlier attempt.
 fn all_done(outcomes: Vec<(GroupId, Result<Outcome, PeerError>)>, is_begun: bool) -> Result<Vec<Outcome>, PeerError> {
     let is_begun = is_begun || outcomes.iter().any(|(_, outcome)| outcome.is_ok());
     let errors = outcomes.iter().filter_map(|(group, outcome)| Some((group.0, outcome.as_ref().err()?)));

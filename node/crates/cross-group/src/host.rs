@@ -48,7 +48,8 @@ pub trait Host: Clone + Send + Sync + 'static {
     /// Runs `work` in the background, independently of the caller.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static);
 
-    /// Sends a request for a remote leader to [`serve`], which checks the caller again. Algorithms should use [`ask`].
+    /// Sends a request to a remote leader. The leader passes it to [`serve`], which checks the caller again. Algorithms
+    /// should use [`ask`] instead.
     fn transmit<R: PeerRequest>(
         &self,
         group: GroupId,
@@ -177,6 +178,7 @@ pub async fn at_leader<H: Host, T, There: Pending<T>>(
         // We are not the leader, lost leadership before the request ran, or timed out.
         Some(Err(_)) | None => there(end.saturating_sub(host.now())).await,
     };
+    // Remember whether the group answered, so that claims need not wait long for a group that is down.
     host.volatile_state().set_silent(group, answer.as_ref().is_err_and(PeerError::is_not_done), host.now());
     answer
 }

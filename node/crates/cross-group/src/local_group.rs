@@ -17,6 +17,7 @@ pub trait Pending<T>: Future<Output = Result<T, PeerError>> + Send {}
 
 impl<T, F: Future<Output = Result<T, PeerError>> + Send> Pending<T> for F {}
 
+/// This node's replica of one Raft group.
 pub trait LocalGroup: Send + Sync {
     fn id(&self) -> GroupId;
 
@@ -32,6 +33,7 @@ pub trait LocalGroup: Send + Sync {
     /// Waits until a local read would be linearizable, and `min_index` has been applied.
     fn read_barrier(&self, min_index: u64) -> impl Pending<()>;
 
+    /// Runs `read` on the replica, and returns its result.
     fn query<T: Send + 'static>(&self, read: impl FnOnce(&Replica) -> T + Send + 'static) -> impl Pending<T>;
 
     /// Reads from the state database. `read` may be called again after a corrupt record is repaired.
@@ -71,6 +73,7 @@ pub trait LocalGroup: Send + Sync {
         self.read_machine(|machine| read(&machine.service().jobs, machine.applied()))
     }
 
+    /// Looks up a job in memory, and in the state database if necessary.
     fn look_up(&self, id: JobId) -> impl Pending<Lookup> {
         async move {
             let lookup = self.read_jobs(move |jobs, applied| jobs.look_up(id, applied)).await?;

@@ -13,6 +13,7 @@ use crate::{Cause, Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerError, PeerReque
 /// Maximum number of parents to look up at once, since a lookup blocks the replica.
 pub const LOOKUPS_MAX: usize = 256;
 
+/// Requests the state of parent jobs from the group that has them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReadParents(pub Vec<JobId>);
 
@@ -47,6 +48,7 @@ impl PeerRequest for ReadLock {
     }
 }
 
+/// Reads the parents and the lock that a submit depends on.
 pub async fn readings_for<H: Host>(host: &H, group: &H::Group, submit: &Submit) -> Result<Readings, PeerError> {
     let parents = read_parents(host, group, submit.parents()).await?;
     Ok(Readings { parents, lock: read_lock(host, group, submit).await? })
@@ -78,6 +80,7 @@ async fn read_parents<H: Host>(host: &H, group: &H::Group, ids: BTreeSet<JobId>)
         }
         Ok(ask(host, home, None, &ReadParents(ids), OTHER_GROUP_MAX).await.unwrap_or_default())
     };
+    // Read each group's parents with one request, and all groups concurrently.
     let ids = Vec::from_iter(ids);
     let reads = Vec::from_iter(ids.chunk_by(|a, b| a.group() == b.group()).map(|same| read(same.to_vec())));
     let mut parents = Parents::default();
@@ -85,6 +88,7 @@ async fn read_parents<H: Host>(host: &H, group: &H::Group, ids: BTreeSet<JobId>)
     Ok(parents)
 }
 
+/// Reads the state of parent jobs from the local replica.
 async fn own_parents(group: &impl LocalGroup, ids: &[JobId]) -> Result<Parents, PeerError> {
     let mut parents = Parents::default();
     for ids in ids.chunks(LOOKUPS_MAX) {
@@ -96,7 +100,8 @@ async fn own_parents(group: &impl LocalGroup, ids: &[JobId]) -> Result<Parents, 
     Ok(parents)
 }
 
-/// Reads the lock of a fenced submit from group 1, unless the token holds it in this group.
+/// If a submit is fenced (it requires that a token holds a lock), reads that lock from group 1. Returns `None` if the
+/// token holds the lock in this group, or does not hold it in group 1, or if group 1 is too old to ask.
 async fn read_lock<H: Host>(host: &H, group: &H::Group, submit: &Submit) -> Result<Option<LockReading>, PeerError> {
     let Some((lock, token)) = submit.fences().pop_first() else { return Ok(None) };
     if host.group_count() == 1 {

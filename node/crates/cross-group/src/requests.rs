@@ -64,6 +64,7 @@ impl PeerRequest for Receive {
             return Err(misaddressed());
         }
         group.read_barrier(0).await?;
+        // One operation may not cover the whole batch, so keep proposing until nothing is left.
         let mut left = Some(batch);
         while let Some(batch) = left {
             let mut arrival = group.read_jobs(move |jobs, applied| jobs.arrival(batch, applied)).await?;
@@ -78,6 +79,7 @@ impl PeerRequest for Receive {
     }
 }
 
+/// Returns the error for a batch that is too large, or is not addressed to this group alone.
 pub fn misaddressed() -> PeerError {
     PeerError::invalid(format!("expected at most {MESSAGES_MAX} commands for one group"))
 }

@@ -29,6 +29,7 @@ impl PeerRequest for CountKept {
 
     async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         group.read_barrier(0).await?;
+        // A group that is held after a restore deletes nothing, so we do not count its jobs.
         if group.read_machine(|machine| machine.service().placement.is_held()).await? {
             return Ok(Kept::default());
         }
@@ -68,7 +69,7 @@ fn rules_of_cluster(group: &impl LocalGroup) -> Option<JobSettings> {
     (rules.keep_finished_per == Some(RetentionScope::Cluster) && rules.keep_finished < u64::MAX).then_some(rules)
 }
 
-/// Runs one round on group 1's leader. Returns whether it asked any group to delete jobs.
+/// Enforces the limit once. Must run on group 1's leader. Returns whether it asked any group to delete jobs.
 pub async fn trim(host: &impl Host) -> Result<bool, PeerError> {
     let first = host.group(GroupId::FIRST)?;
     let Some(rules) = rules_of_cluster(first) else { return Ok(false) };
@@ -95,6 +96,7 @@ pub async fn trim(host: &impl Host) -> Result<bool, PeerError> {
     Ok(!join_all(trims).await.is_empty())
 }
 
+/// Sends [`CountKept`] to each group. A group that does not answer counts as having no finished jobs.
 async fn kept_in(host: &impl Host, groups: GroupSet, surplus: u64) -> Vec<Kept> {
     let request = CountKept { surplus };
     let asks = Vec::from_iter(groups.iter().map(|group| ask(host, group, None, &request, OTHER_GROUP_MAX)));

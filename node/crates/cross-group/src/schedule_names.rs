@@ -1,8 +1,8 @@
 //! Keeps schedule names unique across groups. A schedule is stored in its queue's group, which must ask the others.
 //!
-//! A leader marks the name before asking, and keeps the mark until its entry is decided. If two leaders want the same
-//! name, at least one of them therefore sees the other's mark. The leader of the higher-numbered group then backs off,
-//! by removing its mark until the other one is gone.
+//! Before asking, a leader *marks* the name in memory, and keeps the mark until its log entry is decided. If two
+//! leaders want the same name (they are *rivals*), at least one of them therefore sees the other's mark. The leader of
+//! the higher-numbered group then backs off, by removing its own mark until the rival's mark is gone.
 
 use std::time::Duration;
 
@@ -27,6 +27,7 @@ pub enum NameUse {
     Taken,
 }
 
+/// Asks a group's leader whether a schedule name is free, marked or taken.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct UseOfName(Name);
 
@@ -52,6 +53,7 @@ impl PeerRequest for UseOfName {
     }
 }
 
+/// A mark on a name. Dropping it removes the mark.
 struct Reservation<H: Host> {
     host: H,
     name: (GroupId, Name),
@@ -89,6 +91,7 @@ pub async fn set_unique<H: Host>(
     // Wait until we hold the mark and have no rival. Skip this for a retried call, or if the name is already ours.
     let question = UseOfName(name.clone());
     while !has_run && question.clone().answer(host, group, None).await? != NameUse::Taken {
+        // Yield to a rival in a lower-numbered group. Otherwise keep or retake the mark, and ask again.
         match first_rival(host, id, &question).await? {
             None if mark.is_some() => break,
             Some(rival) if rival < id => mark = None,

@@ -30,6 +30,7 @@ pub struct Step<C> {
     pub read: ReadAt,
 }
 
+/// A query that is being evaluated in one group.
 #[derive(Debug)]
 pub struct Search<'a, G> {
     pub group: &'a G,
@@ -39,7 +40,8 @@ pub struct Search<'a, G> {
 }
 
 impl<G: LocalGroup> Search<'_, G> {
-    /// Searches the next batch of jobs with an ID below `before`.
+    /// Searches the next batch of jobs with an ID below `before`, and adds the matches to a copy of the collector
+    /// `empty`.
     pub async fn step<C: Collector>(&self, before: JobId, empty: C) -> Result<Step<C>, PeerError> {
         let states = self.query.states();
         let in_memory =

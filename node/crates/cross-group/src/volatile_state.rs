@@ -14,9 +14,11 @@ use raftdeck_raft::GroupId;
 pub struct VolatileState {
     /// The groups that did not answer their last request.
     silent: Mutex<BTreeMap<GroupId, Silence>>,
+    /// The schedule names that this node is adding, each with its group.
     marked_names: Mutex<Vec<(GroupId, Name)>>,
 }
 
+/// When a group stopped answering, and when we last probed it to see if it is back.
 #[derive(Clone, Copy, Debug)]
 struct Silence {
     since: Duration,

@@ -11,7 +11,9 @@ use crate::{Caller as _, Cause, Host, PeerError, PeerRequest, ask};
 
 /// How long to keep retrying a step while its group has no leader or no room.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout for one attempt at a step.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay between attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Maximum number of refusal reasons in a reply, so that it fits in a message.
@@ -23,6 +25,7 @@ pub struct Counts {
     pub skipped: u64,
 }
 
+/// A running action: the client that it acts for, its progress, and its audit state.
 pub(crate) struct Action<H: Host> {
     pub(crate) host: H,
     pub(crate) caller: H::Caller,
@@ -62,6 +65,7 @@ impl<H: Host> Action<H> {
         }
     }
 
+    /// Records the action's end in the audit log, and waits until that is done.
     pub(crate) async fn end(&mut self, is_complete: bool) {
         if let Some(recorded) = self.record_end(is_complete) {
             let _ = recorded.await; // Fails if the node stops.

@@ -102,7 +102,10 @@ impl<H: Host> BulkRun<H> {
         })
     }
 
+    /// Runs the action in every group that the query covers.
     async fn run_in_all_groups(&mut self) -> Result<(), PeerError> {
+        // Record each group's state before changing anything. If the action is limited to an earlier count (`as_of`),
+        // we only use the groups that were counted.
         let groups = GroupSet::of_queues(&self.query.queues(), self.steps.host.group_count());
         let is_meant = |group: &GroupId| self.request.as_of.is_empty() || self.as_of.applied.contains_key(group);
         let meant = Vec::from_iter(groups.iter().filter(is_meant));
@@ -131,6 +134,7 @@ impl<H: Host> BulkRun<H> {
             let select = self.first_select(group, start);
             outcome = outcome.and(self.run_in(group, select).await);
         }
+        // A log index is only meaningful within one group.
         if groups.only().is_none() {
             self.reply.index = 0;
         }
@@ -144,6 +148,7 @@ impl<H: Host> BulkRun<H> {
         outcome
     }
 
+    /// Builds the request for a group's first batch, which starts at the newest job.
     fn first_select(&mut self, group: GroupId, start: Start) -> Select {
         Select {
             started_at: start.applied,
@@ -153,6 +158,7 @@ impl<H: Host> BulkRun<H> {
             now_ms: *self.as_of.now_ms.get_or_insert(start.now_ms),
             counted_at: self.as_of.applied.get(&group).copied(),
             before: JobId(u64::MAX),
+            // A batch of retries is a tenth of a second's worth at the rate limit.
             limit: if self.action == BulkAction::Retry {
                 (self.rate() as usize / 10).clamp(1, 100)
             } else {
@@ -161,6 +167,7 @@ impl<H: Host> BulkRun<H> {
         }
     }
 
+    /// Selects and acts on batches of jobs in one group, until none are left.
     async fn run_in(&mut self, group: GroupId, mut select: Select) -> Result<(), PeerError> {
         loop {
             let Selected { selection, uncounted, next } = self.steps.ask(group, &select).await?;
@@ -207,6 +214,7 @@ impl<H: Host> BulkRun<H> {
         if self.request.rate == 0 { RETRY_RATE } else { self.request.rate }
     }
 
+    /// Retries a batch of jobs once the rate limit allows it. Returns the number of jobs retried.
     async fn retry(&mut self, group: GroupId, selection: Selection) -> Result<u64, PeerError> {
         let host = &self.steps.host;
         host.sleep(self.next_retry.saturating_sub(host.now())).await;
@@ -230,6 +238,7 @@ impl<H: Host> BulkRun<H> {
     async fn retry_held_back(&mut self) -> Result<(), PeerError> {
         let mut has_helped = self.steps.counts.borrow().done > 0;
         while has_helped && !self.held_back.is_empty() {
+            // Each round tries all held-back jobs again, and records their refusals afresh.
             has_helped = false;
             self.reply.refused = 0;
             self.reply.refusals.clear();
@@ -249,6 +258,7 @@ impl<H: Host> BulkRun<H> {
         Ok(())
     }
 
+    /// Adds refusals to the reply. We count all of them, but only keep the reasons for the lowest job IDs.
     fn add_refusals(&mut self, refusals: impl IntoIterator<Item = (u64, String)>) {
         for (id, why) in refusals {
             self.reply.refused += u64::from(self.reply.refusals.insert(id, why).is_none());

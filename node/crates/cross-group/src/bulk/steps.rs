@@ -33,6 +33,7 @@ pub struct Start {
     pub(super) has_blocked_jobs: bool,
 }
 
+/// Requests a group's [`Start`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Begin;
 
@@ -71,6 +72,7 @@ pub struct Select {
     /// The log index from [`Start`]. Jobs that were submitted or finished after it are excluded.
     pub(super) started_at: u64,
     pub(super) only_blocked: bool,
+    /// Only jobs with lower IDs are selected.
     pub(super) before: JobId,
     pub(super) limit: usize,
 }
@@ -80,9 +82,11 @@ pub struct Selected {
     pub(super) selection: Selection,
     /// The number of jobs that match now, but were skipped because they may not have been counted.
     pub(super) uncounted: u64,
+    /// The `before` of the next batch, or `None` if the search is complete.
     pub(super) next: Option<JobId>,
 }
 
+/// The number of jobs that a step changed, and the step's log index.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Stepped {
     pub(super) done: u64,
@@ -96,6 +100,7 @@ pub struct Retried {
     pub(crate) refused: BTreeMap<JobId, String>,
 }
 
+/// Collects one batch of jobs during a search. See [`Select`] for the fields that it shares.
 #[derive(Clone, Default)]
 struct Selector {
     limit: usize,
@@ -109,10 +114,12 @@ struct Selector {
 
 impl Collector for Selector {
     fn add(&mut self, job: &Job) -> ControlFlow<()> {
+        // Ignore jobs that were submitted or finished after the action began.
         let has_ended_later = job.state.is_final() && !job.is_as_it_was(self.started_at, false);
         if job.submit_index > self.started_at || has_ended_later {
             return ControlFlow::Continue(());
         }
+        // If the action is limited to a count, skip jobs that have changed since, as they may not have been counted.
         if self.counted_at.is_none_or(|index| job.is_as_it_was(index, self.ignores_progress)) {
             self.jobs.push(job.id);
             self.bytes += (job.head_bytes() + job.payload_bytes() + job.end.result.len()) as u64;
@@ -220,6 +227,7 @@ async fn change_by_id(group: &impl LocalGroup, BulkStep { change, selection }: B
     Ok(stepped)
 }
 
+/// The outcome of retrying one job.
 enum Retrial {
     Done,
     /// The job has changed since it was selected.
@@ -227,6 +235,7 @@ enum Retrial {
     Refused(RetryRefusal),
 }
 
+/// Requests a retry of the selected jobs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RetrySelected {
     pub(crate) selection: Selection,
@@ -261,6 +270,8 @@ impl PeerRequest for RetrySelected {
     }
 }
 
+/// Retries a job, unless it has changed since the log index `selected_at`. Starts over if the record that we read is
+/// outdated by the time the retry is applied.
 async fn retry_one<H: Host>(
     host: &H,
     group: &H::Group,
