@@ -1,8 +1,8 @@
 //! Tracks the handlers whose last job could not be started on this machine.
 //!
 //! [`crate::readiness`] cannot detect every such failure, so the only way to see if it has been fixed is to try another
-//! job. We suspend the handler briefly and then retry. It is reported until a job starts or the cluster file is
-//! reloaded.
+//! job. We suspend the handler briefly and then retry. The handler is reported as unavailable until one of its jobs
+//! starts or the cluster file is reloaded.
 
 use std::{
     collections::BTreeMap,
@@ -12,6 +12,7 @@ use std::{
 
 use tokio::{sync::Notify, time::Instant};
 
+/// How long we claim no jobs for a handler after a failed start.
 const SUSPENSION: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
@@ -55,6 +56,7 @@ impl FailedStarts {
         self.lock().get(handler).cloned()
     }
 
+    /// Waits until a failure is recorded, or is cleared by `forget_before`.
     pub(super) async fn changed(&self) {
         self.changed.notified().await;
     }

@@ -9,7 +9,8 @@ use std::mem;
 /// If more unindented lines than this follow an exception, we assume that the program handled it and carried on.
 const LINES_AFTER_MAX: usize = 20;
 
-/// A longer exception with a cause is shortened to its class name, so that the cause fits in the error's pattern.
+/// If an exception has a cause and is longer than this, we shorten it to its class name. This leaves room for the cause
+/// in the pattern by which errors are grouped.
 const WRAPPER_BYTES_MAX: usize = 100;
 
 #[derive(Debug, Default)]
@@ -58,6 +59,8 @@ impl Headline {
             if is_location(line) { Some(0) } else { self.lines_after_location.map(|lines| lines + 1) };
         self.last_line = Some(text.to_owned());
 
+        // A Node.js caret line or a Python frame precedes the exception. A Java or Node.js frame follows it, and thus
+        // confirms the candidate line.
         if is_caret || is_indented && text.starts_with("File \"") {
             if self.state != State::BeforeIgnored {
                 self.state = State::BeforeException;
@@ -82,6 +85,7 @@ impl Headline {
         }
     }
 
+    /// Processes an unindented line, which may be the first line of an exception.
     fn push_unindented(&mut self, line: &str) {
         self.lines_after += 1;
         if let Some((_, exception)) =
@@ -96,6 +100,7 @@ impl Headline {
             State::BeforeIgnored => self.state = State::Other,
             State::BeforeException => {
                 self.found(line);
+                // Node.js prints the exception three lines after the location, below the source line and the caret.
                 let is_of_node = self.lines_after_location == Some(3);
                 self.state = if is_of_node { State::InMessage } else { State::Other };
             }
@@ -123,6 +128,7 @@ impl Headline {
         }
     }
 
+    /// Returns the headline: the exception with its root cause, or else the last line.
     pub(super) fn text(&self) -> Option<String> {
         let Some(Exception { line, root_cause }) = &self.exception else { return self.last_line.clone() };
         let line = line.trim_end_matches(" {");

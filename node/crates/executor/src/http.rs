@@ -99,6 +99,7 @@ pub(super) async fn run(
     }
 }
 
+/// Builds the request for a job, and signs it if there is a `key`.
 fn request(handler: &Handler, url: &Uri, key: Option<Vec<u8>>, job: &Job) -> Result<Request<Full<Bytes>>, String> {
     let id = format!("job-{}", job.id);
     let timestamp = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
@@ -147,6 +148,7 @@ fn parents(parents: &[ParentJob]) -> String {
     Vec::from_iter(described).join(", ")
 }
 
+/// Returns the extra headers that the handler defines.
 pub(super) fn own_headers(handler: &Handler) -> Result<Vec<(HeaderName, HeaderValue)>, String> {
     let headers = handler.headers.iter().map(|(name, text)| {
         let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(text.read()?).ok());
@@ -178,6 +180,8 @@ pub(super) fn read_keys(file: &Path) -> Result<Vec<Vec<u8>>, String> {
 /// Without the prefix, Standard Webhooks libraries still decode it, while other servers use the raw text.
 fn keys_of(secret: &[u8]) -> Vec<Vec<u8>> {
     let secret = secret.strip_prefix("\u{feff}".as_bytes()).unwrap_or(secret).trim_ascii();
+    // Only guess base64 if the secret has both letter cases and decodes to at least 16 bytes. Hexadecimal digits, for
+    // example, can also be valid base64.
     let has_both_cases = secret.iter().any(u8::is_ascii_lowercase) && secret.iter().any(u8::is_ascii_uppercase);
     let keys = match secret.strip_prefix(b"whsec_") {
         Some(encoded) => [BASE64_STANDARD.decode(encoded).ok(), None],
@@ -188,6 +192,7 @@ fn keys_of(secret: &[u8]) -> Vec<Vec<u8>> {
     keys.into_iter().flatten().filter(|key| !key.is_empty()).collect()
 }
 
+/// Returns the value of the `webhook-signature` header.
 fn sign(key: &[u8], id: &str, timestamp: u64, body: &[u8]) -> String {
     let signed = [format!("{id}.{timestamp}.").as_bytes(), body].concat();
     format!("v1,{}", BASE64_STANDARD.encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), &signed)))

@@ -29,6 +29,7 @@ pub(super) async fn failure(handler: &Handler, code: Option<i32>, last_error: Op
     if !EXIT_NOT_RUN.contains(&code?) {
         return None;
     }
+    // Confirm the hint: look for a program or a shared library that is missing.
     for program in readiness::programs(handler).ok()? {
         // Search PATH as the handler's user, who may find a different file than the node does, or none.
         let found = probe(handler, Command::new("/bin/sh").args(["-c", r#"command -v "$0""#, &program])).await?;

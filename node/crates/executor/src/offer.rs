@@ -24,6 +24,7 @@ use crate::{
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Keeps the worker's set of handlers (its *offer*) up to date.
 pub(super) struct Offer {
     pub(super) file: watch::Receiver<Arc<ClusterFile>>,
     pub(super) may_claim: watch::Receiver<bool>,
@@ -36,6 +37,7 @@ pub(super) struct Offer {
 }
 
 impl Offer {
+    /// Runs forever, updating the handlers whenever their inputs change and at least every `CHECK_INTERVAL`.
     pub(super) async fn keep_current(mut self) -> Infallible {
         let mut offered = None;
         loop {
@@ -83,6 +85,7 @@ impl Offer {
         handlers
     }
 
+    /// Builds the worker's handlers: the built-in ones, plus one for each runnable handler in the cluster file.
     fn assemble(&self, runnable: BTreeMap<String, Handler>) -> Handlers {
         let output_bytes_max = self.host.output_bytes_max;
         let mut handlers = Handlers::default();

@@ -63,7 +63,8 @@ use crate::{
     stderr::Stderr,
 };
 
-/// Maximum length of a stderr line. It exceeds the step size limit, so a truncated step is refused, not half recorded.
+/// Maximum length of a stderr line. It exceeds the size limit for a `::step`, so that a truncated step is refused
+/// instead of being half recorded.
 const LINE_BYTES_MAX: u64 = 2 * STEP_BYTES_MAX as u64;
 
 /// How long to keep reading output after the process group has been killed.
@@ -132,6 +133,7 @@ fn prepare(handler: &Handler, host: &Host, job: &Job) -> Result<(Command, Scratc
     let scratch =
         Scratch::create(&host.scratch, job, account).map_err(|error| format!("no working directory: {error}"))?;
     let mut command = Command::new(&argv[0]);
+    // If the command is wrapped in `prlimit`, give that process a name by which we can recognise its errors.
     if argv != handler.command {
         command.arg0(&*launch::PRLIMIT_NAME);
     }
@@ -192,6 +194,7 @@ async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, host: &
         end
     };
     let status = end?.map_err(|error| format!("cannot wait for the program: {error}"))?;
+    // If the node is shutting down too, SIGTERM was not the program's fault, so the job has not failed.
     if is_terminated(status) && timeout(SIGNAL_TIMEOUT, host.stopping.clone().wait_for(|stop| *stop)).await.is_ok() {
         return Err(JobError::Stopped(Stop::Shutdown));
     }

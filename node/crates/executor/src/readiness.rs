@@ -111,6 +111,7 @@ fn windows_line_ends(script: &Path) -> String {
     format!("script {} has Windows line ends (CRLF); save it with LF", script.display())
 }
 
+/// Returns a file's first line, or `None` if it is not text or does not end within `SHEBANG_BYTES_MAX` bytes.
 fn first_line(path: &Path) -> Option<String> {
     let mut head = Vec::new();
     fs::File::open(path).ok()?.take(SHEBANG_BYTES_MAX).read_to_end(&mut head).ok()?;
@@ -135,6 +136,8 @@ fn interpreters(line: &str) -> Vec<&str> {
     }
 }
 
+/// Finds an executable file, searching `search_path` if the name has no slash. Relative paths are resolved against
+/// `directory`, and are not found without one.
 fn find(program: &str, search_path: &str, directory: Option<&Path>) -> Result<PathBuf, String> {
     let can_run =
         |path: &Path| path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
@@ -153,6 +156,7 @@ fn find(program: &str, search_path: &str, directory: Option<&Path>) -> Result<Pa
     }
 }
 
+/// Checks that the system has trusted CAs, if the handler uses HTTPS.
 fn check_certificate_authorities(handler: &Handler) -> Result<(), String> {
     // Loading the CAs takes milliseconds, so stop checking once they have been found.
     static ARE_FOUND: AtomicBool = AtomicBool::new(false);

@@ -34,6 +34,7 @@ impl Stderr {
             self.start.extend([drawn, "\n"]);
         }
         self.end.extend([drawn, "\n"]);
+        // Only trim once the buffer has doubled, so that we do not move its contents for every line.
         if self.end.len() > 2 * ERROR_BYTES_MAX {
             self.end.drain(..self.end.floor_char_boundary(self.end.len() - ERROR_BYTES_MAX));
         }
@@ -54,6 +55,7 @@ impl Stderr {
         format!("{summary}\n{}", output.trim_matches('\n'))
     }
 
+    /// Returns at most `bytes_max` of the output. If it is longer, we keep its start and end, and drop the middle.
     fn excerpt(&self, bytes_max: usize) -> String {
         if self.seen_bytes <= bytes_max {
             return self.start.clone();
