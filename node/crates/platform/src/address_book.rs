@@ -1,11 +1,12 @@
 //! Maps node IDs to names and addresses.
 //!
 //! Addresses come from three sources, in order of precedence: the cluster file, the membership in the log (for nodes
-//! that joined later), and a connecting node's hello. The hello is needed to answer a new leader before its log has
-//! reached us.
+//! that joined later), and the *hello* message that a node sends when it connects. The hello is needed to answer a new
+//! leader before its log has reached us.
 //!
-//! An address change made by an administrator overrides all three. The exception is when the node's hello matches its
-//! configured address. In that case it has either not moved yet, or has moved again and the files were updated.
+//! An address change made by an administrator (a *move*) overrides all three. The exception is when the node's hello
+//! matches its configured address. In that case the node has either not moved yet, or has moved again and the cluster
+//! files were updated.
 //!
 //! Invariant: unknown nodes can only use a bounded amount of memory.
 
@@ -28,6 +29,7 @@ pub struct AddressBook {
     learnt: Mutex<Learnt>,
 }
 
+/// The members and addresses that we have learnt at runtime.
 #[derive(Debug, Default)]
 struct Learnt {
     members: BTreeSet<NodeId>,
@@ -37,6 +39,7 @@ struct Learnt {
 }
 
 impl Learnt {
+    /// Returns the address from a node's hello, if it gave one.
     fn said(&self, node: NodeId) -> Option<&MemberAddress> {
         self.from_hello.get(&node).filter(|says| !says.peer.is_empty())
     }
@@ -91,6 +94,7 @@ impl AddressBook {
         self.choose(&self.learnt.lock().expect("no holder panics"), node).cloned()
     }
 
+    /// Picks a node's address by the precedence rules in the module documentation.
     fn choose<'a>(&'a self, learnt: &'a Learnt, node: NodeId) -> Option<&'a MemberAddress> {
         let said = learnt.said(node);
         let configured = self.file.get(&node).or(learnt.from_log.get(&node));
@@ -98,9 +102,9 @@ impl AddressBook {
         if is_confirmed { configured } else { learnt.moved.get(&node).or(configured).or(said) }
     }
 
-    /// Returns the addresses to try for a peer, in order. A moved node has both its old and new address, so neither a
-    /// typo nor an outdated file cuts it off. The address from its hello comes last: if we missed the move, we must be
-    /// able to answer that peer in order to learn about it.
+    /// Returns the addresses to try for a peer, in order. A moved node has both its old and new address, so that
+    /// neither a typo nor an outdated file cuts it off. The address from its hello comes last. If we missed the move,
+    /// we need that address to answer the peer and thus learn about the move.
     #[must_use]
     pub fn peer_addresses(&self, node: NodeId) -> Vec<String> {
         let learnt = self.learnt.lock().expect("no holder panics");

@@ -1,7 +1,8 @@
 //! Cluster time, the clock behind Raft timers, messages in flight, leases, faults and request timeouts.
 //!
-//! This is normally real time. If the node runs in slow motion with faults enabled, a console can pause it or change
-//! its speed. Connections, observers and credentials always use real time. Like the wall clock, it is global to the
+//! This is normally real time. If the node runs in slow motion with faults enabled, a console can pause the clock or
+//! change its speed by sending a *setting*. Each setting has a *lease*, after which the speed returns to normal.
+//! Connections, observers and credentials always use real time. Like the wall clock, cluster time is global to the
 //! process.
 //!
 //! Invariants:
@@ -119,6 +120,7 @@ struct Course {
 }
 
 impl Course {
+    /// Converts real time to cluster time, which runs at the setting's speed until the lease ends, and normally after.
     fn time_at(&self, real: Instant) -> Instant {
         let held = real.min(self.lease_end) - self.real_start;
         let scaled = held * self.setting.speed_percent / ClusterClock::NORMAL_SPEED;
@@ -160,6 +162,7 @@ impl Controlled {
                 return false;
             }
             let real_start = Instant::now();
+            // Start from the current cluster time, so that the clock does not jump.
             let lease_end = real_start + Duration::from_millis(lease_ms);
             *course = Course { setting, real_start, cluster_start: course.time_at(real_start), lease_end };
             true

@@ -20,9 +20,9 @@ pub fn name_variable(value: Option<&OsStr>) -> Option<&'static str> {
     value.is_none_or(|value| !value.as_encoded_bytes().contains(&b'/')).then_some("RAFTDECK_NODE")
 }
 
-/// Returns whether a caller can resume from `next_before`, and can thus handle an empty page. Other callers resume
-/// after a page's last job. Searches and summaries were added along with `next_before`, and their 0.2.0 callers time
-/// out on a page after two seconds.
+/// Returns whether the caller of a job listing can handle an empty page. That requires resuming from `next_before`,
+/// whereas older callers resume after a page's last job. Searches and summaries were added along with `next_before`, so
+/// they imply support for it. Their 0.2.0 callers also time out on a page after two seconds.
 pub fn takes_empty_page(request: &ListRequest) -> bool {
     let ListRequest { allow_empty, summary, words, error, older_than_ms, newer_than_ms, batch, .. } = request;
     *allow_empty
@@ -57,6 +57,7 @@ fn of(kind: Kind, cause: impl Into<String>) -> Fields {
     Fields { kind: kind.into(), cause: cause.into(), ..Fields::default() }
 }
 
+/// Converts an observation to the flat fields that release 0.1.0 used.
 fn fields(observation: &Observation) -> Option<Fields> {
     let at = |index, kind, cause: &str| Fields { index, ..of(kind, cause) };
     let about = |peer, granted, kind, cause: &str| Fields { peer, granted, ..of(kind, cause) };
@@ -127,6 +128,7 @@ fn fields(observation: &Observation) -> Option<Fields> {
     })
 }
 
+/// Returns the legacy fields for a change, with its cause as text.
 fn caused(kind: Kind, cause: Option<Cause>) -> Fields {
     let cause = cause.unwrap_or_default();
     let node = NodeId(cause.node);
@@ -151,6 +153,7 @@ fn caused(kind: Kind, cause: Option<Cause>) -> Fields {
     }
 }
 
+/// Returns why a vote was refused, or `None` if it was granted.
 fn refusal(refusal: VoteRefusal, node: u64, term: Term) -> Option<String> {
     Some(match refusal {
         VoteRefusal::None => return None,

@@ -60,7 +60,8 @@ impl Faults {
         cut.is_some()
     }
 
-    /// Returns the ID of the link fault for `peer` and the fate of each message, or `None` if there is no such fault.
+    /// Returns the ID of the link fault for `peer`, and the *fate* of each message: whether it is lost, delayed or
+    /// duplicated. Returns `None` if there is no such fault.
     pub fn fates(&self, peer: NodeId, messages: usize) -> Option<(u64, Vec<Fate>)> {
         self.with(|id, active| {
             let Fault::Link(link) = active.fault else { return None };
@@ -91,7 +92,8 @@ impl Faults {
         self.with(|_, active| is_on_link(active).then_some(())).is_some()
     }
 
-    /// Counts an effect that only becomes known later, possibly after the fault has ended.
+    /// Updates the measured effect of the fault `id`. This is for effects that only become known later, possibly after
+    /// the fault has ended.
     pub fn count(&self, id: u64, count: impl FnOnce(&mut FaultEffect)) {
         let mut state = self.state();
         if let Some(active) = state.active.get_mut(&id) {

@@ -38,10 +38,12 @@ impl Random {
         raftdeck_types::random::next(&mut self.0)
     }
 
+    /// Returns true with a probability of `ppm` parts per million.
     fn hits(&mut self, ppm: u32) -> bool {
         self.draw() % u64::from(WHOLE_PPM) < u64::from(ppm)
     }
 
+    /// Returns a random duration of at most `max`.
     fn up_to(&mut self, max: Duration) -> Duration {
         let max = u64::try_from(max.as_micros()).unwrap_or(u64::MAX - 1);
         Duration::from_micros(self.draw() % (max + 1))

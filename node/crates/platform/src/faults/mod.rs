@@ -6,8 +6,8 @@
 //! Invariants:
 //! - Nothing can be injected unless the node was started with faults enabled.
 //! - The node ends expired faults by itself, even if the client that injected them is gone.
-//! - Healing a nonexistent fault is not an error. Injecting the same fault again resets its expiry. A different fault
-//!   of the same kind on the same link replaces it.
+//! - Healing a nonexistent fault is not an error. Injecting the same fault again resets its expiry. Injecting a
+//!   different fault of the same kind on the same link replaces the earlier fault.
 //! - Effects are counted where they happen, and can still be read after the fault has ended.
 
 mod effects;
@@ -56,6 +56,7 @@ pub enum FaultError {
     Invalid(String),
 }
 
+/// An active fault.
 #[derive(Debug)]
 struct Active {
     fault: Fault,
@@ -69,6 +70,7 @@ struct Active {
 }
 
 impl Active {
+    /// Returns the effect so far, including any ongoing stall.
     fn effect(&self, now: Instant) -> FaultEffect {
         let mut done = self.done;
         if let Some(since) = self.stalled_since {
@@ -183,6 +185,7 @@ impl Faults {
         self.add(fault, cluster_time::now() + ttl, label)
     }
 
+    /// Adds or renews a validated fault, and starts the task that ends expired faults if it is not running.
     fn add(self: &Arc<Self>, fault: Fault, until: Instant, label: String) -> Result<wire::Fault, FaultError> {
         let now = cluster_time::now();
         let mut state = self.state();
@@ -253,6 +256,7 @@ impl Faults {
         })
     }
 
+    /// Ends the faults that `which` selects, and announces that they have ended.
     fn end(&self, how: FaultEnd, which: impl Fn(u64, &Active) -> bool) -> Vec<wire::Fault> {
         let ended = self.state().end(how, cluster_time::now(), which);
         if !ended.is_empty() {
@@ -279,6 +283,7 @@ impl Faults {
         self.state.lock().expect("no holder panics")
     }
 
+    /// Logs the start or end of each fault, and records it as an observation.
     fn observe(&self, faults: &[wire::Fault]) {
         for told in faults {
             let fault = told.spec.and_then(|spec| spec.fault).expect("every fault here has its spec");

@@ -115,6 +115,7 @@ impl FreeSpace {
         self.observer.record(What::DiskSpace(now));
     }
 
+    /// Creates the reserve file if it is missing and there is room for it above the limit.
     fn keep_reserve(&self) {
         let path = self.directory.join(RESERVE);
         let has_room = self.now().free_bytes >= self.now().limit_bytes.saturating_add(RESERVE_BYTES);
@@ -129,6 +130,7 @@ impl FreeSpace {
     }
 }
 
+/// Returns the amount of free space below which the node is low on disk space.
 fn limit_bytes(settings: &DiskSettings, disk_bytes: u64) -> u64 {
     let default = (disk_bytes / 100 * LIMIT_PERCENT).clamp(LIMIT_BYTES_MIN, LIMIT_BYTES_MAX);
     settings.free_min_mb.map_or(default, |mb| mb.saturating_mul(MB))

@@ -41,6 +41,7 @@ pub fn kind(path: &str) -> &'static str {
     }
 }
 
+/// Returns the name that Go's gRPC library gives to a status code.
 fn name(code: Code) -> &'static str {
     const NAMES: &str = "OK Canceled Unknown InvalidArgument DeadlineExceeded NotFound AlreadyExists PermissionDenied ResourceExhausted \
         FailedPrecondition Aborted OutOfRange Unimplemented Internal Unavailable DataLoss Unauthenticated";

@@ -53,8 +53,11 @@ struct Windows {
     /// The count for each bucket since the process started, plus one overflow bucket.
     ever: [u64; LIMITS.end as usize - LIMITS.start as usize + 1],
     sum: Duration,
+    /// The measurements in the current window, which started at `begun`.
     now: Times,
+    /// The measurements in the previous window.
     before: Times,
+    /// When the oldest operation that is still in progress started.
     in_flight: Option<Instant>,
 }
 
@@ -73,6 +76,7 @@ impl Latency {
         for time in ended {
             let us = micros(time);
             windows.now.add(us);
+            // The bucket's upper bound is the next power of two above the time.
             let limit = (us.checked_ilog2().unwrap_or(0) + 1).clamp(LIMITS.start, LIMITS.end);
             windows.ever[(limit - LIMITS.start) as usize] += 1;
             windows.sum += time;
@@ -110,6 +114,7 @@ impl Latency {
 }
 
 impl Windows {
+    /// Starts a new window if the current one has ended. After a long idle time, we discard both windows.
     fn turn(&mut self) {
         let age = self.begun.elapsed();
         if age >= WINDOW {

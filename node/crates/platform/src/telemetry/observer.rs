@@ -56,7 +56,7 @@ struct Ring {
 /// A raw observation. Most are never read, so we only build the wire message on demand.
 #[derive(Clone, Debug)]
 enum Kept {
-    /// An event from a group's replica, along with the length of its ticks.
+    /// An event from a group's replica, along with the duration of that replica's Raft ticks.
     Replica(GroupId, Duration, Event),
     /// An event from another part of the process.
     Process(Box<What>),
@@ -96,6 +96,8 @@ pub trait Listener: std::fmt::Debug + Send + Sync {
 }
 
 impl Ring {
+    /// Advances the hybrid clock and returns it. If the wall clock is not ahead of it, only the logical counter
+    /// advances.
     fn now(&mut self, wall_ms: u64) -> Moment {
         self.clock = if wall_ms > self.clock.at_ms {
             Moment { at_ms: wall_ms, logical: 0 }
@@ -208,6 +210,7 @@ impl Observer {
         }
     }
 
+    /// Timestamps observations and adds them to the ring buffer. Then notifies the readers and the listener.
     fn keep(&self, observations: impl Iterator<Item = Kept>) {
         let wall_ms = wall_ms();
         let mut notable = Vec::new();

@@ -1,4 +1,5 @@
-//! The problems that a node has detected and that an operator should fix.
+//! The problems that a node has detected and that an operator should fix. The node re-evaluates them periodically, in a
+//! diagnosis *round*.
 
 use std::{
     collections::BTreeMap,
@@ -63,7 +64,8 @@ impl Problems {
         all
     }
 
-    /// Returns all current problems. The more recent `of_links` replace the link problems from the last round.
+    /// Returns all current problems. `of_links` has the current problems with links to peers, which replace those from
+    /// the last round.
     pub fn all(&self, of_links: Vec<Problem>) -> Vec<Problem> {
         let tracker = self.tracker();
         let mut all = tracker.problems();

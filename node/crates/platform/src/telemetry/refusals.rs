@@ -38,6 +38,7 @@ impl RecentRefusals {
         self.add(Kind::Overloaded.problem(0, "overloaded: requests are refused by backpressure"));
     }
 
+    /// Records a refusal by the replica, if it indicates a problem. `leads` says whether this node is the leader.
     pub fn refused(&self, refused: &Refused, leads: bool) {
         match refused {
             Refused::Overloaded { .. } => self.overloaded(),
