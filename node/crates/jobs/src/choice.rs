@@ -1,6 +1,7 @@
 //! A macro for request enums whose values have names on the wire and on the command line.
 
-/// Declares an enum with `as_str` and `FromStr`. Add new values at the end, because the log encodes them by position.
+/// Declares an enum with `as_str` and `FromStr`. The name of the enum is followed by the `Subject` to use in parse
+/// errors. Add new values at the end, because the log encodes them by position.
 macro_rules! choice {
     ($(#[$doc:meta])* $name:ident, $what:ident { $($(#[$value_doc:meta])* $value:ident = $word:literal,)+ }) => {
         $(#[$doc])*

@@ -102,6 +102,7 @@ impl<'a> Field<'a> {
         }
     }
 
+    /// Stores this field in a decoded operation. Fails if the field belongs to a different kind of operation.
     fn set_in(self, op: &mut Op) -> Result<(), MisplacedField> {
         match self {
             Field::TrimExpiries(expiries) => {
@@ -125,6 +126,7 @@ impl<'a> Field<'a> {
         Ok(())
     }
 
+    /// Returns the feature that a node needs in order to read this field.
     fn feature(&self) -> Feature {
         match self {
             Field::TrimExpiries(all) if all.iter().any(|expiry| matches!(expiry.queues, Queues::CompletedIn(_))) => {
@@ -139,6 +141,7 @@ impl<'a> Field<'a> {
 }
 
 impl<'a> Logged<'a> {
+    /// Returns the log form of an operation. The user is only logged if the operation has new jobs to charge to them.
     pub fn of(op: &'a Op, user: Option<&'a str>) -> Logged<'a> {
         let logged = Logged::without_new_fields(op).with_compressed_payloads().with_new_fields(op);
         match user {
@@ -173,6 +176,7 @@ impl<'a> Logged<'a> {
         }
     }
 
+    /// Moves the compressed payloads of a submit into extra fields. Serializing them in place would decompress them.
     fn with_compressed_payloads(mut self) -> Logged<'a> {
         let (Logged::Submit(PlainJobs(jobs)) | Logged::SubmitWith(jobs) | Logged::SubmitChecked(jobs, _)) = &mut self
         else {
@@ -196,6 +200,7 @@ impl<'a> Logged<'a> {
         if fields.is_empty() { self } else { Logged::Extended(Box::new(self), fields) }
     }
 
+    /// Picks the oldest variant that can represent the operation, ignoring its added fields (see [`Field`]).
     fn without_new_fields(op: &'a Op) -> Logged<'a> {
         match op {
             Op::Submit(submit @ Submit { jobs, read }) => match read {
@@ -244,6 +249,7 @@ impl<'a> Logged<'a> {
         }
     }
 
+    /// Converts the log form back into a call.
     pub(crate) fn into_call(self) -> Result<Call<Op>, MisplacedField> {
         let op = match self {
             Logged::Owned(user, logged) => return Ok(logged.into_call()?.by(&user)),
@@ -352,6 +358,8 @@ impl Op {
                 }
             }
             Op::Retry(Retry { record: Some(record), resume, .. }) if !is_usable(Feature::ParentResults) => {
+                // Older members can only retry a job by dropping its conditions. If the job might then run ahead of its
+                // parents, we keep `resume` instead of downgrading, unless the retry is forced.
                 let would_overtake = record.job.cancelled_by().is_some() || record.job.state == JobState::Blocked;
                 resume.take_if(|resume| resume.force || !would_overtake);
             }

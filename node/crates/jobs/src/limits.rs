@@ -16,7 +16,7 @@ pub const LIVE_JOBS_MAX: usize = 1_000_000_000;
 /// format 4, schedules do not fire at all at this point, and submits are refused.
 pub const MANY_JOBS: usize = 2_000_000;
 pub const SHORT_QUEUE_JOBS: u64 = 1_000;
-/// A generous estimate of the memory of a warm job without its payload, used where the real size is not available.
+/// A generous estimate of the memory of an unpacked job without its payload, used where the real size is unknown.
 pub const JOB_BYTES: u64 = 1000;
 /// A tick stops once the payloads of the jobs that it has changed add up to this size.
 pub const TICK_BYTES_MAX: u64 = 16 << 20;
@@ -26,6 +26,7 @@ pub const KEYS_MAX: usize = 2_000_000;
 pub const KEY_TTL_MS: u64 = DAY_MS;
 /// Maximum number of paused queues. They are looked up for every claim and included in every status.
 pub const PAUSED_QUEUES_MAX: usize = 1000;
+/// Maximum number of registered workers.
 pub const WORKERS_MAX: usize = 10_000;
 /// How long a worker's registration lasts unless the worker renews it.
 pub const WORKER_TTL_MS: u64 = 120_000;
@@ -66,8 +67,10 @@ pub const PARENT_RESULTS_BYTES_MAX: usize = 2 << 20;
 pub const TICK_MOVES_MAX: u32 = 10_000;
 /// The corresponding maximum from log format 5 on. It applies to each kind of work separately.
 pub const STEP_MOVES_MAX: u32 = 1_000;
-/// How many pending changes an operation makes on top of its own work, from log format 5 on. Ticks do the rest.
+/// Maximum number of pending changes, such as dropping expired keys, that an operation makes on top of its own work.
+/// Applies from log format 5 on. Ticks do the rest.
 pub const PASSING_MOVES_MAX: u32 = 16;
+/// Maximum number of users with a share, i.e. a quota.
 pub const SHARES_MAX: usize = 10_000;
 
 /// The bounds as runtime values, so that tests can lower them.

@@ -22,7 +22,8 @@ use crate::{
     },
 };
 
-/// During a restore, jobs keep their payloads in memory until they use this many bytes.
+/// During a restore, jobs stay *warm* (fully in memory) until they use this many bytes. Later jobs become *cold*, i.e.
+/// their payloads stay in the state database. See `state/live.rs`.
 const RESTORED_WARM_BYTES: u64 = 1 << 20;
 
 /// Approximate stored size of a record's fixed fields, and of each event in its history.
@@ -194,6 +195,7 @@ impl Jobs {
         if !self.changed.insert(job.id) {
             return;
         }
+        // Estimate the bytes to write. A payload that has its own row is not rewritten with the job.
         let has_own_row = job.payload_bytes() >= PAYLOAD_ROW_BYTES_MIN && self.format.has(Feature::PayloadStoredOnce);
         let payload_bytes = if has_own_row { 0 } else { job.payload_bytes() };
         self.changed_bytes += (job.head_bytes() + payload_bytes) as u64;
@@ -230,8 +232,8 @@ impl Jobs {
         self.withdrawals.persisted(&records.withdrawn);
     }
 
-    /// Makes written jobs cold, newest first, while warm jobs use more than `warm_bytes`. Half of that budget is
-    /// reserved for available jobs.
+    /// Makes written jobs cold, newest first, while warm jobs use more than `warm_bytes`. For jobs that are not
+    /// available the limit is half of that, which reserves room for the jobs that workers will need first.
     pub(crate) fn cool(&mut self, written: &JobRecords, warm_bytes: u64) {
         for job in written.jobs.iter().rev().filter(|job| !job.state.is_final() && job.lease.is_none()) {
             if self.live.warm_bytes() > warm_bytes / if job.state == JobState::Available { 1 } else { 2 } {
@@ -252,6 +254,7 @@ impl Jobs {
                 self.finished.remove(&job.id);
             }
         }
+        // Drop the evicted jobs from the index of jobs that a parent has cancelled.
         let gone = self.blocked.cancelled.iter().filter(|(_, job)| self.finished.get(job).is_none());
         for entry in Vec::from_iter(gone.cloned()) {
             self.blocked.cancelled.remove(&entry);
@@ -330,6 +333,7 @@ impl Jobs {
         self.recount(&found.counts)
     }
 
+    /// Adds a block of cold jobs to the indexes and counts, using only the block's summary.
     fn load_block(&mut self, block: Block, found: &mut LiveSummary) {
         for (place, kind) in block.summary.kinds.iter().enumerate() {
             let jobs = block.jobs(kind);
@@ -357,6 +361,7 @@ impl Jobs {
         self.recount(&live.counts)
     }
 
+    /// Restores the counters from `meta`, and rebuilds the indexes that depend on them.
     fn take_meta(&mut self, meta: &Meta) -> Result<(), RestoreError> {
         self.next_id = meta.next_id;
         self.finish_seq = meta.finish_seq;
@@ -377,6 +382,7 @@ impl Jobs {
                 }
             }
         }
+        // A requeued job used up a sequence number, but is no longer counted as finished.
         let counted = self.counts.total.finished() + self.withdrawals.numbers().requeued;
         if counted != self.finish_seq {
             return Err(RestoreError::Finished { counted, finished: self.finish_seq });

@@ -11,6 +11,7 @@ use crate::{
     state::{Jobs, withdrawn::FinishedNumbers},
 };
 
+/// The pause note for a schedule whose state row was lost.
 const LOST_STATE: &str = "its state was corrupt; check its last job, and resume it";
 
 /// Counts of the remaining unfinished jobs, by queue and by batch.
@@ -51,6 +52,7 @@ impl Jobs {
     /// survived. Call this after [`Jobs::complete`].
     pub fn forget_lost(&mut self, census: &Census) {
         self.batches.set_live(&census.batches);
+        // Signal the awaited parents and batches that are no longer live, or their jobs would wait forever.
         let awaited: BTreeSet<Condition> =
             self.blocked.waiting.iter().map(|(condition, _)| condition.clone()).collect();
         for condition in awaited {
@@ -64,12 +66,14 @@ impl Jobs {
                 Condition::Event(_) => {}
             }
         }
+        // Do the same for children in other groups, and ask those groups again about our own jobs' parents.
         let watched = self.outbox.watched.iter().map(|(parent, _)| JobId(*parent));
         for parent in Vec::from_iter(watched.filter(|parent| !self.is_live(*parent))) {
             self.outbox.finished(parent, self.end_of(parent));
         }
         self.watch_parents_again();
 
+        // Remove the schedules that have a state but have lost their definition.
         let defined = self.schedules.table.iter().map(|(name, _)| name.clone()).collect::<BTreeSet<_>>();
         let running = self.schedules.states.iter().map(|(name, _)| name.clone()).collect::<BTreeSet<_>>();
         for name in running.difference(&defined) {

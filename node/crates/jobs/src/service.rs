@@ -29,6 +29,8 @@ impl Jobs {
     /// Applies an operation. Any jobs or schedule that it adds are charged to `user`.
     pub fn execute(&mut self, op: &Op, user: Option<&str>, at: At, events: &mut Vec<JobEvent>) -> Reply {
         self.backpressure.begin_operation();
+        // After the operation, we deliver signals to blocked jobs. If older signals are still pending, we only make a
+        // few deliveries and leave the backlog to ticks.
         let maximum = if self.blocked.signals.is_empty() { self.moves_left(0) } else { self.passing_moves() };
         let reply = match user {
             Some(user) if op.new_jobs().next().is_some() => self.apply_for(user, op, at, events),
@@ -40,6 +42,7 @@ impl Jobs {
         reply
     }
 
+    /// Applies an operation that adds jobs on behalf of a user, subject to the user's quota ("share").
     fn apply_for(&mut self, user: &str, op: &Op, at: At, events: &mut Vec<JobEvent>) -> Reply {
         // The leader has already checked the user's share, but could not account for submits in flight.
         if matches!(op, Op::Submit(_))
@@ -98,11 +101,13 @@ impl Service for Jobs {
             self.uniques.due_ms().filter(|_| self.format.has(Feature::FairSteps)),
             self.workers.due_ms().map(|due_ms| self.skipped.to_log(due_ms)),
         ];
+        // While storage is behind, don't ask for ticks that would change more jobs.
         let job = self.due.first(self.skipped).map(|(due_ms, _)| due_ms);
         let of_jobs = if self.backpressure.is_behind() { [None, None] } else { [job, signals] };
         others.into_iter().chain(of_jobs).flatten().min()
     }
 
+    /// Encodes what the session must store to answer a repeat of the call. `None` means that a repeat runs again.
     fn keep_reply(reply: &Reply) -> Option<Vec<u8>> {
         let kept = match reply {
             Reply::Claimed(jobs) if jobs.is_empty() => return None,

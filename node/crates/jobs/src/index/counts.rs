@@ -119,6 +119,7 @@ footprint!(Counts { queues, idle, idle_by_age }, fixed { total });
 impl Counts {
     /// Estimates the memory used by idle queues.
     pub(crate) fn idle_bytes(&self) -> u64 {
+        // We only know the size of the whole counts table, so attribute it in proportion to the number of idle queues.
         let rows = self.queues.heap_bytes() * self.idle.len() as u64 / self.known().max(self.idle.len()).max(1) as u64;
         rows + self.idle.heap_bytes() + self.idle_by_age.heap_bytes()
     }
@@ -142,6 +143,7 @@ impl Counts {
         *total = total.saturating_sub(1);
     }
 
+    /// Returns a queue's counts for updating, and creates its row if necessary.
     fn of(&mut self, queue: &str) -> &mut QueueCounts {
         if self.queues.get(queue).is_none() {
             self.queues.insert(queue.into(), QueueCounts::default());
@@ -176,6 +178,7 @@ impl Counts {
         self.idle_by_age.insert((now_ms, queue.clone()));
     }
 
+    /// Removes the queue that has been idle longest, and adds its counts to the `FORGOTTEN` row.
     fn forget_longest_idle(&mut self) {
         let Some((_, queue)) = self.idle_by_age.pop_first() else { return };
         self.idle.remove(&queue);
@@ -191,12 +194,13 @@ impl Counts {
         self.queues.after(name).map(|(queue, counts)| (queue.as_str(), counts))
     }
 
+    /// Returns the number of queues that we remember, not counting the `FORGOTTEN` row.
     pub(crate) fn known(&self) -> usize {
         self.queues.len() - usize::from(self.queues.get(FORGOTTEN).is_some())
     }
 
-    /// Replaces the live counts with those found by a salvage, and returns the number of missing jobs. Call this before
-    /// [`Counts::restore`].
+    /// Replaces the live counts with those that a salvage found in a damaged database, and returns the number of
+    /// missing jobs. Call this before [`Counts::restore`].
     pub(crate) fn set_live(&mut self, found: &BTreeMap<Name, QueueCounts>) -> u64 {
         let counted: u64 = self.queues.iter().map(|(_, counts)| counts.live()).sum();
         let queues = Vec::from_iter(self.queues.iter().map(|(queue, _)| queue).chain(found.keys()).cloned());

@@ -1,6 +1,9 @@
 //! The time index: which job is due next.
 //!
 //! Each job appears at most once, under its [`Job::due_ms`]: when it becomes available, expires, or loses its lease.
+//!
+//! Waiting jobs are due in *log time*, the timestamp of the log entries. Leases end in *steady time*, which leaves out
+//! clock jumps. `Skipped` converts between the two.
 
 use raftdeck_state_machine::{Map, Set, Skipped, footprint};
 use raftdeck_types::{JobId, JobState, Name};
@@ -30,7 +33,7 @@ impl Due {
         }
     }
 
-    /// Adds scheduled jobs without options.
+    /// Adds several scheduled jobs of one queue, given as due time and id. The jobs must have no options.
     pub(crate) fn insert_all(&mut self, queue: &Name, jobs: impl Iterator<Item = (u64, JobId)>) {
         self.edit(queue, |waiting| jobs.for_each(|job| waiting.insert(job)));
     }
@@ -44,6 +47,7 @@ impl Due {
         }
     }
 
+    /// Changes the waiting jobs of a queue, and keeps `heads` up to date.
     fn edit(&mut self, queue: &Name, edit: impl FnOnce(&mut Sorted<(u64, JobId)>)) {
         let mut waiting = self.waiting.or_default(queue.clone());
         let old_head = waiting.first();
@@ -70,7 +74,8 @@ impl Due {
         self.heads.first().copied().into_iter().chain(self.first_running(skipped)).min()
     }
 
-    /// Returns one round of due jobs: at most one running job, and the first job of each queue.
+    /// Returns the next due jobs to process: at most one running job, and the first job of each queue. Taking one job
+    /// per queue keeps a large queue from delaying the others.
     pub(crate) fn round(&self, skipped: Skipped, now_ms: u64) -> impl Iterator<Item = JobId> {
         let is_due = move |(due_ms, _): &(u64, JobId)| *due_ms <= now_ms;
         let running = self.first_running(skipped).filter(is_due);

@@ -13,11 +13,12 @@ impl Table for LockTable {
     type Value = LockReading;
 }
 
+/// What the leader saw when it read a lock from the key-value store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockReading {
     /// The token of the lock's oldest holder. All smaller tokens have lost the lock.
     pub oldest: i64,
-    /// In a request, the last entry that this group had applied before the lock was read. In the table, the entry that
-    /// carried the reading.
+    /// A log index of this Raft group. In a request, it is the last entry that was applied before the lock was read. In
+    /// the table, it is the entry that carried the reading.
     pub index: u64,
 }

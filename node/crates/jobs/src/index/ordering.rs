@@ -1,8 +1,10 @@
 //! Ordering keys. Jobs with the same queue and key form a *line*, and run in submission order, usually one at a time.
 //!
-//! Only the jobs at the head of a line are in the claim order, so a claim never has to skip jobs that it may not take.
-//! If a line runs one job at a time, a failed or snoozed job keeps its slot while it waits for its next attempt.
-//! Otherwise the jobs behind it would overtake it.
+//! A job is *open* if it is in the claim order (`ready.rs`), and *hidden* if it is available but must wait for its
+//! line. Only the jobs at the head of a line are open, so a claim never has to skip jobs that it may not take.
+//!
+//! If a line runs one job at a time, a failed or snoozed job keeps blocking the line while it waits for its next
+//! attempt. Otherwise the jobs behind it would overtake it.
 
 use std::{collections::BTreeSet, ops::Bound};
 
@@ -11,6 +13,7 @@ use raftdeck_types::{JobId, JobState, Name, scoped};
 
 use crate::job::{HistoryKind, Job};
 
+/// Maximum number of empty lines to keep for reuse.
 const SPARE_MAX: usize = 1024;
 
 /// The jobs of one queue and key.
@@ -67,6 +70,7 @@ impl Line {
         [&self.open, &self.waiting, &self.running, &self.failed].iter().all(|jobs| jobs.is_empty())
     }
 
+    /// Returns the set that a job in this state belongs in, if any. Available jobs start out in `waiting`.
     fn set_of(&mut self, job: &Job) -> Option<&mut BTreeSet<JobId>> {
         let was_snoozed = || job.history.iter().any(|event| event.what == HistoryKind::Snoozed);
         match job.state {
@@ -124,6 +128,7 @@ impl Lines {
     ) {
         let Some(mut line) = self.lines.get_mut(scope) else { return };
         let Line { open, waiting, running, failed } = &mut **line;
+        // In a line that runs one job at a time, a failed job counts as running, so that no job overtakes it.
         let busy = running.len() + if at_a_time == 1 { failed.len() } else { 0 };
         let room = (at_a_time as usize).saturating_sub(busy).min(starts as usize);
         let hidden_before = waiting.len() as u64;
@@ -162,6 +167,7 @@ impl Lines {
 
     /// Returns every line with its queue and key, in name order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str, &Line)> {
+        // A line's name is its queue and its key, separated by a space.
         self.lines.iter().filter_map(|(scope, line)| scope.split_once(' ').map(|(queue, key)| (queue, key, &**line)))
     }
 
@@ -185,6 +191,7 @@ impl Lines {
         self.hidden.iter().map(|(queue, jobs)| (queue, *jobs))
     }
 
+    /// Updates the count of a queue's hidden jobs, by subtracting `fewer` and adding `more`.
     fn hide(&mut self, queue: &Name, fewer: u64, more: u64) {
         if fewer == more {
             return;

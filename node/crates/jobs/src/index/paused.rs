@@ -35,6 +35,7 @@ pub(crate) struct Paused {
 footprint!(Paused { queues, held }, fixed { held_total });
 
 impl Paused {
+    /// Records how many of a paused queue's jobs could start if the queue were resumed.
     pub(crate) fn set_held(&mut self, queue: &Name, jobs: u64) {
         let before = if jobs == 0 { self.held.remove(queue) } else { self.held.insert(queue.clone(), jobs) };
         self.held_total = self.held_total + jobs - before.unwrap_or(0);

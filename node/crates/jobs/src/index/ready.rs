@@ -1,11 +1,12 @@
 //! The claim order: which available job is next.
 //!
-//! Within a queue, jobs are ordered by priority (0 first), turn (`state/fairness.rs`), run-at time and id. The first
-//! jobs of different queues are compared in the same way, but ignoring turns.
+//! Within a queue, jobs are ordered by priority (0 first), turn, run-at time and id. The *turn* is a virtual time that
+//! lets weighted keys share a queue fairly (`state/fairness.rs`). The first jobs of different queues are compared in
+//! the same way, but ignoring turns.
 //!
-//! A *route* is a handler plus a set of labels, and a *lane* holds the available jobs of one route and queue. Each
-//! route keeps the heads of its lanes sorted, so the cost of a claim depends only on the names that it lists and the
-//! jobs that it gets.
+//! A *route* is a handler plus a set of labels, and a *lane* holds the available jobs of one route and queue. A lane's
+//! first job is its *head*. Each route keeps the heads of its lanes sorted, so the cost of a claim depends only on the
+//! names that it lists and the jobs that it gets.
 //!
 //! A queue is *closed* while it is paused or at a limit. We keep its lanes up to date, but remove their heads from the
 //! routes. That would be expensive for a queue with many routes, since a queue at its limit closes and reopens with
@@ -101,7 +102,7 @@ impl Ready {
         }
     }
 
-    /// Adds one or more jobs without options.
+    /// Adds one or more jobs to the same lane, given as run-at time and id. The jobs must have no options.
     pub(crate) fn insert_all(
         &mut self,
         [handler, queue]: [&Name; 2],
@@ -118,6 +119,7 @@ impl Ready {
         self.released.remove(&job.id);
     }
 
+    /// Changes the lane of route `name` and `queue`. Keeps the indexes up to date, and removes empty lanes and routes.
     fn edit(&mut self, name: &Name, queue: &Name, edit: impl FnOnce(&mut Lane)) {
         let mut route = self.routes.or_default(name.clone());
         let mut lane = route.lanes.or_default(queue.clone());
@@ -151,11 +153,13 @@ impl Ready {
         }
     }
 
+    /// Closes a queue. If the queue has few routes we remove its heads, and otherwise we let it linger.
     fn close(&mut self, queue: &Name) {
         if self.routes_of_queue(queue).nth(FEW_ROUTES).is_none() {
             self.move_heads(queue, false);
             return;
         }
+        // Claims must skip every lingering queue, so at the limit we make room by closing another one fully.
         if self.lingering.len() >= LINGERING_MAX
             && let Some(other) = self.lingering.pop_first()
         {
@@ -211,7 +215,9 @@ impl Ready {
     /// Returns the time since which a lane's oldest job has waited. We check the first job of each priority. A released
     /// job only counts as waiting since its release, so we also check the jobs behind it.
     pub(crate) fn oldest_ms(&self, lane: &Lane) -> Option<u64> {
+        // Seeking past the highest possible turn skips to the first job of the next priority.
         let firsts = successors(lane.first(), |first| lane.after(Place { turn: u64::MAX, ..*first }));
+        // Continue to the next job only while the current job is a released one.
         let next = |place: &Place| self.released.get(&{ place.id }).and_then(|_| lane.after(*place));
         let places = firsts.flat_map(|first| successors(Some(first), next).take(RELEASED_VISITED_MAX));
         places.map(|place| self.released.get(&{ place.id }).copied().unwrap_or(place.run_at_ms)).min()

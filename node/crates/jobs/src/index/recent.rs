@@ -64,6 +64,7 @@ impl Recents {
     /// Sorts and indexes the rows after loading. Fails if any are missing.
     pub(crate) fn restore(&mut self, finish_seq: u64, recent_max: usize) -> Result<(), MissingRecent> {
         let needed = usize::try_from(finish_seq).map_or(recent_max, |finished| finished.min(recent_max));
+        // We need exactly the last `needed` finished jobs. Older rows may still have been stored, so drop them.
         let kept = finish_seq - needed as u64 + 1..=finish_seq;
         let rows = std::mem::take(&mut self.rows).into_iter().filter(|recent| kept.contains(&recent.finish_seq));
         let by_seq: BTreeMap<u64, Recent> = rows.map(|recent| (recent.finish_seq, recent)).collect();
@@ -87,15 +88,18 @@ impl Recents {
 
     /// Returns the latest row for a job.
     pub(crate) fn get(&self, job: JobId) -> Option<&Recent> {
+        // The rows have consecutive sequence numbers, so the distance from the first row is the position.
         let place = self.by_job.get(&job)? - self.rows.front()?.finish_seq;
         self.rows.get(usize::try_from(place).ok()?)
     }
 
+    /// Records a finished job, and evicts the oldest rows beyond `recent_max`.
     pub(crate) fn push(&mut self, recent: Recent, recent_max: usize) {
         self.by_job.insert(recent.job, recent.finish_seq);
         self.rows.push_back(recent);
         self.unwritten += 1;
         while self.rows.len() > recent_max {
+            // If the evicted job has finished again since, `by_job` points to its newer row and must stay.
             if let Some(oldest) = self.rows.pop_front()
                 && self.by_job.get(&oldest.job) == Some(&oldest.finish_seq)
             {

@@ -1,5 +1,6 @@
-//! Remembers which queue round-robin claims were last served from. Claims with the same queues, handlers and labels
-//! share one rotation, even if they come from different workers.
+//! Remembers where round-robin claims left off. A *rotation* is a cycle through the queues, and we store the queue that
+//! it served last. Claims with the same queues, handlers and labels share a rotation, even if they come from different
+//! workers.
 
 use raftdeck_state_machine::{Table, Tracked, footprint};
 use raftdeck_types::Name;
@@ -24,10 +25,12 @@ pub(crate) struct Rotations {
 footprint!(Rotations { table });
 
 impl Rotations {
+    /// Returns the queue that a rotation served last, or the empty name if the rotation is new.
     pub(crate) fn last(&self, rotation: u64) -> Name {
         self.table.get(&rotation).cloned().unwrap_or_default()
     }
 
+    /// Records that a rotation has taken a job from `queue`.
     pub(crate) fn served(&mut self, rotation: u64, queue: &Name) {
         self.table.insert(rotation, queue.clone());
         // If the table is full, evict the next digest, which is effectively random. That rotation just starts over.

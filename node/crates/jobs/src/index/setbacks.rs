@@ -1,7 +1,8 @@
 //! Indexes the unfinished jobs that have had a *setback*, i.e. a failed or snoozed attempt.
 //!
-//! A setback gives the job a new run-at time, so this index remembers when its setbacks began. Only the diagnosis reads
-//! the index. It is not part of the replicated state, and after a restart we estimate the times from the job histories.
+//! A setback gives the job a new run-at time, so this index remembers when its setbacks began. Only the diagnosis,
+//! which reports stuck jobs, reads the index. The index is not part of the replicated state, and after a restart we
+//! estimate the times from the job histories.
 
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -41,6 +42,7 @@ impl Setback {
     }
 }
 
+/// Returns whether an event gives the job a fresh start, so that its earlier setbacks no longer count.
 fn is_new_start(what: HistoryKind) -> bool {
     matches!(what, HistoryKind::Retried | HistoryKind::Unsuspended | HistoryKind::Replaced | HistoryKind::Released)
 }
@@ -63,6 +65,7 @@ impl Job {
                 return Some(setback);
             }
         }
+        // A job that was submitted as the retry of another job starts out with that job's failure.
         self.options.retry_of().map(|_| Setback::Failed)
     }
 
@@ -77,7 +80,8 @@ impl Job {
         self.released_at_ms().unwrap_or(self.run_at_ms)
     }
 
-    /// Returns the time of the first setback in the history, plus any later time spent waiting for a worker.
+    /// Estimates when the job's setbacks began: at the first setback since its last fresh start. We move that time
+    /// forward by any time that the job has since spent waiting for a worker, because such waits do not count.
     fn set_back_since_ms(&self) -> u64 {
         let start = self.history.iter().rposition(|event| is_new_start(event.what)).unwrap_or(0);
         let events = &self.history[start..];
@@ -118,13 +122,14 @@ impl FlowSetbacks {
 pub(crate) struct Setbacks {
     /// No entry is empty.
     flows: Map<FlowId, FlowSetbacks>,
+    /// Each job with the time at which its setbacks began.
     by_job: Sorted<(JobId, u64)>,
 }
 
 footprint!(Setbacks { flows, by_job });
 
 impl Setbacks {
-    /// Adds a job if it has had a setback.
+    /// Adds a job if it has had a setback. `due_since_ms` is when its setbacks began, or `None` to estimate that time.
     pub(crate) fn insert(&mut self, job: &Job, due_since_ms: Option<u64>) {
         if job.setback().is_none() {
             return;
@@ -161,7 +166,9 @@ impl Setbacks {
         }
     }
 
+    /// Returns when a job's setbacks began, if the job is in the index.
     pub(crate) fn find(&self, job: JobId) -> Option<u64> {
+        // Seek past every possible entry of the previous id. The next entry is this job's, if it has one.
         let (next, since_ms) = self.by_job.after((JobId(job.0 - 1), u64::MAX))?;
         (next == job).then_some(since_ms)
     }

@@ -1,6 +1,7 @@
 //! A compact sorted set for millions of small values that are mostly added and removed in order.
 //!
-//! A `BTreeSet` that is filled in order leaves its nodes half empty, so we store the values in dense runs instead.
+//! A `BTreeSet` that is filled in order leaves its nodes half empty. We instead store the values in *runs*: dense,
+//! sorted chunks of up to `RUN_MAX` values, which are themselves kept in order.
 
 use std::collections::VecDeque;
 
@@ -29,6 +30,7 @@ impl<T> Default for Sorted<T> {
 
 impl<T> Footprint for Sorted<T> {
     fn heap_bytes(&self) -> u64 {
+        // A small set has a single run that grows by doubling. For larger sets, we assume that the runs are full.
         let places = if (1..RUN_MAX).contains(&self.len) { self.len.next_power_of_two() } else { self.len };
         (self.runs.len() * size_of::<VecDeque<T>>() + places * size_of::<T>()) as u64
     }
@@ -53,8 +55,10 @@ impl<T: Ord + Copy> Sorted<T> {
         run.get(run.partition_point(|own| *own <= value)).copied()
     }
 
-    /// Returns the run and the position in it where a value is, or would be inserted.
+    /// Returns the index of the run that a value belongs in, and its position in that run. As with `binary_search`, the
+    /// position is `Ok` if the value is present, and `Err` if it would be inserted there.
     fn find(&self, value: T) -> (usize, Result<usize, usize>) {
+        // Check the two ends before searching, since most values are added at the back and removed at the front.
         match self.runs.back() {
             None => (0, Err(0)),
             Some(last) if last.back() < Some(&value) => (self.runs.len() - 1, Err(last.len())),
@@ -73,6 +77,7 @@ impl<T: Ord + Copy> Sorted<T> {
             self.runs.reserve_exact(1);
             self.runs.push_back(VecDeque::new());
         } else if self.runs[number].len() == RUN_MAX {
+            // The run is full, so split it in half. When appending, leave it full and start a new run instead.
             let kept = if place == RUN_MAX { RUN_MAX } else { RUN_MAX / 2 };
             let rest = self.runs[number].split_off(kept);
             self.runs[number].shrink_to_fit();

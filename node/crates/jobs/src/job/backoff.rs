@@ -27,6 +27,7 @@ pub(crate) fn delay_ms(backoff: Backoff, job: JobId, attempt: u32) -> u64 {
         Backoff::Polynomial => {
             let mean_s = u64::from(attempt).saturating_pow(4).saturating_add(POLYNOMIAL_BASE_S);
             let mean_ms = mean_s.saturating_mul(1000);
+            // Pick a delay between 90 % and 110 % of the mean.
             let tenth_ms = mean_ms / 10;
             let jitter_ms = jitter(job, attempt) % (2 * tenth_ms + 1);
             (mean_ms - tenth_ms).saturating_add(jitter_ms).min(POLYNOMIAL_MS_MAX)
@@ -34,6 +35,7 @@ pub(crate) fn delay_ms(backoff: Backoff, job: JobId, attempt: u32) -> u64 {
     }
 }
 
+/// Returns a pseudo-random number that depends only on the job and the attempt.
 fn jitter(job: JobId, attempt: u32) -> u64 {
     let mut bytes = [0; 12];
     bytes[..8].copy_from_slice(&job.0.to_le_bytes());

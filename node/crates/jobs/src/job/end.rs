@@ -19,6 +19,7 @@ pub struct End {
     pub finish_seq: Option<u64>,
 }
 
+/// An ack or fail that was accepted. We keep it so that a repeat of the request gets the same reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settlement {
     pub token: LeaseToken,

@@ -1,4 +1,4 @@
-//! Estimates the memory that an unpacked job uses.
+//! Estimates the heap memory that a job uses as a [`Job`] struct, i.e. when it is not packed into bytes.
 
 use bytes::Bytes;
 use raftdeck_state_machine::{Footprint, footprint, tree_bytes};
@@ -16,8 +16,10 @@ footprint!(FinishedJobs { queue }, fixed { state, before_ms });
 impl Footprint for Job {
     fn heap_bytes(&self) -> u64 {
         let names = self.queue.heap_bytes() + self.handler.heap_bytes();
+        // A new history has room for exactly one event. When a `Vec` first grows, it allocates room for four.
         let events = if self.history.len() > 1 { self.history.len().max(4) } else { 1 };
         let notes: u64 = self.history.iter().map(|event| event.note.heap_bytes()).sum();
+        // The `End` is allocated lazily, so we count it once an attempt has ended.
         let end = if self.attempt > 0 && self.lease.is_none() { size_of::<End>() } else { 0 };
         let texts =
             self.payload.stored().len() + self.end.result.len() + self.end.error.as_ref().map_or(0, String::len);
@@ -31,6 +33,7 @@ impl Footprint for Job {
     }
 }
 
+/// The memory that an option uses in addition to its own size.
 impl Footprint for JobOption {
     fn heap_bytes(&self) -> u64 {
         let Self::Progress(progress) = self else { return self.name().map_or(0, Name::heap_bytes) };

@@ -5,6 +5,7 @@ use raftdeck_types::query::JobFields;
 use super::{HistoryKind, Job};
 
 impl Job {
+    /// Returns the fields that a query can match on. Missing text fields are empty.
     pub fn fields(&self) -> JobFields<'_> {
         let last_attempt = self.last_attempt();
         JobFields {
@@ -28,13 +29,16 @@ impl Job {
         }
     }
 
-    /// Returns true if a query is certain to give the same result for this job now as after log entry `index`. This
-    /// works because the history records every change that a query can see. `ignores_progress` says that the query
-    /// keeps matching while the job waits, runs and fails.
+    /// Returns true if a query is certain to give the same result for this job now as after log entry `index`. We can
+    /// tell from the history, because it records every change that a query can see.
+    ///
+    /// `ignores_progress` means that the query keeps matching while the job waits, runs and fails.
     pub fn is_as_it_was(&self, index: u64, ignores_progress: bool) -> bool {
         let earlier = self.history.partition_point(|event| event.index <= index);
+        // Every event is normal progress, except for a manual retry or a replacement of the job's work.
         let is_progress = |what| !matches!(what, HistoryKind::Retried | HistoryKind::Replaced);
         let may_progress = ignores_progress && !self.state.is_final();
+        // The history must be complete since `index`, and contain no later event that could affect the query.
         self.has_history_since(index)
             && self.history[earlier..].iter().all(|event| may_progress && is_progress(event.what))
     }

@@ -257,6 +257,7 @@ impl Job {
         // A long note is truncated, possibly in the middle of the name.
         let is_cut = last.note.len() == NOTE_BYTES_MAX;
         self.conditions().find(|condition| {
+            // The note has the form "<condition> is <state>". If it was truncated, compare the part that is left.
             let name = condition.key();
             name == cause || is_cut && (name + " is ").starts_with(&*last.note)
         })
@@ -287,6 +288,7 @@ impl Job {
         self.payload.len() + self.absent_bytes as usize
     }
 
+    /// Evicts the payload from memory, and only keeps its size.
     pub(crate) fn leave_payload(&mut self) {
         self.absent_bytes = u32::try_from(self.payload_bytes()).expect("a payload fits into a log entry");
         self.payload = Payload::default();
@@ -317,17 +319,20 @@ impl Job {
         (payload.digest() == self.payload_digest).then(|| Job { payload, absent_bytes: 0, ..self.clone() })
     }
 
-    /// Encodes a job whose payload is absent.
+    /// Encodes a job whose payload is absent, together with the payload's size.
     pub(crate) fn pack(&self) -> Vec<u8> {
         encode(&(self.absent_bytes, self), 128)
     }
 
+    /// Reads what [`Job::pack`] wrote.
     pub(crate) fn unpack(record: &[u8]) -> Job {
         Job::decode_head(record).expect("this process has packed it")
     }
 
+    /// Encodes the whole record, including the payload.
+    ///
     /// # Panics
-    /// The payload is absent.
+    /// Panics if the payload is absent.
     pub fn encode(&self) -> Vec<u8> {
         assert_eq!(self.absent_bytes, 0, "job {} would lose its payload", self.id);
         encode(self, 512 + self.payload.len() + self.end.result.len())

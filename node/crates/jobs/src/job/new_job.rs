@@ -108,6 +108,7 @@ impl NewJob {
         self.delay_ms == 0 && self.run_at_ms.is_none()
     }
 
+    /// Estimates the job's size in a request. The constant stands for its fixed-size fields.
     pub(crate) fn weight_bytes(&self) -> usize {
         let names = self.queue.len() + self.handler.len() + self.idempotency_key.as_ref().map_or(0, String::len);
         48 + names + self.payload.len()

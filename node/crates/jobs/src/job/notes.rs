@@ -19,7 +19,8 @@ const LONG_BYTES: usize = 96;
 /// Likewise, the number of events from which a history is worth evicting.
 const LONG_EVENTS: usize = 12;
 
-/// Events whose number is a multiple of this are never evicted. They show how far back the history reaches.
+/// Events whose number is a multiple of this are *milestones*, which are never evicted. They show how far back the
+/// history reaches, even when the events around them are evicted.
 const MILESTONE_EVERY: u64 = HISTORY_MAX as u64 / 2;
 
 const _: () = assert!(HISTORY_MAX <= u64::BITS as usize, "`Notes::evicted` has one bit for each event");
@@ -77,7 +78,9 @@ impl Job {
         milestone.is_some_and(|(_, event)| event.index <= index)
     }
 
+    /// Drops the oldest event for good, to make room in a full history.
     pub(super) fn drop_oldest_event(&mut self) {
+        // If the oldest event was evicted, it is not in `history`, and we only have to shift the bitmap.
         if self.evicted() & 1 == 0 {
             self.history.remove(0);
         }
@@ -137,12 +140,14 @@ impl Job {
     /// Evicts the notes if they are detached. The resulting record is the same on all replicas.
     pub(crate) fn leave_notes(&mut self) {
         let Some(Notes { lines_dropped, .. }) = self.notes() else { return };
+        // Keep only the milestones and the events that may still be read, and strip their notes.
         let read = self
             .numbered_events()
             .enumerate()
             .filter(|(position, (number, _))| number.is_multiple_of(MILESTONE_EVERY) || self.is_read(*position));
         let bare = read.map(|(_, (number, event))| (number, HistoryEvent { note: Name::default(), ..*event }));
         self.keep_events(bare.collect());
+        // Blank the log lines and the error, but leave them in place. Then record which texts are now absent.
         self.options.log_mut().fill(String::new());
         let is_error_absent = self.end.error.is_some();
         if is_error_absent {
@@ -163,6 +168,7 @@ impl Job {
     #[must_use]
     pub fn with_notes_of(mut self, stored: &Job) -> Job {
         let Some(notes) = self.notes() else { return self };
+        // Merge the events. Stored events come last, so they replace the copies whose notes were stripped.
         let absent = u64::from(self.history_dropped)..notes.absent_events;
         let loaded = stored.numbered_events().filter(|(number, _)| absent.contains(number));
         let mut events = BTreeMap::new();
@@ -184,6 +190,7 @@ impl Job {
     }
 }
 
+/// Returns the item with the given number, from a slice whose first item has the number `first`.
 fn numbered<T>(items: &[T], first: u64, number: u64) -> Option<&T> {
     items.get(usize::try_from(number.checked_sub(first)?).ok()?)
 }

@@ -100,6 +100,7 @@ choice! {
 impl IfFailed {
     /// Returns whether a job may run after its parent has finished in the given state.
     pub(crate) fn allows(self, state: JobState) -> bool {
+        // `Run` allows any outcome. `Cancel` requires the parent to complete, and `Only` requires that it does not.
         self == Self::Run || (self == Self::Cancel) == (state == JobState::Completed)
     }
 }
@@ -181,6 +182,7 @@ impl JobOption {
         }
     }
 
+    /// Estimates the option's size in a request.
     pub(crate) fn weight_bytes(&self) -> usize {
         match self {
             Self::Progress(progress) => progress.bytes(),
@@ -188,6 +190,7 @@ impl JobOption {
         }
     }
 
+    /// Returns the name that the option contains, if any, for estimating its size.
     pub(crate) fn name(&self) -> Option<&Name> {
         match self {
             Self::Unique(Unique { key: name, .. })
@@ -215,6 +218,7 @@ impl JobOption {
     }
 }
 
+/// Checks the options of one job against the limits, and against each other.
 pub(crate) fn validate(options: &[JobOption]) -> Result<(), Invalid> {
     let count = |is: fn(&JobOption) -> bool| options.iter().filter(|option| is(option)).count();
     let conditions = count(JobOption::is_condition);
@@ -382,6 +386,7 @@ impl Condition {
         }
     }
 
+    /// Parses the text that [`Condition::key`] returns.
     pub(crate) fn from_key(text: &str) -> Self {
         if let Some((batch, queue)) = text.strip_prefix("batch ").and_then(|rest| rest.split_once(" of queue ")) {
             return Self::Batch(scoped(queue, batch));

@@ -26,6 +26,7 @@ impl Job {
             true => JobState::Scheduled,
             false => JobState::Available,
         };
+        // These options only apply to the request, and are not kept in the record.
         options.remove(|option| {
             matches!(option, JobOption::Suspended | JobOption::Fence { .. } | JobOption::UnknownHandler)
         });
@@ -60,6 +61,7 @@ impl Job {
     ///
     /// Applies a met condition. `state` is the parent's final state, or `None` for an event or an unknown parent.
     pub(crate) fn meet(&mut self, condition: &Condition, state: Option<JobState>, format: LogFormat, at: At) {
+        // `if_failed` returns an option's policy, if the option waits for this condition.
         let if_failed = |option: &JobOption| Some(option.condition(&self.queue).filter(|(own, _)| own == condition)?.1);
         let forbids = |state: &JobState| self.options.iter().filter_map(if_failed).any(|policy| !policy.allows(*state));
         // Cancel the job if its policy does not allow running after this outcome.
@@ -133,6 +135,7 @@ impl Job {
         self.options.remove(|option| {
             matches!(option, JobOption::Needs(_) | JobOption::Expires { .. } | JobOption::Progress(_))
         });
+        // An expiry counts from the original submit, so add the job's age to make the new expiry count from now.
         let age_ms = at.now_ms.saturating_sub(self.submitted_at_ms);
         let taken = options.iter().filter_map(|option| match option {
             JobOption::Needs(_) => Some(option.clone()),
@@ -154,6 +157,7 @@ impl Job {
     pub(crate) fn claim(&mut self, worker: &str, token: LeaseToken, lease_ms: u64, steady_ms: u64, at: At) {
         self.state = JobState::Running;
         self.attempt = self.attempt.saturating_add(1);
+        // The expiry only limits the time until the first start.
         self.options.remove(|option| matches!(option, JobOption::Expires { .. }));
         self.lease = Some(Box::new(ActiveLease {
             token,
@@ -262,6 +266,7 @@ impl Job {
             (self.state, self.run_at_ms) = (JobState::Available, at.now_ms);
         }
         (self.end.finished_at_ms, self.end.finish_seq) = (None, None);
+        // Grant one more attempt if none are left.
         self.max_attempts = self.max_attempts.max(self.attempt.saturating_add(1));
         self.note(at, HistoryKind::Retried, "");
     }
@@ -321,6 +326,7 @@ impl Job {
         }
     }
 
+    /// Appends an event to the history. Truncates a long note, and drops the oldest event if the history is full.
     pub(crate) fn note(&mut self, at: At, what: HistoryKind, note: &str) {
         if self.history_len() == HISTORY_MAX {
             self.drop_oldest_event();

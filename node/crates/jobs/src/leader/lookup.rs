@@ -25,21 +25,28 @@ pub struct Lookup {
     is_stored: bool,
     /// Whether the caller only needs the job's state and result.
     is_parent: bool,
+    /// Sets of finished jobs that were deleted, but may still be in the state database.
     deleted: Vec<FinishedJobs>,
     /// The job's final state, if it is among the recently finished jobs.
     remembered: Option<JobState>,
+    /// The job's result, if we keep a copy of it for the jobs that depend on it.
     result: Option<Bytes>,
+    /// Whether a job with this id was ever created.
     was_made: bool,
+    /// The point in the log at which the lookup started.
     read: ReadAt,
 }
 
 impl Jobs {
     /// Starts a lookup of a job. `applied` is the index of the last applied entry.
     pub fn look_up(&self, id: JobId, applied: u64) -> Lookup {
+        // Convert the lease of a running job from steady time to log time, which is what clients see.
         let shown = |job: Arc<Job>| if job.lease.is_some() { Arc::new(self.shown(&job)) } else { job };
         let (record, was_made) = (self.job(id).map(shown), self.was_made(id));
         Lookup {
             id,
+            // A job in memory needs the database if parts of it were evicted. Any other job needs it unless the job
+            // never existed, or its stored record is about to be removed ("withdrawn").
             is_stored: record
                 .as_ref()
                 .map_or(was_made && !self.withdrawn().contains(&id), |job| job.absent_bytes > 0 || job.lacks_notes()),
@@ -56,6 +63,7 @@ impl Jobs {
     /// Like [`Jobs::look_up`], for a job that is only needed for [`Parents`]. This can often skip the state database.
     pub fn look_up_parent(&self, id: JobId, applied: u64) -> Lookup {
         let lookup = self.look_up(id, applied);
+        // The final state is all we need, except that for a completed parent we also need its result.
         let is_known = lookup.remembered.is_some_and(|state| state != JobState::Completed || lookup.result.is_some());
         Lookup { is_stored: lookup.is_stored && lookup.record.is_none() && !is_known, is_parent: true, ..lookup }
     }
@@ -130,6 +138,7 @@ impl Lookup {
         result.filter(|_| self.parent() == Parent::Finished(JobState::Completed))
     }
 
+    /// Returns the job's status as a parent, i.e. as a job that other jobs wait for.
     pub fn parent(&self) -> Parent {
         match self.job().map(|job| job.state).or(self.remembered) {
             Some(state) if state.is_final() => Parent::Finished(state),

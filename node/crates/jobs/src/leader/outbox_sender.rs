@@ -1,5 +1,8 @@
 //! Decides what a leader sends to other Raft groups, and what the receiver proposes. See also `state/outbox.rs`.
 //!
+//! A job can wait for a *parent* job in another group. Its group then sends a *watch*, which asks the parent's group to
+//! report when the parent has finished.
+//!
 //! The sending leader takes an [`OutboxBatch`] from its [`OutboxSender`]. The receiving leader turns the batch into an
 //! [`Arrival`] and proposes its operation. Once that is committed, the sender proposes the
 //! [receipt](OutboxBatch::receipt).
@@ -41,6 +44,7 @@ pub enum OutboxBatch {
 impl OutboxBatch {
     /// Returns the receiving group, or `None` if the batch is not valid in a cluster with `groups` groups.
     pub fn to(&self, groups: u64) -> Option<u64> {
+        // In a cluster with several groups, only groups 2 and up hold queues.
         let has_queues = |group: u64| (2..=groups).contains(&group);
         let receivers: Vec<Option<u64>> = match self {
             OutboxBatch::Commands(messages) | OutboxBatch::Reminders(messages) | OutboxBatch::Results(messages, _) => {
@@ -52,6 +56,7 @@ impl OutboxBatch {
                 events.iter().map(|event| has_queues(event.to).then_some(event.to)).collect()
             }
         };
+        // The batch must be non-empty and within the size limit, and all of its items must have the same receiver.
         let to = *receivers.first()?;
         to.filter(|_| receivers.len() <= MESSAGES_MAX && receivers.iter().all(|other| *other == to))
     }
@@ -71,6 +76,7 @@ impl OutboxBatch {
 /// Tracks a leader's batches in flight. Each receiver gets one batch at a time, and does not hold up other receivers.
 #[derive(Clone, Debug, Default)]
 pub struct OutboxSender {
+    /// The receivers that have a batch in flight.
     busy: BTreeSet<u64>,
     /// For each receiver, when the next reminders are due and the parent after which they resume.
     reminders: BTreeMap<u64, (u64, JobId)>,
@@ -91,6 +97,7 @@ impl OutboxSender {
         self.busy.remove(&to);
     }
 
+    /// Returns the next batch for a receiver. Due reminders come first, then events, and then messages.
     fn next(&mut self, jobs: &Jobs, to: u64, now_ms: u64) -> Option<OutboxBatch> {
         let (due_ms, after) = self.reminders.entry(to).or_insert((now_ms + REMIND_EVERY_MS, JobId(0)));
         // Periodically resend our watches, one page at a time. Start over after the last page.
@@ -145,9 +152,10 @@ impl Jobs {
         if let OutboxBatch::Commands(messages) | OutboxBatch::Reminders(messages) | OutboxBatch::Results(messages, _) =
             &mut batch
         {
+            // Skip watches that we already have.
             messages.retain(|message| !self.outbox.has_watch(message));
             for watch in messages.iter_mut().filter(|message| message.kind == MessageKind::Watch) {
-                // Our answer may replace one that is still in the outbox, so carry over the state from that one.
+                // Our answer may replace an earlier answer that is still in the outbox, so carry over its state.
                 watch.state = self.outbox.unsent_answer(watch);
                 lookups.push(self.look_up_parent(watch.parent, applied));
             }
@@ -169,10 +177,12 @@ impl Arrival {
         if self.format.has(Feature::ParentResults) {
             results.extend(Parents::from_iter(&self.lookups).results);
         }
+        // Fill in the state of each watched parent. There is one lookup per watch, in the same order.
         let (mut lookups, mut messages, mut again) = (self.lookups.iter(), Vec::new(), Vec::new());
         for mut message in sent {
             if let Some(lookup) = (message.kind == MessageKind::Watch).then(|| lookups.next()).flatten() {
                 match lookup.parent() {
+                    // The parent has a result that did not fit, so leave this watch for the next operation.
                     _ if self.format.has(Feature::ParentResults)
                         && lookup.result().is_some()
                         && !results.contains_key(&message.parent) =>

@@ -13,6 +13,7 @@ use crate::{
 impl Jobs {
     /// Returns the first limit that the user's operation would exceed, in a group with `memory_bytes` of memory.
     pub fn limit_reached(&self, op: &Op, user: Option<&str>, memory_bytes: u64) -> Option<Limit> {
+        // Check the user's quota ("share") first, and then the limits of the group as a whole.
         let of_default_share = user.and_then(|user| self.default_share_refusal(user, op, memory_bytes));
         of_default_share.or_else(|| self.share_refusal(op, user)).or_else(|| match op {
             Op::Submit(submit) => self.limit_of_live_jobs().or_else(|| self.limit_of_submit(submit)),
@@ -31,6 +32,7 @@ impl Jobs {
         (live >= limit).then_some(Limit::LiveJobs { live, limit })
     }
 
+    /// Returns the first limit that a submit would exceed: a queue's waiting jobs, or the number of idempotency keys.
     fn limit_of_submit(&self, submit: &Submit) -> Option<Limit> {
         submit.each().find_map(|(job, _)| match self.refuse_beyond_limit(&job.queue, &mut BTreeMap::new()) {
             Err(SubmitRefusal::QueueFull { queue, waiting, limit }) => {

@@ -5,7 +5,8 @@
 //! jobs while seven other workers get none. Jobs that are being submitted count too: their claims follow them in the
 //! same log entry, which saves the worker one round of replication.
 //!
-//! We search from the lanes of available jobs to the matching claims, so we never visit unrelated claims.
+//! We search from the lanes of available jobs to the matching claims, so we never visit unrelated claims. A *route* is
+//! a handler plus the labels that a job needs, and a *lane* holds the jobs of one route and queue (`index/ready.rs`).
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -72,6 +73,7 @@ impl WaitingClaims {
     }
 }
 
+/// Removes a claim's number from an index, and removes the key once it has no claims left.
 fn remove<K: Ord>(index: &mut Index<K>, key: &K, number: u64) {
     if index.get_mut(key).is_some_and(|numbers| numbers.remove(&number) && numbers.is_empty()) {
         index.remove(key);
@@ -99,9 +101,11 @@ impl WaitingClaims {
 
     /// Returns the claims that accept this handler and queue, oldest first.
     fn of(&self, handler: &str, queue: &str) -> impl Iterator<Item = u64> + use<'_> {
+        // All claims in a set have the same handlers, so we only need to check the first claim.
         let fits = |numbers: &&BTreeSet<u64>| numbers.first().is_some_and(|n| names(&self.claims[n].0, handler, queue));
         let named = self.by_queue.get(queue).into_iter().flat_map(BTreeMap::values).filter(fits);
         let mut sets: Vec<_> = named.chain(self.by_handler.get(handler)).map(|set| set.iter().peekable()).collect();
+        // Merge the sorted sets, by always taking the lowest number at the front of any set.
         std::iter::from_fn(move || {
             let heads = sets.iter_mut().filter_map(|set| Some((**set.peek()?, set)));
             heads.min_by_key(|(number, _)| *number)?.1.next().copied()
@@ -109,6 +113,7 @@ impl WaitingClaims {
     }
 }
 
+/// Returns whether a claim accepts jobs with this handler and queue.
 fn names(claim: &Claim, handler: &str, queue: &str) -> bool {
     let has = |names: &[Name], wanted| names.iter().any(|name| name == wanted);
     (has(&claim.handlers, handler) || claim.takes_any_handler())
@@ -132,6 +137,7 @@ pub(crate) fn choose<'a>(
     submitted: impl Iterator<Item = &'a NewJob>,
     in_flight: impl Iterator<Item = &'a Claim>,
 ) -> Vec<(u64, Claim)> {
+    // Count the jobs that are being submitted and could start right away, by handler and queue.
     let mut new: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     for job in submitted.filter(|job| job.is_due()).filter(|job| jobs.is_open(&job.queue)) {
         *new.entry((&job.handler, &job.queue)).or_default() += 1;
@@ -144,6 +150,7 @@ pub(crate) fn choose<'a>(
         if choice.is_complete() {
             break;
         }
+        // Offers a lane's existing and new jobs to the claims, up to the number that the queue's limits allow.
         let mut offer = |queue, count: usize| {
             let room = if jobs.is_open(queue) { jobs.limited.room(queue).unwrap_or(u64::MAX) } else { 0 };
             let count = count as u64 + new.remove(&(route, queue)).unwrap_or(0);
@@ -222,6 +229,7 @@ impl Choice<'_> {
             }
             let (claim, has_session) = &waiting.claims[&number];
             if fits(claim) && self.chosen.insert(number) {
+                // A claim with a session cannot be reduced, so it takes all it can. Others reserve one job for now.
                 let takes = if *has_session { u64::from(claim.max_jobs).clamp(1, count) } else { 1 };
                 (count, self.left) = (count - takes, self.left.saturating_sub(takes));
             }
@@ -237,6 +245,7 @@ impl Choice<'_> {
         // Serve the smallest claims first, so that the larger ones can take whatever those leave.
         sharing.sort_by_key(|(_, claim)| claim.max_jobs);
         for (others, (_, claim)) in (1..=sharing.len() as u64).rev().zip(sharing) {
+            // `others` counts the claims that are still to be served, including this one.
             let part = self.left.div_ceil(others).min(u64::from(claim.max_jobs).saturating_sub(1));
             self.left -= part;
             claim.max_jobs = u32::try_from(part).unwrap_or(u32::MAX).saturating_add(1);

@@ -93,6 +93,7 @@ impl Jobs {
         let mut changed = Vec::new();
         let mut done = 0;
         for &id in &selection.jobs {
+            // Skip a job that may no longer match the query. It still counts as done if it already has the change.
             let state = match self.live.get(&id) {
                 Some(job) if job.is_as_it_was(selection.read.index, selection.ignores_progress) => job.state,
                 _ => {
@@ -111,6 +112,7 @@ impl Jobs {
             }
             done += 1;
         }
+        // Events have no kind for a bulk cancel, so we report it as a terminate.
         let change = change.unwrap_or(JobChange::Terminate);
         events.extend(JobSpan::of(changed.into_iter().rev()).map(|jobs| JobEvent::ChangedTogether { jobs, change }));
         done
@@ -140,6 +142,7 @@ impl Jobs {
         if !self.remembers_ends_since(selection.read) {
             return Err(OutdatedSelection);
         }
+        // A job that was retried and has finished again since the selection may no longer match, so we keep it.
         let has_ended_again =
             |id: &JobId| self.recents.get(*id).is_some_and(|recent| recent.finish_seq > selection.read.finished);
         let delete = Delete { jobs: selection.jobs.iter().rev().copied().filter(|id| !has_ended_again(id)).collect() };

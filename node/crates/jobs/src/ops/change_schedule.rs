@@ -98,6 +98,7 @@ impl Jobs {
         self.schedule_outcome(name, changed, 0)
     }
 
+    /// Submits a job for each scheduled time in the range that has not run yet.
     fn backfill(
         &mut self,
         name: &Name,
@@ -110,6 +111,7 @@ impl Jobs {
         let due_ms = self.schedules.states.get(name).and_then(|state| state.next_ms).unwrap_or(u64::MAX);
         let until_ms = until_ms.min(at.now_ms).min(due_ms - 1);
         let has_run = |time_ms: &u64| matches!(self.schedules.fire_at(name, *time_ms), Some(Fire::Submitted(_)));
+        // Bound the search, but leave room for as many times that have already run as times that we may submit.
         let looked_at = self.schedules.times(name, from_ms, until_ms).take(2 * BACKFILL_MAX + 1);
         let times: Vec<u64> = looked_at.filter(|time_ms| !has_run(time_ms)).collect();
         if times.len() > BACKFILL_MAX {

@@ -154,6 +154,7 @@ impl Jobs {
                     self.change(id, at, |job| job.come_due(at));
                     return claimed;
                 }
+                // Add up what the reply carries for this job: its payload, its finished steps and its parents' results.
                 bytes += job.payload_bytes() + job.options.progress().map_or(0, Progress::step_bytes);
                 bytes += self
                     .results
@@ -179,6 +180,7 @@ impl Jobs {
         }
     }
 
+    /// Returns the key of the claim's round-robin position. Claims with the same queues, handlers and labels share it.
     fn rotation_of(&self, claim: &Claim) -> u64 {
         let labels =
             self.workers.table.get(&claim.worker).map(|worker| &worker.labels).filter(|labels| !labels.is_empty());
@@ -202,6 +204,7 @@ impl Jobs {
         (chosen, false)
     }
 
+    /// Starts an attempt of a job, and leases the job to the claim's worker.
     fn lease(&mut self, id: JobId, claim: &Claim, at: At) -> ClaimedJob {
         self.count_start(id, at.now_ms);
         let steady_ms = self.skipped.to_steady(at.now_ms);
@@ -215,7 +218,8 @@ impl Jobs {
         ids.iter().filter_map(|id| claimed(self, self.live.unpacked(*id)?, token)).collect()
     }
 
-    /// Looks at the next `maximum` jobs in the lane of `like`, and returns the id and size of each absent payload.
+    /// Returns the id and size of each payload that is not in memory, among the next `maximum` jobs with the same
+    /// queue, handler and labels as `like`.
     pub fn next_absent(&self, like: &ClaimedJob, maximum: usize) -> impl Iterator<Item = (JobId, usize)> {
         let route = like.needs.iter().fold(like.handler.clone(), |route, label| route + " " + label);
         let lane = self.ready.lane(&route, &like.queue);

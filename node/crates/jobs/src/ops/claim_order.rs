@@ -1,5 +1,8 @@
 //! Merges the lanes that a claim may take jobs from into a single order. The merge is lazy: we only look at a queue
 //! once it may have the next job.
+//!
+//! A *route* is a handler plus the labels that a job needs. A *lane* holds the available jobs of one route and queue,
+//! and its first job is its *head*. See `index/ready.rs`.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -19,6 +22,7 @@ use crate::{
 };
 
 impl Jobs {
+    /// Returns whether there is at least one job that the claim could take.
     pub fn claimable(&self, claim: &Claim) -> bool {
         let offer = self.offer(claim);
         if claim.queues.is_empty() {
@@ -28,10 +32,12 @@ impl Jobs {
         }
     }
 
+    /// Collects the routes that a claim may take jobs from.
     pub(super) fn offer<'a>(&'a self, claim: &'a Claim) -> Offer<'a> {
         let routes = if !claim.takes_any_handler() {
             self.routes_of_handlers(claim).into_iter().map(|(_, route)| route).collect()
         } else {
+            // A wildcard claim takes every route of its queues, provided that the worker has the route's labels.
             let names =
                 claim.queues.iter().flat_map(|queue| self.ready.routes_of_queue(queue)).collect::<BTreeSet<_>>();
             let runnable =
@@ -51,6 +57,7 @@ impl Jobs {
         let labels = Vec::from_iter(labels.filter(|label| self.workers.free(&claim.worker, label) > 0));
         let is_used = |start: &Name| self.ready.routes_from(start).next().is_some();
         let mut starts = Vec::from_iter(distinct(&claim.handlers).filter(|handler| is_used(handler)).cloned());
+        // Search depth first. We only extend a name by a label if some route starts with the result.
         let mut routes = Vec::new();
         while let Some(start) = starts.pop() {
             routes.extend(self.ready.routes.get_key_value(&start));
@@ -69,8 +76,9 @@ pub(super) struct Offer<'a> {
 }
 
 impl<'a> Offer<'a> {
-    /// Returns the jobs in order of urgency.
+    /// Returns the jobs in claim order: by priority, run-at time and id.
     pub(super) fn by_urgency(&self) -> impl Iterator<Item = JobId> {
+        // `opened` has a cursor for each queue that we are reading, keyed by the queue's next job.
         let mut opened: BTreeMap<Place, Cursor<'a>> =
             distinct(self.queues).filter_map(|queue| self.open(queue)).collect();
         let mut unopened = self.heads().peekable();
@@ -95,6 +103,7 @@ impl<'a> Offer<'a> {
     pub(super) fn in_turn(&self, last: &'a Name) -> impl Iterator<Item = JobId> {
         let from =
             move |start: &Name| std::iter::successors(self.queue_after(start), move |queue| self.queue_after(queue));
+        // Visit the queues after `last`, then wrap around. Queues with more jobs line up for later rounds.
         let queues = from(last).chain(from(&Name::default()).take_while(move |queue| *queue <= last));
         let mut first_round = queues.filter_map(|queue| self.open(queue)).fuse();
         let mut later_rounds = VecDeque::new();
@@ -105,6 +114,7 @@ impl<'a> Offer<'a> {
         })
     }
 
+    /// Returns the next of the claim's queues in name order.
     fn queue_after(&self, name: &Name) -> Option<&'a Name> {
         if self.queues.is_empty() {
             self.routes.iter().filter_map(|route| route.open.range((Excluded(name), Unbounded)).next()).min()
@@ -156,6 +166,7 @@ impl Cursor<'_> {
     }
 }
 
+/// Returns the names without duplicates, in their original order.
 fn distinct(names: &[Name]) -> impl Iterator<Item = &Name> {
     let mut seen = BTreeSet::new();
     names.iter().filter(move |name| names.len() == 1 || seen.insert(*name))

@@ -20,9 +20,11 @@ use crate::{
 /// Maximum number of messages in one delivery.
 pub const MESSAGES_MAX: usize = 256;
 
+/// Applies messages from another group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deliver(pub Vec<Message>);
 
+/// Removes messages from our outbox once the other group has applied them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivered(pub Vec<Message>);
 

@@ -12,6 +12,7 @@ use crate::{
     state::{Jobs, ledger::Holding},
 };
 
+/// One step of freeing a user's resources. The caller repeats it with the returned cursor until there is none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Free {
     pub user: Name,
@@ -49,6 +50,7 @@ impl JobOp for Free {
             FreeCursor::IdempotencyKeys => {
                 self.forget_idle_handlers(jobs, at);
                 let keys = jobs.keys.drop_of(&self.user, maximum, &mut jobs.ledger);
+                // A full step may have left more keys, so repeat this phase. Otherwise move on to the unique keys.
                 let next =
                     if keys == maximum { self.from.clone() } else { FreeCursor::UniqueKeysAfter(Name::default()) };
                 Freed { keys: keys as u64, jobs: 0, next: Some(next) }
@@ -79,6 +81,7 @@ impl Free {
         }
     }
 
+    /// Scans up to `maximum` time-limited unique keys after `after`, and frees those that are charged to the user.
     fn free_periods(&self, jobs: &mut Jobs, after: &Name, maximum: usize) -> Freed {
         let mut seen = Vec::from_iter(jobs.uniques.periods.after(after).take(maximum).map(|(key, _)| key.clone()));
         let mut keys = 0;
@@ -88,6 +91,7 @@ impl Free {
                 keys += 1;
             }
         }
+        // Move on to the jobs once the scan is complete, or the user has no unique keys left.
         let next = match seen.pop().filter(|_| self.holds(jobs, Holding::UniqueKeys)) {
             Some(last) => Some(FreeCursor::UniqueKeysAfter(last)),
             None => self.terminates_jobs.then_some(FreeCursor::JobsBefore(jobs.next_id)),
@@ -95,6 +99,7 @@ impl Free {
         Freed { keys, jobs: 0, next }
     }
 
+    /// Scans up to `maximum` live jobs with ids below `before`, newest first, and terminates those that the user owns.
     fn terminate(&self, jobs: &mut Jobs, before: JobId, maximum: usize, at: At, events: &mut Vec<JobEvent>) -> Freed {
         let mut own = Vec::new();
         let mut last = None;
@@ -117,6 +122,7 @@ impl Free {
         }
     }
 
+    /// Returns whether the user is still charged for anything of this kind.
     fn holds(&self, jobs: &Jobs, holding: Holding) -> bool {
         jobs.usage(&self.user).of(holding).count > 0
     }

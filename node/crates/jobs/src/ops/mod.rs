@@ -150,7 +150,7 @@ pub enum Reply {
     LimitsSet(Result<LimitsOutcome, LimitsRefusal>),
     JobChanged(Result<JobState, ChangeRefusal>),
     Reported(Result<(), ReportRefusal>),
-    /// Whether the worker is quiet.
+    /// Whether the worker is quiet, i.e. has been told to take no new jobs.
     Worker(Result<bool, WorkerRefusal>),
     /// Like `Heartbeats`, but also tells the worker that it is quiet.
     QuietHeartbeats(Vec<Result<Renewed, LeaseRefusal>>),
@@ -159,7 +159,7 @@ pub enum Reply {
     ShareSet(Result<(), TooManyShares>),
     Freed(Freed),
     ScheduleRan(Result<RunOutcome, RunRefusal>),
-    /// A manual run has retried the job that blocked it, and has submitted none.
+    /// A manual run of a schedule has retried the job that blocked the run, instead of submitting a new job.
     ScheduleRetried(RunOutcome),
 }
 

@@ -27,10 +27,12 @@ impl JobOp for Quiet {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
+        // Validate the user and the worker separately, since a name cannot contain a slash.
         self.worker.splitn(2, '/').try_for_each(|part| name(Subject::WorkerName, part))
     }
 
     fn apply(&self, jobs: &mut Jobs, _: At, _: &mut Vec<JobEvent>) -> Self::Reply {
+        // A worker that is shutting down counts as unknown.
         let unknown = || WorkerRefusal::Unknown(self.worker.clone());
         jobs.workers.table.get_mut(&self.worker).filter(|worker| !worker.stopping).ok_or_else(unknown)?.quiet =
             self.quiet;

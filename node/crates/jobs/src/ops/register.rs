@@ -41,7 +41,7 @@ pub enum WorkerRefusal {
 }
 
 impl JobOp for Register {
-    /// Whether the worker is quiet.
+    /// Whether the worker is quiet, i.e. has been told to take no new jobs.
     type Reply = Result<bool, WorkerRefusal>;
 
     fn describe(&self) -> String {
@@ -69,6 +69,7 @@ impl JobOp for Register {
         // Re-registering keeps a worker quiet, unless it has stopped and is now starting again.
         let quiet = before.is_some_and(|before| before.quiet && !before.stopping);
         let seen_ms = jobs.skipped.to_steady(at.now_ms);
+        // New handlers are only charged to the worker's user if that user has a quota ("share").
         let payer = user_of_worker(&self.worker).filter(|user| jobs.ledger.shares.get(*user).is_some()).map(Name::from);
         add_handlers(&mut jobs.workers.handlers, &self.handlers, seen_ms, payer.as_ref(), &mut jobs.ledger)?;
         let Register { worker, handlers, labels, stopping } = self.clone();
@@ -81,6 +82,7 @@ impl Register {
     /// Returns whether this registration needs more memory than the one that it replaces.
     pub(crate) fn grows(&self, jobs: &Jobs) -> bool {
         let before = jobs.workers.table.get(&self.worker).map(|before| list_bytes(&before.handlers, &before.labels));
+        // `None` sorts before any `Some`, so a first registration always counts as growth.
         Some(list_bytes(&self.handlers, &self.labels)) > before
     }
 }

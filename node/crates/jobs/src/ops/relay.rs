@@ -68,6 +68,7 @@ impl JobOp for Relay {
             Relay::Receive(events) => events.iter().for_each(|late| jobs.happen_late(late)),
             Relay::Confirm(events) => {
                 for late in events {
+                    // If the event has happened again since it was sent, its row has a newer time and must stay.
                     if jobs.outbox.events.get(&late.key()) == Some(late) {
                         jobs.outbox.events.remove(&late.key());
                     }
@@ -80,10 +81,12 @@ impl JobOp for Relay {
 impl Jobs {
     /// Returns the events that are waiting to be sent to a group.
     pub fn late_events(&self, group: u64) -> impl Iterator<Item = LateEvent> {
+        // Keys start with the receiving group and a space, so a group's events are adjacent.
         let from = self.outbox.events.after(format!("{group} ").as_str());
         from.map(|(_, late)| late.clone()).take_while(move |late| late.to == group)
     }
 
+    /// Unblocks the jobs that wait for a late event, if they were submitted no later than the event.
     fn happen_late(&mut self, late: &LateEvent) {
         let event = Condition::Event(late.event.clone());
         // Ids increase with submit time, so we only need to find the last job that was submitted before the event.

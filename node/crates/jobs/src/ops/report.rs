@@ -63,6 +63,7 @@ impl JobOp for Report {
             return Err(ReportRefusal::TooLarge { steps, bytes });
         }
         jobs.change(self.lease.job, at, |job| {
+            // The log is bounded, so adding lines may have dropped the oldest ones. Record how many.
             job.count_dropped_lines(job.log().len() + self.progress.log.len() - progress.log.len());
             job.options.set(JobOption::Progress(Box::new(progress)));
         });

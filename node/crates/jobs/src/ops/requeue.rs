@@ -44,6 +44,7 @@ impl Jobs {
         ReadAt { index: applied, finished: self.finish_seq }
     }
 
+    /// Makes a finished job available again, and drops any conditions that it waited for.
     pub(super) fn requeue(&mut self, record: &Job, read: ReadAt, at: At) -> Result<RetryOutcome, RetryRefusal> {
         if self.live.contains_key(&record.id) || !self.was_made(record.id) {
             return self.retry(record.id, at);
@@ -66,6 +67,7 @@ impl Jobs {
 
     /// Makes a finished job live again with the given options, and returns its new state.
     pub(super) fn put_back(&mut self, record: &Job, options: Vec<JobOption>, at: At) -> JobState {
+        // Remove the finished record, and count the job as live again in its queue and batch.
         self.withdraw(record.id);
         self.counts.requeued(record);
         self.counts.wake(&record.queue);
@@ -85,6 +87,7 @@ impl Jobs {
 
     /// Returns whether this is still the current record of a finished job.
     fn is_current(&self, record: &Job, read: ReadAt) -> bool {
+        // `is_last`: the job has not finished again. `is_kept`: no jobs were deleted on request since the read.
         let is_last = self.recents.get(record.id).is_none_or(|last| Some(last.finish_seq) == record.end.finish_seq);
         let is_kept = self.withdrawals.numbers().deleted_at <= read.index;
         record.state.is_final() && self.remembers_ends_since(read) && is_last && is_kept

@@ -25,6 +25,7 @@ pub struct Resume {
 }
 
 impl Jobs {
+    /// Retries a finished job. The job waits again for any of its dependencies that are not met.
     pub(super) fn resume(
         &mut self,
         requeue: &Requeue,
@@ -56,6 +57,7 @@ impl Jobs {
             }
         }
         let state = self.put_back(record, options, at);
+        // Start waiting afresh, and keep the parents' results for the job's next attempt.
         self.outbox.take_back(id);
         self.begin_to_wait(id);
         parents.results.iter().for_each(|(parent, result)| self.keep_result(*parent, result));
@@ -74,7 +76,8 @@ impl Jobs {
             Condition::Event(_) => return Ok(unmet),
             // A signal from an earlier outcome is still pending, and would wrongly reach this job too.
             _ if self.blocked.is_signalled(&condition) => return Err(RetryRefusal::Outdated { job }),
-            // A completed parent cannot change. If it is remote and has not answered, ask again for its result.
+            // A completed parent cannot change. But if the parent is in another group and we have not heard from that
+            // group, wait for the parent again in order to get its result.
             Condition::Finished(id) if matches!(option, JobOption::Parent { state: Some(JobState::Completed), .. }) => {
                 let is_known = !self.is_remote(*id) || read.states.contains_key(id) || self.results.get(*id).is_some();
                 return Ok(if is_known { option.clone() } else { unmet });
@@ -91,6 +94,8 @@ impl Jobs {
         match parent {
             Parent::Live => Ok(unmet),
             Parent::Finished(state) => unmet.met(Some(state)).filter(|_| if_failed.allows(state)).ok_or(refusal),
+            // The parent is gone. If the job has already recorded its outcome, keep that. Otherwise the job may only
+            // run if its policy accepts any outcome.
             Parent::Deleted | Parent::Unknown if *option != unmet => Ok(option.clone()),
             Parent::Deleted | Parent::Unknown => unmet.met(None).filter(|_| if_failed == IfFailed::Run).ok_or(refusal),
         }

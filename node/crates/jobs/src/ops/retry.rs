@@ -76,6 +76,7 @@ impl RetryRefusal {
     }
 }
 
+/// Describes a parent's outcome for [`RetryRefusal::ParentFailed`], and says what the user can do.
 fn failed(state: Option<JobState>) -> String {
     match state {
         None => "was deleted; force the retry to run without it".into(),
@@ -130,6 +131,7 @@ impl Jobs {
         if live.state == JobState::Available {
             return Ok(RetryOutcome::AlreadyAvailable);
         }
+        // Retrying a blocked job drops its conditions. Older log formats do not report that in the reply.
         let overrides = live.state == JobState::Blocked && self.format.has(Feature::ParentResults);
         self.change(id, at, |job| job.retry(at));
         Ok(if overrides { RetryOutcome::Overrode } else { RetryOutcome::Available })

@@ -89,6 +89,7 @@ impl Jobs {
         }
         let last = self.live.get(&state.last_job?)?;
         let holds_unique_key = last.options.unique().is_some_and(|unique| unique.until == Until::Finished);
+        // Even if overlap is allowed, the last job blocks the run if it holds a unique key or an ordering key.
         let blocks = match schedule.overlap {
             Overlap::Skip => true,
             Overlap::Allow => holds_unique_key || last.options.key().is_some(),
@@ -120,6 +121,8 @@ impl Jobs {
             RunPlan::CancelAndSubmit(job) | RunPlan::Supersede(job) => self.live.get(&job),
             RunPlan::Submit | RunPlan::SubmitAfter(_) => None,
         };
+        // The job that the run cancels is no obstacle if that frees its unique key. A running job keeps the key until
+        // it stops, and a time-limited key outlasts its job. Superseding a job frees the key in either case.
         let freeing_its_key = cancelled.filter(|job| {
             let has_period = job.options.unique().is_some_and(|unique| matches!(unique.until, Until::Time { .. }));
             matches!(plan, RunPlan::Supersede(_)) || (job.state != JobState::Running && !has_period)

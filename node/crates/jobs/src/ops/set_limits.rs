@@ -51,6 +51,7 @@ impl JobOp for SetLimits {
         if known == self.limits {
             return Ok(LimitsOutcome { changed: false });
         }
+        // Only a queue that has no limits yet needs a new row in the table.
         if known == QueueLimits::default() && jobs.limited.table.len() >= limit {
             let refusal = LimitsRefusal::TooMany { limit: limit as u64 };
             events.push(JobEvent::Refused { reason: refusal.to_string() });

@@ -103,17 +103,20 @@ impl Jobs {
         if changed {
             let next_ms = self.schedules.states.get(name).and_then(|state| state.next_ms);
             self.schedules.set(name, (**schedule).clone(), at.now_ms);
+            // Keep the pending run time where possible, so that replacing a schedule does not lose a due run.
             if self.format.has(Feature::NarrowChanges)
                 && let Some(next_ms) = next_ms
             {
                 self.schedules.keep_next(name, next_ms, at.now_ms);
             }
+            // The last job belongs to the old definition, so the next run may supersede it.
             if self.format.has(Feature::SupersededJobs)
                 && let Some(state) = self.schedules.states.get_mut(name)
             {
                 state.is_last_job_outdated = state.last_job.is_some();
             }
         }
+        // Charge the caller for a changed schedule, and for an unchanged schedule that nobody pays for yet.
         if changed || self.ledger.payer(Holding::Schedules, name).is_none() {
             self.ledger.charge_caller(Holding::Schedules, name, request.data_bytes());
         }

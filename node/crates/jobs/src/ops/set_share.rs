@@ -1,4 +1,5 @@
-//! Set a user's share, see `state/shares.rs`. A user who is already over the new share keeps what they hold.
+//! Set a user's *share*: their quota of the group's resources, see `state/shares.rs`. A user who is already over the
+//! new share keeps what they hold.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{
@@ -14,6 +15,7 @@ use crate::{
     state::{Jobs, shares::Share},
 };
 
+/// The smallest and largest memory quota that can be set.
 const MEMORY_BYTES_MIN: u64 = 10_000;
 const MEMORY_BYTES_MAX: u64 = 1_000_000_000_000_000;
 

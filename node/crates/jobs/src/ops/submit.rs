@@ -1,4 +1,4 @@
-//! Submit: atomically adds one or more jobs.
+//! Submit: atomically adds one or more jobs. The jobs of one submit are called a *bulk*.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -96,6 +96,7 @@ impl Submit {
 }
 
 impl Jobs {
+    /// Checks all jobs of a bulk, and only then creates them. Returns one result for each job.
     pub(super) fn submit<'a>(
         &mut self,
         jobs: impl Iterator<Item = (&'a NewJob, &'a [JobOption])> + Clone,
@@ -127,6 +128,8 @@ impl Jobs {
         read: ParentsRead<'_>,
         at: At,
     ) -> Result<(), SubmitRefusal> {
+        // Track what the earlier jobs of this bulk would create. `in_bulk` maps each idempotency key to its request
+        // digest and job, and `next_id` is the id that the next new job would get.
         let mut in_bulk: BTreeMap<&str, (u64, JobId)> = BTreeMap::new();
         let mut unique_in_bulk: BTreeMap<(&str, &str), JobId> = BTreeMap::new();
         let mut new_batches = Vec::new();
@@ -152,6 +155,7 @@ impl Jobs {
             let mut checked =
                 options.iter().map(|option| self.refuse_option(new, option, &mut unique_in_bulk, next_id, read, at));
             if let Some(holder) = checked.find_map(Result::transpose).transpose()? {
+                // The idempotency key will refer to the job that holds the unique key, instead of a new job.
                 if let Some((_, job)) = new.idempotency_key.as_deref().and_then(|key| in_bulk.get_mut(key)) {
                     *job = holder;
                 }
@@ -183,6 +187,7 @@ impl Jobs {
         }
     }
 
+    /// Submits one job that has passed the checks. A known idempotency key gets the reply of its first submit.
     fn submit_one(&mut self, new: &NewJob, options: &[JobOption], read: ParentsRead<'_>, at: At) -> Submitted {
         let key = new.idempotency_key.as_deref();
         if let Some(first) = key.and_then(|key| self.known_key(key, at.now_ms)) {
@@ -204,6 +209,7 @@ impl Jobs {
         submitted
     }
 
+    /// Creates a job with the next id, owned by the current caller, and adds it to the indexes.
     pub(crate) fn add(&mut self, new: &NewJob, mut options: JobOptions, at: At) -> Submitted {
         if let Some(user) = &self.ledger.caller {
             options.set(JobOption::Owner(user.clone()));

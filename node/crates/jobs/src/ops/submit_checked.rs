@@ -21,14 +21,17 @@ use crate::{
 /// Maximum number of locks whose last reading we keep. A reading only matters while an older one is still in flight.
 const LOCKS_MAX: usize = 1024;
 
+/// The results of the leader's lookups, which are logged with the submit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Readings {
     pub parents: Parents,
-    /// Set if the fence's token held the lock in group 1. Otherwise the node checks this group's key-value store.
+    /// Set if the submit's fencing token held the lock in the key-value store of Raft group 1. Otherwise the node
+    /// checks this group's key-value store.
     pub lock: Option<LockReading>,
 }
 
 impl Readings {
+    /// Applies a submit, unless the readings are outdated or its sender has lost the lock.
     pub(super) fn apply(
         &self,
         submit: &Submit,
@@ -39,6 +42,7 @@ impl Readings {
         if let Some(job) = jobs.outdated_parent(&self.parents) {
             return Err(SubmitRefusal::Outdated { job });
         }
+        // A repeated submit creates no jobs, so it gets its original reply even if the lock has since been lost.
         if let Some((reading, (lock, token))) = self.lock.zip(submit.fences().pop_first())
             && !submit.is_repeat(jobs, at.now_ms)
         {
@@ -51,6 +55,7 @@ impl Readings {
 }
 
 impl Jobs {
+    /// Refuses a token that is known to have lost the lock. Otherwise records the reading for later submits.
     fn pass_fence(&mut self, lock: &Name, token: i64, reading: LockReading, at: At) -> Result<(), SubmitRefusal> {
         // If another reading was applied after ours was taken, it may show that our token has lost the lock.
         let since = self.locks.get(lock).filter(|other| other.index > reading.index);
@@ -59,6 +64,7 @@ impl Jobs {
             return Err(SubmitRefusal::Fenced { lock: lock.clone(), token });
         }
         self.locks.insert(lock.clone(), LockReading { oldest, index: at.index });
+        // If the table is full, evict the lock with the oldest reading.
         if self.locks.len() > LOCKS_MAX
             && let Some(idle) = self.locks.iter().min_by_key(|(_, reading)| reading.index).map(|(lock, _)| lock.clone())
         {

@@ -84,6 +84,7 @@ impl Jobs {
                 let key = unique.key.clone();
                 let holder = self.holder(&new.queue, unique, at.now_ms).map(|holder| holder.id);
                 let holder = holder.or_else(|| in_bulk.get(&(&*new.queue, &*unique.key)).copied());
+                // An id from `self.next_id` on belongs to an earlier job of this request, which cannot have started.
                 match holder {
                     Some(job) if unique.if_exists == IfExists::Reject => Err(SubmitRefusal::NotUnique { key, job }),
                     Some(job) if unique.if_exists.replaces() && job < self.next_id && !self.is_replaceable(job) => {
@@ -112,6 +113,7 @@ impl Jobs {
     /// Returns what we know about a parent, or `None` if it finished after the leader read it and is already forgotten.
     pub(super) fn parent(&self, job: JobId, read: ParentsRead<'_>) -> Option<Parent> {
         let as_read = read.and_then(|read| read.get(&job)).copied();
+        // For a parent in another group, we only have the leader's reading. Without that, assume that it is live.
         if self.is_remote(job) {
             return as_read.or(Some(Parent::Live));
         }
@@ -161,6 +163,7 @@ impl Jobs {
         {
             return self.join(holder, new, options, unique.if_exists, at);
         }
+        // Keep waiting for live parents. For the others, record the outcome instead, if the log format allows.
         let kept = options.iter().filter_map(|option| match option {
             JobOption::After { job, .. } => match self.parent(*job, read) {
                 Some(Parent::Live) => Some(option.clone()),
@@ -178,7 +181,8 @@ impl Jobs {
         submitted
     }
 
-    /// Sends watches for a job's parents in other groups, and signals any of its batches that have already finished.
+    /// Starts a blocked job's wait. Asks other groups to report when the job's parents there finish, and signals any of
+    /// the job's awaited batches that have already finished.
     pub(super) fn begin_to_wait(&mut self, id: JobId) {
         for condition in Vec::from_iter(self.live.of(id).conditions()) {
             match condition {

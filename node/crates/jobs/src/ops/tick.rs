@@ -1,5 +1,7 @@
 //! Tick: acts on the passing of time. Due jobs become available, leases and idempotency keys expire, and schedules
 //! submit their jobs.
+//!
+//! Each such change is a *move*. A tick makes a bounded number of moves, and leaves the rest to the next tick.
 
 use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::JobId;
@@ -21,6 +23,7 @@ impl JobOp for Tick {
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
+        // Drop expired keys and worker registrations, and continue applying any changed queue limits.
         let steady_ms = jobs.skipped.to_steady(at.now_ms);
         jobs.keys.drop_expired(steady_ms, jobs.moves_left(0), &jobs.bounds, &mut jobs.ledger);
         if jobs.format.has(Feature::FairSteps) {
@@ -28,6 +31,7 @@ impl JobOp for Tick {
             jobs.continue_sweeps();
         }
         jobs.workers.drop_silent(steady_ms, &mut jobs.ledger, &mut jobs.statistics);
+        // Move the due jobs, and then fire the due schedules.
         let moved = if jobs.format.has(Feature::FairSteps) { jobs.tick_in_turn(at) } else { jobs.tick(at) };
         if moved > 0 {
             events.push(JobEvent::TimePassed { moved });
@@ -35,6 +39,7 @@ impl JobOp for Tick {
         let mut submitted = Vec::new();
         let moved = moved + jobs.fire_all(moved, at, &mut submitted);
         events.extend(JobSpan::of(submitted).map(|jobs| JobEvent::Submitted { jobs }));
+        // Finally, unblock jobs whose conditions were met, and let rate-limited queues start more jobs.
         let moved = moved + jobs.spread_signals(jobs.moves_left(moved), at, events);
         moved + jobs.reopen(jobs.moves_left(moved), at.now_ms)
     }

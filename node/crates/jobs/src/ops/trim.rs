@@ -1,4 +1,7 @@
 //! Trim: enforces retention by deleting a group's oldest finished jobs.
+//!
+//! The *surplus* is the number of finished jobs, over all Raft groups, beyond the number to keep. Each group samples
+//! the finish times of its oldest jobs, and we choose a common cutoff time from those samples.
 
 use std::collections::BTreeSet;
 
@@ -99,6 +102,8 @@ impl Trim {
         let surplus = Some(Trim::surplus(groups, keep).min(asked)).filter(|surplus| *surplus > 0)?;
         let mut times = Vec::from_iter(groups.iter().flat_map(|group| &group.oldest_ms).copied());
         times.sort_unstable();
+        // Each sample stands for one stride of jobs, so this is the first sampled job to keep. If the samples do not
+        // reach that far, delete up to and including the last one.
         let first_kept = times.get((surplus / Trim::stride(asked)) as usize).copied();
         Some(Trim::before(first_kept.or(times.last().map(|last| last + 1))?))
     }

@@ -101,6 +101,7 @@ impl Cron {
             [minute, hour, day, month, weekday] => ("0", [minute, hour, day, month, weekday]),
             _ => return Err(refuse("expected 5 fields, or 6 with the second first, such as \"*/5 * * * *\"")),
         };
+        // A day field counts as unrestricted if it starts with a wildcard.
         let restricts = |field: &str| !field.starts_with(['*', '?']);
         let weekdays = WEEKDAY.parse(weekday)?;
         Ok(Self {
@@ -109,6 +110,7 @@ impl Cron {
             hours: HOUR.parse(hour)? as u32,
             days: DAY.parse(day)? as u32,
             months: MONTH.parse(month)? as u16,
+            // Fold bit 7 into bit 0, since both mean Sunday.
             weekdays: (weekdays | weekdays >> 7) as u8 & 0x7f,
             either_day: restricts(day) && restricts(weekday),
         })
@@ -121,7 +123,7 @@ impl Cron {
         times.iter().chain([month]).any(|field| field.contains('?'))
     }
 
-    /// Returns whether the expression matches every hour, and thus follows elapsed time rather than a time of day.
+    /// Returns whether the expression matches every hour. Such a schedule follows elapsed time across clock changes.
     pub(super) fn is_hourly(&self) -> bool {
         self.hours == ALL_HOURS
     }
@@ -142,6 +144,7 @@ impl Cron {
         None
     }
 
+    /// Returns whether the day, weekday and month fields match a date.
     fn has_day(&self, date: Date) -> bool {
         let is_last = date.day() == date.days_in_month();
         let by_day = self.days & 1 << date.day() != 0 || is_last && self.days & 1 != 0;
@@ -154,6 +157,7 @@ impl Cron {
     fn first_of_day(&self, from: i64) -> Option<i64> {
         let has = |set: u64, number: i64| set & 1 << number != 0;
         for hour in (from / 3600..24).filter(|hour| has(self.hours.into(), *hour)) {
+            // Skip the minutes and seconds before `from`. In later hours and minutes, the offset is clamped to 0.
             let in_hour = (from - hour * 3600).max(0);
             for minute in (in_hour / 60..60).filter(|minute| has(self.minutes, *minute)) {
                 let in_minute = (in_hour - minute * 60).max(0);
@@ -176,7 +180,9 @@ impl Field {
         text.split(',').try_fold(0, |set, item| Ok(set | self.parse_item(item)?))
     }
 
+    /// Parses one item of a list into a bit set.
     fn parse_item(&self, item: &str) -> Result<u64, Invalid> {
+        // `L` is the last day of the month, which we store in the otherwise unused bit 0.
         if self.what == DAY.what && item.eq_ignore_ascii_case("l") {
             return Ok(1);
         }
@@ -186,7 +192,9 @@ impl Field {
         let (first, last) = match range.split_once('-') {
             _ if range == "*" || range == "?" => (self.min, self.max),
             Some((first, last)) => match (self.number(first, item)?, self.number(last, item)?) {
+                // In a range such as `sat-sun`, Sunday is the end of the week.
                 (first @ 1.., 0) if self.what == WEEKDAY.what => (first, WEEKDAY.max),
+                // We refuse a range that wraps around, and suggest a list with the same values.
                 (from, to) if from > to => {
                     // Sunday is at both ends of the week, but must only count once.
                     let (min, max) = (self.min + u32::from(self.what == WEEKDAY.what), self.max);
@@ -203,6 +211,7 @@ impl Field {
             },
             None => {
                 let first = self.number(range, item)?;
+                // A single number with a step, such as `5/10`, runs to the end of the field.
                 (first, if step.is_some() { self.max } else { first })
             }
         };
@@ -215,6 +224,7 @@ impl Field {
         Ok((first..=last).step_by(stride as usize).fold(0, |set, number| set | 1 << number))
     }
 
+    /// Parses a number or a name such as `mon`. `item` is the enclosing list item, for the error.
     fn number(&self, text: &str, item: &str) -> Result<u32, Invalid> {
         let word = self.words.iter().position(|word| text.len() >= 3 && word.starts_with(&text.to_ascii_lowercase()));
         let number = match word {

@@ -95,6 +95,7 @@ pub struct ScheduleState {
     pub(crate) is_last_job_outdated: bool,
 }
 
+/// Reads a flag at the end of a row. A missing flag is false.
 fn read_last_flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
     Ok(bool::deserialize(deserializer).unwrap_or_default())
 }
@@ -228,6 +229,7 @@ impl Schedule {
         let after_ms = after_ms.max(self.start_ms.unwrap_or(0).saturating_sub(1));
         let next_s = match self.extras.every_s {
             Some(every_s) => {
+                // Runs are at `first_s` plus a multiple of the interval. `passed` counts those up to `after_ms`.
                 let first_s = self.start_ms.unwrap_or(0).div_ceil(1000);
                 let passed = (after_ms / 1000).checked_sub(first_s).map_or(0, |since_s| since_s / every_s.get() + 1);
                 first_s.saturating_add(passed.saturating_mul(every_s.get()))
@@ -285,6 +287,7 @@ impl Schedules {
             .insert(name.clone(), ScheduleState { paused: Some(note.to_owned()), fires, ..ScheduleState::new() });
     }
 
+    /// Pauses a schedule with the given note, or resumes it if `note` is `None`.
     pub(crate) fn pause(&mut self, name: &Name, note: Option<String>, now_ms: u64) {
         if let Some(state) = self.states.get_mut(name) {
             state.paused = note;
@@ -341,6 +344,7 @@ impl Schedules {
         }
     }
 
+    /// Sets a schedule's next time, and keeps the `due` index up to date.
     fn set_next(&mut self, name: &Name, next_ms: Option<u64>) {
         let Some(state) = self.states.get_mut(name) else { return };
         if let Some(before_ms) = std::mem::replace(&mut state.next_ms, next_ms) {

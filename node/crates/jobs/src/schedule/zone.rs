@@ -79,6 +79,7 @@ pub(super) fn next(cron: &Cron, zone: &TimeZone, change: ClockChange, after_s: i
             local = began.and_then(|began| Some(began + offset_at(began - 1)?)).map_or(local, |seen| local.max(seen));
         }
         let until = zone.following(moment(from)?).next().map_or(end, |change| change.timestamp().as_second().min(end));
+        // Search this interval in local time, and convert a match back to UTC.
         if let Some(found) = cron.first_in(local, until + offset) {
             return Some(found - offset);
         }

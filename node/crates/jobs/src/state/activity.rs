@@ -14,9 +14,10 @@ use crate::{
     limits::{SCHEDULES_MAX, WORKERS_MAX},
 };
 
+/// The number of attempts in the [`Outcomes`] window.
 const OUTCOMES_KEPT: u32 = 20;
 
-/// An idle worker starts a new job within this time.
+/// A job that starts within this time has barely waited, so its worker must have been idle.
 pub(super) const NEW_MS: u64 = 2_000;
 
 /// Recent activity of one flow (queue and handler).
@@ -60,6 +61,7 @@ pub struct Outcomes {
 
 impl Outcomes {
     pub fn push(&mut self, has_failed: bool) {
+        // Shift in the new outcome, and drop any that has left the window.
         self.bits = (self.bits << 1 | u32::from(has_failed)) % (1 << OUTCOMES_KEPT);
         self.attempts = OUTCOMES_KEPT.min(self.attempts + 1);
     }
@@ -72,6 +74,7 @@ impl Outcomes {
         self.bits.count_ones()
     }
 
+    /// Returns whether more than half of the recent attempts have failed, and at least two.
     pub fn mostly_fail(self) -> bool {
         self.failed() > 1 && 2 * self.failed() > self.attempts
     }
@@ -112,6 +115,7 @@ footprint!(LastStart { queue }, fixed { at_ms, waited_ms, priority, presence });
 footprint!(Overall { starts, continued, schedules });
 
 impl Overall {
+    /// Records a job as the last one that a worker has started.
     pub(super) fn started(&mut self, worker: &Name, job: &Job, now_ms: u64) {
         let start = LastStart {
             at_ms: now_ms,
@@ -168,6 +172,7 @@ impl Activity {
         self.last_run_ms = Some(now_ms.saturating_sub(attempt.at_ms));
     }
 
+    /// Records a failed attempt. `attempt` has its worker and start time.
     pub(super) fn failed(&mut self, job: &Job, attempt: &WorkerEvent, now_ms: u64) {
         let event = Series::of(job.id, Some(attempt.worker.clone()), self.completed, now_ms);
         let mut since_claim = job.history.iter().rev().take_while(|event| event.what != HistoryKind::Claimed);

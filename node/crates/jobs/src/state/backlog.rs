@@ -1,4 +1,8 @@
-//! Lets the diagnosis read the waiting and running jobs incrementally.
+//! Lets the diagnosis, which looks for stuck jobs, read the waiting and running jobs incrementally.
+//!
+//! A *flow* is the jobs with the same queue and handler. A *lane* is the available jobs of a flow that need the same
+//! labels, and its *route* is the handler and those labels, separated by spaces. A *line* is the jobs with the same
+//! ordering key. A *setback* is a failed or snoozed attempt.
 
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
@@ -82,6 +86,7 @@ impl Jobs {
     pub fn backlogs_after<'a>(&'a self, after: &'a LaneId) -> impl Iterator<Item = Backlog<'a>> {
         self.ready.routes.range::<Name, _>((Included(&after.route), Unbounded)).flat_map(
             move |(route, Route { lanes, .. })| {
+                // Resume after the given queue within its route. Later routes start from their first queue.
                 let start = if *route == after.route { Excluded(&after.queue) } else { Unbounded };
                 lanes
                     .range::<Name, _>((start, Unbounded))
@@ -109,6 +114,7 @@ impl Jobs {
         self.lines.hidden_by_queue()
     }
 
+    /// Returns the number of a queue's available jobs that are held back by their ordering key.
     pub fn held_in(&self, queue: &str) -> u64 {
         self.lines.hidden(queue)
     }

@@ -1,5 +1,5 @@
-//! Backpressure for ticks. Storage must read and rewrite the payload of each cold job that a tick changes, so we slow
-//! ticks down to what storage can handle.
+//! Backpressure for ticks. The payload of a *cold* job is only in the state database, so storage must read and rewrite
+//! it when a tick changes the job. We slow ticks down to what storage can handle.
 
 use std::sync::Arc;
 
@@ -26,10 +26,12 @@ impl Backpressure {
         self.of_operation = 0;
     }
 
+    /// Called when storage takes the pending changes and starts to write them.
     pub(crate) fn taken(&mut self) {
         self.unwritten += std::mem::take(&mut self.untaken);
     }
 
+    /// Called when storage has finished writing.
     pub(crate) fn written(&mut self) {
         self.unwritten = 0;
     }
@@ -48,6 +50,7 @@ impl Jobs {
 
     /// Returns how many changes of one kind an operation may make, after it has made `moved` other changes.
     pub(crate) fn moves_left(&self, moved: u32) -> u32 {
+        // With `FairSteps`, each kind of change has its own budget. Before that, all kinds share one.
         if self.format.has(Feature::FairSteps) {
             self.bounds.tick_moves_max.min(STEP_MOVES_MAX)
         } else {
@@ -60,6 +63,7 @@ impl Jobs {
         !self.format.has(Feature::LargeBacklog) || self.backpressure.of_operation < TICK_BYTES_MAX
     }
 
+    /// Changes a job that is due or signalled, and counts the bytes that this costs.
     pub(crate) fn change_in_tick(&mut self, id: JobId, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {
         let is_cold = self.live.unpacked(id).is_none_or(|job| job.absent_bytes > 0 || job.lacks_notes());
         let job = self.change(id, at, edit);

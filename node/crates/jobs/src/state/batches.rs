@@ -98,6 +98,7 @@ impl Batches {
         let mut batch = self.table.get(&name).copied().unwrap_or_default();
         self.finished.remove(&(batch.finish_seq, name.clone()));
         batch.live += 1;
+        // A job that has finished is being retried, so it no longer counts as failed.
         batch.failed = batch.failed.saturating_sub(job.state.is_final().into());
         self.table.insert(name, batch);
     }

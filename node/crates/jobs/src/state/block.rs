@@ -1,12 +1,12 @@
-//! Blocks speed up startup. A block is a stored page of cold jobs plus the fields that the indexes need, so we can load
-//! it without reading the individual records.
+//! Blocks speed up startup. A *page* holds up to 64 packed ("cold") jobs with consecutive ids, see `page.rs`. A *block*
+//! is a stored page plus the fields that the indexes need, so we can load it without reading the individual records.
 //!
 //! A block only duplicates data from the records. It covers *all* live jobs in its page's id range, and storage deletes
 //! it when any of these ids is written again. A page gets no block if any of its jobs:
 //!
 //! - has options other than its owner,
 //! - is neither available nor scheduled,
-//! - has had a setback or was released, or
+//! - has had a failed or snoozed attempt, or was released, or
 //! - has an owner and more than two events.
 
 use std::{collections::BTreeMap, ops::Range};
@@ -40,6 +40,7 @@ pub(crate) struct Summary {
     pub(crate) owners: BTreeMap<usize, Name>,
 }
 
+/// Reads the owners at the end of a block. If the field is missing, no job has an owner.
 fn read_owners<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<usize, Name>, D::Error> {
     Ok(BTreeMap::deserialize(deserializer).unwrap_or_default())
 }
@@ -68,6 +69,7 @@ impl Summary {
         self.payload_bytes += job.payload_bytes() as u64;
         let Job { queue, handler, priority, state, .. } = job;
         let own = ((job.id.0 % PLACES) as u8, job.run_at_ms);
+        // Add the job to the kind with the same owner, priority, state, queue and handler, or start a new kind.
         let is_like = |(place, kind): &(usize, &mut Kind)| {
             self.owners.get(place) == job.options.owner()
                 && (kind.priority, kind.state) == (*priority, *state)

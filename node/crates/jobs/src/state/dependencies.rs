@@ -82,6 +82,7 @@ impl Blocked {
         }
     }
 
+    /// Records a signal for the jobs with an id below `before` that wait for a condition, if there are any.
     pub(crate) fn signal(&mut self, condition: &Condition, state: Option<JobState>, before: JobId) {
         if self.waiting_for(condition, before).next().is_some() {
             let key = Name::from(condition.key());
@@ -102,6 +103,7 @@ impl Blocked {
         self.signals.after(last).chain(self.signals.iter()).next().map(|(key, signal)| (key.clone(), *signal))
     }
 
+    /// Returns the jobs with an id below `before` that wait for a condition, in id order.
     pub(crate) fn waiting_for<'a>(
         &'a self,
         condition: &Condition,
@@ -165,6 +167,7 @@ impl Jobs {
             moved += 1;
             // Let the signals take turns, so that one with many jobs does not delay the others.
             if self.format.has(Feature::FairSteps) {
+                // Remove the signal if it has reached all its jobs, unless a newer signal has replaced it.
                 if self.blocked.waiting_for(&condition, signal.before).next().is_none()
                     && self.blocked.signals.get(&key) == Some(&signal)
                 {

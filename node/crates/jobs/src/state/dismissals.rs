@@ -1,7 +1,9 @@
-//! Remembers which lost jobs an operator has recently dismissed, by deleting them or changing their queue's tolerance.
+//! Remembers which *lost* (discarded) jobs an operator has recently dismissed. An operator dismisses jobs by deleting
+//! them, or by changing the fraction of discards that their queue tolerates.
 //!
-//! A replica that has restarted has no statistics on earlier losses, so it needs this to resolve the problems reported
-//! for them. It is not part of the replicated state. Forgetting a dismissal only makes its problem last longer.
+//! A replica that has restarted has no statistics on earlier losses, so it needs this record to resolve the problems
+//! that were reported for them. The record is not part of the replicated state. Forgetting a dismissal only makes its
+//! problem last longer.
 
 use std::collections::VecDeque;
 
@@ -9,6 +11,7 @@ use raftdeck_types::JobId;
 
 use crate::job::FinishedJobs;
 
+/// How many single jobs and how many sets of jobs we remember. The oldest are forgotten first.
 const JOBS_MAX: usize = 1_024;
 const SETS_MAX: usize = 32;
 
@@ -29,6 +32,7 @@ impl Dismissals {
         self.sets.push_front(set);
     }
 
+    /// Returns whether a job that was lost at `lost_ms` has been dismissed, by id or as part of a set.
     pub(super) fn cover(&self, queue: &str, job: JobId, lost_ms: u64) -> bool {
         let covers =
             |set: &FinishedJobs| set.queue.as_ref().is_none_or(|only| only == queue) && lost_ms < set.before_ms;

@@ -1,6 +1,7 @@
 //! A copy of the in-memory jobs in an id range, so that a search can scan them on another thread.
 //!
-//! Taking an excerpt is cheap for the replica, because warm jobs are shared and cold jobs stay packed.
+//! Taking an excerpt is cheap for the replica. *Warm* jobs, which are fully in memory, are shared by reference. *Cold*
+//! jobs stay packed in their pages (see `live.rs`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -39,6 +40,8 @@ impl Jobs {
         let wants = |is: fn(JobState) -> bool| states.iter().any(|state| is(*state));
         let mut live = Vec::new();
         let mut pages = Vec::new();
+        // Waiting jobs can be anywhere among the live jobs. Running and retryable ("begun") jobs have their own index,
+        // which is cheaper if we need no other live jobs.
         if wants(|state| !state.is_final() && !has_begun(state)) {
             live.extend(self.live.warm_before(before).take(JOBS_MAX));
             pages.extend(self.live.pages_before(before).take(JOBS_MAX / PLACES as usize));
@@ -58,6 +61,7 @@ impl Jobs {
             finished.get(JOBS_MAX - 1).map(|job| job.id),
             withdrawn.get(JOBS_MAX - 1).copied(),
         ];
+        // Convert the leases of running jobs to log time, which is what clients see.
         let shown = |job: Arc<Job>| (job.id, if job.lease.is_some() { Arc::new(self.shown(&job)) } else { job });
         Excerpt {
             ids: cuts.into_iter().flatten().max().unwrap_or(JobId(0))..before,

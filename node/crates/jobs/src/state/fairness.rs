@@ -48,6 +48,8 @@ impl Jobs {
         let Some((weight, turn)) = job.options.weight() else { return };
         let started = self.turns.get(&job.queue).and_then(|turns| turns.get(&job.priority)).copied().unwrap_or(0);
         if job.state == JobState::Available {
+            // The new turn is one stride after the key's previous job, or after the latest started turn if that is
+            // later.
             let before = self.lines.before(job).map(|id| self.live.of(id));
             let before = before.filter(|before| before.priority == job.priority).map_or(0, |before| before.turn());
             let turn = started.max(before) + STRIDE / u64::from(weight.max(1));

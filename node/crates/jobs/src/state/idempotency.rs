@@ -18,8 +18,10 @@ use super::{
 };
 use crate::limits::Bounds;
 
-/// This many keys matter on a node with little memory, so ticks then drop expired keys without waiting for a submit.
+/// From this many keys on, their memory matters on a small node. Ticks then drop expired keys without waiting for a
+/// submit.
 const MANY_KEYS: usize = 500;
+/// How long a tick waits after a key has expired, unless the table is full. This lets one tick drop many keys.
 const DROP_TIMEOUT_MS: u64 = 60_000;
 
 /// The digest of the request that was submitted with a key, and its reply.
@@ -69,12 +71,14 @@ fn user_of(key: &str) -> Option<&str> {
     key.split_once(SEPARATOR).map(|(user, _)| user)
 }
 
+/// Charges a key to its user, if it has one. A negative `change` refunds it.
 fn count(key: &str, change: i64, ledger: &mut Ledger) {
     if let Some(user) = user_of(key) {
         ledger.count(user, Holding::IdempotencyKeys, key.len(), change);
     }
 }
 
+/// Returns the maximum number of keys for one user.
 fn user_max(bounds: &Bounds) -> usize {
     bounds.keys_max / 2
 }
@@ -131,6 +135,7 @@ impl IdempotencyKeys {
     /// Returns the limit that a submit with this key would exceed, if the key is new and there is no room for it.
     pub(crate) fn refusal(&self, key: &str, bounds: &Bounds, ledger: &Ledger) -> Option<Limit> {
         let of_user = user_of(key).map(|user| (user, ledger.usage(user).of(Holding::IdempotencyKeys).count as usize));
+        // Report the user's limit if the user has reached it, and otherwise check the limit of the whole table.
         let (user, kept, limit) = match of_user {
             Some((user, kept)) if kept >= user_max(bounds) => (Some(user.into()), kept, user_max(bounds)),
             _ => (None, self.table.len(), bounds.keys_max),
@@ -144,6 +149,7 @@ impl IdempotencyKeys {
     pub(crate) fn due_ms(&self, bounds: &Bounds, ledger: &Ledger) -> Option<u64> {
         let is_full = self.table.len() >= bounds.keys_max;
         let may_fill_quota = !ledger.accounts.is_empty() && self.table.len() >= user_max(bounds);
+        // Only ask for a tick if expired keys could cause a refusal, by filling the table, a quota or the memory.
         let may_refuse = is_full || may_fill_quota || self.table.len() >= MANY_KEYS || !ledger.shares.is_empty();
         let (_, _, oldest) = self.by_age.first().filter(|_| may_refuse)?;
         self.table.get(oldest).map(|entry| entry.expires_at_ms(bounds) + if is_full { 0 } else { DROP_TIMEOUT_MS })

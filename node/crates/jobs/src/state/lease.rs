@@ -52,6 +52,7 @@ pub enum Standing {
 }
 
 impl Standing {
+    /// Returns the end of the error message. It names the stale token if the job is leased under another one.
     fn not(self, shown: LeaseToken) -> String {
         match self {
             Self::Leased(_) => format!(", not {shown}"),
@@ -71,6 +72,7 @@ impl fmt::Display for Standing {
     }
 }
 
+/// The result of checking a token that the job recognises.
 pub(crate) enum Check {
     /// The job is leased under this token.
     Live,
@@ -79,6 +81,7 @@ pub(crate) enum Check {
 }
 
 impl Jobs {
+    /// Checks a token against the job's current lease, and against its last accepted ack or fail.
     pub(crate) fn check(&self, lease: Lease) -> Result<Check, LeaseRefusal> {
         let (held_under, settled) = match self.live.get(&lease.job) {
             Some(held) => (held.lease.as_ref().map(|live| live.token), held.end.settled),

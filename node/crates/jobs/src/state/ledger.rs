@@ -1,8 +1,8 @@
 //! Accounts for the memory that each user holds.
 //!
 //! Users are charged fixed prices in bytes, slightly above the real memory use. The prices do not depend on which jobs
-//! a replica keeps warm, so all replicas agree on a user's total and `apply` can enforce shares. For the same reason,
-//! changing a price requires a new log format.
+//! a replica keeps in memory, so all replicas agree on a user's total and `apply` can enforce *shares* (per-user
+//! quotas). For the same reason, changing a price requires a new log format.
 
 use std::collections::BTreeMap;
 
@@ -213,6 +213,7 @@ impl Ledger {
         if let Some(owner) = job.options.owner() {
             let options: usize = job.options.iter().map(|option| option_price(option, &job.queue)).sum();
             self.count_jobs(owner, [&route(job), &job.queue], options, job.history_len(), change);
+            // Reserve room for each awaited parent's result, once per user however many jobs wait for it.
             for parent in job.options.iter().filter_map(JobOption::awaited_parent) {
                 if self.count_use(parent_key(owner, parent), change) {
                     self.count(owner, Holding::ResultRoom, 0, change);
@@ -221,7 +222,8 @@ impl Ledger {
         }
     }
 
-    /// Charges or refunds identical jobs. A user's first job in a queue or for a handler also pays for that.
+    /// Charges or refunds `change` identical jobs. The user also pays once for each *route* (a handler and its labels),
+    /// and once for each queue that has jobs of that route.
     pub(crate) fn count_jobs(
         &mut self,
         owner: &str,
@@ -293,6 +295,7 @@ fn parent_key(user: &str, parent: JobId) -> u64 {
     digest(&(Holding::ResultRoom, user, parent))
 }
 
+/// Returns the price of one option. A job's owner and labels cost nothing here.
 fn option_price(option: &JobOption, queue: &str) -> usize {
     let names = option.name().map_or(0, |name| queue.len() + 2 * name.len());
     match option {

@@ -1,4 +1,4 @@
-//! The limits that make the leader refuse an operation temporarily.
+//! The limits that make the leader refuse an operation temporarily. A *share* is a user's quota, see `shares.rs`.
 
 use raftdeck_types::{Name, size};
 

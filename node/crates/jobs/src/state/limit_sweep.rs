@@ -1,5 +1,5 @@
-//! Applies changed limits to a queue's ordering keys. There may be millions of keys, so we *sweep* over them in name
-//! order, a bounded step at a time.
+//! Applies changed limits to a queue's ordering keys. The jobs with the same key form a *line*. There may be millions
+//! of lines, so we *sweep* over them in name order, a bounded step at a time.
 //!
 //! A key keeps its old limits until the sweep reaches it. The old limits are persisted, so that a node that restarts
 //! opens the same jobs as the other nodes.
@@ -22,7 +22,8 @@ impl Table for SweepTable {
     const NAME: &'static str = "limit_sweeps";
     /// The queue.
     type Key = Name;
-    /// Sorted pairs of a name and the limits of the lines after it. There are several if limits change during a sweep.
+    /// The lines that the sweep has yet to reach, as sorted ranges. Each pair has the name after which a range starts,
+    /// and the old limits of its lines. There are several ranges if the limits change again during a sweep.
     type Value = Vec<(Name, QueueLimits)>;
 }
 
@@ -48,6 +49,7 @@ impl Jobs {
         if !restarts_rate && before.running_per_key.unwrap_or(1) == now.running_per_key.unwrap_or(1) {
             return;
         }
+        // Start from the first line. Lines that an earlier sweep has not reached keep their even older limits.
         let mut ranges = self.limited.sweeps.get(queue).cloned().unwrap_or_default();
         ranges.insert(0, (scoped(queue, ""), before));
         let maximum = if self.format.has(Feature::FairSteps) { self.moves_left(0) as usize } else { usize::MAX };
@@ -66,6 +68,7 @@ impl Jobs {
         }
     }
 
+    /// Applies the queue's current limits to its next `maximum` lines.
     fn sweep(&mut self, queue: &Name, mut ranges: Vec<(Name, QueueLimits)>, maximum: usize) {
         let lines = self.lines_to_sweep(queue, &ranges[0].0, maximum);
         let rate = self.queue_limits(queue).rate_per_key;
@@ -74,12 +77,14 @@ impl Jobs {
         // A full step means that more lines may follow, so remember where to resume. Otherwise the sweep is done.
         match lines.last().filter(|_| lines.len() == maximum) {
             Some(last) => {
+                // Drop the ranges that we have finished, and let the current range start after the last line.
                 ranges.drain(..ranges.partition_point(|(after, _)| after <= last) - 1);
                 ranges[0].0 = last.clone();
                 self.limited.sweeps.insert(queue.clone(), ranges);
             }
             None => _ = self.limited.sweeps.remove(queue),
         }
+        // If a line's rate has changed, its earlier starts no longer count.
         for (line, restarts_rate) in lines.into_iter().zip(restarts) {
             if restarts_rate {
                 self.limited.set_starts(line.clone(), Starts::default());

@@ -19,7 +19,7 @@ use crate::job::Job;
 /// Longer records are not packed, because every change to a page moves the page's bytes.
 const PACKED_BYTES_MAX: usize = 2048;
 
-/// The approximate memory use of one entry in `drafts`.
+/// The approximate memory use of one entry in `drafts`, i.e. of a block that is being prepared.
 const DRAFT_BYTES: u64 = 1500;
 
 /// We give up on a page's block if one of its jobs is still neither cold nor finished after this many writes.
@@ -27,9 +27,12 @@ const DRAFT_WRITES_MAX: u32 = 40;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Live {
+    /// The warm jobs, and any cold jobs that are running or too long to pack.
     unpacked: BTreeMap<JobId, Unpacked>,
+    /// The packed jobs, in pages of 64 consecutive ids (see `page.rs`). Keyed by page number.
     pages: BTreeMap<u64, Page>,
-    /// Pages that may become blocks: the summary so far, and the number of writes since the last id was assigned.
+    /// Pages that may be stored as blocks (see `block.rs`). Each has the summary of its jobs so far, and the number of
+    /// writes since its last id was assigned.
     drafts: BTreeMap<u64, (Summary, u32)>,
     packed_count: usize,
     /// The sum of the digests of all jobs, except those with changes that storage has not taken yet.
@@ -48,6 +51,7 @@ struct Unpacked {
     digest: u64,
 }
 
+/// Unpacks a job from its page, if the page has it.
 pub(super) fn packed(page: &Page, id: JobId) -> Option<Arc<Job>> {
     page.get(id.0 % PLACES).map(|record| Arc::new(Job::unpack(&record)))
 }
@@ -169,10 +173,12 @@ impl Live {
 
     /// Makes a job cold, unless it has changed since it was written.
     pub(crate) fn cool(&mut self, written: &Arc<Job>) {
+        // A changed job is a different allocation, or has no digest yet.
         let own = self.unpacked.get(&written.id).filter(|own| own.digest != 0 && Arc::ptr_eq(&own.job, written));
         if let Some(digest) = own.map(|own| own.digest) {
             self.remove(written.id);
             self.insert_cold(Job::clone(written), digest);
+            // If the job was packed, add it to the summary for its page's block.
             if !self.unpacked.contains_key(&written.id) {
                 self.drafts.entry(written.id.0 / PLACES).or_default().0.add(written, digest);
             }
@@ -183,6 +189,7 @@ impl Live {
     pub(crate) fn take_blocks(&mut self, next_id: JobId) -> Vec<Block> {
         let is_settled =
             |number: u64| self.unpacked.range(JobId(number * PLACES)..JobId((number + 1) * PLACES)).next().is_none();
+        // Take the drafts that are ready, and drop those that have waited too long.
         let ended = self.drafts.extract_if(..next_id.0 / PLACES, |number, (_, writes)| {
             *writes += 1;
             *writes > DRAFT_WRITES_MAX || is_settled(*number)

@@ -1,4 +1,6 @@
-//! Tracks series of failed attempts and discarded jobs for the diagnosis. This is not part of the replicated state.
+//! Tracks series of failed attempts and discarded jobs, so that the diagnosis can report problems. We keep these for
+//! each *flow*, i.e. each pair of a queue and a handler. A queue's *tolerance* is the fraction of its jobs that may be
+//! discarded without a problem being reported. None of this is part of the replicated state.
 
 use raftdeck_types::{JobId, Name};
 
@@ -61,6 +63,7 @@ impl Series {
         self.last_ms.saturating_sub(self.first_ms) / (self.count - 1).max(1)
     }
 
+    /// Returns whether the series has been quiet for long enough. Without a reliable pace, we wait the maximum.
     pub fn has_ended(&self, now_ms: u64) -> bool {
         let pause_ms = if self.count < PACED_FROM {
             PAUSE_MS_MAX
@@ -120,6 +123,8 @@ impl Discards {
             || self.are_too_many(self.series.count, self.series.completed_meanwhile());
     }
 
+    /// Returns whether this many discards are too many to be chance. This is a likelihood ratio test of the observed
+    /// fraction of discards against the tolerated fraction.
     fn are_too_many(&self, discarded: u64, completed: u64) -> bool {
         let finished = (discarded + completed) as f64;
         let log_odds = |jobs: u64, share: f64| jobs as f64 * (jobs.max(1) as f64 / (finished * share)).ln();
@@ -178,6 +183,7 @@ impl Losses {
         }
     }
 
+    /// Records a discarded job. `tolerated_ppm` is the queue's tolerance, if it sets one.
     pub(super) fn discarded(&mut self, event: Series, job: &Job, tolerated_ppm: Option<u32>) {
         let reason = job.discard_reason();
         let are_scheduled = job.options.scheduled().is_some() && tolerated_ppm.unwrap_or(0) == 0;
@@ -185,6 +191,7 @@ impl Losses {
             None if reason == DiscardReason::NonRetryable => (&mut self.on_purpose, ON_PURPOSE_PPM),
             setting => (&mut self.discards, setting.unwrap_or(0)),
         };
+        // If an earlier period of excessive discards is over, start a new one.
         slot.take_if(|earlier| earlier.is_excessive && earlier.series.is_over(event.completed[1], event.last_ms));
         if let Some(discards) = slot {
             discards.series.add(event.clone());
@@ -211,16 +218,19 @@ impl Losses {
         }
     }
 
+    /// Records a failed attempt against its worker.
     pub(super) fn failed(&mut self, event: Series) {
         if let Some(series) = self.suspects.iter_mut().flatten().find(|series| series.worker == event.worker) {
             return series.add(event);
         }
+        // The worker is not tracked yet. Use a free slot, or else replace the series that has ended or is shortest.
         let weight = |series: &Series| if series.has_ended(event.last_ms) { 0 } else { series.count };
         if let Some(least) = self.suspects.iter_mut().min_by_key(|slot| slot.as_ref().map(weight)) {
             *least = Some(event);
         }
     }
 
+    /// Records a completed job. This makes up for some of the discards, and clears the worker's failures.
     pub(super) fn completed(&mut self, job: &Job, worker: &Name) {
         self.dismiss(|lost| lost == job.id);
         for slot in [&mut self.discards, &mut self.on_purpose] {

@@ -4,9 +4,12 @@
 //! receiver has committed it and the sender has recorded that (`ops/deliver.rs`). `leader/outbox_sender.rs` decides
 //! what to send when.
 //!
-//! A message may therefore arrive late or twice. It still takes effect only once, because it names the last child that
-//! it applies to, and a child only waits again if it is retried. To cover retries, retrying a parent withdraws any
-//! answers about it that have not been confirmed yet.
+//! The waiting job is the *child*. Its group sends a *watch*, and the parent's group sends an *answer* when the parent
+//! has finished.
+//!
+//! A message may arrive late or twice. It still takes effect only once, because it names the last child that it applies
+//! to, and a child only waits again if it is retried. To cover retries, retrying a parent withdraws any answers about
+//! it that have not been confirmed yet.
 
 use raftdeck_state_machine::{Table, Tracked, footprint};
 use raftdeck_types::{JobId, JobState, Name};
@@ -35,6 +38,7 @@ pub enum MessageKind {
 }
 
 impl Message {
+    /// Returns the receiving group.
     pub fn to(&self) -> u64 {
         match self.kind {
             MessageKind::Watch => self.parent.group(),
@@ -116,6 +120,7 @@ impl Outbox {
         }
     }
 
+    /// Records that a child's group watches a parent. We only keep the highest child id of each group.
     fn add_watcher(&mut self, parent: JobId, child: JobId) {
         let mut children = self.watched.get(&parent.0).cloned().unwrap_or_default();
         match children.iter_mut().find(|known| known.group() == child.group()) {
@@ -125,6 +130,7 @@ impl Outbox {
         self.watched.insert(parent.0, children);
     }
 
+    /// Queues a message, unless the outbox already has one about this parent that covers the same child.
     fn send(&mut self, message: Message) {
         if self.messages.get(&message.key()).is_none_or(|unsent| unsent.child < message.child) {
             self.messages.insert(message.key(), message);
@@ -175,6 +181,7 @@ impl Jobs {
 
     /// Builds the watches for all awaited parents in a group, starting after the parent `after`.
     pub(crate) fn watches(&self, group: u64, after: JobId) -> impl Iterator<Item = Message> {
+        // Seek past all children of one parent to find the next parent, and stop at the end of the group's ids.
         let next = move |after: JobId| match self
             .blocked
             .waiting
@@ -203,6 +210,7 @@ impl Jobs {
         }
     }
 
+    /// Applies a message from another group.
     pub(crate) fn receive(&mut self, message: Message) {
         let Message { kind, parent, child, state } = message;
         match kind {
@@ -220,6 +228,7 @@ impl Jobs {
     }
 }
 
+/// An event for a group that was down when the event was sent, see `ops/relay.rs`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LateEvent {
     pub to: u64,

@@ -64,6 +64,7 @@ impl Page {
     /// Returns the byte range of a slot's part, including its length prefix. For a free slot, this is the empty range
     /// where the part would go.
     fn part(&self, place: u64) -> Range<usize> {
+        // Walk past the model, and past one part for each occupied slot before this one.
         let start = (0..=(self.present & ((1 << place) - 1)).count_ones()).fold(0, |start, _| self.end(start));
         start..if self.has(place) { self.end(start) } else { start }
     }
@@ -78,16 +79,19 @@ impl Page {
 
     /// Inserts a record of 1 to 50,000 bytes into a free slot.
     pub(super) fn insert(&mut self, place: u64, record: &[u8]) {
+        // The first record becomes the model.
         if self.is_empty() {
             self.bytes = [&(record.len() as u16).to_le_bytes(), record].concat();
         }
         let (part, end) = (difference(record, self.model()), self.bytes.len());
+        // If no later slot is occupied, the part goes at the end and we need not search.
         let (at, bytes) = (if self.present < 1 << place { end } else { self.part(place).start }, 2 + part.len());
         if end + bytes > self.bytes.capacity() {
             // Reserve room for up to sixteen records, because neighbours usually arrive together.
             let records = self.present.count_ones().clamp(1, 16).min(self.present.count_zeros());
             self.bytes.reserve_exact(bytes * records as usize);
         }
+        // Append the part, and then rotate it into position.
         self.bytes.extend((part.len() as u16).to_le_bytes());
         self.bytes.extend_from_slice(&part);
         self.bytes[at..].rotate_right(bytes);
@@ -122,6 +126,7 @@ fn difference(record: &[u8], model: &[u8]) -> Vec<u8> {
     part
 }
 
+/// Reverses [`difference`]: starts from the model, and overwrites the bytes that each mask marks.
 fn restore(part: &[u8], model: &[u8]) -> Vec<u8> {
     let mut record = Vec::with_capacity(model.len() + 2 * GROUP);
     record.extend_from_slice(model);
@@ -131,6 +136,7 @@ fn restore(part: &[u8], model: &[u8]) -> Vec<u8> {
         record.resize(record.len().max(start + GROUP), 0);
         while mask != 0 {
             record[start + mask.trailing_zeros() as usize] = *bytes.next().expect("each bit of a mask has its byte");
+            // Clear the lowest set bit.
             mask &= mask - 1;
         }
         start += GROUP;

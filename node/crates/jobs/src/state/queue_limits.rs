@@ -82,6 +82,7 @@ impl Serialize for StoredLimits {
 }
 
 #[allow(clippy::unnecessary_wraps, reason = "serde requires this signature")]
+/// Reads an optional field at the end of a row. A missing field is `None`.
 fn read_last<'de, D: serde::Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
     Ok(Option::deserialize(deserializer).unwrap_or_default())
 }
@@ -180,6 +181,7 @@ impl Starts {
 
     fn add(&mut self, rate: Rate, now_ms: u64) {
         let part_ms = rate.period_ms.div_ceil(PARTS);
+        // Round the expiry up to the end of a bucket, so that nearby starts share an entry.
         let until_ms = (now_ms.saturating_add(rate.period_ms)).div_ceil(part_ms).saturating_mul(part_ms);
         match self.parts.last_mut() {
             Some((last_ms, count)) if *last_ms == until_ms => *count += 1,
@@ -304,6 +306,7 @@ impl Jobs {
         while moved < maximum
             && let Some(scope) = self.limited.forget_starts(now_ms)
         {
+            // A scope is a queue's name, followed by a space and a key if the limit is per key.
             let queue = scope.split(' ').next().unwrap_or_default().into();
             if scope != queue {
                 if self.limited.starts.get(&scope).is_none() {
@@ -360,7 +363,7 @@ impl Jobs {
         self.ready.set_open(queue, self.is_open(queue));
     }
 
-    /// Opens as many jobs in a key's line as its limits allow.
+    /// Makes as many jobs of a *line* (the jobs with one ordering key) claimable as its limits allow.
     pub(crate) fn refresh_line(&mut self, queue: &Name, scope: &Name) {
         let limits = self.limited.of_line(queue, scope);
         let starts = self.limited.rate_left(scope, limits.rate_per_key);

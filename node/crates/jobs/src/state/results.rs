@@ -86,6 +86,7 @@ impl Results {
         }
     }
 
+    /// Returns the oldest live child that has recorded this parent as finished.
     fn first_reader(&self, parent: JobId) -> Option<JobId> {
         self.readers.range((parent, JobId(0))..=(parent, JobId(u64::MAX))).next().map(|(_, child)| *child)
     }
@@ -116,6 +117,7 @@ impl Jobs {
     /// Keeps the result of a completed job, if a job or the outbox needs it.
     pub(crate) fn keep_result(&mut self, parent: JobId, result: &Bytes) {
         if self.format.has(Feature::ParentResults) && self.results.get(parent).is_none() && self.needs_result(parent) {
+            // Charge the result to the owner of one of the children.
             let reader = self.children(parent).next().or_else(|| self.job(self.results.first_reader(parent)?));
             let owner = reader.as_ref().and_then(|reader| reader.options.owner());
             self.ledger.charge(owner, Holding::Results, &parent, result.len());
@@ -132,6 +134,7 @@ impl Jobs {
         }
     }
 
+    /// Returns whether a child still waits for the parent or may read its result, or another group has yet to get it.
     fn needs_result(&self, parent: JobId) -> bool {
         self.blocked.waiting_for(&Condition::Finished(parent), self.next_id).next().is_some()
             || self.results.first_reader(parent).is_some()

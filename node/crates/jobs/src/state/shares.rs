@@ -2,9 +2,11 @@
 //!
 //! A user who has reached their share must still be able to finish their jobs, so workers get separate allowances.
 //!
-//! A user's leases and worker registrations may each exceed the share by a quarter. Steps are refused once the user's
-//! jobs exceed the share by a quarter. A schedule is charged to the user who last defined it. A user with a share may
-//! register half of the workers, handlers and schedules that other users leave free, but at least 100.
+//! - A user's leases and worker registrations may each exceed the share by a quarter.
+//! - Reports of finished steps are refused once the user's jobs exceed the share by a quarter.
+//! - A schedule is charged to the user who last defined it.
+//! - A user with a share may register half of the workers, handlers and schedules that other users leave free, but at
+//!   least 100.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
@@ -72,7 +74,8 @@ impl Ledger {
         share.is_some_and(|share| self.usage(user).of(Holding::ScheduleHistories).bytes > share / HISTORIES_PART)
     }
 
-    /// Refuses a user who has reached their memory share, provided that `is_spent` says the allowance is used up too.
+    /// Returns a refusal if a user has reached their memory share and has also used up any extra allowance. `is_spent`
+    /// decides the latter, given the user's usage and share.
     fn memory_refusal(&self, user: &str, is_spent: impl Fn(&Usage, u64) -> bool) -> Option<Limit> {
         let share = self.shares.get(user)?.memory_bytes?;
         let usage = self.usage(user);
@@ -111,6 +114,7 @@ impl Jobs {
                 self.ledger.refusal(self.ledger.payer(Holding::Schedules, name)?, 1)
             }
             Op::RunSchedule(run) if self.job_retried_by_run(&run.name).is_none() => {
+                // A run that replaces a stuck job does not increase the number of jobs.
                 let adds_job = self.superseded_job(&run.name).is_none();
                 self.ledger.refusal(self.ledger.payer(Holding::Schedules, &run.name)?, adds_job.into())
             }
@@ -155,6 +159,7 @@ impl Jobs {
         (needed > 0 && held + needed > share).then(|| Limit::ShareForResults { user: user.into(), held, needed, share })
     }
 
+    /// Returns whether a job's idempotency key is in the table, in which case we expect the submit to add nothing.
     fn is_repeated(&self, job: &NewJob) -> bool {
         job.idempotency_key.as_deref().is_some_and(|key| self.keys.table.get(key).is_some())
     }
@@ -167,6 +172,7 @@ impl Jobs {
         if kept_bytes < limit / 2 || self.share(user).memory_bytes.is_some() {
             return None;
         }
+        // The user is over the limit. Refuse only requests that add an idempotency key or a time-limited unique key.
         let is_period =
             |option: &JobOption| matches!(option, JobOption::Unique(Unique { until: Until::Time { .. }, .. }));
         let mut new = op.jobs_with_options().filter(|(job, _)| !self.is_repeated(job));

@@ -65,6 +65,7 @@ pub(crate) struct Statistics {
     pub(super) overall: Overall,
 }
 
+/// The statistics of one queue and handler.
 #[derive(Clone, Debug, Default)]
 struct Flow {
     /// The current minute, counted from the Unix epoch.
@@ -91,6 +92,7 @@ fn percentiles([one, other]: [&Durations; 2]) -> [u64; 2] {
 }
 
 impl Flow {
+    /// Returns the counters of the current minute, after rolling over if a new minute has begun.
     fn at(&mut self, now_ms: u64) -> &mut Minute {
         let minute = now_ms / MINUTE_MS;
         if minute > self.minute {
@@ -106,6 +108,7 @@ impl Flow {
         [self.earlier[0] + self.present.completed, self.earlier[1] + self.present.failed]
     }
 
+    /// Returns whether the flow has had no activity in the current or the previous minute.
     fn has_ended(&self, now_ms: u64) -> bool {
         self.minute + 1 < now_ms / MINUTE_MS
     }
@@ -153,6 +156,7 @@ impl Statistics {
         flow.activity.started(job, worker, at.now_ms);
     }
 
+    /// If a schedule's job has completed after earlier runs were discarded, forgets those discards.
     fn finished(&mut self, job: &Job, at: At) {
         let Some(lost) = self.overall.finished(job, at.now_ms) else { return };
         for flow in self.flows.values_mut().flat_map(BTreeMap::values_mut) {
@@ -160,7 +164,9 @@ impl Statistics {
         }
     }
 
+    /// Records the end of an attempt.
     fn ended(&mut self, job: &Job, attempt: &WorkerEvent, at: At) {
+        // If the job has submitted its retry as a new job, this attempt counts as failed even if it was acked.
         let is_continued = self.overall.continued.remove(&job.id);
         let Some(flow) = self.flow(job, at) else { return };
         let activity = &mut flow.activity;
@@ -288,6 +294,7 @@ impl Jobs {
         let flows = self.statistics.flows.get(queue).into_iter().flatten();
         for (handler, flow) in flows.filter(|(_, flow)| !flow.has_ended(now_ms)).take(limit) {
             let empty = Minute::default();
+            // If the flow has not rolled over yet, its `present` is really the previous minute.
             let minutes =
                 if flow.minute >= now_minute { [&flow.before, &flow.present] } else { [&flow.present, &empty] };
             let statistics = HandlerStatistics {
@@ -302,6 +309,7 @@ impl Jobs {
             };
             found.insert(handler, statistics);
         }
+        // Add how long the oldest jobs have waited. This includes handlers that have had no recent activity.
         for (handler, since_ms) in self.ready.oldest(queue).take(limit) {
             let statistics = found.entry(handler).or_insert_with(|| {
                 // Keep the totals. If a counter fell to 0 and came back, earlier attempts would count twice.

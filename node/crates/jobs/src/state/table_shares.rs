@@ -1,5 +1,5 @@
-//! Shares of the worker, handler and schedule tables, which have a maximum number of rows. A user with a share may use
-//! half of the rows that other users have left free.
+//! Per-user quotas (*shares*) for the worker, handler and schedule tables, which have a maximum number of rows. A user
+//! with a share may use half of the rows that other users have left free.
 
 use super::{
     Jobs,
@@ -36,9 +36,11 @@ impl Jobs {
         }
     }
 
+    /// Returns a refusal if a user with a share may not add `new` rows to a table that has `free` rows left.
     fn rows_refusal(&self, user: &str, holding: Holding, new: usize, free: usize) -> Option<Limit> {
         self.ledger.shares.get(user)?;
         let own = self.usage(user).of(holding).count as usize;
+        // Other users have left `own + free` rows, and this user may have half of them.
         let limit = own.midpoint(free).max(ROWS_MIN);
         (new > 0 && own + new > limit).then(|| Limit::ShareOfRows {
             user: user.into(),

@@ -20,12 +20,14 @@ use crate::job::{
     unique::{IfExists, Unique, Until},
 };
 
+/// How long a tick waits after a period has ended, see [`Uniques::due_ms`].
 const DROP_TIMEOUT_MS: u64 = 5_000;
 
 /// A unique key that is held for a fixed period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Period {
     until_ms: u64,
+    /// The reply to the submit that took the key. Duplicates get this reply once the job has finished.
     first: Submitted,
 }
 
@@ -124,9 +126,10 @@ impl Uniques {
 }
 
 impl Jobs {
-    /// Returns the job that holds a key.
+    /// Returns the job that holds a key, as the reply that a duplicate submit gets.
     pub(crate) fn holder(&self, queue: &Name, unique: &Unique, now_ms: u64) -> Option<Submitted> {
         let key = scoped(queue, &unique.key);
+        // The key is held either by a live job because of its state, or by a period that has not ended.
         let held = self.uniques.held.range((key.clone(), JobId(0))..).next().filter(|(held, _)| *held == key);
         let period = self.uniques.periods.get(&key).filter(|period| period.until_ms > now_ms);
         let job = held.map(|(_, job)| *job).or_else(|| Some(period?.first.id))?;

@@ -77,6 +77,7 @@ impl Withdrawals {
         std::mem::take(&mut self.new)
     }
 
+    /// Called once storage has deleted these records. Stops hiding them, unless a job has been withdrawn again since.
     pub(crate) fn persisted(&mut self, written: &Withdrawn) {
         self.hidden.retain(|job| !written.jobs.contains(job) || self.new.jobs.contains(job));
     }
@@ -86,6 +87,8 @@ impl Jobs {
     /// Removes the record of a finished job from the state.
     pub(crate) fn withdraw(&mut self, id: JobId) {
         let Withdrawals { new, hidden, .. } = &mut self.withdrawals;
+        // If storage has not taken the finished record yet, it never will. Add the record to the digest sums here
+        // instead.
         if let Some(job) = self.finished.remove(&id)
             && self.changed.remove(&id)
         {

@@ -80,6 +80,7 @@ impl Worker {
         if self.stopping { Presence::Left } else { Presence::Registered }
     }
 
+    /// Charges the registration to the worker's user, if it has one. A negative `change` refunds it.
     fn count(&self, name: &str, change: i64, ledger: &mut Ledger) {
         if let Some(user) = user_of_worker(name) {
             ledger.count(user, Holding::Workers, 2 * name.len() + list_bytes(&self.handlers, &self.labels), change);
@@ -135,6 +136,7 @@ impl Workers {
         self.by_age.first().map(|(seen_ms, _)| seen_ms.saturating_add(WORKER_TTL_MS))
     }
 
+    /// Removes the workers whose registration has expired. The statistics remember whether each had announced its stop.
     pub(crate) fn drop_silent(&mut self, now_ms: u64, ledger: &mut Ledger, statistics: &mut Statistics) {
         while self.due_ms().is_some_and(|due_ms| due_ms <= now_ms)
             && let Some((_, name)) = self.by_age.pop_first()
@@ -180,6 +182,7 @@ impl Jobs {
         self.workers.running.iter().map(|(name, _)| name).chain(recent.map(|(name, _)| name))
     }
 
+    /// Returns whether a worker is registered or has left. After its registration expires, we use the last known value.
     pub fn presence_of(&self, worker: &str) -> Presence {
         let remembered = || self.last_start_of(worker).map_or(Presence::Unregistered, |start| start.presence);
         self.workers.table.get(worker).map_or_else(remembered, Worker::presence)
