@@ -43,6 +43,7 @@ pub(crate) fn content_type(request: &Request) -> Option<String> {
     Some(header(request, &CONTENT_TYPE)?.split(';').next()?.trim().to_ascii_lowercase())
 }
 
+/// Returns a header's value. A value that is not text becomes `?`, so that the header still counts as present.
 fn header<'a>(request: &'a Request, name: &HeaderName) -> Option<&'a str> {
     Some(request.headers().get(name)?.to_str().unwrap_or("?"))
 }
@@ -77,6 +78,8 @@ fn check(request: &Request, hosts: Option<&[String]>) -> Result<(), Error> {
     }
 }
 
+/// Returns whether a host is safe from DNS rebinding: an IP address, a name without a dot, a name with a private
+/// suffix, or one of the configured `hosts`.
 fn is_own(named: &str, hosts: &[String]) -> bool {
     let Ok(authority) = named.parse::<Authority>() else { return false };
     let host = authority.host().trim_end_matches('.').to_ascii_lowercase();

@@ -22,6 +22,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay between two attempts.
 pub(crate) const PAUSE: Duration = Duration::from_millis(50);
 
+/// The pending result of a call to the node.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, Status>>;
 
 /// A handle to the node that acts with the permissions of one request's caller.
@@ -59,7 +60,9 @@ pub trait Node: Send + Sync {
 /// Whether an operation is idempotent, and can thus be resent if its outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repeated {
+    /// Executing the operation twice has the same effect as executing it once.
     IsHarmless,
+    /// Executing the operation again may have a further effect.
     DoesMore,
 }
 
@@ -72,6 +75,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
+    /// Parses the placeholder in the request's path as a job id.
     pub(crate) fn id(&self) -> Result<u64, Error> {
         self.subject.parse().map_err(|_| Error::in_field("id", "expected the number of a job"))
     }
@@ -82,6 +86,7 @@ impl Call {
         request: O,
         repeated: Repeated,
     ) -> Result<O::Reply, Status> {
+        // `unknown` holds the error of the last attempt whose outcome we do not know.
         let (deadline, mut unknown) = (Instant::now() + LEADER_TIMEOUT, None);
         loop {
             let status = match self.node.execute(request.clone().into_call()).await {
@@ -90,11 +95,13 @@ impl Call {
                 }
                 Err(status) => status,
             };
+            // 503 means that nothing was done, so we can always retry. 504 means that the outcome is unknown, so we
+            // only retry idempotent operations.
             match status_code(status.code()) {
                 StatusCode::SERVICE_UNAVAILABLE => {}
                 StatusCode::GATEWAY_TIMEOUT if repeated == Repeated::IsHarmless => unknown = Some(status.clone()),
-                // If an earlier attempt may have succeeded, report that. It may be the reason for this refusal, for
-                // example by having filled the queue.
+                // If an earlier attempt may have succeeded, report the unknown outcome instead of this refusal. That
+                // attempt may have caused the refusal, for example by filling the queue.
                 _ => return Err(unknown.unwrap_or(status)),
             }
             if Instant::now() >= deadline {

@@ -29,6 +29,7 @@ impl Error {
         Error { status, error: error.into(), field: None }
     }
 
+    /// Returns a 400 error for an invalid field or parameter.
     pub(crate) fn in_field(field: &str, why: impl std::fmt::Display) -> Error {
         Error { status: StatusCode::BAD_REQUEST, error: format!("{field}: {why}"), field: Some(field.into()) }
     }
@@ -45,6 +46,7 @@ pub fn refusal(status: Status) -> Response {
     Error::from(status).into_response()
 }
 
+/// Maps a gRPC status code to an HTTP status. 503 says that nothing was done, and 504 that the outcome is unknown.
 pub(crate) fn status_code(code: Code) -> StatusCode {
     match code {
         Code::Ok => StatusCode::OK,
@@ -63,6 +65,7 @@ pub(crate) fn status_code(code: Code) -> StatusCode {
 impl From<Status> for Error {
     fn from(status: Status) -> Error {
         let (code, message) = (status.code(), status.message());
+        // For an invalid value, the node says in a header what was invalid. We translate that to the JSON field.
         let subject = status.metadata().get(INVALID_HEADER).and_then(|name| Subject::named(name.to_str().ok()?));
         match subject.zip(subject.and_then(Subject::http_field)) {
             Some((Subject::Payload | Subject::PayloadOfSchedule | Subject::SumOfPayloads | Subject::Result, field)) => {

@@ -23,6 +23,7 @@ pub(crate) fn made_plain(body: &[u8]) -> Option<String> {
     (rewriter.copied > 0).then(|| rewriter.output + &body[rewriter.copied..])
 }
 
+/// Walks a JSON body and copies it to `output`, rewriting numbers on the way.
 struct Rewriter<'a> {
     body: &'a str,
     /// How many bytes of the body have been copied or rewritten into `output`.
@@ -32,6 +33,7 @@ struct Rewriter<'a> {
 }
 
 impl<'a> Rewriter<'a> {
+    /// Descends into an object or a list, or rewrites a whole number that has a fraction or an exponent.
     fn visit(&mut self, value: &'a RawValue) {
         let text = value.get();
         if text.starts_with(['{', '[']) && self.depth < DEPTH_MAX {
@@ -44,6 +46,7 @@ impl<'a> Rewriter<'a> {
             && number.fract() == 0.0
             && number.abs() <= EXACT_MAX
         {
+            // Copy the text since the last rewritten number, and then the number as a plain integer.
             let Range { start, end } = self.place(text);
             self.output += &self.body[self.copied..start];
             self.output += &(number as i64).to_string();

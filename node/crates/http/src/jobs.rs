@@ -63,6 +63,7 @@ impl Output for Submitted {
     }
 }
 
+/// Returns whether a submit is safe to resend. That is only the case if every job has an idempotency key.
 fn repeated(jobs: &[wire::NewJob]) -> Repeated {
     if jobs.iter().any(|job| job.idempotency_key.is_empty()) { Repeated::DoesMore } else { Repeated::IsHarmless }
 }
@@ -94,6 +95,7 @@ struct SubmittedBulk {
 impl Output for SubmittedBulk {}
 
 async fn submit_bulk(call: Call, Bulk { jobs }: Bulk) -> Result<SubmittedBulk, Error> {
+    // Derive each job's key from the header and the job's position. An empty header stays empty, and is refused below.
     let key = |place| {
         call.idempotency_key.as_ref().map(|key| if key.is_empty() { String::new() } else { format!("{key}/{place}") })
     };
@@ -196,6 +198,7 @@ async fn get(call: Call, Wait { wait }: Wait) -> Result<Job, Error> {
         wait.ok_or_else(|| Error::in_field("wait", format!("expected a duration such as 10s, at most {WAIT_MAX:?}")))?;
     let id = call.id()?;
     let deadline = Instant::now() + wait;
+    // We keep waiting while the job is unfinished, and while there is no leader.
     let is_open = |read: &Result<wire::Job, Error>| match read {
         Ok(job) => !states::from_number(job.state).is_some_and(JobState::is_final),
         Err(error) => error.status == StatusCode::SERVICE_UNAVAILABLE,
@@ -277,7 +280,8 @@ async fn retry(call: Call, Retry { dependents, force }: Retry) -> Result<Retried
     } else {
         call.execute(request, Repeated::DoesMore).await?
     };
-    // It is not a conflict if the job was already retried and the caller wants its cancelled dependents retried.
+    // A refusal is a conflict, with one exception: the job was already retried, and the caller also asked to retry its
+    // cancelled dependents.
     if !(reply.refused.is_empty() || dependents == Some(true) && reply.frees_dependents()) {
         return Err(Error::conflict(reply.refused));
     }

@@ -41,6 +41,7 @@ pub fn check(body: &[u8], items_max: usize) -> Result<(), Status> {
     }
 }
 
+/// Adds the list items of every JSON value in the body to the tally.
 fn count(mut body: &[u8], tally: &mut Tally) -> serde_json::Result<()> {
     while !body.trim_ascii_start().is_empty() {
         Counter { field: "", is_buffered: false, tally }
@@ -53,6 +54,7 @@ fn count(mut body: &[u8], tally: &mut Tally) -> serde_json::Result<()> {
     Ok(())
 }
 
+/// The total number of list items so far, and an error if any list has exceeded its own limit.
 #[derive(Default)]
 struct Tally {
     items: usize,
@@ -71,6 +73,7 @@ impl Tally {
 /// Visits a field's value and counts its list items, without storing anything.
 struct Counter<'a> {
     field: &'a str,
+    /// Whether the value is inside one of the `BUFFERED` fields.
     is_buffered: bool,
     tally: &'a mut Tally,
 }

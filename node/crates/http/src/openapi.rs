@@ -8,6 +8,7 @@ use crate::{
     route::{Route, has_body},
 };
 
+/// The error responses, which we list for every route.
 const ERRORS: [(u16, &str); 11] = [
     (400, "A field is wrong"),
     (401, "The token is missing or not valid"),
@@ -25,6 +26,7 @@ const ERRORS: [(u16, &str); 11] = [
 pub(crate) fn describe(routes: &[Route]) -> Value {
     let settings =
         SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = "/components/schemas".into());
+    // Requests and replies need separate generators, because a type's schema can depend on the direction.
     let (mut inputs, mut outputs) = (settings.clone().into_generator(), settings.for_serialize().into_generator());
     let mut paths = json!({});
     for route in routes {
@@ -43,12 +45,15 @@ pub(crate) fn describe(routes: &[Route]) -> Value {
     })
 }
 
+/// Builds a response with a JSON body.
 fn content(about: &str, schema: &Value) -> Value {
     json!({ "description": about, "content": { "application/json": { "schema": schema } } })
 }
 
+/// Describes one route as an OpenAPI operation.
 fn operation(route: &Route, inputs: &mut SchemaGenerator, outputs: &mut SchemaGenerator) -> Value {
     let (input, output) = ((route.input)(inputs).to_value(), (route.output)(outputs).to_value());
+    // Derive the operation id from the method and the path after `/v1`, e.g. `post_jobs_id_cancel`.
     let words = route.path.split('/').skip(2).map(|word| word.trim_matches(['{', '}']));
     let name = Vec::from_iter([route.method.as_str()].into_iter().chain(words)).join("_").to_lowercase();
     let mut operation =
@@ -65,6 +70,7 @@ fn operation(route: &Route, inputs: &mut SchemaGenerator, outputs: &mut SchemaGe
             json!({ "name": "Idempotency-Key", "in": "header", "description": about, "schema": { "type": "string" } }),
         );
     }
+    // The route's input is either a JSON body, or one query parameter for each of its fields.
     if has_body(&route.method) {
         operation["requestBody"] = json!({ "required": input.get("required").is_some(), "content": { "application/json": { "schema": input } } });
     } else {

@@ -82,10 +82,12 @@ async fn report(call: Call, Report { token, done, total, step, log }: Report) ->
         progress.steps.push(wire::Step { name, value: bytes("step.value", value, value_base64)? });
     }
     if let Some(Message(text)) = log {
+        // A job only keeps its last log lines, so drop the earlier ones and truncate long lines.
         let last_lines = text.lines().rev().take(LOG_LINES_MAX);
         progress.log = last_lines.map(|line| line[..line.floor_char_boundary(LOG_LINE_BYTES_MAX)].to_owned()).collect();
         progress.log.reverse();
     }
+    // Resending a report would append its log lines twice.
     let repeated = if progress.log.is_empty() { Repeated::IsHarmless } else { Repeated::DoesMore };
     let request =
         wire::ReportRequest { lease: Some(wire::LeaseRef { job: id, token }), progress: Some(progress), session: None };

@@ -121,6 +121,7 @@ async fn summary(call: Call, Counted { query }: Counted) -> Result<Summary, Erro
     let query = parse(&query.unwrap_or_default())?.to_string();
     let mut request = wire::ListRequest { query, summary: true, before_ms: Some(0), ..Default::default() };
     let mut summary = wire::JobSummary::default();
+    // Add up the counts page by page. `as_of` pins the later pages to the same jobs as the first.
     loop {
         let part = call::read(|| call.node.list(&request)).await?;
         summary.append(part.summary.unwrap_or_default());
@@ -187,6 +188,7 @@ struct Acted {
 
 impl Output for Acted {}
 
+/// Builds the request for a bulk action. Fails if the query is not valid for that action.
 fn request(action: BulkAction, Matching { query, as_of }: Matching) -> Result<wire::BulkRequest, Error> {
     let query = parse(&query)?;
     action.selection(query.clone()).map_err(|why| Error::in_field("query", why))?;

@@ -11,6 +11,7 @@ use crate::{
     values::Nothing,
 };
 
+/// Maximum number of queues in one page.
 const PAGE_QUEUES: usize = 1000;
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -25,6 +26,7 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
+/// Which queues to report: a single queue, or the page of queues that follows a name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum WantedQueues {
     Named(String),
@@ -68,6 +70,7 @@ async fn list(call: Call, Position { after }: Position) -> Result<Queues, Error>
     let wanted = WantedQueues::Page { after: after.unwrap_or_default(), limit: PAGE_QUEUES };
     let mut queues = call::read(|| call.node.queues(&wanted)).await?;
     queues.truncate(PAGE_QUEUES);
+    // If the page is full, more queues may follow, so return its last name as the cursor.
     Ok(Queues { next_after: queues.get(PAGE_QUEUES - 1).map(|last| last.name.clone()), queues })
 }
 

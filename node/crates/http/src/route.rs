@@ -53,6 +53,7 @@ pub(crate) trait Output: Serialize + JsonSchema {
     }
 }
 
+/// Parses a route's input (its body or query string), runs the route, and encodes the reply.
 type Handler = Arc<dyn Fn(Call, Bytes) -> BoxFuture<'static, Result<Response, Error>> + Send + Sync>;
 
 pub(crate) struct Route {
@@ -110,11 +111,13 @@ impl Route {
         router.route(path, on(method.expect("a usual method"), serve))
     }
 
+    /// Handles a request: authorises it, reads its path, headers and input, and passes them to the handler.
     async fn serve(&self, node: Arc<dyn Node>, request: Request) -> Result<Response, Error> {
         // Authorise before reading the body, so that unauthorised requests are cheap.
         node.check(&format!("/raftdeck.v1.Jobs/{}", self.rpc))?;
         let content_type = content_type(&request);
         let (mut head, body) = request.into_parts();
+        // The "subject" is the value of the path's placeholder, if there is one.
         let subject = RawPathParams::from_request_parts(&mut head, &()).await;
         let subject = subject.map_err(|_| Error::new(StatusCode::BAD_REQUEST, "expected a path in UTF-8"))?;
         let subject = subject.iter().next().map(|(_, value)| value.to_owned()).unwrap_or_default();
@@ -126,6 +129,7 @@ impl Route {
         if !has_body(&self.method) {
             return (self.handler)(call, Bytes::copy_from_slice(query.as_bytes())).await;
         }
+        // Refuse query parameters on a route that takes a body, instead of silently ignoring them.
         if let Some((name, _)) = form_urlencoded::parse(query.as_bytes()).next() {
             return Err(Error::in_field(&shown(&name), "expected it in the body, not in the query"));
         }
@@ -135,6 +139,7 @@ impl Route {
         })?;
         let too_large = format!("the body is incomplete or too large, the limit is {BODY_BYTES_MAX} bytes");
         let body = body.map_err(|_| Error::new(StatusCode::PAYLOAD_TOO_LARGE, too_large))?;
+        // An empty body counts as an empty object, and needs no content type.
         match content_type.as_deref() {
             None | Some("application/json") if body.is_empty() => (self.handler)(call, "{}".into()).await,
             Some("application/json") => (self.handler)(call, body).await,
@@ -154,6 +159,7 @@ pub(crate) fn has_body(method: &Method) -> bool {
 }
 
 fn from_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
+    // Skip a byte order mark.
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     // Require an object. serde would also accept a list, and treat it as the fields in order.
     if !body.trim_ascii_start().starts_with(b"{") {
@@ -161,6 +167,7 @@ fn from_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
         return Err(Error::new(StatusCode::BAD_REQUEST, why));
     }
     lists::check(body, lists::JSON_ITEMS_MAX)?;
+    // If parsing fails, the cause may be an integer written like `1500.0`. Rewrite those and try again.
     parse_json(body).or_else(|error| match integers::made_plain(body) {
         Some(plain) => parse_json(plain.as_bytes()),
         None => Err(error),
@@ -189,9 +196,11 @@ fn from_query<T: DeserializeOwned>(query: &[u8]) -> Result<T, Error> {
     serde_path_to_error::deserialize(query).map_err(|error| malformed(&error))
 }
 
+/// Converts a parser error into a 400 error that names the field, if the field is known.
 fn malformed(error: &serde_path_to_error::Error<impl std::fmt::Display>) -> Error {
     let why = format!("{:.ERROR_CHARS_MAX$}", without_rust_types(&error.inner().to_string(), "an object"));
     let missing = why.strip_prefix("missing field `").and_then(|rest| rest.split('`').next());
+    // The path is `.` for the top level, and `?` if it is unknown.
     let path =
         Some(format!("{:.ERROR_CHARS_MAX$}", error.path().to_string())).filter(|path| path != "." && path != "?");
     match (path, missing) {

@@ -176,6 +176,7 @@ async fn set(call: Call, new: NewSchedule) -> Result<ScheduleChanged, Error> {
     Ok(call.execute(request, Repeated::IsHarmless).await?.into())
 }
 
+/// Applies a change to the schedule in the request's path. Only a pause or a resume is safe to resend.
 async fn change(call: &Call, change: Change) -> Result<ScheduleChanged, Error> {
     let repeated =
         if matches!(change, Change::Pause(_) | Change::Resume(_)) { Repeated::IsHarmless } else { Repeated::DoesMore };

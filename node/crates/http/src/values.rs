@@ -53,6 +53,7 @@ pub(crate) fn bytes(field: &str, data: Option<Data>, base64: Option<String>) -> 
         (None, None) => Ok(Bytes::new()),
         (Some(_), Some(_)) => Err(in_base64(&format!("expected either this or {field}"))),
         (None, Some(text)) => BASE64_STANDARD.decode(text).map(Into::into).map_err(|why| in_base64(&why)),
+        // For a JSON string we store its text. Any other JSON value is stored as it was written.
         (Some(Data(json)), None) if json.get().starts_with('"') => {
             serde_json::from_str::<String>(json.get()).map(Into::into).map_err(|why| Error::in_field(field, why))
         }
@@ -60,7 +61,7 @@ pub(crate) fn bytes(field: &str, data: Option<Data>, base64: Option<String>) -> 
     }
 }
 
-/// Returns bytes as text if they are UTF-8, and otherwise as base64.
+/// Returns the values of `FIELD` and `FIELD_base64`. The first is set if the bytes are UTF-8, and the second otherwise.
 pub(crate) fn text_or_base64(bytes: Option<Bytes>) -> (Option<String>, Option<String>) {
     match bytes.map(|bytes| String::from_utf8(bytes.into())).transpose() {
         Ok(text) => (text, None),
@@ -76,6 +77,7 @@ pub(crate) enum Moment {
     Text(String),
 }
 
+/// Converts a time to Unix milliseconds. `field` is the name to use in an error.
 pub(crate) fn moment_ms(field: &str, moment: Option<Moment>) -> Result<Option<u64>, Error> {
     let text = moment.map(|moment| match moment {
         Moment::Ms(ms) => ms.to_string(),

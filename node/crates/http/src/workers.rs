@@ -201,6 +201,7 @@ async fn heartbeat(call: Call, Heartbeat { token, lease_ms }: Heartbeat) -> Resu
     }
 }
 
+/// Converts the reply to an ack, fail or release of one job. A refusal becomes a 409 error.
 fn settled(id: u64, reply: wire::SettleReply) -> Result<Changed, Error> {
     let wire::Settled { state, refused, .. } = reply.settled.into_iter().next().unwrap_or_default();
     if refused.is_empty() { Ok(Changed { id, state: state.into() }) } else { Err(Error::conflict(refused)) }
