@@ -245,6 +245,7 @@ impl Handle {
         mut read: impl FnMut(&Connection) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, StorageError> {
         let thread = self.state_db.get().expect("the drivers are made before any request is served");
+        // The record that we last had repaired. If the same record fails again, we give up.
         let mut repaired = None;
         loop {
             let outcome;

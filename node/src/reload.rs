@@ -131,6 +131,8 @@ impl Reloader {
             config.send_modify(|config| config.set_file(file));
             let config = config.borrow();
             if let Some((Reference::Log, differences)) = config.deviation() {
+                // If an operator has applied settings to the cluster, only another apply changes them. Otherwise, they
+                // change once a majority of the nodes' files agree.
                 let pending = if config.is_applied() { &mut reply.needs_apply } else { &mut reply.needs_majority };
                 pending.extend(differences.into_iter().map(|difference| difference.setting));
             }
@@ -167,6 +169,7 @@ fn needs_restart(old: &ClusterFile, new: &ClusterFile) -> Vec<String> {
     differences("", &old, &new)
 }
 
+/// Returns the dotted paths of the values that differ between two JSON documents.
 fn differences(path: &str, old: &Value, new: &Value) -> Vec<String> {
     match (old, new) {
         _ if old == new => Vec::new(),

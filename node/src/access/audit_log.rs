@@ -3,7 +3,7 @@
 //!
 //! Before a request executes, we write a JSON line with an unknown outcome. A second line with the same ID records the
 //! outcome. A full file is rotated to `*.old.jsonl`, replacing the previous one. A dedicated thread writes and syncs
-//! the files.
+//! the files. Each *trail* (a section of the audit log, for one kind of request) has its own file.
 
 use std::{
     collections::HashMap,
@@ -95,6 +95,7 @@ impl Audit {
     /// A file cannot be read.
     pub(crate) fn read(&self, trail: Trail, mut visit: impl FnMut(Observation)) -> io::Result<()> {
         let path = path(&self.directory, trail);
+        // Hold back entries with an unknown outcome, since a later line with the same ID may replace them.
         let mut undecided = HashMap::new();
         for path in [path.with_extension(OLD_EXTENSION), path] {
             let file = match File::open(path) {
@@ -132,6 +133,7 @@ fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).read(true).append(true).mode(0o600).open(path)
 }
 
+/// Writes queued lines in batches, one append per trail. Dropping a batch completes the flushes in it.
 fn write_all(directory: &Path, waiting: &Receiver<Task>) {
     while let Ok(first) = waiting.recv() {
         let tasks = Vec::from_iter(std::iter::once(first).chain(waiting.try_iter().take(WAITING_MAX)));

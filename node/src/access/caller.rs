@@ -188,6 +188,7 @@ impl Caller {
         {
             forwarded::check_member(node, &checks.book)?;
         }
+        // A removed or empty node has no up-to-date copy of the users, so it refuses the calls that depend on them.
         if self.principal.user().is_some() && *checks.is_removed.borrow() && permissions::needs_users(path, 1) {
             return Err(Status::failed_precondition(REMOVED));
         }
@@ -287,6 +288,7 @@ impl Caller {
         outcome
     }
 
+    /// Charges this connection to the user's quota, unless another of its open calls has already done so.
     fn take_connection(&self) -> Result<Option<Arc<Permit>>, Status> {
         let mut shared = self.connection.lock().expect("no holder panics");
         if let Some(permit) = shared.upgrade() {
@@ -299,6 +301,8 @@ impl Caller {
     fn authenticate(&self, headers: &http::HeaderMap) -> Result<Caller, Status> {
         let mut caller = Caller { login_token: token::of_login(headers).map(Into::into), ..self.clone() };
         let Some(checks) = &self.checks else { return Ok(caller) };
+        // A certificate takes precedence over a token. On the etcd port, the header may hold an etcd login token
+        // instead, which the key-value store checks later.
         let (name, proof) = match (&self.principal, headers.get(http::header::AUTHORIZATION)) {
             (Principal::Client { name, grant }, _) => (&**name, Proof::Certificate(grant.main_role())),
             (Principal::Unknown, Some(header)) if !(self.is_at_etcd_port && caller.login_token.is_some()) => {

@@ -54,6 +54,7 @@ impl Gate {
         Gate { is_for_etcd: true, ..self.clone() }
     }
 
+    /// Returns a gate that refuses calls meant for any other cluster.
     pub(crate) fn of_cluster(self, cluster_id: &str) -> Gate {
         Gate { cluster_id: Some(cluster_id.into()), ..self }
     }
@@ -67,6 +68,7 @@ impl Gate {
         Err(other_cluster(own, &String::from_utf8_lossy(expected.as_bytes())))
     }
 
+    /// Returns a gate that refuses all connections while `is_closed` is true.
     pub(crate) fn closed_while(&self, is_closed: &watch::Sender<bool>) -> Gate {
         Gate { is_closed: is_closed.clone(), ..self.clone() }
     }

@@ -21,6 +21,7 @@ pub(crate) struct Presented {
 }
 
 impl Presented {
+    /// Adds a certificate, keeping the later expiry if its name and kind are already pending. Does nothing if full.
     pub(super) fn add(&self, name: Arc<str>, certificate: Certificate) {
         let mut pending = self.lock();
         if pending.len() < CERTIFICATE_NAMES_MAX {

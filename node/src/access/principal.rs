@@ -84,6 +84,7 @@ impl Principal {
             "OpenSession" | "Calls" => "change jobs or queues".to_owned(),
             name => format!("call {name}"),
         };
+        // `is_allowed` covers the roles, and `is_within` covers the user's queue and prefix restrictions.
         let is_within = callers == Callers::All || self.grant().is_none_or(|grant| permissions::is_within(grant, path));
         match self {
             _ if is_allowed && is_within => Ok(()),

@@ -24,6 +24,7 @@ struct Recent {
 impl Refusals {
     pub(crate) fn log(&self, address: Option<SocketAddr>, why: &str) {
         let mut recent = self.0.lock().expect("no holder panics");
+        // Start a new interval, and report how many refusals we left out of the last one.
         if recent.since.is_none_or(|since| since.elapsed() >= EVERY) {
             if let Some(more) = recent.count.checked_sub(LINES_MAX).filter(|more| *more > 0) {
                 warn!("refused {more} more callers in the time before");

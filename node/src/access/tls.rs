@@ -62,6 +62,7 @@ pub struct Tls {
     pub(crate) presented: Presented,
 }
 
+/// The server configurations: `etcd` for the etcd client port, and `own` for all other ports.
 #[derive(Clone, Debug)]
 struct Servers {
     own: Arc<ServerConfig>,
@@ -131,6 +132,7 @@ impl Tls {
             Some([shown, ..]) => Identity::of(shown).and_then(|identity| self.principal(identity)),
             _ => Ok(Principal::Unknown),
         };
+        // Queue the client's certificate to be recorded in the Raft log.
         if let Ok(principal) = &principal
             && let Some(name) = principal.certified_name()
             && let Some(chain) = stream.get_ref().1.peer_certificates()
@@ -182,6 +184,7 @@ impl Tls {
     /// Reloads the certificates whenever the files change, and warns before they expire. Runs until the node stops.
     pub async fn watch(self: Arc<Self>) {
         let mut clock = interval(LOOKED_AT_EVERY);
+        // `used` is the version of the files that we last tried to load, and `seen` is their version at the last check.
         let mut used = self.version();
         let (mut seen, mut warned) = (used, None::<SystemTime>);
         loop {
@@ -226,6 +229,7 @@ impl Tls {
         self.error.read().expect("no holder panics").clone()
     }
 
+    /// Reloads the certificates, and remembers any error for [`Tls::error`].
     pub(crate) fn read_again(&self) -> Result<(), String> {
         let replaced = self.replace();
         *self.error.write().expect("no holder panics") = replaced.clone().err();

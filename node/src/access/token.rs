@@ -13,7 +13,7 @@ pub(crate) fn hash(token: &str) -> [u8; 32] {
     blake3::hash(token.as_bytes()).into()
 }
 
-/// Returns the user and the hash of the token in an `authorization` header.
+/// Parses an `authorization: Bearer USER.SECRET` header. Returns the user name and the token's hash.
 pub(super) fn parse(header: &str) -> Option<(&str, [u8; 32])> {
     let (_, token) = header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))?;
     Some((token.rsplit_once('.')?.0, hash(token)))

@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::quota::Permit;
 
-/// Returns how much of a limit waiting claims may use.
+/// Returns how much of a limit waiting claims may use: all but an eighth.
 const fn share(limit: usize) -> usize {
     limit - limit / 8
 }
@@ -77,6 +77,7 @@ impl Entrance {
         &self,
         of_user: impl FnOnce() -> Result<Option<Permit>, Status>,
     ) -> Result<Arc<Seat>, Status> {
+        // Each waiting claim holds a reference to the seat, so the reference count is the number of waiting claims.
         let mut shared = self.seat.lock().expect("no holder panics");
         check_room(shared.strong_count(), share(CALLS_MAX), "claims wait on this connection")?;
         if let Some(seat) = shared.upgrade() {
@@ -109,6 +110,7 @@ impl Drop for Seat {
     fn drop(&mut self) {
         let mut counts = self.room.counts.lock().expect("no holder panics");
         counts.all -= 1;
+        // Decrement the address's count, leaving no entry if it reaches zero.
         if let Some(count @ 2..) = counts.by_address.remove(&self.address) {
             counts.by_address.insert(self.address, count - 1);
         }

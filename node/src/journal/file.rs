@@ -53,6 +53,7 @@ impl JournalFile {
         self.open.is_none() || self.bytes > REWRITE_BYTES_MIN.max(2 * live_bytes)
     }
 
+    /// Atomically replaces the file with one that holds these records.
     pub(super) fn rewrite(&mut self, records: &[Bytes]) -> io::Result<()> {
         let new = self.directory.join(NEW_NAME);
         self.open = None;
@@ -105,6 +106,8 @@ pub(super) fn decode(mut bytes: &[u8]) -> impl Iterator<Item = JournalRecord> {
     })
 }
 
+/// Decodes the record at the start of `bytes`, and returns it with the remaining bytes. Returns `None` if it is
+/// corrupt.
 fn first_record(bytes: &[u8]) -> Option<(JournalRecord, &[u8])> {
     let (length, rest) = bytes.strip_prefix(MARKER)?.split_first_chunk()?;
     let (checksum, rest) = rest.split_first_chunk()?;

@@ -1,4 +1,5 @@
-//! Records the periods during which a replica has no leader.
+//! Records *gaps*: periods during which a replica has no leader. A gap is recorded when it starts, and again when it
+//! ends.
 
 use std::{sync::Arc, time::Instant};
 
@@ -66,6 +67,7 @@ impl Gaps {
                 gap.led = leads;
             }
         }
+        // A replica that has never seen a term, or that is not a member, has no leader to miss.
         if gap.term_before > 0 && raft.membership().members().contains(&raft.id()) {
             self.record(gap);
             self.contact = Contact::Lost(gap);

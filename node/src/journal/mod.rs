@@ -84,6 +84,7 @@ impl Journal {
     fn restore(&self, stored: impl Iterator<Item = JournalRecord>) {
         let mut earlier = Records::default();
         let mut last_ms = None;
+        // A run counts as crashed unless its records show that it was asked to stop.
         let mut crashed = true;
         // Skip records dated in the future. They come from a wrong clock, and would outlive all the others.
         for record in stored.filter(|record| record.at_ms <= self.started_ms) {
@@ -116,6 +117,7 @@ impl Journal {
     }
 }
 
+/// Returns whether an observation means that the node was stopped or killed on request.
 fn is_requested_end(what: &What) -> bool {
     match what {
         What::NodeStopping(_) => true,

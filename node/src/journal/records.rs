@@ -1,4 +1,5 @@
-//! The journal's in-memory records. Each class of record has its own limits, so a flood of one cannot evict another.
+//! The journal's in-memory records. Each class of record has its own limits, so a flood of records in one class cannot
+//! evict those of another. *Figures* are the periodic samples of statistics.
 
 use std::collections::VecDeque;
 
@@ -84,6 +85,7 @@ impl Records {
         let stored = Stored { position: self.last, at_ms: record.at_ms, encoded: record.encode_to_vec().into() };
         ring.bytes += stored.bytes();
         ring.records.push_back(stored);
+        // Evict the oldest records while the class exceeds its size or age limit.
         while let Some(oldest) = ring.records.front()
             && (ring.bytes > class.bytes_max() || record.at_ms.saturating_sub(oldest.at_ms) > class.kept_ms())
         {

@@ -15,6 +15,7 @@ pub struct BindError {
     source: io::Error,
 }
 
+/// Returns advice to append to the error if the address may belong to another machine, or else an empty string.
 fn remedy(what: &str, error: &io::Error) -> String {
     let is_elsewhere = error.kind() == io::ErrorKind::AddrNotAvailable || error.kind() == io::ErrorKind::NotFound;
     let remedy = format!("; if that is not an address of this machine, set listen_{what} = \"0.0.0.0:PORT\"");
@@ -32,6 +33,7 @@ pub(crate) struct Ports {
 
 impl Ports {
     pub(crate) async fn open(cluster: &ClusterFile, node: &NodeEntry) -> Result<Ports, BindError> {
+        // A port binds to its `listen` address if it has one, and otherwise to the address that it advertises.
         let bind = async |what, address: &Address, listen: Option<SocketAddr>| {
             let address = listen.map_or_else(|| address.to_string(), |listen| listen.to_string());
             let bound = async { TcpListener::bind(&look_up(&address, cluster.is_remote_allowed()).await?[..]).await };
@@ -77,6 +79,7 @@ impl fmt::Display for Ports {
     }
 }
 
+/// Resolves an address. Unless `allow_remote` is set, fails if it resolves to anything but loopback.
 async fn look_up(address: &str, allow_remote: bool) -> io::Result<Vec<SocketAddr>> {
     let found = lookup_host(address).await.map_err(|error| io::Error::new(io::ErrorKind::NotFound, error))?;
     let found = Vec::from_iter(found);

@@ -53,6 +53,7 @@ fn warn(warnings: &[String]) {
     warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
 }
 
+/// Runs `inspect` on every handler, and returns its findings with their location in the file.
 fn of_handlers(path: &Path, file: &ClusterFile, inspect: fn(&Handler) -> Option<String>) -> Vec<String> {
     let found = file.handlers.iter().filter_map(|(name, handler)| Some((name, inspect(handler)?)));
     found
@@ -72,6 +73,8 @@ fn of_certificates(path: &Path, file: &ClusterFile, name: Option<&str>) -> Vec<S
     if let Err(why) = read_authorities(&directory.join(AUTHORITIES)) {
         return vec![why];
     }
+    // If no node is named, check whichever certificates exist: the one without a node name, and each node's own. If a
+    // node is named, only check its certificate, which must exist.
     let common =
         Some(Files::of_running_node(&directory, "")).filter(|files| own.is_none() && files.certificate.exists());
     let common = common.and_then(|files| Certificate::load(&files).err());

@@ -19,6 +19,7 @@ pub(super) async fn supervise() -> io::Result<i32> {
     let mut child_ended = signal(SignalKind::child())?;
     let child = Pid::from_child(&Command::new(env::current_exe()?).args(env::args_os().skip(1)).spawn()?);
     loop {
+        // Reap every process that has exited. If our own child is among them, we are done.
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
             if pid == child {
                 return Ok(status.exit_status().unwrap_or(SIGNALLED + status.terminating_signal().unwrap_or(0)));

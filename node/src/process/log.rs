@@ -52,6 +52,7 @@ impl Log {
         let is_journal = is_journal(&stderr);
         let stderr = Sink::new(stderr, is_journal);
         let mut sinks = vec![stderr.clone()];
+        // Every record goes to the in-memory recent log, to the log file if any, and to stderr or the terminal display.
         let mut writer = BoxMakeWriter::new(RecentLog::default);
         if let Some(path) = &options.log_file {
             let open = File::options().create(true).append(true).open(path);
@@ -64,6 +65,7 @@ impl Log {
         let log = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false).with_writer(writer.and(stderr));
         let log = if format == LogFormat::Json { log.json().boxed() } else { log.boxed() };
         tracing_subscriber::registry().with(filter).with(log).init();
+        // Log panics, and flush the queued records before the process exits.
         let of_panics = sinks.clone();
         std::panic::set_hook(Box::new(move |panic| {
             error!("{panic}");

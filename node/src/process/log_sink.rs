@@ -87,6 +87,7 @@ impl Sink {
     }
 }
 
+/// Writes the queued records. Once the queue is less than half full again, logs how many records were dropped.
 fn write_records(mut file: File, records: mpsc::Receiver<Vec<u8>>, backlog: &Backlog) {
     for record in records {
         let _ = file.write_all(&record); // Keep running even if the reader has gone away.
@@ -99,6 +100,7 @@ fn write_records(mut file: File, records: mpsc::Receiver<Vec<u8>>, backlog: &Bac
     }
 }
 
+/// Returns the syslog priority prefix for a level.
 fn priority(level: Level) -> &'static str {
     match level {
         Level::ERROR => "<3>",

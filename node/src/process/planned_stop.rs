@@ -80,6 +80,7 @@ pub(crate) async fn hand_over(context: &NodeContext, handle: &Handle) {
     }
 }
 
+/// Retries the transfer until we no longer lead or there is no successor, then waits for our calls in the log.
 async fn try_hand_over(handle: &Handle) -> Result<(), RequestError> {
     while let Some(successor) = handle.query(|replica, _| successor(replica)).await? {
         match handle.control(Control::Transfer(successor)).await {

@@ -55,6 +55,8 @@ fn set(flag: &watch::Sender<bool>, value: bool) -> bool {
     flag.send_if_modified(|known| std::mem::replace(known, value) != value)
 }
 
+/// Asks the leader whether this node is still a member. Returns `None` if there is no answer, or if our removal is not
+/// final yet.
 async fn ask_leader(context: &GroupContext) -> Option<Verdict> {
     // Wait first, since contact is usually restored by the next election.
     sleep(ASK_INTERVAL).await;

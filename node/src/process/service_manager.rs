@@ -51,6 +51,7 @@ pub(crate) async fn feed_watchdog(replicas: Arc<[Handle]>) {
     let interval = Duration::from_micros(timeout_us) / SIGNS_PER_TIMEOUT;
     loop {
         notify("WATCHDOG=1");
+        // Hold back the next ping until every replica has made progress since this one.
         let before = Vec::from_iter(replicas.iter().map(Handle::progress));
         loop {
             replicas.iter().for_each(Handle::wake);
@@ -74,6 +75,7 @@ pub(crate) fn notify(state: &str) {
     }
 }
 
+/// Sends a datagram to the notification socket. A leading `@` denotes an abstract socket.
 fn send(socket: &[u8], state: &str) -> io::Result<()> {
     let address = match socket {
         [b'@', name @ ..] => system::abstract_socket(name)?,

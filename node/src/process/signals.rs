@@ -24,12 +24,14 @@ pub(super) fn listen(reload: Arc<Notify>) -> io::Result<watch::Receiver<bool>> {
     let had_terminal = has_terminal();
     let (stop, stops) = watch::channel(false);
     task::spawn(async move {
+        // When the first stop request arrived. From then on, we ignore SIGHUP.
         let mut first: Option<Instant> = None;
         loop {
             tokio::select! {
                 _ = terminate.recv() => {}
                 _ = interrupt.recv() => {}
                 _ = hangup.recv(), if first.is_none() => {
+                    // SIGHUP means reload, unless we had a terminal and have now lost it.
                     if !had_terminal || has_terminal() {
                         reload.notify_one();
                         continue;

@@ -90,6 +90,7 @@ impl Worker {
         Ok(executor.run(stop).await?)
     }
 
+    /// Picks the credentials: `--cert` if given, otherwise `RAFTDECK_TOKEN`, otherwise the default worker certificate.
     fn credentials(
         &self,
         file: &ClusterFile,
@@ -148,6 +149,7 @@ fn keep_renewed(
     let credentials = load()?;
     let in_use = credentials.clone();
     task::spawn(async move {
+        // Wake up on a reload or after the interval. Stop once the reloader is gone.
         while !matches!(timeout(CERTIFICATE_INTERVAL, reloads.changed()).await, Ok(Err(_))) {
             match task::spawn_blocking(load.clone()).await {
                 Ok(Ok(new)) => in_use.replace_tls(&new),

@@ -26,6 +26,8 @@ pub(crate) async fn run(context: Arc<GroupContext>) {
     }
 }
 
+/// Repeatedly takes a *survey* (the state of the nodes and their replicas), and proposes the change that it calls for.
+/// Returns when the node stops.
 async fn lead(context: &GroupContext) {
     let timing = context.cluster.timing;
     let mut since = Instant::now();
@@ -36,6 +38,7 @@ async fn lead(context: &GroupContext) {
         let timeouts = Timeouts { tick_ms: timing.tick_ms, silent_after_ms: 2 * timing.election_max_ms, dead_after_ms };
         let led_ms = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
         let cluster = Arc::clone(&context.cluster);
+        // If there is no placement table yet, the query returns the operation that creates it instead of a survey.
         let query = context.handle.query(move |replica, _| {
             let (raft, placement) = (replica.raft(), &replica.machine().service().placement);
             let creation = || placement.creation(first_table::first_table(&cluster).ok()?, raft.membership());
@@ -63,6 +66,7 @@ async fn lead(context: &GroupContext) {
     }
 }
 
+/// Returns the operation that the survey calls for, if any. `settled` is the last survey that needed none.
 async fn decide(survey: Survey, settled: &mut Option<Survey>) -> Option<Op> {
     if settled.as_ref() == Some(&survey) {
         return None;
@@ -72,6 +76,7 @@ async fn decide(survey: Survey, settled: &mut Option<Survey>) -> Option<Op> {
     op
 }
 
+/// Adds the nodes' zones and their reports about their replicas to the survey.
 async fn ask_nodes(context: &NodeContext, survey: &mut Survey) {
     let answers = join_all(survey.to_ask().into_iter().map(|node| context.status_of(node))).await;
     for status in answers.into_iter().flatten() {

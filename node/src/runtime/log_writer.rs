@@ -32,7 +32,8 @@ pub(crate) struct LogWriter {
     thread: Connection,
     /// Only used on the log thread. `None` after a failure, so that no later write can be reported as durable.
     store: Mutex<Option<LogStore>>,
-    /// The durable watermark. It is synced on another thread, concurrently with later writes.
+    /// The durable watermark, which records how far the logs have been written. It is synced on another thread,
+    /// concurrently with later writes.
     mark: Arc<DurableWatermark>,
     mark_written: Notify,
     /// The writes queued for the next transaction, or `None` if no writer task is running.
@@ -60,6 +61,7 @@ impl LogWriter {
         let begun = Instant::now();
         self.latencies.fsync.begin(begun);
         self.faults.before_log_write().await?;
+        // With a single group there are no other writes to batch with, so skip the queue.
         if self.has_several_groups {
             self.enqueue((group, writes), begun).await.unwrap_or_else(|_| Err(earlier_failure()))
         } else {
@@ -149,6 +151,7 @@ impl LogWriter {
         self.on_thread(move |conn, store| store.delete_group(conn, group)).await
     }
 
+    /// Runs `work` on the log thread. If it fails, we drop the store, so that all later work fails too.
     async fn on_thread<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&mut rusqlite::Connection, &mut LogStore) -> Result<T, StorageError> + Send + 'static,

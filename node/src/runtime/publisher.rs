@@ -58,6 +58,7 @@ impl Publisher {
         Publisher { setup, observer, latencies, commits: Commits::default(), gaps, known: Known::default() }
     }
 
+    /// Publishes whatever has changed in the replica. Call this after each run of the scheduler.
     pub(super) fn publish(&mut self, scheduler: &Scheduler, events: Vec<Event>, inbox: &Inbox, outbox: &Outbox) {
         let replica = scheduler.replica();
         // A resync starts from an empty replica. Until it catches up, keep using the users and members that we knew.
@@ -109,6 +110,7 @@ impl Publisher {
         inbox.leadership.send_if_modified(|known| std::mem::replace(known, leadership) != leadership);
     }
 
+    /// Counts a response in the node's statistics.
     pub(super) fn count(&self, response: &Response) {
         self.observer.counts.ended(response);
         if let Err(refused) = response {
@@ -147,6 +149,7 @@ impl Publisher {
         }
     }
 
+    /// Logs when the replica halts, and when this node's clock starts or stops disagreeing with the others.
     fn log_changes(&mut self, replica: &Replica) {
         let raft = replica.raft();
         if raft.is_second_copy() && !std::mem::replace(&mut self.known.is_second_copy, true) {
@@ -172,6 +175,7 @@ impl Publisher {
     }
 }
 
+/// Publishes the key-value store's revision, users and roles.
 fn publish_keys(replica: &Replica, inbox: &Inbox) {
     let keys = &replica.machine().service().keys;
     if keys.auth().revision != inbox.key_auth.borrow().revision {

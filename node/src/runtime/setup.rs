@@ -15,10 +15,12 @@ use raftdeck_types::duration::millis;
 
 use crate::context::NodeContext;
 
+/// What all of a node's drivers share.
 #[derive(Debug)]
 pub(crate) struct Setup {
     pub(crate) context: Arc<NodeContext>,
     pub(crate) storage: StorageId,
+    /// The memory used by each group's replica.
     pub(crate) taken: Taken,
     snapshot_gate: SnapshotGate,
 }
@@ -29,6 +31,7 @@ impl Setup {
         Setup { storage, taken: Taken::new(context.handles.len()), snapshot_gate: SnapshotGate::default(), context }
     }
 
+    /// Returns a group's scheduler settings. `bootstrap` is the membership to start with if the log is empty.
     pub(crate) fn settings(&self, group: GroupId, bootstrap: Membership) -> Settings {
         let (ClusterFile { timing, log, nodes, .. }, budget) = (&*self.context.cluster, &self.context.budget);
         // The seed must differ between replicas and between restarts, or elections could tie forever.
@@ -74,6 +77,7 @@ impl Setup {
         self.context.config.send_modify(|config| config.set_stored(stored));
     }
 
+    /// Converts milliseconds to ticks, rounding up.
     fn ticks(&self, ms: u64) -> u32 {
         u32::try_from(ms.div_ceil(self.context.cluster.timing.tick_ms)).unwrap_or(u32::MAX)
     }

@@ -21,8 +21,8 @@ pub(crate) struct Ticks {
     next: u64,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
 /// The ticks that have elapsed since they were last taken.
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Passed {
     pub(super) count: u64,
     /// The process was suspended or starved of CPU for at least an election timeout.

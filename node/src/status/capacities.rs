@@ -1,4 +1,4 @@
-//! Measures how much of each capacity is in use, including the size of the data directory.
+//! Measures how much of each *capacity* (a resource with a limit, such as memory or disk space) is in use.
 
 use std::{
     fs,
@@ -53,6 +53,7 @@ pub(super) fn of_disk(files: FileSizes, space: DiskSpace) -> Capacity {
 #[derive(Clone, Copy, Default)]
 pub(super) struct FileSizes {
     bytes: u64,
+    /// The size of the damaged files that were set aside. It is included in `bytes`.
     pub(super) set_aside_bytes: u64,
 }
 

@@ -29,6 +29,7 @@ pub(super) fn problems(context: &NodeContext) -> Vec<Problem> {
         let detail = format!("its file lacks handlers that other nodes have: {}", list(missing));
         problems.push(Kind::HandlersDiffer.problem(node.0, detail));
     }
+    // The addresses stored in the log may have been changed since this node started.
     if let Some(moved) = book.moved(*node)
         && let Some(own) = context.cluster.by_id(*node).map(MemberAddress::from)
         && own.ports().ne(moved.ports())
@@ -39,6 +40,7 @@ pub(super) fn problems(context: &NodeContext) -> Vec<Problem> {
     problems
 }
 
+/// Joins the first `LISTED_MAX` items, and says how many more there are.
 fn list(mut items: Vec<String>) -> String {
     if items.len() > LISTED_MAX {
         let more = items.len() - LISTED_MAX;

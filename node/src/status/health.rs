@@ -18,10 +18,12 @@ pub(crate) fn readiness(context: &GroupContext) -> Result<(), String> {
     if context.is_stopping.load(Ordering::Relaxed) {
         return Err("the node is stopping".into());
     }
+    // A superseded replica knows no leader either, but gets a more specific error below.
     if replica_state.leader.is_none() && !replica_state.is_superseded {
         return Err("no leader is known".into());
     }
     of_replica(&replica_state)?;
+    // Check each of our replicas too, except those that are moving to another node.
     for (id, row) in context.table.borrow().iter().flat_map(|table| table.groups()) {
         let stays = row.replicas.contains(&context.node) && row.moving.is_none_or(|moving| moving.from != context.node);
         if stays {
@@ -32,6 +34,7 @@ pub(crate) fn readiness(context: &GroupContext) -> Result<(), String> {
     Ok(())
 }
 
+/// Checks whether one replica can serve clients.
 fn of_replica(state: &ReplicaState) -> Result<(), &'static str> {
     if state.is_superseded {
         Err("the replica is from before a recovery")

@@ -55,6 +55,7 @@ impl LastBackup {
         task::spawn_blocking(move || this.write()).await?
     }
 
+    /// Replaces the file atomically.
     fn write(&self) -> io::Result<()> {
         let path = self.path.lock().expect("no holder panics");
         let next = path.with_extension("next");

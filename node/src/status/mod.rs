@@ -63,6 +63,7 @@ impl GroupContext {
         status.executing = self.executing.load(Ordering::Relaxed);
         status.finishing_jobs = self.finishes_jobs.load(Ordering::Relaxed);
         status.known = self.book.known();
+        // With several groups, add a summary of each group's replica, and the placement table.
         if self.handles.len() > 1 {
             let standing = self.table.borrow().is_some().then(|| Arc::new(self.standing.borrow().clone()));
             let looks = self.handles.iter().map(|handle| {

@@ -150,6 +150,7 @@ pub(crate) async fn check_loopback_name(context: Arc<NodeContext>, (name, bound)
     }
 }
 
+/// Describes the nodes' built-in workers and their handlers, for explaining why a job is waiting.
 pub(crate) fn executors(context: &NodeContext) -> Executors {
     let file = Arc::clone(&context.current_file.borrow());
     let timeouts_ms = file
@@ -169,7 +170,7 @@ pub(crate) fn executors(context: &NodeContext) -> Executors {
     }
 }
 
-/// Returns `None` if the node is stopping.
+/// Collects the node-wide measurements for the diagnosis. Returns `None` if the node is stopping.
 async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]) -> Option<NodeSample> {
     let context = &source.groups[0];
     let clock_ahead_ms = context.handle.query(|replica, _| replica.clock_off_by_ms()).await.ok()?;
@@ -203,6 +204,7 @@ async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]
 }
 
 impl GroupWatch {
+    /// Finds one group's problems. Only the leader scans the jobs. Other replicas copy the leader's findings.
     fn examine(&mut self, context: &GroupContext, replica: &Replica) -> GroupReport {
         let leads = replica.raft().role() == RoleKind::Leader;
         if !leads && !has_replica(context) {
@@ -249,6 +251,7 @@ impl GroupWatch {
     }
 }
 
+/// Adds problems with clients' tokens and certificates, except for disabled users.
 fn add_access_problems(context: &GroupContext, found: &mut Vec<Problem>) {
     let users = context.handle.users();
     let is_disabled = |name: &str| users.get(name).is_some_and(|user| user.is_disabled);
@@ -270,12 +273,14 @@ fn locked_out(users: &Users) -> BTreeSet<String> {
     names
 }
 
+/// Returns whether this node should have a replica of the group. Without a placement table, every node has one.
 pub(crate) fn has_replica(context: &GroupContext) -> bool {
     let table = context.table.borrow();
     let row = table.as_ref().and_then(|table| table.groups().get(&context.group));
     row.is_none_or(|row| row.replicas.contains(&context.node))
 }
 
+/// Collects a replica's measurements for the diagnosis. A leader adds those of its followers.
 fn replica_sample(context: &GroupContext, replica: &Replica, woke_at: Option<Instant>) -> ReplicaSample {
     let raft = replica.raft();
     let health = context.handle.replica_state().borrow().health;

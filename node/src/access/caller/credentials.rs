@@ -14,6 +14,7 @@ fn token_of(proof: Proof) -> Option<[u8; 32]> {
 }
 
 impl Caller {
+    /// Records that the caller's token or certificate is in use, so that the diagnosis can warn before it expires.
     pub(super) fn record_use(&self) {
         let (Some(checks), Some(name)) = (&self.checks, self.principal.certified_name()) else { return };
         let Some(expires_ms) = self.expires_ms.or(self.certificate_expires_ms) else { return };
@@ -27,6 +28,7 @@ impl Caller {
 }
 
 impl Checks {
+    /// Records that a known user's token was refused, and why.
     pub(super) fn record_denial(&self, users: &Users, name: &str, proof: Proof) {
         let Some(user) = users.get(name) else { return };
         let token = token_of(proof);
@@ -44,6 +46,7 @@ impl Checks {
         let users = self.handle.users();
         let recorded = users.certificates().unexpired(expires_ms.saturating_sub(1));
         let owners = Vec::from_iter(recorded.filter(|(_, certificate)| certificate.expires_ms == expires_ms));
+        // Do not report it if no recorded certificate has this expiry time, or if all its possible owners are disabled.
         if owners.iter().all(|(name, _)| users.get(name).is_some_and(|user| user.is_disabled)) {
             return;
         }

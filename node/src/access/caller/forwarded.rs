@@ -43,6 +43,8 @@ impl Caller {
         if let Some(checks) = &self.checks {
             caller.users_index = checks.handle.replica_state().borrow().applied;
             let users = checks.handle.users();
+            // `foreign_name` is set for an etcd client whose certificate has no role. It is only checked for being
+            // disabled.
             if users.is_disabled(&origin.foreign_name) {
                 return caller.logged(Err(denied(&origin.foreign_name, Denial::Disabled)));
             }
@@ -55,6 +57,7 @@ impl Caller {
                 caller.principal = Principal::Client { name: forwarded.user.into(), grant: grant.into() };
             }
         }
+        // The forwarding node must still be a member. Without TLS, we rely on the node ID in the request.
         match self.principal {
             Principal::Node(node) => check_member(node, book)?,
             _ if origin.node > 0 => check_member(NodeId(origin.node), book)?,
@@ -82,6 +85,7 @@ pub(super) fn check_member(node: NodeId, book: &AddressBook) -> Result<(), Statu
     Err(Status::failed_precondition(format!("{} is no member of the cluster; ask another node", book.name_of(node))))
 }
 
+/// Parses the user, proof of identity and permissions that the forwarding node has reported.
 fn read(origin: &Origin) -> Result<Forwarded, Status> {
     let roles = origin.all_roles().iter().map(|role| role.parse().map_err(Status::invalid_argument));
     let grant = Grant {

@@ -223,7 +223,7 @@ impl Admin for AdminService {
         Ok(Response::new(wire::RecordBackupReply {}))
     }
 
-    /// Ends the group's hold, if it is held. With `trial`, only reports whether it is.
+    /// Resumes a group that is held for inspection after a restore. With `trial`, only reports whether it is held.
     async fn end_hold(&self, request: Request<wire::EndHoldRequest>) -> Result<Response<wire::EndHoldReply>, Status> {
         call::until_readable(&self.context, 0).await?;
         let is_held = self.context.handle.query(|replica, _| replica.machine().service().placement.is_held());

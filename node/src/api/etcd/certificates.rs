@@ -19,8 +19,8 @@ use rustls::{
 use webpki::RawPublicKeyEntity;
 use x509_parser::{certificate::X509Certificate, parse_x509_certificate, time::ASN1Time, x509::X509Version};
 
-#[derive(Debug)]
 /// A set of trusted CAs, with rustls's verifier for them.
+#[derive(Debug)]
 struct CertificateAuthorities {
     verifier: Arc<dyn ClientCertVerifier>,
     certificates: Vec<CertificateDer<'static>>,

@@ -4,8 +4,8 @@ use std::fmt::Display;
 
 use raftdeck_shared::wire::{self, call::Request, change_schedule_request::Change};
 
-#[derive(Default)]
 /// A list of `name=value` strings.
+#[derive(Default)]
 struct Arguments(Vec<String>);
 
 /// Returns a request's arguments. Payloads are omitted, because audit logs end up in bug reports.

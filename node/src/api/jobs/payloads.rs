@@ -1,6 +1,6 @@
 //! Loads the payloads of claimed jobs that are only on disk, and prefetches those of the next jobs.
 //!
-//! The next jobs are those in the same *lane*: the list of available jobs that the claimed job came from.
+//! The next jobs are those in the same *lane*, that is, with the same queue, handler and labels as a claimed job.
 
 use std::{
     collections::HashMap,

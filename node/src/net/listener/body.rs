@@ -54,6 +54,7 @@ impl HttpBody for ReplyBody {
         {
             cut_status(trailers);
         }
+        // If the permissions have changed, withhold this data and end the response with an error instead.
         if matches!(&frame, Some(Ok(frame)) if frame.is_data())
             && let Some((_, entered)) = &self.call
             && let Err(status) = entered.caller.check_unchanged()

@@ -27,11 +27,12 @@ use super::{
 };
 use crate::access::{Caller, Gate};
 
-/// The only call that still gets its response if the user has changed, since the call itself may have made the change.
+/// If a user's permissions change during a call, we normally withhold the response. This call is exempt, since it may
+/// have made that change itself.
 const CHANGE_USER: &str = "/raftdeck.v1.Access/ChangeUser";
 
-/// The calls that wait for a job. If the token expires during one, we know that it had no effect and can refuse it
-/// outright. For any other call, the outcome is unknown.
+/// The calls that wait for a job. If the token expires during such a call, we know that the call had no effect and can
+/// refuse it outright. For any other call, the outcome is unknown.
 const CLAIMS: [&str; 3] = ["/raftdeck.v1.Jobs/Claim", "/raftdeck.v1.Jobs/AwaitJobs", "/v1/claims"];
 
 /// Wraps the services for a single connection.
@@ -81,6 +82,7 @@ fn without_grpc(reply: Response<ReplyBody>) -> Response<ReplyBody> {
 }
 
 impl Counted {
+    /// Authenticates, routes and counts a call, then passes it to its service.
     fn begin(&mut self, mut request: Request<Body>) -> <Self as Service<Request<Body>>>::Future {
         // Check the cluster first. Another cluster's token would fail authentication, and its client would then give up
         // instead of trying other nodes.
@@ -113,6 +115,7 @@ impl Counted {
         };
         let checks_reply = path != CHANGE_USER;
         let is_claim = CLAIMS.contains(&path);
+        // Check the user's permissions again while the request body arrives.
         if entered.caller.principal.certified_name().is_some() {
             request = request.map(|body| Body::new(RequestBody { body, caller: entered.caller.clone() }));
         }

@@ -106,6 +106,7 @@ pub(crate) async fn serve_up_to(
     serve_in(Slots::new(connections.min(files.max(CONNECTIONS_MAX)), RESERVED), listener, services, stop).await;
 }
 
+/// Gives each accepted connection a slot and serves it. After `stop`, waits for the open connections to end.
 async fn serve_in(slots: Slots, listener: TcpListener, services: Services, stop: watch::Receiver<bool>) {
     let room = Arc::new(slots.waiting_room());
     let (slots, mut stops) = (Arc::new(slots), stop.clone());
@@ -142,9 +143,11 @@ async fn serve_one(
     services: Services,
     mut stop: watch::Receiver<bool>,
 ) {
+    // `closed` completes when the connection is dropped. Dropping `stays` cuts the connection off.
     let (is_open, closed) = oneshot::channel();
     let (stays, cut) = oneshot::channel();
     let connection = Connection::new(stream, cut, is_open);
+    // The server gets only this connection. The stream then stays pending, or the server would shut down at once.
     let incoming = stream::once(async { Ok::<_, Infallible>(connection) }).chain(stream::pending());
     let slot = Arc::new(slot);
     let ends = async {

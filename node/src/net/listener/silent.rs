@@ -95,6 +95,7 @@ async fn speaks_http2(stream: &TcpStream) -> bool {
     }
 }
 
+/// Accepts the next connection, retrying after errors. Only the first error is logged.
 async fn accept(listener: &TcpListener) -> TcpStream {
     let mut failed = false;
     loop {

@@ -56,6 +56,7 @@ impl Slots {
         Slots { connections: Mutex::default(), limit, reserved }
     }
 
+    /// Returns the maximum number of slots for a single remote address.
     fn address_limit(&self) -> usize {
         self.limit.div_ceil(4)
     }
@@ -69,6 +70,7 @@ impl Slots {
         let mut connections = self.lock();
         let is_from_there = |connection: &Connection| connection.address == address;
         let from_there = connections.with_place().filter(|connection| is_from_there(connection)).count();
+        // A remote address that has reached its limit can only evict one of its own connections.
         let has_room = if !address.is_loopback() && from_there >= self.address_limit() {
             connections.make_room(is_from_there)
         } else {

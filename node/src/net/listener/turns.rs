@@ -13,7 +13,7 @@ pub(super) struct Turns {
 }
 
 impl Turns {
-    /// Yields to other tasks if our share is used up. Call this after each connection.
+    /// Yields to other tasks once we have accepted all the connections allowed. Call this after each connection.
     pub(super) async fn share(&mut self) {
         if self.left == 0 {
             let since = Instant::now();

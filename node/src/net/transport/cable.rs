@@ -1,5 +1,5 @@
-//! Holds messages in flight in slow motion. The sender keeps each message for `timing.message_delay_ms` of cluster
-//! time, during which an operator can drop it.
+//! Holds messages in flight in slow motion. Each stream has a *cable*: a queue in which the sender keeps each message
+//! for `timing.message_delay_ms` of cluster time. During that time, an operator can drop the message.
 
 use std::{
     collections::VecDeque,

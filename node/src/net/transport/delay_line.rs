@@ -50,10 +50,13 @@ impl<T: Clone> DelayLine<T> {
         self.waiting.is_empty()
     }
 
-    /// Queues a message according to its fate. Returns false if the message was dropped because the queue is full.
+    /// Queues a message according to its *fate*: whether the fault loses, delays, reorders or duplicates it. Returns
+    /// false if the message was dropped because the queue is full.
     #[must_use]
     pub(super) fn push(&mut self, now: Instant, (message, bytes): (T, usize), fault: u64, fate: Fate) -> bool {
         let Fate::Passes { delay, held_back, doubled } = fate else { return true };
+        // A message cannot leave before its predecessor. `held_back` is an extra delay that later messages do not wait
+        // for, which is how they overtake this one.
         let mut due = self.last_due.map_or(now + delay, |last| last.max(now + delay));
         if held_back.is_zero() {
             self.last_due = Some(due);
@@ -78,6 +81,7 @@ impl<T: Clone> DelayLine<T> {
 
     /// Makes all messages due immediately. Called when the fault ends.
     pub(super) fn open(&mut self, now: Instant) {
+        // Give all messages the same due time, so that they leave in the order of their sequence numbers.
         let due = self.waiting.keys().next().map_or(now, |(first, _)| now.min(*first));
         let waiting = std::mem::take(&mut self.waiting).into_iter();
         self.waiting = waiting.map(|((_, number), waiting)| ((due, number), waiting)).collect();

@@ -134,7 +134,7 @@ impl Links {
         }));
     }
 
-    /// Returns a cable for a new stream, or `None` unless in slow motion.
+    /// In slow motion, returns a cable (a queue that delays every frame) for a new stream. Otherwise returns `None`.
     pub(super) fn open_cable(&self) -> Option<Arc<Cable>> {
         self.timing.is_slow_motion().then(|| self.cables.open(Duration::from_millis(self.timing.message_delay_ms)))
     }
@@ -158,6 +158,7 @@ impl Links {
         }
     }
 
+    /// Records that we have heard from `peer`, and measures the round trip from any heartbeat replies.
     pub(super) fn record_contact(&self, peer: NodeId, messages: &[RaftMessage]) {
         let mut links = self.links.lock().expect("no holder panics");
         let link = links.entry(peer).or_default();
@@ -207,6 +208,7 @@ impl Links {
         link.problem = Some(Problem { since_ms, ..Kind::Cause(why.cause).problem(peer.0, detail) });
     }
 
+    /// Marks the link as up. Reports a problem if its round trip is too long for the election timeout.
     pub(super) fn connected(&self, peer: NodeId, round_trip: Option<Duration>) {
         let election_ms = self.timing.election_min_ms;
         let too_far =

@@ -147,6 +147,7 @@ impl Peer for Receiver {
 }
 
 impl Receiver {
+    /// Checks that a hello comes from another node of this cluster and is meant for us. Returns the sender's ID.
     fn check(&self, hello: &wire::Hello, caller: &Caller) -> Result<NodeId, Status> {
         let from = NodeId(hello.from);
         let error = if hello.protocol != PROTOCOL {

@@ -22,6 +22,8 @@ struct Arrival {
 }
 
 impl RoundTripTimer {
+    /// Adds a timestamp to an outgoing heartbeat or heartbeat reply. A reply echoes the last heartbeat's send time plus
+    /// the time that we have held it, so that the peer only measures the time spent on the network.
     pub(super) fn stamp(&self, outgoing: &mut Body, now_us: u64) {
         match (outgoing, self.last_heartbeat) {
             (Body::HeartbeatRequest(request), _) => request.sent_us = now_us,

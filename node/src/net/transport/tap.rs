@@ -58,6 +58,7 @@ impl Tap {
         }
     }
 
+    /// Counts a message against its series' limit for the current window, and returns whether to report it.
     fn samples(&self, message: &SentMessage) -> bool {
         let kind = message.kind();
         let limit = match kind {

@@ -131,6 +131,7 @@ fn load(
     (scheduler, disk)
 }
 
+/// Creates a group's context and starts its key-value store's background tasks.
 fn parts_of(node: &Arc<NodeContext>, disk: &Disk, client: &Client) -> GroupParts {
     let group = disk.group;
     let state_db = StateDb {

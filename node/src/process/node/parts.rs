@@ -114,6 +114,7 @@ impl Node {
     }
 }
 
+/// Builds the initial settings from the cluster file, with a size limit for finished jobs derived from the disk's size.
 fn config_sources(Options { cluster, node, data, .. }: &Options, storage: &Storage, budget: &Budget) -> ConfigSources {
     let scope = retention_scope::of_data(&cluster.jobs, &storage.directory, &storage.opened.groups);
     let mut config = ConfigSources::new(Arc::new(cluster.clone()), scope);
@@ -124,6 +125,7 @@ fn config_sources(Options { cluster, node, data, .. }: &Options, storage: &Stora
     config
 }
 
+/// Returns the identity that this node presents to its peers.
 fn introduction(context: &NodeContext, directory: &Directory, credentials: Credentials) -> Me {
     Me {
         config: context.config.clone(),

@@ -128,6 +128,7 @@ fn gate_for_clients(node: &Node) -> Gate {
         .of_cluster(&cluster.cluster_id)
 }
 
+/// Starts the built-in worker. It only claims jobs while `removal` considers this node a member.
 fn start_executor(
     node: &Node,
     first: &Arc<GroupContext>,

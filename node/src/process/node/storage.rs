@@ -27,6 +27,8 @@ pub(super) struct Storage {
     pub(super) opened: OpenedNode,
 }
 
+/// Opens the data directory, with the logs and state databases of all groups. Fails if a log has an entry that this
+/// release cannot read.
 pub(super) async fn open(Options { cluster, node, data, .. }: &Options, budget: &Budget) -> Result<Storage, NodeError> {
     let identity = Identity { cluster_id: cluster.cluster_id.clone(), node: node.id };
     let (path, groups, log_bytes) = (data.clone(), cluster.groups.count, budget.log_bytes_max());
@@ -38,6 +40,7 @@ pub(super) async fn open(Options { cluster, node, data, .. }: &Options, budget: 
         Ok(Storage { directory, opened })
     });
     let storage = joined(opening.await).map_err(|source| NodeError::storage(data, source))?;
+    // Refuse to start now, rather than fail later when the entry is applied.
     let mut entries = storage.opened.groups.iter().flat_map(|group| &group.found.entries);
     match entries.find(|entry| !Replica::can_read(entry)).map(|entry| entry.index) {
         Some(index) => Err(NodeError::NewerEntry { data: data.clone(), index }),

@@ -123,6 +123,7 @@ fn own_size() -> Option<(usize, usize)> {
     (size.ws_col > 0 && size.ws_row > 0).then_some((size.ws_col.into(), size.ws_row.into()))
 }
 
+/// Returns the last lines of the log file.
 fn history(log_file: &Path) -> io::Result<String> {
     let (mut file, mut bytes) = (File::open(log_file)?, Vec::new());
     let from = file.metadata()?.len().saturating_sub(HISTORY_BYTES);
@@ -138,6 +139,8 @@ pub(super) fn close() {
     let _ = written.map(|written| written.recv_timeout(STATUS_TIMEOUT)); // Any remaining lines are in the log file.
 }
 
+/// Queues an update without blocking. If the queue is full, drops the update and later reports how many lines were
+/// lost.
 fn send(update: Update) {
     let Some(tab) = &mut *TAB.lock().expect("no holder panics") else { return };
     if tab.dropped > 0 {
@@ -160,6 +163,7 @@ pub(super) fn follow(context: &Arc<GroupContext>) {
     }
 }
 
+/// Polls the node's status and observations, until the node stops or the tab is closed.
 fn look(context: &Weak<GroupContext>, runtime: &Handle) {
     let mut next = 1;
     let mut own_name = String::new();
@@ -179,6 +183,7 @@ fn look(context: &Weak<GroupContext>, runtime: &Handle) {
     }
 }
 
+/// Describes the jobs that `worker` has claimed in these observations. Returns `None` if there are none.
 fn started_jobs(observations: &[Observation], worker: &str) -> Option<String> {
     let claims = observations.iter().filter_map(|observation| match &observation.what {
         Some(What::Job(wire::JobsChanged { event: Some(Event::Claimed(claim)), .. })) if claim.worker == worker => {

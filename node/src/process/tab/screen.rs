@@ -17,6 +17,7 @@ const WRAPPING_ROWS_MIN: usize = 12;
 /// Erases from the second row first. Erasing from the first cell makes some terminals copy the screen to scrollback.
 const ERASE_SCREEN: &str = "\x1b[2;1H\x1b[J\x1b[H\x1b[2K";
 
+/// Synchronised output: the terminal shows everything between these two codes at once, which avoids flicker.
 const BEGIN_UPDATE: &str = "\x1b[?2026h";
 const END_UPDATE: &str = "\x1b[?2026l";
 
@@ -85,6 +86,7 @@ impl Screen {
         if self.drawn_size.is_some() { codes + "\r\n" } else { codes }
     }
 
+    /// Redraws the whole screen, with the banner at the top.
     fn draw_pinned(&mut self, (columns, rows): (usize, usize)) -> String {
         // Lay out as many of the newest lines as fit below the banner.
         let room = rows - self.state.as_ref().map_or(0, |_| banner::height(rows));
@@ -106,11 +108,13 @@ impl Screen {
             codes += &feeds;
         }
         codes += ERASE_SCREEN;
+        // Print the lines that no longer fit, and push them into the scrollback.
         if kept < self.lines.len() {
             codes += &self.scroll(self.lines.len() - kept);
             codes += &feeds;
         }
         let banner = self.state.as_ref().map(|state| state.banner.draw((columns, rows), self.colours));
+        // Turn off automatic wrapping (`?7l`) while writing each row, so that it cannot spill into the next.
         let all = banner.into_iter().chain(shown.into_iter().map(|row| format!("\x1b[?7l{row}\x1b[?7h")));
         format!("{codes}\x1b[H{}{END_UPDATE}", Vec::from_iter(all).join("\r\n"))
     }
@@ -121,6 +125,7 @@ impl Screen {
         lines.iter().map(|line| self.paint("2", &line.time) + &self.paint(line.colour, &line.text) + "\n").collect()
     }
 
+    /// Wraps a line into at most `rows_max` rows. A truncated line ends with `~`.
     fn rows_of(&self, line: &Line, columns: usize, rows_max: usize) -> Vec<String> {
         // Omit timestamps in narrow panes.
         let time = if columns >= 3 * line.time.len() { &line.time } else { "" };

@@ -61,6 +61,7 @@ impl State {
         State::broken(&self.banner.name, "DOWN", "down", self.banner.term)
     }
 
+    /// Returns the state of a node that is not working. `role` goes in the banner, and `words` in the title.
     fn broken(name: &str, role: &'static str, words: &str, term: Option<u64>) -> State {
         let summary = format!("{name} {words}");
         State {

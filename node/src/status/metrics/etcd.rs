@@ -28,6 +28,7 @@ pub(super) struct AsEtcd {
 }
 
 impl AsEtcd {
+    /// Collects the metrics. `watches` is only given on the etcd client port. Without it, we only collect `calls`.
     pub(super) async fn of(
         context: &GroupContext,
         status: &NodeStatus,
@@ -46,6 +47,7 @@ impl AsEtcd {
                 compacted,
             ]
         });
+        // `failed` is the second of the node's counters, which counts failed proposals.
         let ([bytes, memory, keys, revision, compacted], [_, (.., failed), ..]) = (query.await?, counts.all());
         let quota = context.effective_file().keys.store_bytes().min(memory);
         let numbers = vec![

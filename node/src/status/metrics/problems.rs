@@ -1,4 +1,4 @@
-//! Metrics for diagnosed problems and for capacities.
+//! Metrics for diagnosed problems, and for *capacities*: resources with a limit, such as memory and disk space.
 
 use std::{
     cmp::Reverse,
@@ -26,6 +26,7 @@ pub(super) fn write(status: &NodeStatus, out: &mut Out<'_>) -> fmt::Result {
         .map(|((cause, severity), count)| (vec![("cause", &**cause), ("severity", severity.name())], *count));
     out.gauges("raftdeck_problems", "Problems that the node reports, by their cause", lines)?;
 
+    // Sort the most severe problems first, so that they survive the limit on the number of series.
     let series: BTreeSet<_> =
         status.problems.iter().map(|problem| (Reverse(Severity::of(problem)), labels(status, problem))).collect();
     let lines = series

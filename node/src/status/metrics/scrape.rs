@@ -89,6 +89,7 @@ pub(super) async fn text(Source { groups, tls }: &Source, watches: Option<usize>
     if status.role() == Role::Leader {
         led.push(Led::of(context, status.clone()).await?);
     }
+    // Group 1 was handled above. Add the other groups that this node leads.
     for (context, own) in groups.iter().zip(&status.groups).skip(1) {
         if own.leader == status.node {
             led.push(Led::of(context, context.status().await?).await?);
@@ -260,6 +261,7 @@ impl Scrape {
         })
     }
 
+    /// Writes the job metrics of the groups that this node leads, per queue and handler.
     fn jobs(&self, out: &mut Out<'_>) -> fmt::Result {
         let [mut states, mut ended, mut waits, mut runs, mut waiting]: [Vec<(Labels<'_>, f64)>; 5] = Default::default();
         let seconds = |ms: u64| ms as f64 / 1000.0;
