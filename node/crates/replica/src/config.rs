@@ -33,6 +33,7 @@ pub struct ConfigSources {
     file: Arc<ClusterFile>,
     /// The retention scope to use if the file does not set one.
     default_scope: RetentionScope,
+    /// The settings in the log, if it has any that this release can parse.
     stored: Option<ClusterSettings>,
     recorded: Option<RecordedFiles>,
     version: Version,
@@ -43,13 +44,15 @@ pub struct ConfigSources {
     finished_bytes_max: u64,
 }
 
-/// How often the settings in the log have changed.
+/// How often the settings in the log have changed: by `config apply` (`applied`), and by agreement of the files
+/// (`agreed`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Version {
     applied: u64,
     agreed: u64,
 }
 
+/// What a peer has reported about its configuration.
 #[derive(Clone, Debug)]
 struct Peer {
     report: NodeConfig,
@@ -58,6 +61,7 @@ struct Peer {
     presence: Presence,
 }
 
+/// Whether a peer is connected, and whether it is still a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
     Connected,
@@ -147,6 +151,7 @@ impl ConfigSources {
         vote.decide()
     }
 
+    /// Recomputes the effective file.
     fn combine(&mut self) {
         self.effective = match &self.stored {
             Some(stored) => Arc::new(stored.laid_over(&self.file)),
@@ -197,11 +202,13 @@ impl ConfigSources {
         Arc::clone(&self.effective)
     }
 
+    /// Returns the cluster-wide settings in effect.
     #[must_use]
     pub fn settings(&self) -> ClusterSettings {
         ClusterSettings::of(&self.effective, self.default_scope)
     }
 
+    /// Returns the cluster-wide settings in this node's file.
     #[must_use]
     pub fn file_settings(&self) -> ClusterSettings {
         ClusterSettings::of(&self.file, self.default_scope)
@@ -226,7 +233,8 @@ impl ConfigSources {
         is_unreadable || self.members().any(|peer| version_of(peer) > self.version)
     }
 
-    /// Whether the retention in the log is about to change, such as after a restart of all nodes with new files.
+    /// Returns whether the retention rules in the log are about to change. That is the case if our file and those of
+    /// all connected peers have the same new rules, and at least one file was edited to them.
     fn awaits_agreement(&self) -> bool {
         let own = self.file_settings().jobs;
         !self.is_applied()
@@ -294,12 +302,14 @@ impl ConfigSources {
     fn rival(&self, own: &ClusterSettings) -> Option<(Reference, &ClusterSettings)> {
         let files = Vec::from_iter(self.files_of_peers());
         let peers_with = |wanted: &ClusterSettings| files.iter().filter(|(_, settings)| *settings == wanted).count();
+        // `agreeing` does not count this node, so a strictly larger count of peers is at least a tie.
         let agreeing = peers_with(own);
         let (node, settings) = files.iter().copied().find(|&(_, settings)| peers_with(settings) > agreeing)?;
         Some((Reference::FileOf(node), settings))
     }
 }
 
+/// Changes the retention rules so that they delete nothing.
 fn keep_all(jobs: &mut JobSettings) {
     jobs.keep_finished = u64::MAX;
     jobs.keep_finished_days = u32::MAX;

@@ -11,6 +11,7 @@ pub fn first_table(cluster: &ClusterFile) -> Result<Table, raftdeck_placement::R
     Table::new(&founders, cluster.groups.count, cluster.groups.replicas)
 }
 
+/// Returns the id of a zone: a digest of its name.
 pub fn zone(name: &str) -> Zone {
     Zone(raftdeck_state_machine::digest(&name))
 }

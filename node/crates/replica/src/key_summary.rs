@@ -28,8 +28,8 @@ const WHOLE_BYTES_MAX: usize = 4096;
 /// Maximum bytes of values to read from disk for one summary or search.
 const READ_BYTES_MAX: usize = 1 << 20;
 
-/// Returns the places of the evicted values that must be loaded for a search from `search_from`, or for a summary if
-/// that is `None`.
+/// Returns the storage positions of the evicted values that must be loaded for a search from `search_from`, or for a
+/// summary if that is `None`.
 #[must_use]
 pub fn absent_values(keys: &Keys, search_from: Option<Bytes>) -> Vec<u64> {
     if keys.absent_bytes() == 0 {
@@ -136,7 +136,8 @@ fn in_queues<'a>(places: &'a [Place<'a>]) -> impl Iterator<Item = (usize, &'a Pl
     places.chunk_by(|a, b| a.lock == b.lock).flat_map(|queue| queue.iter().enumerate())
 }
 
-/// A place in the queue of a lock.
+/// A client's place in the queue of a lock. Each client that holds or awaits the lock has a key named `LOCK/LEASE`,
+/// with the lease id in hexadecimal. The oldest keys hold the lock.
 struct Place<'a> {
     lock: &'a [u8],
     key: KeyValue,
@@ -193,10 +194,12 @@ fn lease_row(lease: LeaseRef<'_>, now_ms: u64) -> LeaseRow {
     }
 }
 
+/// Returns the seconds until a lease ends, rounded up, but no more than its time to live.
 fn left_s(lease: LeaseRef<'_>, now_ms: u64) -> u64 {
     lease.ends_ms.saturating_sub(now_ms).div_ceil(1000).min(lease.ttl_s.unsigned_abs())
 }
 
+/// Returns one row for each watched range of keys, with its number of watchers.
 fn watch_rows(watched: &[Span]) -> Vec<WatchRow> {
     let mut counts = BTreeMap::new();
     for span in watched {
@@ -206,6 +209,7 @@ fn watch_rows(watched: &[Span]) -> Vec<WatchRow> {
     counts.into_iter().take(ROWS_MAX).map(row).collect()
 }
 
+/// Formats a range of keys. As in etcd, an empty `end` means a single key, and a zero byte means no upper bound.
 fn describe_span(key: &Bytes, end: &Bytes) -> String {
     let first = excerpt(key, KEY_BYTES_MAX);
     match (&key[..], &end[..]) {
@@ -217,6 +221,7 @@ fn describe_span(key: &Bytes, end: &Bytes) -> String {
     }
 }
 
+/// Escapes up to `maximum` bytes for display, and appends `~` if the rest was cut off.
 fn excerpt(bytes: &[u8], maximum: usize) -> String {
     if bytes.len() > maximum { escaped(&bytes[..maximum]) + "~" } else { escaped(bytes) }
 }

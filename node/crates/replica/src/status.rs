@@ -33,8 +33,10 @@ pub struct BusiestQueues {
 }
 
 impl BusiestQueues {
+    /// Examines the next batch of queues, and returns the busiest queues found so far, busiest first.
     pub fn look(&mut self, jobs: &Jobs) -> &[Name] {
         let part: Vec<&str> = jobs.queues_after(&self.last).map(|(name, _)| name).take(QUEUES_LOOKED_AT).collect();
+        // Continue after the last name next time, or start over if the batch was not full.
         self.last = part.get(QUEUES_LOOKED_AT - 1).copied().unwrap_or_default().into();
         let names: BTreeSet<Name> = part.into_iter().map(Name::from).chain(self.found.drain(..)).collect();
         self.found = names.into_iter().filter(|name| jobs.queue_counts(name).total() > 0).collect();
@@ -112,6 +114,7 @@ pub fn replica_status(
 ) -> wire::NodeStatus {
     let jobs = &replica.machine().service().jobs;
     let queues = queues(jobs, busiest.look(jobs));
+    // Sum up the jobs of all queues that are not listed in a single row, `others`.
     let listed = |state| queues.iter().map(|queue| queue.count(state)).sum::<u64>();
     let others = wire::QueueStatus::new(String::new(), false, |state| jobs.total_counts().get(state) - listed(state));
     let listed = queues.iter().filter(|queue| queue.counts.iter().any(|&jobs| jobs > 0)).count();
@@ -120,6 +123,7 @@ pub fn replica_status(
     let (last, last_term) = log.last();
     let tail_start = Index((last.0 + 1).saturating_sub(TAIL_MAX).max(1));
     let (left, timeout) = raft.election_clock().unwrap_or_default();
+    // List every other member. Only a leader has followers, and can add their replication progress.
     let mut peers: Vec<wire::PeerStatus> = raft
         .membership()
         .members()

@@ -160,6 +160,7 @@ pub fn decode(message: wire::RaftMessage, storage: StorageId) -> Result<(GroupId
     Ok((GroupId(message.group), envelope))
 }
 
+/// Validates and converts a message body. `term` is the sender's term.
 fn body_from_wire(body: raft_message::Body, term: u64) -> Result<Body, &'static str> {
     let body = match body {
         raft_message::Body::VoteRequest(r) => {
@@ -173,6 +174,8 @@ fn body_from_wire(body: raft_message::Body, term: u64) -> Result<Body, &'static 
             Body::Vote { pre: r.pre, asked: Term(r.asked_term), refused }
         }
         raft_message::Body::AppendRequest(r) => {
+            // The entries must follow `prev_index` without gaps. Their terms must never decrease, or exceed the
+            // sender's.
             let beyond = r.prev_index.checked_add(1 + r.entries.len() as u64);
             let beyond = beyond.ok_or("an append beyond the last index there is")?;
             let mut entries = Vec::with_capacity(r.entries.len());
@@ -227,6 +230,8 @@ fn body_from_wire(body: raft_message::Body, term: u64) -> Result<Body, &'static 
     Ok(body)
 }
 
+/// Converts a log entry from the wire.
+///
 /// # Errors
 /// The entry is malformed.
 pub fn entry_from_wire(entry: wire::LogEntry) -> Result<Entry, &'static str> {

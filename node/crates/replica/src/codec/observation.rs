@@ -62,6 +62,7 @@ fn message_of(what: &Observation) -> u64 {
     }
 }
 
+/// Converts an observation of the consensus core, adding the `details` that the replica has supplied.
 fn core_to_wire(tick: Duration, what: &Observation, details: &Details) -> What {
     let cause = |cause| Some(cause_to_wire(tick, cause));
     match *what {
@@ -148,6 +149,7 @@ fn core_to_wire(tick: Duration, what: &Observation, details: &Details) -> What {
     }
 }
 
+/// Converts the reason for a change of role, term or replication mode.
 fn cause_to_wire(tick: Duration, cause: Cause) -> wire::Cause {
     let of = |reason: Reason| wire::Cause { reason: reason.into(), ..Default::default() };
     let about = |reason, node: NodeId| wire::Cause { node: node.0, ..of(reason) };

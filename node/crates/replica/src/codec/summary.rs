@@ -7,6 +7,7 @@ use raftdeck_shared::wire::{
 
 use crate::group::{Command, Op};
 
+/// How many entries from the end of the log we summarise.
 const ENTRIES_MAX: u64 = 12;
 
 /// We don't decode entries larger than this, because doing so would block the replica.
@@ -56,6 +57,8 @@ pub fn of_last_entries(raft: &Raft) -> Vec<EntrySummary> {
     summaries.collect()
 }
 
+/// Returns what an entry is for, or `None` if it is too large or cannot be decoded. If its calls have different
+/// purposes, we take the one that sorts first.
 fn purpose(kind: &EntryKind) -> Option<EntryPurpose> {
     match kind {
         EntryKind::Noop => Some(EntryPurpose::NewLeader),

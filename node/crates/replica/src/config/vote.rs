@@ -18,6 +18,7 @@ pub(crate) struct Agreement {
     pub(crate) files: Option<RecordedFiles>,
 }
 
+/// The inputs of a vote. `stored` and `recorded` are the settings and the record of files that the log has now.
 pub(super) struct FileVote<'a> {
     /// The files of the leader and its connected peers.
     pub(super) files: BTreeMap<NodeId, &'a ClusterSettings>,
@@ -28,6 +29,7 @@ pub(super) struct FileVote<'a> {
 }
 
 impl FileVote<'_> {
+    /// Returns the settings and the record of files to write, each only if it differs from what the log has.
     pub(super) fn decide(&self) -> Agreement {
         let settings = self.new_settings();
         let Some(in_effect) = settings.as_ref().or(self.stored) else { return Agreement::default() };
@@ -36,6 +38,7 @@ impl FileVote<'_> {
         Agreement { settings, files: is_new.then_some(record) }
     }
 
+    /// Returns the settings that have won the vote, or `None` if the stored settings stay.
     fn new_settings(&self) -> Option<ClusterSettings> {
         let of_voters = self.vote_among(self.voters)?;
         let Some(stored) = self.stored else { return self.vote_among(self.members).or(Some(of_voters)) };
@@ -51,6 +54,7 @@ impl FileVote<'_> {
             }
         }
 
+        // Finally, a value only wins if some file was edited to it since the last membership change.
         let files = self.files_of(self.members);
         let unedited = Vec::from_iter(self.members.iter().filter_map(|node| self.unedited(*node, stored)));
         let agreed =
@@ -58,6 +62,7 @@ impl FileVote<'_> {
         (agreed != *stored).then_some(agreed)
     }
 
+    /// Returns the settings on which a majority of these nodes' files agree.
     fn vote_among(&self, nodes: &BTreeSet<NodeId>) -> Option<ClusterSettings> {
         ClusterSettings::agreed(&self.files_of(nodes), nodes.len(), self.stored)
     }
@@ -71,6 +76,7 @@ impl FileVote<'_> {
     fn unedited(&self, node: NodeId, in_effect: &ClusterSettings) -> Option<ClusterSettings> {
         let recorded = self.recorded?;
         let file = *self.files.get(&node)?;
+        // We have no earlier file of this node to compare with, so none of its values count as edited.
         if recorded.unseen.contains(&node) || !recorded.members.contains(&node) {
             return Some(file.clone());
         }
@@ -89,6 +95,7 @@ impl FileVote<'_> {
             Some(recorded) if recorded.voters == empty.voters && recorded.members == empty.members => recorded.clone(),
             Some(_) => RecordedFiles { unseen: self.members.clone(), ..empty },
         };
+        // For each connected member, record the unedited values of its file if they differ from the settings in effect.
         for (&node, &file) in self.files.iter().filter(|(node, _)| self.members.contains(node)) {
             let was_unseen = record.unseen.remove(&node);
             let unedited = if was_unseen { Some(file.clone()) } else { self.unedited(node, in_effect) };

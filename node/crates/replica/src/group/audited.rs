@@ -27,7 +27,7 @@ fn done_or_refused<T>(result: &Result<T, impl ToString>) -> Outcome {
     }
 }
 
-/// See [`outcome`].
+/// Returns the outcome to record for an operation on jobs, or `None` if the node will propose the operation again.
 #[must_use]
 pub fn outcome_of_jobs(reply: &raftdeck_jobs::Reply) -> Option<Outcome> {
     use raftdeck_jobs::Reply::{Cancelled, Deleted, EventSent, LimitsSet, QueuePaused, Retried, Scheduled};
@@ -51,7 +51,7 @@ pub fn outcome_of_jobs(reply: &raftdeck_jobs::Reply) -> Option<Outcome> {
     })
 }
 
-/// See [`outcome`].
+/// Returns the outcome to record for an operation on keys, or `None` if the node will propose the operation again.
 #[must_use]
 pub fn outcome_of_keys(reply: &raftdeck_keys::Reply) -> Option<Outcome> {
     Some(match &reply.outcome {
@@ -62,6 +62,7 @@ pub fn outcome_of_keys(reply: &raftdeck_keys::Reply) -> Option<Outcome> {
     })
 }
 
+/// Counts the keys that an operation deleted, including those in nested transactions.
 fn deleted(done: &Done) -> i64 {
     match done {
         Done::Deleted { count, .. } => *count,

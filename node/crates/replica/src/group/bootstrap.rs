@@ -25,6 +25,8 @@ impl Start<'_> {
     /// Returns the membership that a replica assumes until its log contains one.
     #[must_use]
     pub fn first_members(&self, group: GroupId, is_empty: bool) -> Membership {
+        // An empty replica of any other group starts without members. It gets its "charter", the permission to
+        // bootstrap, from group 1 (see `Standing::tell`).
         let awaits_charter = is_empty && group != GroupId::FIRST;
         if awaits_charter || self.stored.lineage().is_newer(self.node, self.storage) {
             return Membership::default();
@@ -41,6 +43,7 @@ pub fn founders(table: &Table, group: GroupId, node: NodeId) -> Membership {
     let voters = table.founders(group);
     let mut membership = Membership::of(voters.iter().copied());
     if group == GroupId::FIRST {
+        // Every node has a replica of group 1, so the nodes that are not voters start as learners.
         let others = table.nodes().keys().filter(|node| !voters.contains(node));
         membership.learners = others.map(|node| (*node, Learner::default())).collect();
     }
@@ -59,6 +62,7 @@ pub struct Standing {
 }
 
 impl Standing {
+    /// Reads the standing from `first`, this node's replica of group 1.
     #[must_use]
     pub fn of(first: &Replica) -> Standing {
         let (raft, lineage) = (first.raft(), first.machine().service().placement.lineage());
@@ -66,6 +70,8 @@ impl Standing {
         Standing { lineage: lineage.clone(), may_found, is_second_copy: raft.is_second_copy() }
     }
 
+    /// Passes what group 1 knows on to `replica`: the cluster's nodes, the group's generation and, if the replica may
+    /// bootstrap its group, the initial members.
     pub fn tell(&self, replica: &mut Replica, table: &Table) {
         replica.set_cluster(table.nodes().keys().copied());
         let (group, raft) = (replica.group(), replica.raft_mut());

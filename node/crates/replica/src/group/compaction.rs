@@ -35,6 +35,7 @@ const SILENT_TICKS: u64 = 100;
 /// State database writes smaller than this do not delay other writes.
 const BEHIND_BYTES_MIN: usize = 4 << 20;
 
+/// The default for [`LogCompaction::deleted_bytes_max`].
 const DELETED_BYTES_MAX: usize = 16 << 20;
 
 /// How much of the log and of the backlog is kept.
@@ -107,9 +108,11 @@ impl LogCompaction {
         let log = raft.log();
         let (start, last) = (log.start().index, log.last().0);
         let (entries, bytes) = (last.0 - start.0, log.bytes());
+        // Only the entries that the state database lacks count against the memory limit. We can compact the others.
         let unwritten = if bytes > 2 * self.bytes { log.range(self.persisted.next(), last) } else { &[] };
         self.unwritten_excess =
             unwritten.iter().map(Entry::weight_bytes).sum::<usize>().saturating_sub(2 * self.bytes) as u64;
+        // Work out how much to keep: one step less than the size that triggers a compaction.
         let kept_entries = 2 * self.entries - self.entries.min(STEP_ENTRIES);
         let kept_bytes = 2 * self.bytes - self.bytes.min(STEP_BYTES);
         let by_entries = Index(last.0.saturating_sub(kept_entries));
@@ -117,6 +120,8 @@ impl LogCompaction {
         if entries < 2 * self.entries && bytes < 2 * self.bytes {
             return;
         }
+        // Compact far enough to satisfy both limits, but by no more than `bytes_max`, and never beyond what the state
+        // database has on disk.
         let by_bytes = raft.log().first_within(kept_bytes);
         let step = raft.log().first_within(bytes.saturating_sub(bytes_max));
         raft.compact(by_entries.max(by_bytes).min(step).min(self.persisted));
@@ -126,10 +131,12 @@ impl LogCompaction {
     /// from a snapshot.
     fn trim_archive(&self, raft: &mut Raft, by_entries: Index, free_bytes: u64, bytes_max: usize) {
         let archive = raft.log().archive();
+        // Find the oldest position that a live follower still needs, and that the archive still reaches back to.
         let served = raft.followers().filter(|(_, follower)| is_in_contact(follower) && !follower.needs_snapshot);
         let behind = served.map(|(_, follower)| follower.matched).filter(|matched| *matched >= by_entries);
         let needed = behind.chain(self.hold.after).filter(|index| *index >= archive.after()).min();
         let wanted = if self.is_archive_full(archive, free_bytes) { None } else { needed };
+        // Remove at most about `bytes_max` per call, even if nobody needs the remaining entries.
         let step = archive.end_of_oldest(bytes_max);
         raft.archive_after(wanted.into_iter().chain(step).min().unwrap_or(Index(u64::MAX)));
     }

@@ -41,6 +41,7 @@ const HASHES_MAX: usize = 32;
 /// A node starts over after refusing this many messages in a row from its leader. One refusal may have another cause.
 const CONTRADICTIONS_MAX: u32 = 10;
 
+/// One replica's part in comparing state hashes, as a leader or as a follower.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Comparison {
     /// The last hash of this node's own state.
@@ -72,12 +73,15 @@ impl Comparison {
         } else if ticks.is_multiple_of(EVERY_TICKS) {
             self.others.clear();
             self.ahead = None;
+            // Prefer a periodic hash that we have not sent yet, because followers that are past its index still have
+            // theirs.
             let is_new = |hash: &&StateHash| self.own.is_none_or(|own| own.index < hash.index);
             let new = self.hashes.front().filter(is_new).copied();
             self.say(new.unwrap_or_else(|| hash(machine)), raft);
         }
     }
 
+    /// Makes `hash` our current hash. The core attaches it to our heartbeats or heartbeat replies.
     fn say(&mut self, hash: StateHash, raft: &mut Raft) {
         self.own = Some(hash);
         self.wanted = None;
@@ -121,6 +125,8 @@ impl Comparison {
         if raft.leader() != Some(from) {
             return false;
         }
+        // We are a follower. Answer with our own hash if the leader names a new index, or if we have reached the
+        // leader's index without hashing there.
         let (applied, is_new) = (Index(machine.applied()), self.heard.replace(said.index) != Some(said.index));
         if is_new || (applied == said.index && self.own.is_none_or(|own| own.index != applied)) {
             self.wanted = Some(said.index);
@@ -131,12 +137,16 @@ impl Comparison {
                 self.say(known, raft);
             }
         }
+        // We have diverged if a majority shares the leader's state (`is_common`), and either our hash differs or we
+        // keep refusing the leader's entries.
         let own = self.own.filter(|own| own.is_comparable(said));
         let is_refused = |(by, times, index)| by == from && times >= CONTRADICTIONS_MAX && index <= said.index;
         said.is_common && (own.is_some_and(|own| own.hash != said.hash) || self.contradicted.is_some_and(is_refused))
     }
 
+    /// Handles a follower's hash on the leader. Returns whether a majority agrees on a hash that differs from ours.
     fn heard_follower(&mut self, (from, storage): (NodeId, StorageId), said: StateHash, raft: &mut Raft) -> bool {
+        // The follower has applied entries beyond our log, so its state must be wrong.
         if said.index > raft.log().last().0 {
             self.ahead = self.ahead.max(Some(said.index));
             if self.differing.insert(from, said.index).is_none() {
@@ -157,6 +167,7 @@ impl Comparison {
         if raft.membership().counts(from, storage) {
             self.others.insert(from, said.hash);
         }
+        // A hash is "common" if a majority of the voters has it. Once ours is, we tell the followers.
         let this = raft.id();
         let is_common = |hash: u64| {
             let has = |node| if node == this { hash == own.hash } else { self.others.get(&node) == Some(&hash) };

@@ -16,6 +16,7 @@ use raftdeck_shared::wire::DiskSpace;
 
 use super::effects::Refused;
 
+/// The latest reports of low disk space, from this node and its peers.
 #[derive(Clone, Debug)]
 pub(super) struct DiskSpaces {
     /// The nodes that are low on disk space.
@@ -46,6 +47,7 @@ impl DiskSpaces {
         if low.is_empty() {
             return None;
         }
+        // A silent follower may be down, so it does not count towards the majority that has room.
         let is_silent = |ticks: Option<u64>| ticks.is_none_or(|ticks| ticks > self.silent_ticks_max);
         let silent: Vec<_> =
             raft.followers().filter(|(_, view)| is_silent(view.last_contact_ticks_ago)).map(|(node, _)| node).collect();

@@ -24,6 +24,7 @@ impl Support {
     }
 }
 
+/// The log formats that the other nodes have reported they can read.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Formats {
     /// The newest format that each peer reads, as of its last connection.
@@ -33,6 +34,7 @@ pub(super) struct Formats {
 }
 
 impl Formats {
+    /// Records the newest format that `peer` can read.
     pub(super) fn heard(&mut self, peer: NodeId, format: LogFormat) {
         self.reads.insert(peer, format);
     }

@@ -11,6 +11,7 @@ use super::{Full, Refused};
 /// Maximum number of registered handlers to list in an error.
 const LISTED_MAX: usize = 20;
 
+/// The known handlers and the limits of the key-value store. A leader checks requests against them.
 #[derive(Clone, Debug)]
 pub struct Guard {
     /// The handlers that need no registered worker.
@@ -57,6 +58,7 @@ impl Guard {
         keys.celery_refusal(op, self.celery_quota(memory_bytes)).map(Full::CeleryQuota)
     }
 
+    /// Returns Celery's quota: `celery_percent` of the key-value store's size limit and of the group's memory limit.
     pub(super) fn celery_quota(&self, memory_bytes: u64) -> CeleryUse {
         let part = |whole: u64| whole / 100 * self.celery_percent;
         CeleryUse { store_bytes: part(self.store_bytes), memory_bytes: part(memory_bytes) }

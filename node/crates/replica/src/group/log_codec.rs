@@ -45,6 +45,7 @@ pub(super) fn format(call: &Call<Op>) -> LogFormat {
     if call.audit.is_some() { of_op.max(Feature::Audit.since()) } else { of_op }
 }
 
+/// Serialises a call. A call with an audit log entry (a note) is wrapped in the `AUDITED` variant.
 pub(super) fn write<S: Serializer>(call: &Call<Op>, serializer: S) -> Result<S::Ok, S::Error> {
     match &call.audit {
         Some(note) => serializer.serialize_newtype_variant("Op", AUDITED.into(), "Audited", &(note, WithoutNote(call))),
@@ -52,6 +53,7 @@ pub(super) fn write<S: Serializer>(call: &Call<Op>, serializer: S) -> Result<S::
     }
 }
 
+/// Serialises a call's operation without its audit log entry.
 struct WithoutNote<'a>(&'a Call<Op>);
 
 impl Serialize for WithoutNote<'_> {
@@ -67,13 +69,16 @@ impl Serialize for WithoutNote<'_> {
     }
 }
 
+/// Deserialises a call that [`write()`] has serialised.
 pub(super) fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Call<Op>, D::Error> {
     deserializer.deserialize_enum("Op", &[], AnyCall)
 }
 
+/// The content of the `AUDITED` variant: the audit log entry, followed by the call.
 #[derive(Deserialize)]
 struct Audited(Box<Note>, #[serde(deserialize_with = "read")] Call<Op>);
 
+/// A serde visitor that decodes a call according to its tag.
 struct AnyCall;
 
 impl<'de> Visitor<'de> for AnyCall {
@@ -102,6 +107,7 @@ impl<'de> Visitor<'de> for AnyCall {
                 Call { audit: Some(note), ..call }
             }
             _ => {
+                // Any other tag belongs to a job operation. We have consumed the tag, so we replay it.
                 let call = raftdeck_jobs::Op::read(EnumAccessDeserializer::new(Numbered { number, content }))?;
                 Call { user: call.user, ..Call::of(call.op) }
             }

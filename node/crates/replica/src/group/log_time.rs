@@ -40,7 +40,7 @@ const FOLLOWER_WAITS_MS: u64 = 4_000;
 /// Pause between two attempts to hand over. Nothing can be proposed during an attempt.
 const HAND_OVER_EVERY_MS: u64 = 10_000;
 
-/// Log time that is ahead skips one in this many milliseconds.
+/// While log time is ahead of the clocks, it loses one millisecond in every `SLOWED_BY`.
 const SLOWED_BY: u64 = 10;
 
 /// An estimate of a node's wall clock. A delayed reading is always too low, so we use the highest reading of the last
@@ -48,7 +48,9 @@ const SLOWED_BY: u64 = 10;
 /// may have been corrected.
 #[derive(Clone, Copy, Debug)]
 struct WallClock {
-    /// The highest readings of this period and the last, each as the unix time (ms) at which our replica started.
+    /// The highest readings of the current period (`newest`) and the previous one (`before`). We store a reading as the
+    /// unix time (ms) at which our replica started according to that clock. This value is constant while the clock runs
+    /// normally, so readings from different moments can be compared.
     newest: i64,
     before: i64,
     since_ms: u64,
@@ -63,6 +65,7 @@ impl WallClock {
         WallClock { newest: started, before: started, since_ms: now_ms, silent_ticks: 0 }
     }
 
+    /// Adds a reading. Starts afresh if the clock was set back, and starts a new period if the current one is over.
     fn read(&mut self, started: i64, now_ms: u64) {
         if started.saturating_add_unsigned(OFF_MS) <= self.started() {
             *self = WallClock::new(started, now_ms);
@@ -73,6 +76,7 @@ impl WallClock {
         }
     }
 
+    /// Returns the unix time (ms) at which our replica started, according to this clock.
     fn started(&self) -> i64 {
         self.newest.max(self.before)
     }
@@ -93,7 +97,8 @@ pub(super) struct LogTime {
     off_by_ms: i64,
     off_since_ms: Option<u64>,
     hand_over_after_ms: u64,
-    /// True if this node has handed over without a majority agreeing on the time, since its clock went wrong.
+    /// True if, since its clock went wrong, this node has already handed over leadership without a majority agreeing on
+    /// the time.
     has_yielded: bool,
     leaderless_ticks: u64,
     election_ticks_max: u64,
@@ -176,6 +181,7 @@ impl LogTime {
         self.majority(membership).filter(|right| membership.majority_of(|voter| self.shows(voter, *right)))
     }
 
+    /// Returns whether a node's clock is within [`OFF_MS`] of the time `right`.
     fn shows(&self, node: NodeId, right: i64) -> bool {
         self.clock_of(node).is_some_and(|clock| clock.abs_diff(right) < OFF_MS)
     }
@@ -187,6 +193,8 @@ impl LogTime {
 
     /// Advances and returns the log time, for a leader to stamp its entries with.
     pub(super) fn now(&mut self, membership: &Membership, now_ms: u64) -> u64 {
+        // Follow the majority's clocks (`right`), but never advance more slowly than 90% of real time (`slowed`). If
+        // too few clocks are known, advance with our monotonic clock (`running`).
         let running = self.estimate(now_ms);
         let slowed = running - (now_ms / SLOWED_BY - self.at_ms / SLOWED_BY);
         let right = self.majority(membership).map_or(running, |started| now_ms.saturating_add_signed(started));
@@ -252,6 +260,7 @@ impl LogTime {
         let compared = self.clock_of(raft.id()).filter(|_| !self.has_yielded);
         let agreed = self.agreed(raft.membership());
         let right = agreed.or(compared.map(|own| own.saturating_sub(self.off_by_ms)))?;
+        // Choose the most up-to-date follower that may lead, is in contact, and has a correct clock.
         let able = raft.followers().filter(|(node, view)| {
             let is_in_contact = view.last_contact_ticks_ago.is_some_and(|ticks| ticks <= self.election_ticks_max);
             raft.may_lead(*node) && is_in_contact && self.shows(*node, right)

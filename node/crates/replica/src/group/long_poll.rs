@@ -27,6 +27,7 @@ const AT_ONCE_MAX: usize = 2048;
 /// How many waiting long polls we check for disconnected clients per tick, round-robin.
 const SWEPT_MAX: usize = 16;
 
+/// A claim, and the tick at which it times out.
 #[derive(Clone, Debug)]
 struct LongPoll {
     call: Call,
@@ -38,6 +39,7 @@ struct LongPoll {
 pub(super) struct LongPolls {
     /// The waiting long polls. Ticket order is arrival order.
     waiting: BTreeMap<Ticket, LongPoll>,
+    /// Indexes into `waiting`: by timeout, by session call, and by the kind of jobs that the claim asks for.
     by_end: BTreeSet<(u64, Ticket)>,
     by_call: BTreeMap<SessionCall, Ticket>,
     by_wish: WaitingClaims,
@@ -56,6 +58,7 @@ impl LongPolls {
         self.waiting.len()
     }
 
+    /// Adds a long poll to the queue, where it waits until `until_tick` at the latest.
     pub(super) fn wait(&mut self, ticket: Ticket, call: Call, until_tick: u64) {
         if let Some(session) = call.session {
             self.by_call.insert(session, ticket);
@@ -68,6 +71,7 @@ impl LongPolls {
         self.are_settled = false;
     }
 
+    /// Removes a long poll from the queue and from all its indexes.
     fn take(&mut self, ticket: Ticket) -> Option<LongPoll> {
         let poll = self.waiting.remove(&ticket)?;
         if let Some(session) = poll.call.session.filter(|session| self.by_call.get(session) == Some(&ticket)) {
@@ -78,6 +82,7 @@ impl LongPolls {
         Some(poll)
     }
 
+    /// Records that a new long poll was proposed straight away, so that it can wait if it gets no job.
     pub(super) fn proposed(&mut self, ticket: Ticket, call: Call, until_tick: u64) {
         self.proposed.insert(ticket, LongPoll { call, until_tick });
     }
@@ -97,6 +102,7 @@ impl LongPolls {
         let count = (SWEPT_MAX * ticks as usize).clamp(SWEPT_MAX, AT_ONCE_MAX);
         let next = self.waiting.range(Ticket(self.swept_to)..).take(count);
         let next: Vec<Ticket> = next.map(|(ticket, _)| *ticket).collect();
+        // Continue after the last ticket next time, or start over if we have reached the end of the queue.
         self.swept_to = next.get(count - 1).map_or(0, |last| last.0 + 1);
         for ticket in next.into_iter().filter(|ticket| is_gone(*ticket)) {
             self.take(ticket);
@@ -156,6 +162,7 @@ impl LongPolls {
         is_gone: &mut impl FnMut(Ticket) -> bool,
     ) -> Vec<(Ticket, Call)> {
         let mut looked_at = 0;
+        // If the last search found nothing, only search again if the operations in `ahead` may add jobs.
         while !self.waiting.is_empty()
             && !service.placement.is_held()
             && looked_at < AT_ONCE_MAX
@@ -179,6 +186,7 @@ impl LongPolls {
         Vec::new()
     }
 
+    /// Moves a waiting long poll to `proposed`, and returns the call to append to the log.
     fn propose(&mut self, ticket: Ticket, claim: Claim) -> Option<(Ticket, Call)> {
         let poll = self.take(ticket)?;
         let call = Call::of(raftdeck_jobs::Op::Claim(claim)).in_session(poll.call.session);

@@ -83,6 +83,7 @@ impl Changes {
         }
     }
 
+    /// Takes the audit log entry of the change that has just begun, for the caller to propose.
     pub(super) fn take_note(&mut self) -> Option<Box<Note>> {
         self.note.take()
     }
@@ -116,10 +117,13 @@ impl Changes {
             EntryKind::Membership(membership) => Some(membership.is_joint()),
             EntryKind::Noop | EntryKind::Command(_) => None,
         };
+        // A membership that is not joint completes the changes that were waiting for the joint phase to end.
         if joint == Some(false) {
             let ended = self.joint.drain(..);
             answers.extend(ended.map(|waiting| (waiting.ticket, Ok(entry.index))));
         }
+        // If the entry has the change's term, it is the change's own entry. Otherwise another leader has replaced the
+        // change.
         while let Some(first) = self.begun.first_entry().filter(|first| first.key().0 <= entry.index) {
             let ((_, term), waiting) = first.remove_entry();
             match joint {

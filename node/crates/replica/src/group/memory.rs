@@ -39,6 +39,7 @@ impl MemoryUse {
     }
 }
 
+/// Each node's memory limit for this group's state, in bytes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct MemoryLimits(BTreeMap<NodeId, u64>);
 

@@ -2,6 +2,7 @@
 
 use raftdeck_raft::Term;
 
+/// Tracks when the group last had a leader.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Outage {
     /// When the group last had a leader, on the replica's clock. `None` if this replica has never known one.
@@ -11,12 +12,14 @@ pub(super) struct Outage {
 }
 
 impl Outage {
+    /// Records that we have just heard from a leader.
     pub(super) fn record_leader_contact(&mut self, now_ms: u64) {
         self.began_ms = Some(now_ms);
     }
 
     /// Records that this node leads. We assume the worst: it may have lost its majority two election timeouts ago.
     pub(super) fn leads(&mut self, term: Term, now_ms: u64, election_ms: u64) {
+        // Wait until `end` has measured the previous outage, because this overwrites its start.
         if self.ended_in == Some(term) {
             self.began_ms = Some(now_ms.saturating_sub(2 * election_ms));
         }
@@ -27,6 +30,7 @@ impl Outage {
     pub(super) fn end(&mut self, term: Term, now_ms: u64, election_ms: u64) -> Option<u64> {
         let began_ms = self.began_ms.filter(|_| self.ended_in != Some(term));
         self.ended_in = Some(term);
+        // Clients get half an election timeout to find us, but no more than the outage itself lasted.
         began_ms.map(|began_ms| now_ms.saturating_sub(began_ms)).map(|ms| ms + ms.min(election_ms / 2))
     }
 }

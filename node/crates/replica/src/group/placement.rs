@@ -38,6 +38,7 @@ pub fn has_moved_away(replica: &Replica, table: &Table) -> bool {
     let raft = replica.raft();
     let row =
         table.groups().get(&replica.group()).filter(|row| replica.group() != GroupId::FIRST && !row.uses(raft.id()));
+    // The group has left this replica behind if it has entries, but no contact with a leader and no pending requests.
     let is_left = raft.log().last().0 > Index(0) && !raft.in_touch() && replica.unanswered() == 0;
     // After a recovery and a restart, the table may not list the only voter yet, and that voter has the only copy. A
     // damaged replica is different: it may just have lost the entries of its move.
@@ -54,6 +55,7 @@ pub fn may_be_only_copy(replica: &Replica) -> bool {
     replica.raft().is_superseded() || is_only_voter(replica)
 }
 
+/// Returns whether this replica forms a majority on its own.
 fn is_only_voter(replica: &Replica) -> bool {
     replica.raft().membership().majority_of(|node| node == replica.raft().id())
 }
@@ -65,6 +67,8 @@ pub fn is_forgotten(replica: &Replica, table: Epoch) -> bool {
     let has_lost_row = !table.continues(row.as_ref().map(|row| row.epoch).unwrap_or_default());
     // A leader proposes a row only while its membership is committed.
     let committed = raft.log().membership_at(raft.commit().max(proposed_at));
+    // We count as a voter if either our latest or our committed membership says so. The table has then forgotten us if
+    // it does not continue from our row, or if our row does not match that membership.
     let mut own = [raft.membership(), committed].into_iter().filter(|members| members.is_voter(raft.id()));
     !raft.is_superseded() && own.any(|members| has_lost_row || row.as_ref().is_some_and(|row| !fits(row, members)))
 }
@@ -72,6 +76,7 @@ pub fn is_forgotten(replica: &Replica, table: Epoch) -> bool {
 /// Returns whether the voters match the row, before or after its move. Only a recovered table can cause a mismatch.
 fn fits(row: &Group, members: &Membership) -> bool {
     [&members.voters, &members.outgoing].into_iter().all(|voters| {
+        // A move swaps one voter for another, so no set of voters contains both its source and its target.
         let has_both = row.moving.is_some_and(|Move { from, to, .. }| voters.contains(&from) && voters.contains(&to));
         !has_both && voters.iter().all(|voter| row.uses(*voter))
     })

@@ -17,7 +17,7 @@ struct Moment {
     ms: u64,
 }
 
-/// An index that is expected to move.
+/// An index that is expected to advance, and since when we have been waiting for it to do so.
 #[derive(Clone, Copy, Debug, Default)]
 struct Wait {
     index: Index,
@@ -25,6 +25,7 @@ struct Wait {
 }
 
 impl Wait {
+    /// Updates the wait. The timer resets when the index changes, or when we are not waiting for it to advance.
     fn follow(&mut self, index: Index, is_awaited: bool, now: Moment) {
         if index != self.index || !is_awaited {
             *self = Wait { index, since: None };
@@ -34,6 +35,7 @@ impl Wait {
     }
 }
 
+/// Measures how long the commit index and each member's log have failed to advance.
 #[derive(Clone, Debug, Default)]
 pub struct StallDetector {
     election_ticks: u64,
@@ -53,10 +55,13 @@ impl StallDetector {
         self.now.tick += count;
     }
 
+    /// Updates all waits. Called at every tick.
     pub(super) fn tick(&mut self, raft: &Raft, now_ms: u64) {
         self.now = Moment { tick: self.now.tick + 1, ms: now_ms };
         let (last, _) = raft.log().last();
         let is_member = raft.term() > Term(0) && raft.membership().contains(raft.id());
+        // A member expects the commit index to advance if it has uncommitted entries, or has lost contact with the
+        // group.
         self.commit.follow(raft.commit(), is_member && (last > raft.commit() || !raft.in_touch()), self.now);
 
         self.stored.retain(|node, _| *node == raft.id() || raft.followers().any(|(follower, _)| follower == *node));
@@ -80,6 +85,7 @@ impl StallDetector {
         self.stalled_ms(&self.commit)
     }
 
+    /// Returns how long a wait has lasted, if that is long enough to count as a stall.
     fn stalled_ms(&self, wait: &Wait) -> Option<u64> {
         let since = wait.since?;
         let ms = self.now.ms.saturating_sub(since.ms);

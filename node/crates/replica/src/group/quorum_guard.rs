@@ -20,11 +20,13 @@ use super::{
 /// How long voters may take to respond. It is well below the timeout of the call, so that the caller gets the refusal.
 const ROLL_CALL_TIMEOUT_MS: u64 = 2_000;
 
+/// Holds the membership changes that wait for the voters to respond.
 #[derive(Clone, Debug, Default)]
 pub(super) struct QuorumGuard {
     pending: Vec<Pending>,
 }
 
+/// A change that waits for the replies to its heartbeat `round` (the roll call), which began in `term`.
 #[derive(Clone, Debug)]
 struct Pending {
     waiting: Waiting,
@@ -42,6 +44,7 @@ impl QuorumGuard {
         self.pending.len()
     }
 
+    /// Starts a round of heartbeats, and holds the change until [`QuorumGuard::decide`] starts or refuses it.
     pub(super) fn hold(
         &mut self,
         raft: &mut Raft,
@@ -89,6 +92,7 @@ impl QuorumGuard {
 }
 
 impl Pending {
+    /// Checks that the healthy nodes form a majority both before and after the change.
     fn check(&self, raft: &Raft, progress: &StallDetector) -> Result<(), Refused> {
         // Another change may have overtaken this one, so plan from the current membership each time.
         let next = membership::plan(raft, self.change.clone())?;
@@ -102,6 +106,8 @@ impl Pending {
         check_majority(&raft.membership().voters, &healthy).map_err(Refused::LosesQuorum)
     }
 
+    /// Returns the nodes that have answered the roll call, are up to date and are not stalled. The leader needs no roll
+    /// call, but may be stalled too.
     fn healthy_nodes(&self, raft: &Raft, progress: &StallDetector) -> BTreeSet<NodeId> {
         let mut healthy = BTreeSet::from([raft.id()]);
         for (node, view) in raft.followers() {

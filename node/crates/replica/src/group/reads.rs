@@ -13,6 +13,7 @@ use super::{
 /// The reads that have no answer yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reads {
+    /// Reads for which a majority has not yet confirmed our leadership.
     unconfirmed: BTreeMap<ReadId, Ticket>,
     /// Confirmed reads, each with the index that must be applied before we answer it.
     confirmed: VecDeque<(Index, Waiting)>,
@@ -23,6 +24,7 @@ impl Reads {
         self.unconfirmed.len() + self.confirmed.len()
     }
 
+    /// Asks the core to confirm our leadership for a read. Refuses the read if the core cannot.
     pub(super) fn begin(&mut self, raft: &mut Raft, ticket: Ticket, answers: &mut Answers) {
         match raft.read() {
             Ok(token) => {

@@ -93,6 +93,7 @@ impl Order {
         }
     }
 
+    /// Checks that the recovered users accept `unchecked_user`, if set, as an admin.
     fn check_user(&self, users: &Users) -> Result<(), Refused> {
         let Some(name) = &self.unchecked_user else { return Ok(()) };
         // Without a user of this name, the role in the certificate counts.
@@ -118,6 +119,8 @@ impl Order {
         self.check_user(&machine.service().users)?;
         let placement = &machine.service().placement;
         let (before, has_table) = (placement.origin().generation, placement.table().is_some());
+        // Record the new generation's origin. If the state holds the table, try the recovery on a copy first, so that a
+        // refusal leaves `machine` unchanged.
         let mut ops = vec![Op::Found(Origin::new(generation, self.unix_ms, node))];
         let mut checked = self.recovery.check_after(before);
         if has_table {
@@ -139,6 +142,7 @@ impl Order {
             machine.skip(skipped);
         }
 
+        // This node becomes the only voter.
         let mut membership = Membership { storages: [(node, storage)].into(), ..Membership::of([node]) };
         if group == GroupId::FIRST {
             // All nodes stay in the cluster. With a table, the reconciler gives them their votes.
@@ -192,6 +196,7 @@ fn settings_kept(placement: &raftdeck_placement::Placement, file: &ClusterSettin
     (differs && placement.config().version == 0).then(|| Op::Configure(ConfigChange::Settings(agreed.clone())))
 }
 
+/// Stores the agreed settings if `file` differs from them. See [`settings_kept`].
 pub(crate) fn keep_settings(machine: &mut Machine, file: &ClusterSettings) {
     if let Some(op) = settings_kept(&machine.service().placement, file) {
         apply(machine, vec![op]);
@@ -206,6 +211,7 @@ pub(crate) fn forget_config(machine: &mut Machine) {
     }
 }
 
+/// Returns the operation that clears the stored configuration, or `None` if nothing is stored.
 fn config_reset(machine: &Machine) -> Option<Op> {
     let placement = &machine.service().placement;
     let has_config = *placement.config() != StoredConfig::default() || placement.agreed().version > 0;
@@ -218,6 +224,7 @@ pub fn begin_empty(machine: &mut Machine, skipped: u64) {
     machine.skip(skipped);
 }
 
+/// Returns the generation that a log index belongs to. Each generation has its own range of indexes.
 fn generation(index: u64) -> u32 {
     u32::try_from(index / PER_GENERATION).unwrap_or(u32::MAX)
 }

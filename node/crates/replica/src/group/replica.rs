@@ -3,7 +3,8 @@
 //! Like the core, a replica does no I/O. [`Replica::handle`] takes the inputs since the last call, and returns what to
 //! write, send and answer. Only the [scheduler](crate::scheduler) touches the replica, so there are no locks.
 //!
-//! `admission` decides which requests enter the log, and `proposals` packs them into entries.
+//! Each call of [`Replica::handle`] is a *round*. `admission` decides which requests enter the log, and `proposals`
+//! packs them into entries.
 //!
 //! Invariants:
 //! - a message that promises durability is only sent once the write it depends on is durable;
@@ -77,6 +78,7 @@ pub struct Replica {
     /// Requests that wait for their entry to be applied. There may be several at one index, from different terms: a
     /// leader may lose leadership and the end of its log, and be elected again.
     waiting: BTreeMap<(Index, Term), Callers>,
+    /// Where to find the calls that we have admitted but not yet applied, so that retries can share their outcome.
     originals: BTreeMap<SessionCall, repeats::Original>,
     checked: checked::CheckedCommands,
     /// Committed entries that are not applied yet, for example because the last call used up its share of work.
@@ -89,6 +91,7 @@ pub struct Replica {
     is_state_usable: bool,
     /// The state that a snapshot or another replica has replaced.
     replaced: Option<Box<Machine>>,
+    /// Messages that wait for a log write to become durable.
     held: VecDeque<AwaitingFsync>,
     durable: WriteSeq,
     log_time: LogTime,
@@ -230,6 +233,7 @@ impl Replica {
         MemoryUse { bytes, limit, node }
     }
 
+    /// Returns the part of the state's internal overhead that counts against `limit`.
     fn overhead_bytes(&self, limit: u64) -> u64 {
         self.machine.overhead_bytes().min(limit / OVERHEAD_SHARE)
     }
@@ -289,6 +293,8 @@ impl Replica {
                         self.compaction.trim_excess(&mut self.raft, free_bytes);
                     }
                     self.comparison.tick(self.ticks, &mut self.raft, &self.machine);
+                    // A former leader gives up on requests that have waited too long. If it was deposed, it soon gives
+                    // up on all of them.
                     let (now, limit) = (self.ticks, self.unknown_after_ticks);
                     let is_deposed = self.give_up_at_tick.take_if(|tick| *tick <= now).is_some();
                     self.give_up_waiting(|since_tick| is_deposed || now - since_tick > limit, &mut effects);
@@ -381,6 +387,7 @@ impl Replica {
         effects
     }
 
+    /// Advances the timers by `count` ticks, without doing the work that is due. The next regular tick does that.
     fn skip_ticks(&mut self, count: u64, is_gone: &mut impl FnMut(Ticket) -> bool) {
         self.log_time.count_ticks(count);
         self.progress.count_ticks(count);
@@ -457,6 +464,7 @@ impl Replica {
         }
     }
 
+    /// Answers each of these requests with the refusal `why`.
     fn refuse(&mut self, tickets: impl IntoIterator<Item = Ticket>, why: &Refused, effects: &mut Effects) {
         for ticket in tickets {
             self.long_polls.ended(ticket);
@@ -471,6 +479,7 @@ impl Replica {
         effects.send = output.send_now;
         effects.send_archived = output.send_archived;
         effects.snapshots = output.snapshots;
+        // If we have stepped down because the majority is silent, we give up on all pending requests below.
         let is_cut_off = output.observations.iter().any(|observed| {
             matches!(observed.what, Observation::Became { role: RoleKind::Follower, cause: Cause::MajoritySilent })
         });
@@ -487,6 +496,7 @@ impl Replica {
             }
         }
         effects.events = output.observations.into_iter().map(|observed| self.core_event(observed)).collect();
+        // Hold back the messages that promise durability until their write is on disk.
         if !output.send_durable.is_empty() {
             self.held.push_back(AwaitingFsync { after: output.after, messages: output.send_durable });
         }
@@ -534,12 +544,14 @@ impl Replica {
     /// their outcome. After a handover we wait longer, because the successor has all our entries and will commit them.
     fn note_deposition(&mut self) {
         let leads_in = (self.raft.role() == RoleKind::Leader).then(|| self.raft.term());
+        // Check whether we led in the last round, and no longer lead in that term.
         if std::mem::replace(&mut self.led_in, leads_in).is_some_and(|term| Some(term) != leads_in) {
             let has_handed_over = self.ticks < std::mem::take(&mut self.handing_over_until_tick);
             self.give_up_at_tick = (!has_handed_over).then_some(self.ticks + self.deposed_after_ticks);
         }
     }
 
+    /// Converts an observation of the core into an event, adding the details that observers need.
     fn core_event(&self, observed: Observed) -> Event {
         let log = self.raft.log();
         let details = match observed.what {
@@ -560,6 +572,7 @@ impl Replica {
         Event::Core(observed, details)
     }
 
+    /// Applies a committed entry, and answers the requests that were waiting for it.
     fn apply(&mut self, entry: &Entry, command: Option<&Command>, effects: &mut Effects) {
         let index = entry.index;
         self.untaken_bytes += entry.weight_bytes();
@@ -582,10 +595,12 @@ impl Replica {
                 self.refuse(tickets.into_all(), &Refused::Superseded, effects);
                 continue;
             }
+            // Retries get a copy of the original call's answer.
             for (place, ticket) in tickets.repeats {
                 let Answer { index, reply } = answers[place].clone();
                 effects.replies.push((ticket, Ok(Applied { index: Index(index), reply })));
             }
+            // Then answer the original calls. A long poll that got no job goes back to waiting instead.
             for (ticket, Answer { index, reply }) in tickets.first.into_iter().zip(std::mem::take(&mut answers)) {
                 let Some(ticket) = ticket else { continue };
                 if !self.long_polls.waits_on(ticket, &reply, self.ticks) {
@@ -655,6 +670,8 @@ impl Replica {
     /// Returns whether committed entries are ready to apply. If so, call [`Replica::handle`] again, even without input.
     #[must_use]
     pub fn has_unapplied(&self) -> bool {
+        // While the state database is behind, we only apply entries that are durable in our own log (see the module's
+        // invariants).
         let may_apply = |entry: &Entry| entry.index <= self.raft.log().durable() || !self.is_state_behind();
         self.unapplied.front().is_some_and(may_apply)
             && self.awaited.is_empty()
@@ -717,6 +734,7 @@ impl Replica {
     #[must_use]
     pub fn take_awaited(&mut self, places: &[u64], values: &[(u64, Bytes)]) -> bool {
         self.machine.load_values(values, u64::MAX);
+        // If the next entry no longer waits for these places, the read is outdated and shows no damage.
         let Some(Entry { kind: EntryKind::Command(bytes), .. }) =
             self.unapplied.front().filter(|_| self.awaited == places)
         else {

@@ -207,8 +207,11 @@ impl Applied<Reply> {
 }
 
 impl State {
+    /// Runs a call on the service that it belongs to.
     fn execute(&mut self, call: &Call<Op>, at: At, events: &mut Vec<JobEvent>) -> Reply {
         match &call.op {
+            // While the cluster is on hold, no job moves and no claim gets a job. A tick only continues a large key
+            // operation that has already begun.
             Op::Jobs(raftdeck_jobs::Op::Tick) if self.placement.is_held() => {
                 if self.keys.in_flight().is_some() {
                     self.keys.tick(at);
@@ -220,6 +223,7 @@ impl State {
                 if matches!(op, raftdeck_jobs::Op::Tick) {
                     self.keys.tick(at);
                 }
+                // Refuse a fenced submit if its sender has lost the lock.
                 let lost = self.fence(op, at).filter(|(lock, token)| !self.keys.passes_fence(lock, *token));
                 Reply::Jobs(match lost {
                     Some((lock, token)) => raftdeck_jobs::Reply::Submitted(Err(SubmitRefusal::Fenced {
@@ -260,6 +264,7 @@ impl State {
         let jobs = || self.jobs.live_bytes();
         let keys = self.keys.memory_bytes();
         let reserve = limit / RESERVE_SHARE;
+        // The other service's use only counts up to `limit - reserve`, so each service can always use its reserve.
         let with = |own: u64, other: u64| own + other.min(limit - reserve);
         match op {
             // The jobs of a full cluster must still be able to finish.

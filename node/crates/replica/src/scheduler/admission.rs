@@ -22,6 +22,7 @@ const WAITING_MAX: usize = 4096;
 /// Maximum data in flight to a follower. More uncommitted data than this would only delay renewals.
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 
+/// The requests that have not been passed to the replica yet.
 #[derive(Debug, Default)]
 pub(super) struct Admission {
     /// The operations for the next entry.
@@ -37,9 +38,13 @@ pub(super) struct Admission {
     leaderless_since_ms: Option<u64>,
 }
 
+/// The conditions that block requests. We call each a *gate*. An operation that is blocked by a closed gate is
+/// *parked*.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Gates {
+    /// True while we wait for a new leader. Blocks job operations and reads.
     awaits_leader: bool,
+    /// True under backpressure. Blocks operations that add data.
     holds_new_data: bool,
 }
 
@@ -78,6 +83,7 @@ impl Admission {
         let first_tick = cx.inputs.iter().position(|input| matches!(input, Input::Tick)).unwrap_or(cx.inputs.len());
         let from_tick = cx.inputs.len() - first_tick;
         let gates = self.gates_now(cx, holds_new_data);
+        // Collect the operations to consider: the parked ones if a gate has changed, and the batch if it is due.
         let mut due = Vec::new();
         if std::mem::replace(&mut self.gates, gates) != gates {
             due = std::mem::take(&mut self.parked);
@@ -87,6 +93,7 @@ impl Admission {
             due.append(&mut self.batch);
             self.batch_bytes = 0;
         }
+        // Park, refuse or propose each operation. Long polls and new data are dropped if their caller has disconnected.
         let mut admitted_bytes = 0;
         for (ticket, proposal) in due {
             if self.must_park(cx, &proposal.op) {
@@ -100,6 +107,7 @@ impl Admission {
                 propose(cx, ticket, proposal, has_ticked);
             }
         }
+        // Move the tick, and the inputs that followed it, behind the requests that we have just added.
         cx.inputs[first_tick..].rotate_left(from_tick);
         for (ticket, control) in self.controls.extract_if(.., |(_, control)| gates.let_pass(control)) {
             cx.inputs.push(match control {
@@ -120,6 +128,7 @@ impl Admission {
         (is_held || awaits_leader) && self.parked.len() < WAITING_MAX
     }
 
+    /// Returns whether to propose the batch now: it is full, no entry is in flight, or batching is off.
     fn is_batch_due(&self, cx: &Context) -> bool {
         let is_full = self.batch.len() >= COMMAND_CALLS_MAX || self.batch_bytes >= COMMAND_FULL_BYTES;
         let has_entry_in_flight = cx.leads() && cx.raft().commit() < cx.raft().log().last().0;
@@ -152,11 +161,13 @@ impl Admission {
 }
 
 impl Gates {
+    /// Returns whether a control request may proceed. Only reads wait for a leader.
     fn let_pass(self, control: &Control) -> bool {
         !(self.awaits_leader && matches!(control, Control::Read))
     }
 }
 
+/// Returns whether `coming_bytes` more would take this leader's uncommitted entries over the limit for new data.
 fn is_log_crowded(cx: &Context, coming_bytes: usize) -> bool {
     cx.leads() && cx.raft().uncommitted_bytes() + coming_bytes > new_data_bytes_max(cx)
 }

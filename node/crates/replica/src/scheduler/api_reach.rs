@@ -14,12 +14,14 @@ const APART_MS: u64 = 15_000;
 /// How long this node avoids leadership. We need a timeout because nobody probes a follower's api port.
 const UNREACHABLE_FOR_MS: u64 = 300_000;
 
+/// Tracks *complaints*: reports from followers that they could not forward a request to our api port.
 #[derive(Debug, Default)]
 pub(super) struct ApiReach {
     complaints: BTreeMap<NodeId, Complaints>,
     unreachable_until_ms: u64,
 }
 
+/// When a follower's current series of complaints began, and when it last complained.
 #[derive(Debug)]
 struct Complaints {
     first_ms: u64,
@@ -31,7 +33,8 @@ impl ApiReach {
         now_ms < self.unreachable_until_ms
     }
 
-    /// Records that `peer` could not forward a request to this node.
+    /// Records that `peer` could not forward a request to this node. If a majority of the voters has complained for
+    /// long enough, marks this node as unreachable.
     pub(super) fn complaint_received(&mut self, peer: NodeId, members: &Membership, now_ms: u64) {
         self.complaints.retain(|_, earlier| now_ms - earlier.last_ms < APART_MS);
         self.complaints.entry(peer).or_insert(Complaints { first_ms: now_ms, last_ms: now_ms }).last_ms = now_ms;

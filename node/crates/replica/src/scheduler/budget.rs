@@ -16,14 +16,17 @@ use raftdeck_shared::{cluster::ClusterFile, wire::MB};
 
 use crate::storage::STATE_CACHE_BYTES_MAX;
 
+/// Memory reserved for the program itself, its connections and its messages.
 const BINARY_BYTES: u64 = 64 * MB;
 
 /// Room for two of the largest entries, so that one can be sent while the other is written.
 const UNCOMMITTED_BYTES_MIN: u64 = 8 << 20;
 
+/// The bounds of [`Budget::held_bytes`].
 const HELD_BYTES_MIN: u64 = 4 << 20;
 const HELD_BYTES_MAX: u64 = 64 << 20;
 
+/// A node's memory budget of `bytes`, and how it is divided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
     pub bytes: u64,
@@ -40,6 +43,7 @@ pub struct Budget {
 
 impl Budget {
     pub fn new(bytes: u64, ClusterFile { groups, nodes, log, keys, .. }: &ClusterFile) -> Budget {
+        // The eighth is for the logs (3/32) and the page caches (1/32). See the table above.
         let rest = bytes - BINARY_BYTES.min(bytes / 4) - bytes / 8;
         Budget {
             bytes,
@@ -71,11 +75,13 @@ impl Budget {
         (member, state_bytes): (NodeId, u64),
         others: &[(GroupId, u64)],
     ) -> u64 {
+        // Count the member's replicas, apart from group 1.
         let held = table.groups().values().skip(1).filter(|row| row.uses(member)).count();
         let share = self.share(group, state_bytes, held);
         if group == GroupId::FIRST {
             return share;
         }
+        // Another group only lends us memory if it has the same members as we do, and neither group is moving.
         let settled = |group| Some(&table.groups().get(&group).filter(|row| row.moving.is_none())?.replicas);
         let members = settled(group).filter(|members| members.contains(&own));
         with_loans(share, others.iter().map(|(other, bytes)| (*bytes, members.is_some() && settled(*other) == members)))
@@ -101,6 +107,7 @@ impl Budget {
         2 * self.log_bytes
     }
 
+    /// Returns the maximum size of one replica's uncommitted entries.
     pub fn uncommitted_bytes(&self) -> usize {
         (self.bytes / 32 / self.replicas).max(UNCOMMITTED_BYTES_MIN) as usize
     }
@@ -110,6 +117,7 @@ impl Budget {
         (self.bytes / 8 / self.replicas).clamp(HELD_BYTES_MIN, HELD_BYTES_MAX) as usize
     }
 
+    /// Returns the size of one state database's page cache.
     pub fn cache_bytes(&self) -> u64 {
         (self.bytes / 32 / self.replicas).min(STATE_CACHE_BYTES_MAX)
     }
@@ -122,6 +130,8 @@ impl Budget {
 /// other, because only then can every leader see all the loans.
 fn with_loans(share: u64, others: impl Iterator<Item = (u64, bool)>) -> u64 {
     let kept = share / 4;
+    // Add up all shares, and subtract what the other groups use or reserve. A lender reserves a quarter of its share,
+    // and any other group reserves all of it.
     let (shares, taken) = others.fold((share, 0), |(shares, taken), (bytes, lends)| {
         (shares + share, taken + bytes.max(if lends { kept } else { share }))
     });

@@ -29,6 +29,7 @@ pub struct Output {
     pub garbage: Option<Box<Machine>>,
 }
 
+/// The state that every part of the scheduler can read and change.
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) settings: Settings,
@@ -122,6 +123,7 @@ impl Context {
         u64::from(self.settings.raft.election_ticks_max) * self.settings.tick_ms
     }
 
+    /// Queues the response to a request, unless the request was this node's own.
     pub(super) fn respond(&mut self, ticket: Ticket, response: Response) {
         if ticket != Ticket::OWN {
             self.output.responses.push((ticket, response));

@@ -31,12 +31,14 @@ const SAMPLES: usize = 5;
 /// change at once, the voters notice in different rounds.
 const DISTANT_ROUNDS_MIN: u64 = 4;
 
+/// Measures commit latency and round trips, to decide whether this node is distant.
 #[derive(Debug, Default)]
 pub(super) struct Distance {
     /// The entry whose commit latency we are measuring, and the start time.
     timed: Option<(Index, u64)>,
     /// The end of the log at the previous run.
     last: Index,
+    /// The number of consecutive slow commits.
     slow_commits: u64,
     /// Until when this node pings because it suspects its own links.
     suspects_until_ms: u64,
@@ -44,9 +46,11 @@ pub(super) struct Distance {
     helps_until_ms: u64,
     next_ping_ms: u64,
     peers: BTreeMap<NodeId, Peer>,
+    /// The number of consecutive ping rounds in which this node seemed distant.
     distant_rounds: u64,
 }
 
+/// What a peer's replies to our pings have shown.
 #[derive(Debug, Default)]
 struct Peer {
     samples_ms: VecDeque<u64>,
@@ -64,6 +68,8 @@ impl Distance {
         self.peers.get(&peer).is_some_and(|peer| peer.is_near_majority && peer.round_trip_ms(SAMPLES).is_some())
     }
 
+    /// Measures commit latency. Once per ping interval, also decides whether we seem distant, and pings the voters if
+    /// needed.
     pub(super) fn supervise(&mut self, cx: &mut Context) {
         self.time_commit(cx);
         if cx.now_ms < self.next_ping_ms {
@@ -76,7 +82,8 @@ impl Distance {
         let limit_ms = if self.is_distant() { fast_ms(cx) } else { slow_ms(cx) };
         let suspects = cx.now_ms < self.suspects_until_ms;
         let has_nearer_voter = cx.raft().membership().voters.iter().any(|voter| self.is_near_majority(*voter));
-        // A voter that has just come back has few samples. That must neither cost us the lead nor let us reclaim it.
+        // A voter that has just come back has few samples. A single fast sample is enough to keep us from becoming
+        // distant, but a node that is already distant needs a full set to recover.
         let samples_min = if self.is_distant() { SAMPLES } else { 1 };
         let seems_distant = suspects && has_nearer_voter && !self.reaches_majority(cx, limit_ms, samples_min);
         self.distant_rounds = if seems_distant { self.distant_rounds + 1 } else { 0 };
@@ -111,6 +118,7 @@ impl Distance {
         peer.is_near_majority = is_near_majority;
     }
 
+    /// Times one commit at a time on a leader. After several slow commits in a row, we start to suspect our links.
     fn time_commit(&mut self, cx: &Context) {
         let (last, _) = cx.raft().log().last();
         let previous_last = std::mem::replace(&mut self.last, last);
@@ -132,6 +140,7 @@ impl Distance {
         }
     }
 
+    /// Returns whether a majority of the voters, counting this node, is within a round trip of `limit_ms`.
     fn reaches_majority(&self, cx: &Context, limit_ms: u64, samples_min: usize) -> bool {
         let round_trip_ms = |voter| self.peers.get(&voter)?.round_trip_ms(samples_min);
         let is_near = |voter| round_trip_ms(voter).is_some_and(|ms| ms <= limit_ms);
@@ -140,6 +149,7 @@ impl Distance {
 }
 
 impl Peer {
+    /// Returns the median round trip, or `None` if there are fewer than `samples_min` samples.
     fn round_trip_ms(&self, samples_min: usize) -> Option<u64> {
         let mut sorted = Vec::from_iter(self.samples_ms.iter().copied());
         sorted.sort_unstable();

@@ -15,17 +15,20 @@ const PAUSE_MS: u64 = 10_000;
 /// A task on the state database counts as hanging after this long.
 const HANGING_MS: u64 = 10_000;
 
+/// Tracks which nodes are unfit to lead, and our attempts to transfer leadership.
 #[derive(Debug, Default)]
 pub(super) struct Handover {
     pub(super) distance: Distance,
     pub(super) api_reach: ApiReach,
+    /// The earliest time for the next transfer.
     not_before_ms: u64,
+    /// The target of the last transfer.
     tried: Option<NodeId>,
     /// How long the current state database task has run. We count ticks to exclude time when the process was suspended.
     task_ticks: u64,
     /// The peers that reported themselves unfit, and when each report expires.
     unfit_peers: BTreeMap<NodeId, u64>,
-    /// The leader that we last told that we are unfit, and when.
+    /// The leader to which we last reported being unfit, and when.
     told: Option<(NodeId, u64)>,
 }
 
@@ -44,6 +47,7 @@ impl Handover {
         self.task_ticks * cx.settings.tick_ms >= HANGING_MS
     }
 
+    /// Records a peer's report that it is unfit. The report expires unless the peer repeats it.
     pub(super) fn peer_is_unfit(&mut self, cx: &Context, peer: NodeId) {
         self.unfit_peers.insert(peer, cx.now_ms + 2 * cx.election_ms());
     }
@@ -74,7 +78,9 @@ impl Handover {
         let raft = cx.raft();
         let previous = self.tried.unwrap_or(raft.id());
         let able = cx.live_followers().filter(|(node, view)| raft.may_lead(*node) && view.matched >= raft.commit());
+        // If our own links are slow, only a node with fast links is an improvement.
         let able = able.filter(|(node, _)| !self.distance.is_distant() || self.distance.is_near_majority(*node));
+        // Pick the next id after the previous target, wrapping around to the lowest.
         let Some(successor) = able.map(|(node, _)| node).min_by_key(|node| (*node <= previous, *node)) else { return };
         warn!("hands leadership over to {successor}, because {why}");
         self.tried = Some(successor);

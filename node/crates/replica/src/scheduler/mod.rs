@@ -344,6 +344,7 @@ impl Scheduler {
             && !self.cx.replica.format_of(peer).has(Feature::LoggedRetention)
     }
 
+    /// Records a node's memory for jobs and keys, and passes this group's share of it to the replica.
     fn set_node_memory(&mut self, node: NodeId, bytes: u64) {
         if self.node_memory.insert(node, bytes) != Some(bytes) {
             let share = self.cx.settings.budget.share(self.cx.settings.group, bytes, 0);
@@ -351,6 +352,7 @@ impl Scheduler {
         }
     }
 
+    /// Handles a [`Message`] from a peer's scheduler.
     fn hear(&mut self, envelope: &Envelope, bytes: &[u8]) {
         // Ids and indexes are only comparable between logs with the same origin.
         if envelope.origin != self.cx.raft().origin() {
@@ -390,6 +392,7 @@ impl Scheduler {
         }
     }
 
+    /// Passes the result of a state database task to the part of the scheduler that needs it.
     fn state_task_finished(&mut self, done: StateDone) {
         let cx = &mut self.cx;
         self.handover.state_task_finished();
@@ -432,6 +435,7 @@ impl Scheduler {
         }
     }
 
+    /// Passes the result of a file task to the part of the scheduler that needs it.
     fn file_task_finished(&mut self, done: FileDone) {
         let cx = &mut self.cx;
         match done {
@@ -439,6 +443,8 @@ impl Scheduler {
             // If the file was thawed during the seal, the error does not mean that it is corrupt.
             FileDone::NotSealed { .. } if !self.sending.is_sealing() => {}
             FileDone::NotSealed { error, corrupt } => {
+                // Corruption that names no record is in the structure of the database, so copies of records cannot
+                // repair it.
                 let is_structural = corrupt.is_empty() && error.is_corruption();
                 let may_be_repaired = self.repairs.add_all(cx, corrupt);
                 if self.sending.not_sealed(cx, &error) && !may_be_repaired {

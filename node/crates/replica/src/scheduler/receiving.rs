@@ -21,6 +21,7 @@ const STALLED_TIMEOUTS: u64 = 4;
 /// The host measures the free disk space at least this often.
 const MEASURED_MS: u64 = 1_000;
 
+/// A follower's progress in receiving and installing a snapshot.
 #[derive(Debug, Default)]
 pub(super) struct Receiving {
     tasks: VecDeque<FileTask>,
@@ -30,12 +31,15 @@ pub(super) struct Receiving {
     offer: Option<(SnapshotId, Origin)>,
 }
 
+/// The progress of a snapshot that has arrived in full. `is_set_aside` is true once we have asked for a copy of the old
+/// replica.
 #[derive(Debug)]
 enum Installation {
     Verifying,
     Verified { meta: SnapshotMeta, machine: Box<Machine>, is_set_aside: bool },
 }
 
+/// A snapshot that is being received, of which `stored` bytes are on disk.
 #[derive(Debug)]
 struct Transfer {
     meta: SnapshotMeta,
@@ -76,6 +80,7 @@ impl Receiving {
         self.offer = Some((snapshot, origin));
     }
 
+    /// Starts to receive a newly offered snapshot, abandoning any earlier one.
     pub(super) fn offered(&mut self, meta: SnapshotMeta) {
         // Queued tasks belong to an earlier snapshot. They would pile up if the disk hangs.
         self.tasks.clear();
@@ -115,6 +120,7 @@ impl Receiving {
             .admit(cx);
     }
 
+    /// Records that `stored` bytes of the snapshot are on disk, and tries to request the next chunk.
     pub(super) fn stored(&mut self, cx: &mut Context, id: SnapshotId, stored: u64) {
         if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.meta.id() == id) {
             transfer.stored = stored;
@@ -123,6 +129,8 @@ impl Receiving {
         }
     }
 
+    /// Checks on the transfer: drops it if it is no longer needed, resumes it if it was waiting, and looks for disk
+    /// space.
     pub(super) fn supervise(&mut self, cx: &mut Context) {
         let (Some(transfer), None) = (&mut self.transfer, &self.installation) else { return };
         // We no longer need the snapshot if we have caught up, for example from another leader that had the entries.
@@ -132,6 +140,8 @@ impl Receiving {
             self.transfer = None;
             return;
         }
+        // If the transfer is waiting for space or a permit, try again. If the leader has stopped sending, release the
+        // permit for other groups.
         match transfer.asked_ms {
             None => transfer.admit(cx),
             Some(asked_ms) if cx.now_ms - asked_ms >= STALLED_TIMEOUTS * cx.election_ms() => transfer.permit = None,
@@ -150,6 +160,8 @@ impl Receiving {
         }
         transfer.has_sought_room = true;
         transfer.short_since_ms = Some(cx.now_ms);
+        // We need room for the rest of the snapshot, plus half of the disk limit. Deleting our own state would provide
+        // part of that.
         let needed_bytes = transfer.missing_bytes() + cx.disk.limit_bytes / 2;
         let lacking_bytes = needed_bytes.saturating_sub(cx.disk.free_bytes + transfer.state_bytes);
         self.tasks.push_back(FileTask::MakeRoom { origin, snapshot: offered.index, lacking_bytes });
@@ -162,6 +174,8 @@ impl Receiving {
         }
     }
 
+    /// Handles the result of verifying the snapshot. `machine` is the state that it contains, or `None` if it is
+    /// damaged.
     pub(super) fn verified(&mut self, cx: &mut Context, meta: SnapshotMeta, machine: Option<Box<Machine>>) {
         if machine.is_none() {
             warn!("the received snapshot as of {} is damaged; requesting it again", meta.start.index);
@@ -195,6 +209,8 @@ impl Receiving {
         self.installation.is_some()
     }
 
+    /// Returns the size of the snapshot, if it has not fitted for so long that the host has measured the free space
+    /// again.
     pub(super) fn lacks_room_for(&self, cx: &Context) -> Option<u64> {
         let transfer = self.transfer.as_ref()?;
         (cx.now_ms - transfer.short_since_ms? >= MEASURED_MS).then_some(transfer.meta.bytes)

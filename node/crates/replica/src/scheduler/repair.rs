@@ -43,6 +43,7 @@ pub fn give_back<'a>(jobs: impl IntoIterator<Item = &'a ClaimedJob>) -> Op {
     Op::Release(Release { leases, delay_ms: UNREADABLE_DELAY_MS })
 }
 
+/// The corrupt records of this replica, and the queued tasks that repair them or serve peers.
 #[derive(Debug, Default)]
 pub(super) struct Repairs {
     corrupt: BTreeMap<Record, Corrupt>,
@@ -55,6 +56,7 @@ pub(super) struct Repairs {
     pub(super) repaired: u64,
 }
 
+/// The progress of one record's repair. `waiters` are the reads that wait for the record.
 #[derive(Debug)]
 struct Corrupt {
     since_ms: u64,
@@ -77,11 +79,14 @@ impl Repairs {
         self.corrupt.len() > before
     }
 
+    /// Starts to repair a record that the next log entry needs.
     pub(super) fn add_blocking(&mut self, cx: &mut Context, record: Record) {
         self.blocking = Some((record.clone(), cx.now_ms));
         self.add(cx, record);
     }
 
+    /// Starts to repair a record, and lets a read wait for it. Refuses the read if the record has been corrupt for too
+    /// long.
     pub(super) fn add_waiter(&mut self, cx: &mut Context, ticket: Ticket, record: &Record) -> Result<(), Refused> {
         self.add_all(cx, [record.clone()]);
         let corrupt = self.corrupt.get_mut(record).filter(|corrupt| corrupt.is_worth_waiting(cx));
@@ -97,6 +102,8 @@ impl Repairs {
         });
     }
 
+    /// Refuses the reads that have waited too long, and asks the next peer for each record that is due. Runs at most
+    /// once per tick.
     pub(super) fn ask_peers(&mut self, cx: &mut Context) {
         if self.corrupt.is_empty() || cx.now_ms < self.next_look_ms {
             return;
@@ -108,6 +115,7 @@ impl Repairs {
             }
         }
         let peers = Vec::from_iter(cx.raft().membership().members().into_iter().filter(|node| *node != cx.raft().id()));
+        // Records that a read is waiting for go first.
         let mut due = Vec::from_iter(self.corrupt.iter_mut().filter(|(_, corrupt)| corrupt.ask_at_ms <= cx.now_ms));
         due.sort_by_key(|(_, corrupt)| (corrupt.waiters.is_empty(), corrupt.ask_at_ms));
         // Keep half of the task queue free for the answers.
@@ -121,10 +129,12 @@ impl Repairs {
                 self.tasks.push_back(StateTask::Repair { record: record.clone(), copy: None });
             }
             corrupt.attempts += 1;
+            // Back off: wait for a quarter of the time that the record has been corrupt.
             corrupt.ask_at_ms = cx.now_ms + ((cx.now_ms - corrupt.since_ms) / 4).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
         }
     }
 
+    /// Handles a peer's request for a copy. Ignores it if we are busy, or if our own copy is corrupt too.
     pub(super) fn copy_wanted(&mut self, peer: NodeId, record: Record) {
         if self.tasks.len() < TASKS_MAX && !self.corrupt.contains_key(&record) {
             self.tasks.push_back(StateTask::ReadCopy { peer, record });
@@ -145,6 +155,7 @@ impl Repairs {
     pub(super) fn checked(&mut self, cx: &mut Context, record: &Record, peer: Option<NodeId>, verdict: Verdict) {
         let Some(corrupt) = self.corrupt.get_mut(record) else { return };
         if verdict == Verdict::Corrupt {
+            // If the peers' copies have kept failing verification, give up and ask for a resync (see `overdue`).
             if peer.is_some() && cx.now_ms - *corrupt.rejected_ms.get_or_insert(cx.now_ms) >= GIVE_UP_MS {
                 self.unverifiable = Some(record.clone());
             }

@@ -40,6 +40,7 @@ pub(super) enum Reason {
     Recover(Ticket, Box<(Order, Lineage)>),
 }
 
+/// A replacement in progress. Its `steps` are disk tasks, which run one at a time.
 #[derive(Debug, Default)]
 pub(super) struct Replacement {
     steps: VecDeque<Task>,
@@ -49,6 +50,7 @@ pub(super) struct Replacement {
     recovery: Option<Recovery>,
 }
 
+/// An operator's recovery that this replacement carries out. `kept` is set once the new state has been written.
 #[derive(Debug)]
 struct Recovery {
     ticket: Ticket,
@@ -127,6 +129,8 @@ impl Replacement {
         self.steps.pop_front()
     }
 
+    /// Handles the result of a step. Deleting the log or recovering the group determines what the next replica starts
+    /// with.
     pub(super) fn finished(&mut self, cx: &mut Context, done: Done) {
         match (done, &mut self.recovery) {
             (Done::Log(LogDone::Deleted(hard)), _) => {

@@ -39,6 +39,7 @@ pub(super) struct Resync {
     corruption: Option<StorageError>,
     /// A record that the peers could not repair so far.
     overdue: Option<Record>,
+    /// When we last asked the leader. The time also identifies the request in the leader's grant.
     asked_ms: Option<u64>,
     /// The term of the leader that has granted the last request.
     granted_in: Option<Term>,
@@ -75,6 +76,7 @@ impl Resync {
         if cx.replica.is_state_usable() { None } else { self.corruption.take().map(Reason::Rebuild) }
     }
 
+    /// Returns the task that rewrites the corrupt database, once we have waited long enough for the leader's consent.
     pub(super) fn next_task(&mut self, cx: &Context) -> Option<StateTask> {
         self.corruption.as_ref()?;
         if cx.now_ms < *self.rewrite_at_ms.get_or_insert(cx.now_ms + REWRITE_AFTER * cx.election_ms()) {
@@ -102,6 +104,7 @@ impl Resync {
         self.first_rewrite_ms = None;
     }
 
+    /// Records the leader's grant, unless it answers an outdated request.
     pub(super) fn granted(&mut self, term: Term, asked_ms: u64) {
         if self.asked_ms == Some(asked_ms) {
             self.granted_in = Some(term);
@@ -141,6 +144,7 @@ impl Grants {
     /// heartbeats while their disk hangs.
     pub(super) fn wanted(&mut self, cx: &mut Context, sending: &mut Sending, follower: NodeId, asked_ms: u64) {
         let raft = cx.raft();
+        // Only decide once we have committed an entry in our term, and no membership change is in progress.
         let is_settled = raft.log().term_at(raft.commit()) == Some(raft.term())
             && raft.log().membership_index() <= raft.commit()
             && !raft.membership().is_joint();
@@ -150,6 +154,8 @@ impl Grants {
         let is_recent = |at_ms: u64| cx.now_ms - at_ms < COUNTS_AS_LOST * cx.election_ms();
         let before = self.asked.insert(follower, (cx.now_ms, raft.commit()));
         let Some((_, committed)) = before.filter(|(at_ms, _)| is_recent(*at_ms)) else { return };
+        // A node counts towards the majority if it has stored everything up to `committed`, and has not recently been
+        // allowed to resync itself.
         let has_history = |node: NodeId| {
             if node == raft.id() {
                 return raft.log().durable() >= committed;

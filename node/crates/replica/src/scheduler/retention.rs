@@ -23,17 +23,20 @@ pub(super) const REPEAT_AFTER_MS: u64 = 1_000;
 /// How long early deletions are reported after the most recent one.
 const REPORT_MS: u64 = 3_600_000;
 
+/// Tracks which settings and deletions this replica still has to propose.
 #[derive(Debug, Default)]
 pub(super) struct Retention {
-    /// The inputs from which we last computed the rules and the agreement. `None` after a configuration change.
+    /// The inputs from which we last computed the retention rules and the *agreement*, meaning the settings that the
+    /// members' cluster files agree on. `None` after a configuration change.
     basis: Option<Basis>,
+    /// When to propose the agreement again, in case the proposal was lost.
     agree_again_ms: Option<u64>,
     /// The expired jobs that the last write found, and the rules it used.
     expired: Option<(Expired, Arc<JobSettings>)>,
     early: EarlyDeletions,
 }
 
-/// See [`Expired::early_seqs`].
+/// Counts the jobs that the size limit has deleted before their time. See [`Expired::early_seqs`].
 #[derive(Debug, Default)]
 struct EarlyDeletions {
     jobs: u64,
@@ -42,6 +45,7 @@ struct EarlyDeletions {
     last_seqs: BTreeSet<u64>,
 }
 
+/// The replica's state as far as it affects the rules and the agreement. We recompute both when it changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Basis {
     format: LogFormat,
@@ -56,6 +60,7 @@ impl Retention {
         self.basis = None;
     }
 
+    /// Records the expired jobs that a write has found under `rules`.
     pub(super) fn found(&mut self, expired: Expired, rules: Arc<JobSettings>) {
         self.expired = (!expired.expiries.is_empty()).then_some((expired, rules));
     }
@@ -76,6 +81,7 @@ impl Retention {
     /// Updates the retention rules and proposes deletions, before each round. Returns whether the rules changed.
     pub(super) fn follow(&mut self, cx: &mut Context) -> bool {
         let has_changed = self.follow_config(cx);
+        // Discard the result of a search if the rules have changed since.
         if let Some((Expired { expiries, early_seqs }, rules)) = self.expired.take()
             && rules == cx.retention_rules
         {
@@ -85,6 +91,7 @@ impl Retention {
         has_changed
     }
 
+    /// Recomputes the agreement and the retention rules if necessary. Returns whether the rules changed.
     fn follow_config(&mut self, cx: &mut Context) -> bool {
         let Some(config) = &cx.settings.config else { return false };
         let basis = Basis {

@@ -38,6 +38,7 @@ impl Scheduler {
         std::mem::take(&mut self.cx.output)
     }
 
+    /// Lets the replica handle the queued inputs (a *round*), and distributes the effects.
     fn round(&mut self, is_gone: impl FnMut(Ticket) -> bool) {
         let cx = &mut self.cx;
         let has_news = !cx.inputs.is_empty() || cx.replica.has_unapplied();
@@ -46,6 +47,7 @@ impl Scheduler {
         }
         cx.replica.keep_log(self.sending.log_hold(cx));
         let effects = cx.replica.handle_for(cx.now_ms - self.replica_since_ms, cx.inputs.drain(..), is_gone);
+        // Only ask for another round if this one had new inputs or entries.
         self.may_wake = has_news && cx.replica.can_wake();
         self.admission.note_leader(cx);
 
@@ -72,6 +74,7 @@ impl Scheduler {
             }
         }
         cx.output.diverged = diverged;
+        // A diverged replica must be replaced. That overrides a pending recovery, whose caller we refuse.
         if let Some(index) = diverged
             && let Some(Reason::Recover(ticket, _)) = self.to_replace.replace(Reason::Diverged(index))
         {
@@ -150,6 +153,7 @@ impl Scheduler {
             && replica.raft().in_touch()
     }
 
+    /// Starts the next log task, if none is in flight: either a read for a lagging follower, or all queued writes.
     fn begin_log_task(&mut self) {
         if self.in_flight.log {
             return;
@@ -165,6 +169,7 @@ impl Scheduler {
         }
     }
 
+    /// Starts the next state database task and the next file task, unless one of that kind is in flight.
     fn begin_tasks(&mut self, has_ticked: bool) {
         if !self.is_state_busy()
             && let Some(task) = self.next_state_task(has_ticked)
@@ -185,7 +190,7 @@ impl Scheduler {
         if self.receiving.is_installing() { task } else { task.or_else(|| self.sending.next_file_task(&self.cx)) }
     }
 
-    /// Writes take turns with all other work, so that neither starves under load.
+    /// Chooses the next state database task. Writes alternate with all other work, so that neither starves under load.
     fn next_state_task(&mut self, has_ticked: bool) -> Option<StateTask> {
         if self.receiving.is_installing() {
             return self.receiving.next_state_task(&self.cx);
@@ -197,6 +202,7 @@ impl Scheduler {
         }
     }
 
+    /// Returns the most urgent state database task other than a write. Values that the next entry needs come first.
     fn next_other_task(&mut self) -> Option<StateTask> {
         let cx = &self.cx;
         if !cx.replica.awaited().is_empty() && cx.replica.is_state_usable() && !self.repairs.blocks_apply() {
@@ -213,6 +219,7 @@ impl Scheduler {
             .or_else(|| self.scrubbing.next_task(cx))
     }
 
+    /// Hands a task to the host, and marks its kind as in flight.
     fn begin(&mut self, task: Task) {
         if matches!(task, Task::State(StateTask::Write { .. })) {
             let is_current = self.cx.replica.is_state_usable() && !self.receiving.is_installing();
@@ -232,6 +239,7 @@ impl Scheduler {
         self.replacement = Replacement::plan(&mut self.cx, reason);
     }
 
+    /// Once the disk is idle, starts the replacement's next step, or switches to the new replica after the last step.
     fn continue_replacement(&mut self) {
         if !self.is_disk_idle() {
             return;

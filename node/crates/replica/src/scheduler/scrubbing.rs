@@ -1,4 +1,6 @@
-//! Spreads the steps of [`scrub`](crate::storage::state::scrub) over time, at the configured rate.
+//! Paces scrubbing, the background check of every record in the state database (see
+//! [`scrub`](crate::storage::state::scrub)). A *pass* over the whole database is split into short *steps*, at the
+//! configured rate.
 
 use raftdeck_raft::Index;
 use raftdeck_state_machine::Feature;
@@ -12,6 +14,7 @@ const STEP_BYTES: u64 = 256 << 10;
 /// The pause between two passes, so that a small database is not read all the time.
 const PASS_PAUSE_MS: u64 = 10_000;
 
+/// Where the next step starts, and when it is due.
 #[derive(Debug, Default)]
 pub(super) struct Scrubbing {
     cursor: Cursor,

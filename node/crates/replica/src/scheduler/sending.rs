@@ -1,5 +1,7 @@
 //! Freezes the state database and serves it as a snapshot to followers or as a backup to an operator (see
-//! [`sealed`](crate::storage::snapshot::sealed)).
+//! [`sealed`](crate::storage::snapshot::sealed)). To *freeze* the database is to stop changing its file, so that writes
+//! collect in the write-ahead log. We then *seal* it, by checking its records and computing a checksum. To *thaw* it is
+//! to end the freeze.
 //!
 //! While the database is frozen, its write-ahead log grows. During a snapshot, the Raft log grows too. Clients must not
 //! suffer from this, so we abandon the transfer when:
@@ -54,6 +56,7 @@ const USUAL_WAL_BYTES: u64 = 4 << 20;
 /// large snapshot needs more.
 const LEADER_WAL_BYTES_MAX: u64 = 1 << 30;
 
+/// The snapshot or backup being served, and the followers and callers that wait for one.
 #[derive(Debug, Default)]
 pub(super) struct Sending {
     frozen: Option<Frozen>,
@@ -79,6 +82,7 @@ pub(super) struct Sending {
     wal_bytes: u64,
 }
 
+/// A freeze of the database. `start` is the log position that the frozen state corresponds to.
 #[derive(Debug)]
 struct Frozen {
     /// The caller of a backup; `None` for a snapshot.
@@ -89,6 +93,7 @@ struct Frozen {
     used_ms: u64,
 }
 
+/// The stages of a freeze, in order.
 #[derive(Debug, PartialEq, Eq)]
 enum Phase {
     Freezing,
@@ -146,6 +151,7 @@ impl Sending {
             return None;
         }
         let backup = self.backup.take().map(|(ticket, _)| ticket);
+        // A follower that has already been served a snapshot must wait until `retry_at_ms` for another.
         let is_due = |follower| !self.served.contains(&follower) || (cx.now_ms >= self.retry_at_ms && !is_shrinking);
         if backup.is_none() && !(self.wanted.is_some_and(|index| index <= cx.persisted) && lagging(cx).any(is_due)) {
             return None;
@@ -156,6 +162,7 @@ impl Sending {
         Some(StateTask::Freeze)
     }
 
+    /// Records that the database is now frozen, with a size of `bytes`.
     pub(super) fn frozen(&mut self, bytes: u64) {
         self.snapshot_bytes = bytes;
         self.wal_bytes = 0;
@@ -179,6 +186,7 @@ impl Sending {
         self.frozen.as_ref().is_some_and(|frozen| frozen.phase == Phase::Sealing)
     }
 
+    /// Handles a finished seal: answers the backup's caller, or offers the snapshot to the core.
     pub(super) fn sealed(&mut self, cx: &mut Context, sealed: Arc<Sealed>) {
         // If the file was thawed meanwhile, the hash may cover a half-finished checkpoint. Ignore it.
         let Some(frozen) = self.frozen.as_mut().filter(|frozen| frozen.phase == Phase::Sealing) else { return };
@@ -202,6 +210,7 @@ impl Sending {
         is_snapshot && lagging(cx).next().is_some()
     }
 
+    /// Queues the read of a chunk for a follower. If that snapshot no longer exists, tells the core.
     pub(super) fn chunk_wanted(&mut self, cx: &mut Context, to: NodeId, id: SnapshotId, offset: u64) {
         let Some(sealed) = self.snapshot().filter(|sealed| sealed.id == id).cloned() else {
             return cx.inputs.push(Input::SnapshotLost(id));
@@ -217,6 +226,7 @@ impl Sending {
         }
     }
 
+    /// Passes a chunk on to the core. `None` means that the read failed, so we abandon the snapshot.
     pub(super) fn chunk_read(&mut self, cx: &mut Context, to: NodeId, id: SnapshotId, chunk: Option<Chunk>) {
         match chunk {
             Some(chunk) => cx.inputs.push(Input::ChunkRead(to, chunk)),
@@ -234,6 +244,8 @@ impl Sending {
     /// much space again as the write-ahead log.
     pub(super) fn limit_wal(&mut self, cx: &mut Context, wal_bytes: u64) {
         self.wal_bytes = wal_bytes;
+        // Normally the log may use the spare disk space. If the disk would be low even without the log, allow a quarter
+        // of the free space.
         let is_low_anyway = cx.disk.free_bytes + wal_bytes < cx.disk.limit_bytes;
         let mut room = if is_low_anyway { cx.disk.free_bytes / 4 } else { cx.spare_disk_bytes() }.max(USUAL_WAL_BYTES);
         if cx.raft().followers().next().is_some() {
@@ -259,6 +271,7 @@ impl Sending {
             );
         }
         self.release_waiting_backup(cx);
+        // Forget the followers that have caught up.
         let is_behind = |node: &NodeId| {
             cx.raft()
                 .followers()
@@ -270,6 +283,7 @@ impl Sending {
 
         let Some(Frozen { backup, phase: Phase::Sealed(sealed), used_ms, .. }) = &self.frozen else { return };
         if backup.is_some() {
+            // If we hold the only reference, the backup's caller has finished.
             if Arc::strong_count(sealed) == 1 {
                 self.thaw();
             } else if cx.now_ms - used_ms >= BACKUP_WAIT_MS && lagging(cx).any(|node| !self.served.contains(&node)) {
@@ -335,6 +349,7 @@ impl Sending {
         }
     }
 
+    /// Returns a follower that still needs a snapshot although we have already made one for it.
     pub(super) fn stuck_follower(&self, cx: &Context) -> Option<NodeId> {
         self.given_up.iter().copied().find(|node| lagging(cx).any(|lagging| lagging == *node))
     }
@@ -359,6 +374,7 @@ impl Sending {
         }
     }
 
+    /// Marks the lagging followers as served, and delays their next snapshot in proportion to how long this one took.
     fn pause(&mut self, cx: &Context, took_ms: u64) {
         self.served.extend(lagging(cx));
         self.pause_ms = RETRY_MS.max(RETRY_FACTOR * took_ms);

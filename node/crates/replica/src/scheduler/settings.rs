@@ -9,6 +9,7 @@ use crate::{
     group::{Guard, LogCompaction},
 };
 
+/// The settings of one group's scheduler.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub group: GroupId,

@@ -25,6 +25,7 @@ impl Scheduler {
         of_replica.into_iter().chain(of_state).fold(of_core, u64::min).max(1)
     }
 
+    /// Returns whether there is work in progress that must be checked at every tick.
     fn needs_each_tick(&self) -> bool {
         !self.admission.is_empty()
             || !self.cx.inputs.is_empty()
@@ -33,12 +34,14 @@ impl Scheduler {
             || self.is_replacing()
     }
 
+    /// Returns the ticks until the consensus core's next heartbeat or timeout.
     fn core_ticks(&self) -> u64 {
         // In a demonstration, the audience watches the election timers run down.
         if self.cx.settings.raft.always_wait { 1 } else { self.cx.raft().ticks_until_due() }
     }
 
-    /// A node may have many idle groups, so these sleep longer than their cores ask for.
+    /// Returns how many ticks an idle group may sleep. A node may have many idle groups, so they sleep longer than
+    /// their cores ask for.
     fn idle_group_ticks(&self, last_tick: u64) -> u64 {
         let heartbeat = u64::from(self.cx.settings.raft.heartbeat_ticks);
         let election = u64::from(self.cx.settings.raft.election_ticks_min);

@@ -39,6 +39,7 @@ pub struct SnapshotGate(Arc<AtomicBool>);
 pub(super) struct Permit(Option<SnapshotGate>);
 
 impl Permit {
+    /// Returns a permit, or `None` if the snapshot is large and another group holds the gate.
     pub(super) fn take(cx: &Context, snapshot_bytes: u64) -> Option<Permit> {
         if snapshot_bytes <= cx.disk.limit_bytes / SMALL_SNAPSHOTS {
             return Some(Permit(None));
@@ -63,6 +64,7 @@ pub(super) struct Floor {
     declined: Option<Declined>,
 }
 
+/// The state of a follower that is dropping (declining) appends for lack of space.
 #[derive(Debug)]
 struct Declined {
     /// The space that the last append would have taken.
@@ -86,6 +88,8 @@ impl Floor {
         let (prev, prev_term) = append.prev;
         // An append beyond the end of the log is a probe, unless an earlier append in this round may fill the gap.
         let is_probe = prev > log.last().0 && !cx.inputs.iter().any(|input| matches!(input, Input::Message(_)));
+        // Accept appends that add no data: those that the core will reject anyway, and those whose new entries need no
+        // free space.
         let mut new = append.entries.iter().filter(|entry| log.term_at(entry.index) != Some(entry.term));
         if log.term_at(prev).is_some_and(|term| term != prev_term)
             || is_probe
@@ -115,6 +119,7 @@ impl Floor {
             return false;
         }
         declined.needed_bytes = needed_bytes(cx, append);
+        // If we lack committed entries, periodically ask for the size of the leader's state. A snapshot may fit.
         if now_ms >= declined.ask_at_ms
             && append.commit > log.last().0
             && let Some(leader) = cx.raft().leader()
@@ -160,6 +165,7 @@ fn needed_bytes(cx: &Context, append: &Append) -> u64 {
     2 * weigh(log.range(cx.persisted.next(), log.last().0)) + 4 * incoming_bytes
 }
 
+/// Returns whether an entry contains an operation that requires free disk space.
 fn adds_data(entry: &Entry) -> bool {
     let EntryKind::Command(bytes) = &entry.kind else { return false };
     Command::decode(bytes).is_ok_and(|command| command.calls.iter().any(|call| call.op.free_space_percent() > 0))

@@ -30,8 +30,10 @@ const EARLY_WRITE_BYTES_MAX: usize = 2 << 20;
 const CHURN_JOBS_MIN: usize = 16;
 const CHURN_INTERVAL_FACTOR: u64 = 4;
 
+/// The timing of state database writes.
 #[derive(Debug, Default)]
 pub(super) struct StateWrites {
+    /// When the last write began.
     begun_ms: u64,
     /// The [`churn_jobs`] of the last write.
     churn_jobs: usize,
@@ -41,6 +43,7 @@ pub(super) struct StateWrites {
     has_begun: bool,
     /// Whether the disk was low at the last write.
     was_disk_low: bool,
+    /// True if the most recent state database task was a write.
     was_last_task: bool,
     pub(super) has_stuck_follower: bool,
     /// True if the last write left jobs to delete, or free pages to return to the file system.
@@ -69,6 +72,7 @@ impl StateWrites {
         Some(if self.has_large_changes(cx) { cx.now_ms } else { self.due_ms(cx) })
     }
 
+    /// Returns the next write, if one is due and there is something to write or delete.
     pub(super) fn next_task(&mut self, cx: &mut Context, has_ticked: bool) -> Option<StateTask> {
         let due_ms = self.due_ms(cx);
         // A write is due at a tick. If the database was busy at that tick, it is due as soon as the database is free.
@@ -99,6 +103,7 @@ impl StateWrites {
         })
     }
 
+    /// Handles a finished write. `has_more` means that the write left jobs to delete or pages to return.
     pub(super) fn written(
         &mut self,
         cx: &mut Context,
@@ -128,6 +133,7 @@ impl StateWrites {
         self.was_last_task = matches!(task, StateTask::Write { .. });
     }
 
+    /// Returns whether the most recent task was a write. If so, other tasks go first.
     pub(super) fn has_had_its_turn(&self) -> bool {
         self.was_last_task
     }

@@ -13,6 +13,7 @@ const COPIES_OF_NEW_DATA: u64 = 3;
 const HANGING_MS: u64 = 15_000;
 const COPIED_BYTES_PER_MS_MIN: u64 = 10_000;
 
+/// The stages of ending a freeze, in order.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) enum Thawing {
     #[default]
@@ -39,6 +40,7 @@ impl Thawing {
         }
     }
 
+    /// Returns whether state database writes must wait for the checkpoint to finish.
     pub(super) fn holds_writes(&self, wal_bytes: u64) -> bool {
         matches!(self, Thawing::Checkpointing { wal_bytes_max, .. } if wal_bytes > *wal_bytes_max)
     }
@@ -47,10 +49,12 @@ impl Thawing {
         matches!(self, Thawing::Checkpointing { deadline_ms, .. } if now_ms > *deadline_ms)
     }
 
+    /// Starts the checkpoint if it is due.
     pub(super) fn next_file_task(&mut self, now_ms: u64, wal_bytes: u64, spare_disk_bytes: u64) -> Option<FileTask> {
         if *self != Thawing::CheckpointDue {
             return None;
         }
+        // The checkpoint may need `wal_bytes` of the spare space. New writes may use the rest.
         let new_bytes_max = spare_disk_bytes.saturating_sub(wal_bytes) / COPIES_OF_NEW_DATA;
         *self = Thawing::Checkpointing {
             wal_bytes_max: wal_bytes + new_bytes_max,
@@ -59,6 +63,7 @@ impl Thawing {
         Some(FileTask::Checkpoint)
     }
 
+    /// Starts the thaw if it is due.
     pub(super) fn next_state_task(&mut self) -> Option<StateTask> {
         if *self != Thawing::ThawDue {
             return None;

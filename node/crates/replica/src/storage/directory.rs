@@ -47,7 +47,7 @@ pub trait Files: Send + Sync + fmt::Debug {
     /// The disk failed.
     fn checkpoint_in_background(&self, name: &str) -> Result<(), StorageError>;
 
-    /// Opens the mark. On a real disk, this locks the directory.
+    /// Opens the `mark` file (see [`MarkFile`]). On a real disk, this locks the directory.
     ///
     /// # Errors
     /// The mark cannot be opened, or another process has locked it.
@@ -156,7 +156,8 @@ pub struct Directory {
     path: PathBuf,
     /// The path of the id file.
     id_file: PathBuf,
-    /// The log, the mark and the state databases that this process has open.
+    /// The inodes of the log, the mark and the state databases that this process has open. `None` while
+    /// [`Directory::check`] is disabled.
     known: Arc<Mutex<Option<BTreeMap<String, Inode>>>>,
     /// The state databases that we have read as plain files. We keep them open, because closing any descriptor of a
     /// file releases SQLite's locks on it.
@@ -209,6 +210,7 @@ impl Directory {
         let _ = fs::remove_dir(&self.path); // Fails if the directory contains other files.
     }
 
+    /// Removes the databases of all groups and the files that identify the node, ignoring errors.
     pub(super) fn remove_data(&self) {
         for files in GroupFiles::all(self, GROUPS_MAX) {
             for name in [LOG, STATE, INSTALLING] {
@@ -279,6 +281,7 @@ impl Directory {
             && !self.id_file.exists()
     }
 
+    /// Opens a file for reading. A state database stays open, and we reuse its descriptor unless the file was replaced.
     fn open_for_reading(&self, name: &str) -> io::Result<Arc<fs::File>> {
         let path = self.path.join(name);
         if !name.ends_with(STATE) {
@@ -300,6 +303,7 @@ impl Directory {
         self.databases.lock().expect("no holder panics").remove(name);
     }
 
+    /// Syncs the directory itself, which makes renames and removals durable.
     fn sync_names(&self) -> io::Result<()> {
         fs::File::open(&self.path)?.sync_all()
     }
@@ -307,6 +311,7 @@ impl Directory {
 
 impl Files for Directory {
     fn connect_frozen(&self, name: &str) -> Result<Connection, StorageError> {
+        // SQLite only accepts `immutable` in a URI, so we percent-encode the whole path.
         let escape = |byte: &u8| format!("%{byte:02x}");
         let path: String = self.path.join(name).as_os_str().as_encoded_bytes().iter().map(escape).collect();
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI | OpenFlags::SQLITE_OPEN_NO_MUTEX;
@@ -414,6 +419,7 @@ impl Files for Directory {
     }
 
     fn set_storage_id(&self, storage_id: &str) -> io::Result<()> {
+        // Write a temporary file and rename it, so that a crash cannot leave a partial id.
         let mut next = self.id_file.clone().into_os_string();
         next.push(".next");
         let mut file = match fs::File::create(&next) {

@@ -48,6 +48,7 @@ pub enum StorageError {
 }
 
 impl StorageError {
+    /// Returns a function that converts an SQLite error on `file`, recognising locked and corrupt databases.
     pub(super) fn sqlite(file: &'static str) -> impl Fn(rusqlite::Error) -> StorageError {
         move |source| match source.sqlite_error_code() {
             Some(rusqlite::ErrorCode::DatabaseBusy | rusqlite::ErrorCode::DatabaseLocked) => StorageError::InUse(file),
@@ -58,6 +59,7 @@ impl StorageError {
         }
     }
 
+    /// Returns a function that converts an I/O error on `file`.
     pub(super) fn io(file: &'static str) -> impl Fn(io::Error) -> StorageError {
         move |source| StorageError::Io { file, source }
     }

@@ -24,6 +24,7 @@ impl<F: Clone> GroupFiles<F> {
     }
 }
 
+/// Returns the name of a group's file in the data directory.
 pub(super) fn name_in(group: GroupId, name: &str) -> String {
     if group == GroupId::FIRST { name.to_owned() } else { format!("g{}.{name}", group.0) }
 }

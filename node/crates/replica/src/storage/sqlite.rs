@@ -94,6 +94,7 @@ impl DatabaseSize {
     }
 }
 
+/// Sets the size of the page cache. SQLite takes a negative value as a size in KiB.
 pub(super) fn set_cache(conn: &Connection, bytes: u64) -> rusqlite::Result<()> {
     conn.pragma_update(None, "cache_size", -(bytes >> 10).max(1).cast_signed())
 }
@@ -226,6 +227,7 @@ impl<'a> Inserts<'a> {
         Inserts { tx, table, values: Vec::new(), rows: 0, bytes: 0 }
     }
 
+    /// Buffers a row, and writes the batch if it is full.
     pub(super) fn add<const COLUMNS: usize>(&mut self, row: [Value; COLUMNS]) -> rusqlite::Result<()> {
         self.bytes +=
             row.iter().map(|value| if let Value::Blob(bytes) = value { bytes.len() } else { 8 }).sum::<usize>();
@@ -234,10 +236,12 @@ impl<'a> Inserts<'a> {
         if self.rows == Self::ROWS || self.bytes > Self::BYTES_MAX { self.write() } else { Ok(()) }
     }
 
+    /// Writes the remaining rows.
     pub(super) fn finish(mut self) -> rusqlite::Result<()> {
         if self.rows > 0 { self.write() } else { Ok(()) }
     }
 
+    /// Writes the buffered rows: a full batch with one statement, and a partial batch row by row.
     fn write(&mut self) -> rusqlite::Result<()> {
         let (columns, rows) = (self.values.len() / self.rows, if self.rows == Self::ROWS { self.rows } else { 1 });
         let marks = vec![format!("({})", vec!["?"; columns].join(",")); rows].join(",");

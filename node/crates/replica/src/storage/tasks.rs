@@ -30,6 +30,7 @@ use super::{
 };
 use crate::group::{Changes, Machine, Refused, recovery::Order};
 
+/// A piece of disk work. At most one task of each kind runs at a time for a group.
 #[derive(Debug)]
 pub enum Task {
     Log(LogTask),
@@ -77,8 +78,9 @@ pub enum StateTask {
         /// Whether to search for expired jobs. Only a leader does.
         finds_expired: bool,
     },
-    /// Read the values of keys at these places.
+    /// Read the evicted key values with these row ids (*places*).
     LoadValues(Vec<u64>),
+    /// Check the next records for corruption.
     Scrub {
         from: Cursor,
         bytes_max: u64,
@@ -102,7 +104,9 @@ pub enum StateTask {
         /// Whether to give up the rows in unreadable blocks, instead of waiting for the disk to recover.
         accepts_read_errors: bool,
     },
+    /// Stop changing the database file, so that it can be sent as a snapshot or backup.
     Freeze,
+    /// End the freeze.
     Thaw,
     /// Replace the database with the snapshot that [`FileTask::Verify`] has prepared.
     Install,
@@ -115,6 +119,7 @@ pub enum StateTask {
     },
     /// Replace the database with an empty one.
     Clear,
+    /// Replace the database with the first state of a new generation.
     Recover(Box<(Order, Before)>),
     /// Exit and restart as a new member, because the state at this index is wrong.
     StartOver(Index),
@@ -122,6 +127,7 @@ pub enum StateTask {
     Exit(StorageError),
 }
 
+/// The result of a [`StateTask`].
 #[derive(Debug)]
 pub enum StateDone {
     Written {
@@ -200,6 +206,7 @@ pub enum FileTask {
     Verify(SnapshotMeta),
 }
 
+/// The result of a [`FileTask`].
 #[derive(Debug)]
 pub enum FileDone {
     Sealed(Arc<Sealed>),
@@ -250,6 +257,7 @@ impl GroupDisk<'_> {
     /// # Errors
     /// The process must end.
     pub fn run_state(&self, conn: &mut Connection, task: StateTask) -> Result<StateDone, StorageError> {
+        // The scheduler can handle corruption that these tasks find. In any other task, corruption is fatal.
         let access = match task {
             StateTask::Write { .. } => Some(Access::Write),
             StateTask::LoadValues(_) => Some(Access::Load),
@@ -341,6 +349,7 @@ impl GroupDisk<'_> {
             FileTask::Seal => match sealed::seal(files, STATE, self.chunk_bytes) {
                 Ok(sealed) => FileDone::Sealed(Arc::new(sealed)),
                 Err(error) => {
+                    // Scrub the whole file to find the corrupt records, so that they can be repaired.
                     let scrubbed = files
                         .connect_frozen(STATE)
                         .and_then(|conn| scrub::step(&conn, Cursor::default(), u64::MAX, false));

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Replica, proposals::Proposal, sharing::can_share};
 use crate::group::{Applied, Call, Effects, Full, Guard, MemoryUse, Op, Refused, Reply, Support, Ticket, log_codec};
 
+/// What to do with a call that has passed all checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Admitted {
     ToLog,
@@ -180,6 +181,8 @@ impl Replica {
         Ok(())
     }
 
+    /// Refuses a job operation that names an unknown handler. A new leader may not have applied all registrations yet,
+    /// so it asks the caller to retry instead.
     fn check_handlers(&self, op: &Op) -> Result<(), Refused> {
         let Op::Jobs(op) = op else { return Ok(()) };
         match self.guard.check_handlers(&self.machine.service().jobs, op) {
@@ -197,6 +200,7 @@ impl Replica {
         self.guard.celery_quota(memory_bytes).for_results()
     }
 
+    /// Refuses a call if disk space, memory, or a limit of the job queue or key-value store leaves no room for it.
     fn check_room(&self, call: &Call, proposals: &[Proposal]) -> Result<(), Refused> {
         let state = self.machine.service();
         if let Some(refused) = self.disk_spaces.refusal(&self.raft, call.op.free_space_percent()) {
@@ -220,6 +224,8 @@ impl Replica {
         let (limit, node) = self.memory_limits.smallest(&self.raft);
         let overhead = self.overhead_bytes(limit);
         let state = overhead + self.machine.service().memory_before(op, limit - overhead)?;
+        // Also count the entries that will reach the state before `op`: those that are unapplied, uncommitted or about
+        // to be proposed.
         let unapplied = self.raft.log().range(Index(self.machine.applied()).next(), self.raft.commit());
         let coming = self.raft.uncommitted_bytes() + unapplied.iter().map(Entry::weight_bytes).sum::<usize>();
         let log = self.compaction.counted_bytes(&self.raft) + coming as u64 + proposed();

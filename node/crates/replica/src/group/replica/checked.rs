@@ -11,12 +11,14 @@ use crate::group::{Call, Command};
 /// Maximum size of the cache. Commands that don't fit, as when a follower catches up, are decoded twice.
 const KEPT_BYTES_MAX: usize = 2 << 20;
 
+/// The cache of decoded commands, by log index.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CheckedCommands {
     kept: BTreeMap<Index, Checked>,
     kept_bytes: usize,
 }
 
+/// A decoded command, and the bytes that it was decoded from.
 #[derive(Clone, Debug)]
 struct Checked {
     encoded: Bytes,
@@ -24,13 +26,14 @@ struct Checked {
 }
 
 impl Checked {
+    /// Estimates the memory that this command uses in the cache.
     fn bytes(&self) -> usize {
         self.encoded.len() + self.command.calls.len() * size_of::<Call>()
     }
 }
 
 impl CheckedCommands {
-    /// Returns whether this release can apply an entry.
+    /// Returns whether this release can apply an entry, and caches the decoded command if there is room.
     pub(super) fn check(&mut self, entry: &Entry) -> bool {
         let EntryKind::Command(encoded) = &entry.kind else { return true };
         let Ok(command) = Command::decode(encoded) else { return false };

@@ -45,6 +45,7 @@ impl Proposal {
         self.tickets.first.push(ticket);
     }
 
+    /// Returns whether `op` may join this entry: the entry is not full, and `op` may follow the calls already in it.
     fn takes(&self, op: &Op) -> bool {
         let is_full = self.command.calls.len() >= COMMAND_CALLS_MAX || self.weight_bytes >= COMMAND_FULL_BYTES;
         !is_full && self.command.takes(op)
@@ -112,6 +113,7 @@ impl Replica {
             || (self.raft.role() == RoleKind::Leader && self.support(Feature::Audit).is_all())
     }
 
+    /// Sets the nodes of the cluster. All of them must be able to read a log format before we use it.
     pub(in crate::group) fn set_cluster(&mut self, nodes: impl Iterator<Item = NodeId>) {
         self.formats.nodes = nodes.collect();
     }
@@ -140,6 +142,8 @@ impl Replica {
         is_due.then_some(Op::Upgrade(LogFormat::NEWEST))
     }
 
+    /// Adds any pending format upgrade and agreed settings to the proposals. Operations that fit in no proposal wait
+    /// for a later round.
     fn add_format_and_settings(&mut self, proposals: &mut [Proposal]) {
         let fits = |op: &mut Op| proposals.iter().any(|proposal| proposal.command.takes(op));
         let agreement = Vec::from_iter(self.agreement.extract_if(.., fits));
@@ -169,6 +173,8 @@ impl Replica {
         if self.raft.role() != RoleKind::Leader {
             return;
         }
+        // We don't know the length of a tick here, so we derive it from the time and the ticks since the replica
+        // started.
         let (term, election_ms) = (self.raft.term(), self.election_ticks * now_ms / self.ticks.max(1));
         self.outage.leads(term, now_ms, election_ms);
         if let Some(first) = proposals.first()
@@ -183,6 +189,8 @@ impl Replica {
         }
     }
 
+    /// Adds the leader's own operations to the proposals, and appends them to the log. If the core refuses them,
+    /// refuses all their requests.
     pub(super) fn propose(&mut self, mut proposals: Vec<Proposal>, now_ms: u64, effects: &mut Effects) {
         self.add_outage(&mut proposals, now_ms);
         let Some(stamp_ms) = proposals.last().map(|last| last.command.stamp_ms) else { return };
@@ -196,6 +204,7 @@ impl Replica {
         let refused = match self.raft.propose(proposals.iter().map(|p| p.command.encode()).collect()) {
             Ok((term, first)) => {
                 self.log_time.proposed(term, stamp_ms, now_ms);
+                // Record what each new entry contains, and who is waiting for it.
                 for (index, proposal) in (first.0..).map(Index).zip(proposals) {
                     if proposal.is_tick() {
                         self.tick_in_flight = Some(index);

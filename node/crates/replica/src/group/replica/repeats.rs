@@ -13,7 +13,9 @@ use crate::group::{Applied, Call, Command, Effects, Ticket};
 /// The location of a call that this leader has admitted but not yet applied.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Original {
+    /// The call is in one of the current round's proposals, which are not in the log yet.
     Proposed,
+    /// The call is in the log entry at this index.
     Logged(Index),
 }
 
@@ -37,6 +39,7 @@ pub(super) fn repeatable(call: &Call) -> Option<SessionCall> {
     if call.op.as_jobs().is_some() && call.op.as_claim().is_none() { call.session } else { None }
 }
 
+/// Returns the position in `command` of the call that `repeat` retries: same session call, same request.
 fn place_of_original(command: &Command, repeat: &Call) -> Option<usize> {
     let is_original =
         |call: &Call| call.session == repeat.session && call.op.request_digest() == repeat.op.request_digest();
@@ -66,6 +69,7 @@ impl Replica {
             effects.replies.push((ticket, Ok(Applied { index: Index(index), reply })));
             return true;
         }
+        // The original has not been applied yet. If it is in flight, attach the retry's ticket to it.
         let found = match self.originals.get(&session).copied() {
             None => None,
             Some(Original::Proposed) => proposals
@@ -78,6 +82,8 @@ impl Replica {
         true
     }
 
+    /// Finds the original of `repeat` in the entry at `index`. Returns its position, and the tickets waiting for that
+    /// entry.
     fn logged_original(&mut self, index: Index, repeat: &Call) -> Option<(usize, &mut Tickets)> {
         let callers = self.waiting.get_mut(&(index, self.raft.term()))?;
         let EntryKind::Command(bytes) = &self.raft.log().range(index, index).first()?.kind else { return None };

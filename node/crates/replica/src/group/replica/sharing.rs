@@ -16,6 +16,7 @@ struct Wish {
     max_jobs: u32,
 }
 
+/// A claim that arrived in the current round (one call of `Replica::handle`), and the tick at which it times out.
 #[derive(Clone, Debug)]
 struct Arrival {
     ticket: Ticket,
@@ -23,7 +24,7 @@ struct Arrival {
     until_tick: u64,
 }
 
-/// The long polls of this round that have found jobs.
+/// The long polls of this round for which jobs are available, grouped by what they ask for.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Arrivals(BTreeMap<Wish, Vec<Arrival>>);
 
@@ -48,8 +49,11 @@ impl Replica {
     /// Proposes each new claim with its share of the jobs. If no job is left for a claim, it waits as a long poll.
     pub(super) fn share_jobs(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
         for (wish, arrivals) in std::mem::take(&mut self.arrivals.0) {
-            // This counts jobs in all queues. A share may be larger than is fair, but no job is left unclaimed.
+            // `left` counts the jobs in all queues, not only those that the claims ask for. A claim may therefore get
+            // more than its fair share, but no job is left unclaimed.
             let mut left = self.machine.service().jobs.claimable_count();
+            // `claims` counts down the claims still to serve, so each gets an equal share of the remaining jobs,
+            // rounded up.
             for (claims, Arrival { ticket, call, until_tick }) in (1..=arrivals.len() as u64).rev().zip(arrivals) {
                 let share = left.div_ceil(claims).min(wish.max_jobs.into());
                 if share == 0 {

@@ -17,10 +17,12 @@ use crate::storage::{
 
 pub(crate) const SCHEMA: &str = "create table if not exists blocks (first_id integer primary key, record blob not null, crc integer not null) strict;";
 
+/// Deletes the blocks that contain a changed job, and stores the new blocks.
 pub(crate) fn write(tx: &Transaction<'_>, records: &JobRecords) -> rusqlite::Result<()> {
     let last: Option<i64> = tx.value("select max(first_id) from blocks")?;
     let changed = records.jobs.iter().map(|job| job.id).chain(records.withdrawn.jobs.iter().copied());
     let firsts = changed.map(|id| Block::ids_around(id).start.cast_signed());
+    // No block starts after `last`, so newer jobs need no deletion.
     let mut outdated = Vec::from_iter(firsts.filter(|first| Some(*first) <= last));
     outdated.dedup();
     for first in outdated {
@@ -33,6 +35,7 @@ pub(crate) fn write(tx: &Transaction<'_>, records: &JobRecords) -> rusqlite::Res
     Ok(())
 }
 
+/// Decodes a row of `blocks`, and verifies its checksum.
 pub(crate) fn read_block(row: &Row<'_>) -> Result<Block, StorageError> {
     let (record, crc): (_, u32) = (blob(row, 0)?, row.get(1).map_err(StorageError::sqlite(STATE))?);
     let block = (crc == crc32fast::hash(record)).then(|| Block::decode(record).ok()).flatten();
@@ -53,6 +56,7 @@ pub(crate) fn read_live<T>(
     let mut select = conn.prepare("select record, crc from blocks order by first_id").map_err(&error)?;
     let mut blocks = select.query([]).map_err(&error)?;
     let mut next_block = || blocks.next().map_err(&error)?.map(read_block).transpose();
+    // `block` is the next block to return, `from` is the lowest id not read yet, and `jobs` buffers single records.
     let (mut block, mut from, mut jobs) = (next_block()?, 0, Vec::new().into_iter());
     let mut next = || loop {
         if let Some(job) = jobs.next() {
@@ -71,10 +75,12 @@ pub(crate) fn read_live<T>(
             jobs = found.into_iter();
             continue;
         }
+        // No single jobs are left before the block, so return the block and continue after it.
         let Some(taken) = block.take() else { return Ok(None) };
         (from, block) = (taken.ids().end.cast_signed(), next_block()?);
         return Ok(Some(Stored::Block(taken)));
     };
+    // The iterator cannot return errors. It ends at the first error, which we report afterwards.
     let mut failure = Ok(());
     let taken = take(&mut std::iter::from_fn(|| next().map_err(|error| failure = Err(error)).ok().flatten()));
     failure.map(|()| taken)

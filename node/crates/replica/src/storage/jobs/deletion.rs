@@ -48,11 +48,11 @@ struct Sweep<'a> {
     after_seq: i64,
     /// Selects the jobs to delete, by queue and state number.
     matches: &'a dyn Fn(&str, u8) -> bool,
-    /// The sweep deletes the jobs that finished before this time ...
+    /// The sweep continues while any of three conditions holds. First: the job finished before this time.
     before_ms: i64,
-    /// ... those up to this position ...
+    /// Second: the job's position is at most this.
     through_seq: i64,
-    /// ... and at least this many jobs.
+    /// Third: the sweep has deleted fewer than this many jobs.
     surplus: u64,
 }
 
@@ -164,6 +164,7 @@ pub(crate) fn step(
     let has_shrunk_first = free_pages(tx)? > SPARE_PAGES && shrink(tx, returns_all, bytes_max)?;
     let is_shrinking_behind = has_shrunk_first && free_pages(tx)? > SPARE_PAGES;
     let mut budget = Budget { jobs: STEP_JOBS, bytes: if is_shrinking_behind { 0 } else { bytes_max } };
+    // Raise the budget by the jobs that have just finished, so that deletion keeps up with them.
     for job in written.iter().filter(|job| job.state.is_final()) {
         budget.jobs += 1;
         budget.bytes += job.payload_bytes() + job.end.result.len();
@@ -231,7 +232,7 @@ fn delete_by_own_rules(
     Ok(is_complete)
 }
 
-/// See [`StateStore::expired`](crate::storage::StateStore::expired).
+/// Finds the finished jobs that have expired, for the leader to propose their deletion. Deletes nothing.
 pub(crate) fn expired(
     conn: &Connection,
     keep: &JobSettings,
@@ -250,6 +251,7 @@ pub(crate) fn expired(
         "select seq, at_ms, queue from finish_order cross join finished on finished.id = finish_order.job
          where seq > ? order by seq"
     })?;
+    // For each rule, scan from the oldest job for as long as the rule has too many jobs, or the job is too old.
     let mut expired = Vec::new();
     let rules = retention::rules(conn, keep, meta.finish_seq.saturating_sub(deleted(conn)?.0))?;
     for rule in rules.iter().filter(|rule| rule.jobs > 0) {
@@ -272,6 +274,7 @@ pub(crate) fn expired(
             expired.push(Expiry { queues, through_seq, before_ms: 0 });
         }
     }
+    // Add the jobs that exceed the size limit, then drop the expiries that the log already covers.
     let by_size = match bytes_max {
         Some(bytes_max) => finished_bytes::expired(conn, keep, &logged, bytes_max, SEARCHED_JOBS + 2 * written_jobs)?,
         None => Expired::default(),
@@ -283,7 +286,8 @@ pub(crate) fn expired(
     Ok(Expired { expiries: expired, early_seqs: by_size.early_seqs })
 }
 
-/// See [`StateStore::kept`](crate::storage::StateStore::kept). `finished` is the number of jobs that ever finished.
+/// Returns the number of jobs under the general retention rule, and a sample of the finish times of the oldest
+/// `surplus` jobs. `finished` is the number of jobs that ever finished.
 pub(crate) fn kept(conn: &Connection, keep: &JobSettings, finished: u64, surplus: u64) -> rusqlite::Result<Kept> {
     let rules = retention::rules(conn, keep, finished.saturating_sub(deleted(conn)?.0))?;
     let Some(rule) = rules.iter().find(|rule| rule.is_general()) else { return Ok(Kept::default()) };
@@ -333,6 +337,7 @@ impl Sweep<'_> {
         let is_complete = tx.with_statement(sql, |select| {
             let mut rows = select.query([self.after_seq])?;
             while let Some(row) = rows.next()? {
+                // Stop at the first job that meets none of the sweep's three conditions.
                 if gone.len() as u64 >= self.surplus
                     && row.get::<_, i64>(1)? >= self.before_ms
                     && row.get::<_, i64>(0)? > self.through_seq

@@ -21,6 +21,7 @@ use crate::storage::{
 const STEP_JOBS: usize = 2_000;
 const STEP_BYTES: usize = 8 << 20;
 
+/// Creates the index if the log format allows it, and adds the changed jobs.
 pub(crate) fn write(tx: &Transaction<'_>, records: &JobRecords) -> rusqlite::Result<()> {
     if !records.format.has(Feature::CancelCauses) {
         return Ok(());
@@ -36,6 +37,7 @@ pub(crate) fn write(tx: &Transaction<'_>, records: &JobRecords) -> rusqlite::Res
     records.jobs.iter().try_for_each(|job| add(tx, job))
 }
 
+/// Indexes a job under each of its conditions, if it was cancelled because of a parent.
 fn add(tx: &Transaction<'_>, job: &Job) -> rusqlite::Result<()> {
     if job.state != JobState::Cancelled || job.cancelled_by().is_none() {
         return Ok(());
@@ -44,6 +46,7 @@ fn add(tx: &Transaction<'_>, job: &Job) -> rusqlite::Result<()> {
     tx.execute_each("insert or ignore into dependents values (?, ?)", rows)
 }
 
+/// Removes deleted jobs from the index.
 pub(crate) fn remove(tx: &Transaction<'_>, jobs: impl Iterator<Item = i64>) -> rusqlite::Result<()> {
     if tx.has_table("dependents")? && tx.value("select exists (select 1 from dependents)")? {
         tx.execute_each("delete from dependents where job = ?", jobs.map(|job| [job]))?;
@@ -56,6 +59,7 @@ pub(crate) fn continue_backlog(tx: &Transaction<'_>) -> rusqlite::Result<bool> {
     if !tx.has_table("dependents_backlog")? {
         return Ok(false);
     }
+    // `state > completed` looks redundant, but lets SQLite use the partial index `finished_badly`.
     let [cancelled, completed] = [JobState::Cancelled, JobState::Completed].map(JobState::number);
     let sql = format!(
         "select record, crc, id from finished
@@ -96,6 +100,7 @@ pub fn find(
     limit: u32,
 ) -> Result<Option<Vec<JobId>>, StorageError> {
     let read = || {
+        // The index is missing or incomplete. We can still answer if there are no cancelled jobs at all.
         if !conn.has_table("dependents")? || conn.has_table("dependents_backlog")? {
             let [cancelled, completed] = [JobState::Cancelled, JobState::Completed].map(JobState::number);
             let sql =

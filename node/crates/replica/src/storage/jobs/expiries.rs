@@ -25,6 +25,7 @@ pub struct Expired {
     pub early_seqs: BTreeSet<u64>,
 }
 
+/// A row of the table: which jobs have expired, and how far their deletion has got.
 pub(crate) struct ExpiryCursor {
     pub(crate) expiry: Expiry,
     /// All jobs of these queues have been deleted up to this position in `finish_order`.
@@ -42,6 +43,7 @@ pub(crate) fn make_table(tx: &Transaction<'_>) -> rusqlite::Result<()> {
     )
 }
 
+/// Merges new expiries from the log into the table. Each set of queues has one row, whose bounds only advance.
 pub(crate) fn write(tx: &Transaction<'_>, records: &JobRecords) -> rusqlite::Result<()> {
     if !records.format.has(Feature::LoggedRetention) {
         return Ok(());
@@ -65,6 +67,7 @@ pub(crate) fn write(tx: &Transaction<'_>, records: &JobRecords) -> rusqlite::Res
     replace(tx, &all)
 }
 
+/// Replaces all rows of the table.
 pub(crate) fn replace(tx: &Transaction<'_>, all: &[ExpiryCursor]) -> rusqlite::Result<()> {
     tx.execute("delete from expiries", [])?;
     for ExpiryCursor { expiry, after_seq } in all {
@@ -74,7 +77,8 @@ pub(crate) fn replace(tx: &Transaction<'_>, all: &[ExpiryCursor]) -> rusqlite::R
     Ok(())
 }
 
-/// Reads the table, skipping corrupt rows, which could delete any job. The next entry for its queues replaces the row.
+/// Reads the table. Skips corrupt rows, because acting on one could delete the wrong jobs. The next expiry for the same
+/// queues recreates a skipped row.
 pub(crate) fn read(db: &impl Database) -> rusqlite::Result<Vec<ExpiryCursor>> {
     if !are_logged(db)? {
         return Ok(Vec::new());

@@ -53,6 +53,7 @@ fn covered_jobs(keep: &JobSettings) -> Queues {
     if keep.keep_finished_mb.is_some() { all_jobs() } else { completed_in(general_queues(keep)) }
 }
 
+/// The total size of the `covered` jobs up to the position `through_seq` in `finish_order`.
 struct Sum {
     /// Stored in a separate table, because release 0.6.0 may receive this database as a snapshot and writes rows
     /// without this field.
@@ -113,6 +114,7 @@ impl Sum {
     }
 }
 
+/// A finished job as [`scan`] reports it. `seq` is its position in `finish_order`.
 struct FinishedJob<'a> {
     seq: i64,
     bytes: u64,
@@ -174,6 +176,7 @@ fn scan(
     })
 }
 
+/// Ends a [`scan`] if `is_done`.
 fn until(is_done: bool) -> ControlFlow<()> {
     if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
 }
@@ -243,6 +246,8 @@ pub(crate) fn expired(
     if bytes <= bytes_max {
         return Ok(expired);
     }
+    // Work out how much to delete, and exclude the newest jobs. `kinds` lists the sets of jobs in the order in which we
+    // delete them.
     let surplus_bytes = bytes - bytes_max + bytes_max / 100 * HEADROOM_PERCENT;
     let last_seq = first_of_newest(conn, bytes_max / 100 * NEWEST_PERCENT)? - 1;
     let mut kinds = vec![completed_in(general_queues(keep))];
@@ -258,6 +263,8 @@ pub(crate) fn expired(
         scan(conn, [expiries::after_seq(logged, queues) + 1, last_seq], Order::OldestFirst, |job| {
             through_seq = job.seq.cast_unsigned();
             searched += 1;
+            // The sets overlap, so count a job only for the first set that contains it. Jobs outside the very first set
+            // are reported as deleted early.
             if kinds.iter().position(|kind| job.is_in(kind)) == Some(rank) {
                 found_bytes += job.bytes;
                 if rank > 0 {
@@ -285,6 +292,7 @@ pub(crate) fn count_beyond(conn: &Connection, keep: &JobSettings, bytes_max: u64
     let covered = covered_jobs(keep);
     let mut bytes = 0;
     let mut jobs = 0;
+    // Completed jobs are deleted first, so let the other jobs fill the limit first.
     for is_completed in [false, true] {
         scan(conn, [0, i64::MAX], Order::NewestFirst, |job| {
             if job.is_completed == is_completed && job.is_in(&covered) {

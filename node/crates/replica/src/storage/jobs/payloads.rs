@@ -27,6 +27,7 @@ const PLAIN: u8 = 0;
 /// The first byte of a row that has pieces. The second byte is their number.
 const HAS_PIECES: u8 = 0xC3;
 
+/// Pieces are sized so that this many fill a page.
 const PIECES_PER_PAGE: usize = 6;
 
 /// The number of row ids reserved for each job's pieces. This is part of the stored format.
@@ -53,6 +54,8 @@ impl Layout {
 
     /// Returns how many of a payload's `bytes` stay in its own row. See SQLite's file format, section 1.6.
     fn row_bytes(self, bytes: usize) -> usize {
+        // SQLite keeps at least `leaf_min` bytes of a long row in the leaf. `surplus` is what is left over after that
+        // and the full overflow pages.
         let leaf_min = (self.page_bytes - 12) * 32 / 255 - 23;
         let overflow_bytes = self.page_bytes - 4;
         let surplus = (bytes + ROW_OVERHEAD_BYTES).saturating_sub(leaf_min) % overflow_bytes;
@@ -62,6 +65,7 @@ impl Layout {
     }
 }
 
+/// Creates the table of pieces, which enables cutting payloads.
 pub(crate) fn allow_pieces(tx: &Transaction<'_>) -> rusqlite::Result<()> {
     if tx.has_table(PIECES)? {
         return Ok(());
@@ -82,6 +86,7 @@ pub(crate) fn digest(tx: &Transaction<'_>, job: JobId) -> rusqlite::Result<Optio
     tx.first_row(sql, [job.0.cast_signed()], |row| Ok(row.get(0).map_or(0, i64::cast_unsigned)))
 }
 
+/// Stores a job's payload, compressed if possible, and cuts off pieces if that saves space.
 pub(crate) fn insert(tx: &Transaction<'_>, layout: Layout, job: &Job) -> rusqlite::Result<()> {
     assert_eq!(job.absent_bytes, 0, "job {} would lose its payload", job.id);
     let id = job.id.0.cast_signed();
@@ -126,6 +131,7 @@ pub(crate) fn read(db: &impl Database, job: JobId) -> Result<Option<Payload>, St
     Ok(rows.pop().map(Payload::Plain))
 }
 
+/// Reassembles a payload from the part in its own row (`first`) and its `count` pieces.
 fn join(db: &impl Database, job: i64, first: &[u8], count: u8) -> Result<Vec<u8>, StorageError> {
     if !db.has_table(PIECES).map_err(StorageError::sqlite(STATE))? {
         return Err(StorageError::Corrupt(format!("{STATE}: the payload of job {job} has no pieces")));
@@ -140,6 +146,7 @@ fn join(db: &impl Database, job: i64, first: &[u8], count: u8) -> Result<Vec<u8>
     Ok(bytes)
 }
 
+/// Strips the format byte from a stored payload, and decompresses the payload if necessary.
 fn decode(bytes: &[u8]) -> Result<Bytes, StorageError> {
     match bytes {
         [COMPRESSED, compressed @ ..] => decompress(compressed).map(Bytes::from),

@@ -67,6 +67,7 @@ pub(crate) fn count_for(tx: &Transaction<'_>, settings: &JobSettings) -> rusqlit
     if counts_for(&read_table(tx)?, settings) { Ok(()) } else { rebuild_table(tx, settings) }
 }
 
+/// Returns whether the table's rows are for exactly the queues that have their own rule in `settings`.
 fn counts_for(rows: &BTreeMap<String, RetentionRow>, settings: &JobSettings) -> bool {
     rows.keys().filter(|name| *name != GENERAL).eq(settings.queues.keys())
 }
@@ -77,6 +78,7 @@ pub(crate) fn rules<'a>(db: &impl Database, settings: &'a JobSettings, stored: u
     if !counts_for(&rows, settings) {
         return Ok(Vec::new());
     }
+    // The triggers only count the queues with their own rule. All other jobs fall under the general rule.
     let in_own_rules: u64 = rows.values().map(|row| row.jobs).sum();
     rows.entry(GENERAL.into()).or_default().jobs = stored.saturating_sub(in_own_rules);
     let queues = settings.queues.iter().map(|(name, own)| (name.as_str(), *own));

@@ -35,11 +35,13 @@ pub(crate) fn write_head(tx: &Transaction<'_>, layout: Layout, job: &Job) -> Res
     Ok(head(job))
 }
 
+/// Encodes a job without its payload.
 pub(crate) fn head(job: &Job) -> Vec<u8> {
     [&[HEAD], &job.encode_head()[..]].concat()
 }
 
-/// Returns the job with its error and history, reading them from its stored row if they were evicted from memory.
+/// Returns the job with its *notes*: its error and history. Reads them from the job's stored row if they were evicted
+/// from memory.
 pub(crate) fn with_notes<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>, StorageError> {
     if !job.lacks_notes() {
         return Ok(Cow::Borrowed(job));
@@ -57,6 +59,7 @@ pub(crate) fn whole<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>
     if job.absent_bytes == 0 {
         return Ok(job);
     }
+    // A long payload may have its own row. Otherwise it is inside the job's stored record.
     let apart = match job.payload_bytes() {
         ..PAYLOAD_ROW_BYTES_MIN => None,
         _ => payloads::read(db, job.id)?,
@@ -83,6 +86,7 @@ pub(crate) fn read_job(row: &Row<'_>) -> Result<Job, StorageError> {
     decode(blob(row, 0)?, row.get(1).map_err(StorageError::sqlite(STATE))?)
 }
 
+/// Verifies a record's checksum, and decodes it according to its first byte.
 pub(crate) fn decode(record: &[u8], crc: u32) -> Result<Job, StorageError> {
     if crc != crc32fast::hash(record) {
         return Err(corrupt("a job's record does not match its checksum"));

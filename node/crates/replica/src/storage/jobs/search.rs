@@ -58,6 +58,7 @@ pub fn step(
     let mut row = rows.next().map_err(&error)?;
     let mut in_memory = excerpt.job_ids();
     let mut jobs = 0;
+    // Merge the two sources, taking the highest id each time. If both have the job, use the one in memory.
     loop {
         let on_disk = row.map(id_of).transpose()?;
         let Some(id) = in_memory.last().copied().max(on_disk) else {
@@ -115,6 +116,7 @@ fn id_of(row: &Row<'_>) -> Result<JobId, StorageError> {
     Ok(JobId(row.get::<_, i64>(2).map_err(StorageError::sqlite(STATE))?.cast_unsigned()))
 }
 
+/// The state of one search step. `deleted` describes the purged jobs, which may still be on disk but must not be found.
 struct Step<'a> {
     conn: &'a Connection,
     excerpt: &'a Excerpt,
@@ -150,6 +152,7 @@ impl Step<'_> {
         if self.matches(&job, false)? { Ok(found(&job)) } else { SKIPPED }
     }
 
+    /// Visits a job from the excerpt. Reads the parts that were evicted from memory if the query needs them.
     fn visit_held(&mut self, id: JobId, found: &mut dyn FnMut(&Job) -> ControlFlow<()>) -> Visited {
         let lacks_text = self.query.reads_payload() && self.excerpt.is_cold(id) && self.live_row_lacks_text(id)?;
         if lacks_text && self.query.needs_payload() {
@@ -202,6 +205,7 @@ impl Step<'_> {
         Ok(self.without_text.contains(&id))
     }
 
+    /// Returns true if a row's raw bytes prove that it contains none of the query's texts.
     fn lacks_text(&self, row: &Row<'_>) -> bool {
         rows::plain_record(row).is_some_and(|record| !self.query.may_find_in(record))
     }

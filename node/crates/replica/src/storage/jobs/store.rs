@@ -84,6 +84,7 @@ fn withdraw(tx: &Transaction<'_>, withdrawn: &Withdrawn) -> Result<(), StorageEr
         .map_err(StorageError::sqlite(STATE))
 }
 
+/// Writes each changed job to `live` or `finished`, and deletes the rows that this makes obsolete.
 fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageError> {
     let error = StorageError::sqlite(STATE);
     if records.format.has(Feature::PayloadPieces) {
@@ -103,6 +104,7 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageE
             completed => completed?,
         };
         let job = &*job;
+        // A long payload is stored apart, in its own row, once the log format shows that all members can read that.
         let is_apart = if job.payload_bytes() < PAYLOAD_ROW_BYTES_MIN {
             false
         } else if job.state.is_final() {
@@ -111,6 +113,7 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageE
             records.format.has(Feature::PayloadRows)
         };
         let record = if is_apart { rows::write_head(tx, layout, job) } else { rows::whole_record(tx, job) };
+        // If the stored payload is corrupt, write the job without it. A repair can restore it later.
         let record = match record {
             Err(error) if error.is_corruption() => rows::head(job),
             record => record?,
@@ -144,6 +147,7 @@ pub(crate) fn read_live<T>(
 ) -> Result<T, StorageError> {
     let error = StorageError::sqlite(STATE);
     let mut statement = conn.prepare("select record, crc from live").map_err(&error)?;
+    // The iterator cannot return errors. It ends at the first error, which we report afterwards.
     let (mut rows, mut failure) = (statement.query([]).map_err(&error)?, Ok(()));
     let taken = take(&mut std::iter::from_fn(|| {
         let job = rows.next().map_err(&error).and_then(|row| row.map(read_job).transpose());

@@ -32,6 +32,8 @@ pub const MARK_SYNCED_AFTER_MS: u64 = 100;
 const MAGIC: [u8; 8] = *b"RDMARK\0\x02";
 const PAGE_BYTES: usize = 4096;
 const SLOTS: usize = 3;
+/// The size of a record's body. It holds the magic, counter, group, last index, last term, hash chain (16 bytes),
+/// current term, vote, damage index and damage term, in that order.
 const BODY_BYTES: usize = 8 + 8 + 8 + 8 + 8 + 16 + 8 + 8 + 8 + 8;
 /// A body with its checksum.
 const RECORD_BYTES: usize = BODY_BYTES + 4;
@@ -137,6 +139,7 @@ pub struct DurableWatermark {
     syncing: Mutex<()>,
 }
 
+/// The role of each of the file's three slots. `counter` numbers the writes, so that we can find the newest slot.
 #[derive(Debug)]
 struct Slots {
     counter: u64,
@@ -161,6 +164,7 @@ pub(crate) enum Reading {
     Found(Vec<LogEnd>),
 }
 
+/// Returns the readable slot with the highest counter, as its position, its counter and its log ends.
 fn newest_slot(bytes: &[u8], groups: usize) -> Option<(usize, (u64, Vec<LogEnd>))> {
     (0..SLOTS)
         .filter_map(|slot| Some((slot, decode_slot(bytes.get(offset(slot, groups)..)?, groups)?)))
@@ -182,6 +186,7 @@ impl LogEnd {
 }
 
 impl DurableWatermark {
+    /// Opens the mark, and returns it together with its content.
     pub(crate) fn open(file: Box<dyn MarkFile>, groups: usize) -> Result<(DurableWatermark, Reading), StorageError> {
         let error = StorageError::io("mark");
         let bytes = file.read().map_err(&error)?;
@@ -223,6 +228,8 @@ impl DurableWatermark {
             if !slots.is_dirty {
                 return Ok(());
             }
+            // Direct new writes to the third slot, so that they touch neither the slot being synced nor the one already
+            // on disk.
             let syncing = slots.writing;
             slots.writing = (0..SLOTS).find(|slot| *slot != syncing && *slot != slots.synced).expect("there are three");
             slots.is_dirty = false;
@@ -291,6 +298,7 @@ fn decode(slot: &[u8], group: u64) -> Option<(u64, LogEnd)> {
     if crc32fast::hash(body).to_le_bytes() != sum {
         return None;
     }
+    // The offsets follow the layout described at `BODY_BYTES`. Format 1 ends before the damage fields.
     let number = |at: usize| body.get(at..at + 8)?.try_into().ok().map(u64::from_le_bytes);
     let chain = Chain(body.get(40..56)?.try_into().ok()?);
     let vote = number(64)?;

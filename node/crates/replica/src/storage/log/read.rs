@@ -152,6 +152,7 @@ pub(crate) struct EntryMemory {
 }
 
 impl LogRead {
+    /// Appends a verified entry. If that exceeds the memory limit, unloads the commands of the oldest entries.
     fn push(&mut self, entry: Entry, chain: Chain, row: EntryRow) {
         self.memory.bytes += entry.weight_bytes();
         self.entries.push(entry);
@@ -181,6 +182,7 @@ impl LogRead {
 
     /// Reads an unloaded entry again.
     pub(crate) fn load(&self, conn: &Connection, group: GroupId, index: Index) -> Result<Entry, StorageError> {
+        // `rows` may start with rows from before the first entry, so skip those.
         let key = self.place(index).map(|place| self.rows[self.rows.len() - self.entries.len() + place].key);
         let entry = key.and_then(|key| read_by_key(conn, group, index, key));
         entry.ok_or_else(|| StorageError::Corrupt(format!("entry {index} cannot be read a second time")))
@@ -226,6 +228,7 @@ impl LogRead {
             || self.place(mark.last).is_some_and(|i| (self.entries[i].term, self.chains[i]) == said)
     }
 
+    /// Returns the position in `entries` of the entry at `index`.
     fn place(&self, index: Index) -> Option<usize> {
         let place = usize::try_from(index.0.checked_sub(self.beginning.start.index.0 + 1)?).ok()?;
         (place < self.entries.len()).then_some(place)
@@ -317,6 +320,8 @@ pub(crate) fn read_after(
     Ok(read)
 }
 
+/// Reads entries from the row key `from` on. `open` has a slot for each group from `first` on, which is `None` if we
+/// are not reading that group.
 fn scan(
     conn: &Connection,
     first: GroupId,
@@ -334,6 +339,7 @@ fn scan(
                 break;
             }
         }
+        // If we made no progress, skip further each time, to get past the unreadable page.
         step = if from == began { step + step / 4 + 1 } else { 1 };
         from = from.saturating_add(step);
     }
@@ -392,6 +398,7 @@ fn read_owner(conn: &mut Connection, wanted: &Identity, read: &mut LogRead) -> R
     };
     let columns: i64 =
         conn.query_row("select count(*) from pragma_table_info('identity')", [], |r| r.get(0)).map_err(&error)?;
+    // The current table has 8 columns. With fewer, the file is new or of format 1.
     if columns < 8 {
         if format.is_some_and(|format| format != 1) {
             return Err(StorageError::Corrupt(format!("{LOG}: its format is {format:?}, its tables are of format 1")));
@@ -465,6 +472,7 @@ pub(crate) fn hard_checksum(group: GroupId, hard: HardState) -> u32 {
     crc32fast::hash(&numbers.iter().flat_map(|n| n.to_le_bytes()).collect::<Vec<_>>())
 }
 
+/// Reads a group's hard state: its term, vote and damage. Returns `None` if it was never written.
 fn read_hard(conn: &Connection, group: GroupId) -> Result<Option<HardState>, StorageError> {
     let select = "select term, voted_for, damage_until, damage_term, crc from hard where grp = ?";
     let row = conn.query_row(select, [signed(group.0)], |r| {
@@ -526,12 +534,15 @@ fn read_entries(
     Ok(())
 }
 
+/// Verifies a row's index, checksum and hash chain, and appends its entry to `read`.
 fn read_entry(row: &Row<'_>, group: GroupId, read: &mut LogRead) -> Result<(), StorageError> {
     let error = StorageError::sqlite(LOG);
     let number = |column| row.get::<_, i64>(column).map(i64::cast_unsigned).map_err(&error);
     let (index, end) = (Index(number(0)? & ((1 << INDEX_BITS) - 1)), read.end());
     let payload = row.get::<_, Vec<u8>>(3).map_err(&error)?;
     let own = EntryRow { key: row.get(6).map_err(&error)?, payload_bytes: payload.len() };
+    // This entry was compacted, but its row has not been deleted yet. Remember the row, so that it can be deleted
+    // later.
     if index <= read.beginning.start.index && read.entries.is_empty() {
         let start = &read.beginning.start;
         if read.lacks_first_chain && index == start.index && Term(number(1)?) == start.term {

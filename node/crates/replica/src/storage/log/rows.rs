@@ -27,6 +27,7 @@ const RETIRED_BYTES_MAX: u64 = 48 << 20;
 const FREE_BYTES_KEPT: u64 = 2 << 20;
 const FREE_SHARE_KEPT: u64 = 4;
 
+/// The key and size of an entry's row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EntryRow {
     pub(crate) key: i64,
@@ -39,6 +40,7 @@ impl EntryRow {
     }
 }
 
+/// The rows of all groups. Compaction moves a row from `live` to `archived`, and from there to `dead`.
 #[derive(Debug)]
 pub(crate) struct Rows {
     /// For each group, the rows of the entries after its start.
@@ -120,6 +122,8 @@ impl Rows {
     /// Deletes the oldest dead rows once they take half as much space as the logs, or immediately with a single group.
     /// Returns whether the file has shrunk significantly.
     pub(crate) fn sweep(&mut self, tx: &Transaction<'_>) -> rusqlite::Result<bool> {
+        // `left` is how many dead bytes may remain. With several groups, we aim for 3/8 of the size of the logs,
+        // somewhat below the threshold of one half.
         let left = match self.live.len() {
             1 => self.dead_bytes.saturating_sub(RETIRED_BYTES_MAX),
             _ if self.dead_bytes <= self.live_bytes / 2 => return Ok(false),

@@ -159,6 +159,7 @@ impl LogStore {
         let error = StorageError::sqlite(LOG);
         self.lower_mark(conn, batch)?;
         let tx = Transaction::begin(conn).map_err(&error)?;
+        // `is_voted` is set if any term, vote or damage changes. Only then do we wait for the mark to be synced.
         let mut is_voted = false;
         for (group, writes) in batch {
             let now = &mut self.stored[group.position()];
@@ -184,6 +185,7 @@ impl LogStore {
     pub fn read(&self, conn: &Connection, group: GroupId, indexes: &RangeInclusive<Index>) -> Option<Vec<Entry>> {
         let start = self.stored[group.position()].beginning.start.index.0;
         let read = |index: u64| {
+            // Entries up to the start of the log are in the archive.
             let key = match start.checked_sub(index) {
                 Some(before) => self.rows.archived_key(group, before)?,
                 None => self.rows.key(group, index - start - 1)?,
@@ -245,6 +247,8 @@ fn apply_write(
     now: &mut Stored,
     write: &Write,
 ) -> Result<(), StorageError> {
+    // Apply the parts in order: move the start, truncate replaced entries, append new ones, and store the term and
+    // vote.
     if let Some(start) = &write.start {
         move_start(tx, rows, group, now, start, write.from)?;
         rows.keep_archived(group, write.archived);
@@ -275,6 +279,8 @@ fn move_start(
 ) -> Result<(), StorageError> {
     let LogStart { index, term, .. } = *start;
     assert!(index >= now.beginning.start.index, "the start of the log would move back to {index}");
+    // If the log has the new start entry, keep the entries after it and continue the hash chain. Otherwise a snapshot
+    // replaces the whole log.
     let known = find_end(tx, rows, group, now, index)?.filter(|known| known.last_term == term);
     now.beginning = match known {
         Some(known) => {
@@ -304,6 +310,7 @@ fn end_at(
     find_end(db, rows, group, stored, index)?.ok_or_else(missing)
 }
 
+/// Like [`end_at`], but returns `None` if the log has no entry at `index`.
 fn find_end(
     db: &impl Database,
     rows: &Rows,
@@ -327,6 +334,7 @@ fn find_end(
     Ok(Some(LogEnd { last: index, last_term: Term(term.cast_unsigned()), chain: Chain(chain), hard }))
 }
 
+/// Appends an entry to a log that ends at `now`, and returns the new end.
 fn insert(
     tx: &Transaction<'_>,
     rows: &mut Rows,
@@ -337,6 +345,7 @@ fn insert(
     assert_eq!(entry.index, now.last.next(), "a write leaves a gap in the stored log");
     let raw = Raw::from(entry);
     let (chain, place) = (now.chain.then(&raw), place(group, raw.index));
+    // With several groups, SQLite assigns the next key, so that all groups append to the end of the table.
     let sql = match rows.has_several_groups() {
         true => "insert into entries (place, term, kind, payload, crc, chain) values (?, ?, ?, ?, ?, ?)",
         false => "insert into entries (key, term, kind, payload, crc, chain) values (?, ?, ?, ?, ?, ?)",

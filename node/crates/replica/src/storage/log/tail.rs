@@ -2,6 +2,7 @@
 
 use raftdeck_raft::{Entry, EntryKind, Index, LogStart, Membership, Raft, Term};
 
+/// A start position, and the log entries that follow it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tail {
     /// The start of the log. Its membership is empty if unknown.
@@ -12,6 +13,7 @@ pub struct Tail {
 }
 
 impl Tail {
+    /// Copies the log of a running replica.
     #[must_use]
     pub fn of(raft: &Raft) -> Tail {
         let log = raft.log();
@@ -45,6 +47,7 @@ impl Tail {
 
     /// Like [`Tail::after`], but if the state is older than this log's start, tries to bridge the gap with `others`.
     pub(crate) fn bridged_after(&self, state: &LogStart, owner: Option<&str>, others: &[Tail]) -> Option<Tail> {
+        // Take `other`'s entries from the state up to our start, and continue with our own.
         let through = |other: &Tail| {
             let mut bridge = other.after(state, owner)?;
             let rest = self.after(&bridge.position_at(self.start.index)?, other.owner.as_deref())?;

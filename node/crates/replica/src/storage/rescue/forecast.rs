@@ -18,6 +18,7 @@ use crate::{
     },
 };
 
+/// The numbers of jobs and schedules that will be affected when a restored group starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RestoreForecast {
     /// Unfinished jobs that are due, or were running.
@@ -35,6 +36,8 @@ impl RestoreForecast {
         let jobs = &machine.service().jobs;
         let now_ms = start.now_ms;
         let error = StorageError::sqlite(STATE);
+        // The size limit applies if the operator has set one, or if the group has had a default limit from the
+        // beginning.
         let is_bounded = start.keep.keep_finished_mb.is_some() || machine.began_with(Feature::RetentionBytes);
         let beyond_bound = match start.finished_bytes_max {
             Some(bytes_max) if is_bounded => {
@@ -72,6 +75,7 @@ impl RestoreForecast {
     }
 }
 
+/// Counts the finished jobs that exceed their retention rule's limit on number or age.
 fn beyond_retention(conn: &Connection, keep: &JobSettings, now_ms: u64) -> rusqlite::Result<u64> {
     let newest_first =
         "select queue, at_ms from finish_order cross join finished on finished.id = job order by seq desc";

@@ -17,6 +17,7 @@ use crate::storage::{
     sqlite::close, state::offline_copy::StateCopy,
 };
 
+/// The inputs of a merge.
 #[derive(Debug)]
 pub struct Merge<'a> {
     /// The data directories to read. The first is the node's own.
@@ -36,6 +37,7 @@ pub struct Merged {
     pub is_installed: bool,
 }
 
+/// The result of the merge for one group.
 #[derive(Debug)]
 pub struct GroupOutcome {
     pub group: GroupId,
@@ -55,6 +57,7 @@ impl Merge<'_> {
         let node = open_groups(self.directories[0], groups, identity)?;
         let mut outcomes = Vec::new();
         for (group, opened) in GroupId::all(groups).zip(node.groups) {
+            // A group has lost its state if the state is older than the start of its log.
             if Index(opened.machine.applied()) < opened.found.start.index {
                 outcomes.push(GroupOutcome { group, state: self.install_group(group, opened) });
             } else if opened.found.hard.damage.is_some() && opened.machine.applied() == 0 {
@@ -65,6 +68,8 @@ impl Merge<'_> {
         Ok(outcomes)
     }
 
+    /// Salvages a state from which the node's own log can continue. Installs it if nothing was lost, or if the operator
+    /// accepts the losses.
     fn install_group(
         &self,
         group: GroupId,

@@ -39,6 +39,7 @@ struct Part {
     unreadable: Vec<u64>,
 }
 
+/// Reads a range of a file. After a read error, reads it again block by block, to find the unreadable blocks.
 fn read_part(files: &dyn Files, name: &str, offset: u64, bytes_max: usize) -> io::Result<Part> {
     match files.read_at(name, offset, bytes_max) {
         Err(error) if is_unreadable(&error) => {}
@@ -48,6 +49,7 @@ fn read_part(files: &dyn Files, name: &str, offset: u64, bytes_max: usize) -> io
     let mut part = Part { bytes: Vec::new(), unreadable: Vec::new() };
     let mut at = offset;
     while at < end {
+        // Read up to the next block boundary.
         let length = ((at + 1).next_multiple_of(BLOCK_BYTES).min(end) - at) as usize;
         match files.read_at(name, at, length) {
             Ok(bytes) => part.bytes.extend(bytes),

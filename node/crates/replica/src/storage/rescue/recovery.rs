@@ -93,6 +93,7 @@ pub fn install(
     order: &Order,
     before: &Before,
 ) -> Result<Result<Recovered, Refused>, StorageError> {
+    // Build the new database. If it may lack some of the old replica's data, also make a copy of the old replica.
     let mut has_copy = false;
     let prepared = prepare(files, store, order, before).and_then(|prepared| {
         if prepared.as_ref().is_ok_and(|new| order.source != Source::Replica || !new.kept.losses.is_empty()) {
@@ -118,6 +119,7 @@ pub(crate) fn settle(files: &dyn Files) -> Result<(), StorageError> {
     if !exists(files, REPLACED)? {
         return Ok(());
     }
+    // If the new database still has its temporary name, the old replica was never replaced, and its copy is not needed.
     if exists(files, INSTALLING)? { remove(files, REPLACED) } else { put_aside_as(files, REPLACED, STATE) }
 }
 
@@ -141,6 +143,7 @@ fn salvage(files: &GroupFiles<&dyn Files>, order: &Order, before: &Before) -> Re
     salvage.run(Goal::Newest, files)
 }
 
+/// Builds the new generation's database in the file [`INSTALLING`]. The inner error is a refusal of the order.
 fn prepare(
     files: &GroupFiles<&dyn Files>,
     store: &StateStore,

@@ -90,12 +90,14 @@ fn read_row(conn: &Connection, table: &str, key: &RowKey) -> Result<Option<Vec<u
     Ok(read_with(conn, &sql, vec![key.to_sql()], |row| Ok(blob(row, 0)?.to_vec()))?.pop())
 }
 
+/// Repairs a row of a service's table. The row consists of a checksum followed by the record.
 fn repair_row(conn: &Connection, table: &str, key: &RowKey, copy: Option<&[u8]>) -> Result<Verdict, StorageError> {
     let Some(stored) = read_row(conn, table, key)?.filter(|stored| checked(stored).is_err()) else {
         return Ok(Verdict::Healthy);
     };
     let Some(copy) = copy.filter(|copy| checked(copy).is_ok()) else { return Ok(Verdict::Corrupt) };
     let (checksum, record) = copy.split_at(CHECKSUM_BYTES);
+    // The copy is the same version if either our checksum or our record still matches it.
     if !stored.starts_with(checksum) && stored.get(CHECKSUM_BYTES..) != Some(record) {
         return Ok(Verdict::Corrupt);
     }
@@ -125,6 +127,7 @@ struct Remains {
     crc: Option<u32>,
 }
 
+/// Repairs a job from a peer's copy, if what remains of the job proves that the copy is the right version.
 fn repair_job(conn: &Connection, id: JobId, copy: Option<&[u8]>) -> Result<Verdict, StorageError> {
     let Some(remains) = read_remains(conn, id)? else { return Ok(Verdict::Healthy) };
     if remains.job.as_ref().is_some_and(|job| job.id != id) {
@@ -135,6 +138,7 @@ fn repair_job(conn: &Connection, id: JobId, copy: Option<&[u8]>) -> Result<Verdi
     };
     let error = StorageError::sqlite(STATE);
     let tx = Transaction::begin(conn).map_err(&error)?;
+    // If our record is intact, take only the payload and texts from the copy. Otherwise take the whole copy.
     let verified = match &remains.job {
         Some(job) if job.lacks_notes() && copy.event_count() < job.event_count() => None,
         Some(job) => job.clone().with_notes_of(&copy).with_payload(copy.payload),
@@ -172,11 +176,13 @@ fn read_remains(conn: &Connection, id: JobId) -> Result<Option<Remains>, Storage
     Ok(None)
 }
 
+/// Returns whether `copy` is the version of the job that we have lost. See the table in the module documentation.
 fn is_same_version(tx: &Transaction<'_>, remains: &Remains, copy: &Job) -> Result<bool, StorageError> {
     if let Some(order) = deletion::order_row(copy, copy.digest()) {
         let sql = "select 1 from finish_order where seq = ? and job = ? and at_ms = ? and digest = ?";
         return Ok(tx.first_row(sql, order, |_| Ok(())).map_err(StorageError::sqlite(STATE))?.is_some());
     }
+    // A rewrite stores the digest of an unreadable job in place of its record.
     if remains.bytes == copy.digest().to_le_bytes() {
         return Ok(true);
     }

@@ -119,6 +119,7 @@ pub fn restore(
     Ok(forecasts)
 }
 
+/// Unpacks the backup, and starts each group of which this node is a founder.
 fn restore_groups(
     files: &dyn Files,
     mut opened: OpenedNode,
@@ -194,6 +195,7 @@ fn begin(opened: &mut OpenedNode, group: GroupId, term: Term, members: Membershi
     begin_at_state(opened, group, term, members)
 }
 
+/// Writes the group's state, and starts an empty log directly after it, with these members.
 fn begin_at_state(
     opened: &mut OpenedNode,
     group: GroupId,
@@ -242,6 +244,7 @@ pub fn survey(files: &dyn Files) -> Result<Survivor, StorageError> {
     })
 }
 
+/// Runs a salvage to the end of the longest log. Fails if there are no entries.
 fn finish(salvage: Salvage, files: &dyn Files) -> Result<Salvaged, StorageError> {
     salvage
         .run(Goal::Newest, files)?
@@ -251,6 +254,7 @@ fn finish(salvage: Salvage, files: &dyn Files) -> Result<Salvaged, StorageError>
 /// The node that a directory belongs to.
 fn owner(files: &dyn Files) -> Result<Identity, StorageError> {
     let unknown = Identity { cluster_id: String::new(), node: NodeId(0) };
+    // No log belongs to this identity, so opening an intact log fails with an error that names the real owner.
     let error = match open_log(files, 1, &unknown, false, None) {
         Err(StorageError::OtherNode { found, .. }) => return Ok(found),
         Ok((_, mut reads)) => {

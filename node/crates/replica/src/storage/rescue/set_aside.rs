@@ -71,6 +71,7 @@ pub(crate) fn make_room(
 ) -> Result<(), StorageError> {
     let name = damaged(STATE);
     let bytes = files.size(&name).map_err(StorageError::io(STATE))?;
+    // Keep the file if deleting it would not free enough space, or if we cannot compare origins.
     if bytes.is_none_or(|bytes| bytes < lacking_bytes) || !origin.is_recorded() {
         return Ok(());
     }

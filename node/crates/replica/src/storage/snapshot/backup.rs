@@ -174,6 +174,7 @@ pub fn make_of_keys(files: &dyn Files, keys: Keys) -> Result<(), StorageError> {
     write_copy(files, machine)
 }
 
+/// Writes a machine's state to a new database named [`BACKUP`].
 fn write_copy(files: &dyn Files, mut machine: Machine) -> Result<(), StorageError> {
     let mut conn = files.connect(BACKUP)?;
     state::store::read(&mut conn)?; // Creates the tables.
@@ -255,6 +256,7 @@ pub fn read(
     Ok(headers)
 }
 
+/// Passes one group's database to `take` in parts, then verifies its size and checksum.
 fn read_database(
     file: impl Read,
     header: &BackupHeader,
@@ -287,6 +289,7 @@ fn read_database(
 /// See [`BackupError`].
 pub fn read_header(file: &mut impl Read) -> Result<BackupHeader, BackupError> {
     let mut start = Vec::new();
+    // The magic is followed by nine bytes: the format, and the header's length and checksum.
     file.by_ref().take(MAGIC.len() as u64 + 9).read_to_end(&mut start)?;
     let rest = start.strip_prefix(MAGIC).ok_or(BackupError::Foreign)?;
     let truncated = || BackupError::Truncated("its header is incomplete".into());

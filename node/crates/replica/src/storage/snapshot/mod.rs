@@ -37,8 +37,11 @@ pub const CHUNK_BYTES: usize = 1 << 20;
 /// Releases up to 0.3.0 made these copies to send them.
 const OLD_COPIES: [&str; 2] = ["snapshot.db", "snapshot.db.next"];
 
+/// The copy that replaces a corrupt state database. See [`rewrite`].
 const REWRITTEN: &str = "rewritten.db";
+/// The snapshot being received.
 const INCOMING: &str = "incoming.db";
+/// The file that identifies the snapshot being received.
 const INCOMING_OF: &str = "incoming";
 
 /// The content of the file `incoming`. It is stored after a checksum.
@@ -103,6 +106,8 @@ pub(super) fn copy_to(
 /// # Errors
 /// A file operation failed.
 pub fn begin(files: &dyn Files, meta: &SnapshotMeta, chunk_bytes: usize) -> Result<u64, StorageError> {
+    // Resume only if the file `incoming` describes this same snapshot. We read extra bytes, so that a longer file does
+    // not match.
     let said = IncomingOf::from(meta).to_bytes();
     let known = files.size(INCOMING_OF).map_err(io)?.is_some()
         && files.read_at(INCOMING_OF, 0, 2 * said.len()).map_err(io)? == said;
@@ -166,6 +171,7 @@ pub fn make_ready(files: &dyn Files, store: &StateStore, meta: &SnapshotMeta) ->
     }
 }
 
+/// Checks the records and index of a received snapshot, marks it as this directory's, and returns its state machine.
 fn adopt(conn: &Connection, store: &StateStore, meta: &SnapshotMeta) -> Result<Machine, StorageError> {
     state::store::check_records(conn)?;
     let read = state::store::read_prepared(conn)?;
@@ -189,6 +195,7 @@ pub fn put_in_place(conn: &mut Connection, files: &dyn Files) -> Result<(), Stor
     replace_with(conn, files, INSTALLING)
 }
 
+/// Closes the state database, renames the file `name` over it, and reconnects.
 fn replace_with(conn: &mut Connection, files: &dyn Files, name: &str) -> Result<(), StorageError> {
     let placeholder = Connection::open_in_memory().map_err(StorageError::sqlite(STATE))?;
     // Checkpoint explicitly, because closing the connection would not report a failed checkpoint. A half-checkpointed

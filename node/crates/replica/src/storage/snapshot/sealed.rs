@@ -47,6 +47,7 @@ pub struct Sealed {
     checksums: Vec<u32>,
 }
 
+/// A database file that we read in chunks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct ChunkedFile {
     name: &'static str,
@@ -138,11 +139,13 @@ impl ChunkedFile {
     /// Reads the chunk at `offset` in the form in which we send it.
     fn read(&self, files: &dyn Files, offset: u64) -> Result<Vec<u8>, StorageError> {
         let mut chunk = files.read_at(self.name, offset, self.chunk_bytes).map_err(StorageError::io(STATE))?;
+        // The receiver gets no write-ahead log, so change the header to say that the database has none.
         if offset == 0
             && let Some(modes) = chunk.get_mut(JOURNAL_MODES)
         {
             modes.fill(ROLLBACK_JOURNAL);
         }
+        // Zero the unused ranges that overlap this chunk.
         let end = offset + chunk.len() as u64;
         let first = self.unused.partition_point(|unused| unused.end <= offset);
         for unused in self.unused[first..].iter().take_while(|unused| unused.start < end) {
@@ -163,6 +166,7 @@ fn unused_bytes(files: &dyn Files, name: &str) -> Result<Vec<Range<u64>>, Storag
         Ok::<u64, StorageError>(u32::from_be_bytes(*bytes).into())
     };
     let header = files.read_at(name, 0, FREE_LIST_AT + 4).map_err(&io)?;
+    // The page size is a two-byte field, and we have read four bytes.
     let page_bytes = number_at(&header, PAGE_SIZE_AT)? >> 16;
     let pages = files.size(name).map_err(&io)?.unwrap_or(0) / page_bytes.max(1);
     let bytes_of = |page: u64| page.saturating_sub(1) * page_bytes..page * page_bytes;

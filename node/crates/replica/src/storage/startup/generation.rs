@@ -41,7 +41,8 @@ pub(crate) struct Generations {
     summary: Option<Summary>,
 }
 
-/// The combined promises of all of this node's directories, as of the last time a generation advanced.
+/// What this node has *promised* its groups by voting and acknowledging entries, combined over all of its directories.
+/// Updated whenever a generation advances.
 struct Summary {
     /// One for each group.
     promises: Vec<Promise>,
@@ -123,10 +124,13 @@ impl Generations {
         was_away.then_some(&summary.promises)
     }
 
+    /// Returns the generation that the outer file records for a storage id.
     fn last_generation(&self, storage_id: &str) -> Option<u64> {
         self.beside.iter().find_map(|record| decode(record, storage_id))
     }
 
+    /// Increments the generation, first inside the directory and then beside it. Also updates the summary, if there is
+    /// one.
     fn advance(mut self, files: &dyn Files, storage_id: &str) -> io::Result<()> {
         let newest = decode(&self.inside, storage_id).max(self.last_generation(storage_id));
         let record = encode(newest.unwrap_or(0) + 1, storage_id);
@@ -216,6 +220,7 @@ fn encode(generation: u64, storage_id: &str) -> Vec<u8> {
     [&number[..], &checksum.to_le_bytes()].concat()
 }
 
+/// Returns the generation in a record, or `None` if the record is corrupt or belongs to another storage id.
 fn decode(record: &[u8], storage_id: &str) -> Option<u64> {
     let generation = u64::from_le_bytes(*record.first_chunk()?);
     (record == encode(generation, storage_id)).then_some(generation)

@@ -127,6 +127,7 @@ struct Plan {
     hard: HardState,
     /// Whether to keep the state database instead of creating a new one.
     keeps_state: bool,
+    /// True if the replica keeps its log, but must wait for a snapshot to replace its state.
     lacks_state: bool,
     /// Whether to set `log.db` aside and create a new one.
     replaces_log: bool,
@@ -158,6 +159,7 @@ pub fn open_with_budget(
     open_for_restore(files, groups, identity, log_bytes)
 }
 
+/// Like [`open_with_budget`], but also opens a directory whose restore has not finished.
 pub(super) fn open_for_restore(
     files: &dyn Files,
     groups: usize,
@@ -181,6 +183,7 @@ pub fn open(files: &dyn Files, identity: &Identity) -> Result<Opened, StorageErr
     Ok(Opened { log, log_store, state, state_store, found, machine })
 }
 
+/// Reads all files, decides how to start each group, and carries out those plans.
 fn open_files(
     files: &dyn Files,
     groups: usize,
@@ -427,6 +430,7 @@ fn open_state(files: &dyn Files, group: GroupId, id: &str) -> Result<State, Stor
     }
 }
 
+/// Opens and loads a state database, and checks that it belongs to the storage id `id`.
 fn read_state(files: &dyn Files, group: GroupId, id: &str) -> Result<State, StorageError> {
     let name = name_in(group, STATE);
     let mut conn = files.connect(STATE)?;
@@ -480,6 +484,7 @@ fn connect_to_damaged_log(files: &dyn Files) -> Result<Connection, StorageError>
 
 /// Decides how to start, following the table in the module documentation.
 fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
+    // `holds` is true if the log has every entry that the mark says we acknowledged.
     let holds = read.holds(mark);
     let mut plan = Plan {
         beginning: read.beginning.clone(),
@@ -507,6 +512,8 @@ fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
             lost = Some(mark.last.max(end));
         }
         State::Healthy(_, state) => {
+            // The state is intact. Check whether the log leads to it, meaning that the log has the state's last entry
+            // with the same term.
             let applied = Index(state.machine.applied());
             let leads_there = match (&state.position, read.term_at(applied)) {
                 (Some(position), Some(term)) => position.start.term == term,
@@ -658,6 +665,7 @@ impl Plan {
         if term > hard.term {
             hard = HardState { term, voted_for: None, damage: None };
         }
+        // Combine all known damage, keeping the highest index and term.
         let now = lost.map(|until| Damage { until, term: hard.term });
         hard.damage = [stored.damage, marked.damage, now]
             .into_iter()
@@ -707,6 +715,7 @@ fn carry_out_log(
         let store = LogStore::begin(&mut conn, mark, owner, logs)?;
         return Ok((conn, store));
     }
+    // We keep the log file, and only write the hard states and starts that the plans have changed.
     let (mut store, mut hards, mut starts) = (LogStore::resume(mark, reads), Vec::new(), Vec::new());
     for (group, (read, Plan { beginning, entries, hard, .. })) in GroupId::all(plans.len()).zip(reads.iter().zip(plans))
     {
@@ -753,6 +762,7 @@ fn write_again(files: &dyn Files, groups: usize) -> Result<(), StorageError> {
     Ok(())
 }
 
+/// Writes a file's content back over itself, and syncs it.
 fn rewrite(files: &dyn Files, name: &str, size: u64) -> io::Result<()> {
     let mut at = 0;
     while at < size {

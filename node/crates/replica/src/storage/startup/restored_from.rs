@@ -38,6 +38,8 @@ impl RestoredFrom {
         files.sync(RESTORED_FROM).map_err(io)
     }
 
+    /// Returns whether two directories were restored from different inputs. An unknown record (0) conflicts with
+    /// nothing.
     #[must_use]
     pub fn conflicts_with(self, other: RestoredFrom) -> bool {
         self != other && self.0 != 0 && other.0 != 0

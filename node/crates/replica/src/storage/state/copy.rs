@@ -33,6 +33,8 @@ pub(crate) fn copy_rows(
 ) -> Result<(), StorageError> {
     let error = StorageError::sqlite(STATE);
     let copying = Copying::begin(from, to, between).map_err(&error)?;
+    // Copy each table in one scan. If a table of jobs or payloads has an unreadable page, fetch its remaining rows one
+    // by one.
     let mut broken = Vec::new();
     for (table, _) in copying.objects("table").map_err(&error)? {
         match copying.rows(&table, "") {
@@ -55,6 +57,7 @@ pub(crate) fn copy_rows(
     copying.finish().map_err(error)
 }
 
+/// A copy in progress. `tx` writes to the new database.
 struct Copying<'a> {
     from: &'a Connection,
     tx: Transaction<'a>,
@@ -81,6 +84,7 @@ impl<'a> Copying<'a> {
         self.from.prepare(sql)?.query_map([kind], |row| row.try_into())?.collect()
     }
 
+    /// Creates the original's schema objects of these kinds in the copy.
     fn make(&self, kinds: [&str; 2]) -> rusqlite::Result<()> {
         kinds
             .into_iter()
@@ -104,6 +108,7 @@ impl<'a> Copying<'a> {
                 };
                 for column in 0..columns {
                     let value = row.get_ref(column)?;
+                    // Count a fixed cost per column, so that we also pause regularly among small rows.
                     bytes += 100 + value.as_bytes().map_or(0, <[u8]>::len);
                     insert.raw_bind_parameter(column + 1, ToSqlOutput::Borrowed(value))?;
                 }
@@ -131,6 +136,7 @@ impl<'a> Copying<'a> {
             let id = id.0.cast_signed();
             if !self.row("live", id)? {
                 let record = digest.to_le_bytes();
+                // Invert the checksum, so that the row reads as corrupt and gets repaired.
                 let row = params![id, record, !crc32fast::hash(&record)];
                 self.tx
                     .execute("insert or ignore into live values (?, ?, ?)", row)
@@ -140,6 +146,8 @@ impl<'a> Copying<'a> {
         Ok(())
     }
 
+    /// Copies the finished jobs that `finish_order` lists but the copy still lacks. An unreadable job gets an empty row
+    /// with a wrong checksum.
     fn rest_of_finished(&self) -> Result<(), StorageError> {
         let error = StorageError::sqlite(STATE);
         let missing = "select distinct job from finish_order where job not in (select id from finished)";
@@ -156,6 +164,8 @@ impl<'a> Copying<'a> {
         Ok(())
     }
 
+    /// Copies the payloads that the copy still lacks. An unreadable payload gets an empty row, which fails its digest
+    /// check.
     fn rest_of_payloads(&self, to: &Connection) -> Result<(), StorageError> {
         let error = StorageError::sqlite(STATE);
         for table in ["live", "finished"] {

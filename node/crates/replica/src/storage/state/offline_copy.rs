@@ -21,6 +21,7 @@ pub(crate) const KEEP_ALL: JobSettings = JobSettings {
     queues: BTreeMap::new(),
 };
 
+/// An open copy, and its state machine in memory. `end` is the log position of the last applied entry.
 pub(crate) struct StateCopy {
     pub(crate) conn: Connection,
     pub(crate) machine: Machine,
@@ -47,6 +48,7 @@ impl StateCopy {
         Ok(())
     }
 
+    /// Writes the machine's changes to the copy, without applying any retention limits.
     pub(crate) fn write(&mut self, storage_id: &str) -> Result<(), StorageError> {
         let changes = self.machine.take_changes();
         StateStore::new(storage_id).with_retention(KEEP_ALL).write(&mut self.conn, &changes, &self.end)?;

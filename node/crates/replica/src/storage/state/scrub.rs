@@ -50,6 +50,8 @@ pub fn step(conn: &Connection, from: Cursor, bytes_max: u64, moves_payloads: boo
     }
     let mut step = Step { conn, bytes_max, moves_payloads, scrubbed: Scrubbed::default(), to_move: Vec::new() };
     let mut after = from.after;
+    // Continue through the tables until the budget runs out. A check returns the key to resume after, or `None` at the
+    // end of its table.
     for table in from.table..JOB_TABLES.len() + TABLES.len() {
         after = match table.checked_sub(JOB_TABLES.len()) {
             None => step.check_jobs(table, after)?,
@@ -84,6 +86,7 @@ fn check_index(conn: &Connection, job: &Job) -> Result<(), StorageError> {
         .ok_or_else(|| StorageError::Corrupt(format!("{STATE}: an index lacks job {}", job.id)))
 }
 
+/// The state of one step. `to_move` collects the jobs whose payloads we move to their own rows.
 struct Step<'a> {
     conn: &'a Connection,
     bytes_max: u64,
@@ -93,6 +96,7 @@ struct Step<'a> {
 }
 
 impl Step<'_> {
+    /// Checks the jobs of one of the [`JOB_TABLES`], starting after the key `after`.
     fn check_jobs(&mut self, table: usize, after: Option<RowKey>) -> Result<Option<RowKey>, StorageError> {
         self.walk(JOB_TABLES[table], ("id", KeyKind::Number), after, |step, row, _| {
             match repair::check_job(step.conn, row) {
@@ -114,6 +118,7 @@ impl Step<'_> {
         })
     }
 
+    /// Verifies the checksums of a service's table, starting after the key `after`.
     fn check_rows(&mut self, schema: Schema, after: Option<RowKey>) -> Result<Option<RowKey>, StorageError> {
         let select = format!("select record, {} from {}", schema.key, schema.table);
         self.walk(&select, (schema.key, schema.key_kind), after, |step, row, key| {

@@ -90,6 +90,7 @@ pub(crate) struct StateRead {
     /// `None` if it was never written, or by a build before release 0.1.0.
     pub(crate) position: Option<Position>,
     pub(crate) machine: Machine,
+    /// True if the jobs were loaded from the table `blocks`, rather than from their own records.
     uses_blocks: bool,
 }
 
@@ -101,6 +102,7 @@ pub(crate) fn read(conn: &mut Connection) -> Result<StateRead, StorageError> {
     prepare(conn, STATE, "FULL")?;
     Transaction::run(conn, make_tables).map_err(StorageError::sqlite(STATE))?;
     let read = read_prepared(conn)?;
+    // If there are blocks but we could not use them, they are corrupt or outdated.
     if !read.uses_blocks && jobs::blocks::has_any(conn) {
         Transaction::run(conn, |tx| tx.execute("delete from blocks", [])).map_err(StorageError::sqlite(STATE))?;
     }
@@ -133,6 +135,7 @@ pub(crate) fn read_prepared(conn: &Connection) -> Result<StateRead, StorageError
     read_machine(conn, false)
 }
 
+/// Loads the state machine, which verifies the state hash. With `uses_blocks`, loads waiting jobs in blocks.
 fn read_machine(conn: &Connection, uses_blocks: bool) -> Result<StateRead, StorageError> {
     let Some(Head { owner, applied, position, meta }) = read_head(conn)? else {
         return Ok(StateRead { owner: None, position: None, machine: Machine::new(), uses_blocks });
@@ -201,7 +204,7 @@ pub(crate) fn check(conn: &Connection) -> Result<Checked, StorageError> {
     Ok(Checked { applied: Index(applied), voters, users: machine.service().users.iter().count() })
 }
 
-/// The two rows that describe a database.
+/// The *head* of a database: the contents of its rows `meta` and `position`.
 pub(crate) struct Head {
     owner: String,
     pub(crate) applied: u64,
@@ -266,6 +269,7 @@ pub(crate) fn read_origin(conn: &Connection) -> Result<Origin, StorageError> {
     Ok(placement.origin())
 }
 
+/// Passes each row of a service's table to `take`, in key order, after verifying its checksum.
 fn read_table(
     conn: &Connection,
     into: &mut dyn Persisted,
@@ -398,6 +402,7 @@ impl StateStore {
         Self::return_space(conn, step)
     }
 
+    /// Runs one deletion step, and counts more jobs towards the size limit.
     fn delete_next(&self, tx: &Transaction<'_>, meta: &Meta, written: &[Arc<Job>]) -> rusqlite::Result<deletion::Step> {
         let mut step =
             deletion::step(tx, &self.retention, meta, written, self.returns_all_pages, self.deleted_bytes_max)?;
@@ -437,7 +442,7 @@ impl StateStore {
         jobs::store::find_all(conn, ids)
     }
 
-    /// Returns the key changes at these places, skipping any that do not exist.
+    /// Returns the key changes with these row ids (*places*), skipping any that do not exist.
     ///
     /// # Errors
     /// As [`StateStore::job`].
@@ -561,6 +566,7 @@ fn pack_into(packed: &mut Vec<u8>, record: &[u8]) {
     packed.extend(record);
 }
 
+/// Encodes a value, and prefixes it with its checksum.
 pub(crate) fn pack<T: Serialize>(value: &T) -> Vec<u8> {
     let mut packed = Vec::new();
     pack_into(&mut packed, &raftdeck_state_machine::encode_record(value));
@@ -575,6 +581,7 @@ pub(crate) fn checked(packed: &[u8]) -> Result<&[u8], StorageError> {
     record.map(|(_, record)| record).ok_or_else(corrupt)
 }
 
+/// Verifies and decodes a record that [`pack`] has written.
 pub(crate) fn unpack<T: DeserializeOwned>(packed: &[u8]) -> Result<T, StorageError> {
     raftdeck_state_machine::decode_record(checked(packed)?).map_err(|e| StorageError::Corrupt(format!("{STATE}: {e}")))
 }

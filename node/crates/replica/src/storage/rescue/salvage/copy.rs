@@ -31,6 +31,7 @@ use crate::storage::{
 /// We yield to urgent reads after this many rows.
 const ROWS_AT_A_TIME: usize = 100;
 
+/// What we know about a salvaged copy: its file name, its position in the log, and where it may lack rows.
 #[derive(Debug, Default)]
 pub(super) struct SalvagedCopy {
     pub(super) name: String,
@@ -118,6 +119,7 @@ impl SalvagedCopy {
         self.gaps.contains_key(table)
     }
 
+    /// Returns whether a job's id falls into one of the gaps of `table`.
     pub(super) fn may_lack(&self, table: &str, job: JobId) -> bool {
         let id = job.0.cast_signed();
         self.gaps.get(table).into_iter().flatten().any(|gap| {
@@ -128,7 +130,7 @@ impl SalvagedCopy {
     }
 }
 
-/// The tables of the original.
+/// The root page of each table of the original. `has_gap` is true if some schema rows could not be read.
 #[derive(Default)]
 struct Schema {
     roots: BTreeMap<String, u32>,
@@ -184,12 +186,15 @@ struct Column {
     is_key: bool,
 }
 
+/// The state of copying one table.
 struct TableCopy<'a> {
     tx: &'a Transaction<'a>,
     table: &'a str,
     columns: Vec<Column>,
     rows: usize,
+    /// The key of the last good row.
     last_key: Option<Value>,
+    /// A gap whose end we have not reached yet.
     open_gap: Option<Gap>,
     gaps: Vec<Gap>,
     is_in_order: bool,
@@ -216,6 +221,7 @@ impl<'a> TableCopy<'a> {
         })
     }
 
+    /// Copies a good row, which closes any open gap. Anything else opens a gap.
     fn add(&mut self, found: Found, between: &dyn Fn()) -> rusqlite::Result<()> {
         self.rows += 1;
         if self.rows.is_multiple_of(ROWS_AT_A_TIME) {
@@ -261,6 +267,7 @@ impl<'a> TableCopy<'a> {
         if values.len() != self.columns.len() {
             return Ok(None);
         }
+        // SQLite stores an integer primary key as the row id, and leaves the column null.
         if self.columns[0].is_key
             && let Some(id) = id
         {
@@ -286,6 +293,8 @@ impl<'a> TableCopy<'a> {
         self.open_gap.get_or_insert_with(|| Gap { after: self.last_key.clone(), before: None });
     }
 
+    /// Returns the table's gaps. If the rows were out of order, any key may be missing, so one gap covers the whole
+    /// table.
     fn into_gaps(self) -> Vec<Gap> {
         if self.is_in_order { self.gaps.into_iter().chain(self.open_gap).collect() } else { vec![Gap::default()] }
     }

@@ -21,11 +21,13 @@ use crate::{
     },
 };
 
+/// Another salvaged copy, from which we can take rows.
 pub(super) struct Donor<'a> {
     pub(super) conn: Connection,
     pub(super) salvaged: &'a SalvagedCopy,
 }
 
+/// The base, and the donors that may fill its gaps.
 pub(super) struct Donors<'a> {
     pub(super) base: &'a SalvagedCopy,
     /// Sorted by their distance from the base's index, nearest first.
@@ -76,6 +78,8 @@ impl Donors<'_> {
             return Ok(());
         }
         for donor in &self.all {
+            // Take a job if the base's `finish_order` lists it as missing. If that table has gaps itself, also trust a
+            // donor that is at least as recent, for jobs that had finished by the base's index.
             let stands_for_order = self.base.has_gap("finish_order") && donor.salvaged.applied >= self.base.applied;
             for_each_job(&donor.conn, "finished", |job, record| {
                 let is_named = missing.get(&job.id) == job.end.finish_seq.as_ref();
@@ -97,6 +101,7 @@ impl Donors<'_> {
         lost_finished: &BTreeSet<JobId>,
     ) -> Result<Vec<JobId>, StorageError> {
         let error = StorageError::sqlite(STATE);
+        // First recover jobs from the base's own blocks, which duplicate the records of waiting jobs.
         let keep_heads = |row: &rusqlite::Row<'_>| {
             jobs::blocks::read_block(row)?
                 .heads()
@@ -107,6 +112,8 @@ impl Donors<'_> {
 
         let mut doubtful = Vec::new();
         for donor in &self.all {
+            // A donor is "current" if none of its live jobs can have finished and been deleted in the base without a
+            // trace.
             let is_current = donor.salvaged.applied >= self.base.applied
                 || has_all_finished_since(tx, meta, donor.salvaged).map_err(&error)?;
             let filled = for_each_job(&donor.conn, "live", |job, record| {
@@ -114,6 +121,8 @@ impl Donors<'_> {
                 if id >= meta.next_id || lost_finished.contains(&id) || has_job(tx, id)? {
                     return Ok(());
                 }
+                // From any other donor, only take a job that the base has a corrupt row or a gap for. In the case of a
+                // gap, the job is doubtful.
                 if !is_current && !self.base.corrupt_live.contains(&id) {
                     if !self.base.may_lack("live", id) {
                         return Ok(());
@@ -138,6 +147,7 @@ impl Donors<'_> {
         }
         let logged = logged_payloads(logs, &heads.iter().map(|head| head.payload_digest).collect());
         for head in heads {
+            // Try the donors' whole jobs first, then their payload rows, then the logs, until a repair succeeds.
             let donors = || self.all.iter().map(|donor| &donor.conn);
             let whole = donors().filter_map(|donor| jobs::store::find_all(donor, &[head.id]).ok()?.pop());
             let apart = donors().filter_map(|donor| payloads::read(donor, head.id).ok().flatten());

@@ -10,6 +10,7 @@ const LISTED_IDS_MAX: usize = 1_000;
 /// The tables that record, or may record, which ids, tokens and revisions have been issued.
 const COUNTERS: [&str; 4] = ["meta", "epoch", "key_numbers", "unknown"];
 
+/// The jobs and tables that a salvage could not fully recover.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Losses {
     pub jobs: BTreeSet<JobId>,

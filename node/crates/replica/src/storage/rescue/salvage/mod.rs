@@ -43,7 +43,9 @@ use crate::storage::{
 /// Which files of a data directory are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
+    /// Only the files that were set aside as `NAME.damaged`.
     SetAside,
+    /// The current files too.
     All,
 }
 
@@ -93,6 +95,7 @@ pub(crate) fn sweep(scratch: &dyn Files, output: &str) -> Result<(), StorageErro
     names.iter().rev().try_for_each(|name| remove(scratch, name))
 }
 
+/// Returns the name of the *draft*: the scratch file in which we build a candidate or read a log.
 fn draft_of(output: &str) -> String {
     format!("{output}.draft")
 }
@@ -101,7 +104,8 @@ fn copy_name(output: &str, number: usize) -> String {
     format!("{output}.{number}")
 }
 
-/// Ids and indexes are only comparable between logs with the same origin. A state has none before its first client.
+/// Returns whether two origins may belong to the same history. Ids and indexes are only comparable within one origin. A
+/// state has no recorded origin before its first client, and then matches any.
 fn may_share_history(one: Origin, other: Origin) -> bool {
     one == other || !one.is_recorded() || !other.is_recorded()
 }
@@ -194,6 +198,7 @@ impl Salvage {
         self.logs.iter().any(|log| log.start.index > self.flushed)
     }
 
+    /// Adds a log database, if it exists. We read a copy, because SQLite writes to the files that it opens.
     fn add_log(
         &mut self,
         directory: &GroupFiles<&dyn Files>,
@@ -245,11 +250,13 @@ impl Salvage {
         salvaged
     }
 
+    /// Builds the candidates in order, and keeps the one with the fewest losses as the output file.
     fn best(&self, goal: Goal<'_>, scratch: &dyn Files) -> Result<Option<Salvaged>, StorageError> {
         remove(scratch, self.output)?;
         let mut best: Option<Salvaged> = None;
         let mut failure = None;
         for candidate in self.candidates(goal) {
+            // Stop once a result has no losses, or the remaining candidates would end earlier in the log.
             let is_shorter = |best: &Salvaged| {
                 matches!(goal, Goal::Newest) && candidate.tail.end() < (best.end.term, best.end.index)
             };
@@ -285,10 +292,13 @@ impl Salvage {
         candidates
     }
 
+    /// Returns the first recorded origin among the states. We ignore states with a different origin.
     fn origin(&self) -> Origin {
         self.states.iter().map(|state| state.origin).find(|origin| origin.is_recorded()).unwrap_or_default()
     }
 
+    /// Returns the entries that take `base` to the goal, or `None` if no log can. A `base` of `None` is the empty
+    /// state.
     fn tail_of(&self, base: Option<&SalvagedCopy>, goal: Goal<'_>) -> Option<Tail> {
         let position = base.map_or(Some(LogStart::default()), |base| self.position_of(base))?;
         let owner = base.and_then(|base| base.owner.as_deref());
@@ -346,6 +356,7 @@ impl Salvage {
         Ok(Salvaged { end, losses })
     }
 
+    /// Opens the other salvaged copies with the same history as donors for `base`, nearest index first.
     fn donors_of<'a>(&'a self, base: &'a SalvagedCopy, scratch: &dyn Files) -> Result<Donors<'a>, StorageError> {
         let mut others = Vec::from_iter(
             self.states

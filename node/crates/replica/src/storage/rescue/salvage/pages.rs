@@ -53,11 +53,13 @@ pub(super) enum Found {
 enum BadFrame {
     /// Stop reading, like SQLite, which assumes that a crash tore the write.
     EndsLog,
+    /// Keep reading, and use the frames that follow.
     IsRead,
 }
 
 type Visit<'a> = &'a mut dyn FnMut(Found) -> Result<(), StorageError>;
 
+/// The pages of a database file, overlaid with the committed pages of its write-ahead log.
 pub(super) struct Pages<'a> {
     files: &'a dyn Files,
     name: &'a str,
@@ -104,6 +106,11 @@ impl<'a> Pages<'a> {
         self.count == 0
     }
 
+    /// Finds the newest committed version of each page in the write-ahead log.
+    ///
+    /// The log is a sequence of *frames*, each holding one page. A frame's header has the page number (offset 0), the
+    /// database size if the frame ends a commit (4), the log's *salt*, a value that changes whenever the log restarts
+    /// (8), and a running checksum (16).
     fn read_wal(&mut self, bad_frame: BadFrame) -> std::io::Result<()> {
         if self.files.size(&self.wal)?.unwrap_or(0) < WAL_HEADER_BYTES as u64 {
             return Ok(());
@@ -140,6 +147,7 @@ impl<'a> Pages<'a> {
                 break;
             }
             uncommitted.insert(u32_at(&frame, 0).unwrap_or(0), at + FRAME_HEADER_BYTES as u64);
+            // A non-zero database size marks a commit, which makes the preceding frames valid.
             if let Some(count @ 1..) = u32_at(&frame, 4) {
                 self.count = count;
                 self.frames.extend(std::mem::take(&mut uncommitted));
@@ -152,11 +160,13 @@ impl<'a> Pages<'a> {
     /// have none.
     fn read_pointer_maps(&mut self) -> Result<(), StorageError> {
         let first = self.page(SCHEMA_ROOT)?;
+        // The header field at offset 52 is zero if the database has no pointer maps.
         let largest_root = u32_at(&first, 52);
         if first.starts_with(b"SQLite format 3") && largest_root == Some(0) {
             return Ok(());
         }
         for place in (2..=self.count).step_by(PAGE_BYTES / POINTER_BYTES + 1) {
+            // A map that would fall on SQLite's lock page moves to the next page.
             let map = place + u32::from((place as usize - 1) * PAGE_BYTES == LOCK_BYTES_AT);
             for (child, pointer) in (map + 1..=self.count).zip(self.page(map)?.chunks_exact(POINTER_BYTES)) {
                 if pointer[0] == POINTER_OF_CHILD
@@ -200,6 +210,7 @@ impl<'a> Pages<'a> {
         self.descend(root, 0, &mut BTreeSet::new(), visit)
     }
 
+    /// Visits the rows in the subtree at page `number`. `seen` guards against cycles in a corrupt tree.
     fn descend(
         &self,
         number: u32,
@@ -215,6 +226,7 @@ impl<'a> Pages<'a> {
             None => visit(Found::Gap)?,
             Some(node) => {
                 for mut cell in node.cells {
+                    // An interior cell starts with a child's page number. In an index, the cell also holds a row.
                     if node.last_child.is_some() {
                         self.descend(u32_at(cell, 0).unwrap_or(0), depth + 1, seen, visit)?;
                         cell = cell.get(4..).unwrap_or_default();
@@ -228,6 +240,7 @@ impl<'a> Pages<'a> {
                 }
             }
         }
+        // Also visit the children that only the pointer maps know about. Their place in the key order is unknown.
         for child in self.children.get(&number).into_iter().flatten() {
             if !seen.contains(child) {
                 visit(Found::Disorder)?;
@@ -237,6 +250,7 @@ impl<'a> Pages<'a> {
         Ok(())
     }
 
+    /// Decodes the row in a cell, following its chain of overflow pages. Returns a gap if the row is malformed.
     fn row(&self, cell: &[u8], has_id: bool) -> Result<Found, StorageError> {
         let Some(Cell { id, bytes, local, mut overflow }) = Cell::parse(cell, has_id) else { return Ok(Found::Gap) };
         let mut record = local.to_vec();
@@ -269,6 +283,7 @@ impl Node<'_> {
             _ => return None,
         };
         let number_at = |at: usize| Some(usize::from(u16::from_be_bytes(*header.get(at..)?.first_chunk()?)));
+        // The number of cells is at offset 3, and their two-byte offsets follow the header.
         let offsets = (0..number_at(3)?).map_while(|cell| number_at(header_bytes + 2 * cell));
         // Like SQLite, this ignores the bits of an offset that point beyond the page.
         let cells = offsets.map(|offset| page.get(offset % PAGE_BYTES..).unwrap_or_default());
@@ -290,6 +305,7 @@ impl Cell<'_> {
     fn parse(mut cell: &[u8], has_id: bool) -> Option<Cell<'_>> {
         let bytes = usize::try_from(varint(&mut cell)?).ok().filter(|bytes| *bytes <= ROW_BYTES_MAX)?;
         let id = if has_id { Some(varint(&mut cell)?.cast_signed()) } else { None };
+        // SQLite's formulas for how much of a record is stored in the cell itself (file format, section 1.6).
         let local_max = if has_id { PAGE_BYTES - 35 } else { (PAGE_BYTES - 12) * 64 / 255 - 23 };
         if bytes <= local_max {
             return Some(Cell { id, bytes, local: cell.get(..bytes)?, overflow: 0 });
@@ -323,11 +339,13 @@ fn columns(record: &[u8]) -> Option<Vec<Value>> {
     Some(values)
 }
 
+/// Decodes a big-endian, two's complement integer of up to eight bytes.
 fn integer(bytes: &[u8]) -> Value {
     let sign = if bytes[0].cast_signed() < 0 { -1 } else { 0 };
     Value::Integer(bytes.iter().fold(sign, |number, byte| number << 8 | i64::from(*byte)))
 }
 
+/// Consumes one of SQLite's variable-length integers: up to eight bytes of seven bits each, then one of eight bits.
 fn varint(bytes: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for _ in 0..8 {

@@ -38,6 +38,8 @@ const DERIVED: [&str; 4] = ["queues", "idle_queues", "recent", "finished_numbers
 /// Tables that startup reads, but that the state hash does not cover.
 const UNHASHED: [&str; 2] = ["origins", "log_format"];
 
+/// The rebuilding of one salvaged copy, the *base*, which `conn` has open. The *donors* are the other salvaged copies,
+/// and *twins* are donors at the same index as the base.
 pub(super) struct Rebuild<'a> {
     pub(super) conn: Connection,
     pub(super) donors: Donors<'a>,
@@ -48,6 +50,8 @@ impl Rebuild<'_> {
     /// Rebuilds the base, which is at `position`. Jobs that only lack their payloads are kept until
     /// [`give_up_payloads`].
     pub(super) fn run(self, group: GroupId, position: &LogStart) -> Result<(StateCopy, Losses), StorageError> {
+        // Find the counters and the state hash, then restore the finished jobs and the tables that the hash does not
+        // cover.
         let written = self.donors.base.meta.or_else(|| self.donors.twins().find_map(|twin| twin.meta));
         let meta = written.map_or_else(|| self.infer_meta(group), Ok)?;
         let mut losses = self.write(|tx| self.complete_finished(tx, &meta))?;
@@ -140,6 +144,8 @@ impl Rebuild<'_> {
         )?;
         self.donors.fill_finished(tx, meta, &missing)?;
 
+        // Rebuild `finish_order`. Every job that ever finished but has no record now counts as deleted, so that the
+        // totals add up.
         let (deleted_before, _) = deletion::deleted(tx)?;
         let mut absent_jobs = meta.finish_seq;
         let mut absent_digest = meta.finished_digest;
@@ -152,6 +158,7 @@ impl Rebuild<'_> {
         })?;
         tx.execute("insert into deleted values (1, ?, ?)", [absent_jobs, absent_digest].map(u64::cast_signed))?;
 
+        // A missing job is lost, unless its row in `finish_order` was itself wrong.
         let mut losses = Losses::default();
         for (job, seq) in missing {
             let is_taken =
@@ -229,6 +236,7 @@ impl Rebuild<'_> {
         incomplete
     }
 
+    /// Returns whether a table has a gap in the base, and in every donor at the same index.
     fn is_unfilled(&self, table: &str) -> bool {
         self.donors.base.has_gap(table) && self.donors.twins().all(|twin| twin.has_gap(table))
     }
@@ -255,6 +263,7 @@ impl Rebuild<'_> {
         Ok(())
     }
 
+    /// Returns the sessions that the log entries after `position` use.
     fn sessions_after(&self, position: &LogStart) -> impl Iterator<Item = SessionId> {
         let entries = self.logs.iter().flat_map(|log| &log.entries).filter(|entry| entry.index > position.index);
         let commands = entries.filter_map(|entry| match &entry.kind {
@@ -265,6 +274,7 @@ impl Rebuild<'_> {
     }
 }
 
+/// Returns whether the state hash covers a table that we cannot recompute.
 fn is_hashed(table: &dyn Persisted) -> bool {
     let name = table.schema().table;
     table.is_loaded() && !UNHASHED.contains(&name) && !DERIVED.contains(&name)
