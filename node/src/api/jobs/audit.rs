@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use raftdeck_shared::wire::{self, call::Request, change_schedule_request::Change};
 
+/// A list of `name=value` strings.
 #[derive(Default)]
 struct Arguments(Vec<String>);
 
@@ -57,6 +58,7 @@ impl Arguments {
         self.add_some("waiting", limits.waiting);
         self.add_some("max_wait_ms", limits.max_wait_ms);
         self.add_some("max_discarded_ppm", limits.max_discarded_ppm);
+        // A request without any limits removes them all. Say so, instead of leaving the arguments empty.
         if self.0.is_empty() {
             self.add("limits", "none");
         }
