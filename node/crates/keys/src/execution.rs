@@ -45,10 +45,7 @@ enum Check {
     /// Charges the cost of reading a range to the budget.
     Visit(Visit),
     /// Evaluates the comparisons, last to first. `has_key` says whether the current one's range has had a key so far.
-    Decide {
-        txn: Txn,
-        has_key: bool,
-    },
+    Decide { txn: Txn, has_key: bool },
     /// Queues a step for the second pass, now that its checks have passed.
     Passed(Step),
 }

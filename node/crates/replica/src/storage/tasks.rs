@@ -81,21 +81,11 @@ pub enum StateTask {
     /// Read the evicted key values with these row ids (*places*).
     LoadValues(Vec<u64>),
     /// Check the next records for corruption.
-    Scrub {
-        from: Cursor,
-        bytes_max: u64,
-        moves_payloads: bool,
-    },
+    Scrub { from: Cursor, bytes_max: u64, moves_payloads: bool },
     /// Read our copy of a record that is corrupt on a peer.
-    ReadCopy {
-        peer: NodeId,
-        record: Record,
-    },
+    ReadCopy { peer: NodeId, record: Record },
     /// Check a record again, and rewrite it from the copy of a peer.
-    Repair {
-        record: Record,
-        copy: Option<(NodeId, Bytes)>,
-    },
+    Repair { record: Record, copy: Option<(NodeId, Bytes)> },
     /// Replace the database with a row-by-row copy, unless that needs more than `bytes_max`.
     Rewrite {
         bytes_max: u64,
@@ -114,9 +104,7 @@ pub enum StateTask {
     CopyAside(Tail),
     /// Set aside the files of a corrupt database unchanged, unless they exceed `bytes_max`. [`StateTask::Clear`] or
     /// [`StateTask::Exit`] must follow.
-    MoveAside {
-        bytes_max: u64,
-    },
+    MoveAside { bytes_max: u64 },
     /// Replace the database with an empty one.
     Clear,
     /// Replace the database with the first state of a new generation.
