@@ -255,7 +255,7 @@ fn surely_differ(old: &wire::Schedule, new: &wire::Schedule) -> bool {
 fn omission(change: &Difference) -> Option<String> {
     let name = &change.name;
     let Some(new) = &change.new else {
-        return Some(format!("{name} was not given, so it is removed from the schedule; --merge keeps it"));
+        return Some(format!("{name} is left out, so the schedule loses it; --merge keeps it"));
     };
     // The setting still has a value. Warn if it has changed to the default that clap declares for its option.
     let command = Add::augment_args(clap::Command::new("add"));
