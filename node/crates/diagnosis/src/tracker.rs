@@ -1,4 +1,8 @@
-//! Tracks the findings of successive samples as problems with a start and an end, and produces the journal's records.
+//! Tracks when each problem starts and ends, and produces the journal records for those changes.
+//!
+//! The diagnosis rules run once a second, and return the problems that they find at that moment. We match each one to
+//! the previous run's by its [`Identity`]. If a problem is about late or lost jobs, its [`Kind`] names the likely
+//! *cause*, which may change while the problem lasts.
 
 use std::collections::BTreeMap;
 
@@ -6,16 +10,16 @@ use raftdeck_shared::wire::{JournalRecord, Problem, ProblemChange};
 
 use crate::kind::{Kind, Rank, Severity};
 
-/// A problem from before a restart is continued if the rules find it again within this time.
+/// How long after a restart we wait for the rules to find an earlier problem again, before we record its end.
 const DORMANT_MS: u64 = 30_000;
 
-/// A problem only switches to a new cause once the old cause has been absent this long, or if the new one is worse.
+/// How long a problem keeps its reported cause after the rules last found it. A more severe cause replaces it at once.
 const NEW_CAUSE_MS: u64 = 10_000;
 
 /// The fields that identify a problem across samples, even if its text changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Identity {
-    /// `None` for late or lost work, where the kind is only an explanation and may change.
+    /// `None` for late or lost jobs. Their kind is the likely cause, and a new cause does not make a new problem.
     kind: Option<Kind>,
     node: u64,
     group: u64,
@@ -63,7 +67,7 @@ struct Tracked {
     stage: Stage,
     /// When the rules last found the problem's current cause.
     confirmed_ms: u64,
-    /// The worst explanation of the problem that the journal has recorded.
+    /// The highest rank (severity, then kind) with which we have written this problem to the journal.
     recorded: Option<Rank>,
 }
 
@@ -176,7 +180,7 @@ impl Tracker {
             .collect()
     }
 
-    /// Returns the problems with a group's data, whichever node found them.
+    /// Returns the problems that concern a group's queues, including those that we copied from its leader.
     pub fn of_group(&self, group: u64) -> Vec<Problem> {
         let known = self.0.values().filter(|tracked| tracked.is_in_journal()).map(|tracked| &tracked.problem);
         known.filter(|problem| Tracker::is_of_group(problem) && problem.group.max(1) == group).cloned().collect()

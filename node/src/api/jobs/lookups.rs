@@ -23,12 +23,14 @@ impl Leader {
         match op {
             Op::Retry(_) => true,
             Op::Submit(submit) => submit.needs_check(),
+            // Schedule names are unique across groups. Group 1 has no queues, so a clash takes at least three groups.
             Op::SetSchedule(_) => self.group.group_count() > 2,
             _ => false,
         }
     }
 
-    /// Does the reads and proposes the operation, starting over if they were outdated. The caller must set a timeout.
+    /// Reads what the operation needs, and proposes it. If the state machine refuses the operation because that data
+    /// has changed since, we read it again. This can repeat indefinitely, so the caller must set a timeout.
     pub(super) fn read_and_propose<'a>(
         &'a self,
         proposal: Proposal,
@@ -59,7 +61,8 @@ impl Leader {
                 if !applied.reply.is_outdated() {
                     return Ok(applied);
                 }
-                // The job was finished when we read it. If it is blocked now, a concurrent retry got there first.
+                // This only affects a retry. The job had finished when we read it, so if it is blocked now, a
+                // concurrent retry got there first. Leave the job blocked in that case, unless our retry is forced.
                 details.keep_waiting = true;
             }
         })
@@ -77,6 +80,7 @@ impl Leader {
         let live = read.parents.states.iter().filter(|(_, parent)| **parent == Parent::Live).map(|(id, _)| *id);
         let live = Vec::from_iter(live.filter(|id| id.group() != self.group.id().0));
         let mut submit = Submit { read: Some(read), ..submit.clone() };
+        // A user who is restricted to some queues must not obtain another queue's result by naming its job as a parent.
         if caller.principal.queues().is_some() {
             submit.withhold(&self.unreadable(submit.parents(), caller).await);
         }
@@ -109,8 +113,11 @@ impl Leader {
         join_all(Vec::from_iter(jobs.into_iter().map(hidden))).await.into_iter().flatten().collect::<BTreeSet<_>>()
     }
 
-    /// Asks the parents' groups right away to notify us when the parents finish (a *watch*), without waiting for the
-    /// outbox. Otherwise, if our group failed right after replying, the parents could be deleted before it recovers.
+    /// Sends each parent's group a *watch*, which asks it to notify us when the parent finishes.
+    ///
+    /// The outbox (our replicated queue of messages to other groups) delivers these watches too, but in the background.
+    /// If our group failed right after answering the client, a parent could finish and be deleted before its watch
+    /// arrived. We therefore try to send the watches before we answer.
     async fn watch_now(&self, parents: Vec<JobId>) {
         let watches =
             self.group.read_jobs(move |jobs, _| Vec::from_iter(parents.iter().filter_map(|id| jobs.watch(*id)))).await;

@@ -252,7 +252,7 @@ impl Dialer {
     }
 
     /// Performs the TLS handshake and checks that the expected node answers. With `checks_name`, the node's certificate
-    /// must also be valid for our host name.
+    /// must also be valid for the host name that we dialled.
     async fn secure(
         &self,
         config: Arc<ClientConfig>,

@@ -158,7 +158,7 @@ impl<H: Host> BulkRun<H> {
             now_ms: *self.as_of.now_ms.get_or_insert(start.now_ms),
             counted_at: self.as_of.applied.get(&group).copied(),
             before: JobId(u64::MAX),
-            // A batch of retries is a tenth of a second's worth at the rate limit.
+            // Retry as many jobs per batch as the rate limit allows in a tenth of a second, but from 1 to 100.
             limit: if self.action == BulkAction::Retry {
                 (self.rate() as usize / 10).clamp(1, 100)
             } else {

@@ -1,4 +1,11 @@
 //! Receives a snapshot on a follower: stores the chunks, verifies the file, and installs it as the state database.
+//!
+//! The Raft core only requests the next chunk once we tell it that the previous one is stored. We hold that back until
+//! the rest of the snapshot fits on disk and we have a [`Permit`], which lets only one of the node's groups receive a
+//! large snapshot at a time.
+//!
+//! If the snapshot does not fit, we first try to delete a quarantined (*set aside*) state database. As a last resort,
+//! the replica may delete its own state.
 
 use std::collections::VecDeque;
 
@@ -27,12 +34,13 @@ pub(super) struct Receiving {
     tasks: VecDeque<FileTask>,
     installation: Option<Installation>,
     transfer: Option<Transfer>,
-    /// The last snapshot offered, and the leader's origin. A replica that lost its state does not know its own origin.
+    /// The last snapshot offered, and the bootstrap or recovery that the leader's log descends from. We only delete a
+    /// quarantined database with the same origin. We use the leader's, since a replica without its state has none.
     offer: Option<(SnapshotId, Origin)>,
 }
 
-/// The progress of a snapshot that has arrived in full. `is_set_aside` is true once we have asked for a copy of the old
-/// replica.
+/// The progress of a snapshot that has arrived in full. `is_set_aside` is true once we have asked storage to keep a
+/// quarantined copy of the replica that the snapshot replaces.
 #[derive(Debug)]
 enum Installation {
     Verifying,
@@ -60,7 +68,7 @@ impl Transfer {
         self.meta.bytes - self.stored
     }
 
-    /// Lets the core request the next chunk, if the rest of the snapshot fits and no other group is using that space.
+    /// Lets the core request the next chunk, if we can get a permit and the rest of the snapshot fits on disk.
     fn admit(&mut self, cx: &mut Context) {
         let Some(permit) = self.permit.take().or_else(|| Permit::take(cx, self.meta.bytes)) else { return };
         if self.missing_bytes() == 0 || cx.disk.has_room_for(self.missing_bytes()) {
@@ -160,8 +168,8 @@ impl Receiving {
         }
         transfer.has_sought_room = true;
         transfer.short_since_ms = Some(cx.now_ms);
-        // We need room for the rest of the snapshot, plus half of the disk limit. Deleting our own state would provide
-        // part of that.
+        // After the snapshot is stored, half of the free-space limit must still be free. `lacking_bytes` is what we
+        // would be short of even if we deleted our own state. Storage keeps the file if it is smaller than that.
         let needed_bytes = transfer.missing_bytes() + cx.disk.limit_bytes / 2;
         let lacking_bytes = needed_bytes.saturating_sub(cx.disk.free_bytes + transfer.state_bytes);
         self.tasks.push_back(FileTask::MakeRoom { origin, snapshot: offered.index, lacking_bytes });
@@ -209,8 +217,8 @@ impl Receiving {
         self.installation.is_some()
     }
 
-    /// Returns the size of the snapshot, if it has not fitted for so long that the host has measured the free space
-    /// again.
+    /// Returns the size of the snapshot if it does not fit on disk. We only report this after `MEASURED_MS`, so that a
+    /// new measurement of the free space has confirmed it.
     pub(super) fn lacks_room_for(&self, cx: &Context) -> Option<u64> {
         let transfer = self.transfer.as_ref()?;
         (cx.now_ms - transfer.short_since_ms? >= MEASURED_MS).then_some(transfer.meta.bytes)

@@ -18,7 +18,9 @@ const ANSWER_TIMEOUT_MS: u64 = 1_000;
 /// The controller of one node in one term.
 pub(super) struct Controller {
     node: NodeId,
+    /// The time from which we count how long this node has led group 1.
     since_ms: u64,
+    /// When we last tried to start a survey.
     surveyed_ms: u64,
     sleeps_until_ms: u64,
     /// A decision that has not been proposed yet. The table and the groups may change in the meantime.
@@ -43,6 +45,7 @@ impl Controller {
 
     /// Proposes the pending decision if there is one, and otherwise takes a new survey when that is due.
     pub(super) fn step(&mut self, nodes: &mut Nodes, timeouts: Timeouts, rng: &mut StdRng) -> Result<(), Violation> {
+        // `first` is group 1. Do nothing while we sleep, our last proposal is unanswered, or our node is not running.
         let (now_ms, first) = (nodes.now_ms(), nodes.first());
         let waits = now_ms < self.sleeps_until_ms || self.proposed.is_some_and(|ticket| !first.is_answered(ticket));
         let Some(replica) = first.replica(self.node).filter(|_| !waits && first.is_running(self.node)) else {
@@ -53,7 +56,8 @@ impl Controller {
             self.proposed = Some(nodes.groups[0].place(self.node, op)?);
             return Ok(());
         }
-        // After a long gap between surveys, such as a pause, count the controller's time in office from now.
+        // After a long gap, such as a pause of this node, behave like a newly elected leader. `Survey::of` then returns
+        // `None` until we have led for long enough to know which nodes are silent.
         if now_ms - std::mem::replace(&mut self.surveyed_ms, now_ms) > 2 * ANSWER_TIMEOUT_MS {
             self.since_ms = now_ms;
         }

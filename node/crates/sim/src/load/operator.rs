@@ -8,11 +8,12 @@
 //! history.
 //!
 //! No worker gets a job from the queue between an acknowledged pause and the start of a resume. Each answer carries its
-//! log index, which tells us the order of events. A claim is checked against the last pause before it, unless:
+//! log index, which tells us the order of events. A claim that gets a job after a pause is a violation, unless:
 //!
-//! - a resume came between the two, or is in the same entry as the claim;
-//! - a resume is still unanswered, or its outcome is unknown. A resume that ended before the pause began is no excuse,
-//!   because the leader that appended the pause had either appended that resume earlier or never would.
+//! - an acknowledged resume lies between the last pause and the claim, or in the same entry as either;
+//! - a resume request is still unanswered; or
+//! - a resume request ended with an unknown outcome after we sent the pause. If it ended before that, it cannot undo
+//!   the pause: the resume is either earlier in the log, or will never be committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -110,7 +111,7 @@ impl Operator {
         }
     }
 
-    /// Purges finished jobs. Later checks count the deleted jobs, and so notice if any other job is missing.
+    /// Purges finished jobs. Later checks allow for the number of deleted jobs, so they still detect a lost job.
     fn purge(&mut self, cluster: &mut Cluster, node: NodeId) -> Result<(), Violation> {
         let state = [None, Some(JobState::Completed), Some(JobState::Discarded)].into_iter().choose(&mut self.rng);
         let purge = Purge { queue: None, state: state.flatten(), older_than_ms: self.rng.random_range(0..5_000) };
@@ -196,7 +197,8 @@ impl Operator {
         Ok(())
     }
 
-    /// Handles an answer, or an unknown outcome. Returns the name of a situation to count, if any.
+    /// Records the answer to a request, where `None` means that the outcome is unknown. Returns a label such as
+    /// "paused" if the simulation should count the event.
     pub(crate) fn answered(
         &mut self,
         ticket: Ticket,

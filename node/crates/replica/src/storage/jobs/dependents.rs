@@ -21,7 +21,7 @@ use crate::storage::{
 const STEP_JOBS: usize = 2_000;
 const STEP_BYTES: usize = 8 << 20;
 
-/// Creates the index if the log format allows it, and adds the changed jobs.
+/// Creates the index if the log format allows it, and adds the changed jobs that were cancelled because of a parent.
 pub(crate) fn write(tx: &Transaction<'_>, records: &JobRecords) -> rusqlite::Result<()> {
     if !records.format.has(Feature::CancelCauses) {
         return Ok(());

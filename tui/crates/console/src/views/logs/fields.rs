@@ -2,6 +2,9 @@
 //!
 //! A wide column shows the entry's *name*, a short description of its content. A narrow column shows only the term. An
 //! entry is *in doubt* if it holds a job or a write that is stored but not committed.
+//!
+//! Widths are in terminal *cells*. In the *picture layout* (`Model::is_stage`), the picture of the cluster is the main
+//! pane. `columns.rs` explains *runs* and *folds*.
 
 use std::collections::BTreeSet;
 
@@ -24,8 +27,8 @@ const UNNAMED_CELLS_MIN: usize = 2;
 const NAMED_CELLS_MIN: usize = 7;
 const NAMED_CELLS_MAX: usize = 11;
 
-/// Minimum number of columns, however many names there are. This is enough to show where the logs diverge and how they
-/// end.
+/// Minimum number of columns to make room for, even if that leaves less space for names. This is enough to show where
+/// the logs diverge and how they end.
 const COLUMNS_MIN: usize = 7;
 
 /// In the picture layout, this many of the newest jobs stay in view, however many other entries follow them.
@@ -56,7 +59,8 @@ pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells:
     let unnamed_cells =
         highest_term.unwrap_or_default().to_string().len().clamp(UNNAMED_CELLS_MIN, NAMED_CELLS_MIN - 1);
     let narrow = unnamed_cells + 1;
-    // Reserve three fifths of the width for names, if we know any.
+    // Reserve three fifths of the width for names, if we know the content of any entry. The rest of the width decides
+    // how many columns there is `room` for.
     let for_names = if world.entries.is_empty() { 0 } else { cells * 3 / 5 };
     let room = ((cells - for_names) / narrow).max(COLUMNS_MIN).min(cells / narrow);
     let mut columns = match model.log_held {
@@ -72,7 +76,8 @@ pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells:
 
     let entries =
         |index: Index| nodes.iter().filter_map(move |node| Some(EntryId { term: node.log.term_at(index)?, index }));
-    // List the entries that have a name, newest first. The sorts below are stable, so the last sort takes priority.
+    // Rank the entries that have a name: those in doubt first, then (in the picture layout) other jobs and writes, then
+    // the rest. We start with the newest first, and the stable sorts keep that order within each class.
     let mut named = Vec::from_iter(columns.iter().rev().filter_map(|column| match column {
         Column::Entry(index) => entries(*index).any(|id| world.entries.name(id, 0).is_some()).then_some(*index),
         Column::Fold(_) => None,
@@ -81,7 +86,8 @@ pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells:
         named.sort_by_cached_key(|index| !entries(*index).any(|id| world.entries.noun(id).is_some()));
     }
     named.sort_by_cached_key(|index| !entries(*index).any(|id| is_in_doubt(world, overview, id)));
-    // Keep as many names as the spare cells can widen to the minimum width.
+    // Every column starts narrow. Showing a name widens it to at least `NAMED_CELLS_MIN`, so keep only as many names
+    // as the unused width allows.
     let spare = cells.saturating_sub(columns.len() * narrow);
     named.truncate(spare / (NAMED_CELLS_MIN - unnamed_cells));
     // Round down to an odd width. Odd widths centre most names, and change less often as entries arrive.
