@@ -73,7 +73,7 @@ pub struct NodeContext {
     pub is_removed: tokio::sync::watch::Sender<bool>,
     pub is_stopping: Arc<AtomicBool>,
     /// True while the node is shutting down and its executor has not finished yet.
-    pub finishes_jobs: Arc<AtomicBool>,
+    pub is_draining_jobs: Arc<AtomicBool>,
     /// The placement table. Group 1's driver publishes both this and `standing`.
     pub table: SharedTable,
     pub standing: tokio::sync::watch::Sender<Standing>,
@@ -89,7 +89,7 @@ impl NodeContext {
     }
 
     /// Scales a timeout to the cluster's timing settings. `default` is the timeout under the default timing.
-    pub(crate) fn limit(&self, default: Duration) -> Duration {
+    pub(crate) fn scaled(&self, default: Duration) -> Duration {
         self.cluster.timing.stretch(default)
     }
 
@@ -100,7 +100,7 @@ impl NodeContext {
 
     /// Fetches another node's status. Returns `None` if there is no response, or if the wrong node responds.
     pub(crate) async fn status_of(&self, node: NodeId) -> Option<wire::NodeStatus> {
-        let dial = Dial::within(self.limit(STATUS_TIMEOUT)).to(node, self.book.is_remote_allowed());
+        let dial = Dial::within(self.scaled(STATUS_TIMEOUT)).to(node, self.book.is_remote_allowed());
         let (channel, round_trip) = self.credentials.connect(&self.book.find(node)?.api, dial).await.ok()?;
         let limit = dial.limit(round_trip.unwrap_or_default());
         let status =

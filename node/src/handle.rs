@@ -48,7 +48,7 @@ type UntypedQuery = Box<dyn FnOnce(&Replica, Index) -> Box<dyn Any + Send> + Sen
 pub type SharedTable = watch::Sender<Option<Table>>;
 
 /// A request to the task that owns the replica.
-pub(crate) enum FromCaller {
+pub(crate) enum CallerMessage {
     Request(Request, Waiter),
     /// Runs a query. The replica first caches the given key values, each identified by its storage position.
     Query(Vec<(u64, Bytes)>, Query),
@@ -88,7 +88,7 @@ fn applied(answer: Answer) -> Applied<Reply> {
 
 /// An event from the peer transport.
 #[derive(Debug)]
-pub(crate) enum FromPeer {
+pub(crate) enum PeerEvent {
     /// A Raft message, with the sender's clock at the time of sending (Unix milliseconds).
     Message(Envelope, u64),
     /// Whether the peer is low on disk space.
@@ -123,7 +123,7 @@ pub struct ReplicaState {
     pub is_disk_stalled: bool,
     pub is_commit_stalled: bool,
     /// The replica was wiped while the node was running, and has not caught up to its earlier state yet.
-    pub is_set_back: bool,
+    pub is_wiped: bool,
     /// The log index that started a large key-value operation, while that operation is still being applied in pieces.
     pub keys_in_flight: Option<u64>,
     pub format: LogFormat,
@@ -158,25 +158,25 @@ pub enum RequestError {
 /// Sends requests to the task that owns the replica.
 #[derive(Clone, Debug)]
 pub struct Handle {
-    requests: mpsc::Sender<FromCaller>,
-    peers: mpsc::Sender<FromPeer>,
+    requests: mpsc::Sender<CallerMessage>,
+    peers: mpsc::Sender<PeerEvent>,
     replica_state: watch::Receiver<ReplicaState>,
     leadership: watch::Receiver<Leadership>,
     revision: watch::Receiver<i64>,
     users: watch::Receiver<Users>,
     key_auth: watch::Receiver<Auth>,
     /// Large key-value operations queue on this lock while another one is in flight.
-    pub(crate) keys_turn: std::sync::Arc<tokio::sync::Mutex<()>>,
+    pub(crate) large_op_lock: std::sync::Arc<tokio::sync::Mutex<()>>,
     /// The state database thread. The driver sets this before serving any request.
     pub(crate) state_db: Arc<OnceLock<StateThread>>,
     progress: Arc<AtomicU64>,
 }
 
-impl std::fmt::Debug for FromCaller {
+impl std::fmt::Debug for CallerMessage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            FromCaller::Request(request, _) => request.fmt(f),
-            FromCaller::Query(..) => f.write_str("Query"),
+            CallerMessage::Request(request, _) => request.fmt(f),
+            CallerMessage::Query(..) => f.write_str("Query"),
         }
     }
 }
@@ -201,12 +201,12 @@ impl Handle {
         proposals: Vec<(u64, Proposal)>,
         to: &mpsc::Sender<(u64, Outcome)>,
     ) -> Result<(), RequestError> {
-        let places = self.requests.try_reserve_many(proposals.len()).map_err(|e| match e {
+        let permits = self.requests.try_reserve_many(proposals.len()).map_err(|e| match e {
             mpsc::error::TrySendError::Full(()) => RequestError::QueueFull,
             mpsc::error::TrySendError::Closed(()) => RequestError::Stopping,
         })?;
-        for (place, (number, proposal)) in places.zip(proposals) {
-            place.send(FromCaller::Request(proposal.into(), Waiter::Stream(number, to.clone())));
+        for (permit, (number, proposal)) in permits.zip(proposals) {
+            permit.send(CallerMessage::Request(proposal.into(), Waiter::Stream(number, to.clone())));
         }
         Ok(())
     }
@@ -264,11 +264,11 @@ impl Handle {
 
     async fn ask(&self, request: Request) -> Result<Answer, RequestError> {
         let (answer, answered) = oneshot::channel();
-        self.send(FromCaller::Request(request, Waiter::One(answer)))?;
+        self.send(CallerMessage::Request(request, Waiter::One(answer)))?;
         answered.await.map_err(|_| RequestError::Stopping)?.map_err(RequestError::Refused)
     }
 
-    fn send(&self, request: FromCaller) -> Result<(), RequestError> {
+    fn send(&self, request: CallerMessage) -> Result<(), RequestError> {
         self.requests.try_send(request).map_err(|e| match e {
             mpsc::error::TrySendError::Full(_) => RequestError::QueueFull,
             mpsc::error::TrySendError::Closed(_) => RequestError::Stopping,
@@ -307,44 +307,44 @@ impl Handle {
             let query: Query = Box::new(move |replica, persisted| {
                 let _ = answer.send(query(replica, persisted)); // The caller may have given up.
             });
-            self.requests.send(FromCaller::Query(values, query)).await.map_err(|_| RequestError::Stopping)?;
+            self.requests.send(CallerMessage::Query(values, query)).await.map_err(|_| RequestError::Stopping)?;
             answered.await.map_err(|_| RequestError::Stopping)
         })
     }
 
     /// Offers values to the replica's cache, since they may be read again soon.
     pub(crate) fn offer(&self, values: Vec<(u64, Bytes)>) {
-        let _ = self.send(FromCaller::Query(values, Box::new(|_, _| ()))); // Best effort: skipped if the queue is full.
+        let _ = self.send(CallerMessage::Query(values, Box::new(|_, _| ()))); // Best effort: skipped if the queue is full.
     }
 
     /// Delivers a peer's message, along with the peer's clock reading. Waits while the queue is full.
     pub async fn deliver(&self, message: Envelope, unix_ms: u64) {
-        let _ = self.peers.send(FromPeer::Message(message, unix_ms)).await; // Fails only when the node stops.
+        let _ = self.peers.send(PeerEvent::Message(message, unix_ms)).await; // Fails only when the node stops.
     }
 
     /// Reports whether a peer is low on disk space.
-    pub async fn disk_space_read(&self, peer: NodeId, low: Option<DiskSpace>) {
-        let _ = self.peers.send(FromPeer::DiskSpace(peer, low)).await; // As above.
+    pub async fn peer_disk_space(&self, peer: NodeId, low: Option<DiskSpace>) {
+        let _ = self.peers.send(PeerEvent::DiskSpace(peer, low)).await; // As above.
     }
 
     /// Reports the newest log format that a peer can read, and its memory budget for jobs and keys.
-    pub async fn hello_read(&self, peer: NodeId, format: u32, state_bytes: u64) {
-        let _ = self.peers.send(FromPeer::Hello(peer, format, state_bytes)).await; // As above.
+    pub async fn peer_hello(&self, peer: NodeId, format: u32, state_bytes: u64) {
+        let _ = self.peers.send(PeerEvent::Hello(peer, format, state_bytes)).await; // As above.
     }
 
     /// Reports that messages in flight to a peer were lost.
     pub async fn link_lost(&self, peer: NodeId) {
-        let _ = self.peers.send(FromPeer::LinkLost(peer)).await; // As above.
+        let _ = self.peers.send(PeerEvent::LinkLost(peer)).await; // As above.
     }
 
     /// Like [`Handle::link_lost`], for when the peer or its host closed the connection.
     pub async fn peer_gone(&self, peer: NodeId) {
-        let _ = self.peers.send(FromPeer::Gone(peer)).await; // As above.
+        let _ = self.peers.send(PeerEvent::Gone(peer)).await; // As above.
     }
 
     /// Reports that the leader's API port is not responding.
     pub(crate) async fn forward_failed(&self, leader: NodeId) {
-        let _ = self.peers.send(FromPeer::ForwardFailed(leader)).await; // As above.
+        let _ = self.peers.send(PeerEvent::ForwardFailed(leader)).await; // As above.
     }
 
     /// Returns a counter that increases whenever the replica runs with no log write outstanding. It stops if the
@@ -355,7 +355,7 @@ impl Handle {
 
     /// Wakes the replica if it is idle.
     pub(crate) fn wake(&self) {
-        let _ = self.send(FromCaller::Query(Vec::new(), Box::new(|_, _| {}))); // If the queue is full, it is not idle.
+        let _ = self.send(CallerMessage::Query(Vec::new(), Box::new(|_, _| {}))); // If the queue is full, it is not idle.
     }
 
     /// Returns a receiver for the replica's published state.
@@ -396,8 +396,8 @@ impl Handle {
 /// The driver's side of a [`Handle`]'s channels.
 #[derive(Debug)]
 pub struct Inbox {
-    pub(crate) requests: mpsc::Receiver<FromCaller>,
-    pub(crate) peers: mpsc::Receiver<FromPeer>,
+    pub(crate) requests: mpsc::Receiver<CallerMessage>,
+    pub(crate) peers: mpsc::Receiver<PeerEvent>,
     pub(crate) replica_state: watch::Sender<ReplicaState>,
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) revision: watch::Sender<i64>,
@@ -412,20 +412,20 @@ pub struct Inbox {
 pub fn channel() -> (Handle, Inbox) {
     let (requests, requests_inbox) = mpsc::channel(REQUESTS_MAX);
     let (peers, peers_inbox) = mpsc::channel(MESSAGES_MAX);
-    let (replica_state, state_sender) = watch::channel(ReplicaState::default());
-    let (leadership, leadership_outbox) = watch::channel(Leadership::default());
-    let (revision, revision_outbox) = watch::channel(0);
-    let (users, users_outbox) = watch::channel(Users::default());
-    let (key_auth, key_auth_outbox) = watch::channel(Auth::default());
+    let (replica_state, state_receiver) = watch::channel(ReplicaState::default());
+    let (leadership, leadership_receiver) = watch::channel(Leadership::default());
+    let (revision, revision_receiver) = watch::channel(0);
+    let (users, users_receiver) = watch::channel(Users::default());
+    let (key_auth, key_auth_receiver) = watch::channel(Auth::default());
     let handle = Handle {
         requests,
         peers,
-        replica_state: state_sender,
-        leadership: leadership_outbox,
-        revision: revision_outbox,
-        users: users_outbox,
-        key_auth: key_auth_outbox,
-        keys_turn: Default::default(),
+        replica_state: state_receiver,
+        leadership: leadership_receiver,
+        revision: revision_receiver,
+        users: users_receiver,
+        key_auth: key_auth_receiver,
+        large_op_lock: Default::default(),
         state_db: Arc::default(),
         progress: Arc::default(),
     };

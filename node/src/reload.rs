@@ -112,7 +112,7 @@ impl Reloader {
         // Do everything that can fail first, so that a failed reload changes nothing.
         let file = self.read().map_err(|error| error.to_string())?;
         if let Some(tls) = &self.tls {
-            tls.read_again()?;
+            tls.reload()?;
         }
         let file = Arc::new(file);
         let before = self.current.send_replace(Arc::clone(&file));
@@ -157,13 +157,13 @@ impl Reloader {
 /// Returns the names of the changed settings that only take effect after a restart.
 fn needs_restart(old: &ClusterFile, new: &ClusterFile) -> Vec<String> {
     // Cluster-wide settings never need a restart. Give both files the same values to exclude them from the diff.
-    let of_cluster = ClusterSettings::of(old, RetentionScope::Cluster);
+    let cluster_settings = ClusterSettings::of(old, RetentionScope::Cluster);
     let [old, new] = [old, new].map(|file| {
-        let mut settings = serde_json::to_value(of_cluster.laid_over(file)).unwrap_or_default();
+        let mut settings = serde_json::to_value(cluster_settings.laid_over(file)).unwrap_or_default();
         settings["handlers"] = Value::Null;
         // Added and removed members need no restart either, since the node learns about them from the log.
-        let stay = file.nodes.iter().filter(|node| old.by_id(node.id).is_some() && new.by_id(node.id).is_some());
-        settings["nodes"] = stay.map(|node| (node.name.clone(), serde_json::json!(node))).collect();
+        let in_both = file.nodes.iter().filter(|node| old.by_id(node.id).is_some() && new.by_id(node.id).is_some());
+        settings["nodes"] = in_both.map(|node| (node.name.clone(), serde_json::json!(node))).collect();
         settings
     });
     differences("", &old, &new)

@@ -30,7 +30,7 @@ pub(crate) const WITHDRAWN: &str = "withdrawn";
 const OLD_EXTENSION: &str = "old.jsonl";
 
 /// Maximum number of lines queued for writing.
-const WAITING_MAX: usize = 16 << 10;
+const QUEUED_MAX: usize = 16 << 10;
 
 /// Limits the wait for a flush, so that a hung disk cannot stop an operator from moving leadership off this node.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(300);
@@ -58,10 +58,10 @@ impl Audit {
     /// The file cannot be written.
     pub fn open(directory: &Path) -> io::Result<Audit> {
         open(&path(directory, Trail::Administration))?;
-        let (tasks, waiting) = sync_channel(WAITING_MAX);
+        let (tasks, queued) = sync_channel(QUEUED_MAX);
         let audit = Audit { directory: directory.to_owned(), tasks, numbers: AtomicU64::default() };
         let directory = directory.to_owned();
-        thread::Builder::new().name("audit".into()).spawn(move || write_all(&directory, &waiting))?;
+        thread::Builder::new().name("audit".into()).spawn(move || write_all(&directory, &queued))?;
         Ok(audit)
     }
 
@@ -105,10 +105,10 @@ impl Audit {
             for line in BufReader::new(file).split(b'\n') {
                 // The last line before a crash may be incomplete.
                 let Ok(entry) = serde_json::from_slice(&line?) else { continue };
-                let Some(asked) = audit::request(&entry) else { continue };
-                undecided.remove(&asked.id);
-                match &*asked.outcome {
-                    audit::UNKNOWN => drop(undecided.insert(asked.id.clone(), entry)),
+                let Some(request) = audit::request(&entry) else { continue };
+                undecided.remove(&request.id);
+                match &*request.outcome {
+                    audit::UNKNOWN => drop(undecided.insert(request.id.clone(), entry)),
                     WITHDRAWN => {}
                     _ => visit(entry),
                 }
@@ -134,9 +134,9 @@ fn open(path: &Path) -> io::Result<File> {
 }
 
 /// Writes queued lines in batches, one append per trail. Dropping a batch completes the flushes in it.
-fn write_all(directory: &Path, waiting: &Receiver<Task>) {
-    while let Ok(first) = waiting.recv() {
-        let tasks = Vec::from_iter(std::iter::once(first).chain(waiting.try_iter().take(WAITING_MAX)));
+fn write_all(directory: &Path, queued: &Receiver<Task>) {
+    while let Ok(first) = queued.recv() {
+        let tasks = Vec::from_iter(std::iter::once(first).chain(queued.try_iter().take(QUEUED_MAX)));
         for trail in Trail::ALL {
             let lines = String::from_iter(tasks.iter().filter_map(|task| match task {
                 Task::Append(to, line) if *to == trail => Some(line.as_str()),
@@ -170,8 +170,8 @@ mod tests {
     use super::*;
 
     fn entry((id, outcome): (&str, &str)) -> Observation {
-        let asked = OperatorRequest { id: id.into(), outcome: outcome.into(), ..Default::default() };
-        Observation { what: Some(What::Operator(Box::new(asked))), ..Default::default() }
+        let request = OperatorRequest { id: id.into(), outcome: outcome.into(), ..Default::default() };
+        Observation { what: Some(What::Operator(Box::new(request))), ..Default::default() }
     }
 
     #[tokio::test]

@@ -23,14 +23,14 @@ use super::{
     quota::{Permit, Quota, Quotas, Resource},
     refusals::Refusals,
     token,
-    waiting::{Entrance, Wait, WaitingRoom},
+    waiting::{ConnectionPolls, LongPollLimits, Wait},
 };
 use crate::handle::Handle;
 
 const REMOVED: &str = "this node was removed, and cannot check users; ask another one";
 
 /// How often a waiting call checks its token's expiry. A single sleep would miss changes to the system clock.
-const EXPIRY_EVERY: Duration = Duration::from_secs(5);
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The state that a TLS listener needs to check its callers.
 #[derive(Debug)]
@@ -79,7 +79,7 @@ pub(crate) struct Caller {
     expires_ms: Option<u64>,
     pub(super) certificate_expires_ms: Option<u64>,
     /// Limits this connection's waiting claims. `None` if the caller is connected to another node.
-    waiting: Option<Arc<Entrance>>,
+    waiting: Option<Arc<ConnectionPolls>>,
     quota: Option<Arc<Quota>>,
     /// The connection permit, shared by all of the connection's open calls.
     connection: Arc<Mutex<Weak<Permit>>>,
@@ -94,7 +94,7 @@ impl std::fmt::Debug for Caller {
 
 /// An admitted call. It counts towards its user's quota until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Entered {
+pub(crate) struct AdmittedCall {
     pub(crate) caller: Caller,
     _call: Option<Permit>,
     _connection: Option<Arc<Permit>>,
@@ -120,7 +120,7 @@ impl Caller {
     }
 
     /// Returns the caller that [`Caller::enter`] attached to the request, or else a caller with no permissions.
-    pub(crate) fn of<T>(request: &Request<T>) -> Caller {
+    pub(crate) fn from_request<T>(request: &Request<T>) -> Caller {
         request.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::nobody)
     }
 
@@ -130,45 +130,49 @@ impl Caller {
     }
 
     /// Makes this connection's waiting claims count towards the port's waiting room.
-    pub(crate) fn waiting_in(self, room: &Arc<WaitingRoom>) -> Caller {
-        Caller { waiting: self.address.map(|address| Entrance::new(Arc::clone(room), address.ip()).into()), ..self }
+    pub(crate) fn with_long_poll_limits(self, limits: &Arc<LongPollLimits>) -> Caller {
+        Caller {
+            waiting: self.address.map(|address| ConnectionPolls::new(Arc::clone(limits), address.ip()).into()),
+            ..self
+        }
     }
 
     /// Lets a claim wait if there is room. Otherwise, sets `wait_ms` to 0.
     pub(crate) fn begin_wait(&self, wait_ms: &mut u64) -> Wait {
-        let Some(entrance) = self.waiting.as_ref().filter(|_| *wait_ms > 0) else { return Wait::Uncounted };
-        let seat = entrance.take_seat(|| self.take(Resource::WaitingConnections, 1));
-        let allowed =
-            seat.and_then(|seat| Ok(Wait::Allowed { _seat: seat, _of_user: self.take(Resource::WaitingClaims, 1)? }));
+        let Some(polls) = self.waiting.as_ref().filter(|_| *wait_ms > 0) else { return Wait::Uncounted };
+        let slot = polls.take_slot(|| self.take(Resource::WaitingConnections, 1));
+        let allowed = slot
+            .and_then(|slot| Ok(Wait::Allowed { _slot: slot, _user_permit: self.take(Resource::WaitingClaims, 1)? }));
         allowed.unwrap_or_else(|status| {
             *wait_ms = 0;
-            Wait::NoRoom(status)
+            Wait::OverLimit(status)
         })
     }
 
     /// Authenticates and authorises a request on this connection, and attaches the caller to the request.
-    pub(crate) fn enter<T>(&self, request: &mut http::Request<T>) -> Result<Entered, Status> {
+    pub(crate) fn enter<T>(&self, request: &mut http::Request<T>) -> Result<AdmittedCall, Status> {
         let path = request.uri().path();
-        let caller = self.logged(self.authenticate(request.headers())).map_err(|why| for_service(path, why))?;
-        caller.check(path).map_err(|why| for_service(path, why))?;
+        let caller =
+            self.log_if_refused(self.authenticate(request.headers())).map_err(|why| adapt_refusal(path, why))?;
+        caller.check(path).map_err(|why| adapt_refusal(path, why))?;
         caller.record_use();
         request.extensions_mut().insert(caller.clone());
-        Ok(Entered { _call: caller.take(Resource::Calls, 1)?, _connection: caller.take_connection()?, caller })
+        Ok(AdmittedCall { _call: caller.take(Resource::Calls, 1)?, _connection: caller.take_connection()?, caller })
     }
 
     /// Returns whether the caller was only admitted because etcd authentication is on. If so, each etcd service must
     /// verify that the caller is an etcd user.
     pub(crate) fn must_be_etcd_user(&self) -> bool {
-        matches!(self.principal, Principal::Unknown | Principal::OfEtcd { is_trusted: false, .. })
+        matches!(self.principal, Principal::Unknown | Principal::EtcdClient { is_trusted: false, .. })
     }
 
     /// Returns whether to admit a caller that has no role, leaving the permission check to the etcd services.
-    fn is_left_to_etcd(&self, path: &str) -> bool {
+    fn defers_to_etcd_auth(&self, path: &str) -> bool {
         let Some(checks) = self.checks.as_ref().filter(|_| self.is_at_etcd_port) else { return false };
-        let is_checked = || permissions::is_of_etcd(path) && checks.handle.key_auth().is_enabled;
+        let is_checked = || permissions::is_etcd_call(path) && checks.handle.key_auth().is_enabled;
         match self.principal {
-            Principal::OfEtcd { is_trusted: true, .. } => permissions::is_of_etcd(path) || path == "/metrics",
-            Principal::OfEtcd { .. } => is_checked(),
+            Principal::EtcdClient { is_trusted: true, .. } => permissions::is_etcd_call(path) || path == "/metrics",
+            Principal::EtcdClient { .. } => is_checked(),
             Principal::Unknown => {
                 (self.login_token.is_some() || path == "/etcdserverpb.Auth/Authenticate") && is_checked()
             }
@@ -178,10 +182,10 @@ impl Caller {
 
     /// Checks that the caller may call `path`.
     pub(crate) fn check(&self, path: &str) -> Result<(), Status> {
-        if self.is_left_to_etcd(path) {
+        if self.defers_to_etcd_auth(path) {
             return Ok(());
         }
-        self.logged(self.principal.check(path)).map_err(|denial| self.unless_removed(denial))?;
+        self.log_if_refused(self.principal.check(path)).map_err(|denial| self.explain_if_removed(denial))?;
         let Some(checks) = &self.checks else { return Ok(()) };
         if let Principal::Node(node) = self.principal
             && permissions::needs_membership(path)
@@ -204,7 +208,7 @@ impl Caller {
     }
 
     /// Replaces a denial with a "removed" error if this node was removed, since its copy of the users may be stale.
-    fn unless_removed(&self, denial: Status) -> Status {
+    fn explain_if_removed(&self, denial: Status) -> Status {
         let is_removed = self.checks.as_ref().is_some_and(|checks| *checks.is_removed.borrow());
         if is_removed { Status::failed_precondition(REMOVED) } else { denial }
     }
@@ -240,7 +244,8 @@ impl Caller {
     async fn until_expired(&self) {
         let Some(expires_ms) = self.expires_ms else { return std::future::pending().await };
         while !self.has_expired() {
-            tokio::time::sleep(Duration::from_millis(expires_ms.saturating_sub(wall_ms())).min(EXPIRY_EVERY)).await;
+            tokio::time::sleep(Duration::from_millis(expires_ms.saturating_sub(wall_ms())).min(EXPIRY_CHECK_INTERVAL))
+                .await;
         }
     }
 
@@ -277,11 +282,11 @@ impl Caller {
 
     /// Takes `amount` from the user's quota. Returns `None` if the caller has no quota.
     pub(crate) fn take(&self, resource: Resource, amount: usize) -> Result<Option<Permit>, Status> {
-        self.logged(self.quota.as_ref().map(|quota| quota.take(resource, amount)).transpose())
+        self.log_if_refused(self.quota.as_ref().map(|quota| quota.take(resource, amount)).transpose())
     }
 
     /// Logs `outcome` if it is a refusal, and returns it unchanged.
-    pub(crate) fn logged<T>(&self, outcome: Result<T, Status>) -> Result<T, Status> {
+    pub(crate) fn log_if_refused<T>(&self, outcome: Result<T, Status>) -> Result<T, Status> {
         if let (Some(checks), Err(status)) = (&self.checks, &outcome) {
             checks.refusals.log(self.address, status.message());
         }
@@ -299,7 +304,7 @@ impl Caller {
 
     /// Authenticates a single call on this connection, and returns its caller.
     fn authenticate(&self, headers: &http::HeaderMap) -> Result<Caller, Status> {
-        let mut caller = Caller { login_token: token::of_login(headers).map(Into::into), ..self.clone() };
+        let mut caller = Caller { login_token: token::login_token(headers).map(Into::into), ..self.clone() };
         let Some(checks) = &self.checks else { return Ok(caller) };
         // A certificate takes precedence over a token. On the etcd port, the header may hold an etcd login token
         // instead, which the key-value store checks later.
@@ -313,7 +318,7 @@ impl Caller {
             }
             // A certificate from another CA does not get the role of a user with the same name, but is refused if that
             // user is disabled.
-            (Principal::OfEtcd { name, .. }, _) if self.check_unchanged().is_err() => {
+            (Principal::EtcdClient { name, .. }, _) if self.check_unchanged().is_err() => {
                 return Err(denied(name, Denial::Disabled));
             }
             _ => return Ok(caller),
@@ -330,7 +335,7 @@ impl Caller {
             }
             denial => {
                 checks.record_denial(&users, name, proof);
-                self.unless_removed(denied(name, denial))
+                self.explain_if_removed(denied(name, denial))
             }
         })?;
         let mut tokens = users.get(name).into_iter().flat_map(|user| &user.tokens);
@@ -338,14 +343,14 @@ impl Caller {
         caller.principal = Principal::Client { name: name.into(), grant: grant.into() };
         caller.proof = Some(proof);
         caller.users_index = state.applied;
-        caller.quota = caller.principal.user().map(|user| checks.quotas.of(user));
+        caller.quota = caller.principal.user().map(|user| checks.quotas.for_user(user));
         Ok(caller)
     }
 }
 
 /// Adapts a refusal for etcd clients. Job clients try another node on `FAILED_PRECONDITION`, but etcd clients give up.
-fn for_service(path: &str, refusal: Status) -> Status {
-    if refusal.code() == tonic::Code::FailedPrecondition && permissions::is_of_etcd(path) {
+fn adapt_refusal(path: &str, refusal: Status) -> Status {
+    if refusal.code() == tonic::Code::FailedPrecondition && permissions::is_etcd_call(path) {
         return Status::unavailable(format!("{}; etcdserver: no leader", refusal.message()));
     }
     refusal

@@ -55,7 +55,7 @@ impl Gate {
     }
 
     /// Returns a gate that refuses calls meant for any other cluster.
-    pub(crate) fn of_cluster(self, cluster_id: &str) -> Gate {
+    pub(crate) fn for_cluster(self, cluster_id: &str) -> Gate {
         Gate { cluster_id: Some(cluster_id.into()), ..self }
     }
 

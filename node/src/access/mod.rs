@@ -23,7 +23,7 @@ mod waiting;
 
 pub use self::tls::Tls;
 pub(crate) use self::{
-    caller::{Caller, Entered},
+    caller::{AdmittedCall, Caller},
     gate::Gate,
     permissions::CHANGE_ALARM,
     principal::Principal,
@@ -31,5 +31,5 @@ pub(crate) use self::{
     refusals::Refusals,
     stream::Stream,
     tls::COMMON_NAME_CHARS_MAX,
-    waiting::{Wait, WaitingRoom},
+    waiting::{LongPollLimits, Wait},
 };

@@ -120,7 +120,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
     }))
 }
 
-pub(super) fn is_of_etcd(path: &str) -> bool {
+pub(super) fn is_etcd_call(path: &str) -> bool {
     ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb."].iter().any(|service| path.starts_with(service))
         && callers(path).is_some()
 }
@@ -158,7 +158,7 @@ pub(super) fn respects_prefixes(path: &str) -> bool {
 }
 
 /// Returns whether a user's queue and prefix restrictions permit a call. Roles are checked separately.
-pub(super) fn is_within(grant: &Grant, path: &str) -> bool {
+pub(super) fn restrictions_allow(grant: &Grant, path: &str) -> bool {
     if !grant.is_limited() || respects_queues(path) || respects_prefixes(path) {
         return true;
     }

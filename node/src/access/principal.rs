@@ -18,7 +18,7 @@ pub(crate) enum Principal {
     Unknown,
     Node(NodeId),
     /// A caller on the etcd client port whose certificate has no role. `name` is the certificate's common name.
-    OfEtcd {
+    EtcdClient {
         name: Arc<str>,
         /// The certificate's CA is trusted to access all keys while etcd authentication is off.
         is_trusted: bool,
@@ -34,7 +34,7 @@ impl Principal {
     pub(crate) fn has_role(&self, roles: &[Role]) -> bool {
         match self {
             Principal::Anybody => roles.contains(&Role::Admin),
-            Principal::Unknown | Principal::OfEtcd { .. } => false,
+            Principal::Unknown | Principal::EtcdClient { .. } => false,
             Principal::Node(_) => roles.contains(&Role::Worker),
             Principal::Client { grant, .. } => grant.roles.iter().any(|role| roles.contains(role)),
         }
@@ -84,16 +84,17 @@ impl Principal {
             "OpenSession" | "Calls" => "change jobs or queues".to_owned(),
             name => format!("call {name}"),
         };
-        // `is_allowed` covers the roles, and `is_within` covers the user's queue and prefix restrictions.
-        let is_within = callers == Callers::All || self.grant().is_none_or(|grant| permissions::is_within(grant, path));
+        // `is_allowed` covers the roles, and `restrictions_allow` covers the user's queue and prefix restrictions.
+        let restrictions_allow =
+            callers == Callers::All || self.grant().is_none_or(|grant| permissions::restrictions_allow(grant, path));
         match self {
-            _ if is_allowed && is_within => Ok(()),
-            _ if is_allowed && (self.queues().is_none() || permissions::is_of_etcd(path)) => {
-                Err(self.beyond_prefixes(&call()))
+            _ if is_allowed && restrictions_allow => Ok(()),
+            _ if is_allowed && (self.queues().is_none() || permissions::is_etcd_call(path)) => {
+                Err(self.prefix_denial(&call()))
             }
-            _ if is_allowed => Err(self.beyond_queues(&call())),
+            _ if is_allowed => Err(self.queue_denial(&call())),
             Principal::Unknown => Err(Status::unauthenticated("expected a client certificate or a token")),
-            Principal::OfEtcd { .. } => Err(Status::permission_denied(format!(
+            Principal::EtcdClient { .. } => Err(Status::permission_denied(format!(
                 "{self} has no role: enable etcd's authentication, or name its authority in tls.etcd_authorities"
             ))),
             _ => Err(Status::permission_denied(format!("{self} may not {}: that needs {callers}", call()))),
@@ -107,7 +108,7 @@ impl Principal {
 
     /// Returns the name that identifies the principal as an etcd user without a password.
     pub(crate) fn certified_name(&self) -> Option<&str> {
-        if let Principal::Client { name, .. } | Principal::OfEtcd { name, .. } = self { Some(name) } else { None }
+        if let Principal::Client { name, .. } | Principal::EtcdClient { name, .. } = self { Some(name) } else { None }
     }
 
     /// Returns the queues that the principal is restricted to, or `None` if it may use all queues.
@@ -120,17 +121,17 @@ impl Principal {
     }
 
     /// Returns the error for a request outside this principal's queues.
-    pub(crate) fn beyond_queues(&self, what: &str) -> Status {
+    pub(crate) fn queue_denial(&self, what: &str) -> Status {
         let queues: Vec<&str> = self.queues().into_iter().flatten().map(Name::as_str).collect();
         Status::permission_denied(format!("{self} may not {what}: the user is limited to {}", queues.join(", ")))
     }
 
     /// Returns the error for a request outside this principal's key prefixes.
-    pub(crate) fn beyond_prefixes(&self, what: &str) -> Status {
+    pub(crate) fn prefix_denial(&self, what: &str) -> Status {
         let prefixes =
             Vec::from_iter(self.grant().into_iter().flat_map(|grant| &grant.key_prefixes).map(String::as_str));
         if prefixes.is_empty() {
-            return self.beyond_queues(&format!("{what} without a key prefix (`user set --merge --key-prefix`)"));
+            return self.queue_denial(&format!("{what} without a key prefix (`user set --merge --key-prefix`)"));
         }
         Status::permission_denied(format!(
             "{self} may not {what}: the user is limited to the keys under {}",
@@ -143,7 +144,7 @@ impl Principal {
         match self {
             Principal::Anybody | Principal::Unknown => String::new(),
             Principal::Node(node) => node.to_string(),
-            Principal::OfEtcd { name, .. } => name.escape_debug().to_string(),
+            Principal::EtcdClient { name, .. } => name.escape_debug().to_string(),
             Principal::Client { name, .. } => name.to_string(),
         }
     }
@@ -155,7 +156,7 @@ impl fmt::Display for Principal {
             Principal::Anybody => f.write_str("anybody"),
             Principal::Unknown => f.write_str("a caller without a certificate"),
             Principal::Node(node) => write!(f, "{node}"),
-            Principal::OfEtcd { name, .. } => write!(f, "the certificate of {name:?}"),
+            Principal::EtcdClient { name, .. } => write!(f, "the certificate of {name:?}"),
             Principal::Client { name, grant } => {
                 write!(f, "{name} ({})", Vec::from_iter(grant.roles.iter().map(|role| role.as_str())).join(", "))
             }

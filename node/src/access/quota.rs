@@ -39,7 +39,7 @@ pub(crate) type Permit = OwnedSemaphorePermit;
 #[derive(Debug)]
 pub(super) struct Quota {
     user: Arc<str>,
-    left: [Arc<Semaphore>; LIMITS.len()],
+    remaining: [Arc<Semaphore>; LIMITS.len()],
 }
 
 /// The quotas of the users that have called this node.
@@ -47,9 +47,12 @@ pub(super) struct Quota {
 pub(super) struct Quotas(Mutex<HashMap<Arc<str>, Arc<Quota>>>);
 
 impl Quotas {
-    pub(super) fn of(&self, user: &Arc<str>) -> Arc<Quota> {
+    pub(super) fn for_user(&self, user: &Arc<str>) -> Arc<Quota> {
         let new = || {
-            Arc::new(Quota { user: Arc::clone(user), left: LIMITS.map(|(limit, _)| Arc::new(Semaphore::new(limit))) })
+            Arc::new(Quota {
+                user: Arc::clone(user),
+                remaining: LIMITS.map(|(limit, _)| Arc::new(Semaphore::new(limit))),
+            })
         };
         Arc::clone(self.0.lock().expect("no holder panics").entry(Arc::clone(user)).or_insert_with(new))
     }
@@ -57,9 +60,9 @@ impl Quotas {
 
 impl Quota {
     pub(super) fn take(&self, resource: Resource, amount: usize) -> Result<Permit, Status> {
-        let (left, (limit, what)) = (&self.left[resource as usize], LIMITS[resource as usize]);
-        Arc::clone(left).try_acquire_many_owned(u32::try_from(amount).unwrap_or(u32::MAX)).map_err(|_| {
-            let used = limit - left.available_permits();
+        let (remaining, (limit, what)) = (&self.remaining[resource as usize], LIMITS[resource as usize]);
+        Arc::clone(remaining).try_acquire_many_owned(u32::try_from(amount).unwrap_or(u32::MAX)).map_err(|_| {
+            let used = limit - remaining.available_permits();
             Status::resource_exhausted(format!(
                 "user {} has {used} {what} on this node, the limit is {limit}",
                 self.user

@@ -136,7 +136,7 @@ fn an_admin_with_prefixes_has_no_way_to_other_keys() {
 #[test]
 fn a_disabled_name_is_refused_also_in_a_certificate_of_another_ca() {
     let (handle, inbox) = crate::handle::channel();
-    let principal = Principal::OfEtcd { name: "app".into(), is_trusted: true };
+    let principal = Principal::EtcdClient { name: "app".into(), is_trusted: true };
     let mut caller = Caller::new(principal, None, Some(checks(&[handle]).into()));
     caller.is_at_etcd_port = true;
     let put = || caller.enter(&mut tonic::codegen::http::Request::post("/etcdserverpb.KV/Put").body(()).unwrap());

@@ -36,11 +36,11 @@ use super::{presented::Presented, principal::Principal};
 use crate::api::etcd::certificates::{ClientCertificates, common_name};
 
 /// How often to check the files for changes.
-const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Start logging a daily warning this long before the node's certificate expires.
-const EXPIRES_SOON: Duration = Duration::from_secs(14 * 24 * 60 * 60);
-const WARNED_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
+const EXPIRY_WARNING_PERIOD: Duration = Duration::from_secs(14 * 24 * 60 * 60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Maximum length of an X.509 common name. Longer names are truncated in the certificate list.
 pub(crate) const COMMON_NAME_CHARS_MAX: usize = 64;
@@ -122,14 +122,15 @@ impl Tls {
         let Servers { own, etcd, etcd_clients, trusted } = self.servers.read().expect("no holder panics").clone();
         let stream = TlsAcceptor::from(if is_for_etcd { etcd } else { own }).accept(stream).await?;
         let principal = match stream.get_ref().1.peer_certificates() {
-            Some(chain @ [shown, ..]) if is_for_etcd => match Identity::of(shown) {
+            Some(chain @ [leaf, ..]) if is_for_etcd => match Identity::of(leaf) {
                 // Only certificates from the cluster's own CAs can grant a role.
-                Ok(identity) if etcd_clients.is_own(chain) => self.principal(identity),
-                _ => {
-                    Ok(Principal::OfEtcd { name: common_name(shown).into(), is_trusted: etcd_clients.is_named(chain) })
-                }
+                Ok(identity) if etcd_clients.is_from_cluster_ca(chain) => self.principal(identity),
+                _ => Ok(Principal::EtcdClient {
+                    name: common_name(leaf).into(),
+                    is_trusted: etcd_clients.is_from_extra_ca(chain),
+                }),
             },
-            Some([shown, ..]) => Identity::of(shown).and_then(|identity| self.principal(identity)),
+            Some([leaf, ..]) => Identity::of(leaf).and_then(|identity| self.principal(identity)),
             _ => Ok(Principal::Unknown),
         };
         // Queue the client's certificate to be recorded in the Raft log.
@@ -159,7 +160,7 @@ impl Tls {
                 };
                 CertificateKind::Client { role: grant.main_role(), issuer }
             }
-            Principal::OfEtcd { .. } => CertificateKind::Etcd,
+            Principal::EtcdClient { .. } => CertificateKind::Etcd,
             Principal::Anybody | Principal::Unknown | Principal::Node(_) => return None,
         };
         Some(raftdeck_users::Certificate { kind, expires_ms: expires_ms(chain)? })
@@ -183,21 +184,22 @@ impl Tls {
 
     /// Reloads the certificates whenever the files change, and warns before they expire. Runs until the node stops.
     pub async fn watch(self: Arc<Self>) {
-        let mut clock = interval(LOOKED_AT_EVERY);
-        // `used` is the version of the files that we last tried to load, and `seen` is their version at the last check.
-        let mut used = self.version();
-        let (mut seen, mut warned) = (used, None::<SystemTime>);
+        let mut clock = interval(CHECK_INTERVAL);
+        // `loaded_version` is the version of the files that we last tried to load, and `previous_version` is their
+        // version at the last check.
+        let mut loaded_version = self.version();
+        let (mut previous_version, mut warned_at) = (loaded_version, None::<SystemTime>);
         loop {
             clock.tick().await;
             let tls = Arc::clone(&self);
             let Ok(now) = task::spawn_blocking(move || tls.version()).await else { return };
             // Wait until the files stop changing, since a half-finished update may have a mismatched key.
-            let is_steady = std::mem::replace(&mut seen, now) == now;
+            let is_stable = std::mem::replace(&mut previous_version, now) == now;
             // Keep retrying after an error, which can be fixed without modifying a file (e.g. by changing its owner).
-            if is_steady && (now != used || self.error().is_some()) {
-                let has_changed = std::mem::replace(&mut used, now) != now;
+            if is_stable && (now != loaded_version || self.error().is_some()) {
+                let has_changed = std::mem::replace(&mut loaded_version, now) != now;
                 let tls = Arc::clone(&self);
-                match task::spawn_blocking(move || tls.read_again()).await {
+                match task::spawn_blocking(move || tls.reload()).await {
                     Ok(Ok(())) => info!("new certificates are in use"),
                     Ok(Err(_)) if !has_changed => {}
                     Ok(Err(why)) => {
@@ -206,12 +208,12 @@ impl Tls {
                     Err(_) => return,
                 }
             }
-            let left = self.expires().duration_since(SystemTime::now());
-            let left = left.unwrap_or_default();
-            let is_due = warned.is_none_or(|at| at.elapsed().is_ok_and(|past| past >= WARNED_EVERY));
-            if left < EXPIRES_SOON && is_due {
-                warned = Some(SystemTime::now());
-                let (hours, file) = (left.as_secs() / 3600, self.files.certificate.display());
+            let remaining = self.expires().duration_since(SystemTime::now());
+            let remaining = remaining.unwrap_or_default();
+            let is_due = warned_at.is_none_or(|at| at.elapsed().is_ok_and(|past| past >= WARNING_INTERVAL));
+            if remaining < EXPIRY_WARNING_PERIOD && is_due {
+                warned_at = Some(SystemTime::now());
+                let (hours, file) = (remaining.as_secs() / 3600, self.files.certificate.display());
                 warn!("{file} expires in {hours} hours; `raftdeck cert renew` or its authority makes a new one");
             }
         }
@@ -230,7 +232,7 @@ impl Tls {
     }
 
     /// Reloads the certificates, and remembers any error for [`Tls::error`].
-    pub(crate) fn read_again(&self) -> Result<(), String> {
+    pub(crate) fn reload(&self) -> Result<(), String> {
         let replaced = self.replace();
         *self.error.write().expect("no holder panics") = replaced.clone().err();
         replaced

@@ -20,7 +20,7 @@ pub(super) fn parse(header: &str) -> Option<(&str, [u8; 32])> {
 }
 
 /// Returns an etcd client's login token. Unlike an access token, it has no `Bearer` prefix.
-pub(super) fn of_login(headers: &HeaderMap) -> Option<&str> {
+pub(super) fn login_token(headers: &HeaderMap) -> Option<&str> {
     let header = ["token", "authorization"].into_iter().find_map(|name| headers.get(name)?.to_str().ok());
     header.filter(|token| !token.is_empty() && !token.contains(' '))
 }

@@ -14,13 +14,13 @@ use tonic::Status;
 use super::quota::Permit;
 
 /// Returns how much of a limit waiting claims may use: all but an eighth.
-const fn share(limit: usize) -> usize {
+const fn long_poll_share(limit: usize) -> usize {
     limit - limit / 8
 }
 
 /// Counts a port's connections that have waiting claims.
 #[derive(Debug)]
-pub(crate) struct WaitingRoom {
+pub(crate) struct LongPollLimits {
     connections_max: usize,
     address_max: usize,
     counts: Mutex<Counts>,
@@ -34,18 +34,18 @@ struct Counts {
 
 /// One connection's access to the waiting room.
 #[derive(Debug)]
-pub(super) struct Entrance {
-    room: Arc<WaitingRoom>,
+pub(super) struct ConnectionPolls {
+    limits: Arc<LongPollLimits>,
     address: IpAddr,
-    seat: Mutex<Weak<Seat>>,
+    slot: Mutex<Weak<ConnectionSlot>>,
 }
 
 /// A connection's place in the waiting room, shared by all of its waiting claims.
 #[derive(Debug)]
-pub(crate) struct Seat {
-    room: Arc<WaitingRoom>,
+pub(crate) struct ConnectionSlot {
+    limits: Arc<LongPollLimits>,
     address: IpAddr,
-    _of_user: Option<Permit>,
+    _user_permit: Option<Permit>,
 }
 
 /// Whether a claim may wait. The claim counts as waiting until this is dropped.
@@ -54,51 +54,59 @@ pub(crate) enum Wait {
     /// The claim does not want to wait, or another node has already counted it.
     Uncounted,
     Allowed {
-        _seat: Arc<Seat>,
-        _of_user: Option<Permit>,
+        _slot: Arc<ConnectionSlot>,
+        _user_permit: Option<Permit>,
     },
-    NoRoom(Status),
+    OverLimit(Status),
 }
 
-impl WaitingRoom {
+impl LongPollLimits {
     /// Creates the room for a port that allows `connections` in total, and `from_address` per remote address.
-    pub(crate) fn new(connections: usize, from_address: usize) -> WaitingRoom {
-        WaitingRoom { connections_max: share(connections), address_max: share(from_address), counts: Mutex::default() }
+    pub(crate) fn new(connections: usize, from_address: usize) -> LongPollLimits {
+        LongPollLimits {
+            connections_max: long_poll_share(connections),
+            address_max: long_poll_share(from_address),
+            counts: Mutex::default(),
+        }
     }
 }
 
-impl Entrance {
-    pub(super) fn new(room: Arc<WaitingRoom>, address: IpAddr) -> Entrance {
-        Entrance { room, address, seat: Mutex::default() }
+impl ConnectionPolls {
+    pub(super) fn new(limits: Arc<LongPollLimits>, address: IpAddr) -> ConnectionPolls {
+        ConnectionPolls { limits, address, slot: Mutex::default() }
     }
 
-    /// Takes or shares this connection's seat. For a new seat, `of_user` is called to charge the user's quota.
-    pub(super) fn take_seat(
+    /// Takes or shares this connection's seat. For a new seat, `take_user_permit` is called to charge the user's quota.
+    pub(super) fn take_slot(
         &self,
-        of_user: impl FnOnce() -> Result<Option<Permit>, Status>,
-    ) -> Result<Arc<Seat>, Status> {
+        take_user_permit: impl FnOnce() -> Result<Option<Permit>, Status>,
+    ) -> Result<Arc<ConnectionSlot>, Status> {
         // Each waiting claim holds a reference to the seat, so the reference count is the number of waiting claims.
-        let mut shared = self.seat.lock().expect("no holder panics");
-        check_room(shared.strong_count(), share(CALLS_MAX), "claims wait on this connection")?;
-        if let Some(seat) = shared.upgrade() {
-            return Ok(seat);
+        let mut shared = self.slot.lock().expect("no holder panics");
+        check_limit(shared.strong_count(), long_poll_share(CALLS_MAX), "claims wait on this connection")?;
+        if let Some(slot) = shared.upgrade() {
+            return Ok(slot);
         }
-        let of_user = of_user()?;
-        let mut counts = self.room.counts.lock().expect("no holder panics");
-        check_room(counts.all, self.room.connections_max, "connections wait for jobs")?;
+        let user_permit = take_user_permit()?;
+        let mut counts = self.limits.counts.lock().expect("no holder panics");
+        check_limit(counts.all, self.limits.connections_max, "connections wait for jobs")?;
         let from_address = counts.by_address.entry(self.address).or_default();
         if !self.address.is_loopback() {
-            check_room(*from_address, self.room.address_max, "connections of this machine wait for jobs")?;
+            check_limit(*from_address, self.limits.address_max, "connections of this machine wait for jobs")?;
         }
         *from_address += 1;
         counts.all += 1;
-        let seat = Arc::new(Seat { room: Arc::clone(&self.room), address: self.address, _of_user: of_user });
-        *shared = Arc::downgrade(&seat);
-        Ok(seat)
+        let slot = Arc::new(ConnectionSlot {
+            limits: Arc::clone(&self.limits),
+            address: self.address,
+            _user_permit: user_permit,
+        });
+        *shared = Arc::downgrade(&slot);
+        Ok(slot)
     }
 }
 
-fn check_room(count: usize, limit: usize, what: &str) -> Result<(), Status> {
+fn check_limit(count: usize, limit: usize, what: &str) -> Result<(), Status> {
     if count < limit {
         Ok(())
     } else {
@@ -106,9 +114,9 @@ fn check_room(count: usize, limit: usize, what: &str) -> Result<(), Status> {
     }
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let mut counts = self.room.counts.lock().expect("no holder panics");
+        let mut counts = self.limits.counts.lock().expect("no holder panics");
         counts.all -= 1;
         // Decrement the address's count, leaving no entry if it reaches zero.
         if let Some(count @ 2..) = counts.by_address.remove(&self.address) {
@@ -121,7 +129,7 @@ impl Wait {
     /// Refuses a claim that got no job and had no room to wait. An empty reply would make its worker retry immediately.
     pub(crate) fn end(self, has_jobs: bool) -> Result<(), Status> {
         match self {
-            Wait::NoRoom(status) if !has_jobs => Err(status),
+            Wait::OverLimit(status) if !has_jobs => Err(status),
             _ => Ok(()),
         }
     }
@@ -138,14 +146,14 @@ mod tests {
 
     #[test]
     fn an_eighth_of_each_limit_stays_free() {
-        let room = Arc::new(WaitingRoom::new(32, 8));
-        let connect = |address: [u8; 4]| Entrance::new(Arc::clone(&room), address.into());
-        let fill = |address| Vec::from_iter((0..99).filter_map(|_| connect(address).take_seat(|| Ok(None)).ok()));
+        let limits = Arc::new(LongPollLimits::new(32, 8));
+        let connect = |address: [u8; 4]| ConnectionPolls::new(Arc::clone(&limits), address.into());
+        let fill = |address| Vec::from_iter((0..99).filter_map(|_| connect(address).take_slot(|| Ok(None)).ok()));
         let seats = [[10, 0, 0, 1], [127, 0, 0, 1], [10, 0, 0, 2]].map(fill);
         assert_eq!(seats.each_ref().map(Vec::len), [7, 21, 0]);
         drop(seats);
         let connection = connect([10, 0, 0, 1]);
-        let claims = Vec::from_iter((0..CALLS_MAX).filter_map(|_| connection.take_seat(|| Ok(None)).ok()));
+        let claims = Vec::from_iter((0..CALLS_MAX).filter_map(|_| connection.take_slot(|| Ok(None)).ok()));
         assert_eq!(claims.len(), 896);
         assert_eq!(fill([10, 0, 0, 1]).len(), 6);
     }

@@ -65,7 +65,7 @@ async fn report_batch(context: &GroupContext, tls: &Tls, client: &Client) -> Res
             missing.push(to_wire(name, *certificate));
         }
     }
-    client.record_certificates(&missing, context.limit(call::CHANGE_MAX)).await?;
+    client.record_certificates(&missing, context.scaled(call::WRITE_TIMEOUT)).await?;
     for (name, certificate) in batch {
         tls.presented.remove(name, certificate);
     }
@@ -81,7 +81,7 @@ pub(super) async fn record(context: &GroupContext, reported: &[wire::ClientCerti
         )));
     }
     // Confirm that we are the leader, even if there turns out to be nothing to write.
-    call::until_readable(context, 0).await?;
+    call::read_barrier(context, 0).await?;
     let now_ms = wall_ms();
     let mut proposals = Vec::new();
     for one in reported {
@@ -98,7 +98,7 @@ pub(super) async fn record(context: &GroupContext, reported: &[wire::ClientCerti
 /// Proposes a certificate record. It is not audited, because it changes no permissions.
 async fn propose(context: &GroupContext, op: Op) -> Result<u64, Status> {
     let proposal = Proposal::of(group::Op::Users(Box::new(op)));
-    index_of(call::with_timeout(context, call::CHANGE_MAX, context.handle.request(proposal)).await?)
+    index_of(call::with_timeout(context, call::WRITE_TIMEOUT, context.handle.request(proposal)).await?)
 }
 
 /// Returns the unexpired certificates that are in the log, or pending at this node.

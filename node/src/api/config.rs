@@ -12,7 +12,7 @@ use raftdeck_shared::{
 use raftdeck_state_machine::Feature;
 use tonic::{Request, Response, Status};
 
-use super::call::{self, Record};
+use super::call::{self, AuditRecord};
 use crate::{
     access::Caller,
     context::{GroupContext, NodeContext},
@@ -31,7 +31,7 @@ pub(super) struct ConfigService(pub(super) Arc<GroupContext>);
 impl Configuration for ConfigService {
     async fn get_config(&self, _: Request<wire::GetConfigRequest>) -> Answer<wire::GetConfigReply> {
         let context = &self.0;
-        call::until_readable(context, 0).await?;
+        call::read_barrier(context, 0).await?;
         let config = context.config.borrow().clone();
         let own = config.report();
         let member = |known: MemberAddress| {
@@ -57,9 +57,9 @@ impl Configuration for ConfigService {
 
     async fn apply_config(&self, request: Request<wire::ApplyConfigRequest>) -> Answer<wire::ChangeReply> {
         let context = &self.0;
-        let caller = Caller::of(&request);
+        let caller = Caller::from_request(&request);
         let mut settings = read_settings(context, request.get_ref()).map_err(Status::invalid_argument)?;
-        call::until_readable(context, 0).await?;
+        call::read_barrier(context, 0).await?;
         let before = context.config.borrow().settings();
         // If the new settings do not say whether retention is per group or cluster-wide, keep the current scope.
         settings.jobs.keep_finished_per.get_or_insert(before.retention_scope());
@@ -71,8 +71,8 @@ impl Configuration for ConfigService {
 
     async fn set_addresses(&self, request: Request<wire::SetAddressesRequest>) -> Answer<MemberAddress> {
         let context = &self.0;
-        let caller = Caller::of(&request);
-        call::until_readable(context, 0).await?;
+        let caller = Caller::from_request(&request);
+        call::read_barrier(context, 0).await?;
         let member = changed_member(context, request.into_inner()).map_err(Status::invalid_argument)?;
         let arguments = Vec::from_iter(member.ports().map(|(port, address)| format!("{port}={address}")));
         let change = ConfigChange::Addresses(NodeId(member.node), address_bytes(&member).to_vec());
@@ -143,8 +143,8 @@ async fn propose(
     change: ConfigChange,
     arguments: Vec<String>,
 ) -> Result<u64, Status> {
-    let asked = wire::OperatorRequest { config_change: change.to_string(), arguments, ..Default::default() };
-    let record = Record::new(context, caller, asked);
+    let details = wire::OperatorRequest { config_change: change.to_string(), arguments, ..Default::default() };
+    let record = AuditRecord::new(context, caller, details);
     let applied = call::propose_recorded(context, caller, Op::Configure(change).into(), record).await?;
     Ok(applied.index.0)
 }

@@ -101,7 +101,7 @@ pub(crate) async fn serve(
         routes: routes.collect(),
         reserved_for: "/raftdeck.v1.Admin/",
         gate,
-        takes_http1: false,
+        accepts_http1: false,
     };
     listener::serve(listener, services, stop).await;
 }

@@ -9,7 +9,7 @@ use raftdeck_raft::NodeId;
 use raftdeck_replica::group;
 use raftdeck_shared::{
     cluster::check_name,
-    wire::{self, access_server::Access, change_user_request::Change as Asked, operator_request},
+    wire::{self, access_server::Access, change_user_request::Change as RequestedChange, operator_request},
 };
 use raftdeck_state_machine::At;
 use raftdeck_users::{Change, Grant, Op, Refusal, Role, Token, User};
@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 
 use super::{
-    call::{self, refusal::as_final},
+    call::{self, refusal::non_retryable},
     certificates,
 };
 use crate::{
@@ -33,8 +33,8 @@ const KEY_PREFIXES_MAX: usize = 16;
 const KEY_PREFIX_BYTES_MAX: usize = 256;
 
 /// How long a change waits to reach the other members. A client only waits two seconds for a node.
-const SPREAD_TIMEOUT: Duration = Duration::from_secs(1);
-const SPREAD_POLL: Duration = Duration::from_millis(40);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(1);
+const PROPAGATION_POLL_INTERVAL: Duration = Duration::from_millis(40);
 
 const NEEDS_TLS: &str = "users need a cluster with TLS; without it, every caller may do everything";
 
@@ -48,7 +48,7 @@ pub(super) struct AccessService {
 #[tonic::async_trait]
 impl Access for AccessService {
     async fn users(&self, _: Request<wire::UsersRequest>) -> Result<Response<wire::UsersReply>, Status> {
-        call::until_readable(&self.context, 0).await?;
+        call::read_barrier(&self.context, 0).await?;
         let mut reply = wire::UsersReply::default();
         if let Some(tls) = &self.tls {
             reply.certificates = certificates::list(&self.context, tls);
@@ -67,7 +67,7 @@ impl Access for AccessService {
         if self.tls.is_none() {
             return Err(Status::invalid_argument(NEEDS_TLS));
         }
-        certificates::record(&self.context, &request.get_ref().certificates).await.map_err(as_final)?;
+        certificates::record(&self.context, &request.get_ref().certificates).await.map_err(non_retryable)?;
         Ok(Response::new(wire::RecordCertificatesReply {}))
     }
 
@@ -75,13 +75,13 @@ impl Access for AccessService {
         &self,
         request: Request<wire::ChangeUserRequest>,
     ) -> Result<Response<wire::ChangeUserReply>, Status> {
-        let (caller, request) = (Caller::of(&request), request.into_inner());
+        let (caller, request) = (Caller::from_request(&request), request.into_inner());
         let mut reply = wire::ChangeUserReply::default();
         let op = group::Op::Users(Box::new(operation(&caller, &request, &mut reply)?));
         let index =
             call::propose(&self.context, &caller, (op, operator_request::Request::ChangeUser(request)), index_of)
                 .await?;
-        let unconfirmed_nodes = until_known(&self.context, index).await;
+        let unconfirmed_nodes = wait_for_members(&self.context, index).await;
         Ok(Response::new(wire::ChangeUserReply { index, unconfirmed_nodes, ..reply }))
     }
 
@@ -89,14 +89,14 @@ impl Access for AccessService {
         &self,
         request: Request<wire::CheckUserChangeRequest>,
     ) -> Result<Response<wire::CheckUserChangeReply>, Status> {
-        let caller = Caller::of(&request);
+        let caller = Caller::from_request(&request);
         let request = request.into_inner().request.unwrap_or_default();
-        let op = operation(&caller, &request, &mut wire::ChangeUserReply::default()).map_err(as_final)?;
-        call::until_readable(&self.context, 0).await?;
+        let op = operation(&caller, &request, &mut wire::ChangeUserReply::default()).map_err(non_retryable)?;
+        call::read_barrier(&self.context, 0).await?;
         // Try the change on a copy of the users, as if it were the next log entry.
         let at = At { index: self.context.handle.replica_state().borrow().applied + 1, now_ms: wall_ms() };
         let mut copy = self.context.handle.users().clone();
-        copy.apply(&op, at).map_err(|refusal| as_final(refused(&refusal)))?;
+        copy.apply(&op, at).map_err(|refusal| non_retryable(refused(&refusal)))?;
         Ok(Response::new(wire::CheckUserChangeReply {}))
     }
 }
@@ -117,16 +117,16 @@ fn operation(
 
 /// Waits for the other members to apply `index`, since any of them may lead a group and check users. Returns the names
 /// of those that did not confirm it.
-async fn until_known(context: &NodeContext, index: u64) -> Vec<String> {
+async fn wait_for_members(context: &NodeContext, index: u64) -> Vec<String> {
     let has_applied = async |node: NodeId| loop {
         match context.status_of(node).await {
-            Some(status) if status.applied < index => sleep(SPREAD_POLL).await,
+            Some(status) if status.applied < index => sleep(PROPAGATION_POLL_INTERVAL).await,
             status => return status.is_some(),
         }
     };
     let mut others = context.book.members();
     others.retain(|member| member.node != context.node.0);
-    let waits = others.iter().map(|member| timeout(SPREAD_TIMEOUT, has_applied(NodeId(member.node))));
+    let waits = others.iter().map(|member| timeout(PROPAGATION_TIMEOUT, has_applied(NodeId(member.node))));
     let outcomes = join_all(Vec::from_iter(waits)).await;
     others
         .into_iter()
@@ -154,30 +154,30 @@ fn change(request: &wire::ChangeUserRequest, reply: &mut wire::ChangeUserReply) 
     // Errors must not echo an invalid name or ID, which might be a token pasted in the wrong place.
     check_name("user", &request.name).map_err(|_| "expected a user name of 1 to 64 characters: a-z A-Z 0-9 . _ -")?;
     Ok(match request.change.as_ref().ok_or("the request has no change")? {
-        Asked::Set(asked) => Change::set(grant(asked)?),
-        Asked::Disable(_) => Change::Disable,
-        Asked::Remove(_) => Change::Remove,
-        Asked::CreateTokenMs(ms @ 1..=TOKEN_MS_MAX) => {
+        RequestedChange::Set(requested) => Change::set(grant(requested)?),
+        RequestedChange::Disable(_) => Change::Disable,
+        RequestedChange::Remove(_) => Change::Remove,
+        RequestedChange::CreateTokenMs(ms @ 1..=TOKEN_MS_MAX) => {
             reply.token = token::generate(&request.name);
             let token = Token { hash: token::hash(&reply.token), expires_ms: wall_ms() + ms };
             reply.created = Some(token_to_wire(&token));
             Change::AddToken(token)
         }
-        Asked::CreateTokenMs(ms) => {
+        RequestedChange::CreateTokenMs(ms) => {
             return Err(format!("token lifetime is {ms} ms, the limits are 1 ms to 3650 days"));
         }
-        Asked::RevokeToken(id) if check_name("", id).is_err() => {
+        RequestedChange::RevokeToken(id) if check_name("", id).is_err() => {
             return Err("expected the id of a token, as `user list` shows it".into());
         }
-        Asked::RevokeToken(id) => Change::RevokeToken { id: id.clone() },
+        RequestedChange::RevokeToken(id) => Change::RevokeToken { id: id.clone() },
     })
 }
 
 /// Validates and converts a user's grant: its roles, and the queues and key prefixes that it is restricted to.
-fn grant(asked: &wire::Grant) -> Result<Grant, String> {
-    let wire::Grant { queues, key_prefixes, .. } = asked;
+fn grant(requested: &wire::Grant) -> Result<Grant, String> {
+    let wire::Grant { queues, key_prefixes, .. } = requested;
     for (what, count, limit) in [
-        ("roles", asked.roles.len(), Role::ALL.len()),
+        ("roles", requested.roles.len(), Role::ALL.len()),
         ("queues", queues.len(), NAMES_MAX),
         ("key prefixes", key_prefixes.len(), KEY_PREFIXES_MAX),
     ] {
@@ -194,18 +194,20 @@ fn grant(asked: &wire::Grant) -> Result<Grant, String> {
             return Err(format!("key prefix is {prefix:?}, expected no control characters"));
         }
     }
-    let roles =
-        asked.all_roles().iter().map(|role| role.parse().map_err(|expected| format!("role is {role:?}, {expected}")));
+    let roles = requested
+        .all_roles()
+        .iter()
+        .map(|role| role.parse().map_err(|expected| format!("role is {role:?}, {expected}")));
     let grant = Grant {
         roles: roles.collect::<Result<_, _>>()?,
         queues: queues.iter().map(Into::into).collect(),
         key_prefixes: key_prefixes.iter().cloned().collect(),
     };
     // Refuse a mismatch, or a client that reads a user and only changes `role` would silently keep the old roles.
-    if !asked.role.is_empty() && asked.role.parse().ok() != Some(grant.main_role()) {
+    if !requested.role.is_empty() && requested.role.parse().ok() != Some(grant.main_role()) {
         return Err(format!(
             "role is {:?}, expected none or the highest of `roles`, {}",
-            asked.role,
+            requested.role,
             grant.main_role()
         ));
     }

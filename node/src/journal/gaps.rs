@@ -39,8 +39,8 @@ impl Gaps {
     }
 
     /// Checks whether a leaderless period has started or ended. Call this after every step of the replica.
-    pub(crate) fn follow(&mut self, group: GroupId, raft: &Raft) {
-        self.note_pause(group);
+    pub(crate) fn update(&mut self, group: GroupId, raft: &Raft) {
+        self.detect_pause(group);
         if raft.in_touch() {
             if let Contact::Lost(gap) = self.contact {
                 self.record(LeaderGap { until_ms: Some(wall_ms()), term_after: raft.term().0, ..gap });
@@ -78,7 +78,7 @@ impl Gaps {
 
     /// Records a gap if the process was paused. No ticks are counted during a pause, so we detect it by the time
     /// between steps: even an idle replica steps once per election timeout.
-    fn note_pause(&mut self, group: GroupId) {
+    fn detect_pause(&mut self, group: GroupId) {
         let paused_ms = millis(std::mem::replace(&mut self.last_step, Instant::now()).elapsed());
         if let Contact::InTouch { term, leads } = self.contact
             && paused_ms > 2 * self.timing.election_max_ms

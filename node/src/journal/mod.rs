@@ -71,7 +71,7 @@ impl Journal {
 
     /// Returns a page of the records after the given position.
     pub(crate) fn page(&self, after: u64, boot_id: &str) -> JournalPage {
-        let batch = self.records().after(after, PAGE_BYTES);
+        let batch = self.records().batch_after(after, PAGE_BYTES);
         JournalPage {
             records: batch.encoded.into_iter().filter_map(|bytes| JournalRecord::decode(bytes).ok()).collect(),
             next: Some(JournalRequest { boot_id: boot_id.to_owned(), after: batch.last }),
@@ -106,10 +106,10 @@ impl Journal {
 
     /// Waits until the earlier runs' records are loaded, then returns all records except statistics samples. Never
     /// returns if the file cannot be read.
-    pub(crate) async fn past(&self) -> Vec<JournalRecord> {
+    pub(crate) async fn past_events(&self) -> Vec<JournalRecord> {
         // Cannot fail: `self` owns the sender.
         let _ = self.is_loaded.subscribe().wait_for(|is_loaded| *is_loaded).await;
-        self.records().without_figures().filter_map(|bytes| JournalRecord::decode(bytes).ok()).collect()
+        self.records().without_samples().filter_map(|bytes| JournalRecord::decode(bytes).ok()).collect()
     }
 
     fn records(&self) -> MutexGuard<'_, Records> {
@@ -142,7 +142,7 @@ fn persist(journal: &Weak<Journal>, mut file: JournalFile, woken: &Receiver<()>)
     {
         let records = journal.records();
         let rewrites = file.needs_rewrite(records.bytes());
-        let batch = records.after(if rewrites { 0 } else { written }, usize::MAX);
+        let batch = records.batch_after(if rewrites { 0 } else { written }, usize::MAX);
         drop(records);
         let outcome = if rewrites { file.rewrite(&batch.encoded) } else { file.append(&batch.encoded) };
         written = batch.last;

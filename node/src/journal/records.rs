@@ -19,8 +19,8 @@ enum Class {
     Events,
     Problems,
     /// The first sample of each minute.
-    MinuteFigures,
-    OtherFigures,
+    MinuteSamples,
+    OtherSamples,
 }
 
 impl Class {
@@ -28,16 +28,16 @@ impl Class {
         match self {
             Class::Events => 1 << 20,
             Class::Problems => 256 << 10,
-            Class::MinuteFigures => 9 << 20,
-            Class::OtherFigures => 2 << 20,
+            Class::MinuteSamples => 9 << 20,
+            Class::OtherSamples => 2 << 20,
         }
     }
 
-    fn kept_ms(self) -> u64 {
+    fn retention_ms(self) -> u64 {
         match self {
             Class::Events | Class::Problems => 7 * DAY_MS,
-            Class::MinuteFigures => DAY_MS,
-            Class::OtherFigures => HOUR_MS,
+            Class::MinuteSamples => DAY_MS,
+            Class::OtherSamples => HOUR_MS,
         }
     }
 }
@@ -87,7 +87,7 @@ impl Records {
         ring.records.push_back(stored);
         // Evict the oldest records while the class exceeds its size or age limit.
         while let Some(oldest) = ring.records.front()
-            && (ring.bytes > class.bytes_max() || record.at_ms.saturating_sub(oldest.at_ms) > class.kept_ms())
+            && (ring.bytes > class.bytes_max() || record.at_ms.saturating_sub(oldest.at_ms) > class.retention_ms())
         {
             ring.bytes -= oldest.bytes();
             ring.records.pop_front();
@@ -95,15 +95,15 @@ impl Records {
     }
 
     fn class_of(&self, record: &JournalRecord) -> Class {
-        let last_minute = self.rings[Class::MinuteFigures as usize].records.back().map(|last| last.at_ms / MINUTE_MS);
+        let last_minute = self.rings[Class::MinuteSamples as usize].records.back().map(|last| last.at_ms / MINUTE_MS);
         if record.problem.is_some() {
             Class::Problems
         } else if record.figures.is_none() {
             Class::Events
         } else if last_minute == Some(record.at_ms / MINUTE_MS) {
-            Class::OtherFigures
+            Class::OtherSamples
         } else {
-            Class::MinuteFigures
+            Class::MinuteSamples
         }
     }
 
@@ -114,13 +114,13 @@ impl Records {
             stored.position += self.last;
         }
         earlier.last += self.last;
-        let later = std::mem::replace(self, earlier).after(0, usize::MAX);
+        let later = std::mem::replace(self, earlier).batch_after(0, usize::MAX);
         for record in later.encoded.into_iter().filter_map(|bytes| JournalRecord::decode(bytes).ok()) {
             self.add(&record);
         }
     }
 
-    pub(super) fn without_figures(&self) -> impl Iterator<Item = &[u8]> {
+    pub(super) fn without_samples(&self) -> impl Iterator<Item = &[u8]> {
         let rings = [Class::Events, Class::Problems].into_iter().map(|class| &self.rings[class as usize]);
         rings.flat_map(|ring| &ring.records).map(|stored| &stored.encoded[..])
     }
@@ -130,7 +130,7 @@ impl Records {
     }
 
     /// Returns the records after `position`, in order. The last record may push the total over `bytes_max`.
-    pub(super) fn after(&self, position: u64, bytes_max: usize) -> Batch {
+    pub(super) fn batch_after(&self, position: u64, bytes_max: usize) -> Batch {
         let mut newer = Vec::new();
         for Ring { records, .. } in &self.rings {
             newer.extend(records.range(records.partition_point(|stored| stored.position <= position)..));

@@ -42,14 +42,14 @@ fn a_file_that_hangs_or_fails_holds_up_neither_writers_nor_readers() {
 fn a_reader_that_began_before_the_load_gets_the_earlier_records() {
     let mut records = Records::default();
     records.add(&event(9));
-    let position = records.after(0, usize::MAX).last;
+    let position = records.batch_after(0, usize::MAX).last;
     let mut earlier = Records::default();
     earlier.add(&event(1));
     records.prepend(earlier);
-    let first = records.after(position, 1);
+    let first = records.batch_after(position, 1);
     assert_eq!(first.encoded, [event(1).encode_to_vec()]);
     assert!(first.has_more);
-    assert_eq!(records.after(first.last, 1).encoded, [event(9).encode_to_vec()]);
+    assert_eq!(records.batch_after(first.last, 1).encoded, [event(9).encode_to_vec()]);
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn a_day_of_large_samples_survives_a_flood_of_events_within_the_bound() {
     }
     // The file holds up to twice the live records, and a rewrite temporarily adds another copy.
     assert!(3 * records.bytes() < 40_000_000, "{}", records.bytes());
-    let oldest = JournalRecord::decode(records.after(0, 1).encoded.remove(0)).unwrap();
+    let oldest = JournalRecord::decode(records.batch_after(0, 1).encoded.remove(0)).unwrap();
     assert_eq!((oldest.at_ms, oldest.figures.is_some()), (DAY_MS, true));
 }
 

@@ -8,18 +8,18 @@ use tokio::net::{TcpListener, lookup_host};
 
 /// A listener could not be bound, usually because its address is in use.
 #[derive(Debug, Error)]
-#[error("{what} address {address}: {source}{}", remedy(what, source))]
+#[error("{port_name} address {address}: {source}{}", remedy(port_name, source))]
 pub struct BindError {
-    what: &'static str,
+    port_name: &'static str,
     address: String,
     source: io::Error,
 }
 
 /// Returns advice to append to the error if the address may belong to another machine, or else an empty string.
-fn remedy(what: &str, error: &io::Error) -> String {
+fn remedy(port_name: &str, error: &io::Error) -> String {
     let is_elsewhere = error.kind() == io::ErrorKind::AddrNotAvailable || error.kind() == io::ErrorKind::NotFound;
-    let remedy = format!("; if that is not an address of this machine, set listen_{what} = \"0.0.0.0:PORT\"");
-    if is_elsewhere && what != "metrics" { remedy } else { String::new() }
+    let remedy = format!("; if that is not an address of this machine, set listen_{port_name} = \"0.0.0.0:PORT\"");
+    if is_elsewhere && port_name != "metrics" { remedy } else { String::new() }
 }
 
 #[derive(Debug)]
@@ -34,13 +34,13 @@ pub(crate) struct Ports {
 impl Ports {
     pub(crate) async fn open(cluster: &ClusterFile, node: &NodeEntry) -> Result<Ports, BindError> {
         // A port binds to its `listen` address if it has one, and otherwise to the address that it advertises.
-        let bind = async |what, address: &Address, listen: Option<SocketAddr>| {
+        let bind = async |port_name, address: &Address, listen: Option<SocketAddr>| {
             let address = listen.map_or_else(|| address.to_string(), |listen| listen.to_string());
-            let bound = async { TcpListener::bind(&look_up(&address, cluster.is_remote_allowed()).await?[..]).await };
-            bound.await.map_err(|source| BindError { what, address, source })
+            let bound = async { TcpListener::bind(&resolve(&address, cluster.is_remote_allowed()).await?[..]).await };
+            bound.await.map_err(|source| BindError { port_name, address, source })
         };
-        let bind_if = async |what, address: Option<Address>, listen| match address {
-            Some(address) => bind(what, &address, listen).await.map(Some),
+        let bind_if = async |port_name, address: Option<Address>, listen| match address {
+            Some(address) => bind(port_name, &address, listen).await.map(Some),
             None => Ok(None),
         };
         // Bind concurrently, since each DNS lookup may be slow.
@@ -74,13 +74,14 @@ impl fmt::Display for Ports {
             ("http", self.http.as_ref()),
             ("metrics", self.metrics.as_ref()),
         ];
-        let bound = ports.into_iter().filter_map(|(what, port)| Some(format!("{what} {}", port?.local_addr().ok()?)));
+        let bound =
+            ports.into_iter().filter_map(|(port_name, port)| Some(format!("{port_name} {}", port?.local_addr().ok()?)));
         f.write_str(&Vec::from_iter(bound).join(", "))
     }
 }
 
 /// Resolves an address. Unless `allow_remote` is set, fails if it resolves to anything but loopback.
-async fn look_up(address: &str, allow_remote: bool) -> io::Result<Vec<SocketAddr>> {
+async fn resolve(address: &str, allow_remote: bool) -> io::Result<Vec<SocketAddr>> {
     let found = lookup_host(address).await.map_err(|error| io::Error::new(io::ErrorKind::NotFound, error))?;
     let found = Vec::from_iter(found);
     match found.iter().find(|address| !allow_remote && !address.ip().is_loopback()) {

@@ -19,33 +19,36 @@ pub(crate) enum Missing {
 
 /// Prints any errors and returns the exit status: 0 if there are none, 2 if the file is unreadable, otherwise 1.
 pub(crate) fn run(path: &Path, node: Option<&str>, missing: Missing) -> i32 {
-    let mistakes = match ClusterFile::check_all(path) {
+    let errors = match ClusterFile::check_all(path) {
         Ok(mut file) => {
             file.handlers.values_mut().for_each(|handler| handler.resolve_command(path));
-            warn(&of_handlers(path, &file, raftdeck_executor::url_warning));
+            warn(&check_handlers(path, &file, raftdeck_executor::url_warning));
             if missing != Missing::Ignore {
-                warn(&of_handlers(path, &file, raftdeck_executor::script_warning));
+                warn(&check_handlers(path, &file, raftdeck_executor::script_warning));
             }
-            let of_machine = || {
-                [of_handlers(path, &file, raftdeck_executor::missing_requirement), of_certificates(path, &file, node)]
-                    .concat()
+            let check_machine = || {
+                [
+                    check_handlers(path, &file, raftdeck_executor::missing_requirement),
+                    check_certificates(path, &file, node),
+                ]
+                .concat()
             };
             match missing {
                 Missing::Ignore => Vec::new(),
                 Missing::Warn => {
-                    warn(&of_machine());
+                    warn(&check_machine());
                     Vec::new()
                 }
-                Missing::Fail => of_machine(),
+                Missing::Fail => check_machine(),
             }
         }
-        Err(mistakes) => mistakes.iter().map(ToString::to_string).collect(),
+        Err(errors) => errors.iter().map(ToString::to_string).collect(),
     };
-    if mistakes.is_empty() {
+    if errors.is_empty() {
         println!("{}: no mistakes", path.display());
         return 0;
     }
-    mistakes.iter().for_each(|mistake| eprintln!("{mistake}"));
+    errors.iter().for_each(|error| eprintln!("{error}"));
     if path.is_file() && std::fs::File::open(path).is_ok() { 1 } else { 2 }
 }
 
@@ -54,7 +57,7 @@ fn warn(warnings: &[String]) {
 }
 
 /// Runs `inspect` on every handler, and returns its findings with their location in the file.
-fn of_handlers(path: &Path, file: &ClusterFile, inspect: fn(&Handler) -> Option<String>) -> Vec<String> {
+fn check_handlers(path: &Path, file: &ClusterFile, inspect: fn(&Handler) -> Option<String>) -> Vec<String> {
     let found = file.handlers.iter().filter_map(|(name, handler)| Some((name, inspect(handler)?)));
     found
         .map(|(name, why)| {
@@ -64,7 +67,7 @@ fn of_handlers(path: &Path, file: &ClusterFile, inspect: fn(&Handler) -> Option<
 }
 
 /// Checks the TLS certificates. A machine only needs its own node's certificate, so the others may be missing.
-fn of_certificates(path: &Path, file: &ClusterFile, name: Option<&str>) -> Vec<String> {
+fn check_certificates(path: &Path, file: &ClusterFile, name: Option<&str>) -> Vec<String> {
     let own = name.and_then(|name| file.node(name));
     if let (Some(name), None) = (name, own) {
         return vec![format!("{}: there is no node {name:?}", path.display())];

@@ -52,7 +52,7 @@ enum Tool {
         file_only: bool,
     },
     /// Check the health of a running node. Exit with 1 if it does not answer or has no leader
-    Health(Which),
+    Health(NodeSelector),
     /// Reload a node or worker on this Linux machine. Exit with 1 if its files are invalid
     Reload(Reload),
     /// Run the handlers of a cluster file in a separate worker process
@@ -62,7 +62,7 @@ enum Tool {
 #[derive(Debug, Args)]
 struct RunArgs {
     #[command(flatten)]
-    which: Which,
+    which: NodeSelector,
     /// Data directory
     #[arg(long, env = "RAFTDECK_DATA")]
     data: PathBuf,
@@ -71,7 +71,7 @@ struct RunArgs {
 }
 
 #[derive(Debug, Args)]
-struct Which {
+struct NodeSelector {
     /// Cluster file
     #[arg(long, env = "RAFTDECK_CLUSTER")]
     cluster: PathBuf,
@@ -108,7 +108,7 @@ fn given(matches: &ArgMatches) -> Vec<Given> {
     given.collect()
 }
 
-impl Which {
+impl NodeSelector {
     fn source(&self, given: &[Given]) -> FileSource {
         FileSource {
             path: self.cluster.clone(),
@@ -155,12 +155,12 @@ pub async fn main() {
     std::process::exit(status)
 }
 
-async fn health(which: &Which, given: &[Given]) -> i32 {
-    let asked = async {
+async fn health(which: &NodeSelector, given: &[Given]) -> i32 {
+    let checked = async {
         let (cluster, node) = which.load(given)?;
-        health_check::ask(&cluster, &node).await.map_err(anyhow::Error::msg)
+        health_check::check(&cluster, &node).await.map_err(anyhow::Error::msg)
     };
-    match asked.await {
+    match checked.await {
         Ok(()) => 0,
         Err(error) => {
             eprintln!("error: {error}");
@@ -192,20 +192,20 @@ async fn run_daemon(log: &LogOptions, daemon: impl Future<Output = anyhow::Resul
     let status = log.finish(&ended);
     let Err(error) = ended else { return status };
     // A restart can fix two kinds of storage error. For those, restart in place instead of exiting.
-    let starts_again = match error.downcast_ref() {
+    let should_restart = match error.downcast_ref() {
         Some(NodeError::Storage { source: StorageError::Diverged(_), .. }) => true,
         // Starting up deletes the reserve file, which frees disk space.
         Some(NodeError::Storage { data, .. }) => free_space::can_release_reserve(data),
         _ => false,
     };
-    if starts_again {
-        return log.finish(&Err(anyhow::anyhow!("cannot start again: {}", start_again())));
+    if should_restart {
+        return log.finish(&Err(anyhow::anyhow!("cannot start again: {}", restart())));
     }
     status
 }
 
 /// Replaces this process with a new one that has the same arguments. Only returns if the exec fails.
-fn start_again() -> io::Error {
+fn restart() -> io::Error {
     let binary = env::current_exe();
     binary.map_or_else(|error| error, |binary| Command::new(binary).args(env::args_os().skip(1)).exec())
 }

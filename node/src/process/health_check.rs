@@ -17,7 +17,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// Returns a message if the node has no leader or does not respond.
-pub(super) async fn ask(cluster: &ClusterFile, node: &NodeEntry) -> Result<(), String> {
+pub(super) async fn check(cluster: &ClusterFile, node: &NodeEntry) -> Result<(), String> {
     let credentials = match &cluster.tls {
         Some(tls) => Credentials::anonymous(&tls.certificates.join(AUTHORITIES))?,
         None => Credentials::None,

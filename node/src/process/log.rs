@@ -66,10 +66,10 @@ impl Log {
         let log = if format == LogFormat::Json { log.json().boxed() } else { log.boxed() };
         tracing_subscriber::registry().with(filter).with(log).init();
         // Log panics, and flush the queued records before the process exits.
-        let of_panics = sinks.clone();
+        let panic_sinks = sinks.clone();
         std::panic::set_hook(Box::new(move |panic| {
             error!("{panic}");
-            of_panics.iter().for_each(Sink::drain);
+            panic_sinks.iter().for_each(Sink::drain);
         }));
         Ok(Log { format, sinks })
     }

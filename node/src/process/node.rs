@@ -44,7 +44,7 @@ use crate::{
 
 /// How long shutdown waits for the last responses to go out, and for busy clients to learn that they must stop sending.
 /// We need a timeout because observer streams never end on their own.
-const LAST_ANSWERS_MAX: Duration = Duration::from_millis(250);
+const LAST_RESPONSES_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The options for running a node.
 #[derive(Clone, Debug)]
@@ -91,10 +91,10 @@ impl NodeError {
 /// See [`NodeError`]. The caller must exit the process after an error.
 pub fn run(options: Options, stop: watch::Receiver<bool>) -> BoxFuture<'static, Result<(), NodeError>> {
     // Boxing the future compiles the node once, in this crate, instead of in every program that calls this function.
-    Box::pin(run_here(options, stop))
+    Box::pin(start_and_run(options, stop))
 }
 
-async fn run_here(options: Options, mut stop: watch::Receiver<bool>) -> Result<(), NodeError> {
+async fn start_and_run(options: Options, mut stop: watch::Receiver<bool>) -> Result<(), NodeError> {
     let started = Instant::now();
     check_handlers(&options.cluster)?;
     if options.cluster.enable_faults && options.cluster.timing.is_slow_motion() {
@@ -151,25 +151,25 @@ async fn shut_down(
     info!("{} stops", node.entry.name);
     // Clear injected faults so that they cannot delay the shutdown.
     context.faults.heal(&HealFaultsRequest::default());
-    let executed = async {
+    let executor_stopped = async {
         if !services.executor.is_finished() {
             let _ = services.executor.await; // We are shutting down regardless of the result.
         }
     };
     tokio::select! {
-        () = planned_stop::finish_jobs(context, executed, stop) => {}
+        () = planned_stop::finish_jobs(context, executor_stopped, stop) => {}
         ended = drivers.ended() => return ended,
     }
-    join_all(context.handles.iter().map(|handle| planned_stop::hand_over(context, handle))).await;
+    join_all(context.handles.iter().map(|handle| planned_stop::transfer_leadership(context, handle))).await;
     services.stop_api.send_replace(true);
     if !services.api.is_finished() {
-        let _ = tokio::time::timeout(LAST_ANSWERS_MAX, services.api).await;
+        let _ = tokio::time::timeout(LAST_RESPONSES_TIMEOUT, services.api).await;
     }
     drivers.stop.send_replace(true);
     drivers.ended().await
 }
 
 /// Unwraps a task's result. If the task panicked, we propagate the panic, since the node cannot run without the task.
-fn joined<T>(ended: Result<T, tokio::task::JoinError>) -> T {
+fn unwrap_joined<T>(ended: Result<T, tokio::task::JoinError>) -> T {
     ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
 }

@@ -20,26 +20,26 @@ use crate::{
 };
 
 /// Time allowed for killing unfinished handlers and returning their jobs. Any jobs left return on lease expiry.
-const GIVE_BACK_MAX: Duration = Duration::from_secs(5);
+const RELEASE_JOBS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Time allowed for the rest of the shutdown, once the jobs are dealt with.
-const REST_MAX: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often to poll other nodes that are also shutting down.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Timeout for the leadership transfer, which cannot succeed if the leader has lost its quorum.
-const HAND_OVER_MAX: Duration = Duration::from_secs(1);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Delay before retrying a failed leadership transfer.
-const TRY_AGAIN_AFTER: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// Waits for our executor to finish, and then for the executors of any other nodes that are shutting down. Those nodes
 /// may need us for a quorum to record their jobs' results. A second signal on `stop` shortens the wait.
 pub(crate) async fn finish_jobs(context: &NodeContext, executor: impl Future, mut stop: watch::Receiver<bool>) {
     let drain = Duration::from_millis(context.cluster.executor.drain_ms);
-    let time_limit = drain + context.limit(GIVE_BACK_MAX);
-    service_manager::stopping(time_limit + context.limit(REST_MAX));
+    let time_limit = drain + context.scaled(RELEASE_JOBS_TIMEOUT);
+    service_manager::stopping(time_limit + context.scaled(SHUTDOWN_TIMEOUT));
     if let running @ 1.. = context.executing.load(Ordering::Relaxed) {
         info!(
             "running jobs ({running}) have {} ms to finish; another signal gives them back at once",
@@ -47,10 +47,10 @@ pub(crate) async fn finish_jobs(context: &NodeContext, executor: impl Future, mu
         );
     }
     context.is_stopping.store(true, Ordering::Relaxed);
-    context.finishes_jobs.store(true, Ordering::Relaxed);
+    context.is_draining_jobs.store(true, Ordering::Relaxed);
     let all_finished = async {
         executor.await;
-        context.finishes_jobs.store(false, Ordering::Relaxed);
+        context.is_draining_jobs.store(false, Ordering::Relaxed);
         let mut others = Vec::from_iter(context.book.members().into_iter().map(|member| NodeId(member.node)));
         others.retain(|node| context.links.view(*node).0 == LinkState::Up);
         loop {
@@ -59,34 +59,34 @@ pub(crate) async fn finish_jobs(context: &NodeContext, executor: impl Future, mu
             if others.is_empty() {
                 return;
             }
-            sleep(ASK_AGAIN_AFTER).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
-    let hurried = async {
+    let second_signal = async {
         let _ = stop.changed().await;
-        sleep(context.limit(GIVE_BACK_MAX)).await;
+        sleep(context.scaled(RELEASE_JOBS_TIMEOUT)).await;
     };
     tokio::select! {
         _ = timeout(time_limit, all_finished) => {}
-        () = hurried => {}
+        () = second_signal => {}
     }
 }
 
 /// Transfers leadership if this node is the leader, and waits for the calls in flight to complete.
-pub(crate) async fn hand_over(context: &NodeContext, handle: &Handle) {
-    let time_limit = context.limit(HAND_OVER_MAX);
-    if timeout(time_limit, try_hand_over(handle)).await.is_err() {
+pub(crate) async fn transfer_leadership(context: &NodeContext, handle: &Handle) {
+    let time_limit = context.scaled(TRANSFER_TIMEOUT);
+    if timeout(time_limit, try_transfer(handle)).await.is_err() {
         warn!("leadership is not handed over after {} ms; the node stops anyway", time_limit.as_millis());
     }
 }
 
 /// Retries the transfer until we no longer lead or there is no successor, then waits for our calls in the log.
-async fn try_hand_over(handle: &Handle) -> Result<(), RequestError> {
+async fn try_transfer(handle: &Handle) -> Result<(), RequestError> {
     while let Some(successor) = handle.query(|replica, _| successor(replica)).await? {
         match handle.control(Control::Transfer(successor)).await {
             Ok(_) => info!("leadership was handed over to {successor}"),
             // Another transfer may be in flight, or the successor may have just died.
-            Err(RequestError::Refused(_)) => sleep(TRY_AGAIN_AFTER).await,
+            Err(RequestError::Refused(_)) => sleep(RETRY_DELAY).await,
             Err(error) => return Err(error),
         }
     }
@@ -100,6 +100,6 @@ async fn try_hand_over(handle: &Handle) -> Result<(), RequestError> {
 fn successor(replica: &Replica) -> Option<NodeId> {
     let raft = replica.raft();
     let followers = raft.followers().filter(|(node, _)| raft.may_lead(*node));
-    let best = followers.max_by_key(|(_, context)| context.matched).map(|(node, _)| node);
+    let best = followers.max_by_key(|(_, progress)| progress.matched).map(|(node, _)| node);
     best.filter(|_| raft.role() == RoleKind::Leader)
 }

@@ -17,8 +17,8 @@ const ASK_INTERVAL: Duration = Duration::from_secs(1);
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
-    Serves,
+enum MemberStatus {
+    Member,
     Removed,
 }
 
@@ -30,17 +30,17 @@ pub(super) async fn follow(context: Arc<GroupContext>, may_claim: watch::Sender<
         let in_touch =
             states.iter_mut().map(|state| Box::pin(async { state.wait_for(|state| state.in_touch).await.is_ok() }));
         let in_touch = select_all(in_touch);
-        let verdict = tokio::select! {
+        let member_status = tokio::select! {
             biased;
-            (true, ..) = in_touch => Some(Verdict::Serves),
-            verdict = ask_leader(&context) => verdict,
+            (true, ..) = in_touch => Some(MemberStatus::Member),
+            member_status = ask_leader(&context) => member_status,
         };
-        let Some(verdict) = verdict else {
+        let Some(member_status) = member_status else {
             // No response proves nothing, and other groups may still have a quorum, so keep the previous verdict.
             set(&may_claim, !*context.is_removed.borrow());
             continue;
         };
-        let is_removed = verdict == Verdict::Removed;
+        let is_removed = member_status == MemberStatus::Removed;
         set(&may_claim, !is_removed);
         // Only log the return. The removal is logged when it is reported as a problem.
         if set(&context.is_removed, is_removed) && !is_removed {
@@ -57,12 +57,12 @@ fn set(flag: &watch::Sender<bool>, value: bool) -> bool {
 
 /// Asks the leader whether this node is still a member. Returns `None` if there is no answer, or if our removal is not
 /// final yet.
-async fn ask_leader(context: &GroupContext) -> Option<Verdict> {
+async fn ask_leader(context: &GroupContext) -> Option<MemberStatus> {
     // Wait first, since contact is usually restored by the next election.
     sleep(ASK_INTERVAL).await;
     let is_empty = context.handle.query(|replica, _| replica.raft().log().last().0 == Index(0)).await.ok()?;
     if is_empty && context.cluster.by_id(context.node).is_some_and(|node| node.joins) {
-        return Some(Verdict::Serves); // We are a new node, waiting to be added.
+        return Some(MemberStatus::Member); // We are a new node, waiting to be added.
     }
     let mut others = context.book.known();
     others.retain(|other| other.node != context.node.0);
@@ -74,9 +74,9 @@ async fn ask_leader(context: &GroupContext) -> Option<Verdict> {
         return None;
     }
     let client = context.credentials.client(addresses).ok()?;
-    let reply = client.members(context.limit(ASK_TIMEOUT)).await.ok()?;
+    let reply = client.members(context.scaled(ASK_TIMEOUT)).await.ok()?;
     if reply.members.iter().any(|member| member.node == context.node.0) {
-        return Some(Verdict::Serves);
+        return Some(MemberStatus::Member);
     }
-    reply.settled.then_some(Verdict::Removed)
+    reply.settled.then_some(MemberStatus::Removed)
 }

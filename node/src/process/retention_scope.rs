@@ -12,7 +12,7 @@ use tracing::warn;
 const MARKER: &str = "keep-finished-per-group";
 
 /// Returns the scope from the settings if they have one. Otherwise, derives it from the release that wrote the data.
-pub(super) fn of_data(settings: &JobSettings, directory: &dyn Files, groups: &[OpenedGroup]) -> RetentionScope {
+pub(super) fn determine(settings: &JobSettings, directory: &dyn Files, groups: &[OpenedGroup]) -> RetentionScope {
     // Write the marker even if the scope is set to `group`: that may be a variable that is missing on the next start.
     let is_old = settings.keep_finished_per != Some(RetentionScope::Cluster) && mark_if_old(directory, groups);
     match settings.keep_finished_per {

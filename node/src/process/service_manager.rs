@@ -42,13 +42,13 @@ pub(crate) fn stopping(timeout: Duration) {
 /// Pings the systemd watchdog, if `WatchdogSec` is set, for as long as the runtime is alive and every replica makes
 /// [progress](Handle::progress). Losing quorum does not stop the pings, because a restart would not fix it.
 pub(crate) async fn feed_watchdog(replicas: Arc<[Handle]>) {
-    const SIGNS_PER_TIMEOUT: u32 = 4;
+    const PINGS_PER_TIMEOUT: u32 = 4;
     let number = |name: &str| env::var(name).ok()?.parse::<u64>().ok();
     let Some(timeout_us @ 1..) = number("WATCHDOG_USEC") else { return };
     if number("WATCHDOG_PID").is_some_and(|pid| pid != u64::from(std::process::id())) {
         return;
     }
-    let interval = Duration::from_micros(timeout_us) / SIGNS_PER_TIMEOUT;
+    let interval = Duration::from_micros(timeout_us) / PINGS_PER_TIMEOUT;
     loop {
         notify("WATCHDOG=1");
         // Hold back the next ping until every replica has made progress since this one.

@@ -26,7 +26,7 @@ use crate::reload::{FileSource, Reloader};
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Time allowed for returning unfinished jobs after the drain period.
-const GIVE_BACK_TIMEOUT: Duration = Duration::from_secs(10);
+const RELEASE_JOBS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Label names, each with its concurrency limit.
 type Labels = Vec<(String, u32)>;
@@ -172,5 +172,5 @@ async fn log_unavailable(mut unavailable: watch::Receiver<Unavailable>) {
 async fn announce_stop(mut stop: watch::Receiver<bool>, drain: Duration) {
     drop(stop.wait_for(|stop| *stop).await);
     info!("the worker stops; running jobs have {} ms to finish", drain.as_millis());
-    service_manager::stopping(drain + GIVE_BACK_TIMEOUT);
+    service_manager::stopping(drain + RELEASE_JOBS_TIMEOUT);
 }

@@ -30,13 +30,13 @@ pub(crate) async fn run(context: Arc<GroupContext>) {
 /// Returns when the node stops.
 async fn lead(context: &GroupContext) {
     let timing = context.cluster.timing;
-    let mut since = Instant::now();
+    let mut leading_since = Instant::now();
     // The last survey that required no action. Planning is expensive, so we skip it while the survey is unchanged.
     let mut settled = None;
     loop {
         let dead_after_ms = u64::from(context.effective_file().groups.replace_after_s) * 1000;
         let timeouts = Timeouts { tick_ms: timing.tick_ms, silent_after_ms: 2 * timing.election_max_ms, dead_after_ms };
-        let led_ms = u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let led_ms = u64::try_from(leading_since.elapsed().as_millis()).unwrap_or(u64::MAX);
         let cluster = Arc::clone(&context.cluster);
         // If there is no placement table yet, the query returns the operation that creates it instead of a survey.
         let query = context.handle.query(move |replica, _| {
@@ -49,7 +49,7 @@ async fn lead(context: &GroupContext) {
             Ok(Err(creation)) => creation,
             Ok(Ok(None)) => None,
             Ok(Ok(Some(mut survey))) => {
-                ask_nodes(context, &mut survey).await;
+                add_node_reports(context, &mut survey).await;
                 decide(survey, &mut settled).await
             }
         };
@@ -61,7 +61,7 @@ async fn lead(context: &GroupContext) {
         let started = Instant::now();
         sleep(SURVEY_EVERY).await;
         if started.elapsed() >= SURVEY_EVERY + Duration::from_millis(timing.election_min_ms) {
-            since = Instant::now(); // We were suspended, so the other nodes' silence does not mean that they are down.
+            leading_since = Instant::now(); // We were suspended, so the other nodes' silence does not mean that they are down.
         }
     }
 }
@@ -77,7 +77,7 @@ async fn decide(survey: Survey, settled: &mut Option<Survey>) -> Option<Op> {
 }
 
 /// Adds the nodes' zones and their reports about their replicas to the survey.
-async fn ask_nodes(context: &NodeContext, survey: &mut Survey) {
+async fn add_node_reports(context: &NodeContext, survey: &mut Survey) {
     let answers = join_all(survey.to_ask().into_iter().map(|node| context.status_of(node))).await;
     for status in answers.into_iter().flatten() {
         survey.add(NodeId(status.node), first_table::zone(&status.zone), status.groups.iter().filter_map(report));

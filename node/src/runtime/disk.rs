@@ -29,10 +29,10 @@ pub struct Disk {
 }
 
 /// A disk task in flight.
-pub(super) type Running = BoxFuture<'static, Result<Done, StorageError>>;
+pub(super) type RunningTask = BoxFuture<'static, Result<Done, StorageError>>;
 
 impl Disk {
-    pub(super) fn perform(&self, task: Task) -> Running {
+    pub(super) fn perform(&self, task: Task) -> RunningTask {
         match task {
             Task::Log(task) => on_log(Arc::clone(&self.log), self.group, task).boxed(),
             Task::State(task) => self.clone().on_state(task).boxed(),
@@ -44,7 +44,7 @@ impl Disk {
         let thread = self.state.clone();
         let done = thread.call(move |conn| {
             let began = Instant::now();
-            let done = self.of_group().run_state(conn, task)?;
+            let done = self.group_disk().run_state(conn, task)?;
             if matches!(done, StateDone::Written { changes: Some(_), .. }) {
                 self.latencies.state_write.record([began.elapsed()], None);
             }
@@ -59,7 +59,7 @@ impl Disk {
 
     async fn on_files(self, task: FileTask) -> Result<Done, StorageError> {
         let done = task::spawn_blocking(move || {
-            let done = self.of_group().run_file(task);
+            let done = self.group_disk().run_file(task);
             self.free_space.measure();
             done.map(Done::File)
         });
@@ -69,7 +69,7 @@ impl Disk {
         })
     }
 
-    fn of_group(&self) -> GroupDisk<'_> {
+    fn group_disk(&self) -> GroupDisk<'_> {
         let files = GroupFiles { files: &*self.directory as &dyn Files, group: self.group };
         GroupDisk { group: self.group, files, store: &self.state_store, chunk_bytes: CHUNK_BYTES }
     }

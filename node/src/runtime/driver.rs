@@ -31,25 +31,25 @@ use tokio::{
 };
 
 use super::{
-    disk::{Disk, Running},
+    disk::{Disk, RunningTask},
     publisher::Publisher,
     setup::Setup,
     ticks::Ticks,
 };
 use crate::{
     context::NodeContext,
-    handle::{FromCaller, FromPeer, Inbox, Waiter},
+    handle::{CallerMessage, Inbox, PeerEvent, Waiter},
     net::transport::Outbox,
 };
 
 /// Maximum number of peer messages to batch into one scheduler run. The same limit applies to requests.
-const TAKEN_MAX: usize = 512;
+const BATCH_MAX: usize = 512;
 
 /// How long shutdown waits for work on the state database. Verifying a large database can take seconds.
 const STATE_WRITE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// How often to check the placement table, if there are several groups.
-const PLACE_EVERY_MS: u64 = 100;
+const PLACEMENT_INTERVAL_MS: u64 = 100;
 
 /// Runs the scheduler of one group.
 #[derive(Debug)]
@@ -65,10 +65,10 @@ pub struct Driver {
     callers: HashMap<Ticket, Waiter>,
     last_ticket: u64,
     /// The log task in flight. `other_tasks` holds the tasks for the state database and its snapshots.
-    log_task: FuturesUnordered<Running>,
-    other_tasks: FuturesUnordered<Running>,
+    log_task: FuturesUnordered<RunningTask>,
+    other_tasks: FuturesUnordered<RunningTask>,
     started_at: Instant,
-    placed_ms: u64,
+    placement_checked_ms: u64,
 }
 
 impl Driver {
@@ -98,7 +98,7 @@ impl Driver {
             log_task: FuturesUnordered::new(),
             other_tasks: FuturesUnordered::new(),
             started_at: cluster_time::now(),
-            placed_ms: 0,
+            placement_checked_ms: 0,
         }
     }
 
@@ -118,7 +118,7 @@ impl Driver {
             // Wait for the next event. Earlier branches have priority.
             let sleep_ticks = self.scheduler.sleep_ticks(ticks.last());
             let is_applying = self.scheduler.replica().has_unapplied();
-            let mut may_read = true;
+            let mut may_take_requests = true;
             tokio::select! {
                 biased;
                 _ = &mut stopped => break,
@@ -126,12 +126,12 @@ impl Driver {
                 Ok(()) = fault_changes.changed() => continue,
                 Some(done) = self.log_task.next() => self.scheduler.finished(self.now_ms(), done?),
                 Some(done) = self.other_tasks.next() => {
-                    may_read = !matches!(done, Ok(Done::State(_)));
+                    may_take_requests = !matches!(done, Ok(Done::State(_)));
                     self.scheduler.finished(self.now_ms(), done?);
                 }
                 () = ticks.wait(sleep_ticks) => {}
-                Some(message) = self.inbox.peers.recv() => self.hear(message),
-                Some(request) = self.inbox.requests.recv() => self.take(request),
+                Some(message) = self.inbox.peers.recv() => self.handle_peer_event(message),
+                Some(request) = self.inbox.requests.recv() => self.handle_request(request),
                 // Yield between pieces of long-running work, so that other tasks get to run.
                 () = async { if is_applying { yield_now().await } }, if self.scheduler.has_work() => {}
             }
@@ -141,11 +141,11 @@ impl Driver {
             // Batch up any other inputs that are ready, then run the scheduler once for all of them.
             self.take_ticks(&mut ticks);
             self.take_messages();
-            if may_read {
+            if may_take_requests {
                 self.take_requests();
             }
             self.run_scheduler();
-            self.follow_table();
+            self.sync_placement();
         }
         // Finish the log write in flight. Writes that have not started were never acknowledged, so we can drop them.
         self.log_task.try_for_each(|_| ready(Ok(()))).await?;
@@ -165,62 +165,62 @@ impl Driver {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => return,
                 _ = changed.changed() => {}
-                Some(request) = self.inbox.requests.recv() => self.take(request),
+                Some(request) = self.inbox.requests.recv() => self.handle_request(request),
             }
         }
     }
 
     /// Passes the elapsed ticks to the scheduler.
     fn take_ticks(&mut self, ticks: &mut Ticks) {
-        let passed = ticks.take();
+        let elapsed = ticks.take();
         // No ticks pass while the cluster clock is paused, but a fault can still force the election timer to expire.
-        if passed.is_none() && !cluster_time::is_controlled() {
+        if elapsed.is_none() && !cluster_time::is_controlled() {
             return;
         }
-        let mut passed = passed.unwrap_or_default();
+        let mut elapsed = elapsed.unwrap_or_default();
         if self.disk.group == GroupId::FIRST {
             if self.faults.expires_election_timeout() {
                 // The fault adds enough ticks to use up what is left of the election timeout.
                 let left = self.scheduler.replica().raft().election_clock().map_or(0, |(left, _)| left);
-                passed.count = passed.count.max(1) + left.saturating_sub(1);
+                elapsed.count = elapsed.count.max(1) + left.saturating_sub(1);
             }
             self.outbox.close_idle();
         }
-        if passed.count > 0 {
+        if elapsed.count > 0 {
             let unix_ms = self.faults.clock(cluster_time::unix_ms());
-            self.scheduler.tick(passed.count, passed.has_slept, unix_ms, self.disk.free_space.now());
+            self.scheduler.tick(elapsed.count, elapsed.was_suspended, unix_ms, self.disk.free_space.now());
         }
     }
 
     fn take_messages(&mut self) {
-        for _ in 0..TAKEN_MAX {
+        for _ in 0..BATCH_MAX {
             let Ok(message) = self.inbox.peers.try_recv() else { break };
-            self.hear(message);
+            self.handle_peer_event(message);
         }
     }
 
     /// Passes a message from the transport to the scheduler.
-    fn hear(&mut self, message: FromPeer) {
+    fn handle_peer_event(&mut self, message: PeerEvent) {
         let scheduler = &mut self.scheduler;
         match message {
-            FromPeer::Hello(peer, format, state_bytes) => scheduler.hello(peer, LogFormat(format), state_bytes),
-            FromPeer::DiskSpace(peer, low) => scheduler.input(Input::DiskSpace(peer, low)),
-            FromPeer::Message(envelope, unix_ms) => {
+            PeerEvent::Hello(peer, format, state_bytes) => scheduler.hello(peer, LogFormat(format), state_bytes),
+            PeerEvent::DiskSpace(peer, low) => scheduler.input(Input::DiskSpace(peer, low)),
+            PeerEvent::Message(envelope, unix_ms) => {
                 scheduler.input(Input::Clock(envelope.from, unix_ms));
                 scheduler.input(Input::Message(envelope));
             }
-            FromPeer::LinkLost(peer) => scheduler.input(Input::LinkLost(peer)),
-            FromPeer::Gone(peer) => scheduler.input(Input::PeerGone(peer)),
-            FromPeer::ForwardFailed(leader) => scheduler.forward_failed(leader),
+            PeerEvent::LinkLost(peer) => scheduler.input(Input::LinkLost(peer)),
+            PeerEvent::Gone(peer) => scheduler.input(Input::PeerGone(peer)),
+            PeerEvent::ForwardFailed(leader) => scheduler.forward_failed(leader),
         }
     }
 
     /// Takes queued requests. Stops after a query, which may have been slow, to avoid delaying the other inputs.
     fn take_requests(&mut self) {
-        for _ in 0..TAKEN_MAX {
+        for _ in 0..BATCH_MAX {
             let Ok(request) = self.inbox.requests.try_recv() else { break };
-            let is_query = matches!(request, FromCaller::Query(..));
-            self.take(request);
+            let is_query = matches!(request, CallerMessage::Query(..));
+            self.handle_request(request);
             if is_query {
                 break;
             }
@@ -228,9 +228,9 @@ impl Driver {
     }
 
     /// Queues a request with the scheduler under a new ticket, or runs a query right away.
-    fn take(&mut self, request: FromCaller) {
+    fn handle_request(&mut self, request: CallerMessage) {
         match request {
-            FromCaller::Request(request, caller) => {
+            CallerMessage::Request(request, caller) => {
                 self.last_ticket += 1;
                 let ticket = Ticket(self.last_ticket);
                 match self.scheduler.request(ticket, request) {
@@ -238,7 +238,7 @@ impl Driver {
                     Err(refused) => caller.answer(Err(refused)),
                 }
             }
-            FromCaller::Query(values, query) => {
+            CallerMessage::Query(values, query) => {
                 if !values.is_empty() {
                     self.scheduler.keep_values(&values);
                 }
@@ -247,7 +247,7 @@ impl Driver {
         }
     }
 
-    fn follow_config(&mut self) {
+    fn sync_config(&mut self) {
         if !self.config.has_changed().unwrap_or(false) {
             return;
         }
@@ -258,7 +258,7 @@ impl Driver {
 
     /// Runs the scheduler once and acts on its output: starts disk tasks, sends messages, and answers callers.
     fn run_scheduler(&mut self) {
-        self.follow_config();
+        self.sync_config();
         let now_ms = self.now_ms();
         let callers = &mut self.callers;
         let Output { tasks, send, responses, events, is_renewed, garbage, diverged: _ } =
@@ -293,17 +293,19 @@ impl Driver {
     }
 
     /// Passes the placement table and the other groups' memory use to the scheduler, if there are several groups.
-    fn follow_table(&mut self) {
-        if self.setup.context.cluster.groups.count == 1 || self.now_ms() < self.placed_ms + PLACE_EVERY_MS {
+    fn sync_placement(&mut self) {
+        if self.setup.context.cluster.groups.count == 1
+            || self.now_ms() < self.placement_checked_ms + PLACEMENT_INTERVAL_MS
+        {
             return;
         }
-        self.placed_ms = self.now_ms();
-        let Setup { taken, context, .. } = &*self.setup;
+        self.placement_checked_ms = self.now_ms();
+        let Setup { memory_by_group, context, .. } = &*self.setup;
         let NodeContext { table, standing, .. } = &**context;
-        taken.set(self.disk.group, self.scheduler.replica().memory_use().bytes);
+        memory_by_group.set(self.disk.group, self.scheduler.replica().memory_use().bytes);
         if let Some(table) = &*table.borrow() {
-            let others = Vec::from_iter(taken.beside(self.disk.group));
-            self.scheduler.follow_table(self.placed_ms, table, &standing.borrow(), &others);
+            let others = Vec::from_iter(memory_by_group.beside(self.disk.group));
+            self.scheduler.follow_table(self.placement_checked_ms, table, &standing.borrow(), &others);
         }
         self.run_scheduler();
     }

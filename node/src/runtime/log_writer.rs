@@ -21,7 +21,7 @@ type GroupWrites = (GroupId, Vec<Write>);
 
 /// A group's writes, waiting for the next transaction.
 #[derive(Debug)]
-struct Waiting {
+struct QueuedWrite {
     writes: GroupWrites,
     begun: Instant,
     written: oneshot::Sender<Result<(), StorageError>>,
@@ -35,9 +35,9 @@ pub(crate) struct LogWriter {
     /// The durable watermark, which records how far the logs have been written. It is synced on another thread,
     /// concurrently with later writes.
     mark: Arc<DurableWatermark>,
-    mark_written: Notify,
+    watermark_written: Notify,
     /// The writes queued for the next transaction, or `None` if no writer task is running.
-    waiting: Mutex<Option<Vec<Waiting>>>,
+    queue: Mutex<Option<Vec<QueuedWrite>>>,
     has_several_groups: bool,
     faults: Arc<Faults>,
     latencies: Arc<Latencies>,
@@ -52,8 +52,8 @@ impl LogWriter {
         latencies: Arc<Latencies>,
     ) -> LogWriter {
         let (mark, store) = (store.mark(), Mutex::new(Some(store)));
-        let (mark_written, waiting) = Default::default();
-        LogWriter { thread, store, mark, mark_written, waiting, has_several_groups: groups > 1, faults, latencies }
+        let (watermark_written, queue) = Default::default();
+        LogWriter { thread, store, mark, watermark_written, queue, has_several_groups: groups > 1, faults, latencies }
     }
 
     /// Writes a group's entries durably. The group must wait for this to return before writing again.
@@ -76,18 +76,18 @@ impl LogWriter {
             writer.latencies.fsync.begin(begun); // The previous transaction cleared the start time.
             store.append_groups(conn, &writes)?;
             writer.latencies.fsync.record([begun.elapsed()], None);
-            writer.mark_written.notify_one();
+            writer.watermark_written.notify_one();
             Ok(())
         });
         appended.await
     }
 
     /// Syncs the durable watermark shortly after each write, and a final time when `stop` becomes true.
-    pub(crate) async fn sync_mark(self: Arc<Self>, mut stop: watch::Receiver<bool>) -> Result<(), StorageError> {
+    pub(crate) async fn sync_watermark(self: Arc<Self>, mut stop: watch::Receiver<bool>) -> Result<(), StorageError> {
         loop {
             let is_last = tokio::select! {
                 _ = stop.wait_for(|stop| *stop) => true,
-                () = self.mark_written.notified() => false,
+                () = self.watermark_written.notified() => false,
             };
             if !is_last {
                 sleep(Duration::from_millis(MARK_SYNCED_AFTER_MS)).await;
@@ -103,22 +103,22 @@ impl LogWriter {
     /// Queues a group's writes for the next transaction, starting a writer task if none is running.
     fn enqueue(self: &Arc<Self>, writes: GroupWrites, begun: Instant) -> oneshot::Receiver<Result<(), StorageError>> {
         let (written, outcome) = oneshot::channel();
-        let mut waiting = self.waiting.lock().expect("no holder panics");
-        if waiting.is_none() {
-            task::spawn(Arc::clone(self).write_waiting());
+        let mut queue = self.queue.lock().expect("no holder panics");
+        if queue.is_none() {
+            task::spawn(Arc::clone(self).write_queued());
         }
-        waiting.get_or_insert_default().push(Waiting { writes, begun, written });
+        queue.get_or_insert_default().push(QueuedWrite { writes, begun, written });
         outcome
     }
 
     /// Writes transactions until the queue is empty. A transaction's groups wake up together, so their outgoing
     /// messages share a network frame.
-    async fn write_waiting(self: Arc<Self>) {
+    async fn write_queued(self: Arc<Self>) {
         loop {
             tokio::task::yield_now().await; // Let other groups add their writes to the batch.
-            let waiting = self.take_waiting();
-            let Some(begun) = waiting.first().map(|first| first.begun) else { return };
-            let (writes, mut groups): (_, Vec<_>) = waiting.into_iter().map(|one| (one.writes, one.written)).unzip();
+            let queue = self.take_queued();
+            let Some(begun) = queue.first().map(|first| first.begun) else { return };
+            let (writes, mut groups): (_, Vec<_>) = queue.into_iter().map(|one| (one.writes, one.written)).unzip();
             match self.append(writes, begun).await {
                 Ok(()) => groups.into_iter().for_each(|group| drop(group.send(Ok(())))),
                 // Log the error: only one group receives it, and the others may stop the node first.
@@ -131,10 +131,10 @@ impl LogWriter {
     }
 
     /// Takes the queued writes. If there are none, the writer task ends and the next write starts a new one.
-    fn take_waiting(&self) -> Vec<Waiting> {
-        let mut waiting = self.waiting.lock().expect("no holder panics");
-        waiting.take_if(|writes| writes.is_empty());
-        waiting.as_mut().map(std::mem::take).unwrap_or_default()
+    fn take_queued(&self) -> Vec<QueuedWrite> {
+        let mut queue = self.queue.lock().expect("no holder panics");
+        queue.take_if(|writes| writes.is_empty());
+        queue.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// See [`LogStore::read`].
@@ -210,7 +210,7 @@ mod tests {
         append(&log, 2).await;
         assert!(log.mark.is_behind());
         let (_stop, stops) = watch::channel(false);
-        tokio::spawn(Arc::clone(&log).sync_mark(stops));
+        tokio::spawn(Arc::clone(&log).sync_watermark(stops));
         for index in 3..6 {
             wait_for("the mark to catch up", Duration::from_secs(10), async || {
                 wanted(log.mark.is_behind(), |is_behind| !is_behind)

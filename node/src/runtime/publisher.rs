@@ -34,12 +34,12 @@ pub(crate) struct Publisher {
     latencies: Arc<Latencies>,
     commits: Commits,
     gaps: Gaps,
-    known: Known,
+    published: Published,
 }
 
 /// The last published values, used to detect changes.
 #[derive(Debug, Default)]
-struct Known {
+struct Published {
     applied: u64,
     leads: bool,
     off_by_ms: i64,
@@ -55,16 +55,16 @@ struct Known {
 
 impl Publisher {
     pub(crate) fn new(setup: Arc<Setup>, observer: Arc<Observer>, latencies: Arc<Latencies>, gaps: Gaps) -> Publisher {
-        Publisher { setup, observer, latencies, commits: Commits::default(), gaps, known: Known::default() }
+        Publisher { setup, observer, latencies, commits: Commits::default(), gaps, published: Published::default() }
     }
 
     /// Publishes whatever has changed in the replica. Call this after each run of the scheduler.
     pub(super) fn publish(&mut self, scheduler: &Scheduler, events: Vec<Event>, inbox: &Inbox, outbox: &Outbox) {
         let replica = scheduler.replica();
         // A resync starts from an empty replica. Until it catches up, keep using the users and members that we knew.
-        let is_set_back = replica.machine().applied() < self.known.applied;
-        if !is_set_back {
-            self.known.applied = replica.machine().applied();
+        let is_wiped = replica.machine().applied() < self.published.applied;
+        if !is_wiped {
+            self.published.applied = replica.machine().applied();
             publish_keys(replica, inbox);
             if replica.group() == GroupId::FIRST {
                 self.publish_cluster(replica, inbox, outbox);
@@ -78,9 +78,9 @@ impl Publisher {
         self.log_changes(replica);
 
         let raft = replica.raft();
-        self.gaps.follow(replica.group(), raft);
+        self.gaps.update(replica.group(), raft);
         let leads = raft.role() == RoleKind::Leader;
-        self.known.leads = leads;
+        self.published.leads = leads;
         self.commits.follow(leads, raft.log().last().0, raft.commit(), &self.latencies.commit);
         let state = ReplicaState {
             applied: replica.machine().applied(),
@@ -93,46 +93,46 @@ impl Publisher {
             is_superseded: raft.is_superseded(),
             is_disk_stalled: replica.progress().stalled_nodes().any(|node| node == raft.id()),
             is_commit_stalled: replica.progress().commit_stalled_ms().is_some(),
-            is_set_back,
+            is_wiped,
             keys_in_flight: replica.machine().service().keys.in_flight(),
             format: replica.machine().format(),
             replicates_audit: replica.replicates_audit(),
             records_certificates: replica.support(raftdeck_state_machine::Feature::CertificateRecords).is_all(),
             health: scheduler.health(),
         };
-        inbox.replica_state.send_if_modified(|known| {
-            if state.leader.is_some() && known.leader != state.leader {
+        inbox.replica_state.send_if_modified(|published| {
+            if state.leader.is_some() && published.leader != state.leader {
                 self.observer.counts.leader_changed(replica.group());
             }
-            std::mem::replace(known, state) != state
+            std::mem::replace(published, state) != state
         });
         let leadership = Leadership { leads, leader: state.leader, term: state.term };
-        inbox.leadership.send_if_modified(|known| std::mem::replace(known, leadership) != leadership);
+        inbox.leadership.send_if_modified(|published| std::mem::replace(published, leadership) != leadership);
     }
 
     /// Counts a response in the node's statistics.
     pub(super) fn count(&self, response: &Response) {
         self.observer.counts.ended(response);
         if let Err(refused) = response {
-            self.observer.counts.refusals.refused(refused, self.known.leads);
+            self.observer.counts.refusals.refused(refused, self.published.leads);
         }
     }
 
     /// Publishes the cluster-wide state held by group 1: users, settings, placement and members.
     fn publish_cluster(&mut self, replica: &Replica, inbox: &Inbox, outbox: &Outbox) {
         let state = replica.machine().service();
-        if std::mem::replace(&mut self.known.users_digest, state.users.digest()) != state.users.digest() {
+        if std::mem::replace(&mut self.published.users_digest, state.users.digest()) != state.users.digest() {
             inbox.users.send_replace(state.users.clone());
         }
         let config = state.placement.config();
         let files = state.placement.recorded_files();
-        if self.known.config.as_ref() != Some(config)
-            || self.known.files.as_ref() != files
-            || self.known.agreed != *state.placement.agreed()
+        if self.published.config.as_ref() != Some(config)
+            || self.published.files.as_ref() != files
+            || self.published.agreed != *state.placement.agreed()
         {
-            self.known.agreed.clone_from(state.placement.agreed());
-            self.known.files = files.cloned();
-            self.known.config = Some(config.clone());
+            self.published.agreed.clone_from(state.placement.agreed());
+            self.published.files = files.cloned();
+            self.published.config = Some(config.clone());
             self.setup.publish_config(&state.placement);
         }
         if let Some(table) = state.placement.table()
@@ -144,7 +144,7 @@ impl Publisher {
         // Compare the term as well, because a log truncation may have replaced the entry at this index.
         let log = replica.raft().log();
         let entry = Some((log.membership_index(), log.term_at(log.membership_index())));
-        if std::mem::replace(&mut self.known.membership, entry) != entry {
+        if std::mem::replace(&mut self.published.membership, entry) != entry {
             outbox.follow(log.membership());
         }
     }
@@ -152,20 +152,20 @@ impl Publisher {
     /// Logs when the replica halts, and when this node's clock starts or stops disagreeing with the others.
     fn log_changes(&mut self, replica: &Replica) {
         let raft = replica.raft();
-        if raft.is_second_copy() && !std::mem::replace(&mut self.known.is_second_copy, true) {
+        if raft.is_second_copy() && !std::mem::replace(&mut self.published.is_second_copy, true) {
             error!("this replica is a second copy of its group: it keeps its data and halts; {EXPORT_FIRST}");
             if replica.group() == GroupId::FIRST {
                 self.setup.context.standing.send_replace(Standing::of(replica));
             }
         }
-        let was_superseded = std::mem::replace(&mut self.known.is_superseded, raft.is_superseded());
+        let was_superseded = std::mem::replace(&mut self.published.is_superseded, raft.is_superseded());
         if raft.is_superseded() && !was_superseded {
             warn!(
                 "this replica is from before a recovery, and has stopped serving; if its node was removed, {EXPORT_FIRST}"
             );
         }
         let ahead_ms = replica.clock_off_by_ms();
-        if std::mem::replace(&mut self.known.off_by_ms, ahead_ms) != ahead_ms {
+        if std::mem::replace(&mut self.published.off_by_ms, ahead_ms) != ahead_ms {
             match ahead_ms {
                 0 => info!("this node's clock agrees with the others again"),
                 _ => warn!("this node's clock is {ahead_ms} ms ahead: it does not lead if another node can"),
@@ -181,5 +181,5 @@ fn publish_keys(replica: &Replica, inbox: &Inbox) {
     if keys.auth().revision != inbox.key_auth.borrow().revision {
         inbox.key_auth.send_replace(keys.auth().clone());
     }
-    inbox.revision.send_if_modified(|known| std::mem::replace(known, keys.revision()) != keys.revision());
+    inbox.revision.send_if_modified(|published| std::mem::replace(published, keys.revision()) != keys.revision());
 }

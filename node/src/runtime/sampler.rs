@@ -62,12 +62,12 @@ fn group_figures(replica: &Replica, busiest: &mut BusiestQueues) -> Option<Group
 /// Keeps only the `SAMPLED_QUEUES_MAX` queues with the most available jobs, across all groups.
 fn keep_deepest_queues(groups: &mut [GroupFigures]) {
     let mut queues = Vec::new();
-    for (place, group) in groups.iter_mut().enumerate() {
-        queues.extend(group.queues.drain(..).map(|queue| (place, queue)));
+    for (index, group) in groups.iter_mut().enumerate() {
+        queues.extend(group.queues.drain(..).map(|queue| (index, queue)));
     }
     queues.sort_by_key(|(_, queue)| Reverse(queue.available));
-    for (place, queue) in queues.into_iter().take(SAMPLED_QUEUES_MAX) {
-        groups[place].queues.push(queue);
+    for (index, queue) in queues.into_iter().take(SAMPLED_QUEUES_MAX) {
+        groups[index].queues.push(queue);
     }
 }
 

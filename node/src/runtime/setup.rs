@@ -21,14 +21,19 @@ pub(crate) struct Setup {
     pub(crate) context: Arc<NodeContext>,
     pub(crate) storage: StorageId,
     /// The memory used by each group's replica.
-    pub(crate) taken: Taken,
+    pub(crate) memory_by_group: Taken,
     snapshot_gate: SnapshotGate,
 }
 
 impl Setup {
     pub(crate) fn new(context: Arc<NodeContext>) -> Setup {
         let storage = membership::storage_id(&context.storage_id).expect("the storage makes its own ids");
-        Setup { storage, taken: Taken::new(context.handles.len()), snapshot_gate: SnapshotGate::default(), context }
+        Setup {
+            storage,
+            memory_by_group: Taken::new(context.handles.len()),
+            snapshot_gate: SnapshotGate::default(),
+            context,
+        }
     }
 
     /// Returns a group's scheduler settings. `bootstrap` is the membership to start with if the log is empty.

@@ -23,10 +23,10 @@ pub(crate) struct Ticks {
 
 /// The ticks that have elapsed since they were last taken.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Passed {
+pub(super) struct ElapsedTicks {
     pub(super) count: u64,
     /// The process was suspended or starved of CPU for at least an election timeout.
-    pub(super) has_slept: bool,
+    pub(super) was_suspended: bool,
 }
 
 impl Ticks {
@@ -56,7 +56,7 @@ impl Ticks {
 
     /// Returns the elapsed ticks, discarding any beyond the timer's deadline. A node that was suspended must get a
     /// chance to hear from its peers before it concludes that they are down.
-    pub(super) fn take(&mut self) -> Option<Passed> {
+    pub(super) fn take(&mut self) -> Option<ElapsedTicks> {
         let now = millis(cluster_time::now() - self.origin) / self.tick_ms;
         let last = std::mem::replace(&mut self.last, now);
         // In slow motion, also count slightly late ticks, or timers would lag behind messages on a busy machine.
@@ -64,6 +64,6 @@ impl Ticks {
         // Count up to the tick that the timer was set for, but always allow at least one tick.
         let count = now.min(self.next.max(last + 1) + tolerated) - last;
         let discarded_ms = (now - last - count) * self.tick_ms;
-        (count > 0).then_some(Passed { count, has_slept: discarded_ms + self.tick_ms >= self.election_ms })
+        (count > 0).then_some(ElapsedTicks { count, was_suspended: discarded_ms + self.tick_ms >= self.election_ms })
     }
 }

@@ -20,7 +20,7 @@ use crate::context::GroupContext;
 const DIRECTORY_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Returns the capacities of a group that this node leads.
-pub(super) fn of_group(context: &GroupContext, replica: &Replica) -> Vec<Capacity> {
+pub(super) fn group_capacities(context: &GroupContext, replica: &Replica) -> Vec<Capacity> {
     let state = replica.machine().service();
     let memory = replica.memory_use();
     let mut rows = Capacity::of_jobs(&state.jobs);
@@ -45,9 +45,9 @@ pub(super) fn of_group(context: &GroupContext, replica: &Replica) -> Vec<Capacit
 }
 
 /// Returns the disk capacity. The disk may be shared, so the limit is the size that the data directory could grow to.
-pub(super) fn of_disk(files: FileSizes, space: DiskSpace) -> Capacity {
-    let room = space.free_bytes.saturating_sub(space.limit_bytes);
-    Capacity::new(Resource::Disk, files.bytes, files.bytes.saturating_add(room))
+pub(super) fn disk_capacity(files: FileSizes, space: DiskSpace) -> Capacity {
+    let usable_bytes = space.free_bytes.saturating_sub(space.limit_bytes);
+    Capacity::new(Resource::Disk, files.bytes, files.bytes.saturating_add(usable_bytes))
 }
 
 #[derive(Clone, Copy, Default)]

@@ -22,20 +22,20 @@ pub(crate) fn readiness(context: &GroupContext) -> Result<(), String> {
     if replica_state.leader.is_none() && !replica_state.is_superseded {
         return Err("no leader is known".into());
     }
-    of_replica(&replica_state)?;
+    check_replica(&replica_state)?;
     // Check each of our replicas too, except those that are moving to another node.
     for (id, row) in context.table.borrow().iter().flat_map(|table| table.groups()) {
         let stays = row.replicas.contains(&context.node) && row.moving.is_none_or(|moving| moving.from != context.node);
         if stays {
             let replica_state = *context.handles[id.position()].replica_state().borrow();
-            of_replica(&replica_state).map_err(|why| format!("group {}: {why}", id.0))?;
+            check_replica(&replica_state).map_err(|why| format!("group {}: {why}", id.0))?;
         }
     }
     Ok(())
 }
 
 /// Checks whether one replica can serve clients.
-fn of_replica(state: &ReplicaState) -> Result<(), &'static str> {
+fn check_replica(state: &ReplicaState) -> Result<(), &'static str> {
     if state.is_superseded {
         Err("the replica is from before a recovery")
     } else if !state.in_touch {

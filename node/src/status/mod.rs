@@ -30,9 +30,9 @@ impl GroupContext {
         let (tick_ms, budget_bytes) = (self.cluster.timing.tick_ms, self.budget.bytes);
         let (observed, busiest) = (self.observer.newest(), Arc::clone(&self.busiest));
         // Read the observation sequence number inside the query, so that clients know which observations are included.
-        let query = move |replica: &Replica, remembered| {
+        let query = move |replica: &Replica, persisted| {
             let mut status =
-                replica_status(replica, remembered, tick_ms, &mut busiest.lock().expect("no holder panics"));
+                replica_status(replica, persisted, tick_ms, &mut busiest.lock().expect("no holder panics"));
             add_statistics(&mut status.queues, replica, cluster_time::unix_ms());
             let MemoryUse { bytes: used_bytes, limit: limit_bytes, .. } = replica.memory_use();
             let memory = Some(wire::Memory { budget_bytes, used_bytes, limit_bytes });
@@ -61,12 +61,12 @@ impl GroupContext {
         status.faults = self.faults.active();
         status.ended_faults = self.faults.ended();
         status.executing = self.executing.load(Ordering::Relaxed);
-        status.finishing_jobs = self.finishes_jobs.load(Ordering::Relaxed);
+        status.finishing_jobs = self.is_draining_jobs.load(Ordering::Relaxed);
         status.known = self.book.known();
         // With several groups, add a summary of each group's replica, and the placement table.
         if self.handles.len() > 1 {
             let standing = self.table.borrow().is_some().then(|| Arc::new(self.standing.borrow().clone()));
-            let looks = self.handles.iter().map(|handle| {
+            let queries = self.handles.iter().map(|handle| {
                 let standing = standing.clone();
                 handle.query(move |replica, _| wire::GroupStatus {
                     emptied: standing.as_ref().is_some_and(|standing| standing.is_emptied(replica)),
@@ -74,7 +74,7 @@ impl GroupContext {
                     ..group_status(replica)
                 })
             });
-            status.groups = try_join_all(looks).await?;
+            status.groups = try_join_all(queries).await?;
             status.led_queues.clone_from(&self.led_queues.lock().expect("no holder panics"));
             status.zone = self.cluster.by_id(self.node).map(|node| node.zone.clone()).unwrap_or_default();
             if let Some(table) = &*self.table.borrow() {

@@ -51,7 +51,7 @@ const LED_QUEUES_MAX: usize = 20;
 
 /// Per-group state that carries over between rounds.
 #[derive(Default)]
-struct GroupWatch {
+struct GroupMonitor {
     history: ReplicaHistory,
     scan: Scan,
     /// When this node last resumed after being paused.
@@ -70,7 +70,7 @@ struct GroupReport {
 /// Runs the diagnosis loop until the node stops.
 pub(crate) async fn watch(source: Source, data: PathBuf) {
     let context = &source.groups[0];
-    let mut watches: Vec<GroupWatch> = source.groups.iter().map(|_| GroupWatch::default()).collect();
+    let mut monitors: Vec<GroupMonitor> = source.groups.iter().map(|_| GroupMonitor::default()).collect();
     let mut directory = DataDirectory::new(data);
     let mut forecast = Forecast::default();
     let mut pauses = Pauses::default();
@@ -80,15 +80,15 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
         let Some(sample) = node_sample(&source, files.set_aside_bytes, &crashes).await else { return };
         let mut copied = Vec::new();
         let mut found = sample.problems();
-        let mut table = vec![capacities::of_disk(files, sample.disk_space)];
+        let mut table = vec![capacities::disk_capacity(files, sample.disk_space)];
         let mut queues = Vec::new();
         // Examine one group at a time, so that other work can run in between.
-        for (group, kept) in source.groups.iter().zip(&mut watches) {
-            let mut watch = std::mem::take(kept);
+        for (group, slot) in source.groups.iter().zip(&mut monitors) {
+            let mut monitor = std::mem::take(slot);
             let own = Arc::clone(group);
-            let query = group.handle.query(move |replica, _| (watch.examine(&own, replica), watch));
-            let Ok((report, watch)) = query.await else { return };
-            *kept = watch;
+            let query = group.handle.query(move |replica, _| (monitor.examine(&own, replica), monitor));
+            let Ok((report, monitor)) = query.await else { return };
+            *slot = monitor;
             // A removed node's replicas are expected to be out of contact, so do not report that.
             if !sample.is_removed {
                 found.extend(report.problems);
@@ -100,8 +100,8 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
         // If the process was paused, this round's samples are misleading. Discard them.
         if let Some(pause) = pauses.before_sample(cluster_time::unix_ms()) {
             context.problems.tracker().discount(pause.length_ms);
-            for watch in &mut watches {
-                watch.woke_at = Some(cluster_time::now());
+            for monitor in &mut monitors {
+                monitor.woke_at = Some(cluster_time::now());
             }
             cluster_time::sleep(SAMPLE_INTERVAL).await;
             continue;
@@ -119,7 +119,7 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
             context.journal.add(&record);
         }
         context.problems.leaders().wants_workers =
-            watches.len() > 1 && watches.iter().any(|watch| watch.scan.needs_other_groups());
+            monitors.len() > 1 && monitors.iter().any(|monitor| monitor.scan.needs_other_groups());
 
         queues.sort_by_key(|queue| Reverse(queue.count(JobState::Available) + queue.count(JobState::Running)));
         queues.truncate(LED_QUEUES_MAX);
@@ -130,7 +130,7 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
 
 /// Restores the problems that were still open when the node last stopped, and returns its past crashes.
 async fn restore(context: &NodeContext) -> Vec<Downtime> {
-    let past = timeout(JOURNAL_TIMEOUT, context.journal.past()).await.unwrap_or_default();
+    let past = timeout(JOURNAL_TIMEOUT, context.journal.past_events()).await.unwrap_or_default();
     let mut tracker = context.problems.tracker();
     // Skip records from release 0.4.0, which have no severity. That release left resolved problems open.
     let changes = past.iter().filter_map(|record| record.problem.as_ref());
@@ -203,7 +203,7 @@ async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]
     })
 }
 
-impl GroupWatch {
+impl GroupMonitor {
     /// Finds one group's problems. Only the leader scans the jobs. Other replicas copy the leader's findings.
     fn examine(&mut self, context: &GroupContext, replica: &Replica) -> GroupReport {
         let leads = replica.raft().role() == RoleKind::Leader;
@@ -214,7 +214,7 @@ impl GroupWatch {
         let mut problems = self.history.problems(&replica_sample(context, replica, self.woke_at));
         let mut queues = Vec::new();
         let known = context.problems.tracker().of_group(context.group.0);
-        let of_leader = context.problems.leaders().problems.remove(&context.group);
+        let from_leader = context.problems.leaders().problems.remove(&context.group);
         let mut copied = Vec::new();
         // A new leader's jobs are only up to date once it has applied an entry from its own term.
         let raft = replica.raft();
@@ -235,7 +235,7 @@ impl GroupWatch {
             }
         } else {
             self.scan = Scan::default();
-            copied = of_leader.unwrap_or(known);
+            copied = from_leader.unwrap_or(known);
         }
         if cluster_time::is_controlled() {
             // The rules use cluster time, but a problem's start time is reported in wall-clock time.
@@ -246,7 +246,7 @@ impl GroupWatch {
         if has_groups {
             problems.iter_mut().for_each(|problem| problem.group = context.group.0);
         }
-        let capacities = if leads { capacities::of_group(context, replica) } else { Vec::new() };
+        let capacities = if leads { capacities::group_capacities(context, replica) } else { Vec::new() };
         GroupReport { problems, copied, queues, capacities }
     }
 }
@@ -309,11 +309,11 @@ fn replica_sample(context: &GroupContext, replica: &Replica, woke_at: Option<Ins
     for (node, view) in raft.followers() {
         // Followers do not talk to each other, so a new leader can only measure silence since its election.
         let (_, last_message) = context.links.view(node);
-        let by_core =
+        let raft_silence =
             view.last_contact_ticks_ago.map(|ticks| Duration::from_millis(ticks * context.cluster.timing.tick_ms));
         // The Raft core forgets its last contacts after a pause. Fall back to the link's, but exclude the pause itself,
         // when no message could arrive.
-        let silence = by_core.unwrap_or(last_message.unwrap_or_default().min(awake));
+        let silence = raft_silence.unwrap_or(last_message.unwrap_or_default().min(awake));
         sample.followers.push(FollowerSample {
             node: node.0,
             matched: view.matched.0,

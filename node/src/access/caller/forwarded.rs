@@ -30,7 +30,7 @@ impl Caller {
                 origin.key_prefixes = grant.key_prefixes.iter().cloned().collect();
                 origin.queues = grant.queues.iter().map(ToString::to_string).collect();
             }
-            Principal::OfEtcd { name, .. } => origin.foreign_name = name.to_string(),
+            Principal::EtcdClient { name, .. } => origin.foreign_name = name.to_string(),
             Principal::Anybody | Principal::Unknown | Principal::Node(_) => {}
         }
         origin
@@ -46,12 +46,12 @@ impl Caller {
             // `foreign_name` is set for an etcd client whose certificate has no role. It is only checked for being
             // disabled.
             if users.is_disabled(&origin.foreign_name) {
-                return caller.logged(Err(denied(&origin.foreign_name, Denial::Disabled)));
+                return caller.log_if_refused(Err(denied(&origin.foreign_name, Denial::Disabled)));
             }
             if !origin.user.is_empty() {
-                let forwarded = read(origin)?;
+                let forwarded = parse_origin(origin)?;
                 let reviewed = users.review(&forwarded, caller.users_index, wall_ms());
-                let grant = caller.logged(reviewed.map_err(|denial| denied(&origin.user, denial)))?;
+                let grant = caller.log_if_refused(reviewed.map_err(|denial| denied(&origin.user, denial)))?;
                 caller.is_outdated = grant != forwarded.grant;
                 caller.proof = forwarded.proof;
                 caller.principal = Principal::Client { name: forwarded.user.into(), grant: grant.into() };
@@ -86,7 +86,7 @@ pub(super) fn check_member(node: NodeId, book: &AddressBook) -> Result<(), Statu
 }
 
 /// Parses the user, proof of identity and permissions that the forwarding node has reported.
-fn read(origin: &Origin) -> Result<Forwarded, Status> {
+fn parse_origin(origin: &Origin) -> Result<Forwarded, Status> {
     let roles = origin.all_roles().iter().map(|role| role.parse().map_err(Status::invalid_argument));
     let grant = Grant {
         roles: roles.collect::<Result<_, _>>()?,

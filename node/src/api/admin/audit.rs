@@ -31,7 +31,7 @@ const STEP_ENTRIES_MAX: usize = 256;
 
 /// Which nodes' requests to include in a search.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(super) enum NodeFilter {
     AnyNode,
     /// Only requests made to this node, for clients that merge all nodes' replies without deduplicating them.
     ThisNode,
@@ -39,7 +39,7 @@ pub(super) enum Asked {
 
 struct Search {
     context: Arc<GroupContext>,
-    asked: Asked,
+    nodes: NodeFilter,
     /// The groups in which the caller may read all keys.
     readable: BTreeSet<u64>,
     page: Page,
@@ -51,12 +51,13 @@ pub(super) async fn search(
     stores: &[Store],
     caller: &Caller,
     request: &SearchAuditRequest,
-    asked: Asked,
+    nodes: NodeFilter,
 ) -> Result<AuditReply, Status> {
     check(request).map_err(Status::invalid_argument)?;
-    let readable = stores.iter().zip(1..).filter(|(keys, _)| keys.shows(caller, |rights| rights.check_root().is_ok()));
+    let readable =
+        stores.iter().zip(1..).filter(|(keys, _)| keys.may_read(caller, |rights| rights.check_root().is_ok()));
     let readable = readable.map(|(_, group)| group).collect::<BTreeSet<_>>();
-    let mut search = Search { context: Arc::clone(context), asked, readable, page: Page::new(request) };
+    let mut search = Search { context: Arc::clone(context), nodes, readable, page: Page::new(request) };
     context.audit.flush().await;
     for trail in Trail::ALL {
         if trail == Trail::Applications && !request.with_applications {
@@ -100,9 +101,9 @@ impl Search {
                     return Ok(());
                 }
                 let mut entry = Observation { at_ms, ..Observation::decode(&request[..]).map_err(unreadable)? };
-                if let Some(What::Operator(asked)) = &mut entry.what {
-                    asked.id = audit::id(at_ms, &source, position);
-                    set_outcome(asked, outcome);
+                if let Some(What::Operator(request)) = &mut entry.what {
+                    request.id = audit::id(at_ms, &source, position);
+                    set_outcome(request, outcome);
                 }
                 self.add(entry);
             }
@@ -111,12 +112,12 @@ impl Search {
 
     fn add(&mut self, mut entry: Observation) {
         // Hide keys before filtering, or a filter could be used to guess their names.
-        if let Some(What::Operator(asked)) = &mut entry.what
+        if let Some(What::Operator(request)) = &mut entry.what
             && !self.readable.contains(&entry.group)
         {
-            audit::hide_keys(asked);
+            audit::hide_keys(request);
         }
-        if self.asked == Asked::AnyNode || entry.node == self.context.node.0 {
+        if self.nodes == NodeFilter::AnyNode || entry.node == self.context.node.0 {
             self.page.add(entry, &|node| self.context.book.name_of(node));
         }
     }

@@ -46,27 +46,28 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(60);
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum number of parts buffered for the caller.
-const WAITING_MAX: usize = 2;
+const BUFFERED_PARTS_MAX: usize = 2;
 
 /// Serves this node's backups, one at a time.
 #[derive(Debug)]
 pub(super) struct Backups {
     context: Arc<GroupContext>,
     state_db: StateDb,
-    turn: Arc<Semaphore>,
+    permit: Arc<Semaphore>,
 }
 
 impl Backups {
     pub(super) fn new(context: Arc<GroupContext>, state_db: StateDb) -> Backups {
-        Backups { context, state_db, turn: Arc::new(Semaphore::new(1)) }
+        Backups { context, state_db, permit: Arc::new(Semaphore::new(1)) }
     }
 
     /// Starts a backup, and returns the stream of its parts: a header, followed by the database in chunks.
     pub(super) fn begin(&self, request: BackupRequest) -> Result<Parts, Status> {
-        let turn = Arc::clone(&self.turn).try_acquire_owned();
-        let turn = turn.map_err(|_| Status::resource_exhausted("another backup of this node is under way"))?;
-        let (parts, outgoing) = mpsc::channel(WAITING_MAX);
-        let backup = Backup { context: Arc::clone(&self.context), state_db: self.state_db.clone(), parts, _turn: turn };
+        let permit = Arc::clone(&self.permit).try_acquire_owned();
+        let permit = permit.map_err(|_| Status::resource_exhausted("another backup of this node is under way"))?;
+        let (parts, outgoing) = mpsc::channel(BUFFERED_PARTS_MAX);
+        let backup =
+            Backup { context: Arc::clone(&self.context), state_db: self.state_db.clone(), parts, _permit: permit };
         task::spawn(backup.run(request));
         Ok(ReceiverStream::new(outgoing))
     }
@@ -77,7 +78,7 @@ struct Backup {
     context: Arc<GroupContext>,
     state_db: StateDb,
     parts: mpsc::Sender<Result<BackupPart, Status>>,
-    _turn: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Backup {
@@ -97,7 +98,7 @@ impl Backup {
         let caught_up = async {
             replica_state.wait_for(|replica_state| with_log || replica_state.persisted >= min_index).await.is_ok()
         };
-        if !timeout(self.context.limit(CATCH_UP_TIMEOUT), caught_up).await.is_ok_and(|is| is) {
+        if !timeout(self.context.scaled(CATCH_UP_TIMEOUT), caught_up).await.is_ok_and(|is| is) {
             return Err(Status::unavailable(format!("its state has not reached entry {min_index}")));
         }
         // Seal a consistent copy of the state: with the log tail applied if requested, otherwise as it is.
@@ -164,7 +165,7 @@ impl Backup {
     }
 
     /// Fails if the disk has no room for a copy of the state database.
-    async fn check_room(&self) -> Result<(), Status> {
+    async fn check_disk_space(&self) -> Result<(), Status> {
         let size = |files: &dyn Files| files.size(STATE).map_err(|source| StorageError::Io { file: STATE, source });
         let bytes = self.on_disk(size).await?.unwrap_or_default();
         if !self.context.free_space.now().has_room_for(bytes) {
@@ -175,9 +176,9 @@ impl Backup {
     }
 
     async fn copy(&self) -> Result<(), Status> {
-        self.check_room().await?;
+        self.check_disk_space().await?;
         let files = Arc::clone(&self.state_db.files);
-        let copied = self.state_db.thread.copy(move |conn, between| backup::copy(conn, &*files, between)).await;
+        let copied = self.state_db.thread.copy(move |conn, serve_reads| backup::copy(conn, &*files, serve_reads)).await;
         copied.map_err(|error| failed(&error))
     }
 
@@ -185,12 +186,13 @@ impl Backup {
     /// leaves no gap between the two.
     async fn salvage(&self, log_node: Option<u64>) -> Result<Losses, Status> {
         let group = self.context.group;
-        let own = self.context.handle.query(|replica, _| Tail::of(replica.raft())).await;
-        let mut logs = vec![own.map_err(|error| Status::unavailable(error.to_string()))?];
+        let own_tail = self.context.handle.query(|replica, _| Tail::of(replica.raft())).await;
+        let mut logs = vec![own_tail.map_err(|error| Status::unavailable(error.to_string()))?];
         logs.extend(tails::fetch(&self.context, group, log_node).await?);
-        self.check_room().await?;
+        self.check_disk_space().await?;
         let files = Arc::clone(&self.state_db.files);
-        let begun = self.state_db.thread.copy(move |_, between| backup::begin_salvage(&*files, group, logs, between));
+        let begun =
+            self.state_db.thread.copy(move |_, serve_reads| backup::begin_salvage(&*files, group, logs, serve_reads));
         let salvage = begun.await.map_err(|error| failed(&error))?;
         let losses =
             self.on_disk(move |files| Ok(backup::finish_salvage(salvage, files, group)?.map(|copy| copy.losses)));

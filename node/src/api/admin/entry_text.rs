@@ -12,25 +12,25 @@ const LINES_MAX: usize = 500;
 
 /// How much of an entry a reader is allowed to see.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Shown {
-    Nothing,
+pub(super) enum Visibility {
+    Hidden,
     /// Only the description. The raw bytes may contain a token hash or a password salt.
-    Words,
+    DescriptionOnly,
     All,
 }
 
 /// Returns how much of an entry to show, as decided by its most restricted call. `may_see` says whether the reader may
 /// see a key-value operation.
-pub(super) fn shown(kind: &EntryKind, may_see: impl Fn(&raftdeck_keys::Op) -> bool) -> Shown {
-    let EntryKind::Command(bytes) = kind else { return Shown::All };
+pub(super) fn visibility(kind: &EntryKind, may_see: impl Fn(&raftdeck_keys::Op) -> bool) -> Visibility {
+    let EntryKind::Command(bytes) = kind else { return Visibility::All };
     let calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
-    let of_calls = calls.map(|call| match &call.op {
-        Op::Keys(op) if !may_see(op) => Shown::Nothing,
-        Op::Keys(op) if op.split().0.name().is_some() => Shown::Words,
-        Op::Users(_) => Shown::Words,
-        _ => Shown::All,
+    let per_call = calls.map(|call| match &call.op {
+        Op::Keys(op) if !may_see(op) => Visibility::Hidden,
+        Op::Keys(op) if op.split().0.name().is_some() => Visibility::DescriptionOnly,
+        Op::Users(_) => Visibility::DescriptionOnly,
+        _ => Visibility::All,
     });
-    of_calls.min().unwrap_or(Shown::All)
+    per_call.min().unwrap_or(Visibility::All)
 }
 
 /// Returns a one-line description of an entry.
@@ -48,7 +48,8 @@ pub(super) fn summary(kind: &EntryKind) -> String {
         Ok(Command { calls, .. }) if calls.is_empty() => "no calls".into(),
         Ok(Command { calls, .. }) => {
             // Leave out the calls that the leader has added by itself, unless such a call is the entry's first.
-            let mut calls = calls.iter().enumerate().filter(|(at, call)| *at == 0 || !call.op.is_added_by_leader());
+            let mut calls =
+                calls.iter().enumerate().filter(|(index, call)| *index == 0 || !call.op.is_added_by_leader());
             let named = Vec::from_iter(calls.by_ref().take(NAMED_MAX).map(|(_, call)| call.op.to_string())).join("; ");
             match calls.count() {
                 0 => named,

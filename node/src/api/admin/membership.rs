@@ -12,7 +12,7 @@ use raftdeck_replica::{
 };
 use raftdeck_shared::{
     cluster::check_name,
-    wire::{self, MemberRole, check_member_change_request::Change as Asked},
+    wire::{self, MemberRole, check_member_change_request::Change as RequestedChange},
 };
 use raftdeck_users::audit::Note;
 use tonic::Status;
@@ -20,7 +20,7 @@ use tonic::Status;
 use super::succession;
 use crate::{
     api::{
-        call::{CHANGE_MAX, READ_MAX, with_timeout},
+        call::{READ_TIMEOUT, WRITE_TIMEOUT, with_timeout},
         config::check_addresses,
     },
     context::{GroupContext, NodeContext},
@@ -30,10 +30,10 @@ use crate::{
 
 /// Returns the group's members as the leader sees them.
 pub(super) async fn members(context: &GroupContext) -> Result<wire::MembersReply, Status> {
-    let reply = with_timeout(context, READ_MAX, async {
+    let reply = with_timeout(context, READ_TIMEOUT, async {
         context.handle.control(Control::Read).await?;
-        let seen = context.handle.query(|replica, _| MemberView::of(replica)).await?;
-        seen.map_err(RequestError::Refused)
+        let view = context.handle.query(|replica, _| MemberView::new(replica)).await?;
+        view.map_err(RequestError::Refused)
     });
     Ok(reply.await?.to_wire(context))
 }
@@ -82,13 +82,13 @@ pub(super) async fn remove(
 ) -> Result<wire::ChangeReply, Status> {
     let node = NodeId(request.node);
     if context.handles.len() > 1 && context.group == GroupId::FIRST {
-        with_timeout(context, READ_MAX, context.handle.control(Control::Read)).await?;
+        with_timeout(context, READ_TIMEOUT, context.handle.control(Control::Read)).await?;
         check_may_leave(context, node)?;
         // Marking the node as leaving cannot be undone, so first check that the removal would be accepted.
         if !request.force {
             change(context, Control::GuardedChange(Change::Remove { node }, ChangeMode::DryRun)).await?;
         }
-        with_timeout(context, CHANGE_MAX, context.handle.request(Proposal::of(raftdeck_placement::Op::Leave(node))))
+        with_timeout(context, WRITE_TIMEOUT, context.handle.request(Proposal::of(raftdeck_placement::Op::Leave(node))))
             .await?;
         check_may_leave(context, node)?; // A replica may have started moving to the node meanwhile. No more can.
     }
@@ -106,15 +106,15 @@ pub(super) async fn check(
     check_first_group(context)?;
     let has_replicas = |node| context.table.borrow().as_ref().is_some_and(|table| table.check_empty(node).is_err());
     let control = match request.change {
-        Some(Asked::Add(request)) => Control::GuardedChange(addition(context, request)?, ChangeMode::DryRun),
-        Some(Asked::Remove(node)) if !has_replicas(NodeId(node)) => {
+        Some(RequestedChange::Add(request)) => Control::GuardedChange(addition(context, request)?, ChangeMode::DryRun),
+        Some(RequestedChange::Remove(node)) if !has_replicas(NodeId(node)) => {
             Control::GuardedChange(Change::Remove { node: NodeId(node) }, ChangeMode::DryRun)
         }
         // New and drained nodes have no vote, so we only need to confirm that the current quorum works.
-        Some(Asked::Remove(_)) | None => Control::Read,
+        Some(RequestedChange::Remove(_)) | None => Control::Read,
     };
-    with_timeout(context, CHANGE_MAX, async {
-        let no_quorum = match ask_replica(context, control).await {
+    with_timeout(context, WRITE_TIMEOUT, async {
+        let no_quorum = match submit_change(context, control).await {
             Ok(_) => None,
             Err(RequestError::Refused(Refused::LosesQuorum(shortfall))) => {
                 Some(shortfall.describe(|node| context.book.name_of(node)))
@@ -154,12 +154,12 @@ fn check_first_group(context: &GroupContext) -> Result<(), Status> {
 
 async fn change(context: &GroupContext, control: Control) -> Result<wire::ChangeReply, Status> {
     check_first_group(context)?;
-    let index = with_timeout(context, CHANGE_MAX, ask_replica(context, control)).await?;
+    let index = with_timeout(context, WRITE_TIMEOUT, submit_change(context, control)).await?;
     Ok(wire::ChangeReply { index: index.0 })
 }
 
 /// Submits a membership change. If the leader is removing itself, first checks that a successor can be elected.
-async fn ask_replica(context: &GroupContext, control: Control) -> Result<Index, RequestError> {
+async fn submit_change(context: &GroupContext, control: Control) -> Result<Index, RequestError> {
     if matches!(&control, Control::GuardedChange(change, _) if change.removed_node() == Some(context.node)) {
         Box::pin(succession::check(context)).await?;
     }
@@ -171,7 +171,7 @@ pub(super) async fn transfer(
     context: &GroupContext,
     request: wire::TransferLeadershipRequest,
 ) -> Result<wire::TransferLeadershipReply, Status> {
-    let term = with_timeout(context, CHANGE_MAX, async {
+    let term = with_timeout(context, WRITE_TIMEOUT, async {
         context.handle.control(Control::Transfer(NodeId(request.node))).await?;
         context.handle.query(|replica, _| replica.raft().term()).await
     });
@@ -181,7 +181,7 @@ pub(super) async fn transfer(
 /// Compacts this node's log as far as possible.
 pub(super) async fn snapshot(context: &GroupContext) -> Result<wire::SnapshotReply, Status> {
     let start = || context.handle.query(|replica, _| replica.raft().log().start().index);
-    let (before, now) = with_timeout(context, CHANGE_MAX, async {
+    let (before, now) = with_timeout(context, WRITE_TIMEOUT, async {
         let before = start().await?;
         match context.handle.control(Control::Compact).await {
             // There is nothing to compact.
@@ -208,7 +208,7 @@ struct MemberView {
 }
 
 impl MemberView {
-    fn of(replica: &Replica) -> Result<MemberView, Refused> {
+    fn new(replica: &Replica) -> Result<MemberView, Refused> {
         let raft = replica.raft();
         if raft.role() != RoleKind::Leader {
             return Err(Refused::NotLeader { leader: raft.leader() });
@@ -252,7 +252,7 @@ impl MemberView {
         };
         let storage = storages.get(&node).copied().or_else(|| learner?.storage);
         let address = context.book.find(node).unwrap_or_default();
-        let is_own = node == self.leader;
+        let is_leader = node == self.leader;
         let progress = self.followers.iter().find(|(n, _)| *n == node).map(|(_, p)| p);
         wire::Member {
             node: node.0,
@@ -262,8 +262,8 @@ impl MemberView {
             role: role.into(),
             promote: learner.is_some_and(|l| l.promote),
             storage_id: storage.map(|s| s.to_string()).unwrap_or_default(),
-            match_index: if is_own { self.last.0 } else { progress.map_or(0, |p| p.matched.0) },
-            heard_ms: if is_own { Some(0) } else { links.view(node).1.map(|ago| ago.as_millis() as u64) },
+            match_index: if is_leader { self.last.0 } else { progress.map_or(0, |p| p.matched.0) },
+            heard_ms: if is_leader { Some(0) } else { links.view(node).1.map(|ago| ago.as_millis() as u64) },
             damaged: progress.is_some_and(|p| p.damaged),
             snapshot: progress.and_then(|p| snapshot_progress(p, self.snapshot_bytes)),
         }

@@ -19,17 +19,17 @@ use raftdeck_replica::{
     codec::message::entry_to_wire,
     status::{add_statistics, named_queues, page_of_queues},
 };
-use raftdeck_shared::wire::{self, admin_server::Admin, operator_request::Request as Asked};
+use raftdeck_shared::wire::{self, admin_server::Admin, operator_request::Request as AuditedRequest};
 use raftdeck_users::audit::Outcome;
 use tonic::{Request, Response, Status};
 
 use self::{
     backup::{Backups, Parts},
-    entry_text::{Shown, details, shown, summary},
+    entry_text::{Visibility, details, summary, visibility},
     observe::{Events, Readers},
 };
 use super::{
-    call::{self, Record, refusal::as_final, scope},
+    call::{self, AuditRecord, refusal::non_retryable, scope},
     etcd::Store,
     state_db::StateDb,
     tails,
@@ -66,8 +66,8 @@ impl AdminService {
         }
     }
 
-    fn record<T>(&self, request: &Request<T>, asked: Asked, arguments: Vec<String>) -> Record {
-        Record::of(&self.context, &Caller::of(request), asked, arguments)
+    fn record<T>(&self, request: &Request<T>, audited: AuditedRequest, arguments: Vec<String>) -> AuditRecord {
+        AuditRecord::for_request(&self.context, &Caller::from_request(request), audited, arguments)
     }
 }
 
@@ -75,7 +75,7 @@ impl AdminService {
 impl Admin for AdminService {
     async fn status(&self, request: Request<wire::StatusRequest>) -> Result<Response<wire::NodeStatus>, Status> {
         let mut status = self.context.status().await.map_err(|e| stopping(&e))?;
-        let principal = Caller::of(&request).principal;
+        let principal = Caller::from_request(&request).principal;
         // If the caller asks for the queues after a given name, replace the status's queues with that page.
         if let Some(after) = request.into_inner().queues_after {
             let only = principal.queues().cloned();
@@ -98,7 +98,7 @@ impl Admin for AdminService {
     type ObserveStream = Events;
 
     async fn observe(&self, request: Request<wire::ObserveRequest>) -> Result<Response<Self::ObserveStream>, Status> {
-        let caller = Caller::of(&request);
+        let caller = Caller::from_request(&request);
         let permit = caller.take(Resource::Observers, 1)?;
         self.readers.begin(request.into_inner(), &caller, permit).map(Response::new)
     }
@@ -107,7 +107,7 @@ impl Admin for AdminService {
         &self,
         request: Request<wire::LogRangeRequest>,
     ) -> Result<Response<wire::LogRangeReply>, Status> {
-        let caller = Caller::of(&request);
+        let caller = Caller::from_request(&request);
         let wire::LogRangeRequest { from, limit, with_payload } = request.into_inner();
         if limit > LOG_ROWS_MAX {
             return Err(Status::invalid_argument(format!(
@@ -126,13 +126,13 @@ impl Admin for AdminService {
             .into_iter()
             .map(|entry| {
                 // Hide whatever the caller may not see. Details are only included when a single entry is requested.
-                let shown = shown(&entry.kind, |op| self.keys.shows(&caller, |rights| rights.may_see(op)));
-                let is_secret = shown == Shown::Nothing;
+                let visibility = visibility(&entry.kind, |op| self.keys.may_read(&caller, |rights| rights.may_see(op)));
+                let is_secret = visibility == Visibility::Hidden;
                 let summary = if is_secret { "operations on keys or their users".into() } else { summary(&entry.kind) };
                 let details = if limit == 1 && !is_secret { details(&entry.kind) } else { Vec::new() };
                 let wire::LogEntry { index, term, kind, payload, membership: _ } = entry_to_wire(entry);
                 let payload_bytes = payload.len() as u64;
-                let payload = if with_payload && shown == Shown::All { payload } else { bytes::Bytes::new() };
+                let payload = if with_payload && visibility == Visibility::All { payload } else { bytes::Bytes::new() };
                 wire::LogRow { index, term, kind, summary, payload_bytes, payload, details }
             })
             .collect();
@@ -140,12 +140,12 @@ impl Admin for AdminService {
     }
 
     async fn inject_fault(&self, request: Request<wire::InjectFaultRequest>) -> Result<Response<wire::Fault>, Status> {
-        let asked = request.get_ref();
-        let spec = asked.spec.unwrap_or_default();
-        let arguments = Vec::from_iter((asked.ttl_ms > 0).then(|| format!("for_ms={}", asked.ttl_ms)));
-        let record = self.record(&request, Asked::InjectFault(spec), arguments);
+        let injection = request.get_ref();
+        let spec = injection.spec.unwrap_or_default();
+        let arguments = Vec::from_iter((injection.ttl_ms > 0).then(|| format!("for_ms={}", injection.ttl_ms)));
+        let record = self.record(&request, AuditedRequest::InjectFault(spec), arguments);
         let inject = async {
-            self.context.faults.inject(asked.clone()).map(Response::new).map_err(|error| match error {
+            self.context.faults.inject(injection.clone()).map(Response::new).map_err(|error| match error {
                 FaultError::NotEnabled => Status::permission_denied(error.to_string()),
                 FaultError::Invalid(_) => Status::invalid_argument(error.to_string()),
             })
@@ -156,7 +156,7 @@ impl Admin for AdminService {
             self.context.audit.flush().await;
             return inject.await;
         }
-        record.around(&self.context, inject).await
+        record.run_audited(&self.context, inject).await
     }
 
     async fn heal_faults(
@@ -164,7 +164,10 @@ impl Admin for AdminService {
         request: Request<wire::HealFaultsRequest>,
     ) -> Result<Response<wire::HealFaultsReply>, Status> {
         let heal = async { Ok(self.context.faults.heal(request.get_ref())) };
-        let healed = self.record(&request, Asked::HealFaults(true), Vec::new()).around(&self.context, heal).await?;
+        let healed = self
+            .record(&request, AuditedRequest::HealFaults(true), Vec::new())
+            .run_audited(&self.context, heal)
+            .await?;
         Ok(Response::new(wire::HealFaultsReply { healed }))
     }
 
@@ -193,25 +196,40 @@ impl Admin for AdminService {
     async fn audit(&self, request: Request<wire::AuditRequest>) -> Result<Response<wire::AuditReply>, Status> {
         let search =
             wire::SearchAuditRequest { limit: request.get_ref().limit, with_applications: true, ..Default::default() };
-        audit::search(&self.context, &self.stores, &Caller::of(&request), &search, audit::Asked::ThisNode)
-            .await
-            .map(Response::new)
+        audit::search(
+            &self.context,
+            &self.stores,
+            &Caller::from_request(&request),
+            &search,
+            audit::NodeFilter::ThisNode,
+        )
+        .await
+        .map(Response::new)
     }
 
     async fn search_audit(
         &self,
         request: Request<wire::SearchAuditRequest>,
     ) -> Result<Response<wire::AuditReply>, Status> {
-        audit::search(&self.context, &self.stores, &Caller::of(&request), request.get_ref(), audit::Asked::AnyNode)
-            .await
-            .map(Response::new)
+        audit::search(
+            &self.context,
+            &self.stores,
+            &Caller::from_request(&request),
+            request.get_ref(),
+            audit::NodeFilter::AnyNode,
+        )
+        .await
+        .map(Response::new)
     }
 
     type BackupStream = Parts;
 
     async fn backup(&self, request: Request<wire::BackupRequest>) -> Result<Response<Parts>, Status> {
         let begin = async { self.backups.begin(*request.get_ref()) };
-        self.record(&request, Asked::Backup(true), Vec::new()).around(&self.context, begin).await.map(Response::new)
+        self.record(&request, AuditedRequest::Backup(true), Vec::new())
+            .run_audited(&self.context, begin)
+            .await
+            .map(Response::new)
     }
 
     async fn record_backup(
@@ -225,15 +243,20 @@ impl Admin for AdminService {
 
     /// Resumes a group that is held for inspection after a restore. With `trial`, only reports whether it is held.
     async fn end_hold(&self, request: Request<wire::EndHoldRequest>) -> Result<Response<wire::EndHoldReply>, Status> {
-        call::until_readable(&self.context, 0).await?;
+        call::read_barrier(&self.context, 0).await?;
         let is_held = self.context.handle.query(|replica, _| replica.machine().service().placement.is_held());
         let was_held = is_held.await.map_err(|e| stopping(&e))?;
         if was_held && !request.get_ref().trial {
             let op = raftdeck_placement::Op::Hold(false);
-            let caller = Caller::of(&request);
-            let asked = wire::OperatorRequest { config_change: op.to_string(), ..Default::default() };
-            call::propose_recorded(&self.context, &caller, op.into(), Record::new(&self.context, &caller, asked))
-                .await?;
+            let caller = Caller::from_request(&request);
+            let audited = wire::OperatorRequest { config_change: op.to_string(), ..Default::default() };
+            call::propose_recorded(
+                &self.context,
+                &caller,
+                op.into(),
+                AuditRecord::new(&self.context, &caller, audited),
+            )
+            .await?;
         }
         Ok(Response::new(wire::EndHoldReply { was_held }))
     }
@@ -266,10 +289,10 @@ impl Admin for AdminService {
     }
 
     async fn reload(&self, request: Request<wire::ReloadRequest>) -> Result<Response<wire::ReloadReply>, Status> {
-        let asked = wire::OperatorRequest { local_command: "reload".into(), ..Default::default() };
-        let record = Record::new(&self.context, &Caller::of(&request), asked);
+        let audited = wire::OperatorRequest { local_command: "reload".into(), ..Default::default() };
+        let record = AuditRecord::new(&self.context, &Caller::from_request(&request), audited);
         let reload = async { Arc::clone(&self.context.reloader).reload().await.map_err(Status::aborted) };
-        record.around(&self.context, reload).await.map(Response::new)
+        record.run_audited(&self.context, reload).await.map(Response::new)
     }
 
     async fn members(&self, _: Request<wire::MembersRequest>) -> Result<Response<wire::MembersReply>, Status> {
@@ -283,11 +306,12 @@ impl Admin for AdminService {
         let wire::AddMemberRequest { node, name, peer, api, learner_only, etcd, http } = request.get_ref().clone();
         // Truncate the fields, because the audit entry is written before the request is validated.
         let [name, peer, api, etcd, http] = [name, peer, api, etcd, http].map(|text| format!("{text:.300}"));
-        let asked = Asked::AddMember(wire::MemberAddress { node, name, peer, api, etcd, http, moved: false });
-        let mut record = self.record(&request, asked, Vec::from_iter(learner_only.then(|| "learner=true".into())));
+        let audited =
+            AuditedRequest::AddMember(wire::MemberAddress { node, name, peer, api, etcd, http, moved: false });
+        let mut record = self.record(&request, audited, Vec::from_iter(learner_only.then(|| "learner=true".into())));
         let note = record.replicate(&self.context);
         record
-            .around(&self.context, membership::add(&self.context, request.into_inner(), note))
+            .run_audited(&self.context, membership::add(&self.context, request.into_inner(), note))
             .await
             .map(Response::new)
     }
@@ -297,10 +321,10 @@ impl Admin for AdminService {
         request: Request<wire::RemoveMemberRequest>,
     ) -> Result<Response<wire::ChangeReply>, Status> {
         let details = Vec::from_iter(request.get_ref().force.then(|| "force=true".into()));
-        let mut record = self.record(&request, Asked::RemoveMember(request.get_ref().node), details);
+        let mut record = self.record(&request, AuditedRequest::RemoveMember(request.get_ref().node), details);
         let note = record.replicate(&self.context);
         record
-            .around(&self.context, membership::remove(&self.context, request.into_inner(), note))
+            .run_audited(&self.context, membership::remove(&self.context, request.into_inner(), note))
             .await
             .map(Response::new)
     }
@@ -309,20 +333,23 @@ impl Admin for AdminService {
         &self,
         request: Request<wire::CheckMemberChangeRequest>,
     ) -> Result<Response<wire::CheckMemberChangeReply>, Status> {
-        membership::check(&self.context, request.into_inner()).await.map(Response::new).map_err(as_final)
+        membership::check(&self.context, request.into_inner()).await.map(Response::new).map_err(non_retryable)
     }
 
     async fn transfer_leadership(
         &self,
         request: Request<wire::TransferLeadershipRequest>,
     ) -> Result<Response<wire::TransferLeadershipReply>, Status> {
-        let record = self.record(&request, Asked::TransferTo(request.get_ref().node), Vec::new());
-        record.around(&self.context, membership::transfer(&self.context, request.into_inner())).await.map(Response::new)
+        let record = self.record(&request, AuditedRequest::TransferTo(request.get_ref().node), Vec::new());
+        record
+            .run_audited(&self.context, membership::transfer(&self.context, request.into_inner()))
+            .await
+            .map(Response::new)
     }
 
     async fn snapshot(&self, request: Request<wire::SnapshotRequest>) -> Result<Response<wire::SnapshotReply>, Status> {
-        let record = self.record(&request, Asked::Snapshot(true), Vec::new());
-        record.around(&self.context, membership::snapshot(&self.context)).await.map(Response::new)
+        let record = self.record(&request, AuditedRequest::Snapshot(true), Vec::new());
+        record.run_audited(&self.context, membership::snapshot(&self.context)).await.map(Response::new)
     }
 }
 

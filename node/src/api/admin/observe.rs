@@ -27,41 +27,41 @@ use crate::{
 };
 
 /// Across all readers, we send at most one status and one batch of observations per this interval.
-const MESSAGE_EVERY: Duration = Duration::from_millis(10);
+const INTERVAL_PER_READER: Duration = Duration::from_millis(10);
 
 /// With more readers than this, each batch only has the newest [`CROWDED_PAGE_MAX`] observations. The rest are dropped.
-const CROWDED_FROM: u32 = 16;
+const CROWDED_THRESHOLD: u32 = 16;
 const CROWDED_PAGE_MAX: u64 = 128;
-const CROWDED_MESSAGE_EVERY: Duration = Duration::from_millis(40);
+const CROWDED_INTERVAL_PER_READER: Duration = Duration::from_millis(40);
 
 /// Minimum interval between statuses. We send one on every change, and at least once a second unless there are very
 /// many readers.
-const STATUS_EVERY: Duration = Duration::from_millis(100);
-const STATUS_AT_LEAST_EVERY: Duration = Duration::from_secs(1);
+const STATUS_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const STATUS_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// Minimum interval between statuses if the only change is that the logs grew. That happens constantly under load, and
 /// a status costs both sides more than a log entry does.
-const PROGRESS_STATUS_EVERY: Duration = Duration::from_millis(250);
+const PROGRESS_STATUS_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Replaces [`STATUS_AT_LEAST_EVERY`] in demo clusters, where users watch the election timers count down.
-const SLOW_STATUS_AT_LEAST_EVERY: Duration = Duration::from_millis(150);
+/// Replaces [`STATUS_INTERVAL_MAX`] in demo clusters, where users watch the election timers count down.
+const DEMO_STATUS_INTERVAL_MAX: Duration = Duration::from_millis(150);
 
 /// How long a status built for one reader can be reused for others.
-const STATUS_SHARED_FOR: Duration = Duration::from_millis(20);
+const STATUS_CACHE_TTL: Duration = Duration::from_millis(20);
 
 /// Maximum time between messages, give or take one of the intervals above. Without these keepalives, a reader could not
 /// tell an idle node from a hung one.
-const STILL_HERE_EVERY: Duration = wire::STILL_HERE_EVERY.saturating_sub(STATUS_EVERY);
+const KEEPALIVE_INTERVAL: Duration = wire::STILL_HERE_EVERY.saturating_sub(STATUS_INTERVAL_MIN);
 
 /// Minimum interval between batches of observations. A busy node produces thousands per second, too many to send
 /// individually. After a quiet period, the first observation is sent immediately.
-const OBSERVATIONS_EVERY: Duration = Duration::from_millis(20);
+const OBSERVATIONS_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Maximum number of observations per message.
 const PAGE_MAX: usize = 512;
 
 /// Maximum number of messages buffered for a slow reader. Beyond that, the reader loses the oldest observations.
-const WAITING_MAX: usize = 8;
+const BUFFERED_MAX: usize = 8;
 
 pub(super) type Events = ReceiverStream<Result<wire::ObserveEvent, Status>>;
 
@@ -73,15 +73,15 @@ pub(super) struct Readers(Arc<Shared>);
 struct Shared {
     context: Arc<GroupContext>,
     slots: Slots,
-    last: Mutex<Option<Made>>,
+    last: Mutex<Option<CachedStatus>>,
 }
 
 /// A cached status, and when it was built.
 #[derive(Clone, Debug)]
-struct Made {
+struct CachedStatus {
     at: Instant,
     /// The replica states just before the status was built. The status is at least this recent.
-    pulses: Vec<ReplicaState>,
+    replica_states: Vec<ReplicaState>,
     status: wire::NodeStatus,
 }
 
@@ -99,7 +99,7 @@ impl Readers {
     ) -> Result<Events, Status> {
         let full = || Status::resource_exhausted(format!("this node has {OBSERVERS_MAX} observers, the limit"));
         let mut slot = self.0.slots.take(caller.address).ok_or_else(full)?;
-        let (events, outgoing) = mpsc::channel(WAITING_MAX);
+        let (events, outgoing) = mpsc::channel(BUFFERED_MAX);
         let (context, readers, position) = (Arc::clone(&self.0.context), Arc::clone(&self.0), self.0.count() - 1);
         let reader =
             Reader { context, readers, _permit: permit, request, events: events.clone(), sent_at: Instant::now() };
@@ -107,7 +107,7 @@ impl Readers {
         task::spawn(async move {
             tokio::select! {
                 () = reader.run(position, caller) => {}
-                () = slot.lost() => drop(events.send(Err(full())).await), // Fails if the reader has gone.
+                () = slot.evicted() => drop(events.send(Err(full())).await), // Fails if the reader has gone.
             }
         });
         Ok(ReceiverStream::new(outgoing))
@@ -116,8 +116,8 @@ impl Readers {
 
 impl Shared {
     /// Returns the minimum interval between two messages of the same kind to one reader.
-    fn pause(&self) -> Duration {
-        self.count() * if self.count() > CROWDED_FROM { CROWDED_MESSAGE_EVERY } else { MESSAGE_EVERY }
+    fn min_interval(&self) -> Duration {
+        self.count() * if self.count() > CROWDED_THRESHOLD { CROWDED_INTERVAL_PER_READER } else { INTERVAL_PER_READER }
     }
 
     fn count(&self) -> u32 {
@@ -125,32 +125,38 @@ impl Shared {
     }
 
     /// Returns the state of every replica. A status covers all groups, so it is outdated if any of these changes.
-    fn pulses(&self) -> Vec<ReplicaState> {
+    fn replica_states(&self) -> Vec<ReplicaState> {
         self.context.handles.iter().map(|handle| *handle.replica_state().borrow()).collect()
     }
 
     /// Returns a recent status that reflects at least the observations up to `seen`.
-    async fn status(&self, seen: u64) -> Result<Made, RequestError> {
+    async fn status(&self, seen: u64) -> Result<CachedStatus, RequestError> {
         let mut last = self.last.lock().await;
-        let is_new = |made: &&Made| made.at.elapsed() < STATUS_SHARED_FOR && made.status.observation_seq >= seen;
-        if let Some(made) = last.as_ref().filter(is_new) {
-            return Ok(made.clone());
+        let is_fresh =
+            |cached: &&CachedStatus| cached.at.elapsed() < STATUS_CACHE_TTL && cached.status.observation_seq >= seen;
+        if let Some(cached) = last.as_ref().filter(is_fresh) {
+            return Ok(cached.clone());
         }
-        let mut made = Made { at: Instant::now(), pulses: self.pulses(), status: self.context.status().await? };
-        made.status.entries = self.context.handle.query(|replica, _| summary::of_last_entries(replica.raft())).await?;
-        *last = Some(made.clone());
-        Ok(made)
+        let mut cached = CachedStatus {
+            at: Instant::now(),
+            replica_states: self.replica_states(),
+            status: self.context.status().await?,
+        };
+        cached.status.entries =
+            self.context.handle.query(|replica, _| summary::of_last_entries(replica.raft())).await?;
+        *last = Some(cached.clone());
+        Ok(cached)
     }
 }
 
 /// Returns the delay before the next status, given the replica states in the last one (`sent`) and the current ones.
-fn status_interval(sent: &[ReplicaState], now: &[ReplicaState], is_slow: bool) -> Duration {
+fn status_interval(sent: &[ReplicaState], now: &[ReplicaState], is_demo: bool) -> Duration {
     if sent == now {
-        return if is_slow { SLOW_STATUS_AT_LEAST_EVERY } else { STATUS_AT_LEAST_EVERY };
+        return if is_demo { DEMO_STATUS_INTERVAL_MAX } else { STATUS_INTERVAL_MAX };
     }
     let without_progress = |state: &ReplicaState| ReplicaState { applied: 0, persisted: 0, ..*state };
     let has_only_progressed = sent.iter().map(without_progress).eq(now.iter().map(without_progress));
-    if has_only_progressed && !is_slow { PROGRESS_STATUS_EVERY } else { Duration::ZERO }
+    if has_only_progressed && !is_demo { PROGRESS_STATUS_INTERVAL } else { Duration::ZERO }
 }
 
 /// Waits until `not_before`, then for the next Raft messages that this node sends. Returns `None` if there is no tap.
@@ -190,21 +196,21 @@ impl Reader {
             None => *newest.borrow_and_update() + 1,
         };
         // The replica states that the last status sent was based on.
-        let mut pulses = Vec::new();
+        let mut replica_states = Vec::new();
         // Send past observations right away, since an idle node may not produce another for a long time.
         let snapshot = |status| Event::Snapshot(wire::NodeStatus { caller: Some(caller), ..status });
-        if !self.send_status(snapshot, next, &mut pulses).await || !self.send_observations(&mut next).await {
+        if !self.send_status(snapshot, next, &mut replica_states).await || !self.send_observations(&mut next).await {
             return;
         }
         // Offset this reader's timers by its position, so that the readers do not all wake up at once.
         let begun = Instant::now();
-        let mut clock = interval_at(begun + STATUS_EVERY * position / OBSERVERS_MAX as u32, STATUS_EVERY);
+        let mut clock = interval_at(begun + STATUS_INTERVAL_MIN * position / OBSERVERS_MAX as u32, STATUS_INTERVAL_MIN);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut status_at = begun + self.readers.pause() * position / self.readers.count();
+        let mut status_at = begun + self.readers.min_interval() * position / self.readers.count();
         let mut next_at = status_at;
         let mut tap = self.request.with_messages.then(|| self.context.links.tap.subscribe());
         let mut messages_at = status_at;
-        let is_slow = self.context.cluster.timing.always_wait;
+        let is_demo = self.context.cluster.timing.always_wait;
         loop {
             tokio::select! {
                 changed = async { sleep_until(next_at).await; newest.changed().await } => {
@@ -212,22 +218,22 @@ impl Reader {
                     if changed.is_err() || !self.skip_if_crowded(&mut next, last).await || !self.send_observations(&mut next).await {
                         return;
                     }
-                    next_at = Instant::now() + OBSERVATIONS_EVERY.max(self.readers.pause());
+                    next_at = Instant::now() + OBSERVATIONS_INTERVAL.max(self.readers.min_interval());
                 }
                 Some(sent) = sent_messages(tap.as_mut(), messages_at) => {
                     if !self.send_messages(sent).await {
                         return;
                     }
-                    messages_at = Instant::now() + OBSERVATIONS_EVERY.max(self.readers.pause());
+                    messages_at = Instant::now() + OBSERVATIONS_INTERVAL.max(self.readers.min_interval());
                 }
                 _ = clock.tick() => {
-                    let interval = status_interval(&pulses, &self.readers.pulses(), is_slow);
-                    if status_at.elapsed() >= interval.max(self.readers.pause()) {
+                    let interval = status_interval(&replica_states, &self.readers.replica_states(), is_demo);
+                    if status_at.elapsed() >= interval.max(self.readers.min_interval()) {
                         status_at = Instant::now();
-                        if !self.send_status(Event::Status, next, &mut pulses).await {
+                        if !self.send_status(Event::Status, next, &mut replica_states).await {
                             return;
                         }
-                    } else if self.sent_at.elapsed() >= STILL_HERE_EVERY && !self.send(Event::StillHere(wall_ms())).await {
+                    } else if self.sent_at.elapsed() >= KEEPALIVE_INTERVAL && !self.send(Event::StillHere(wall_ms())).await {
                         return;
                     }
                 }
@@ -241,21 +247,23 @@ impl Reader {
         &mut self,
         wrap: impl FnOnce(wire::NodeStatus) -> Event,
         next: u64,
-        pulses: &mut Vec<ReplicaState>,
+        replica_states: &mut Vec<ReplicaState>,
     ) -> bool {
-        let Ok(Made { pulses: of, status, .. }) = self.readers.status(next - 1).await else { return false };
-        *pulses = of;
+        let Ok(CachedStatus { replica_states: states, status, .. }) = self.readers.status(next - 1).await else {
+            return false;
+        };
+        *replica_states = states;
         self.send(wrap(status)).await
     }
 
     /// If there are many readers, skips ahead to the newest observations and tells the reader how many it missed.
     async fn skip_if_crowded(&mut self, next: &mut u64, last: u64) -> bool {
-        let surplus = (last + 1).saturating_sub(*next + CROWDED_PAGE_MAX);
-        if surplus == 0 || self.readers.count() <= CROWDED_FROM {
+        let skipped = (last + 1).saturating_sub(*next + CROWDED_PAGE_MAX);
+        if skipped == 0 || self.readers.count() <= CROWDED_THRESHOLD {
             return true;
         }
-        *next += surplus;
-        self.send(Event::Dropped(surplus)).await
+        *next += skipped;
+        self.send(Event::Dropped(skipped)).await
     }
 
     /// Sends all observations from `next` on that the reader wants, and advances `next`. Returns false if the reader
@@ -307,10 +315,10 @@ mod tests {
     #[test]
     fn a_new_term_is_reported_at_once_and_mere_progress_after_a_pause() {
         let sent = ReplicaState::default();
-        let interval = |now, is_slow| status_interval(&[sent], &[now], is_slow);
+        let interval = |now, is_demo| status_interval(&[sent], &[now], is_demo);
         let progressed = ReplicaState { applied: 7, persisted: 3, ..sent };
-        assert_eq!(interval(sent, false), STATUS_AT_LEAST_EVERY);
-        assert_eq!(interval(progressed, false), PROGRESS_STATUS_EVERY);
+        assert_eq!(interval(sent, false), STATUS_INTERVAL_MAX);
+        assert_eq!(interval(progressed, false), PROGRESS_STATUS_INTERVAL);
         assert_eq!(interval(ReplicaState { term: 2, ..progressed }, false), Duration::ZERO);
         assert_eq!(interval(progressed, true), Duration::ZERO, "a demonstration shows each entry");
     }

@@ -19,11 +19,11 @@ pub(super) const OBSERVERS_MAX: usize = 256;
 type Client = Option<SocketAddr>;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Slots(Arc<Mutex<Taken>>);
+pub(super) struct Slots(Arc<Mutex<Occupied>>);
 
 #[derive(Debug, Default)]
-struct Taken {
-    last: u64,
+struct Occupied {
+    last_number: u64,
     /// The occupied slots, oldest first. Dropping a sender tells its observer that it was evicted.
     slots: BTreeMap<u64, (Client, oneshot::Sender<()>)>,
 }
@@ -33,11 +33,11 @@ struct Taken {
 pub(super) struct Slot {
     slots: Slots,
     number: u64,
-    lost: oneshot::Receiver<()>,
+    evicted: oneshot::Receiver<()>,
 }
 
 impl Slots {
-    fn lock(&self) -> MutexGuard<'_, Taken> {
+    fn lock(&self) -> MutexGuard<'_, Occupied> {
         self.0.lock().expect("no holder panics")
     }
 
@@ -47,39 +47,40 @@ impl Slots {
 
     /// Takes a slot. Returns `None` if all slots are taken and this client already has its fair share.
     pub(super) fn take(&self, client: Client) -> Option<Slot> {
-        let mut taken = self.lock();
-        if taken.slots.len() >= OBSERVERS_MAX {
+        let mut occupied = self.lock();
+        if occupied.slots.len() >= OBSERVERS_MAX {
             let host = |client: Client| client.map(|address| address.ip());
-            let all = || taken.slots.iter().map(|(number, (client, _))| (*number, *client));
-            let of_host = all().filter(|(_, other)| host(*other) == host(client));
-            let surplus = surplus(all().map(|(number, other)| (number, host(other))), &host(client))
-                .or_else(|| surplus(of_host, &client))?;
-            taken.slots.remove(&surplus);
+            let all = || occupied.slots.iter().map(|(number, (client, _))| (*number, *client));
+            let same_host = all().filter(|(_, other)| host(*other) == host(client));
+            let victim = pick_victim(all().map(|(number, other)| (number, host(other))), &host(client))
+                .or_else(|| pick_victim(same_host, &client))?;
+            occupied.slots.remove(&victim);
         }
-        let (keeps, lost) = oneshot::channel();
-        taken.last += 1;
-        let number = taken.last;
-        taken.slots.insert(number, (client, keeps));
-        Some(Slot { slots: self.clone(), number, lost })
+        let (sender, evicted) = oneshot::channel();
+        occupied.last_number += 1;
+        let number = occupied.last_number;
+        occupied.slots.insert(number, (client, sender));
+        Some(Slot { slots: self.clone(), number, evicted })
     }
 }
 
-/// Picks a slot to evict: the newest slot of the largest holder, provided that it has at least two more than `asking`.
-fn surplus<H: Ord>(slots: impl Iterator<Item = (u64, H)>, asking: &H) -> Option<u64> {
+/// Picks a slot to evict: the newest slot of the largest holder, provided that it has at least two more than
+/// `newcomer`.
+fn pick_victim<H: Ord>(slots: impl Iterator<Item = (u64, H)>, newcomer: &H) -> Option<u64> {
     // For each holder: its number of slots, and its newest slot.
     let mut held: BTreeMap<H, (usize, u64)> = BTreeMap::new();
     for (number, holder) in slots {
         let (count, newest) = held.entry(holder).or_default();
         (*count, *newest) = (*count + 1, number);
     }
-    let own = held.get(asking).map_or(0, |(count, _)| *count);
+    let own = held.get(newcomer).map_or(0, |(count, _)| *count);
     held.into_values().max().filter(|(maximum, _)| *maximum > own + 1).map(|(_, newest)| newest)
 }
 
 impl Slot {
     /// Waits until this observer is evicted.
-    pub(super) async fn lost(&mut self) {
-        let _ = (&mut self.lost).await; // Completes when the sender is dropped.
+    pub(super) async fn evicted(&mut self) {
+        let _ = (&mut self.evicted).await; // Completes when the sender is dropped.
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) async fn check(context: &GroupContext) -> Result<(), RequestError> {
     }
     let mut requests = Vec::new();
     for &voter in &voters {
-        requests.push(timeout(context.limit(STATUS_TIMEOUT), context.status_of(voter)));
+        requests.push(timeout(context.scaled(STATUS_TIMEOUT), context.status_of(voter)));
     }
     let replies = join_all(requests).await;
     let statuses = Vec::from_iter(replies.iter().flatten().flatten());

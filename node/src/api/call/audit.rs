@@ -26,36 +26,41 @@ use crate::{
 };
 
 /// How long to wait for a standalone audit entry to commit. After that, we write it to the local file instead.
-pub(crate) const RECORD_MAX: Duration = Duration::from_secs(1);
+pub(crate) const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The audit entry for a request that is in progress.
 #[derive(Debug)]
-pub(crate) struct Record {
+pub(crate) struct AuditRecord {
     at_ms: u64,
-    asked: OperatorRequest,
+    details: OperatorRequest,
     trail: Trail,
     is_replicated: bool,
 }
 
-impl Record {
-    pub(crate) fn of(context: &GroupContext, caller: &Caller, request: Request, arguments: Vec<String>) -> Record {
-        Record::new(context, caller, OperatorRequest { request: Some(request), arguments, ..Default::default() })
+impl AuditRecord {
+    pub(crate) fn for_request(
+        context: &GroupContext,
+        caller: &Caller,
+        request: Request,
+        arguments: Vec<String>,
+    ) -> AuditRecord {
+        AuditRecord::new(context, caller, OperatorRequest { request: Some(request), arguments, ..Default::default() })
     }
 
-    pub(crate) fn new(context: &NodeContext, caller: &Caller, asked: OperatorRequest) -> Record {
+    pub(crate) fn new(context: &NodeContext, caller: &Caller, details: OperatorRequest) -> AuditRecord {
         let at_ms = wall_ms();
-        let asked = OperatorRequest {
+        let details = OperatorRequest {
             from: caller.address.map_or_else(|| "an unknown address".to_owned(), |from| from.to_string()),
             principal: caller.principal.name(),
             id: audit::id(at_ms, &format!("n{}", context.node.0), context.audit.next_number()),
-            ..asked
+            ..details
         };
-        Record { at_ms, trail: trail(&asked, caller), asked, is_replicated: false }
+        AuditRecord { at_ms, trail: trail(&details, caller), details, is_replicated: false }
     }
 
     /// Moves the entry to the low-volume administration trail, regardless of who made the request.
-    pub(crate) fn into_administration(self) -> Record {
-        Record { trail: Trail::Administration, ..self }
+    pub(crate) fn into_administration(self) -> AuditRecord {
+        AuditRecord { trail: Trail::Administration, ..self }
     }
 
     /// Returns the note to attach to the operation, which replicates the entry. Returns `None` if a member is too old
@@ -72,8 +77,8 @@ impl Record {
     /// Returns the entry in the form in which it is replicated.
     pub(crate) fn note(&self, context: &GroupContext) -> Note {
         // The time and ID are assigned by the Raft log.
-        let asked = OperatorRequest { id: String::new(), ..self.asked.clone() };
-        let request = Observation { at_ms: 0, ..self.entry(context, asked) }.encode_to_vec();
+        let details = OperatorRequest { id: String::new(), ..self.details.clone() };
+        let request = Observation { at_ms: 0, ..self.entry(context, details) }.encode_to_vec();
         Note { trail: self.trail, request, records_refusal: self.records_refusal(context) }
     }
 
@@ -99,19 +104,19 @@ impl Record {
 
     /// Reports the request to the process log and observers. Any viewer can read those, so key names are hidden.
     pub(crate) fn announce(&self, context: &GroupContext, outcome: Outcome) {
-        if deletes_keys(&self.asked) {
+        if deletes_keys(&self.details) {
             return;
         }
-        let mut asked = self.asked.clone();
-        audit::hide_keys(&mut asked);
-        set_outcome(&mut asked, outcome);
-        let entry = self.entry(context, asked);
+        let mut details = self.details.clone();
+        audit::hide_keys(&mut details);
+        set_outcome(&mut details, outcome);
+        let entry = self.entry(context, details);
         info!("{}", describe(&entry, &|node| context.book.name_of(node)).unwrap_or_default());
         context.observer.record(entry.what.expect("an entry has a request"));
     }
 
     /// Executes and audits a request that does not go through the Raft log as an operation.
-    pub(crate) async fn around<T>(
+    pub(crate) async fn run_audited<T>(
         &self,
         context: &GroupContext,
         request: impl Future<Output = Result<T, Status>>,
@@ -124,7 +129,7 @@ impl Record {
 
     /// Returns whether the request should be recorded even if it is refused.
     fn records_refusal(&self, context: &NodeContext) -> bool {
-        match self.asked.request {
+        match self.details.request {
             // A mistyped name or ID might be a secret pasted in the wrong place.
             Some(Request::ChangeUser(_)) => false,
             // This is sent to every group, so refusals from groups that lack the schedule are just noise.
@@ -135,16 +140,16 @@ impl Record {
 
     /// Writes the entry to the local file. An outcome of `None` withdraws the entry written earlier.
     fn write(&self, context: &GroupContext, outcome: Option<Outcome>) {
-        let mut asked = self.asked.clone();
+        let mut details = self.details.clone();
         match outcome {
-            Some(outcome) => set_outcome(&mut asked, outcome),
-            None => asked = OperatorRequest { id: asked.id, outcome: WITHDRAWN.into(), ..Default::default() },
+            Some(outcome) => set_outcome(&mut details, outcome),
+            None => details = OperatorRequest { id: details.id, outcome: WITHDRAWN.into(), ..Default::default() },
         }
-        context.audit.record(self.trail, &self.entry(context, asked));
+        context.audit.record(self.trail, &self.entry(context, details));
     }
 
-    fn entry(&self, context: &GroupContext, asked: OperatorRequest) -> Observation {
-        let what = Some(What::Operator(Box::new(asked)));
+    fn entry(&self, context: &GroupContext, details: OperatorRequest) -> Observation {
+        let what = Some(What::Operator(Box::new(details)));
         Observation { at_ms: self.at_ms, node: context.node.0, group: context.group.0, what, ..Default::default() }
     }
 }
@@ -154,37 +159,37 @@ pub(crate) fn outcome_of_error(status: &Status) -> Option<Outcome> {
     matches!(status.code(), Code::Unknown | Code::Unavailable).then_some(Outcome::Unknown)
 }
 
-pub(crate) fn set_outcome(asked: &mut OperatorRequest, outcome: Outcome) {
+pub(crate) fn set_outcome(details: &mut OperatorRequest, outcome: Outcome) {
     let (name, detail) = match outcome {
         Outcome::Done(detail) => (audit::DONE, detail),
         Outcome::Refused(why) => (audit::REFUSED, why),
         Outcome::Begun => (audit::BEGUN, String::new()),
         Outcome::Unknown => (audit::UNKNOWN, String::new()),
     };
-    asked.outcome = name.into();
-    asked.detail = detail;
+    details.outcome = name.into();
+    details.detail = detail;
 }
 
-fn deletes_keys(asked: &OperatorRequest) -> bool {
-    matches!(&asked.request, Some(Request::Etcd(call)) if call.method == "DeleteRange")
+fn deletes_keys(details: &OperatorRequest) -> bool {
+    matches!(&details.request, Some(Request::Etcd(call)) if call.method == "DeleteRange")
 }
 
 /// Chooses the trail (section of the audit log) for a request, by the kind of request and by who made it.
-fn trail(asked: &OperatorRequest, caller: &Caller) -> Trail {
+fn trail(details: &OperatorRequest, caller: &Caller) -> Trail {
     use Request::{CancelJob, ChangeJob, ChangeUser, DeleteJobs, Etcd, Event, RetryJob, SetSchedule};
     let principal = &caller.principal;
     let is_admin = principal.user().is_some() && principal.has_role(ADMINS);
     let is_application =
         (caller.is_at_etcd_port && !is_admin) || principal.is_limited() || !principal.has_role(OPERATORS);
-    match &asked.request {
+    match &details.request {
         Some(Event(_)) => Trail::Applications,
         Some(ChangeUser(_)) => Trail::Access,
-        _ if asked.share.is_some() => Trail::Access,
-        _ if deletes_keys(asked) && is_application => Trail::Applications,
+        _ if details.share.is_some() => Trail::Access,
+        _ if deletes_keys(details) && is_application => Trail::Applications,
         _ if principal.is_limited() => Trail::Teams,
-        _ if is_admin && !deletes_keys(asked) => Trail::Administration,
+        _ if is_admin && !deletes_keys(details) => Trail::Administration,
         Some(CancelJob(_) | RetryJob(_) | ChangeJob(_) | DeleteJobs(_) | SetSchedule(_)) => Trail::Routine,
-        Some(Etcd(call)) if call.method == "Compact" || deletes_keys(asked) => Trail::Routine,
+        Some(Etcd(call)) if call.method == "Compact" || deletes_keys(details) => Trail::Routine,
         _ => Trail::Administration,
     }
 }

@@ -5,7 +5,7 @@
 //! 3. Scope: [`scope`] restricts a user to its own queues and sessions.
 //! 4. Quota and deadline: [`Call::begin`].
 //! 5. Execution: the replica accepts or refuses the call, and [`refusal`] maps each refusal to a gRPC status.
-//! 6. Audit: the operation carries its [`Record`], and [`Call::end`] announces the outcome.
+//! 6. Audit: the operation carries its [`AuditRecord`], and [`Call::end`] announces the outcome.
 //!
 //! Key-value calls follow etcd's rules for permissions and audit entries. Calls on the node itself, such as faults and
 //! backups, only need step 1 and an audit entry.
@@ -32,19 +32,19 @@ use crate::{
     handle::{Control, Proposal, RequestError},
 };
 
-pub(super) use self::audit::Record;
+pub(super) use self::audit::AuditRecord;
 
 /// Timeout for a write, after which its outcome is unknown. The caller's own deadline may be shorter.
-pub(super) const CHANGE_MAX: Duration = Duration::from_secs(5);
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout for a linearizable read. It is below the two seconds that a client waits for a node.
-pub(super) const READ_MAX: Duration = Duration::from_millis(1500);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// An admitted write whose outcome is not known yet.
 #[derive(Debug)]
 pub(super) struct Call {
     pub(super) timeout: Duration,
-    audit: Option<Box<Record>>,
+    audit: Option<Box<AuditRecord>>,
     _quota: Option<Permit>,
 }
 
@@ -54,10 +54,10 @@ impl Call {
         context: &NodeContext,
         caller: &Caller,
         bytes: usize,
-        audit: Option<Record>,
+        audit: Option<AuditRecord>,
     ) -> Result<Call, Status> {
         Ok(Call {
-            timeout: context.limit(CHANGE_MAX),
+            timeout: context.scaled(WRITE_TIMEOUT),
             audit: audit.map(Box::new),
             _quota: caller.take(Resource::RequestBytes, bytes)?,
         })
@@ -69,7 +69,7 @@ impl Call {
     }
 
     /// Returns whether the audit entry must be written locally before proposing. Only [`Call::run`] does that.
-    pub(super) fn is_audited_here(&self) -> bool {
+    pub(super) fn is_audited_locally(&self) -> bool {
         self.audit.as_ref().is_some_and(|record| !record.is_replicated())
     }
 
@@ -109,7 +109,7 @@ pub(super) async fn propose<T>(
     (op, audit): (Op, Audit),
     answer: impl FnOnce(Applied<Reply>) -> Result<T, Status>,
 ) -> Result<T, Status> {
-    answer(propose_recorded(context, caller, op, Record::of(context, caller, audit, Vec::new())).await?)
+    answer(propose_recorded(context, caller, op, AuditRecord::for_request(context, caller, audit, Vec::new())).await?)
 }
 
 /// Like [`propose`], but takes a prepared audit record.
@@ -117,7 +117,7 @@ pub(super) async fn propose_recorded(
     context: &GroupContext,
     caller: &Caller,
     op: Op,
-    mut record: Record,
+    mut record: AuditRecord,
 ) -> Result<Applied<Reply>, Status> {
     let proposal = Proposal { audit: record.replicate(context), ..Proposal::of(op) };
     let call = Call::begin(context, caller, proposal.op.weight_bytes(), Some(record))?;
@@ -131,15 +131,15 @@ pub(super) async fn with_timeout<T>(
     limit: Duration,
     answer: impl Future<Output = Result<T, RequestError>>,
 ) -> Result<T, Status> {
-    let limit = context.limit(limit);
+    let limit = context.scaled(limit);
     timeout(limit, pin!(answer)).await.ok_or_else(|| unconfirmed(limit))?.map_err(|error| refused(context, &error))
 }
 
 /// A read barrier. Waits until a majority has confirmed our leadership, and we have applied everything committed before
 /// the call. Also waits for `min_index`, which the caller may have got from another node.
-pub(super) fn until_readable(context: &GroupContext, min_index: u64) -> BoxFuture<'_, Result<(), Status>> {
+pub(super) fn read_barrier(context: &GroupContext, min_index: u64) -> BoxFuture<'_, Result<(), Status>> {
     Box::pin(async move {
-        let (mut state, limit) = (context.handle.replica_state(), context.limit(READ_MAX));
+        let (mut state, limit) = (context.handle.replica_state(), context.scaled(READ_TIMEOUT));
         let confirmed = async {
             context.handle.control(Control::Read).await?;
             state.wait_for(|state| state.applied >= min_index).await.map(drop).map_err(|_| RequestError::Stopping)

@@ -54,7 +54,7 @@ pub(crate) fn invalid(value: Invalid) -> Status {
 /// Converts a refusal from a dry run into an error that clients will not retry.
 ///
 /// On an idempotent call, clients treat `ABORTED` as a leader change and retry until they time out.
-pub(crate) fn as_final(status: Status) -> Status {
+pub(crate) fn non_retryable(status: Status) -> Status {
     if status.code() == Code::Aborted { Status::invalid_argument(status.message()) } else { status }
 }
 

@@ -32,7 +32,7 @@ pub(crate) fn check_queues(queues: Queues<'_>, principal: &Principal) -> Result<
 fn check_lock(lock: &str, principal: &Principal) -> Result<(), Status> {
     let Some(spans) = principal.key_spans() else { return Ok(()) };
     let checked = Rights::within(&spans).check(&Span::prefix(format!("{lock}/")), Access::Read);
-    checked.map_err(|_| principal.beyond_prefixes("use this lock"))
+    checked.map_err(|_| principal.prefix_denial("use this lock"))
 }
 
 /// Checks that a validated request's session belongs to the user, and makes the user the owner of anything it creates.
@@ -56,9 +56,9 @@ pub(crate) fn confine(proposal: &mut Proposal, principal: &Principal) -> Result<
 pub(crate) fn check_queue(queue: &str, principal: &Principal) -> Result<(), Status> {
     match queue {
         _ if principal.may_use(queue) => Ok(()),
-        "" => Err(principal.beyond_queues("omit the queue")),
+        "" => Err(principal.queue_denial("omit the queue")),
         _ => Err(principal
-            .beyond_queues(&format!("use the queue {:?}", queue.chars().take(NAME_BYTES_MAX).collect::<String>()))),
+            .queue_denial(&format!("use the queue {:?}", queue.chars().take(NAME_BYTES_MAX).collect::<String>()))),
     }
 }
 

@@ -5,7 +5,7 @@ use raftdeck_keys::{Action, AuthChange, Op, Span};
 use raftdeck_shared::wire::{EtcdCall, operator_request::Request};
 
 use super::{cluster::alarm_type, store::Store};
-use crate::{access::Caller, api::call::Record};
+use crate::{access::Caller, api::call::AuditRecord};
 
 /// Maximum number of ranges listed in an entry. Each key is truncated to `KEY_BYTES_MAX`.
 const RANGES_MAX: usize = 16;
@@ -13,13 +13,24 @@ const KEY_BYTES_MAX: usize = 200;
 
 impl Store {
     /// Creates the audit entry for a call. `keys` are only shown to readers who may see all keys.
-    pub(super) fn record(&self, caller: &Caller, method: &str, arguments: Vec<String>, keys: Vec<String>) -> Record {
+    pub(super) fn record(
+        &self,
+        caller: &Caller,
+        method: &str,
+        arguments: Vec<String>,
+        keys: Vec<String>,
+    ) -> AuditRecord {
         let user = self.sender.name().unwrap_or_default().escape_debug().to_string();
-        Record::of(&self.context, caller, Request::Etcd(EtcdCall { method: method.into(), arguments, user }), keys)
+        AuditRecord::for_request(
+            &self.context,
+            caller,
+            Request::Etcd(EtcdCall { method: method.into(), arguments, user }),
+            keys,
+        )
     }
 
     /// Creates the audit entry for an operation, or returns `None` if it is not audited.
-    pub(super) fn record_of(&self, op: &Op) -> Option<Record> {
+    pub(super) fn record_of(&self, op: &Op) -> Option<AuditRecord> {
         let caller = self.caller.as_ref()?;
         let mut keys = Vec::new();
         let (method, arguments) = match op.split().1 {
@@ -47,7 +58,7 @@ impl Store {
     }
 
     /// Creates the audit entry for an action that deletes ranges. Returns `None` if it deletes at most single keys.
-    fn record_of_deletion(&self, caller: &Caller, action: &Action) -> Option<Record> {
+    fn record_of_deletion(&self, caller: &Caller, action: &Action) -> Option<AuditRecord> {
         let mut spans = Vec::new();
         add_deleted_ranges(action, &mut spans);
         if spans.is_empty() {

@@ -48,7 +48,7 @@ impl auth_server::Auth for Store {
     }
 
     async fn authenticate(&self, request: Request<pb::AuthPasswordRequest>) -> Answer<pb::AuthenticateResponse> {
-        let caller = Caller::of(&request);
+        let caller = Caller::from_request(&request);
         let pb::AuthPasswordRequest { name, password } = request.into_inner();
         self.catch_up().await?;
         // If group 1's authentication guards this group, the user logs in against group 1's users.

@@ -20,28 +20,28 @@ pub(super) const INLINE_KEYS_MAX: usize = 5_000;
 
 /// A response extension for streams. While a clone of it exists, a large message is waiting in the body.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Bulky(Arc<()>);
+pub(super) struct LargeMessage(Arc<()>);
 
 /// Marks a stream's large messages.
 pub(super) struct Marker(std::sync::Weak<()>);
 
 impl Marker {
     /// Returns a token if `weight` is large. Keep the token with the message until the body takes it.
-    pub(super) fn mark(&self, weight: usize) -> Option<Bulky> {
-        self.0.upgrade().filter(|_| weight > INLINE_KEYS_MAX).map(Bulky)
+    pub(super) fn mark(&self, weight: usize) -> Option<LargeMessage> {
+        self.0.upgrade().filter(|_| weight > INLINE_KEYS_MAX).map(LargeMessage)
     }
 }
 
 /// A response extension that marks a single-message response as large.
 #[derive(Clone)]
-struct AllBulky;
+struct LargeResponse;
 
 type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
 
 /// A response body that is polled on a blocking thread whenever a large message is waiting in it.
-struct Elsewhere {
+struct OffloadedBody {
     /// `None` if the whole body is large.
-    bulky: Option<Bulky>,
+    bulky: Option<LargeMessage>,
     body: Body,
     polling: Option<JoinHandle<(Body, Polled)>>,
 }
@@ -55,27 +55,27 @@ pub(super) fn weight<'a>(keys: impl IntoIterator<Item = &'a KeyValue>) -> usize 
 pub(super) fn respond<T>(weight: usize, message: T) -> tonic::Response<T> {
     let mut response = tonic::Response::new(message);
     if weight > INLINE_KEYS_MAX {
-        response.extensions_mut().insert(AllBulky);
+        response.extensions_mut().insert(LargeResponse);
     }
     response
 }
 
 /// If a handler has marked the response, wraps its body so that large messages are encoded on a blocking thread.
 pub(super) fn offload(mut response: Response) -> Response {
-    let bulky = response.extensions_mut().remove::<Bulky>();
-    if bulky.is_none() && response.extensions().get::<AllBulky>().is_none() {
+    let bulky = response.extensions_mut().remove::<LargeMessage>();
+    if bulky.is_none() && response.extensions().get::<LargeResponse>().is_none() {
         return response;
     }
-    response.map(|body| Body::new(Elsewhere { bulky, body, polling: None }))
+    response.map(|body| Body::new(OffloadedBody { bulky, body, polling: None }))
 }
 
-impl HttpBody for Elsewhere {
+impl HttpBody for OffloadedBody {
     type Data = Bytes;
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Polled {
         // If a large message is waiting, move the body to a blocking thread and poll it once there.
-        if self.polling.is_none() && self.bulky.as_ref().is_none_or(Bulky::is_waiting) {
+        if self.polling.is_none() && self.bulky.as_ref().is_none_or(LargeMessage::is_waiting) {
             let mut body = std::mem::take(&mut self.body);
             self.polling = Some(spawn_blocking(move || {
                 let polled = Pin::new(&mut body).poll_frame(&mut Context::from_waker(Waker::noop()));
@@ -97,7 +97,7 @@ impl HttpBody for Elsewhere {
     }
 }
 
-impl Bulky {
+impl LargeMessage {
     pub(super) fn marker(&self) -> Marker {
         Marker(Arc::downgrade(&self.0))
     }

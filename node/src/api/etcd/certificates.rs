@@ -28,8 +28,8 @@ struct CertificateAuthorities {
 
 #[derive(Debug)]
 pub(crate) struct ClientCertificates {
-    own: CertificateAuthorities,
-    named: Option<CertificateAuthorities>,
+    cluster_cas: CertificateAuthorities,
+    extra_cas: Option<CertificateAuthorities>,
     subjects: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -38,7 +38,7 @@ fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>,
     parse_x509_certificate(certificate).map(|(_, parsed)| parsed).map_err(|_| CertificateError::BadEncoding.into())
 }
 
-fn key_of<'a>(certificate: &X509Certificate<'a>) -> SubjectPublicKeyInfoDer<'a> {
+fn public_key<'a>(certificate: &X509Certificate<'a>) -> SubjectPublicKeyInfoDer<'a> {
     certificate.tbs_certificate.subject_pki.raw.into()
 }
 
@@ -49,7 +49,7 @@ fn has_signed(
     message: &[u8],
     signature: &[u8],
 ) -> bool {
-    let key = key_of(signer);
+    let key = public_key(signer);
     RawPublicKeyEntity::try_from(&key).is_ok_and(|key| {
         algorithms.iter().any(|algorithm| key.verify_signature(*algorithm, message, signature).is_ok())
     })
@@ -76,13 +76,13 @@ impl CertificateAuthorities {
     /// Verifies the certificate that a client has shown. `chain` holds its intermediate certificates.
     fn verify(
         &self,
-        shown: &CertificateDer<'_>,
+        leaf: &CertificateDer<'_>,
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let parsed = parse(shown)?;
+        let parsed = parse(leaf)?;
         if parsed.version() != X509Version::V1 {
-            return self.verifier.verify_client_cert(shown, chain, now);
+            return self.verifier.verify_client_cert(leaf, chain, now);
         }
         // rustls rejects version 1, so we check the issuer's signature and the validity period ourselves.
         let (signed, signature, algorithms) = (
@@ -102,7 +102,7 @@ impl CertificateAuthorities {
 
     /// Returns whether these CAs issued a chain, which starts with the client's own certificate.
     fn have_issued(&self, chain: &[CertificateDer<'_>]) -> bool {
-        chain.split_first().is_some_and(|(shown, rest)| self.verify(shown, rest, UnixTime::now()).is_ok())
+        chain.split_first().is_some_and(|(leaf, rest)| self.verify(leaf, rest, UnixTime::now()).is_ok())
     }
 }
 
@@ -111,27 +111,33 @@ impl ClientCertificates {
     ///
     /// # Errors
     /// The error names the file and says what is wrong with it.
-    pub(crate) fn read(own: &Path, named: Option<&Path>) -> Result<ClientCertificates, String> {
-        let (own, named) = (CertificateAuthorities::read(own)?, named.map(CertificateAuthorities::read).transpose()?);
-        let subjects = named
+    pub(crate) fn read(cluster_cas: &Path, extra_cas: Option<&Path>) -> Result<ClientCertificates, String> {
+        let (cluster_cas, extra_cas) =
+            (CertificateAuthorities::read(cluster_cas)?, extra_cas.map(CertificateAuthorities::read).transpose()?);
+        let subjects = extra_cas
             .iter()
-            .chain([&own])
+            .chain([&cluster_cas])
             .flat_map(|authorities| authorities.verifier.root_hint_subjects())
             .cloned()
             .collect();
-        Ok(ClientCertificates { own, named, subjects, algorithms: provider().signature_verification_algorithms })
+        Ok(ClientCertificates {
+            cluster_cas,
+            extra_cas,
+            subjects,
+            algorithms: provider().signature_verification_algorithms,
+        })
     }
 
     /// Returns whether a chain that passed the handshake was issued by the cluster's own CAs.
     #[must_use]
-    pub(crate) fn is_own(&self, chain: &[CertificateDer<'_>]) -> bool {
-        self.named.is_none() || self.own.have_issued(chain)
+    pub(crate) fn is_from_cluster_ca(&self, chain: &[CertificateDer<'_>]) -> bool {
+        self.extra_cas.is_none() || self.cluster_cas.have_issued(chain)
     }
 
     /// Returns whether a chain was issued by the additional CAs named in the settings.
     #[must_use]
-    pub(crate) fn is_named(&self, chain: &[CertificateDer<'_>]) -> bool {
-        self.named.as_ref().is_some_and(|named| named.have_issued(chain))
+    pub(crate) fn is_from_extra_ca(&self, chain: &[CertificateDer<'_>]) -> bool {
+        self.extra_cas.as_ref().is_some_and(|extra_cas| extra_cas.have_issued(chain))
     }
 }
 
@@ -146,12 +152,12 @@ impl ClientCertVerifier for ClientCertificates {
 
     fn verify_client_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        leaf: &CertificateDer<'_>,
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        match (self.own.verify(shown, chain, now), &self.named) {
-            (Err(_), Some(named)) => named.verify(shown, chain, now),
+        match (self.cluster_cas.verify(leaf, chain, now), &self.extra_cas) {
+            (Err(_), Some(extra_cas)) => extra_cas.verify(leaf, chain, now),
             (verified, _) => verified,
         }
     }
@@ -159,17 +165,17 @@ impl ClientCertVerifier for ClientCertificates {
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        leaf: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         // Verify with the certificate's raw public key, so that version 1 certificates work too.
-        let of_scheme = self
+        let algorithms = self
             .algorithms
             .mapping
             .iter()
             .find(|(scheme, _)| *scheme == signed.scheme)
             .map_or(&[][..], |(_, algorithms)| algorithms);
-        match has_signed(&parse(shown)?, of_scheme, message, signed.signature()) {
+        match has_signed(&parse(leaf)?, algorithms, message, signed.signature()) {
             true => Ok(HandshakeSignatureValid::assertion()),
             false => Err(CertificateError::BadSignature.into()),
         }
@@ -178,10 +184,10 @@ impl ClientCertVerifier for ClientCertificates {
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        shown: &CertificateDer<'_>,
+        leaf: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature_with_raw_key(message, &key_of(&parse(shown)?), signed, &self.algorithms)
+        verify_tls13_signature_with_raw_key(message, &public_key(&parse(leaf)?), signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

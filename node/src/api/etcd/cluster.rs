@@ -56,7 +56,7 @@ impl Store {
     /// Lists the alarms raised by operators, plus a NOSPACE alarm for this node if the store is full.
     async fn alarms(&self) -> Result<Vec<Alarm>, Status> {
         self.catch_up().await?;
-        let full = self.full().await?.map(|_| Alarm { member: self.context.node.0, kind: AlarmKind::NoSpace });
+        let full = self.why_full().await?.map(|_| Alarm { member: self.context.node.0, kind: AlarmKind::NoSpace });
         self.query(move |keys| keys.alarms().chain(full).collect()).await
     }
 
@@ -94,7 +94,8 @@ impl Cluster for Store {
 #[tonic::async_trait]
 impl Maintenance for Store {
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
-        let (store, caller, request) = (self.enter(&request).await?, Caller::of(&request), request.into_inner());
+        let (store, caller, request) =
+            (self.enter(&request).await?, Caller::from_request(&request), request.into_inner());
         // `kind` is `None` if the request names no alarm type. Listing then returns all alarms, and changing does
         // nothing.
         let kind =
@@ -118,8 +119,8 @@ impl Maintenance for Store {
 
     async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Result<Response<snapshot::Chunks>, Status> {
         let store = self.enter_as_root(&request).await?;
-        let record = store.record(&Caller::of(&request), "Snapshot", Vec::new(), Vec::new());
-        record.around(&self.context, snapshot::export(&store)).await.map(Response::new)
+        let record = store.record(&Caller::from_request(&request), "Snapshot", Vec::new(), Vec::new());
+        record.run_audited(&self.context, snapshot::export(&store)).await.map(Response::new)
     }
 
     async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
@@ -177,7 +178,7 @@ impl Maintenance for Store {
         }
         let transfer = async {
             match timeout(
-                self.context.limit(crate::api::call::CHANGE_MAX),
+                self.context.scaled(crate::api::call::WRITE_TIMEOUT),
                 self.handle().control(Control::Transfer(target)),
             )
             .await
@@ -188,8 +189,12 @@ impl Maintenance for Store {
                 Err(_) => Err(timed_out()),
             }
         };
-        let record =
-            store.record(&Caller::of(&request), "MoveLeader", vec![self.context.book.name_of(target)], Vec::new());
-        record.around(&self.context, transfer).await
+        let record = store.record(
+            &Caller::from_request(&request),
+            "MoveLeader",
+            vec![self.context.book.name_of(target)],
+            Vec::new(),
+        );
+        record.run_audited(&self.context, transfer).await
     }
 }

@@ -12,10 +12,10 @@ use tracing::{info, warn};
 
 use super::{leader::execute, store::Store};
 
-const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often to check whether pieces are needed, while the store is changing and they are still disabled.
-const GROWTH_LOOKED_AT_EVERY: Duration = Duration::from_millis(20);
+const GROWTH_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns a handle for operations that the node itself proposes. If authentication is enabled, they name the node as
 /// their sender. Otherwise they are anonymous, because old releases reject an operation that names a sender.
@@ -24,11 +24,11 @@ fn as_node(store: &Store) -> Store {
 }
 
 /// Enables pieces once the store needs them and all members support them. Returns when done, or when the node stops.
-pub(super) async fn turn_pieces_on(store: Store) {
+pub(super) async fn enable_pieces(store: Store) {
     let mut revisions = store.handle().revision();
     loop {
-        let _ = timeout(LOOKED_AT_EVERY, revisions.changed()).await;
-        sleep(GROWTH_LOOKED_AT_EVERY).await;
+        let _ = timeout(CHECK_INTERVAL, revisions.changed()).await;
+        sleep(GROWTH_CHECK_INTERVAL).await;
         if !store.leads() {
             continue;
         }
@@ -42,29 +42,29 @@ pub(super) async fn turn_pieces_on(store: Store) {
         if let Some(op) = wanted
             && execute(store.handle(), op.sent_by(&Sender::Node), None, None).await.is_err()
         {
-            sleep(LOOKED_AT_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
         }
     }
 }
 
 /// Periodically compacts the history while we are the leader. Runs until the node stops.
 pub(super) async fn run(store: Store) {
-    let mut ages = Ages { keep_for: Duration::ZERO, seen: VecDeque::new() };
-    let mut clock = interval(LOOKED_AT_EVERY);
+    let mut ages = RevisionAges { keep_for: Duration::ZERO, samples: VecDeque::new() };
+    let mut clock = interval(CHECK_INTERVAL);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_full = false;
     loop {
         let now = clock.tick().await.max(Instant::now());
         let settings = store.context.effective_file().keys;
         ages.keep_for = Duration::from_secs(settings.keep_for_s.into());
-        let aged = ages.note(now, store.revision());
+        let expired_revision = ages.record(now, store.revision());
         if !store.leads() {
             continue;
         }
-        let Ok(full) = store.full().await else { return };
-        let query = store
-            .handle()
-            .query(move |replica, _| due(&replica.machine().service().keys, &settings, aged, replica.memory_use()));
+        let Ok(full) = store.why_full().await else { return };
+        let query = store.handle().query(move |replica, _| {
+            compaction_revision(&replica.machine().service().keys, &settings, expired_revision, replica.memory_use())
+        });
         let Ok(revision) = query.await else { return };
         if let Some(revision) = revision
             && as_node(&store).run(Op::Compact { revision }).await.is_ok()
@@ -81,46 +81,52 @@ pub(super) async fn run(store: Store) {
 }
 
 /// Tracks the age of revisions, by sampling the current revision 20 times per retention period.
-struct Ages {
+struct RevisionAges {
     keep_for: Duration,
-    seen: VecDeque<(Instant, i64)>,
+    samples: VecDeque<(Instant, i64)>,
 }
 
-impl Ages {
+impl RevisionAges {
     /// Records the current revision. Returns the newest revision older than `keep_for`, if retention is time-based.
-    fn note(&mut self, now: Instant, revision: i64) -> Option<i64> {
+    fn record(&mut self, now: Instant, revision: i64) -> Option<i64> {
         if self.keep_for.is_zero() {
             return None;
         }
-        if self.seen.back().is_none_or(|(at, _)| now - *at >= self.keep_for / 20) {
-            self.seen.push_back((now, revision));
+        if self.samples.back().is_none_or(|(at, _)| now - *at >= self.keep_for / 20) {
+            self.samples.push_back((now, revision));
         }
-        let old = self.seen.iter().take_while(|(at, _)| now - *at >= self.keep_for).count();
-        self.seen.drain(..old.checked_sub(1)?);
-        Some(self.seen[0].1)
+        let old = self.samples.iter().take_while(|(at, _)| now - *at >= self.keep_for).count();
+        self.samples.drain(..old.checked_sub(1)?);
+        Some(self.samples[0].1)
     }
 }
 
-/// Returns the revision to compact at, if a compaction is due. If `keep_for_s` is set, we compact up to `aged`, the
-/// newest revision that is older than that. Otherwise we compact once there are twice `keep_changes` old changes. In
-/// both cases, we compact earlier if the store or the node's memory is at least 75% full.
-fn due(keys: &Keys, settings: &KeySettings, aged: Option<i64>, memory: MemoryUse) -> Option<i64> {
-    let aged = aged.filter(|revision| *revision > keys.compacted().max(1));
+/// Returns the revision to compact at, if a compaction is due. If `keep_for_s` is set, we compact up to
+/// `expired_revision`, the newest revision that is older than that. Otherwise we compact once there are twice
+/// `keep_changes` old changes. In both cases, we compact earlier if the store or the node's memory is at least 75%
+/// full.
+fn compaction_revision(
+    keys: &Keys,
+    settings: &KeySettings,
+    expired_revision: Option<i64>,
+    memory: MemoryUse,
+) -> Option<i64> {
+    let expired_revision = expired_revision.filter(|revision| *revision > keys.compacted().max(1));
     let keep = if settings.keep_for_s > 0 { u64::MAX } else { settings.keep_changes };
-    aged.max(due_by_count(keys, keep, settings.store_bytes(), memory))
+    expired_revision.max(revision_by_count(keys, keep, settings.store_bytes(), memory))
 }
 
-fn due_by_count(keys: &Keys, keep: u64, bytes_max: u64, memory: MemoryUse) -> Option<i64> {
+fn revision_by_count(keys: &Keys, keep: u64, bytes_max: u64, memory: MemoryUse) -> Option<i64> {
     let old_changes = (keys.change_count() - keys.len()) as u64;
     // Do not compact a small history just because jobs are using up the memory.
-    let is_tight = |percent| {
+    let is_full_to = |percent| {
         memory.reaches_percent(percent) && keys.memory_bytes() >= memory.limit / 32
             || keys.bytes() >= bytes_max / 100 * percent
     };
     // Under pressure, keep less history than configured: at most half at 75% full, and a single change at 100%.
     let keep = match () {
-        () if is_tight(100) => 1,
-        () if is_tight(75) => keep.min(old_changes / 2).max(1),
+        () if is_full_to(100) => 1,
+        () if is_full_to(75) => keep.min(old_changes / 2).max(1),
         () => keep,
     };
     // Wait until there are twice as many old changes as we keep, so that we do not compact after every write.

@@ -116,32 +116,34 @@ pub(crate) fn event(Event { change, previous }: Event) -> pb::Event {
 /// Converts an action's result. Only the outermost response gets a complete header.
 pub(crate) fn response(done: Done, header: pb::ResponseHeader) -> Response {
     let before = header.revision - i64::from(done.has_changed());
-    part(done, Some(header), &mut [before, header.revision])
+    nested_response(done, Some(header), &mut [before, header.revision])
 }
 
 /// Converts the result of an action, which may be nested in a transaction. Actions before a transaction's first write
 /// report the old revision, and all others report the new one. `revisions` is `[revision to report now, new revision]`.
-fn part(done: Done, header: Option<pb::ResponseHeader>, revisions: &mut [i64; 2]) -> Response {
+fn nested_response(done: Done, header: Option<pb::ResponseHeader>, revisions: &mut [i64; 2]) -> Response {
     if !matches!(done, Done::Txn { .. }) && done.has_changed() {
         revisions[0] = revisions[1];
     }
-    let own = header.or(Some(pb::ResponseHeader { revision: revisions[0], ..Default::default() }));
+    let own_header = header.or(Some(pb::ResponseHeader { revision: revisions[0], ..Default::default() }));
     let all = |keys: Vec<KeyValue>| keys.into_iter().map(key_value).collect();
     match done {
         Done::Range(Found { keys, more, count }) => {
-            Response::ResponseRange(pb::RangeResponse { header: own, kvs: all(keys), more, count })
+            Response::ResponseRange(pb::RangeResponse { header: own_header, kvs: all(keys), more, count })
         }
         Done::Put { previous } => {
-            Response::ResponsePut(pb::PutResponse { header: own, prev_kv: previous.map(key_value) })
+            Response::ResponsePut(pb::PutResponse { header: own_header, prev_kv: previous.map(key_value) })
         }
         Done::Deleted { count, previous } => Response::ResponseDeleteRange(pb::DeleteRangeResponse {
-            header: own,
+            header: own_header,
             deleted: count,
             prev_kvs: all(previous),
         }),
         Done::Txn { succeeded, done } => {
-            let responses =
-                done.into_iter().map(|done| pb::ResponseOp { response: Some(part(done, None, revisions)) }).collect();
+            let responses = done
+                .into_iter()
+                .map(|done| pb::ResponseOp { response: Some(nested_response(done, None, revisions)) })
+                .collect();
             Response::ResponseTxn(pb::TxnResponse { header: Some(header.unwrap_or_default()), succeeded, responses })
         }
     }

@@ -11,18 +11,18 @@ use http_body_util::BodyExt as _;
 use raftdeck_platform::telemetry::calls;
 use tonic::{Code, Status, service::Routes};
 
-use super::{bulky, errors::as_in_go};
+use super::{bulky, errors::to_grpc_go_error};
 use crate::context::GroupContext;
 
 /// A call whose response has started. It is counted as handled when this is dropped.
-struct Handled {
+struct CallGuard {
     context: Arc<GroupContext>,
     path: String,
     code: Code,
     began: Instant,
 }
 
-impl Drop for Handled {
+impl Drop for CallGuard {
     fn drop(&mut self) {
         self.context.observer.counts.calls.ended(&self.path, self.code, self.began.elapsed());
     }
@@ -36,10 +36,10 @@ pub(super) fn layer(routes: Routes, context: Arc<GroupContext>) -> Routes {
             // Offload here, because a separate layer would clone the service once more per call.
             let response = bulky::offload(next.run(request).await);
             // A call that fails at once has its status in the headers. Otherwise, the status follows in the trailers.
-            let refused = Status::from_header_map(response.headers());
-            let (code, response) = match refused.as_ref().and_then(as_in_go) {
+            let early_status = Status::from_header_map(response.headers());
+            let (code, response) = match early_status.as_ref().and_then(to_grpc_go_error) {
                 Some(status) => (Some(status.code()), status.into_http()),
-                None => (refused.map(|status| status.code()), response),
+                None => (early_status.map(|status| status.code()), response),
             };
             // Do not count unknown paths, since clients could otherwise create arbitrary labels.
             if code == Some(Code::Unimplemented) {
@@ -48,7 +48,7 @@ pub(super) fn layer(routes: Routes, context: Arc<GroupContext>) -> Routes {
             context.observer.counts.calls.began(&path);
             // A stream stays open after its headers. It counts as cancelled unless its trailers give another code.
             let is_open = code.is_none() && calls::kind(&path) != calls::UNARY;
-            let mut handled = Handled {
+            let mut guard = CallGuard {
                 context,
                 path,
                 code: if is_open { Code::Cancelled } else { code.unwrap_or(Code::Ok) },
@@ -59,11 +59,11 @@ pub(super) fn layer(routes: Routes, context: Arc<GroupContext>) -> Routes {
             }
             response.map(|body| {
                 Body::new(body.map_frame(move |frame| {
-                    let handled = &mut handled; // Make the closure capture the whole struct, not just one field.
-                    handled.code = frame
+                    let guard = &mut guard; // Make the closure capture the whole struct, not just one field.
+                    guard.code = frame
                         .trailers_ref()
                         .and_then(Status::from_header_map)
-                        .map_or(handled.code, |status| status.code());
+                        .map_or(guard.code, |status| status.code());
                     frame
                 }))
             })

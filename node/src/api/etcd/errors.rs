@@ -60,7 +60,7 @@ pub(crate) fn is_too_costly(status: &Status) -> bool {
 }
 
 /// Translates tonic's error for an oversized request into the error that grpc-go returns.
-pub(crate) fn as_in_go(status: &Status) -> Option<Status> {
+pub(crate) fn to_grpc_go_error(status: &Status) -> Option<Status> {
     let sizes = status.message().strip_prefix("Error, decoded message length too large: found ")?;
     let (found, limit) = sizes.strip_suffix(" bytes")?.split_once(" bytes, the limit is: ")?;
     Some(Status::resource_exhausted(format!("grpc: received message larger than max ({found} vs. {limit})")))

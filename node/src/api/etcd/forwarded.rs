@@ -8,7 +8,7 @@ use tonic::Status;
 use super::leader::execute;
 use crate::{
     access::Caller,
-    api::call::{CHANGE_MAX, refusal::session_refused, with_timeout},
+    api::call::{WRITE_TIMEOUT, refusal::session_refused, with_timeout},
     context::GroupContext,
 };
 
@@ -27,7 +27,7 @@ pub(crate) async fn serve_forwarded(
     let op = decode(&request.operation).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let audit = (!request.audit.is_empty()).then(|| decode(&request.audit)).transpose();
     let audit = audit.map_err(|error| Status::invalid_argument(error.to_string()))?;
-    let reply = with_timeout(context, CHANGE_MAX, execute(&context.handle, op, session, audit))
+    let reply = with_timeout(context, WRITE_TIMEOUT, execute(&context.handle, op, session, audit))
         .await?
         .map_err(session_refused)?;
     // The forwarding node needs our applied index for linearizable reads (see `Store::catch_up`).

@@ -131,7 +131,7 @@ pub(super) fn add_routes(grpc: Routes, store: Store, source: Source) -> Router {
 async fn health(State(Gateway { store, .. }): State<Gateway>, RawQuery(query): RawQuery) -> Response {
     let has = |pair: &str| query.iter().flat_map(|query| query.split('&')).any(|given| given == pair);
     let (alarms, full) =
-        (store.query(|keys| Vec::from_iter(keys.alarms().map(|alarm| alarm.kind))).await, store.full().await);
+        (store.query(|keys| Vec::from_iter(keys.alarms().map(|alarm| alarm.kind))).await, store.why_full().await);
     let reason = match alarms.ok().zip(full.ok()) {
         None => "STOPPING",
         Some((alarms, full)) if (full.is_some() || alarms.contains(&AlarmKind::NoSpace)) && !has("exclude=NOSPACE") => {

@@ -15,18 +15,18 @@ use super::{
     errors::{is_too_costly, reply_too_large, stopped, timed_out},
     store::Store,
 };
-use crate::api::call::CHANGE_MAX;
+use crate::api::call::WRITE_TIMEOUT;
 
 impl Store {
     /// Executes an action. The response is of the same kind as the action.
-    async fn act(&self, action: Action) -> Result<Reply, Status> {
+    async fn execute_action(&self, action: Action) -> Result<Reply, Status> {
         if action.has_many_parts() && !action.only_reads() {
-            return Box::pin(self.act_large(action)).await;
+            return Box::pin(self.execute_large(action)).await;
         }
         // Try the action as an ordinary operation. If the store refuses it for its size, retry it as a large one.
         match self.run(Op::Do(action.clone())).await {
             Err(costly) if is_too_costly(&costly) => {
-                let large = Box::pin(self.act_large(action)).await;
+                let large = Box::pin(self.execute_large(action)).await;
                 // If a member is too old for large operations, return the original error.
                 large.map_err(|status| if status.code() == Code::Unimplemented { costly } else { status })
             }
@@ -35,19 +35,22 @@ impl Store {
     }
 
     /// Executes a write whose reply is too large to build when it is applied, then reads the reply from the history.
-    async fn act_large(&self, action: Action) -> Result<Reply, Status> {
+    async fn execute_large(&self, action: Action) -> Result<Reply, Status> {
         let reply = self.run(Op::Large(action.clone())).await?;
-        let (revision, mut own) = (reply.revision, self.handle().revision());
+        let (revision, mut local_revision) = (reply.revision, self.handle().revision());
         let outline = Outline { action, done: done(reply)?, revision };
         // The write has happened, so errors from here on must not suggest that it was refused.
-        timeout(self.context.limit(CHANGE_MAX), own.wait_for(|own| *own >= revision))
-            .await
-            .map(drop)
-            .map_err(|_| timed_out())?;
+        timeout(
+            self.context.scaled(WRITE_TIMEOUT),
+            local_revision.wait_for(|local_revision| *local_revision >= revision),
+        )
+        .await
+        .map(drop)
+        .map_err(|_| timed_out())?;
         // The outline is the reply without its keys. Read those from the history, within the usual reply limits.
         let (mut found, mut keys, mut bytes) = (Vec::new(), 0, 0);
         for range in outline.reads() {
-            let read = self.read_here(Op::Do(Action::Range(range))).await.and_then(done);
+            let read = self.read_locally(Op::Do(Action::Range(range))).await.and_then(done);
             let Ok(Done::Range(part)) = read else { return Err(timed_out()) };
             keys += part.keys.len();
             if keys > self.reply_keys_max() {
@@ -59,31 +62,33 @@ impl Store {
             }
             found.push(part);
         }
-        let whole = task::spawn_blocking(move || outline.complete(found)).await.map_err(|_| stopped())?;
-        self.respond(raftdeck_keys::Reply { revision, outcome: Ok(Outcome::Done(whole)) }).await
+        let completed = task::spawn_blocking(move || outline.complete(found)).await.map_err(|_| stopped())?;
+        self.respond(raftdeck_keys::Reply { revision, outcome: Ok(Outcome::Done(completed)) }).await
     }
 
     /// Reads a range locally. If it continues an earlier page, reuses the cached count of the remaining keys.
     async fn read_range(&self, range: Range) -> Result<Reply, Status> {
         let op = || Op::Do(Action::Range(range.clone()));
-        let mut known = None;
+        let mut from_cache = None;
         // A cached count is only valid at the revision it was taken at. The store may change during the scan, so we
         // check the revision both before and after.
-        if let Some(rest) = self.pages.take(&range).filter(|rest| range.revision_or(self.revision()) == rest.revision) {
+        if let Some(remainder) =
+            self.pages.take(&range).filter(|remainder| range.revision_or(self.revision()) == remainder.revision)
+        {
             let mut reply = self.scan(op(), Scan::of_page).await?;
             if let Ok(Outcome::Done(Done::Range(found))) = &mut reply.outcome
-                && range.revision_or(reply.revision) == rest.revision
+                && range.revision_or(reply.revision) == remainder.revision
             {
-                found.count = rest.count;
-                known = Some(reply);
+                found.count = remainder.count;
+                from_cache = Some(reply);
             }
         }
-        let reply = match known {
+        let reply = match from_cache {
             Some(reply) => reply,
-            None => self.read_here(op()).await?,
+            None => self.read_locally(op()).await?,
         };
         if let Ok(Outcome::Done(Done::Range(found))) = &reply.outcome {
-            self.pages.note(&range, found, reply.revision);
+            self.pages.insert(&range, found, reply.revision);
         }
         self.respond(reply).await
     }
@@ -141,7 +146,7 @@ impl Kv for Store {
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
         let store = self.enter(&request).await?;
-        match store.act(Action::Put(put(request.into_inner()))).await? {
+        match store.execute_action(Action::Put(put(request.into_inner()))).await? {
             Reply::ResponsePut(response) => Ok(Response::new(response)),
             _ => Err(mismatch()),
         }
@@ -152,7 +157,7 @@ impl Kv for Store {
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
         let store = self.enter(&request).await?;
-        match store.act(Action::Delete(delete(request.into_inner()))).await? {
+        match store.execute_action(Action::Delete(delete(request.into_inner()))).await? {
             Reply::ResponseDeleteRange(response) => Ok(respond(weight(&response.prev_kvs), response)),
             _ => Err(mismatch()),
         }
@@ -167,9 +172,9 @@ impl Kv for Store {
         }
         let action = Action::Txn(txn);
         match if is_local {
-            store.respond(store.read_here(Op::Do(action)).await?).await?
+            store.respond(store.read_locally(Op::Do(action)).await?).await?
         } else {
-            store.act(action).await?
+            store.execute_action(action).await?
         } {
             Reply::ResponseTxn(response) => Ok(respond(weight_of_txn(&response), response)),
             _ => Err(mismatch()),

@@ -16,9 +16,9 @@ use crate::handle::{Control, Handle, Proposal, RequestError};
 const TURN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Waits for the large operation in flight to finish. Waiting small operations then go first. Large operations queue on
-/// the `keys_turn` lock and follow one at a time, so for a large `op` this returns the lock's guard.
-async fn take_turn<'a>(handle: &'a Handle, op: &Op) -> Option<MutexGuard<'a, ()>> {
-    let turn = if op.may_be_large() { Some(handle.keys_turn.lock().await) } else { None };
+/// the `large_op_lock` lock and follow one at a time, so for a large `op` this returns the lock's guard.
+async fn wait_for_large_op<'a>(handle: &'a Handle, op: &Op) -> Option<MutexGuard<'a, ()>> {
+    let turn = if op.may_be_large() { Some(handle.large_op_lock.lock().await) } else { None };
     let _ = handle
         .replica_state()
         .wait_for(|replica_state| replica_state.keys_in_flight.is_none() || !replica_state.leads)
@@ -44,7 +44,8 @@ pub(crate) async fn execute(
         return with_values(handle, reply.ok_or(RequestError::Stopping)?).await.map(Ok);
     }
     let must_wait = op.waits_for_others() && handle.replica_state().borrow().keys_in_flight.is_some();
-    let _turn = if must_wait { Box::pin(timeout(TURN_TIMEOUT, take_turn(handle, &op))).await.ok() } else { None };
+    let _turn =
+        if must_wait { Box::pin(timeout(TURN_TIMEOUT, wait_for_large_op(handle, &op))).await.ok() } else { None };
     match handle.request(Proposal { session, audit, ..Proposal::of(op) }).await.map(|applied| applied.reply) {
         Ok(group::Reply::Keys(reply)) => with_values(handle, *reply).await.map(Ok),
         Ok(group::Reply::Jobs(raftdeck_jobs::Reply::SessionRefused(refusal))) => Ok(Err(refusal)),

@@ -11,16 +11,16 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::{bulky::respond, convert::unexpected, store::Store};
 
-/// Maximum number of renewals per batch. A stream can have up to `OPERATIONS_MAX` batches in flight.
+/// Maximum number of renewals per batch. A stream can have up to `BATCHES_MAX` batches in flight.
 const RENEWALS_MAX: usize = 1024;
-const OPERATIONS_MAX: usize = 8;
+const BATCHES_MAX: usize = 8;
 
 impl Store {
     /// Grants a lease. The TTL is raised to outlast an election, or the lease would expire on every leader failure.
     pub(super) async fn grant(&self, lease: i64, ttl_s: i64) -> Result<pb::LeaseGrantResponse, Status> {
         // The minimum TTL is 1.5 times the longest election timeout, rounded up to whole seconds.
-        let least_s = (self.context.cluster.timing.election_max_ms * 3).div_ceil(2000);
-        let ttl_s = ttl_s.max(least_s.try_into().unwrap_or(i64::MAX));
+        let min_ttl_s = (self.context.cluster.timing.election_max_ms * 3).div_ceil(2000);
+        let ttl_s = ttl_s.max(min_ttl_s.try_into().unwrap_or(i64::MAX));
         let lease = if lease == 0 { random_id() } else { lease };
         let reply = self.run(Op::Grant { lease: LeaseId(lease), ttl_s }).await?;
         let Ok(Outcome::Granted { ttl_s }) = reply.outcome else { return Err(unexpected(&reply.outcome)) };
@@ -56,8 +56,9 @@ impl Store {
             }
         }
         let store = &self;
-        let each = Vec::from_iter(requests.into_iter().map(|request| async move { store.renew(request?.id).await }));
-        stream::iter(each).buffered(RENEWALS_MAX / 16).collect().await
+        let renewals =
+            Vec::from_iter(requests.into_iter().map(|request| async move { store.renew(request?.id).await }));
+        stream::iter(renewals).buffered(RENEWALS_MAX / 16).collect().await
     }
 }
 
@@ -95,7 +96,7 @@ impl Lease for Store {
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let store = self.enter(&request).await?;
         let chunks = request.into_inner().ready_chunks(RENEWALS_MAX);
-        let renewed = chunks.map(move |requests| store.clone().renew_all(requests)).buffered(OPERATIONS_MAX);
+        let renewed = chunks.map(move |requests| store.clone().renew_all(requests)).buffered(BATCHES_MAX);
         Ok(Response::new(renewed.flat_map(stream::iter).boxed()))
     }
 

@@ -5,7 +5,7 @@ use raftdeck_keys::{Action, Delete, Op, Span};
 use raftdeck_shared::etcd::v3lockpb::{self as pb, lock_server::Lock};
 use tonic::{Request, Response, Status};
 
-use super::{lock_queue::Place, store::Store};
+use super::{lock_queue::QueueEntry, store::Store};
 
 #[tonic::async_trait]
 impl Lock for Store {
@@ -13,8 +13,9 @@ impl Lock for Store {
         let store = self.enter(&request).await?;
         let pb::LockRequest { name, lease } = request.into_inner();
         // Join the lock's queue, and wait until we are first in it.
-        let (revision, place) = Place::take(&store, &name, lease, Bytes::new()).await?.hold(&name).await?;
-        Ok(Response::new(pb::LockResponse { header: store.header(revision), key: place.key.clone() }))
+        let (revision, entry) =
+            QueueEntry::enqueue(&store, &name, lease, Bytes::new()).await?.wait_until_first(&name).await?;
+        Ok(Response::new(pb::LockResponse { header: store.header(revision), key: entry.key.clone() }))
     }
 
     async fn unlock(&self, request: Request<pb::UnlockRequest>) -> Result<Response<pb::UnlockResponse>, Status> {

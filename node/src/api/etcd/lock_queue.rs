@@ -18,7 +18,7 @@ use super::{convert::done, store::Store};
 const TTL_S: i64 = 60;
 
 /// A client's place in the queue. Dropping it before the lock is acquired removes it from the queue.
-pub(super) struct Place {
+pub(super) struct QueueEntry {
     store: Store,
     pub(super) key: Bytes,
     pub(super) lease: i64,
@@ -30,12 +30,12 @@ pub(super) struct Place {
 }
 
 /// Returns the range that covers all of a queue's keys.
-pub(super) fn all(name: &[u8]) -> Span {
+pub(super) fn queue_span(name: &[u8]) -> Span {
     Span::prefix([name, b"/"].concat())
 }
 
 /// Returns a comparison that is true as long as `key` has not been deleted since revision `created`.
-pub(super) fn is_same(key: &Bytes, created: i64) -> Compare {
+pub(super) fn key_still_exists(key: &Bytes, created: i64) -> Compare {
     Compare { span: Span::one(key.clone()), relation: Relation::Equal, target: Target::Created(created) }
 }
 
@@ -61,8 +61,8 @@ impl Store {
     }
 
     /// Returns the queue's oldest key as of `revision`, where 0 means the current revision.
-    pub(super) async fn first(&self, name: &[u8], revision: i64) -> Result<(i64, Option<KeyValue>), Status> {
-        let range = Range { revision, limit: 1, sort_by: SortBy::Created, ..Range::of(all(name)) };
+    pub(super) async fn oldest_key(&self, name: &[u8], revision: i64) -> Result<(i64, Option<KeyValue>), Status> {
+        let range = Range { revision, limit: 1, sort_by: SortBy::Created, ..Range::of(queue_span(name)) };
         let (revision, found) = self.find(range).await?;
         Ok((revision, found.keys.into_iter().next()))
     }
@@ -88,27 +88,27 @@ impl Store {
     }
 }
 
-impl Place {
+impl QueueEntry {
     /// Joins the queue, or reuses the lease's existing place. In both cases, sets the key to `value`.
-    pub(super) async fn take(store: &Store, name: &[u8], lease: i64, value: Bytes) -> Result<Place, Status> {
+    pub(super) async fn enqueue(store: &Store, name: &[u8], lease: i64, value: Bytes) -> Result<QueueEntry, Status> {
         let lease = if lease == 0 { store.grant(0, TTL_S).await?.id } else { lease };
         let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
         let put = Put { key: key.clone(), value, lease: LeaseId(lease), returns_previous: true, ..Put::default() };
         let reply = store.run(Op::Do(Action::Put(put))).await?;
         let written = reply.revision;
         let created = if let Done::Put { previous: Some(old) } = done(reply)? { old.created } else { written };
-        Ok(Place { store: store.clone(), key, lease, created, written, is_held: false })
+        Ok(QueueEntry { store: store.clone(), key, lease, created, written, is_held: false })
     }
 
     /// Waits until no older key remains, so that we hold the lock. Returns the revision at which we saw that.
-    pub(super) async fn hold(mut self, name: &[u8]) -> Result<(i64, Place), Status> {
+    pub(super) async fn wait_until_first(mut self, name: &[u8]) -> Result<(i64, QueueEntry), Status> {
         loop {
             let older = Range {
                 limit: 2,
                 sort_by: SortBy::Created,
                 descending: true,
                 created: Bounds { min: 0, max: self.created },
-                ..Range::of(all(name))
+                ..Range::of(queue_span(name))
             };
             // The newest match is our own key, unless its lease has expired. The next one is our predecessor.
             let (revision, found) = self.store.find(older).await?;
@@ -125,7 +125,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for QueueEntry {
     fn drop(&mut self) {
         if self.is_held {
             return;

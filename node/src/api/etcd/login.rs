@@ -43,8 +43,8 @@ impl Logins {
         stored: Option<Password>,
         now_ms: fn() -> u64,
     ) -> Result<Option<String>, Status> {
-        let is_right = self.passwords.verify(password, stored).await?;
-        Ok(stored.filter(|_| is_right).map(|stored| issue(user, &stored, now_ms())))
+        let is_correct = self.passwords.verify(password, stored).await?;
+        Ok(stored.filter(|_| is_correct).map(|stored| issue(user, &stored, now_ms())))
     }
 
     /// Identifies a sender by its token, or else by its certificate name. Returns `None` if the token is invalid.

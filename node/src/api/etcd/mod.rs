@@ -66,7 +66,7 @@ pub(crate) fn start(context: Arc<GroupContext>, client: Client) -> Store {
     let store = Store::new(context, client);
     task::spawn(feed::run(Arc::clone(&store.feed), store.handle().clone()));
     task::spawn(compaction::run(store.clone()));
-    task::spawn(compaction::turn_pieces_on(store.clone()));
+    task::spawn(compaction::enable_pieces(store.clone()));
     store
 }
 
@@ -108,7 +108,7 @@ pub(crate) async fn serve(
         routes: vec![Routes::from(router).prepare()],
         reserved_for: "/etcdserverpb.Maintenance/",
         gate,
-        takes_http1: true,
+        accepts_http1: true,
     };
     listener::serve_up_to(cluster.keys.connections_max, listener, services, stop).await;
 }

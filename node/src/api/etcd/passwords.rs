@@ -26,7 +26,7 @@ const ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
 const BCRYPT_BYTES_MAX: usize = 72;
 
 /// Maximum number of cached passwords. The cache is cleared when it is full.
-const REMEMBERED_MAX: usize = 100_000;
+const CACHED_MAX: usize = 100_000;
 
 /// Memory limit for queued logins, since anyone can attempt one. Each costs `LOGIN_BYTES` plus its password.
 const WAITING_BYTES_MAX: usize = 32 << 20;
@@ -39,7 +39,7 @@ pub(crate) struct Passwords {
     waiting: Semaphore,
     key: [u8; 32],
     /// Keyed hashes of verified passwords, indexed by the stored hash.
-    right: Mutex<HashMap<[u8; 32], blake3::Hash>>,
+    verified: Mutex<HashMap<[u8; 32], blake3::Hash>>,
 }
 
 /// Omits the secrets.
@@ -57,15 +57,19 @@ fn hash(password: &str, salt: [u8; 16], bcrypt_cost: Option<u8>) -> Password {
         return Password { salt, hash };
     };
     // bcrypt hashes the password with a terminating NUL byte.
-    let ended = Vec::from_iter(password.bytes().chain([0]).take(BCRYPT_BYTES_MAX));
-    Password::of_bcrypt(cost, salt, bcrypt::bcrypt(cost.into(), salt, &ended).first_chunk().expect("it has 24 bytes"))
+    let terminated = Vec::from_iter(password.bytes().chain([0]).take(BCRYPT_BYTES_MAX));
+    Password::of_bcrypt(
+        cost,
+        salt,
+        bcrypt::bcrypt(cost.into(), salt, &terminated).first_chunk().expect("it has 24 bytes"),
+    )
 }
 
 impl Passwords {
     pub(crate) fn new(bcrypt_cost: u8) -> Passwords {
         let key = blake3::hash([Uuid::new_v4(), Uuid::new_v4()].map(Uuid::into_bytes).as_flattened()).into();
         let hashing = Arc::new(Semaphore::new(available_parallelism().map_or(1, usize::from)));
-        Passwords { bcrypt_cost, hashing, waiting: Semaphore::new(WAITING_BYTES_MAX), key, right: Mutex::default() }
+        Passwords { bcrypt_cost, hashing, waiting: Semaphore::new(WAITING_BYTES_MAX), key, verified: Mutex::default() }
     }
 
     /// Hashes a new password. `may_use_bcrypt` must be false while any member might not support bcrypt.
@@ -84,31 +88,31 @@ impl Passwords {
         let expected = stored.unwrap_or(Password::of_bcrypt(self.bcrypt_cost, [0; 16], &[0; 23]));
         // A `blake3::Hash` compares in constant time.
         let keyed = blake3::keyed_hash(&self.key, &[&expected.salt[..], password.as_bytes()].concat());
-        let right = || self.right.lock().expect("no holder panics");
-        let is_remembered = || right().get(&expected.hash) == Some(&keyed);
-        if is_remembered() {
+        let verified = || self.verified.lock().expect("no holder panics");
+        let is_cached = || verified().get(&expected.hash) == Some(&keyed);
+        if is_cached() {
             return Ok(true);
         }
         let bytes = u32::try_from(LOGIN_BYTES + password.len()).unwrap_or(u32::MAX);
-        let _room = self.waiting.try_acquire_many(bytes).map_err(|_| too_many())?;
+        let _queue_permit = self.waiting.try_acquire_many(bytes).map_err(|_| too_many())?;
         let permit = Arc::clone(&self.hashing).acquire_owned().await;
         // Check again, since another login by the same user may have filled the cache while we waited.
-        if is_remembered() {
+        if is_cached() {
             return Ok(true);
         }
         let hashing = task::spawn_blocking(move || {
             (hash(&password, expected.salt, expected.bcrypt().map(|(cost, _)| cost)), permit)
         });
         let (given, _permit) = hashing.await.map_err(|_| stopped())?;
-        let is_right = stored.is_some() && blake3::Hash::from(expected.hash) == given.hash;
-        if is_right {
-            let mut right = right();
-            if right.len() >= REMEMBERED_MAX {
-                right.clear();
+        let is_correct = stored.is_some() && blake3::Hash::from(expected.hash) == given.hash;
+        if is_correct {
+            let mut verified = verified();
+            if verified.len() >= CACHED_MAX {
+                verified.clear();
             }
-            right.insert(expected.hash, keyed);
+            verified.insert(expected.hash, keyed);
         }
-        Ok(is_right)
+        Ok(is_correct)
     }
 }
 
@@ -121,13 +125,13 @@ mod tests {
         let passwords = Passwords::new(4);
         let stored = passwords.hash("secret".into(), true).await.unwrap();
         assert_eq!(stored.bcrypt().map(|(cost, _)| cost), Some(4));
-        for (given, user, is_right) in [
+        for (given, user, is_correct) in [
             ("secre", Some(stored), false),
             ("secret", Some(stored), true),
             ("", Some(stored), false),
             ("secret", None, false),
         ] {
-            assert_eq!(passwords.verify(given.into(), user).await.unwrap(), is_right, "{given}");
+            assert_eq!(passwords.verify(given.into(), user).await.unwrap(), is_correct, "{given}");
         }
         let _busy = passwords.hashing.acquire_many(passwords.hashing.available_permits() as u32).await;
         assert!(passwords.verify("secret".into(), Some(stored)).await.unwrap(), "it needs no turn");

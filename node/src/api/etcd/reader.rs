@@ -49,10 +49,10 @@ pub(super) async fn read(handle: &Handle, scan: Scan, keys_max: usize) -> Result
 
 /// Reads the next piece, first loading from disk any values that it needs to compare or sort by.
 async fn step(handle: &Handle, mut scan: Scan) -> Result<ControlFlow<Reply, Scan>, Status> {
-    // `known` holds the values loaded so far, and `tried` holds the storage positions that we have tried to load.
-    let (mut known, mut tried) = (Vec::<(u64, Bytes)>::new(), Vec::new());
+    // `loaded` holds the values loaded so far, and `tried` holds the storage positions that we have tried to load.
+    let (mut loaded, mut tried) = (Vec::<(u64, Bytes)>::new(), Vec::new());
     loop {
-        let stepped = handle.query_with(known.clone(), |replica, _| {
+        let stepped = handle.query_with(loaded.clone(), |replica, _| {
             let keys = &replica.machine().service().keys;
             let absent = scan.absent(keys, PIECE_KEYS);
             if absent.is_empty() { Ok(scan.step(keys, PIECE_KEYS)) } else { Err(Box::new((scan, absent))) }
@@ -63,12 +63,12 @@ async fn step(handle: &Handle, mut scan: Scan) -> Result<ControlFlow<Reply, Scan
             Err(waiting) => *waiting,
         };
         // If the scan still lacks a value that we have already tried to load, retrying would loop forever.
-        if absent.iter().any(|place| tried.binary_search(place).is_ok()) {
+        if absent.iter().any(|position| tried.binary_search(position).is_ok()) {
             return Err(Status::data_loss("the state database lacks the value of a key"));
         }
         tried.extend(&absent);
         tried.sort_unstable();
-        known.extend(Box::pin(values::read(handle, absent)).await?);
+        loaded.extend(Box::pin(values::read(handle, absent)).await?);
     }
 }
 

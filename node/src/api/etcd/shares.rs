@@ -15,14 +15,14 @@ use super::errors::stopped;
 use crate::{access::Principal, handle::Handle};
 
 /// Maximum number of keys to scan for one count, since it blocks the replica.
-const COUNTED_MAX: usize = 300_000;
+const SCANNED_KEYS_MAX: usize = 300_000;
 
 /// A count is cached for this many times as long as it took to compute.
-const VALID_TIMES: u32 = 50;
+const CACHE_TIME_FACTOR: u32 = 50;
 
 /// The most recent memory count for each user.
 #[derive(Debug, Default)]
-pub(super) struct HeldKeys(Mutex<BTreeMap<Arc<str>, Count>>);
+pub(super) struct KeyMemory(Mutex<BTreeMap<Arc<str>, Count>>);
 
 #[derive(Clone, Copy, Debug)]
 struct Count {
@@ -30,7 +30,7 @@ struct Count {
     valid_until: Instant,
 }
 
-impl HeldKeys {
+impl KeyMemory {
     /// Fails if the keys under the user's prefixes have used up the user's share of memory.
     pub(super) async fn check_share(
         &self,
@@ -52,8 +52,8 @@ impl HeldKeys {
             }
             let started = Instant::now();
             let count = last.filter(|last| started < last.valid_until).unwrap_or_else(|| Count {
-                bytes: state.keys.memory_of(&spans, COUNTED_MAX),
-                valid_until: started + VALID_TIMES * started.elapsed(),
+                bytes: state.keys.memory_of(&spans, SCANNED_KEYS_MAX),
+                valid_until: started + CACHE_TIME_FACTOR * started.elapsed(),
             });
             Some((count, share))
         });

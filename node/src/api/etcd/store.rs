@@ -42,27 +42,27 @@ use super::{
     login::Logins,
     pages::Pages,
     reader,
-    shares::HeldKeys,
+    shares::KeyMemory,
     values,
 };
 use crate::{
     access::{Caller, Refusals},
-    api::call::{CHANGE_MAX, Call, audit::outcome_of_error},
+    api::call::{Call, WRITE_TIMEOUT, audit::outcome_of_error},
     context::GroupContext,
     handle::{Control, Handle, ReplicaState, RequestError},
 };
 
 /// How long a write waits for other clients' large operations to finish.
-const PIECES_MAX: Duration = Duration::from_secs(60);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a paused slow-motion clock may delay a call to the leader.
-const STANDSTILL_MAX: Duration = Duration::from_secs(3600);
+const PAUSED_CLOCK_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// How long a call waits for a leader, before either failing or continuing without one.
-const LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
+const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Streams that require a leader end after this long without one.
-const NO_LEADER_MAX: Duration = Duration::from_secs(3);
+const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The estimated memory per key in a reply under construction. The key's name is shared with the store.
 const REPLY_KEY_BYTES: u64 = 200;
@@ -90,7 +90,7 @@ pub(crate) struct Shared {
     /// Logs wrong passwords, even without TLS.
     pub(super) refusals: Refusals,
     pub(super) pages: Pages,
-    pub(super) held: HeldKeys,
+    pub(super) key_memory: KeyMemory,
     /// Permits one snapshot at a time.
     pub(super) snapshots: Arc<Semaphore>,
     /// Each [`Store::catch_up`] round asks the leader once for its applied index. This is the number of the last round
@@ -101,10 +101,10 @@ pub(crate) struct Shared {
 
 /// How to treat an invalid login token.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Tokens {
+enum TokenCheck {
     MustBeValid,
     /// Ignore the token if authentication is off, since it may be left over from when it was on.
-    MayBeLeftOver,
+    IgnoreIfAuthIsOff,
 }
 
 impl Deref for Store {
@@ -128,7 +128,7 @@ impl Store {
             logins,
             refusals,
             pages,
-            held: HeldKeys::default(),
+            key_memory: KeyMemory::default(),
             snapshots,
             started_round,
             finished_round,
@@ -148,7 +148,7 @@ impl Store {
     /// the request requires a leader and there is none.
     pub(super) fn enter<T>(&self, request: &Request<T>) -> impl Future<Output = Result<Store, Status>> {
         // The future must not hold the request, because a stream is not `Sync`.
-        self.enter_as(Arc::new(Caller::of(request)), needs_leader(request))
+        self.enter_as(Arc::new(Caller::from_request(request)), needs_leader(request))
     }
 
     fn enter_as(&self, caller: Arc<Caller>, needs_leader: bool) -> BoxFuture<'_, Result<Store, Status>> {
@@ -161,23 +161,23 @@ impl Store {
             if needs_leader {
                 let mut replica_state = self.handle().replica_state();
                 let elected = timeout(
-                    self.context.limit(LEADER_WAIT_MAX),
+                    self.context.scaled(LEADER_WAIT_TIMEOUT),
                     replica_state.wait_for(|replica_state| replica_state.leader.is_some()),
                 );
                 elected.await.map(drop).map_err(|_| no_leader())?;
             }
-            if let Ok(sender) = self.sender_of(&caller, Tokens::MustBeValid) {
+            if let Ok(sender) = self.sender_of(&caller, TokenCheck::MustBeValid) {
                 return Ok(entered(sender));
             }
             // The user may have been created after our last applied entry, so catch up and try again.
             self.try_catch_up().await;
-            self.sender_of(&caller, Tokens::MayBeLeftOver).map(entered).map_err(refused)
+            self.sender_of(&caller, TokenCheck::IgnoreIfAuthIsOff).map(entered).map_err(refused)
         })
     }
 
     /// Determines the caller's identity in this group's store. This combines the caller's key prefixes, this group's
     /// etcd users, and group 1's authentication (see [`Store::guarding_group`]).
-    fn sender_of(&self, caller: &Caller, tokens: Tokens) -> Result<Sender, Refusal> {
+    fn sender_of(&self, caller: &Caller, token_check: TokenCheck) -> Result<Sender, Refusal> {
         // In a guarded group, the caller must be group 1's root. It then acts anonymously, as this group has auth off.
         let sender = if let Some(first) = self.guarding_group() {
             let auth = first.key_auth();
@@ -187,7 +187,10 @@ impl Store {
             let auth = self.handle().key_auth();
             match self.identify(caller, &auth) {
                 Some(sender) => sender,
-                None if tokens == Tokens::MayBeLeftOver && !auth.is_enabled && !caller.must_be_etcd_user() => {
+                None if token_check == TokenCheck::IgnoreIfAuthIsOff
+                    && !auth.is_enabled
+                    && !caller.must_be_etcd_user() =>
+                {
                     Sender::Anonymous
                 }
                 None if caller.login_token.is_some() => return Err(Refusal::InvalidToken),
@@ -198,8 +201,8 @@ impl Store {
     }
 
     /// Calls `may_see` with the caller's read rights. For features that reveal keys indirectly, such as the log view.
-    pub(crate) fn shows(&self, caller: &Caller, may_see: impl FnOnce(&Rights<'_>) -> bool) -> bool {
-        let Ok(sender) = self.sender_of(caller, Tokens::MustBeValid) else { return false };
+    pub(crate) fn may_read(&self, caller: &Caller, may_see: impl FnOnce(&Rights<'_>) -> bool) -> bool {
+        let Ok(sender) = self.sender_of(caller, TokenCheck::MustBeValid) else { return false };
         // Without a replica, this node does not know the users of the group.
         let has_replica = self.has_replica(self.context.table.borrow().as_ref());
         has_replica && self.handle().key_auth().rights(&sender).is_ok_and(|rights| may_see(&rights))
@@ -215,7 +218,7 @@ impl Store {
 
     /// Admits a call that needs no etcd user. If the caller was only let in through etcd auth, it must still be a user.
     pub(super) async fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        if Caller::of(request).must_be_etcd_user() { self.enter(request).await.map(drop) } else { Ok(()) }
+        if Caller::from_request(request).must_be_etcd_user() { self.enter(request).await.map(drop) } else { Ok(()) }
     }
 
     /// Returns group 1 if it has authentication enabled and this group does not. In that case, only group 1's root may
@@ -272,8 +275,8 @@ impl Store {
     /// Checks that the caller is still admitted. A stream can outlive the authentication that let its caller in.
     fn check_still_admitted(&self) -> Result<(), Status> {
         self.caller.iter().try_for_each(|caller| caller.check_unchanged())?;
-        let needs_it = self.caller.as_ref().is_some_and(|caller| caller.must_be_etcd_user());
-        let has_ended = needs_it && !self.handle().key_auth().is_enabled && self.guarding_group().is_none();
+        let needs_auth = self.caller.as_ref().is_some_and(|caller| caller.must_be_etcd_user());
+        let has_ended = needs_auth && !self.handle().key_auth().is_enabled && self.guarding_group().is_none();
         if has_ended { Err(refused(Refusal::Denied)) } else { Ok(()) }
     }
 
@@ -282,7 +285,7 @@ impl Store {
         Box::pin(async move {
             if op.only_reads() {
                 self.catch_up().await?;
-                return self.read_here(op).await;
+                return self.read_locally(op).await;
             }
             let op = self.prepare(op)?;
             // Permissions are enforced on apply. This early check keeps large denied operations out of the log.
@@ -316,7 +319,9 @@ impl Store {
             if op.adds()
                 && let Some(caller) = &self.caller
             {
-                self.held.check_share(self.handle(), &caller.principal, &self.context.observer.counts.refusals).await?;
+                self.key_memory
+                    .check_share(self.handle(), &caller.principal, &self.context.observer.counts.refusals)
+                    .await?;
             }
             let call = self.caller.as_ref().map(|caller| Call::begin(&self.context, caller, op.weight_bytes(), None));
             let _call = call.transpose().map_err(|_| too_many())?;
@@ -338,35 +343,35 @@ impl Store {
 
     /// Submits a write to the leader. If it is applied in pieces, waits for the last one.
     async fn propose(&self, op: Op, audit: Option<Box<Note>>) -> Result<Reply, Status> {
-        let until = Instant::now() + PIECES_MAX;
+        let until = Instant::now() + BUSY_TIMEOUT;
         loop {
             // Run the write locally if we lead. Forward it if we do not, or if we have just lost the leadership.
-            let here = if self.leads() { self.run_here(op.clone(), audit.clone()).await? } else { None };
+            let here = if self.leads() { self.run_locally(op.clone(), audit.clone()).await? } else { None };
             let reply = match here {
                 Some(reply) => reply,
                 None => Box::pin(self.forward(&op, audit.as_deref(), self.caller.as_deref())).await?.0,
             };
             match reply.outcome {
                 Err(Refusal::Busy) if Instant::now() < until => {} // Retry. The leader makes it wait for its turn.
-                Ok(Outcome::Begun { index }) => return Box::pin(self.reply_to(index)).await,
+                Ok(Outcome::Begun { index }) => return Box::pin(self.wait_for_large_reply(index)).await,
                 _ => return Ok(reply),
             }
         }
     }
 
     /// Waits for the large operation that began at `index` to finish. Times out if this node stops applying entries.
-    async fn reply_to(&self, index: u64) -> Result<Reply, Status> {
+    async fn wait_for_large_reply(&self, index: u64) -> Result<Reply, Status> {
         let mut replica_state = self.handle().replica_state();
         loop {
             let ReplicaState { applied, keys_in_flight, .. } = *replica_state.borrow();
             // The operation has finished once we have applied its first entry and it is no longer in flight.
             if applied >= index && keys_in_flight != Some(index) {
                 let mut reply = self.query(move |keys| keys.reply_to(index).cloned()).await?.ok_or_else(timed_out)?;
-                let is_whole = values::complete_reply(self.handle(), &mut reply).await.unwrap_or(false);
-                return if is_whole { Ok(reply) } else { Err(timed_out()) };
+                let is_complete = values::complete_reply(self.handle(), &mut reply).await.unwrap_or(false);
+                return if is_complete { Ok(reply) } else { Err(timed_out()) };
             }
             let advanced = timeout(
-                self.context.limit(CHANGE_MAX),
+                self.context.scaled(WRITE_TIMEOUT),
                 replica_state.wait_for(|replica_state| replica_state.applied > applied),
             );
             advanced.await.map_err(|_| timed_out())?.map_err(|_| stopped())?;
@@ -374,16 +379,16 @@ impl Store {
     }
 
     /// Serves a read from local state, which may lag behind the leader.
-    pub(super) fn read_here(&self, op: Op) -> BoxFuture<'_, Result<Reply, Status>> {
+    pub(super) fn read_locally(&self, op: Op) -> BoxFuture<'_, Result<Reply, Status>> {
         Box::pin(async move { self.scan(op, Scan::new).await })
     }
 
-    /// Like [`Store::read_here`], but `begin` chooses how to scan.
+    /// Like [`Store::read_locally`], but `begin` chooses how to scan.
     pub(super) async fn scan(&self, op: Op, begin: fn(Op) -> Scan) -> Result<Reply, Status> {
         let op = self.prepare(op)?;
         loop {
             let reply = reader::read(self.handle(), begin(op.clone()), self.reply_keys_max()).await?;
-            self.check_not_set_back()?;
+            self.check_not_wiped()?;
             let mut reply = accepted(reply.ok_or_else(|| self.too_many_keys())?)?;
             if let Ok(Outcome::Done(done)) = &reply.outcome
                 && done.bytes() > self.reply_bytes_max()
@@ -432,19 +437,19 @@ impl Store {
     ) -> Result<T, Status> {
         let found =
             self.handle().query(|replica, _| query(&replica.machine().service().keys)).await.map_err(|_| stopped())?;
-        self.check_not_set_back().map(|()| found)
+        self.check_not_wiped().map(|()| found)
     }
 
     /// Fails if the replica is resyncing. We must not return its data, since both keys and users may be missing.
-    fn check_not_set_back(&self) -> Result<(), Status> {
-        if self.handle().replica_state().borrow().is_set_back {
+    fn check_not_wiped(&self) -> Result<(), Status> {
+        if self.handle().replica_state().borrow().is_wiped {
             return Err(Status::unavailable("this node is resyncing; ask another one"));
         }
         Ok(())
     }
 
     /// Returns the reason why the store is refusing new keys, or `None` if it has room.
-    pub(super) async fn full(&self) -> Result<Option<String>, Status> {
+    pub(super) async fn why_full(&self) -> Result<Option<String>, Status> {
         let bytes_max = self.context.effective_file().keys.store_bytes();
         let query = self.handle().query(move |replica, _| {
             // Probe the memory limit with a lease grant, as an example of a small write. We never propose it.
@@ -469,7 +474,7 @@ impl Store {
             && !caller.is_at_etcd_port
             && Rights::within(spans).check_action(action).is_err()
         {
-            return caller.logged(Err(caller.principal.beyond_prefixes("use these keys")));
+            return caller.log_if_refused(Err(caller.principal.prefix_denial("use these keys")));
         }
         Ok(op.sent_by(&self.sender))
     }
@@ -479,10 +484,10 @@ impl Store {
     }
 
     /// Executes an operation locally. Returns `None` if it definitely had no effect and another node may be the leader.
-    async fn run_here(&self, op: Op, audit: Option<Box<Note>>) -> Result<Option<Reply>, Status> {
+    async fn run_locally(&self, op: Op, audit: Option<Box<Note>>) -> Result<Option<Reply>, Status> {
         let unknown = || Status::unavailable("etcdserver: request timed out, possibly due to previous leader failure");
         let executed = pin!(execute(self.handle(), op, None, audit));
-        match cluster_time::timeout(self.context.limit(CHANGE_MAX), executed).await {
+        match cluster_time::timeout(self.context.scaled(WRITE_TIMEOUT), executed).await {
             Some(Ok(reply)) => Ok(reply.ok()), // There is no session that could refuse the call.
             Some(Err(RequestError::Refused(Refused::Unknown) | RequestError::Stopping)) | None => Err(unknown()),
             Some(Err(RequestError::Refused(Refused::Overloaded { .. }) | RequestError::QueueFull)) => Err(too_many()),
@@ -496,10 +501,10 @@ impl Store {
         let audit = audit.map(|note| encode(note, 256).into()).unwrap_or_default();
         let origin = caller.map(|caller| caller.origin(self.context.node).encode_to_vec().into()).unwrap_or_default();
         let request = wire::KeysRequest { operation, audit, origin, session: None };
-        let limit = self.context.limit(CHANGE_MAX);
+        let limit = self.context.scaled(WRITE_TIMEOUT);
         let reply = if cluster_time::is_controlled() {
             // The client's timeout runs in real time, which keeps passing while the cluster clock is paused.
-            let call = Box::pin(self.client.call(request, STANDSTILL_MAX));
+            let call = Box::pin(self.client.call(request, PAUSED_CLOCK_TIMEOUT));
             cluster_time::timeout(limit, call).await.ok_or_else(timed_out)?
         } else {
             self.client.call(request, limit).await
@@ -542,7 +547,7 @@ impl Store {
                 }
                 Ok(())
             };
-            cluster_time::timeout(self.context.limit(CHANGE_MAX), pin!(caught_up)).await.ok_or_else(no_leader)?
+            cluster_time::timeout(self.context.scaled(WRITE_TIMEOUT), pin!(caught_up)).await.ok_or_else(no_leader)?
         })
     }
 
@@ -564,14 +569,14 @@ impl Store {
 
     /// Like [`Store::catch_up`], but best effort. Without a leader, the caller continues with the local state.
     pub(super) async fn try_catch_up(&self) {
-        let _ = timeout(self.context.limit(LEADER_WAIT_MAX), self.catch_up()).await;
+        let _ = timeout(self.context.scaled(LEADER_WAIT_TIMEOUT), self.catch_up()).await;
     }
 
     pub(super) fn has_leader(&self) -> bool {
         self.handle().replica_state().borrow().leader.is_some()
     }
 
-    /// Waits until there has been no leader for `NO_LEADER_MAX`.
+    /// Waits until there has been no leader for `NO_LEADER_TIMEOUT`.
     pub(super) async fn leader_lost(&self) {
         let mut leadership = self.handle().leadership();
         loop {
@@ -580,7 +585,7 @@ impl Store {
             }
             tokio::select! {
                 _ = leadership.wait_for(|leadership| leadership.leader.is_some()) => {}
-                () = sleep(self.context.limit(NO_LEADER_MAX)) => return,
+                () = sleep(self.context.scaled(NO_LEADER_TIMEOUT)) => return,
             }
         }
     }

@@ -34,14 +34,14 @@ impl Store {
     pub(crate) async fn summarize<T>(&self, request: &Request<T>) -> Result<KeysSummary, Status> {
         let store = self.enter(request).await?;
         let (watched, watchers) = self.feed.watched(LOOKED_AT_MAX);
-        let mut all = self
+        let mut summary = self
             .with_values(None, move |keys| summarize_keys(keys, &watched, watchers, cluster_time::unix_ms()))
             .await?;
         if store.check(|rights| rights.check_root()).is_err() {
-            all.keep_only_counts();
+            summary.keep_only_counts();
         }
-        all.guarded = self.handle().key_auth().is_enabled || self.guarding_group().is_some();
-        Ok(all)
+        summary.guarded = self.handle().key_auth().is_enabled || self.guarding_group().is_some();
+        Ok(summary)
     }
 
     /// Runs `summarize` on the store, after loading from disk the values that its rows will show.
@@ -50,9 +50,9 @@ impl Store {
         search_from: Option<Bytes>,
         summarize: impl FnOnce(&Keys) -> KeysSummary + Send + 'static,
     ) -> Result<KeysSummary, Status> {
-        let places = self.query(move |keys| absent_values(keys, search_from)).await?;
+        let positions = self.query(move |keys| absent_values(keys, search_from)).await?;
         // Ignore read errors. The row then shows the value's size instead.
-        let values = values::read(self.handle(), places).await.unwrap_or_default();
+        let values = values::read(self.handle(), positions).await.unwrap_or_default();
         let query = self.handle().query_with(values, |replica, _| summarize(&replica.machine().service().keys));
         query.await.map_err(|_| stopped())
     }

@@ -12,23 +12,23 @@ use tonic::Status;
 use super::errors::stopped;
 use crate::handle::Handle;
 
-/// Maximum number of values to look up in one batch. `PART_BYTES` is the batch's approximate size limit.
-const PART_KEYS: usize = 1_000;
-const PART_BYTES: usize = 4 << 20;
+/// Maximum number of values to look up in one batch. `BATCH_BYTES` is the batch's approximate size limit.
+const BATCH_KEYS: usize = 1_000;
+const BATCH_BYTES: usize = 4 << 20;
 
 /// Values are only cached for reads of up to this many keys. Caching a long list would evict frequently read values.
-const KEPT_KEYS_MAX: usize = 64;
+const CACHED_KEYS_MAX: usize = 64;
 
 /// Reads the values at the given storage positions, skipping any that are no longer stored.
-pub(super) async fn read(handle: &Handle, places: Vec<u64>) -> Result<Vec<(u64, Bytes)>, Status> {
-    Ok(read_changes(handle, places).await?.into_iter().map(|(place, change)| (place, change.value)).collect())
+pub(super) async fn read(handle: &Handle, positions: Vec<u64>) -> Result<Vec<(u64, Bytes)>, Status> {
+    Ok(read_changes(handle, positions).await?.into_iter().map(|(position, change)| (position, change.value)).collect())
 }
 
-async fn read_changes(handle: &Handle, places: Vec<u64>) -> Result<Vec<(u64, KeyValue)>, Status> {
-    if places.is_empty() {
+async fn read_changes(handle: &Handle, positions: Vec<u64>) -> Result<Vec<(u64, KeyValue)>, Status> {
+    if positions.is_empty() {
         return Ok(Vec::new());
     }
-    let changes = handle.read_state(move |conn| StateStore::key_changes(conn, &places)).await;
+    let changes = handle.read_state(move |conn| StateStore::key_changes(conn, &positions)).await;
     changes.map_err(|error| Status::data_loss(error.to_string()))
 }
 
@@ -44,34 +44,34 @@ pub(super) async fn complete_reply(handle: &Handle, reply: &mut Reply) -> Result
 /// Fills in these keys' missing values. Returns false if a compaction has removed any of them.
 pub(super) async fn complete(handle: &Handle, mut keys: Vec<&mut KeyValue>) -> Result<bool, Status> {
     keys.retain(|key| key.is_absent());
-    let (is_kept, mut rest) = (keys.len() <= KEPT_KEYS_MAX, &mut keys[..]);
+    let (should_cache, mut rest) = (keys.len() <= CACHED_KEYS_MAX, &mut keys[..]);
     while !rest.is_empty() {
         // Split off the next batch. It has at least one key, even if that key's value exceeds the size limit.
         let mut bytes = 0;
         let fits = |key: &&&mut KeyValue| {
             bytes += key.value_bytes();
-            bytes <= PART_BYTES
+            bytes <= BATCH_BYTES
         };
-        let count = rest.iter().take(PART_KEYS).take_while(fits).count().max(1);
-        let part;
-        (part, rest) = rest.split_at_mut(count);
-        if !Box::pin(complete_part(handle, part, is_kept)).await? {
+        let count = rest.iter().take(BATCH_KEYS).take_while(fits).count().max(1);
+        let batch;
+        (batch, rest) = rest.split_at_mut(count);
+        if !Box::pin(complete_batch(handle, batch, should_cache)).await? {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-/// Does the work of [`complete`] for one batch. If `is_kept` is set, offers the values to the replica's cache.
-async fn complete_part(handle: &Handle, keys: &mut [&mut KeyValue], is_kept: bool) -> Result<bool, Status> {
+/// Does the work of [`complete`] for one batch. If `should_cache` is set, offers the values to the replica's cache.
+async fn complete_batch(handle: &Handle, keys: &mut [&mut KeyValue], should_cache: bool) -> Result<bool, Status> {
     let Some(changes) = look_up(handle, keys).await? else { return Ok(false) };
-    let places = changes.iter().filter(|(_, change)| change.is_absent()).map(|(place, _)| *place);
-    let stored = HashMap::<_, _>::from_iter(read_changes(handle, places.collect()).await?);
-    for (key, (place, change)) in keys.iter_mut().zip(&changes) {
+    let positions = changes.iter().filter(|(_, change)| change.is_absent()).map(|(position, _)| *position);
+    let stored = HashMap::<_, _>::from_iter(read_changes(handle, positions.collect()).await?);
+    for (key, (position, change)) in keys.iter_mut().zip(&changes) {
         // Only use the row from disk if it is the same change. Otherwise, fall back to the copy in memory.
-        let stored = stored.get(place).filter(|stored| (&stored.key, stored.modified) == (&key.key, key.modified));
-        let whole = stored.unwrap_or(change);
-        (key.value, key.absent_bytes) = (whole.value.clone(), whole.absent_bytes);
+        let stored = stored.get(position).filter(|stored| (&stored.key, stored.modified) == (&key.key, key.modified));
+        let source = stored.unwrap_or(change);
+        (key.value, key.absent_bytes) = (source.value.clone(), source.absent_bytes);
     }
     // A value is still missing. If the store still lists its change, data is lost. Otherwise, a compaction removed the
     // change while we were reading.
@@ -80,8 +80,8 @@ async fn complete_part(handle: &Handle, keys: &mut [&mut KeyValue], is_kept: boo
         let missing = Status::data_loss(format!("the state database lacks a value of revision {revision}"));
         return if look_up(handle, &keys[at..=at]).await?.is_some() { Err(missing) } else { Ok(false) };
     }
-    if is_kept && !stored.is_empty() {
-        handle.offer(stored.into_iter().map(|(place, change)| (place, change.value)).collect());
+    if should_cache && !stored.is_empty() {
+        handle.offer(stored.into_iter().map(|(position, change)| (position, change.value)).collect());
     }
     Ok(true)
 }
@@ -91,7 +91,7 @@ async fn look_up(handle: &Handle, keys: &[&mut KeyValue]) -> Result<Option<Vec<(
     let keys = Vec::from_iter(keys.iter().map(|key| KeyValue::clone(key)));
     let query = handle.query(move |replica, _| {
         let store = &replica.machine().service().keys;
-        keys.iter().map(|key| store.stored_as(key).map(|(place, change)| (place, change.clone()))).collect()
+        keys.iter().map(|key| store.stored_as(key).map(|(position, change)| (position, change.clone()))).collect()
     });
     query.await.map_err(|_| stopped())
 }

@@ -21,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    bulky::{Bulky, INLINE_KEYS_MAX, Marker, weight},
+    bulky::{INLINE_KEYS_MAX, LargeMessage, Marker, weight},
     convert::event,
     errors::no_leader,
     errors::reply_too_large,
@@ -45,7 +45,7 @@ const RESPONSES_MAX: usize = 4;
 const NO_WATCH: i64 = -1;
 
 /// The client has disconnected.
-struct Gone;
+struct Disconnected;
 
 struct Watch {
     watcher: Watcher,
@@ -53,7 +53,7 @@ struct Watch {
     span: Span,
     in_fragments: bool,
     /// Whether the client asked for periodic progress notifications.
-    reports: bool,
+    wants_progress: bool,
     /// Whether no events were sent in this interval. Only quiet watches get a progress notification.
     is_quiet: bool,
 }
@@ -65,10 +65,10 @@ struct Stream {
     watches: BTreeMap<i64, Watch>,
     next_id: i64,
     wake: Arc<Notify>,
-    responses: mpsc::Sender<(Result<pb::WatchResponse, Status>, Option<Bulky>)>,
+    responses: mpsc::Sender<(Result<pb::WatchResponse, Status>, Option<LargeMessage>)>,
     marker: Marker,
     /// The client has requested a progress notification for all watches, which we have not sent yet.
-    reports_all: bool,
+    is_progress_requested: bool,
 }
 
 #[tonic::async_trait]
@@ -82,16 +82,16 @@ impl watch_server::Watch for Store {
         let store = self.enter(&request).await?;
         let needs_leader = needs_leader(&request);
         let (responses, outgoing) = mpsc::channel(RESPONSES_MAX);
-        let bulky = Bulky::default();
+        let bulky = LargeMessage::default();
         let stream = Stream {
             marker: bulky.marker(),
             store,
-            caller: Caller::of(&request),
+            caller: Caller::from_request(&request),
             watches: BTreeMap::new(),
             next_id: 0,
             wake: Arc::new(Notify::new()),
             responses,
-            reports_all: false,
+            is_progress_requested: false,
         };
         task::spawn(stream.run(request.into_inner(), needs_leader));
         let mut response = Response::new(ReceiverStream::new(outgoing).map(|(response, _)| response).boxed());
@@ -108,8 +108,8 @@ impl Stream {
             let progress_every = Duration::from_secs(store.context.cluster.keys.progress_every_s.into());
             let (wake, responses) = (Arc::clone(&self.wake), self.responses.clone());
             let mut is_open = true;
-            let mut reports = interval_at(Instant::now() + progress_every, progress_every);
-            reports.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            let mut progress_timer = interval_at(Instant::now() + progress_every, progress_every);
+            progress_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
             let cannot_serve = async {
                 tokio::select! {
                     () = store.leader_lost(), if needs_leader => no_leader(),
@@ -121,14 +121,14 @@ impl Stream {
             loop {
                 let served = tokio::select! {
                     request = requests.next(), if is_open => match request {
-                        Some(requests) => self.take_all(requests).await,
+                        Some(requests) => self.handle_requests(requests).await,
                         None => {
                             is_open = false;
                             Ok(())
                         }
                     },
                     () = wake.notified() => self.send_all().await,
-                    _ = reports.tick() => self.report_quiet().await,
+                    _ = progress_timer.tick() => self.notify_quiet_watches().await,
                     Some(status) = cannot_serve.next() => {
                         let _ = responses.send((Err(status), None)).await; // Fails if the client has gone.
                         return;
@@ -142,24 +142,28 @@ impl Stream {
         })
     }
 
-    async fn send(&self, response: pb::WatchResponse) -> Result<(), Gone> {
+    async fn send(&self, response: pb::WatchResponse) -> Result<(), Disconnected> {
         let mark =
             self.marker.mark(weight(response.events.iter().flat_map(|event| event.kv.iter().chain(&event.prev_kv))));
-        self.responses.send((Ok(response), mark)).await.map_err(|_| Gone)
+        self.responses.send((Ok(response), mark)).await.map_err(|_| Disconnected)
     }
 
     /// Handles a batch of requests that arrived together. Their watches share the same current revision.
-    async fn take_all(&mut self, requests: Vec<Result<pb::WatchRequest, Status>>) -> Result<(), Gone> {
+    async fn handle_requests(&mut self, requests: Vec<Result<pb::WatchRequest, Status>>) -> Result<(), Disconnected> {
         let mut revisions = None;
         for request in requests {
-            let Some(request) = request.map_err(|_| Gone)?.request_union else { continue };
-            self.take(request, &mut revisions).await?;
+            let Some(request) = request.map_err(|_| Disconnected)?.request_union else { continue };
+            self.handle_request(request, &mut revisions).await?;
         }
         Ok(())
     }
 
     /// Handles one request. `revisions` caches the result of [`Stream::revisions`] for the batch.
-    async fn take(&mut self, request: RequestUnion, revisions: &mut Option<(i64, i64)>) -> Result<(), Gone> {
+    async fn handle_request(
+        &mut self,
+        request: RequestUnion,
+        revisions: &mut Option<(i64, i64)>,
+    ) -> Result<(), Disconnected> {
         match request {
             RequestUnion::CreateRequest(request) => {
                 let known = match *revisions {
@@ -176,14 +180,14 @@ impl Stream {
                 self.send(pb::WatchResponse { header, watch_id, canceled: true, ..Default::default() }).await
             }
             RequestUnion::ProgressRequest(_) => {
-                self.reports_all = true;
+                self.is_progress_requested = true;
                 self.send_all().await
             }
         }
     }
 
     /// Returns the current revision, and that of the last compaction.
-    async fn revisions(&self) -> Result<(i64, i64), Gone> {
+    async fn revisions(&self) -> Result<(i64, i64), Disconnected> {
         // Catch up first, or a watch that starts "now" could report changes that were acknowledged earlier.
         if self.store.has_leader() {
             self.store.try_catch_up().await;
@@ -193,12 +197,16 @@ impl Stream {
             feed.advance(keys); // A watch that is ahead of the feed cannot report its progress.
             (keys.revision(), keys.compacted())
         };
-        self.store.query(query).await.map_err(|_| Gone)
+        self.store.query(query).await.map_err(|_| Disconnected)
     }
 
     /// Creates a watch and sends its first events. `now` is the current revision, and `compacted` that of the last
     /// compaction.
-    async fn create(&mut self, request: pb::WatchCreateRequest, (now, compacted): (i64, i64)) -> Result<(), Gone> {
+    async fn create(
+        &mut self,
+        request: pb::WatchCreateRequest,
+        (now, compacted): (i64, i64),
+    ) -> Result<(), Disconnected> {
         let created = pb::WatchResponse { header: self.store.header(now), created: true, ..Default::default() };
         let start = if request.start_revision == 0 { now + 1 } else { request.start_revision };
         match self.add(request, start) {
@@ -245,7 +253,7 @@ impl Stream {
             watcher: self.store.feed.watch(interest, start, &self.wake).map_err(reason)?,
             span,
             in_fragments: request.fragment,
-            reports: request.progress_notify,
+            wants_progress: request.progress_notify,
             is_quiet: true,
         };
         let id = if request.watch_id == 0 { self.free_id() } else { request.watch_id };
@@ -262,7 +270,7 @@ impl Stream {
     }
 
     /// Sends a batch of pending events for every watch, and then any requested progress notification.
-    async fn send_all(&mut self) -> Result<(), Gone> {
+    async fn send_all(&mut self) -> Result<(), Disconnected> {
         let ids: Vec<i64> = self.watches.keys().copied().collect();
         for id in ids {
             self.send_changes(id).await?;
@@ -270,10 +278,10 @@ impl Stream {
         // A progress notification for all watches reports the lowest revision that any watch has reached. If a watch
         // still has events pending, it has no progress to report, and we try again next time.
         let mut progress = self.watches.values().map(|watch| watch.watcher.progress());
-        if self.reports_all
-            && let Some(revision) = progress.try_fold(self.store.revision(), |least, next| Some(least.min(next?)))
+        if self.is_progress_requested
+            && let Some(revision) = progress.try_fold(self.store.revision(), |lowest, next| Some(lowest.min(next?)))
         {
-            self.reports_all = false;
+            self.is_progress_requested = false;
             let header = self.store.header(revision);
             self.send(pb::WatchResponse { header, watch_id: NO_WATCH, ..Default::default() }).await?;
         }
@@ -281,15 +289,17 @@ impl Stream {
     }
 
     /// Sends one batch of events for a watch, so that a busy watch does not starve the others of its stream.
-    async fn send_changes(&mut self, id: i64) -> Result<(), Gone> {
+    async fn send_changes(&mut self, id: i64) -> Result<(), Disconnected> {
         let Some(watch) = self.watches.get(&id) else { return Ok(()) };
         let mut events = match watch.watcher.take() {
             Taken::Nothing => return Ok(()),
             Taken::Some(events) => events,
-            Taken::TooOld => match in_turn(self.store.query(watch.watcher.history_reader())).await.map_err(|_| Gone)? {
-                Ok(events) => events,
-                Err(compacted) => return self.end_compacted(id, compacted).await,
-            },
+            Taken::TooOld => {
+                match in_turn(self.store.query(watch.watcher.history_reader())).await.map_err(|_| Disconnected)? {
+                    Ok(events) => events,
+                    Err(compacted) => return self.end_compacted(id, compacted).await,
+                }
+            }
         };
         // Load the values that are only on disk, and check that the client may still read them.
         let absent = Vec::from_iter(events.keys_mut().filter(|key| key.is_absent()));
@@ -303,10 +313,10 @@ impl Stream {
         let allowed = match completed {
             Ok(true) => may_read(&self.store, &watch.span),
             Ok(false) => {
-                let compacted = self.store.query(Keys::compacted).await.map_err(|_| Gone)?;
+                let compacted = self.store.query(Keys::compacted).await.map_err(|_| Disconnected)?;
                 return self.end_compacted(id, compacted).await;
             }
-            Err(status) if status.code() == tonic::Code::Unavailable => return Err(Gone),
+            Err(status) if status.code() == tonic::Code::Unavailable => return Err(Disconnected),
             Err(status) => Err(status.message().to_owned()),
         };
         if let Err(cancel_reason) = allowed {
@@ -325,7 +335,7 @@ impl Stream {
     }
 
     /// Cancels a watch whose next changes have been compacted. The client must read the keys again.
-    async fn end_compacted(&mut self, id: i64, compacted: i64) -> Result<(), Gone> {
+    async fn end_compacted(&mut self, id: i64, compacted: i64) -> Result<(), Disconnected> {
         self.watches.remove(&id);
         self.send(pb::WatchResponse {
             header: self.store.header(0),
@@ -339,31 +349,31 @@ impl Stream {
 
     /// Sends a watch's events, split into fragments if the client asked for that. The events end just before revision
     /// `next`.
-    async fn send_events(&mut self, id: i64, Events { events, next }: Events) -> Result<(), Gone> {
+    async fn send_events(&mut self, id: i64, Events { events, next }: Events) -> Result<(), Disconnected> {
         let Some(watch) = self.watches.get_mut(&id) else { return Ok(()) };
         if events.is_empty() {
             return Ok(());
         }
         watch.is_quiet = false;
         let fragment_bytes = watch.in_fragments.then_some(self.store.context.cluster.keys.request_bytes_max);
-        let whole = pb::WatchResponse { header: self.store.header(next - 1), watch_id: id, ..Default::default() };
+        let template = pb::WatchResponse { header: self.store.header(next - 1), watch_id: id, ..Default::default() };
         let is_large = events.len() > INLINE_KEYS_MAX;
         let convert = move || {
             let events = events.into_iter().map(event).collect();
             if let Some(bytes_max) = fragment_bytes { fragments(events, bytes_max) } else { vec![events] }
         };
-        let parts = if is_large { task::spawn_blocking(convert).await.map_err(|_| Gone)? } else { convert() };
+        let parts = if is_large { task::spawn_blocking(convert).await.map_err(|_| Disconnected)? } else { convert() };
         let mut parts = parts.into_iter().peekable();
         while let Some(events) = parts.next() {
-            self.send(pb::WatchResponse { events, fragment: parts.peek().is_some(), ..whole.clone() }).await?;
+            self.send(pb::WatchResponse { events, fragment: parts.peek().is_some(), ..template.clone() }).await?;
         }
         Ok(())
     }
 
     /// Sends a progress notification for each watch that has had no events since the last one.
-    async fn report_quiet(&mut self) -> Result<(), Gone> {
+    async fn notify_quiet_watches(&mut self) -> Result<(), Disconnected> {
         let mut quiet = Vec::new();
-        for (id, watch) in self.watches.iter_mut().filter(|(_, watch)| watch.reports) {
+        for (id, watch) in self.watches.iter_mut().filter(|(_, watch)| watch.wants_progress) {
             if std::mem::replace(&mut watch.is_quiet, true)
                 && let Some(revision) = watch.watcher.progress()
             {

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 use crate::{
-    api::call::{READ_MAX, until_readable, with_timeout},
+    api::call::{READ_TIMEOUT, read_barrier, with_timeout},
     context::{GroupContext, NodeContext},
 };
 
@@ -37,12 +37,12 @@ pub(super) fn operation(context: &NodeContext, request: &wire::PlaceRequest) -> 
 /// Checks that the table would accept `op`. Unless `force` is set, also checks that the groups can carry it out.
 pub(super) async fn check(context: &GroupContext, op: &Op, force: bool) -> Result<wire::CheckPlaceReply, Status> {
     // Nothing has been proposed yet, so tell the client that it is safe to try another node.
-    until_readable(context, 0).await.map_err(|status| match status.code() {
+    read_barrier(context, 0).await.map_err(|status| match status.code() {
         tonic::Code::Unavailable => Status::failed_precondition(status.message()),
         _ => status,
     })?;
     let read = context.handle.query(|replica, _| (replica.machine().service().placement.clone(), candidates(replica)));
-    let (mut placement, candidates) = with_timeout(context, READ_MAX, read).await?;
+    let (mut placement, candidates) = with_timeout(context, READ_TIMEOUT, read).await?;
     let refused = |refusal: Refusal| Status::aborted(refusal.to_string());
     let mut roll_call = empty_roll_call(placement.table().ok_or_else(|| refused(Refusal::NoTable))?);
     // Try the operation on our copy of the placement.
@@ -54,7 +54,7 @@ pub(super) async fn check(context: &GroupContext, op: &Op, force: bool) -> Resul
     let deadline = Instant::now() + ROLL_CALL_TIMEOUT;
     let mut responses: FuturesUnordered<_> = candidates.into_iter().map(|node| context.status_of(node)).collect();
     loop {
-        let verdict = judge(context, &roll_call, op);
+        let verdict = evaluate(context, &roll_call, op);
         // Return as soon as we have enough responses, so that a hung node only delays changes that need it.
         if verdict.as_ref().is_ok_and(|reply| reply.no_spare.is_none()) {
             return verdict;
@@ -73,7 +73,7 @@ fn candidates(replica: &Replica) -> BTreeSet<NodeId> {
 }
 
 /// Decides whether `op` can be carried out, given the responses so far.
-fn judge(context: &NodeContext, roll_call: &RollCall, op: &Op) -> Result<wire::CheckPlaceReply, Status> {
+fn evaluate(context: &NodeContext, roll_call: &RollCall, op: &Op) -> Result<wire::CheckPlaceReply, Status> {
     let describe = |blocker: Blocker| blocker.describe(|node| context.book.name_of(node));
     roll_call.check(op).map_err(|blocker| Status::aborted(describe(blocker)))?;
     let Op::Drain(node) = *op else { return Ok(wire::CheckPlaceReply::default()) };

@@ -22,7 +22,7 @@ use crate::{
 
 impl GroupsService {
     /// Validates and converts a request. Nodes that the request does not list as answering are recorded as silent.
-    pub(super) fn recovery_of(&self, request: &RecoverRequest) -> Result<Recovery, Status> {
+    pub(super) fn parse_recovery(&self, request: &RecoverRequest) -> Result<Recovery, Status> {
         let (group, count) = (GroupId(request.group), self.context.handles.len());
         if group.position() >= count {
             return Err(Status::invalid_argument(format!("group {}: expected 1 to {count}", group.0)));
@@ -34,12 +34,12 @@ impl GroupsService {
     }
 
     /// Recovers the group on this node. There is no timeout, because this copies the state database.
-    pub(super) async fn continue_group(
+    pub(super) async fn recover_group(
         &self,
         caller: &Caller,
         request: &RecoverRequest,
     ) -> Result<RecoverReply, Status> {
-        let recovery = self.recovery_of(request)?;
+        let recovery = self.parse_recovery(request)?;
         if recovery.node != self.context.node {
             return Err(Status::invalid_argument(format!("this is {}, not {}", self.context.node, recovery.node)));
         }

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Minimum interval between checks of the replica, so that idle workers put little load on a busy group.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Group {
     /// Waits until the claim would get a job. Returns false if its wait time runs out first.
@@ -32,22 +32,23 @@ impl Group {
         let claim = claim.ok_or_else(|| Status::invalid_argument("the request has no claim"))?;
         let operations::Prepared { details, proposal, .. } = operations::prepare(self, claim, caller)?;
         let Op::Claim(claim) = proposal.op else { unreachable!("the request is a claim") };
-        let (claim, end) = (Arc::new(claim), Instant::now() + details.wait.unwrap_or_default());
+        let (claim, deadline) = (Arc::new(claim), Instant::now() + details.wait.unwrap_or_default());
         let mut replica_state = self.handle().replica_state();
         loop {
-            let (now, claim, next_look) =
-                (*replica_state.borrow_and_update(), Arc::clone(&claim), Instant::now() + LOOK_EVERY);
-            if !now.leads || !now.in_touch {
-                let refused = if now.leads { Refused::NoMajority } else { Refused::NotLeader { leader: now.leader } };
+            let (state, claim, next_poll) =
+                (*replica_state.borrow_and_update(), Arc::clone(&claim), Instant::now() + POLL_INTERVAL);
+            if !state.leads || !state.in_touch {
+                let refused =
+                    if state.leads { Refused::NoMajority } else { Refused::NotLeader { leader: state.leader } };
                 return Err(self.status(&refused.into()));
             }
             // Only look at the jobs once we have applied something newer than the caller has already seen.
-            if now.applied > after_index && self.is_claimable(claim).await? {
+            if state.applied > after_index && self.is_claimable(claim).await? {
                 return Ok(true);
             }
-            match timeout_at(end, replica_state.changed()).await {
+            match timeout_at(deadline, replica_state.changed()).await {
                 Ok(Err(_)) => return Err(stopping()),
-                Ok(Ok(())) if Instant::now() < end => sleep_until(next_look).await,
+                Ok(Ok(())) if Instant::now() < deadline => sleep_until(next_poll).await,
                 _ => return Ok(false),
             }
         }
@@ -59,7 +60,7 @@ impl Group {
         let group = Arc::clone(self);
         let mut task = JoinSet::new();
         task.spawn(async move {
-            let _turn = group.looks.acquire().await;
+            let _permit = group.poll_permits.acquire().await;
             group.read_jobs(move |jobs, _| jobs.claimable(&claim)).await.map_err(to_status)
         });
         task.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(stopping()))

@@ -40,14 +40,14 @@ impl BulkActions for BulkService {
     type RetryDependentsStream = Replies;
 
     async fn act(&self, request: Request<BulkRequest>) -> Result<Response<Replies>, Status> {
-        let caller = Caller::of(&request);
+        let caller = Caller::from_request(&request);
         let run = prepare(&self.forwarder, &caller, request.get_ref())?;
         let progress = request.get_ref().progress.then(|| run.counts());
         Ok(self.stream(caller, progress, run.run().map_err(to_status)))
     }
 
     async fn retry_dependents(&self, request: Request<RetryDependentsRequest>) -> Result<Response<Replies>, Status> {
-        let caller = Caller::of(&request);
+        let caller = Caller::from_request(&request);
         let request = request.into_inner();
         // This action has no counts to report, so its progress messages only serve as keepalives.
         let progress = request.progress.then(|| watch::channel(Counts::default()).1);
@@ -76,12 +76,12 @@ pub(super) fn retry_dependents<'a>(
         let Some(RetryRequest { id, force, .. }) = request.retry else {
             return dependents::retry(forwarder.clone(), caller.clone(), &parents).await.map_err(to_status);
         };
-        let own = forwarder.retry(RetryRequest { id, force, keep_waiting: true, session: None }, caller).await?;
-        if own.frees_dependents() {
+        let retried = forwarder.retry(RetryRequest { id, force, keep_waiting: true, session: None }, caller).await?;
+        if retried.frees_dependents() {
             parents.push(JobId(id));
         }
         match dependents::retry(forwarder.clone(), caller.clone(), &parents).await {
-            Ok(reply) => Ok(BulkReply { retry: Some(own), ..reply }),
+            Ok(reply) => Ok(BulkReply { retry: Some(retried), ..reply }),
             Err(error) => Err(Status::unknown(format!("job {id} was retried, but {}", error.message))),
         }
     })

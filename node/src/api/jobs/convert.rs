@@ -127,8 +127,8 @@ pub(super) fn settled_to_wire(settled: Result<Settled, LeaseRefusal>) -> wire::S
     }
 }
 
-/// Converts a job. `whole` includes the payload, result and history, which lists omit.
-pub(super) fn job_to_wire(job: &Job, whole: bool) -> wire::Job {
+/// Converts a job. `with_details` includes the payload, result and history, which lists omit.
+pub(super) fn job_to_wire(job: &Job, with_details: bool) -> wire::Job {
     let (last_attempt, (schedule, scheduled_at_ms)) = (job.last_attempt(), job.options.scheduled().unzip());
     wire::Job {
         id: job.id.0,
@@ -148,10 +148,10 @@ pub(super) fn job_to_wire(job: &Job, whole: bool) -> wire::Job {
         completed_token: job.completed_token().map(|t| t.0),
         cancel_requested: job.cancel_requested,
         error: job.end.error.clone().unwrap_or_default(),
-        payload: if whole { job.payload.to_bytes() } else { Bytes::new() },
-        result: if whole { job.end.result.clone() } else { Bytes::new() },
+        payload: if with_details { job.payload.to_bytes() } else { Bytes::new() },
+        result: if with_details { job.end.result.clone() } else { Bytes::new() },
         payload_bytes: job.payload_bytes() as u64,
-        history: if whole { job.history.iter().map(event_to_wire).collect() } else { Vec::new() },
+        history: if with_details { job.history.iter().map(event_to_wire).collect() } else { Vec::new() },
         history_dropped: job.history_dropped,
         timeout_ms: job.timeout_ms,
         retry_delay_ms: match job.backoff {
@@ -170,7 +170,7 @@ pub(super) fn job_to_wire(job: &Job, whole: bool) -> wire::Job {
         progress: job
             .options
             .progress()
-            .map(|progress| Box::new(if whole { progress.into() } else { brief(progress) })),
+            .map(|progress| Box::new(if with_details { progress.into() } else { brief_progress(progress) })),
         dependencies: Vec::new(),
         dependents: Vec::new(),
         wait_reason: String::new(),
@@ -186,7 +186,7 @@ pub(super) fn brief_error(job: &Job) -> String {
 }
 
 /// Returns the abbreviated progress shown in lists.
-fn brief(Progress { done, total, log, .. }: &Progress) -> wire::Progress {
+fn brief_progress(Progress { done, total, log, .. }: &Progress) -> wire::Progress {
     wire::Progress { steps: Vec::new(), done: *done, total: *total, log: Vec::from_iter(log.last().cloned()) }
 }
 

@@ -18,10 +18,11 @@ use super::{payloads::Payloads, waiters::Waiters};
 use crate::{
     api::{
         call::{
-            CHANGE_MAX,
+            WRITE_TIMEOUT,
             peer_error::{from_status, to_status},
+            read_barrier,
             refusal::{refused, stopping},
-            until_readable, with_timeout,
+            with_timeout,
         },
         state_db::StateDb,
     },
@@ -30,7 +31,7 @@ use crate::{
 };
 
 /// Maximum number of concurrent polls by idle workers. Thousands would fill the replica's queue and crowd out submits.
-const LOOKS_MAX: usize = 16;
+const POLLS_MAX: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct Group {
@@ -38,8 +39,8 @@ pub(crate) struct Group {
     pub(super) state_db: StateDb,
     pub(super) payloads: Payloads,
     pub(super) waiters: Waiters,
-    /// See [`LOOKS_MAX`].
-    pub(super) looks: Semaphore,
+    /// See [`POLLS_MAX`].
+    pub(super) poll_permits: Semaphore,
 }
 
 impl Group {
@@ -49,7 +50,7 @@ impl Group {
             state_db,
             payloads: Payloads::default(),
             waiters: Waiters::default(),
-            looks: Semaphore::new(LOOKS_MAX),
+            poll_permits: Semaphore::new(POLLS_MAX),
         }
     }
 
@@ -64,9 +65,9 @@ impl Group {
         Ok((lookup.job().cloned().ok_or_else(|| no_job(id))?, lookup.index()))
     }
 
-    /// See [`NodeContext::limit`](crate::context::NodeContext::limit).
-    pub(super) fn limit(&self, default: Duration) -> Duration {
-        self.context.limit(default)
+    /// See [`NodeContext::scaled`](crate::context::NodeContext::scaled).
+    pub(super) fn scaled(&self, default: Duration) -> Duration {
+        self.context.scaled(default)
     }
 
     pub(super) fn handle(&self) -> &Handle {
@@ -99,7 +100,7 @@ impl LocalGroup for Group {
     }
 
     async fn read_barrier(&self, min_index: u64) -> Result<(), PeerError> {
-        until_readable(&self.context, min_index).await.map_err(from_status)
+        read_barrier(&self.context, min_index).await.map_err(from_status)
     }
 
     async fn query<T: Send + 'static>(
@@ -127,7 +128,7 @@ impl LocalGroup for Group {
     }
 
     async fn commit(&self, op: group::Op) -> Result<Applied<group::Reply>, PeerError> {
-        with_timeout(&self.context, CHANGE_MAX, self.handle().request(Proposal::of(op))).await.map_err(from_status)
+        with_timeout(&self.context, WRITE_TIMEOUT, self.handle().request(Proposal::of(op))).await.map_err(from_status)
     }
 }
 

@@ -77,6 +77,6 @@ pub(crate) async fn serve(listener: TcpListener, forwarder: Forwarder, gate: Gat
     });
     let routes = vec![browser::keep_out(router, hosts).into()];
     let services =
-        Services { server: listener::for_clients(), routes, reserved_for: "/v1/workers/", gate, takes_http1: true };
+        Services { server: listener::for_clients(), routes, reserved_for: "/v1/workers/", gate, accepts_http1: true };
     listener::serve(listener, services, stop).await;
 }

@@ -21,9 +21,9 @@ use super::{
 use crate::{
     access::Caller,
     api::call::{
-        CHANGE_MAX,
+        WRITE_TIMEOUT,
         peer_error::{to_status, unexpected},
-        scope, until_readable, with_timeout,
+        read_barrier, scope, with_timeout,
     },
     handle::Proposal,
 };
@@ -75,10 +75,10 @@ impl Leader {
             }
             // A delete names several jobs, so check each of them against the caller's queues.
             if let (Op::Delete(delete), Some(_)) = (&proposal.op, caller.principal.queues()) {
-                Box::pin(self.check_own(&delete.jobs, caller)).await?;
+                Box::pin(self.check_queues_of(&delete.jobs, caller)).await?;
             }
             let decided = async {
-                match self.reads_first(&proposal.op) {
+                match self.needs_lookup(&proposal.op) {
                     true => self.read_and_propose(proposal, details.clone(), caller).await,
                     false => self.group.propose(proposal).await,
                 }
@@ -89,8 +89,8 @@ impl Leader {
     }
 
     /// Refuses jobs outside the caller's queues. Missing jobs are allowed, since the call may be a retry.
-    async fn check_own(&self, jobs: &[JobId], caller: &Caller) -> Result<(), Status> {
-        until_readable(&self.group.context, 0).await?;
+    async fn check_queues_of(&self, jobs: &[JobId], caller: &Caller) -> Result<(), Status> {
+        read_barrier(&self.group.context, 0).await?;
         for id in jobs {
             if self
                 .group
@@ -113,8 +113,8 @@ impl Leader {
         {
             *state = Some(self.group.find_existing(id).await?.0.state);
         }
-        if let Some(jobs) = payloads::lacking(&mut applied.reply) {
-            payloads::add(&self.group, jobs).await?;
+        if let Some(jobs) = payloads::jobs_to_load(&mut applied.reply) {
+            payloads::load(&self.group, jobs).await?;
         }
         Ok(applied)
     }
@@ -123,7 +123,7 @@ impl Leader {
     pub(super) async fn open_session(&self, caller: &Caller) -> Result<u64, Status> {
         let mut proposal = Proposal::of(Op::OPEN_SESSION);
         scope::confine(&mut proposal, &caller.principal)?;
-        let applied = with_timeout(&self.group.context, CHANGE_MAX, self.group.handle().request(proposal)).await?;
+        let applied = with_timeout(&self.group.context, WRITE_TIMEOUT, self.group.handle().request(proposal)).await?;
         // The mask makes the wire ID unique across groups (see `Group::session_mask`).
         match Applied::of_jobs(applied).reply {
             Reply::SessionOpened { session } => Ok(session.0 ^ self.group.session_mask()),
@@ -139,7 +139,7 @@ impl Leader {
     ) -> BoxFuture<'a, Result<wire::GetReply, Status>> {
         Box::pin(async move {
             let id = JobId(request.id);
-            until_readable(&self.group.context, request.min_index).await?;
+            read_barrier(&self.group.context, request.min_index).await?;
             let (mut job, mut applied) = self.group.find_existing(id).await?;
             if !caller.principal.may_use(&job.queue) {
                 return Err(no_job(id));
@@ -150,10 +150,10 @@ impl Leader {
                 self.group.must_lead().map_err(to_status)?;
                 (job, applied) = self.group.find_existing(id).await?;
             }
-            let mut shown = job_to_wire(&job, true);
+            let mut wire_job = job_to_wire(&job, true);
             // For an unfinished job, add its dependencies and dependents, and the reason why it is waiting.
             if !job.state.is_final() {
-                add_relatives(&self.forwarder, &self.group, &mut shown, caller).await.map_err(to_status)?;
+                add_relatives(&self.forwarder, &self.group, &mut wire_job, caller).await.map_err(to_status)?;
                 let executors = crate::status::problems::executors(&self.group.context);
                 let elsewhere = self.group.context.problems.workers_outside(self.group.id());
                 let reason = self.group.read_machine(move |machine| {
@@ -167,9 +167,9 @@ impl Leader {
                     .wait_reason(&job)?;
                     Some(if state.placement.is_held() { raftdeck_diagnosis::replica::HELD.to_owned() } else { reason })
                 });
-                shown.wait_reason = reason.await.map_err(to_status)?.unwrap_or_default();
+                wire_job.wait_reason = reason.await.map_err(to_status)?.unwrap_or_default();
             }
-            Ok(wire::GetReply { job: Some(shown), applied })
+            Ok(wire::GetReply { job: Some(wire_job), applied })
         })
     }
 }

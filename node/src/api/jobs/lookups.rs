@@ -19,7 +19,7 @@ use crate::{access::Caller, handle::Proposal};
 
 impl Leader {
     /// Returns whether the leader must read something before proposing this operation.
-    pub(super) fn reads_first(&self, op: &Op) -> bool {
+    pub(super) fn needs_lookup(&self, op: &Op) -> bool {
         match op {
             Op::Retry(_) => true,
             Op::Submit(submit) => submit.needs_check(),
@@ -104,7 +104,7 @@ impl Leader {
                 false => self
                     .forwarder
                     .client_of(group, Some(caller), false)
-                    .get(job, 0, self.group.limit(OTHER_GROUP_MAX))
+                    .get(job, 0, self.group.scaled(OTHER_GROUP_MAX))
                     .await
                     .is_ok(),
             };

@@ -29,7 +29,7 @@ use super::{
 use crate::{
     access::Caller,
     api::call::{
-        Call, Record,
+        AuditRecord, Call,
         peer_error::unexpected,
         refusal::{invalid, session_refused},
         scope,
@@ -73,7 +73,7 @@ impl Details {
         let is_never_due =
             |job: &wire::NewJob| job.expires_ms.is_some() && job.expires_before_due(cluster_time::unix_ms());
         Details {
-            never_due: (0..jobs.len()).filter(|place| is_never_due(&jobs[*place])).collect(),
+            never_due: (0..jobs.len()).filter(|position| is_never_due(&jobs[*position])).collect(),
             ..Details::default()
         }
     }
@@ -82,12 +82,12 @@ impl Details {
     fn submitted(&self, reply: Reply) -> Result<Vec<wire::Submitted>, Status> {
         let Reply::Submitted(outcome) = reply else { return Err(unexpected(&reply)) };
         let jobs = outcome.map_err(|refusal| options::refused(&refusal))?;
-        let to_wire = |(place, job): (usize, Submitted)| wire::Submitted {
+        let to_wire = |(position, job): (usize, Submitted)| wire::Submitted {
             id: job.id.0,
             state: job.state.number().into(),
             index: job.index,
             duplicate: job.duplicate,
-            expires_before_due: !job.duplicate && self.never_due.contains(&place),
+            expires_before_due: !job.duplicate && self.never_due.contains(&position),
         };
         Ok(jobs.into_iter().enumerate().map(to_wire).collect())
     }
@@ -106,12 +106,12 @@ pub(super) struct Prepared {
 /// Fails if the request exceeds a limit, or uses something that the caller may not.
 pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) -> Result<Prepared, Status> {
     let user = caller.principal.user().map(|user| &**user);
-    let session = caller.logged(group.session(request.session().take(), user))?;
+    let session = caller.log_if_refused(group.session(request.session().take(), user))?;
     let job = if let Queues::OfJob(id) = request.queues() { Some(JobId(id)) } else { None };
     let details = Details { job, ..request.details() };
-    let mut audit = request
-        .audit()
-        .map(|asked| Record::of(&group.context, caller, asked, super::audit::arguments(request.clone().into_call())));
+    let mut audit = request.audit().map(|audited| {
+        AuditRecord::for_request(&group.context, caller, audited, super::audit::arguments(request.clone().into_call()))
+    });
     // Defer any scope error, so that validation errors are reported first.
     let in_scope = scope::check_queues(request.queues(), &caller.principal);
     let op = request.into_op()?;
@@ -119,7 +119,7 @@ pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) 
     options::check_parents(&op, group.group_count())?;
     let note = audit.as_mut().and_then(|record| record.replicate(&group.context));
     let mut proposal = Proposal { op, session, wait: details.wait, user: None, audit: note };
-    caller.logged(scope::confine(&mut proposal, &caller.principal).and(in_scope))?;
+    caller.log_if_refused(scope::confine(&mut proposal, &caller.principal).and(in_scope))?;
     let call = Call::begin(&group.context, caller, proposal.op.weight_bytes(), audit)?.waiting(details.wait);
     proposal.op.compress_payloads();
     Ok(Prepared { details, proposal, call })

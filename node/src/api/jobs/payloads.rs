@@ -19,23 +19,23 @@ use super::group::Group;
 use crate::handle::Proposal;
 
 /// Maximum number of jobs to prefetch from one lane.
-const AHEAD_JOBS: usize = 1024;
+const PREFETCH_JOBS_MAX: usize = 1024;
 
 /// A cache of prefetched job records. A stale record is detected by its payload digest.
 #[derive(Debug, Default)]
-pub(super) struct Payloads(Mutex<Ahead>);
+pub(super) struct Payloads(Mutex<Cache>);
 
 #[derive(Debug, Default)]
-struct Ahead {
+struct Cache {
     jobs: HashMap<JobId, Job>,
     bytes: u64,
     /// The number of further claims after which to prefetch again.
-    until_next: usize,
-    is_reading: bool,
+    claims_until_prefetch: usize,
+    is_prefetching: bool,
 }
 
 impl Payloads {
-    fn lock(&self) -> MutexGuard<'_, Ahead> {
+    fn lock(&self) -> MutexGuard<'_, Cache> {
         self.0.lock().expect("no holder panics")
     }
 }
@@ -46,32 +46,32 @@ fn size(payload_bytes: usize) -> u64 {
 }
 
 /// Returns the claimed jobs in a reply, if any of them is missing its payload.
-pub(super) fn lacking(reply: &mut Reply) -> Option<&mut Vec<ClaimedJob>> {
+pub(super) fn jobs_to_load(reply: &mut Reply) -> Option<&mut Vec<ClaimedJob>> {
     let Reply::Claimed(jobs) = reply else { return None };
     jobs.iter().any(|job| job.absent.is_some()).then_some(jobs)
 }
 
 /// Fills in the claimed jobs' payloads. A job whose payload is no longer stored is left out, as its lease has ended. A
 /// job whose payload is corrupt and cannot be repaired right away is returned to its queue.
-pub(super) async fn add(group: &Arc<Group>, jobs: &mut Vec<ClaimedJob>) -> Result<(), Status> {
+pub(super) async fn load(group: &Arc<Group>, jobs: &mut Vec<ClaimedJob>) -> Result<(), Status> {
     // Take what we can from the prefetch cache, and read the rest from disk.
-    let (missed, reads_ahead) = {
-        let mut ahead = group.payloads.lock();
+    let (missed, should_prefetch) = {
+        let mut cache = group.payloads.lock();
         for job in jobs.iter_mut() {
-            if let Some(stored) = ahead.jobs.remove(&job.id) {
-                ahead.bytes -= size(stored.payload.len());
+            if let Some(stored) = cache.jobs.remove(&job.id) {
+                cache.bytes -= size(stored.payload.len());
                 job.take_payload(&stored);
             }
         }
         let missed = Vec::from_iter(jobs.iter().filter(|job| job.absent.is_some()).map(|job| job.id));
-        ahead.until_next = ahead.until_next.saturating_sub(jobs.len());
+        cache.claims_until_prefetch = cache.claims_until_prefetch.saturating_sub(jobs.len());
         // Start a prefetch if it is due or the cache has missed, unless one is already running.
-        let reads_ahead = !ahead.is_reading && (ahead.until_next == 0 || !missed.is_empty());
-        ahead.is_reading |= reads_ahead;
-        (missed, reads_ahead)
+        let should_prefetch = !cache.is_prefetching && (cache.claims_until_prefetch == 0 || !missed.is_empty());
+        cache.is_prefetching |= should_prefetch;
+        (missed, should_prefetch)
     };
-    if let Some(last) = jobs.last().filter(|_| reads_ahead) {
-        task::spawn(read_ahead(Arc::clone(group), last.clone()));
+    if let Some(last) = jobs.last().filter(|_| should_prefetch) {
+        task::spawn(prefetch(Arc::clone(group), last.clone()));
     }
     if !missed.is_empty() {
         let stored = read_payloads(group, missed).await;
@@ -81,8 +81,8 @@ pub(super) async fn add(group: &Arc<Group>, jobs: &mut Vec<ClaimedJob>) -> Resul
     let unread = Vec::from_iter(jobs.extract_if(.., |job| job.absent.is_some()));
     if !unread.is_empty() {
         // If this fails, the client retries its claim, and another leader may be able to read the payloads.
-        let given_back = group.handle().request(Proposal::of(give_back(&unread))).await;
-        given_back.map_err(|error| Status::unknown(format!("a payload cannot be read, and {error}")))?;
+        let released = group.handle().request(Proposal::of(give_back(&unread))).await;
+        released.map_err(|error| Status::unknown(format!("a payload cannot be read, and {error}")))?;
     }
     Ok(())
 }
@@ -102,28 +102,29 @@ async fn read_payloads(group: &Group, ids: Vec<JobId>) -> Vec<Job> {
     join_all(reads).await.into_iter().flatten().collect()
 }
 
-/// Prefetches the next jobs in the same lane as `like`. They may use half of the budget, so that two lanes fit.
-async fn read_ahead(group: Arc<Group>, like: ClaimedJob) {
-    let room = group.state_db.store.cache_bytes / 2;
+/// Prefetches the next jobs in the same lane as `claimed`. They may use half of the budget, so that two lanes fit.
+async fn prefetch(group: Arc<Group>, claimed: ClaimedJob) {
+    let capacity = group.state_db.store.cache_bytes / 2;
     let next = group.read_jobs(move |jobs, _| {
         let mut bytes = 0;
         let fits = |(_, payload_bytes): &(JobId, usize)| {
             bytes += size(*payload_bytes);
-            bytes <= room / 2
+            bytes <= capacity / 2
         };
-        Vec::from_iter(jobs.next_absent(&like, AHEAD_JOBS).take_while(fits).map(|(id, _)| id))
+        Vec::from_iter(jobs.next_absent(&claimed, PREFETCH_JOBS_MAX).take_while(fits).map(|(id, _)| id))
     });
     let mut ids = next.await.unwrap_or_default();
     // Prefetch again once half of these jobs have been claimed.
-    let until_next = ids.len().max(2) / 2;
+    let claims_until_prefetch = ids.len().max(2) / 2;
     ids.retain(|id| !group.payloads.lock().jobs.contains_key(id));
     let stored = read_payloads(&group, ids).await;
     let bytes: u64 = stored.iter().map(|job| size(job.payload.len())).sum();
-    let mut ahead = group.payloads.lock();
+    let mut cache = group.payloads.lock();
     // If the new jobs do not fit, empty the cache.
-    if ahead.bytes + bytes > room {
-        *ahead = Ahead::default();
+    if cache.bytes + bytes > capacity {
+        *cache = Cache::default();
     }
-    ahead.jobs.extend(stored.into_iter().map(|job| (job.id, job)));
-    (ahead.bytes, ahead.until_next, ahead.is_reading) = (ahead.bytes + bytes, until_next, false);
+    cache.jobs.extend(stored.into_iter().map(|job| (job.id, job)));
+    (cache.bytes, cache.claims_until_prefetch, cache.is_prefetching) =
+        (cache.bytes + bytes, claims_until_prefetch, false);
 }

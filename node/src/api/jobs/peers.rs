@@ -16,17 +16,17 @@ const EXTRA_LANES: usize = 16;
 #[derive(Debug)]
 struct Lane {
     client: Client,
-    places: Semaphore,
+    permits: Semaphore,
 }
 
 impl Lane {
-    fn place(&self) -> Option<Place<'_>> {
-        Some(Place { client: &self.client, _permit: self.places.try_acquire().ok()? })
+    fn try_acquire(&self) -> Option<LanePermit<'_>> {
+        Some(LanePermit { client: &self.client, _permit: self.permits.try_acquire().ok()? })
     }
 }
 
 /// A permit for one call on a lane's streams.
-pub(super) struct Place<'a> {
+pub(super) struct LanePermit<'a> {
     pub(super) client: &'a Client,
     _permit: SemaphorePermit<'a>,
 }
@@ -36,7 +36,7 @@ pub(super) struct Place<'a> {
 pub(super) struct Peers {
     pub(super) client: Client,
     /// For long polls with their own RPC. It uses separate connections, so they cannot use up all HTTP/2 streams.
-    pub(super) waiting: Client,
+    pub(super) long_poll_client: Client,
     /// Lanes for long polls. The first shares `client`'s streams, so it must leave room for other calls.
     lanes: Vec<Lane>,
     /// The lane for reads that do not wait. It also shares `client`'s streams.
@@ -47,15 +47,15 @@ pub(super) struct Peers {
 
 impl Peers {
     pub(super) fn new(client: &Client, groups: usize) -> Peers {
-        let (client, waiting) = (client.for_node(groups), client.for_node(groups));
-        let shared = Lane { client: client.in_group(GroupId::FIRST), places: Semaphore::new(CALLS_MAX / 4) };
-        let reads = Lane { client: client.in_group(GroupId::FIRST), places: Semaphore::new(CALLS_MAX / 2) };
+        let (client, long_poll_client) = (client.for_node(groups), client.for_node(groups));
+        let shared = Lane { client: client.in_group(GroupId::FIRST), permits: Semaphore::new(CALLS_MAX / 4) };
+        let reads = Lane { client: client.in_group(GroupId::FIRST), permits: Semaphore::new(CALLS_MAX / 2) };
         // Leave headroom: a cancelled call frees its permit immediately, but stays on the stream until it is answered.
-        let extra = || Lane { client: client.for_node(groups), places: Semaphore::new(CALLS_MAX * 7 / 8) };
+        let extra = || Lane { client: client.for_node(groups), permits: Semaphore::new(CALLS_MAX * 7 / 8) };
         let lanes = iter::once(shared).chain(iter::repeat_with(extra).take(EXTRA_LANES)).collect();
         Peers {
             client,
-            waiting,
+            long_poll_client,
             lanes,
             reads,
             volatile_state: VolatileState::default(),
@@ -64,12 +64,12 @@ impl Peers {
     }
 
     /// Takes a permit from the first lane with room, so that calls are batched into as few frames as possible.
-    pub(super) fn place_to_wait(&self) -> Option<Place<'_>> {
-        self.lanes.iter().find_map(Lane::place)
+    pub(super) fn long_poll_permit(&self) -> Option<LanePermit<'_>> {
+        self.lanes.iter().find_map(Lane::try_acquire)
     }
 
     /// Takes a permit for a read that does not wait. This needs no new connection, which a busy peer might refuse.
-    pub(super) fn place_to_read(&self) -> Option<Place<'_>> {
-        self.reads.place()
+    pub(super) fn read_permit(&self) -> Option<LanePermit<'_>> {
+        self.reads.try_acquire()
     }
 }

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Maximum number of keys, and of running jobs, to scan while blocking the replica.
-const LOOKED_AT_MAX: usize = 10_000;
+const SCANNED_MAX: usize = 10_000;
 
 /// Maximum number of *waits* in a reply. A wait describes the jobs that are held back in one queue or for one key, and
 /// names up to `BEHIND_MAX` of the jobs that they are waiting for.
@@ -55,12 +55,12 @@ impl Group {
         request: wire::LimitsRequest,
         caller: &Caller,
     ) -> Result<wire::LimitsReply, Status> {
-        crate::api::call::until_readable(&self.context, request.min_index).await?;
+        crate::api::call::read_barrier(&self.context, request.min_index).await?;
         let principal = caller.principal.clone();
         let query = self.handle().query(move |replica, _| {
             let jobs = &replica.machine().service().jobs;
-            let own = jobs.limited_queues().filter(|(queue, _)| principal.may_use(queue));
-            let queues = own.map(|(queue, limits)| to_wire(queue, &limits)).collect();
+            let allowed = jobs.limited_queues().filter(|(queue, _)| principal.may_use(queue));
+            let queues = allowed.map(|(queue, limits)| to_wire(queue, &limits)).collect();
             wire::LimitsReply { queues, applied: replica.machine().applied(), waits: waits(jobs, &principal) }
         });
         query.await.map_err(|_| stopping())
@@ -69,7 +69,7 @@ impl Group {
 
 /// Returns the jobs held back by limits, per queue and per key, along with the jobs that they are waiting for.
 fn waits(jobs: &Jobs, principal: &Principal) -> Vec<wire::Wait> {
-    let held = Vec::from_iter(jobs.held_before(JobId(u64::MAX), &[JobState::Running]).take(LOOKED_AT_MAX));
+    let held = Vec::from_iter(jobs.held_before(JobId(u64::MAX), &[JobState::Running]).take(SCANNED_MAX));
     let mut running: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     for job in held.iter().filter(|job| job.state == JobState::Running) {
         running.entry(&job.queue).or_default().push(job.id.0);
@@ -83,7 +83,7 @@ fn waits(jobs: &Jobs, principal: &Principal) -> Vec<wire::Wait> {
         wire::Wait { queue: queue.into(), waiting: jobs.withheld(queue), behind, ..Default::default() }
     });
     // A line holds the jobs that share an ordering key.
-    let keys = jobs.lines().take(LOOKED_AT_MAX).filter_map(|(queue, key, line)| {
+    let keys = jobs.lines().take(SCANNED_MAX).filter_map(|(queue, key, line)| {
         let next = Some(line.waiting.first()?.0);
         let behind =
             line.running.iter().chain(&line.open).chain(&line.failed).take(BEHIND_MAX).map(|job| job.0).collect();

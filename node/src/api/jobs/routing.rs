@@ -48,7 +48,7 @@ impl Router {
     }
 
     /// Returns the group named in a request's header. The listener has already checked that it exists.
-    pub(super) fn named<T>(&self, request: &Request<T>) -> Option<GroupId> {
+    pub(super) fn named_group<T>(&self, request: &Request<T>) -> Option<GroupId> {
         if self.groups.len() == 1 {
             return Some(GroupId::FIRST);
         }
@@ -56,8 +56,8 @@ impl Router {
     }
 
     /// Returns whether we must forward a request to its groups, because the caller does not route requests itself.
-    pub(super) fn passes_on<T>(&self, request: &Request<T>) -> bool {
-        self.named(request).is_none() && !request.metadata().contains_key(ROUTES_HEADER)
+    pub(super) fn must_forward<T>(&self, request: &Request<T>) -> bool {
+        self.named_group(request).is_none() && !request.metadata().contains_key(ROUTES_HEADER)
     }
 
     /// Checks that a caller that names no group may open a session across all groups.
@@ -90,14 +90,18 @@ impl Router {
     }
 
     /// Returns the group that should execute an operation.
-    pub(super) fn group_for(&self, named: Option<GroupId>, request: &mut call::Request) -> Result<GroupId, Status> {
-        if named.is_none() && request.session().is_some() {
+    pub(super) fn group_for(
+        &self,
+        named_group: Option<GroupId>,
+        request: &mut call::Request,
+    ) -> Result<GroupId, Status> {
+        if named_group.is_none() && request.session().is_some() {
             return Err(self.session_without_group());
         }
         if self.groups.len() == 1 || matches!(request, call::Request::Keys(_)) {
-            return Ok(named.unwrap_or(GroupId::FIRST));
+            return Ok(named_group.unwrap_or(GroupId::FIRST));
         }
-        self.choose(named, Scope::of(request, self.groups.len()).map_err(Status::invalid_argument)?)
+        self.choose(named_group, Scope::of(request, self.groups.len()).map_err(Status::invalid_argument)?)
     }
 
     /// Returns the group for reading a queue, or all queues if `queue` is empty. If the request names a group, that
@@ -105,22 +109,24 @@ impl Router {
     pub(super) fn for_read<T>(&self, request: &Request<T>, queue: &str) -> Result<&Arc<Group>, Status> {
         self.for_groups(
             request,
-            self.named(request).map_or_else(|| GroupSet::of_queue(queue, self.groups.len()), GroupSet::from),
+            self.named_group(request).map_or_else(|| GroupSet::of_queue(queue, self.groups.len()), GroupSet::from),
         )
     }
 
     /// Returns the single group to serve a request that covers `groups`.
     pub(super) fn for_groups<T>(&self, request: &Request<T>, groups: GroupSet) -> Result<&Arc<Group>, Status> {
-        self.group(self.choose(self.named(request), Scope::Each(groups))?)
+        self.group(self.choose(self.named_group(request), Scope::Each(groups))?)
     }
 
     /// Picks the group for a call, given the group that it names (if any) and the groups that it concerns.
-    fn choose(&self, named: Option<GroupId>, scope: Scope) -> Result<GroupId, Status> {
-        let chosen = match (named, scope) {
+    fn choose(&self, named_group: Option<GroupId>, scope: Scope) -> Result<GroupId, Status> {
+        let chosen = match (named_group, scope) {
             (_, Scope::Split(groups)) => Err(format!("the call has jobs of {groups}; send one call for each group")),
-            (Some(named), Scope::Any(groups) | Scope::Each(groups)) if groups.contains(named) => Ok(named),
-            (Some(named), Scope::Any(groups) | Scope::Each(groups)) => {
-                Err(format!("the call names group {}, but belongs to {groups}", named.0))
+            (Some(named_group), Scope::Any(groups) | Scope::Each(groups)) if groups.contains(named_group) => {
+                Ok(named_group)
+            }
+            (Some(named_group), Scope::Any(groups) | Scope::Each(groups)) => {
+                Err(format!("the call names group {}, but belongs to {groups}", named_group.0))
             }
             (None, Scope::Each(groups)) => groups
                 .only()

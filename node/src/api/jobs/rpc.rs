@@ -38,17 +38,19 @@ impl JobsService {
     /// Executes an operation that arrived as a unary RPC.
     fn perform<O: Serve + 'static>(&self, request: Request<O>) -> BoxFuture<'_, Answer<O::Reply>> {
         Box::pin(async move {
-            let caller = Caller::of(&request);
-            if self.router.passes_on(&request) {
+            let caller = Caller::from_request(&request);
+            if self.router.must_forward(&request) {
                 let outcome = self.forwarder.execute(request.into_inner().into_call(), &caller).await?;
                 let reply = O::reply(outcome).ok_or_else(|| Status::unknown("a node replied to another operation"))?;
                 return Ok(Response::new(reply));
             }
             let group = match self.router.count() {
                 1 => GroupId::FIRST,
-                _ => self.router.group_for(self.router.named(&request), &mut request.get_ref().clone().into_call())?,
+                _ => self
+                    .router
+                    .group_for(self.router.named_group(&request), &mut request.get_ref().clone().into_call())?,
             };
-            let leader = self.forwarder.leader_here(group)?;
+            let leader = self.forwarder.local_leader(group)?;
             let prepared = operations::prepare(&leader.group, request.into_inner(), &caller)?;
             let details = prepared.details.clone();
             let applied = leader.execute(prepared, &caller).await?;
@@ -71,29 +73,29 @@ impl Jobs for JobsService {
     type CallsStream = Answers;
 
     async fn calls(&self, calls: Request<Streaming<wire::CallFrame>>) -> Answer<Answers> {
-        let caller = Caller::of(&calls);
-        let named = self.router.named(&calls);
-        Ok(Response::new(stream::serve(self.forwarder.clone(), named, caller, calls.into_inner(), None)))
+        let caller = Caller::from_request(&calls);
+        let named_group = self.router.named_group(&calls);
+        Ok(Response::new(stream::serve(self.forwarder.clone(), named_group, caller, calls.into_inner(), None)))
     }
 
     async fn open_session(&self, request: Request<wire::OpenSessionRequest>) -> Answer<wire::OpenSessionReply> {
-        let caller = Caller::of(&request);
-        let session = if self.router.passes_on(&request) {
+        let caller = Caller::from_request(&request);
+        let session = if self.router.must_forward(&request) {
             self.router.check_shared_session(&request)?;
             self.forwarder.open_shared_session(&caller).await?
         } else {
-            let group = self.router.named(&request).ok_or_else(|| self.router.session_without_group())?;
-            self.forwarder.leader_here(group)?.open_session(&caller).await?
+            let group = self.router.named_group(&request).ok_or_else(|| self.router.session_without_group())?;
+            self.forwarder.local_leader(group)?.open_session(&caller).await?
         };
         Ok(Response::new(wire::OpenSessionReply { session, idle_ms_max: SESSION_TTL_MS }))
     }
 
     async fn await_jobs(&self, mut request: Request<wire::AwaitJobsRequest>) -> Answer<wire::AwaitJobsReply> {
-        let caller = Caller::of(&request);
+        let caller = Caller::from_request(&request);
         let wait =
             request.get_mut().claim.as_mut().map_or(Wait::Uncounted, |claim| caller.begin_wait(&mut claim.wait_ms));
         let claim = request.get_ref().claim.clone().unwrap_or_default();
-        let available = if self.router.passes_on(&request) {
+        let available = if self.router.must_forward(&request) {
             operations::prepare(self.router.first(), claim.clone(), &caller)?;
             claims::await_in_any(&self.forwarder, &caller, claim).await.map_err(to_status)?
         } else {
@@ -105,37 +107,37 @@ impl Jobs for JobsService {
     }
 
     async fn get(&self, request: Request<wire::GetRequest>) -> Answer<wire::GetReply> {
-        let caller = Caller::of(&request);
-        if self.router.passes_on(&request)
+        let caller = Caller::from_request(&request);
+        if self.router.must_forward(&request)
             && let Some(answer) = unless_older(self.forwarder.get(*request.get_ref(), &caller).await)
         {
             return answer;
         }
         let group = self.router.for_groups(&request, GroupSet::of_job(request.get_ref().id, self.router.count()))?;
-        self.forwarder.leader_here(group.id())?.read_job(request.into_inner(), &caller).await.map(Response::new)
+        self.forwarder.local_leader(group.id())?.read_job(request.into_inner(), &caller).await.map(Response::new)
     }
 
     async fn list(&self, request: Request<wire::ListRequest>) -> Answer<wire::ListReply> {
-        let caller = Caller::of(&request);
-        let asked = request.get_ref();
+        let caller = Caller::from_request(&request);
+        let list_request = request.get_ref();
         // Report an invalid query before any redirect.
-        search::query_of(asked, &caller.principal)?;
-        if self.router.passes_on(&request) {
-            let merged = self.forwarder.list(asked, &caller).await;
+        search::query_of(list_request, &caller.principal)?;
+        if self.router.must_forward(&request) {
+            let merged = self.forwarder.list(list_request, &caller).await;
             // Never redirect a query to an older leader, which would ignore it.
-            if !asked.query.is_empty() {
+            if !list_request.query.is_empty() {
                 return merged.map(Response::new);
             }
             if let Some(answer) = unless_older(merged) {
                 return answer;
             }
         }
-        page::list(self.router.for_read(&request, &asked.queue)?, asked, &caller).await.map(Response::new)
+        page::list(self.router.for_read(&request, &list_request.queue)?, list_request, &caller).await.map(Response::new)
     }
 
     async fn limits(&self, request: Request<wire::LimitsRequest>) -> Answer<wire::LimitsReply> {
-        let caller = Caller::of(&request);
-        if self.router.passes_on(&request)
+        let caller = Caller::from_request(&request);
+        if self.router.must_forward(&request)
             && let Some(answer) = unless_older(self.forwarder.limits(&caller).await)
         {
             return answer;
@@ -144,8 +146,8 @@ impl Jobs for JobsService {
     }
 
     async fn workers(&self, request: Request<wire::WorkersRequest>) -> Answer<wire::WorkersReply> {
-        let caller = Caller::of(&request);
-        if self.router.passes_on(&request)
+        let caller = Caller::from_request(&request);
+        if self.router.must_forward(&request)
             && let Some(answer) = unless_older(self.forwarder.workers(&caller).await)
         {
             return answer;
@@ -154,8 +156,8 @@ impl Jobs for JobsService {
     }
 
     async fn schedules(&self, request: Request<wire::SchedulesRequest>) -> Answer<wire::SchedulesReply> {
-        let caller = Caller::of(&request);
-        if self.router.passes_on(&request)
+        let caller = Caller::from_request(&request);
+        if self.router.must_forward(&request)
             && let Some(answer) = unless_older(self.forwarder.schedules(&request.get_ref().name, &caller).await)
         {
             return answer;
@@ -172,7 +174,7 @@ impl Jobs for JobsService {
     }
 
     async fn claim(&self, mut request: Request<wire::ClaimRequest>) -> Answer<wire::ClaimReply> {
-        let wait = Caller::of(&request).begin_wait(&mut request.get_mut().wait_ms);
+        let wait = Caller::from_request(&request).begin_wait(&mut request.get_mut().wait_ms);
         let reply = self.perform(request).await?;
         wait.end(!reply.get_ref().jobs.is_empty()).map(|()| reply)
     }

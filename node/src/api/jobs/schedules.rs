@@ -33,7 +33,7 @@ const CATCH_UP_MS_DEFAULT: u64 = 60 * 60 * 1000;
 const UPCOMING: usize = 3;
 
 /// Maximum number of schedules to read at once, since reading blocks the replica.
-const READ_AT_ONCE: usize = 500;
+const BATCH_SIZE: usize = 500;
 
 impl Serve for wire::SetScheduleRequest {
     fn into_op(self) -> Result<Op, Status> {
@@ -142,24 +142,24 @@ fn zone(name: &str) -> Result<Zone, Status> {
 
 impl Group {
     pub(super) async fn read_schedules(&self, request: wire::SchedulesRequest) -> Result<wire::SchedulesReply, Status> {
-        crate::api::call::until_readable(&self.context, request.min_index).await?;
+        crate::api::call::read_barrier(&self.context, request.min_index).await?;
         let name = Name::from(request.name);
         if !name.is_empty() {
-            let (schedules, applied) = self.schedules(move |jobs| one(jobs, &name).ok_or(name)).await?;
+            let (schedules, applied) = self.schedules(move |jobs| schedule_details(jobs, &name).ok_or(name)).await?;
             let found =
                 schedules.map_err(|name| Status::not_found(format!("there is no schedule {}", shown(&name))))?;
             return Ok(wire::SchedulesReply { schedules: self.with_last_jobs(vec![found]).await?, applied });
         }
         // Read all schedules in batches. The reply reports the log index of the first batch.
         let mut schedules: Vec<wire::ScheduleStatus> = Vec::new();
-        let mut first = None;
+        let mut first_index = None;
         loop {
             let last = schedules.last().and_then(|last| last.schedule.as_ref());
             let after = last.map(|last| last.name.clone()).unwrap_or_default();
-            let (part, applied) = self.schedules(move |jobs| page(jobs, &after)).await?;
-            let applied = *first.get_or_insert(applied);
-            let is_last = part.len() < READ_AT_ONCE;
-            schedules.extend(self.with_last_jobs(part).await?);
+            let (batch, applied) = self.schedules(move |jobs| page(jobs, &after)).await?;
+            let applied = *first_index.get_or_insert(applied);
+            let is_last = batch.len() < BATCH_SIZE;
+            schedules.extend(self.with_last_jobs(batch).await?);
             if is_last {
                 return Ok(wire::SchedulesReply { schedules, applied });
             }
@@ -194,7 +194,7 @@ impl Group {
 }
 
 /// Returns a schedule with its payload, history and upcoming run times.
-fn one(jobs: &Jobs, name: &Name) -> Option<wire::ScheduleStatus> {
+fn schedule_details(jobs: &Jobs, name: &Name) -> Option<wire::ScheduleStatus> {
     let (schedule, state) = jobs.schedule(name)?;
     let mut status = to_wire(jobs, name, schedule, state);
     if let Some(job) = status.schedule.as_mut().and_then(|schedule| schedule.job.as_mut()) {
@@ -210,7 +210,7 @@ fn one(jobs: &Jobs, name: &Name) -> Option<wire::ScheduleStatus> {
 }
 
 fn page(jobs: &Jobs, after: &str) -> Vec<wire::ScheduleStatus> {
-    let next = jobs.schedules_after(after).take(READ_AT_ONCE);
+    let next = jobs.schedules_after(after).take(BATCH_SIZE);
     next.map(|(name, schedule, state)| to_wire(jobs, name, schedule, state)).collect()
 }
 

@@ -20,7 +20,7 @@ use super::{Forwarder, group::Group};
 use crate::{
     access::Caller,
     api::call::{
-        self, Call, Record,
+        self, AuditRecord, Call,
         peer_error::{to_status, unexpected},
         refusal::stopping,
     },
@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// How long one `FreeShare` call keeps starting new steps. A client only waits two seconds for a node.
-const FREE_FOR: Duration = Duration::from_millis(700);
+const FREE_TIME_SLICE: Duration = Duration::from_millis(700);
 const BACKPRESSURE_PAUSE: Duration = Duration::from_millis(20);
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -42,7 +42,7 @@ impl Shares for SharesService {
         // Include group 1, so that the client learns of multiple groups even if only one of them holds queues.
         let group = self.group_of(&request, GroupSet::all_with_first)?;
         let id = group.id().0;
-        call::until_readable(&group.context, 0).await?;
+        call::read_barrier(&group.context, 0).await?;
         let users =
             group.read_jobs(move |jobs, _| jobs.holders().into_iter().map(|user| usage(jobs, user, id)).collect());
         Ok(Response::new(wire::ListSharesReply { users: users.await.map_err(to_status)? }))
@@ -50,7 +50,7 @@ impl Shares for SharesService {
 
     async fn set_share(&self, request: Request<wire::Share>) -> Answer<wire::SetShareReply> {
         let group = self.group_of(&request, GroupSet::all_with_first)?;
-        let caller = Caller::of(&request);
+        let caller = Caller::from_request(&request);
         let wire::Share { user, memory_bytes, jobs } = request.into_inner();
         check_user(&user, &caller)?;
         if caller.principal.user().is_some_and(|own| **own == user) {
@@ -69,7 +69,7 @@ impl Shares for SharesService {
 
     async fn free_share(&self, request: Request<wire::FreeShareRequest>) -> Answer<wire::FreeShareReply> {
         let group = self.group_of(&request, GroupSet::all)?;
-        let caller = Caller::of(&request);
+        let caller = Caller::from_request(&request);
         let wire::FreeShareRequest { user, jobs, cursor } = request.into_inner();
         check_user(&user, &caller)?;
         let from = if cursor.is_empty() { Ok(FreeCursor::default()) } else { decode(&cursor) };
@@ -110,7 +110,7 @@ fn propose_audited<'a>(
     Box::pin(async move {
         let context = &group.context;
         let mut record =
-            Record::new(context, caller, wire::OperatorRequest { share: Some(change), ..Default::default() });
+            AuditRecord::new(context, caller, wire::OperatorRequest { share: Some(change), ..Default::default() });
         let proposal = Proposal { audit: record.replicate(context), ..Proposal::of(op) };
         Call::begin(context, caller, 0, Some(record))?
             .run(context, group.propose(proposal).map_err(to_status), outcome_of_jobs)
@@ -118,8 +118,8 @@ fn propose_audited<'a>(
     })
 }
 
-/// Frees a user's resources in steps, for up to `FREE_FOR`. Pauses while the state database is behind. The first step
-/// records `change` in the audit log.
+/// Frees a user's resources in steps, for up to `FREE_TIME_SLICE`. Pauses while the state database is behind. The first
+/// step records `change` in the audit log.
 fn free<'a>(
     group: &'a Group,
     caller: &'a Caller,
@@ -128,7 +128,7 @@ fn free<'a>(
 ) -> BoxFuture<'a, Result<wire::FreeShareReply, Status>> {
     Box::pin(async move {
         let mut unrecorded = Some(change);
-        let end = Instant::now() + FREE_FOR;
+        let end = Instant::now() + FREE_TIME_SLICE;
         let mut sum = wire::FreeShareReply::default();
         while Instant::now() < end {
             if !group.handle().query(|replica, _| replica.has_room_for_bulk_step()).await.map_err(|_| stopping())? {

@@ -52,7 +52,7 @@ use crate::{
 };
 
 /// How often to check for calls that are past their deadline.
-const DEADLINES_EVERY: Duration = Duration::from_millis(500);
+const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Capacity of the outcome queue: enough for all pending calls, plus some that have already timed out.
 const OUTCOMES_MAX: usize = 2 * CALLS_MAX;
@@ -142,7 +142,7 @@ async fn wait_for_turn(calls: usize) {
 }
 
 /// Returns how many of these answers fit in the next frame.
-fn fitting(answers: &[wire::Answer]) -> usize {
+fn count_fitting(answers: &[wire::Answer]) -> usize {
     let mut bytes = 0;
     let fits = |answer: &&wire::Answer| {
         bytes += answer.encoded_len();
@@ -162,13 +162,13 @@ struct CallStream {
     replies: mpsc::Sender<(u64, group::Outcome)>,
     outcomes: mpsc::Receiver<(u64, group::Outcome)>,
     /// Calls that need their own future, because they read the state database or other groups, or can be cancelled.
-    lookups: FuturesUnordered<BoxFuture<'static, (u64, Result<Outcome, Status>)>>,
-    /// Abort handles for the cancellable `lookups`: forwarded reads, and forwarded claims that wait.
+    futures: FuturesUnordered<BoxFuture<'static, (u64, Result<Outcome, Status>)>>,
+    /// Abort handles for the cancellable `futures`: forwarded reads, and forwarded claims that wait.
     cancellable: BTreeMap<u64, AbortHandle>,
     /// The claims that have asked to wait for a job.
     waits: BTreeMap<u64, Wait>,
     /// A claim was refused because there was no room for it to wait.
-    is_crowded: bool,
+    refused_long_poll: bool,
     /// Answers that are ready to send.
     ready: Vec<wire::Answer>,
 }
@@ -176,7 +176,7 @@ struct CallStream {
 impl CallStream {
     fn new(forwarder: Forwarder, named: Option<GroupId>, caller: Caller, is_forwarded: bool) -> CallStream {
         let (replies, outcomes) = mpsc::channel(OUTCOMES_MAX);
-        let (pending, lookups, ready) = (BTreeMap::new(), FuturesUnordered::new(), Vec::new());
+        let (pending, futures, ready) = (BTreeMap::new(), FuturesUnordered::new(), Vec::new());
         let (caller, cancellable) = (Arc::new(caller), BTreeMap::new());
         CallStream {
             forwarder,
@@ -186,16 +186,16 @@ impl CallStream {
             pending,
             replies,
             outcomes,
-            lookups,
+            futures,
             cancellable,
             waits: BTreeMap::new(),
-            is_crowded: false,
+            refused_long_poll: false,
             ready,
         }
     }
 
     fn pending_count(&self) -> usize {
-        self.pending.len() + self.lookups.len()
+        self.pending.len() + self.futures.len()
     }
 
     /// Reads frames and sends answers, until the client has closed its side and every call has been answered.
@@ -204,43 +204,43 @@ impl CallStream {
         mut calls: Streaming<impl Frame>,
         frames: &mpsc::Sender<Result<wire::AnswerFrame, Status>>,
     ) -> Result<(), Status> {
-        let mut deadlines = interval(DEADLINES_EVERY);
+        let mut deadlines = interval(DEADLINE_CHECK_INTERVAL);
         deadlines.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut is_open = true;
         while is_open || self.pending_count() > 0 || !self.ready.is_empty() {
             tokio::select! {
                 biased;
-                Some((number, outcome)) = self.outcomes.recv() => self.decided(number, outcome),
-                Some((number, outcome)) = self.lookups.next() => self.answer(number, outcome),
+                Some((number, outcome)) = self.outcomes.recv() => self.handle_outcome(number, outcome),
+                Some((number, outcome)) = self.futures.next() => self.answer(number, outcome),
                 frame = calls.message(), if is_open && self.pending_count() < CALLS_MAX => match frame? {
                     Some(frame) => {
                         let frame = frame.into_parts();
                         frame.cancelled.iter().filter_map(|number| self.cancellable.get(number)).for_each(AbortHandle::abort);
                         wait_for_turn(frame.calls.len()).await;
-                        self.take(frame)?;
+                        self.dispatch(frame)?;
                     }
                     None => is_open = false,
                 },
-                _ = deadlines.tick(), if !self.pending.is_empty() => self.answer_late(),
+                _ = deadlines.tick(), if !self.pending.is_empty() => self.answer_overdue(),
                 // The connection broke. Stop now, so that waiting claims are not given jobs.
                 () = frames.closed() => return Ok(()),
             }
             // Collect all other finished calls, so that their answers share frames.
             while let Ok((number, outcome)) = self.outcomes.try_recv() {
-                self.decided(number, outcome);
+                self.handle_outcome(number, outcome);
             }
-            while let Some(Some((number, outcome))) = self.lookups.next().now_or_never() {
+            while let Some(Some((number, outcome))) = self.futures.next().now_or_never() {
                 self.answer(number, outcome);
             }
             while !self.ready.is_empty() {
-                let rest = self.ready.split_off(fitting(&self.ready));
+                let rest = self.ready.split_off(count_fitting(&self.ready));
                 let answers = std::mem::replace(&mut self.ready, rest);
                 if frames.send(Ok(wire::AnswerFrame { answers })).await.is_err() {
                     return Ok(()); // The client has gone.
                 }
             }
             // An open stream holds on to its connection's slot, so ask the client to close it.
-            if std::mem::take(&mut self.is_crowded) && self.pending_count() == 0 {
+            if std::mem::take(&mut self.refused_long_poll) && self.pending_count() == 0 {
                 let _ = frames.send(Ok(wire::AnswerFrame::default())).await; // Fails if the client has gone.
             }
         }
@@ -275,7 +275,7 @@ impl CallStream {
     }
 
     /// Dispatches a frame's calls to their groups. `refused` has the answers for calls that could not be decoded.
-    fn take(&mut self, frame: wire::ForwardFrame) -> Result<(), Status> {
+    fn dispatch(&mut self, frame: wire::ForwardFrame) -> Result<(), Status> {
         let wire::ForwardFrame { calls, origins, refused, reads, cancelled: _ } = frame;
         if calls.len() > CALLS_MAX {
             let message = format!("{} calls in one frame, the limit is {CALLS_MAX}", calls.len());
@@ -299,11 +299,11 @@ impl CallStream {
             {
                 self.waits.insert(call.number, caller.begin_wait(&mut claim.wait_ms));
             }
-            if let Some(request) = self.for_all_groups(call) {
+            if let Some(request) = self.take_for_fan_out(call) {
                 let forwarder = self.forwarder.clone();
                 let caller = Arc::clone(caller);
                 let number = call.number;
-                self.lookups.push(Box::pin(async move { (number, forwarder.execute(request, &caller).await) }));
+                self.futures.push(Box::pin(async move { (number, forwarder.execute(request, &caller).await) }));
                 return false;
             }
             let named = if call.group == 0 { self.named } else { Some(GroupId(call.group)) };
@@ -317,8 +317,8 @@ impl CallStream {
         while let Some(&(wire::Call { group, .. }, _)) = calls.first() {
             let others = calls.extract_if(.., |(call, _)| call.group != group).collect();
             let own = std::mem::replace(&mut calls, others);
-            match self.forwarder.leader_here(GroupId(group)) {
-                Ok(leader) => self.take_for(&Arc::new(leader), own),
+            match self.forwarder.local_leader(GroupId(group)) {
+                Ok(leader) => self.start_in_group(&Arc::new(leader), own),
                 Err(status) => own.into_iter().for_each(|(call, _)| self.answer(call.number, Err(status.clone()))),
             }
         }
@@ -327,24 +327,24 @@ impl CallStream {
 
     /// If a call names no group, takes its request out so that we can fan it out to all the groups it affects. Clients
     /// from 0.2.0 name group 1 in such calls, so we recognise theirs by the shared session.
-    fn for_all_groups(&self, call: &mut wire::Call) -> Option<call::Request> {
-        let names_none = |request: &mut call::Request| match call.group {
+    fn take_for_fan_out(&self, call: &mut wire::Call) -> Option<call::Request> {
+        let names_no_group = |request: &mut call::Request| match call.group {
             _ if matches!(request, call::Request::Keys(_)) => false,
             0 => true,
             group => group == GroupId::FIRST.0 && request.session().is_some_and(|call| SessionId(call.id).is_shared()),
         };
-        if self.named.is_some() { None } else { call.request.take_if(names_none) }
+        if self.named.is_some() { None } else { call.request.take_if(names_no_group) }
     }
 
     /// Starts calls that all belong to one group. Simple calls are handed to the replica in a single batch.
-    fn take_for(&mut self, leader: &Arc<Leader>, calls: Vec<(wire::Call, Arc<Caller>)>) {
+    fn start_in_group(&mut self, leader: &Arc<Leader>, calls: Vec<(wire::Call, Arc<Caller>)>) {
         let now = Instant::now();
         let mut proposals = Vec::with_capacity(calls.len());
         for (wire::Call { number, request, .. }, caller) in calls {
             let is_limited = caller.principal.queues().is_some();
             let request = match request {
                 Some(call::Request::Keys(request)) => {
-                    self.pass_to_keys(Arc::clone(leader), number, request, caller);
+                    self.begin_key_operation(Arc::clone(leader), number, request, caller);
                     continue;
                 }
                 request => request,
@@ -358,12 +358,12 @@ impl CallStream {
                 }
                 // The leader must read or write something before proposing, so the call needs its own future.
                 Ok((prepared, convert))
-                    if leader.reads_first(&prepared.proposal.op)
+                    if leader.needs_lookup(&prepared.proposal.op)
                         || (is_limited && names_jobs(&prepared))
-                        || prepared.call.is_audited_here() =>
+                        || prepared.call.is_audited_locally() =>
                 {
                     let outcome = execute(Arc::clone(leader), prepared, convert, caller);
-                    self.lookups.push(Box::pin(async move { (number, outcome.await) }));
+                    self.futures.push(Box::pin(async move { (number, outcome.await) }));
                 }
                 Ok((Prepared { details, proposal, call }, convert)) => {
                     let (leader, deadline) = (Arc::clone(leader), now + call.timeout);
@@ -397,13 +397,19 @@ impl CallStream {
         let (outcome, cancel) = abortable(outcome);
         self.cancellable.insert(number, cancel);
         let cancelled = |_| Err(Status::cancelled("the caller has gone"));
-        self.lookups.push(Box::pin(async move { (number, outcome.await.unwrap_or_else(cancelled)) }));
+        self.futures.push(Box::pin(async move { (number, outcome.await.unwrap_or_else(cancelled)) }));
     }
 
     /// Starts a key-value operation forwarded by another node.
-    fn pass_to_keys(&mut self, leader: Arc<Leader>, number: u64, request: wire::KeysRequest, caller: Arc<Caller>) {
+    fn begin_key_operation(
+        &mut self,
+        leader: Arc<Leader>,
+        number: u64,
+        request: wire::KeysRequest,
+        caller: Arc<Caller>,
+    ) {
         let is_allowed = caller.check("/raftdeck.v1.Jobs/Keys");
-        self.lookups.push(Box::pin(async move {
+        self.futures.push(Box::pin(async move {
             let outcome = async {
                 is_allowed?;
                 etcd::serve_forwarded(
@@ -433,7 +439,7 @@ impl CallStream {
     }
 
     /// Answers a call with the replica's outcome, unless it has already timed out.
-    fn decided(&mut self, number: u64, outcome: group::Outcome) {
+    fn handle_outcome(&mut self, number: u64, outcome: group::Outcome) {
         let Some(Pending { leader, details, convert, call, .. }) = self.pending.remove(&number) else {
             return;
         };
@@ -443,10 +449,12 @@ impl CallStream {
             Err(status) => return self.answer(number, Err(status)),
         };
         // Answer right away, unless the reply needs a job's state or payloads from the state database.
-        if operations::missing_state(&mut applied.reply).is_none() && payloads::lacking(&mut applied.reply).is_none() {
+        if operations::missing_state(&mut applied.reply).is_none()
+            && payloads::jobs_to_load(&mut applied.reply).is_none()
+        {
             return self.answer(number, convert(details, applied));
         }
-        self.lookups.push(Box::pin(async move {
+        self.futures.push(Box::pin(async move {
             let applied = leader.complete(&details, applied).await;
             (number, applied.and_then(|applied| convert(details, applied)))
         }));
@@ -456,7 +464,7 @@ impl CallStream {
     fn answer(&mut self, number: u64, outcome: Result<Outcome, Status>) {
         self.cancellable.remove(&number);
         let outcome = match (self.waits.remove(&number), outcome) {
-            (Some(wait), Ok(outcome)) => wait.end_with(outcome).inspect_err(|_| self.is_crowded = true),
+            (Some(wait), Ok(outcome)) => wait.end_with(outcome).inspect_err(|_| self.refused_long_poll = true),
             (_, outcome) => outcome,
         };
         let outcome = outcome.unwrap_or_else(|status| Outcome::Failure(failure(&status)));
@@ -464,7 +472,7 @@ impl CallStream {
     }
 
     /// Answers the calls whose deadline has passed.
-    fn answer_late(&mut self) {
+    fn answer_overdue(&mut self) {
         let now = Instant::now();
         let late: Vec<_> = self.pending.extract_if(.., |_, pending| pending.deadline <= now).collect();
         for (number, pending) in late {
@@ -523,8 +531,8 @@ mod tests {
             let failure = wire::CallFailure { message: "x".repeat(bytes), ..Default::default() };
             wire::Answer { number: 1, outcome: Some(Outcome::Failure(failure)) }
         };
-        assert_eq!(fitting(&[4 << 20, 4 << 20].map(answer)), 1);
-        assert_eq!(fitting(&[1, 1, 4 << 20].map(answer)), 2);
-        assert_eq!(fitting(&[1; 1_000].map(answer)), FRAME_ANSWERS_MAX);
+        assert_eq!(count_fitting(&[4 << 20, 4 << 20].map(answer)), 1);
+        assert_eq!(count_fitting(&[1, 1, 4 << 20].map(answer)), 2);
+        assert_eq!(count_fitting(&[1; 1_000].map(answer)), FRAME_ANSWERS_MAX);
     }
 }

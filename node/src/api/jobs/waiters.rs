@@ -21,7 +21,7 @@ use super::group::Group;
 const WAITERS_MAX: usize = 512;
 
 /// Minimum interval between checks of the replica.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
@@ -89,6 +89,6 @@ async fn wake(group: &Group) {
         });
         let Ok(finished) = finished.await else { return };
         waiters.lock().calls.retain(|(job, waker)| leads && !finished.contains(job) && !waker.is_closed());
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -72,7 +72,7 @@ impl Serve for wire::ReportRequest {
 
 impl Group {
     pub(super) async fn read_workers(&self, request: wire::WorkersRequest) -> Result<wire::WorkersReply, Status> {
-        crate::api::call::until_readable(&self.context, request.min_index).await?;
+        crate::api::call::read_barrier(&self.context, request.min_index).await?;
         let query = self.handle().query(move |replica, _| {
             let workers = replica.machine().service().jobs.workers();
             // Omit workers that are stopping and have no running jobs left.

@@ -17,7 +17,7 @@ use tonic::{
 };
 
 use super::slots::Call;
-use crate::access::{Caller, Entered};
+use crate::access::{AdmittedCall, Caller};
 
 #[derive(Debug)]
 pub(super) struct RequestBody {
@@ -40,7 +40,7 @@ impl HttpBody for RequestBody {
 pub(super) struct ReplyBody {
     pub(super) body: Body,
     /// Keeps the call counted as open until the response is dropped. `None` skips the response's permission check.
-    pub(super) call: Option<(Call, Entered)>,
+    pub(super) call: Option<(Call, AdmittedCall)>,
 }
 
 impl HttpBody for ReplyBody {
@@ -52,12 +52,12 @@ impl HttpBody for ReplyBody {
         if let Some(Ok(frame)) = &mut frame
             && let Some(trailers) = frame.trailers_mut()
         {
-            cut_status(trailers);
+            truncate_status(trailers);
         }
         // If the permissions have changed, withhold this data and end the response with an error instead.
         if matches!(&frame, Some(Ok(frame)) if frame.is_data())
-            && let Some((_, entered)) = &self.call
-            && let Err(status) = entered.caller.check_unchanged()
+            && let Some((_, admitted)) = &self.call
+            && let Err(status) = admitted.caller.check_unchanged()
         {
             let mut trailers = HeaderMap::new();
             status.add_header(&mut trailers)?;
@@ -78,7 +78,7 @@ impl HttpBody for ReplyBody {
 
 /// Truncates an overlong error message in a response's headers or trailers. A client that cannot read the status would
 /// have to treat the outcome as unknown.
-pub(super) fn cut_status(headers: &mut HeaderMap) {
+pub(super) fn truncate_status(headers: &mut HeaderMap) {
     if headers.get(Status::GRPC_MESSAGE).is_some_and(|text| text.len() > ERROR_TEXT_BYTES_MAX)
         && let Some(status) = Status::from_header_map(headers)
     {

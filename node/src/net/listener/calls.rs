@@ -22,7 +22,7 @@ use tonic::{
 };
 
 use super::{
-    body::{ReplyBody, RequestBody, cut_status},
+    body::{ReplyBody, RequestBody, truncate_status},
     slots::Slot,
 };
 use crate::access::{Caller, Gate};
@@ -37,7 +37,7 @@ const CLAIMS: [&str; 3] = ["/raftdeck.v1.Jobs/Claim", "/raftdeck.v1.Jobs/AwaitJo
 
 /// Wraps the services for a single connection.
 #[derive(Clone, Debug)]
-pub(super) struct Counted {
+pub(super) struct ConnectionService {
     pub(super) routes: Vec<Routes>,
     pub(super) slot: Arc<Slot>,
     pub(super) caller: Caller,
@@ -46,7 +46,7 @@ pub(super) struct Counted {
     pub(super) gate: Arc<Gate>,
 }
 
-impl Service<Request<Body>> for Counted {
+impl Service<Request<Body>> for ConnectionService {
     type Response = Response<ReplyBody>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
@@ -81,7 +81,7 @@ fn without_grpc(reply: Response<ReplyBody>) -> Response<ReplyBody> {
     raftdeck_http::refusal(status).map(|body| ReplyBody { body: Body::new(body), call: None })
 }
 
-impl Counted {
+impl ConnectionService {
     /// Authenticates, routes and counts a call, then passes it to its service.
     fn begin(&mut self, mut request: Request<Body>) -> <Self as Service<Request<Body>>>::Future {
         // Check the cluster first. Another cluster's token would fail authentication, and its client would then give up
@@ -89,8 +89,8 @@ impl Counted {
         if let Err(status) = self.gate.check_cluster(request.headers()) {
             return refuse(status);
         }
-        let entered = match self.caller.enter(&mut request) {
-            Ok(entered) => entered,
+        let admitted = match self.caller.enter(&mut request) {
+            Ok(admitted) => admitted,
             Err(status) => {
                 if status.code() == Code::ResourceExhausted {
                     // Do not name the user, because any other user can read the node's status.
@@ -116,8 +116,8 @@ impl Counted {
         let checks_reply = path != CHANGE_USER;
         let is_claim = CLAIMS.contains(&path);
         // Check the user's permissions again while the request body arrives.
-        if entered.caller.principal.certified_name().is_some() {
-            request = request.map(|body| Body::new(RequestBody { body, caller: entered.caller.clone() }));
+        if admitted.caller.principal.certified_name().is_some() {
+            request = request.map(|body| Body::new(RequestBody { body, caller: admitted.caller.clone() }));
         }
         #[cfg(feature = "otel")]
         let span = raftdeck_platform::telemetry::traces::begin(&request);
@@ -127,22 +127,22 @@ impl Counted {
                 biased;
                 reply = reply => reply?,
                 // Abort if the user's permissions change, so that a waiting claim cannot get a job afterwards.
-                status = entered.caller.changed(), if checks_reply => {
-                    let is_refused = is_claim && entered.caller.has_expired();
+                status = admitted.caller.changed(), if checks_reply => {
+                    let is_refused = is_claim && admitted.caller.has_expired();
                     if is_refused { Status::unauthenticated(status.message()) } else { status }.into_http()
                 }
             };
-            cut_status(reply.headers_mut());
+            truncate_status(reply.headers_mut());
             #[cfg(feature = "otel")]
             raftdeck_platform::telemetry::traces::end(span, &reply);
-            Ok(reply.map(|body| ReplyBody { body, call: checks_reply.then_some((call, entered)) }))
+            Ok(reply.map(|body| ReplyBody { body, call: checks_reply.then_some((call, admitted)) }))
         })
     }
 }
 
-fn refuse(status: Status) -> <Counted as Service<Request<Body>>>::Future {
+fn refuse(status: Status) -> <ConnectionService as Service<Request<Body>>>::Future {
     let mut response = status.into_http::<Body>().map(|body| ReplyBody { body, call: None });
-    cut_status(response.headers_mut());
+    truncate_status(response.headers_mut());
     Box::pin(async { Ok(response) })
 }
 

@@ -31,11 +31,11 @@ use tonic::{service::Routes, transport::Server};
 use tracing::debug;
 
 use self::{
-    calls::Counted,
+    calls::ConnectionService,
     connection::Connection,
     silent::accept_all,
     slots::{Slot, Slots},
-    turns::Turns,
+    turns::AcceptBudget,
 };
 use crate::access::{Caller, Gate, Stream};
 
@@ -73,7 +73,7 @@ pub(crate) struct Services {
     /// Authenticates incoming connections.
     pub(crate) gate: Gate,
     /// Whether to serve HTTP/1.1 as well as HTTP/2.
-    pub(crate) takes_http1: bool,
+    pub(crate) accepts_http1: bool,
 }
 
 /// Returns a server configured with the limits for client connections.
@@ -108,11 +108,11 @@ pub(crate) async fn serve_up_to(
 
 /// Gives each accepted connection a slot and serves it. After `stop`, waits for the open connections to end.
 async fn serve_in(slots: Slots, listener: TcpListener, services: Services, stop: watch::Receiver<bool>) {
-    let room = Arc::new(slots.waiting_room());
+    let long_polls = Arc::new(slots.long_poll_limits());
     let (slots, mut stops) = (Arc::new(slots), stop.clone());
     let (ready, mut accepted) = mpsc::channel(CONNECTIONS_MAX);
-    task::spawn(accept_all(listener, services.gate.clone(), services.takes_http1, ready));
-    let (mut served, mut turns) = (JoinSet::new(), Turns::default());
+    task::spawn(accept_all(listener, services.gate.clone(), services.accepts_http1, ready));
+    let (mut served, mut budget) = (JoinSet::new(), AcceptBudget::default());
     loop {
         let next = tokio::select! {
             _ = stops.wait_for(|stop| *stop) => None,
@@ -120,7 +120,7 @@ async fn serve_in(slots: Slots, listener: TcpListener, services: Services, stop:
             next = accepted.recv() => next,
         };
         let Some((stream, caller)) = next else { break };
-        let caller = caller.waiting_in(&room);
+        let caller = caller.with_long_poll_limits(&long_polls);
         let slot = caller.address.and_then(|address| slots.take(address.ip()));
         match slot {
             Some(slot) => drop(served.spawn(serve_one((stream, caller), slot, services.clone(), stop.clone()))),
@@ -129,7 +129,7 @@ async fn serve_in(slots: Slots, listener: TcpListener, services: Services, stop:
                 services.gate.refusals.limit_reached("the limit of connections is reached");
             }
         }
-        turns.share().await;
+        budget.spend().await;
     }
     drop(accepted);
     while served.join_next().await.is_some() {}
@@ -143,46 +143,47 @@ async fn serve_one(
     services: Services,
     mut stop: watch::Receiver<bool>,
 ) {
-    // `closed` completes when the connection is dropped. Dropping `stays` cuts the connection off.
+    // `closed` completes when the connection is dropped. Dropping `keep_open` cuts the connection off.
     let (is_open, closed) = oneshot::channel();
-    let (stays, cut) = oneshot::channel();
+    let (keep_open, cut) = oneshot::channel();
     let connection = Connection::new(stream, cut, is_open);
     // The server gets only this connection. The stream then stays pending, or the server would shut down at once.
     let incoming = stream::once(async { Ok::<_, Infallible>(connection) }).chain(stream::pending());
     let slot = Arc::new(slot);
-    let ends = async {
+    let shutdown = async {
         tokio::select! {
             _ = closed => {}
-            () = slot.lost() => {}
+            () = slot.evicted() => {}
             _ = stop.wait_for(|stop| *stop) => {}
         }
     };
-    let Services { server, routes, reserved_for, gate, takes_http1 } = services;
-    let server = server.accept_http1(takes_http1);
-    let calls = Counted { routes, slot: Arc::clone(&slot), caller, reserved_for, gate: Arc::new(gate.clone()) };
+    let Services { server, routes, reserved_for, gate, accepts_http1 } = services;
+    let server = server.accept_http1(accepts_http1);
+    let calls =
+        ConnectionService { routes, slot: Arc::clone(&slot), caller, reserved_for, gate: Arc::new(gate.clone()) };
     // An evicted client may ignore the GOAWAY. Cut it off after a grace period, once its calls have finished.
     let evicted = async {
-        slot.lost().await;
+        slot.evicted().await;
         sleep(CLOSE_TIMEOUT).await;
         while slot.has_calls() {
             sleep(CLOSE_TIMEOUT).await;
         }
     };
-    let cuts = async {
+    let cut_off = async {
         tokio::select! {
             () = evicted => {}
             () = gate.closed() => {}
         }
-        drop(stays);
+        drop(keep_open);
         std::future::pending::<()>().await;
     };
     tokio::select! {
-        ended = server.serve_with_incoming_shutdown(calls, incoming, ends) => {
+        ended = server.serve_with_incoming_shutdown(calls, incoming, shutdown) => {
             if let Err(error) = ended {
                 debug!("a connection ended: {error}");
             }
         }
-        () = cuts => {}
+        () = cut_off => {}
     }
 }
 
@@ -222,7 +223,7 @@ mod tests {
             let (reporter, health) = tonic_health::server::health_reporter();
             let reserved_for = "/grpc.health.v1.Health/Watch";
             let (server, routes, gate) = (Server::builder(), vec![Routes::new(health)], Gate::default());
-            let services = Services { server, routes, reserved_for, gate, takes_http1: false };
+            let services = Services { server, routes, reserved_for, gate, accepts_http1: false };
             let (stop, stops) = watch::channel(false);
             tokio::spawn(serve_in(slots, listener, services, stops));
             Listener { address, _reporter: reporter, _stop: stop }

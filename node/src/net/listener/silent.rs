@@ -1,6 +1,6 @@
 //! Accepts connections, and hands each over once the client has sent its first bytes or completed the TLS handshake.
 //!
-//! A silent connection is closed after [`SILENT_MAX`], or sooner if new connections need the room. We pause after a
+//! A silent connection is closed after [`SILENT_TIMEOUT`], or sooner if new connections need the room. We pause after a
 //! failed accept (usually from running out of file descriptors), since retrying immediately would spin the CPU.
 
 use std::{collections::VecDeque, time::Duration};
@@ -15,14 +15,14 @@ use tokio::{
 };
 use tracing::warn;
 
-use super::turns::Turns;
+use super::turns::AcceptBudget;
 use crate::access::{Caller, Gate, Stream};
 
 /// Maximum number of connections that have not sent anything yet. A new connection evicts the oldest.
 pub(super) const SILENT_CONNECTIONS_MAX: usize = 128;
 
 /// How long a client has to send its first bytes.
-pub(super) const SILENT_MAX: Duration = Duration::from_secs(5);
+pub(super) const SILENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The first bytes of every HTTP/2 connection.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -38,11 +38,11 @@ const KEEPALIVE: TcpKeepalive =
 pub(super) async fn accept_all(
     listener: TcpListener,
     gate: Gate,
-    takes_http1: bool,
+    accepts_http1: bool,
     ready: mpsc::Sender<(Stream, Caller)>,
 ) {
     let mut silent: VecDeque<AbortHandle> = VecDeque::new();
-    let mut turns = Turns::default();
+    let mut budget = AcceptBudget::default();
     loop {
         let stream = tokio::select! {
             stream = accept(&listener) => stream,
@@ -56,31 +56,34 @@ pub(super) async fn accept_all(
         }
         let (ready, gate) = (ready.clone(), gate.clone());
         let waiting = task::spawn(async move {
-            let speaks = async {
+            let admitted = async {
                 // Wait for data first, so that a load balancer's empty probe does not count as a failed handshake.
-                let speaks =
-                    if gate.has_tls() || takes_http1 { speaks(&stream).await } else { speaks_http2(&stream).await };
-                if speaks { gate.admit(stream).await } else { None }
+                let has_data = if gate.has_tls() || accepts_http1 {
+                    wait_for_data(&stream).await
+                } else {
+                    wait_for_preface(&stream).await
+                };
+                if has_data { gate.admit(stream).await } else { None }
             };
             // Only warn if the channel is full. A closed channel just means that the node is stopping.
-            if let Ok(Some(accepted)) = timeout(SILENT_MAX, speaks).await
+            if let Ok(Some(accepted)) = timeout(SILENT_TIMEOUT, admitted).await
                 && matches!(ready.try_send(accepted), Err(mpsc::error::TrySendError::Full(_)))
             {
                 warn!("a connection is refused: too many come at the same time");
             }
         });
         silent.push_back(waiting.abort_handle());
-        turns.share().await;
+        budget.spend().await;
     }
 }
 
 /// Waits for the first byte, without consuming it.
-async fn speaks(stream: &TcpStream) -> bool {
+async fn wait_for_data(stream: &TcpStream) -> bool {
     stream.peek(&mut [0]).await.is_ok_and(|length| length > 0)
 }
 
 /// Waits for the HTTP/2 preface, without consuming it.
-async fn speaks_http2(stream: &TcpStream) -> bool {
+async fn wait_for_preface(stream: &TcpStream) -> bool {
     let mut bytes = [0; PREFACE.len()];
     loop {
         match stream.peek(&mut bytes).await {

@@ -8,7 +8,7 @@ use std::{
 
 use tokio::{sync::watch, time::Instant};
 
-use crate::access::WaitingRoom;
+use crate::access::LongPollLimits;
 
 /// The state of an open connection.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ struct Connection {
     calls: usize,
     idle_since: Instant,
     /// True once this connection has been evicted.
-    is_lost: watch::Sender<bool>,
+    is_evicted: watch::Sender<bool>,
 }
 
 #[derive(Debug, Default)]
@@ -30,15 +30,15 @@ struct Connections {
 
 impl Connections {
     /// Returns the connections that have not been evicted.
-    fn with_place(&self) -> impl Iterator<Item = &Connection> {
-        self.by_id.values().filter(|connection| !*connection.is_lost.borrow())
+    fn active(&self) -> impl Iterator<Item = &Connection> {
+        self.by_id.values().filter(|connection| !*connection.is_evicted.borrow())
     }
 
-    /// Evicts the longest-idle connection that matches `may_go`. Returns false if no such connection is idle.
-    fn make_room(&self, may_go: impl Fn(&Connection) -> bool) -> bool {
-        let idle = self.with_place().filter(|connection| connection.calls == 0 && may_go(connection));
+    /// Evicts the longest-idle connection that matches `is_candidate`. Returns false if no such connection is idle.
+    fn evict_idle(&self, is_candidate: impl Fn(&Connection) -> bool) -> bool {
+        let idle = self.active().filter(|connection| connection.calls == 0 && is_candidate(connection));
         let longest = idle.min_by_key(|connection| connection.idle_since);
-        longest.is_some_and(|connection| !connection.is_lost.send_replace(true))
+        longest.is_some_and(|connection| !connection.is_evicted.send_replace(true))
     }
 }
 
@@ -61,28 +61,28 @@ impl Slots {
         self.limit.div_ceil(4)
     }
 
-    pub(super) fn waiting_room(&self) -> WaitingRoom {
-        WaitingRoom::new(self.limit, self.address_limit())
+    pub(super) fn long_poll_limits(&self) -> LongPollLimits {
+        LongPollLimits::new(self.limit, self.address_limit())
     }
 
     /// Takes a slot for a connection from `address`, evicting an idle one if needed. Returns `None` if none is idle.
     pub(super) fn take(self: &Arc<Slots>, address: IpAddr) -> Option<Slot> {
         let mut connections = self.lock();
-        let is_from_there = |connection: &Connection| connection.address == address;
-        let from_there = connections.with_place().filter(|connection| is_from_there(connection)).count();
+        let has_same_address = |connection: &Connection| connection.address == address;
+        let from_address = connections.active().filter(|connection| has_same_address(connection)).count();
         // A remote address that has reached its limit can only evict one of its own connections.
-        let has_room = if !address.is_loopback() && from_there >= self.address_limit() {
-            connections.make_room(is_from_there)
+        let has_slot = if !address.is_loopback() && from_address >= self.address_limit() {
+            connections.evict_idle(has_same_address)
         } else {
-            connections.with_place().count() < self.limit + self.reserved || connections.make_room(|_| true)
+            connections.active().count() < self.limit + self.reserved || connections.evict_idle(|_| true)
         };
-        if !has_room {
+        if !has_slot {
             return None;
         }
         connections.last += 1;
-        let (id, (sender, is_lost)) = (connections.last, watch::channel(false));
-        connections.by_id.insert(id, Connection { address, calls: 0, idle_since: Instant::now(), is_lost: sender });
-        Some(Slot { slots: Arc::clone(self), id, is_lost })
+        let (id, (sender, is_evicted)) = (connections.last, watch::channel(false));
+        connections.by_id.insert(id, Connection { address, calls: 0, idle_since: Instant::now(), is_evicted: sender });
+        Some(Slot { slots: Arc::clone(self), id, is_evicted })
     }
 
     fn lock(&self) -> MutexGuard<'_, Connections> {
@@ -95,13 +95,13 @@ impl Slots {
 pub(super) struct Slot {
     slots: Arc<Slots>,
     id: u64,
-    is_lost: watch::Receiver<bool>,
+    is_evicted: watch::Receiver<bool>,
 }
 
 impl Slot {
     /// Waits until this connection is evicted.
-    pub(super) async fn lost(&self) {
-        let _ = self.is_lost.clone().wait_for(|lost| *lost).await; // The sender lives as long as this slot.
+    pub(super) async fn evicted(&self) {
+        let _ = self.is_evicted.clone().wait_for(|is_evicted| *is_evicted).await; // The sender lives as long as this slot.
     }
 
     pub(super) fn has_calls(&self) -> bool {
@@ -156,8 +156,8 @@ mod tests {
         [10, 0, 0, last].into()
     }
 
-    fn is_lost(slot: &Slot) -> bool {
-        *slot.is_lost.borrow()
+    fn is_evicted(slot: &Slot) -> bool {
+        *slot.is_evicted.borrow()
     }
 
     #[tokio::test(start_paused = true)]
@@ -170,11 +170,11 @@ mod tests {
         }
         let call = taken[0].begin_call(false).unwrap();
         let fourth = slots.take([127, 0, 0, 1].into()).unwrap();
-        assert_eq!(taken.iter().map(|slot| is_lost(slot)).collect::<Vec<_>>(), [false, true, false]);
+        assert_eq!(taken.iter().map(|slot| is_evicted(slot)).collect::<Vec<_>>(), [false, true, false]);
         drop(call);
         drop(fourth);
         let _fifth = slots.take([127, 0, 0, 1].into()).unwrap();
-        assert!(!is_lost(&taken[0]), "the fourth has left its place");
+        assert!(!is_evicted(&taken[0]), "the fourth has left its place");
     }
 
     #[test]
@@ -194,7 +194,7 @@ mod tests {
     fn one_address_has_at_most_a_quarter_of_the_places() {
         let slots = Arc::new(Slots::new(8, 0));
         let taken: Vec<_> = (0..3).map(|_| slots.take(address(1)).unwrap()).collect();
-        assert_eq!(taken.iter().map(is_lost).collect::<Vec<_>>(), [true, false, false]);
+        assert_eq!(taken.iter().map(is_evicted).collect::<Vec<_>>(), [true, false, false]);
         let calls: Vec<_> = taken.into_iter().map(|slot| Arc::new(slot).begin_call(false)).collect();
         assert!(slots.take(address(1)).is_none());
         assert!(slots.take(address(2)).is_some());

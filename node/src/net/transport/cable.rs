@@ -70,8 +70,8 @@ impl Cable {
         // Clear the fields that are only filled in for observers, so that we can compare with a plain summary.
         let wanted = Some(SentMessage { at_ms: 0, logical: 0, delay_ms: 0, ..*sent });
         for frame in &mut *self.frames() {
-            if let Some(place) = frame.messages.iter().position(|message| summary::of_message(message) == wanted) {
-                frame.messages.remove(place);
+            if let Some(index) = frame.messages.iter().position(|message| summary::of_message(message) == wanted) {
+                frame.messages.remove(index);
                 return true;
             }
         }

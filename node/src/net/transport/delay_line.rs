@@ -16,17 +16,17 @@ const MESSAGES_MAX: usize = 4096;
 const BYTES_MAX: usize = 32 << 20;
 
 #[derive(Debug)]
-struct Waiting<T> {
+struct Delayed<T> {
     message: T,
     bytes: usize,
     /// The fault that delays this message, and when the delay began. `None` for a duplicate, to count the delay once.
-    held: Option<(u64, Instant)>,
+    delayed_by: Option<(u64, Instant)>,
 }
 
 #[derive(Debug)]
 pub(super) struct DelayLine<T> {
     /// Keyed by due time, then by sequence number.
-    waiting: BTreeMap<(Instant, u64), Waiting<T>>,
+    waiting: BTreeMap<(Instant, u64), Delayed<T>>,
     bytes: usize,
     last_number: u64,
     /// The due time of the last message that was not reordered.
@@ -67,20 +67,20 @@ impl<T: Clone> DelayLine<T> {
             return false;
         }
         if doubled {
-            self.insert(due, Waiting { message: message.clone(), bytes, held: None });
+            self.insert(due, Delayed { message: message.clone(), bytes, delayed_by: None });
         }
-        self.insert(due, Waiting { message, bytes, held: Some((fault, now)) });
+        self.insert(due, Delayed { message, bytes, delayed_by: Some((fault, now)) });
         true
     }
 
-    fn insert(&mut self, due: Instant, waiting: Waiting<T>) {
+    fn insert(&mut self, due: Instant, waiting: Delayed<T>) {
         self.last_number += 1;
         self.bytes += waiting.bytes;
         self.waiting.insert((due, self.last_number), waiting);
     }
 
     /// Makes all messages due immediately. Called when the fault ends.
-    pub(super) fn open(&mut self, now: Instant) {
+    pub(super) fn release_all(&mut self, now: Instant) {
         // Give all messages the same due time, so that they leave in the order of their sequence numbers.
         let due = self.waiting.keys().next().map_or(now, |(first, _)| now.min(*first));
         let waiting = std::mem::take(&mut self.waiting).into_iter();
@@ -106,15 +106,16 @@ impl<T: Clone> DelayLine<T> {
             bytes += waiting.bytes;
             self.bytes -= waiting.bytes;
             due.messages.push(waiting.message);
-            due.delays.extend(waiting.held.filter(|(_, since)| at > *since).map(|(fault, since)| (fault, now - since)));
+            due.delays
+                .extend(waiting.delayed_by.filter(|(_, since)| at > *since).map(|(fault, since)| (fault, now - since)));
         }
         due
     }
 
     /// Drops all messages, and returns the faults that delayed them.
-    pub(super) fn lose_all(&mut self) -> impl Iterator<Item = u64> {
+    pub(super) fn drop_all(&mut self) -> impl Iterator<Item = u64> {
         self.bytes = 0;
-        std::mem::take(&mut self.waiting).into_values().filter_map(|waiting| Some(waiting.held?.0))
+        std::mem::take(&mut self.waiting).into_values().filter_map(|waiting| Some(waiting.delayed_by?.0))
     }
 }
 
@@ -171,7 +172,7 @@ mod tests {
         let (mut line, start) = (DelayLine::new(), Instant::now());
         let taken = (0..2 * MESSAGES_MAX).filter(|_| line.push(start, (0, 1), 7, passes(10_000, 0))).count();
         assert_eq!(taken, MESSAGES_MAX);
-        assert_eq!(line.lose_all().count(), MESSAGES_MAX);
+        assert_eq!(line.drop_all().count(), MESSAGES_MAX);
         let big = BYTES_MAX / 4;
         let taken = (0..10).filter(|_| line.push(start, (0, big), 7, passes(10_000, 0))).count();
         assert_eq!((taken, line.bytes), (4, BYTES_MAX));
@@ -194,7 +195,7 @@ mod tests {
         for (message, fate) in [(1, passes(50, 9)), (2, passes(50, 0)), (3, passes(90, 0))] {
             assert!(line.push(start, (message, 1), 7, fate));
         }
-        line.open(start + MS);
+        line.release_all(start + MS);
         assert_eq!(due_after(&mut line, start, 1), [1, 2, 3]);
         assert!(line.push(start + MS, (4, 1), 8, passes(1, 0)));
         assert_eq!(due_after(&mut line, start, 2), [4]);

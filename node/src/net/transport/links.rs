@@ -42,9 +42,10 @@ use super::{
 /// How long a peer must be unreachable before we report it. Anything shorter may just be a restart.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 
-/// How often to repeat the warning about an unreachable peer. `OTHER_CAUSE_EVERY` applies if the cause has changed.
-const WARN_EVERY: Duration = Duration::from_secs(300);
-const OTHER_CAUSE_EVERY: Duration = Duration::from_secs(10);
+/// How often to repeat the warning about an unreachable peer. `NEW_CAUSE_WARN_INTERVAL` applies if the cause has
+/// changed.
+const WARN_INTERVAL: Duration = Duration::from_secs(300);
+const NEW_CAUSE_WARN_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 struct Link {
@@ -185,12 +186,12 @@ impl Links {
         let mut links = self.links.lock().expect("no holder panics");
         let link = links.entry(peer).or_default();
         link.failures += 1;
-        let failing = link.failing_since.get_or_insert_with(Instant::now).elapsed();
+        let failing_for = link.failing_since.get_or_insert_with(Instant::now).elapsed();
         let address = book.find(peer).unwrap_or_default();
         // Sanitise the text, since it may come from the peer.
         let detail = format!("{}: {}", address.peer, plain(&why.detail));
-        let pause = |cause| if cause == why.cause { WARN_EVERY } else { OTHER_CAUSE_EVERY };
-        if failing < UNREACHABLE_AFTER {
+        let pause = |cause| if cause == why.cause { WARN_INTERVAL } else { NEW_CAUSE_WARN_INTERVAL };
+        if failing_for < UNREACHABLE_AFTER {
             link.problem = None;
             return;
         }
@@ -200,11 +201,12 @@ impl Links {
                 peer = peer.0,
                 "{} is unreachable for {} s, at {detail}; {}",
                 address.name,
-                failing.as_secs(),
+                failing_for.as_secs(),
                 why.cause.remedy()
             );
         }
-        let since_ms = link.problem.as_ref().map_or(wall_ms().saturating_sub(millis(failing)), |known| known.since_ms);
+        let since_ms =
+            link.problem.as_ref().map_or(wall_ms().saturating_sub(millis(failing_for)), |known| known.since_ms);
         link.problem = Some(Problem { since_ms, ..Kind::Cause(why.cause).problem(peer.0, detail) });
     }
 
@@ -221,7 +223,7 @@ impl Links {
         let link = links.entry(peer).or_default();
         (link.failing_since, link.warned, link.problem) = (None, None, too_far);
         drop(links);
-        if self.set(peer, true) {
+        if self.set_up(peer, true) {
             info!(peer = peer.0, "connected to {peer}");
             self.observer.record(What::PeerConnected(PeerConnected { peer: peer.0 }));
         }
@@ -229,7 +231,7 @@ impl Links {
 
     /// Records a disconnect. `error` is empty if we closed the link, because we are stopping or the peer was removed.
     pub(super) fn disconnected(&self, peer: NodeId, error: String) {
-        if self.set(peer, false) {
+        if self.set_up(peer, false) {
             let why = if error.is_empty() { "this node has closed the link" } else { &error };
             info!(peer = peer.0, "disconnected from {peer}: {why}");
             self.observer.record(What::PeerDisconnected(PeerDisconnected { peer: peer.0, error }));
@@ -243,7 +245,7 @@ impl Links {
     }
 
     /// Marks the link as up or down, and returns whether that changed its state.
-    fn set(&self, peer: NodeId, up: bool) -> bool {
+    fn set_up(&self, peer: NodeId, up: bool) -> bool {
         let mut links = self.links.lock().expect("no holder panics");
         std::mem::replace(&mut links.entry(peer).or_default().up, up) != up
     }

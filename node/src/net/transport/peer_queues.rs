@@ -21,14 +21,14 @@ use crate::handle::Handle;
 const QUEUE_MAX: usize = 4096;
 
 /// Streams to nodes that are not members are closed when unused for this long.
-const IDLE_MAX: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum number of snapshot chunks queued per peer. A peer requests one chunk at a time for each group.
 const CHUNKS_MAX: usize = 8;
 
 /// The queues for one peer. Dropping this stops the peer's sender tasks.
 #[derive(Debug)]
-struct Lanes {
+struct PeerQueues {
     used_at: Instant,
     messages: mpsc::Sender<wire::RaftMessage>,
     chunks: mpsc::Sender<wire::RaftMessage>,
@@ -45,7 +45,7 @@ struct Streams {
     links: Arc<Links>,
     /// A handle to each group's replica.
     handles: Arc<[Handle]>,
-    peers: BTreeMap<NodeId, Lanes>,
+    peers: BTreeMap<NodeId, PeerQueues>,
     members: BTreeSet<NodeId>,
 }
 
@@ -73,23 +73,23 @@ impl Outbox {
         streams.book.follow(membership);
         streams.members = membership.members();
         for node in membership.members() {
-            streams.lanes(node);
+            streams.queues(node);
         }
     }
 
     /// Closes unused streams to nodes that are not members.
     pub fn close_idle(&self) {
         let Streams { peers, members, .. } = &mut *self.lock();
-        peers.retain(|node, lanes| members.contains(node) || cluster_time::now() - lanes.used_at < IDLE_MAX);
+        peers.retain(|node, queues| members.contains(node) || cluster_time::now() - queues.used_at < IDLE_TIMEOUT);
     }
 
     /// Queues messages for sending, without blocking. Messages are dropped if the queue is full.
     pub fn send(&self, group: GroupId, messages: Vec<Envelope>) {
         for message in messages {
-            if let Some(lanes) = self.lock().lanes(message.to) {
-                lanes.used_at = cluster_time::now();
+            if let Some(queues) = self.lock().queues(message.to) {
+                queues.used_at = cluster_time::now();
                 let may_be_large = matches!(message.body, Body::SnapshotChunk(_) | Body::Repair(_));
-                let queue = if may_be_large { &lanes.chunks } else { &lanes.messages };
+                let queue = if may_be_large { &queues.chunks } else { &queues.messages };
                 // A full queue means that the peer is not reading. Raft treats the message as lost.
                 let _ = queue.try_send(encode(group, message));
             }
@@ -99,20 +99,20 @@ impl Outbox {
 
 impl Streams {
     /// Returns a peer's queues, starting its sender tasks if needed. Returns `None` if its address is unknown.
-    fn lanes(&mut self, to: NodeId) -> Option<&mut Lanes> {
+    fn queues(&mut self, to: NodeId) -> Option<&mut PeerQueues> {
         let Streams { me, book, links, handles, peers, .. } = self;
         match peers.entry(to) {
-            Entry::Occupied(lanes) => Some(lanes.into_mut()),
-            Entry::Vacant(place) => {
+            Entry::Occupied(queues) => Some(queues.into_mut()),
+            Entry::Vacant(vacant) => {
                 if to == me.node || book.find(to).is_none() {
                     return None;
                 }
                 let peer = || (to, Arc::clone(book));
-                let (messages, waiting) = mpsc::channel(QUEUE_MAX);
-                task::spawn(sender::run(me.clone(), peer(), Arc::clone(links), Arc::clone(handles), waiting));
-                let (chunks, waiting) = mpsc::channel(CHUNKS_MAX);
-                task::spawn(sender::run_chunks(me.clone(), peer(), Arc::clone(links), waiting));
-                Some(place.insert(Lanes { used_at: cluster_time::now(), messages, chunks }))
+                let (messages, receiver) = mpsc::channel(QUEUE_MAX);
+                task::spawn(sender::run(me.clone(), peer(), Arc::clone(links), Arc::clone(handles), receiver));
+                let (chunks, receiver) = mpsc::channel(CHUNKS_MAX);
+                task::spawn(sender::run_chunks(me.clone(), peer(), Arc::clone(links), receiver));
+                Some(vacant.insert(PeerQueues { used_at: cluster_time::now(), messages, chunks }))
             }
         }
     }

@@ -65,14 +65,14 @@ pub struct UnknownStreams(Mutex<VecDeque<oneshot::Sender<Infallible>>>);
 impl UnknownStreams {
     /// Registers a stream until the returned receiver is dropped. The receiver completes if the stream is evicted.
     fn add(&self) -> oneshot::Receiver<Infallible> {
-        let (stays, ends) = oneshot::channel();
+        let (sender, evicted) = oneshot::channel();
         let mut streams = self.0.lock().expect("no holder panics");
         streams.retain(|stream| !stream.is_closed());
         if streams.len() >= UNKNOWN_STREAMS_MAX {
             streams.pop_front();
         }
-        streams.push_back(stays);
-        ends
+        streams.push_back(sender);
+        evicted
     }
 }
 
@@ -82,19 +82,19 @@ const HTTP2_FRAME_BYTES_MAX: u32 = 256 << 10;
 /// Serves the peer listener until the process ends.
 pub async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, receiver: Receiver) {
     let gate = Gate::for_nodes(tls, &receiver.handles, Arc::clone(&receiver.book));
-    let silent_max = receiver.me.answer_timeout;
+    let keepalive = receiver.me.answer_timeout;
     let service =
         PeerServer::new(receiver).max_decoding_message_size(FRAME_BYTES_MAX).max_encoding_message_size(FRAME_BYTES_MAX);
     let server = Server::builder()
-        .http2_keepalive_interval(Some(silent_max))
-        .http2_keepalive_timeout(Some(silent_max))
+        .http2_keepalive_interval(Some(keepalive))
+        .http2_keepalive_timeout(Some(keepalive))
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(8 << 20)
         .max_frame_size(HTTP2_FRAME_BYTES_MAX)
         .max_concurrent_streams(16);
     let (_never, stop) = watch::channel(false);
     let routes = vec![Routes::new(service).prepare()];
-    let services = Services { server, routes, reserved_for: "/raftdeck.v1.Peer/", gate, takes_http1: false };
+    let services = Services { server, routes, reserved_for: "/raftdeck.v1.Peer/", gate, accepts_http1: false };
     listener::serve(listener, services, stop).await;
 }
 
@@ -106,7 +106,7 @@ impl Peer for Receiver {
         &self,
         request: Request<Streaming<wire::PeerFrame>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
-        let caller = Caller::of(&request);
+        let caller = Caller::from_request(&request);
         let mut frames = request.into_inner();
         // The peer must identify itself with a hello before we accept any messages.
         let first = tokio::select! {
@@ -123,7 +123,7 @@ impl Peer for Receiver {
         let config = self.me.config.clone();
         config.send_modify(|config| config.heard(from, hello.config.clone()));
         for handle in &*self.handles {
-            handle.hello_read(from, hello.log_format, hello.state_bytes_max).await;
+            handle.peer_hello(from, hello.log_format, hello.state_bytes_max).await;
         }
         let storage = membership::storage_id(&hello.storage_id).map_err(Status::invalid_argument)?;
         let reply = wire::HelloReply {
@@ -168,7 +168,7 @@ impl Receiver {
             "the nodes were restored from different backups, or only one with --hold; restore the wrong one again"
                 .to_owned()
         } else {
-            match self.book.heard(from, hello.sender.as_ref().filter(|says| is_address(says))) {
+            match self.book.heard(from, hello.sender.as_ref().filter(|advertised| is_valid_address(advertised))) {
                 Ok(()) => return Ok(from),
                 Err(error) => error.to_string(),
             }
@@ -180,8 +180,9 @@ impl Receiver {
 }
 
 /// Returns whether a node's advertised address is valid. We still accept its messages if not.
-fn is_address(says: &wire::MemberAddress) -> bool {
-    check_name("node name", &says.name).is_ok() && says.ports().all(|(_, address)| check_address(address).is_ok())
+fn is_valid_address(advertised: &wire::MemberAddress) -> bool {
+    check_name("node name", &advertised.name).is_ok()
+        && advertised.ports().all(|(_, address)| check_address(address).is_ok())
 }
 
 /// Delivers a peer's messages to the replicas. A slow replica applies backpressure to the stream and the peer's queue.
@@ -212,7 +213,7 @@ async fn read(
         let clock_ms = if batch.clock_ms == 0 { batch.at_ms } else { batch.clock_ms };
         if std::mem::replace(&mut low_disk, batch.low_disk) != batch.low_disk {
             for handle in handles {
-                handle.disk_space_read(from, batch.low_disk).await;
+                handle.peer_disk_space(from, batch.low_disk).await;
             }
         }
         for message in batch.messages {

@@ -40,7 +40,7 @@ const FRAME_MESSAGES_MAX: usize = 256;
 const FRAME_FULL_BYTES: usize = 2 << 20;
 
 /// Maximum number of frames buffered for the connection. Kept small, because buffered frames can no longer be dropped.
-const FRAMES_WAITING_MAX: usize = 4;
+const BUFFERED_FRAMES_MAX: usize = 4;
 
 type Messages = mpsc::Receiver<wire::RaftMessage>;
 
@@ -51,19 +51,19 @@ pub(super) async fn run(
     (peer, book): (NodeId, Arc<AddressBook>),
     links: Arc<Links>,
     handles: Arc<[Handle]>,
-    mut waiting: Messages,
+    mut queued: Messages,
 ) {
     let mut retry = RETRY_MIN;
     loop {
         let why = match connect(&me, peer, &book).await {
-            Ok((frames, answers, round_trip)) => {
+            Ok((frames, responses, round_trip)) => {
                 retry = RETRY_MIN;
                 links.connected(peer, round_trip);
                 // Anything sent while we were disconnected was lost, and the peer may have restarted.
                 for handle in &*handles {
                     handle.link_lost(peer).await;
                 }
-                let why = send_until_broken(peer, &links, None, &mut waiting, frames, answers).await;
+                let why = send_until_broken(peer, &links, None, &mut queued, frames, responses).await;
                 for handle in &*handles {
                     handle.peer_gone(peer).await;
                 }
@@ -76,7 +76,7 @@ pub(super) async fn run(
         };
         debug!("no link to {peer}: {why}");
         links.disconnected(peer, why);
-        if !discard_for(&links, &mut waiting, retry).await {
+        if !discard_for(&links, &mut queued, retry).await {
             return;
         }
         retry = (retry * 2).min(RETRY_MAX);
@@ -89,30 +89,30 @@ pub(super) async fn run_chunks(
     me: Me,
     (peer, book): (NodeId, Arc<AddressBook>),
     links: Arc<Links>,
-    mut waiting: Messages,
+    mut queued: Messages,
 ) {
-    let mut first = waiting.recv().await;
+    let mut first = queued.recv().await;
     while let Some(chunk) = first.take() {
         let why = match connect(&me, peer, &book).await {
-            Ok((frames, answers, _)) => {
-                send_until_broken(peer, &links, Some(chunk), &mut waiting, frames, answers).await
+            Ok((frames, responses, _)) => {
+                send_until_broken(peer, &links, Some(chunk), &mut queued, frames, responses).await
             }
             Err(why) => why.detail,
         };
         debug!("no snapshot connection to {peer}: {why}");
-        if !discard_for(&links, &mut waiting, RETRY_MAX).await {
+        if !discard_for(&links, &mut queued, RETRY_MAX).await {
             return;
         }
-        first = waiting.recv().await;
+        first = queued.recv().await;
     }
 }
 
 /// An open stream: the frame sender, the peer's responses, and the round-trip time (`None` on loopback). The peer only
 /// responds to the hello. After that, the response stream only serves to tell us when the peer is gone.
-type Open = (mpsc::Sender<wire::PeerFrame>, Streaming<wire::HelloReply>, Option<Duration>);
+type OpenStream = (mpsc::Sender<wire::PeerFrame>, Streaming<wire::HelloReply>, Option<Duration>);
 
 /// Tries each of the peer's addresses in turn. If all fail, returns the error for the preferred address.
-async fn connect(me: &Me, peer: NodeId, book: &AddressBook) -> Result<Open, NotConnected> {
+async fn connect(me: &Me, peer: NodeId, book: &AddressBook) -> Result<OpenStream, NotConnected> {
     let mut failure = None;
     for address in book.peer_addresses(peer) {
         match connect_to(me, peer, &address, book).await {
@@ -151,12 +151,12 @@ impl Outgoing {
 }
 
 /// Opens a stream to `address`, and verifies that the expected peer responds.
-async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) -> Result<Open, NotConnected> {
+async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) -> Result<OpenStream, NotConnected> {
     let dial = Dial::within(me.answer_timeout).to(peer, book.is_remote_allowed());
     let (channel, round_trip) = me.credentials.connect(address, dial).await?;
     let mut client =
         PeerClient::new(channel).max_decoding_message_size(FRAME_BYTES_MAX).max_encoding_message_size(FRAME_BYTES_MAX);
-    let (frames, queue) = mpsc::channel(FRAMES_WAITING_MAX);
+    let (frames, queue) = mpsc::channel(BUFFERED_FRAMES_MAX);
     let config = me.config.subscribe();
     let reported = config.borrow().report();
     let hello = wire::Hello {
@@ -177,16 +177,16 @@ async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) ->
     let outgoing = stream::unfold(Outgoing { queue, config, reported }, Outgoing::next_frame).fuse();
     let (limit, started) = (dial.limit(round_trip.unwrap_or_default()), Instant::now());
     let opening = async {
-        let mut answers = client.exchange(outgoing).await?.into_inner();
-        Ok((answers.message().await?, answers))
+        let mut responses = client.exchange(outgoing).await?.into_inner();
+        Ok((responses.message().await?, responses))
     };
     let has_tls = !matches!(me.credentials, Credentials::None);
     let opened = timeout(limit, opening).await.map_err(|_| NotConnected::silent(limit))?;
     match opened.map_err(|status| NotConnected::of_first_call(&status, has_tls))? {
         // A busy thread can only inflate a round-trip measurement, so use the smaller of the two.
-        (Some(reply), answers) if reply.node == peer.0 => {
+        (Some(reply), responses) if reply.node == peer.0 => {
             cluster_time::follow_peer(reply.clock);
-            Ok((frames, answers, round_trip.min(Some(started.elapsed()))))
+            Ok((frames, responses, round_trip.min(Some(started.elapsed()))))
         }
         (Some(reply), _) => {
             Err(NotConnected::new(ProblemCause::OtherCluster, format!("{} answers", NodeId(reply.node))))
@@ -200,9 +200,9 @@ async fn send_until_broken(
     peer: NodeId,
     links: &Links,
     mut first: Option<wire::RaftMessage>,
-    waiting: &mut Messages,
+    queued: &mut Messages,
     frames: mpsc::Sender<wire::PeerFrame>,
-    mut answers: Streaming<wire::HelloReply>,
+    mut responses: Streaming<wire::HelloReply>,
 ) -> String {
     let faults = &links.faults;
     let mut changed = faults.changed();
@@ -220,9 +220,9 @@ async fn send_until_broken(
     let why = loop {
         // Messages pass from the queue through the delay line (with a link fault) and the cable (in slow motion).
         let messages = tokio::select! {
-            first = next(&mut first, waiting) => match first {
+            first = next(&mut first, queued) => match first {
                 Some(first) => {
-                    let mut messages = batch(first, waiting);
+                    let mut messages = batch(first, queued);
                     links.stamp(peer, &mut messages);
                     depart(apply_link_fault(peer, links, messages, &mut line))
                 }
@@ -241,29 +241,29 @@ async fn send_until_broken(
             Some(arrived) = async { cable.as_ref()?.arrival().await } => arrived,
             _ = changed.changed() => {
                 if !faults.has_link_fault(peer) {
-                    line.open(cluster_time::now());
+                    line.release_all(cluster_time::now());
                 }
                 continue;
             }
-            end = answers.message() => break describe_end(&end),
+            end = responses.message() => break describe_end(&end),
         };
         if messages.is_empty() {
             continue;
         }
         tokio::select! {
             sent = send(peer, links, messages, &frames) => if let Err(why) = sent { break why },
-            end = answers.message() => break describe_end(&end),
+            end = responses.message() => break describe_end(&end),
         }
     };
-    line.lose_all().for_each(|fault| faults.count(fault, |done| done.dropped += 1));
+    line.drop_all().for_each(|fault| faults.count(fault, |done| done.dropped += 1));
     why
 }
 
 /// Returns `first` if it is set, otherwise the next queued message.
-async fn next(first: &mut Option<wire::RaftMessage>, waiting: &mut Messages) -> Option<wire::RaftMessage> {
+async fn next(first: &mut Option<wire::RaftMessage>, queued: &mut Messages) -> Option<wire::RaftMessage> {
     match first.take() {
         Some(message) => Some(message),
-        None => waiting.recv().await,
+        None => queued.recv().await,
     }
 }
 
@@ -282,7 +282,7 @@ fn apply_link_fault(
             return messages;
         }
         None => {
-            line.open(now);
+            line.release_all(now);
             (0, vec![Fate::UNHARMED; messages.len()])
         }
     };
@@ -314,11 +314,11 @@ async fn send(
 }
 
 /// Batches `first` with as many queued messages as fit in a frame.
-fn batch(first: wire::RaftMessage, waiting: &mut Messages) -> Vec<wire::RaftMessage> {
+fn batch(first: wire::RaftMessage, queued: &mut Messages) -> Vec<wire::RaftMessage> {
     let mut bytes = payload_bytes(&first);
     let mut messages = vec![first];
     while messages.len() < FRAME_MESSAGES_MAX && bytes < FRAME_FULL_BYTES {
-        let Ok(next) = waiting.try_recv() else { break };
+        let Ok(next) = queued.try_recv() else { break };
         bytes += payload_bytes(&next);
         messages.push(next);
     }
@@ -346,11 +346,11 @@ fn describe_end(end: &Result<Option<wire::HelloReply>, tonic::Status>) -> String
 }
 
 /// Discards queued messages for `time`, as they would be stale once we reconnect. Returns false if the queue is closed.
-async fn discard_for(links: &Links, waiting: &mut Messages, time: Duration) -> bool {
+async fn discard_for(links: &Links, queued: &mut Messages, time: Duration) -> bool {
     let until = Instant::now() + time;
     loop {
         tokio::select! {
-            message = waiting.recv() => match message {
+            message = queued.recv() => match message {
                 Some(message) => links.report(&[message], [Fate::Lost]),
                 None => return false,
             },

@@ -10,7 +10,7 @@ use raftdeck_shared::wire::{MessageKind, SentMessage};
 use tokio::sync::broadcast;
 
 /// An observer that lags by more than this many messages misses some.
-const WAITING_MAX: usize = 512;
+const BUFFERED_MAX: usize = 512;
 
 /// The sampling window. It is shorter than the slow-motion heartbeat interval, so all those heartbeats are reported.
 const WINDOW_MS: u64 = 400;
@@ -41,7 +41,7 @@ struct Series {
 
 impl Tap {
     pub(super) fn new() -> Tap {
-        Tap { observers: broadcast::Sender::new(WAITING_MAX), window: Mutex::default() }
+        Tap { observers: broadcast::Sender::new(BUFFERED_MAX), window: Mutex::default() }
     }
 
     pub(crate) fn subscribe(&self) -> broadcast::Receiver<SentMessage> {
@@ -53,13 +53,13 @@ impl Tap {
         if self.observers.receiver_count() == 0 {
             return;
         }
-        for message in messages.filter(|message| self.samples(message)) {
+        for message in messages.filter(|message| self.should_report(message)) {
             let _ = self.observers.send(message); // The last observer may have just left.
         }
     }
 
     /// Counts a message against its series' limit for the current window, and returns whether to report it.
-    fn samples(&self, message: &SentMessage) -> bool {
+    fn should_report(&self, message: &SentMessage) -> bool {
         let kind = message.kind();
         let limit = match kind {
             MessageKind::Heartbeat | MessageKind::HeartbeatReply | MessageKind::Snapshot => 1,

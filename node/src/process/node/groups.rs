@@ -14,7 +14,7 @@ use raftdeck_shared::{client::Client, cluster::ClusterFile, task};
 use tokio::{sync::watch, task::JoinHandle};
 use tracing::{Instrument as _, Span, info, info_span};
 
-use super::{NodeError, joined, parts::Node, storage::Storage};
+use super::{NodeError, parts::Node, storage::Storage, unwrap_joined};
 use crate::{
     api::{GroupParts, StateDb, etcd},
     context::{GroupContext, NodeContext},
@@ -37,7 +37,7 @@ pub(super) struct Drivers {
 impl Drivers {
     /// Waits until all drivers have stopped, or until any driver fails.
     pub(super) async fn ended(&mut self) -> Result<(), NodeError> {
-        joined((&mut self.task).await).map_err(|source| NodeError::storage(&self.data, source))
+        unwrap_joined((&mut self.task).await).map_err(|source| NodeError::storage(&self.data, source))
     }
 }
 
@@ -61,7 +61,7 @@ pub(super) fn start(
     // With several groups, a founding node takes each group's initial members from the placement table.
     let joins = node.entry.joins || groups[0].found.joins;
     let first_table = if joins || count == 1 { None } else { bootstrap_table(cluster, &stored, &groups[0].found)? };
-    let beginning =
+    let startup =
         Start { node: node.entry.id, storage: setup.storage, first_table: first_table.as_ref(), stored: &stored };
 
     let mut drivers = Vec::new();
@@ -69,10 +69,10 @@ pub(super) fn start(
     for (group, (opened, inbox)) in GroupId::all(count).zip(groups.into_iter().zip(inboxes)) {
         let bootstrap = match count {
             1 if !joins => Membership::of(cluster.founders().map(|node| node.id)),
-            _ => beginning.first_members(group, last_index(&opened.found) == 0),
+            _ => startup.first_members(group, last_index(&opened.found) == 0),
         };
         let (scheduler, disk) = load(&setup, group, opened, bootstrap, &log, &files);
-        parts.push(parts_of(&node.context, &disk, client));
+        parts.push(start_group_parts(&node.context, &disk, client));
         let gaps = Gaps::new(Arc::clone(journal), cluster.timing);
         let publisher = Publisher::new(Arc::clone(&setup), Arc::clone(observer), Arc::clone(latencies), gaps);
         let driver =
@@ -132,7 +132,7 @@ fn load(
 }
 
 /// Creates a group's context and starts its key-value store's background tasks.
-fn parts_of(node: &Arc<NodeContext>, disk: &Disk, client: &Client) -> GroupParts {
+fn start_group_parts(node: &Arc<NodeContext>, disk: &Disk, client: &Client) -> GroupParts {
     let group = disk.group;
     let state_db = StateDb {
         thread: disk.state.clone(),
@@ -157,12 +157,12 @@ async fn run_drivers(
     let (stopped, has_stopped) = watch::channel(false);
     let drivers = async {
         while let Some(ended) = tasks.join_next().await {
-            joined(ended)?;
+            unwrap_joined(ended)?;
         }
         stopped.send_replace(true);
         Ok(())
     };
-    tokio::try_join!(drivers, log.sync_mark(has_stopped)).map(drop)
+    tokio::try_join!(drivers, log.sync_watermark(has_stopped)).map(drop)
 }
 
 /// Returns a span that adds the group ID to log messages, if the node has several groups.

@@ -94,7 +94,7 @@ impl Node {
             unavailable_handlers: watch::Sender::default(),
             is_removed: watch::Sender::default(),
             is_stopping: Arc::default(),
-            finishes_jobs: Arc::default(),
+            is_draining_jobs: Arc::default(),
             audit: Arc::new(audit),
             table: SharedTable::default(),
             standing: watch::Sender::default(),
@@ -116,7 +116,7 @@ impl Node {
 
 /// Builds the initial settings from the cluster file, with a size limit for finished jobs derived from the disk's size.
 fn config_sources(Options { cluster, node, data, .. }: &Options, storage: &Storage, budget: &Budget) -> ConfigSources {
-    let scope = retention_scope::of_data(&cluster.jobs, &storage.directory, &storage.opened.groups);
+    let scope = retention_scope::determine(&cluster.jobs, &storage.directory, &storage.opened.groups);
     let mut config = ConfigSources::new(Arc::new(cluster.clone()), scope);
     if let Some(usable_bytes) = free_space::usable_bytes(data, &cluster.disk) {
         let log_bytes = budget.all_logs_bytes_max();
@@ -137,6 +137,6 @@ fn introduction(context: &NodeContext, directory: &Directory, credentials: Crede
         restored_from: RestoredFrom::read(directory),
         address: context.book.find(context.node).expect("it is in the cluster file"),
         credentials,
-        answer_timeout: context.limit(transport::ANSWER_TIMEOUT),
+        answer_timeout: context.scaled(transport::ANSWER_TIMEOUT),
     }
 }

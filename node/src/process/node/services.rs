@@ -11,7 +11,7 @@ use raftdeck_shared::{
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 use tracing::{info, warn};
 
-use super::{NodeError, joined, parts::Node, storage};
+use super::{NodeError, parts::Node, storage, unwrap_joined};
 use crate::{
     access::Gate,
     api::{self, GroupParts, etcd},
@@ -42,9 +42,9 @@ impl Services {
     /// Waits for any service to end, which only happens on request or after a panic.
     pub(super) async fn any_ended(&mut self) {
         tokio::select! {
-            ended = &mut self.peers => joined(ended),
-            ended = &mut self.api => joined(ended),
-            ended = &mut self.executor => joined(ended),
+            ended = &mut self.peers => unwrap_joined(ended),
+            ended = &mut self.api => unwrap_joined(ended),
+            ended = &mut self.executor => unwrap_joined(ended),
         }
     }
 }
@@ -125,7 +125,7 @@ fn gate_for_clients(node: &Node) -> Gate {
     let NodeContext { cluster, handles, book, is_removed, observer, .. } = &*node.context;
     let refusals = Arc::clone(&observer.counts.refusals);
     Gate::for_clients(node.tls.clone(), handles, Arc::clone(book), is_removed.clone(), refusals)
-        .of_cluster(&cluster.cluster_id)
+        .for_cluster(&cluster.cluster_id)
 }
 
 /// Starts the built-in worker. It only claims jobs while `removal` considers this node a member.

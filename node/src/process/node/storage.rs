@@ -13,7 +13,7 @@ use raftdeck_shared::task;
 use tokio::sync::watch;
 use tracing::debug;
 
-use super::{NodeError, Options, joined};
+use super::{NodeError, Options, unwrap_joined};
 use crate::handle;
 
 /// How often the node checks that its files still exist.
@@ -39,7 +39,7 @@ pub(super) async fn open(Options { cluster, node, data, .. }: &Options, budget: 
         directory.know().map_err(|source| StorageError::Io { file: "data directory", source })?;
         Ok(Storage { directory, opened })
     });
-    let storage = joined(opening.await).map_err(|source| NodeError::storage(data, source))?;
+    let storage = unwrap_joined(opening.await).map_err(|source| NodeError::storage(data, source))?;
     // Refuse to start now, rather than fail later when the entry is applied.
     let mut entries = storage.opened.groups.iter().flat_map(|group| &group.found.entries);
     match entries.find(|entry| !Replica::can_read(entry)).map(|entry| entry.index) {

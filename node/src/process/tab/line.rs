@@ -14,7 +14,7 @@ pub(super) struct Line {
 
 impl Line {
     /// Parses a log line of the form `TIME LEVEL TEXT`. Any other line is shown unchanged, in red.
-    pub(super) fn of_log(line: &str) -> Line {
+    pub(super) fn parse(line: &str) -> Line {
         let line = plain(line);
         let (stamp, rest) = line.split_once(' ').unwrap_or_default();
         let Ok(at) = OffsetDateTime::parse(stamp, &Rfc3339) else {

@@ -32,7 +32,7 @@ use tokio::{runtime::Handle, time::timeout};
 use self::{line::Line, screen::Screen, state::State};
 use crate::context::GroupContext;
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The node is shown as silent if its status takes longer than this. Also how long `close` waits for the terminal.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -71,7 +71,7 @@ pub(super) struct Lines;
 impl Write for Lines {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         for line in String::from_utf8_lossy(bytes).lines() {
-            send(Update::Line(Line::of_log(line)));
+            send(Update::Line(Line::parse(line)));
         }
         Ok(bytes.len())
     }
@@ -107,14 +107,14 @@ fn write_updates(queue: &Receiver<Update>) {
                 Update::State(state) => screen.show(state),
             }
         }
-        let _ = io::stderr().write_all(screen.draw(own_size()).as_bytes());
+        let _ = io::stderr().write_all(screen.draw(owned_terminal_size()).as_bytes());
     }
-    let _ = io::stderr().write_all(screen.finish(own_size()).as_bytes());
+    let _ = io::stderr().write_all(screen.finish(owned_terminal_size()).as_bytes());
 }
 
 /// Returns the terminal's columns and rows, or `None` if the terminal is shared. We own it in a `raftdeck up` tab or as
 /// a shell's foreground command. In the background or in a script, we must not draw over other programs' output.
-fn own_size() -> Option<(usize, usize)> {
+fn owned_terminal_size() -> Option<(usize, usize)> {
     let is_in_foreground = termios::tcgetpgrp(io::stderr()).is_ok_and(|group| group == process::getpid());
     if !is_in_foreground && env::var_os(OWN_TERMINAL_VARIABLE).is_none() {
         return None;
@@ -159,12 +159,12 @@ fn send(update: Update) {
 pub(super) fn follow(context: &Arc<GroupContext>) {
     if TAB.lock().expect("no holder panics").is_some() {
         let (context, runtime) = (Arc::downgrade(context), Handle::current());
-        thread::spawn(move || look(&context, &runtime));
+        thread::spawn(move || poll_status(&context, &runtime));
     }
 }
 
 /// Polls the node's status and observations, until the node stops or the tab is closed.
-fn look(context: &Weak<GroupContext>, runtime: &Handle) {
+fn poll_status(context: &Weak<GroupContext>, runtime: &Handle) {
     let mut next = 1;
     let mut own_name = String::new();
     while let Some(context) = context.upgrade().filter(|_| TAB.lock().expect("no holder panics").is_some()) {
@@ -174,12 +174,12 @@ fn look(context: &Weak<GroupContext>, runtime: &Handle) {
             if let Some(started) = started_jobs(&observations, &status.name) {
                 send(Update::Line(Line::now(started)));
             }
-            send(Update::State(State::of(&status, &|node: NodeId| context.book.name_of(node))));
+            send(Update::State(State::from_status(&status, &|node: NodeId| context.book.name_of(node))));
             own_name = status.name;
         } else {
             send(Update::State(State::silent(&own_name)));
         }
-        thread::sleep(LOOK_EVERY);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -89,15 +89,15 @@ impl Screen {
     /// Redraws the whole screen, with the banner at the top.
     fn draw_pinned(&mut self, (columns, rows): (usize, usize)) -> String {
         // Lay out as many of the newest lines as fit below the banner.
-        let room = rows - self.state.as_ref().map_or(0, |_| banner::height(rows));
+        let free_rows = rows - self.state.as_ref().map_or(0, |_| banner::height(rows));
         let mut shown: VecDeque<String> = VecDeque::new();
         let mut kept = 0;
         for line in self.lines.iter().rev() {
-            let own = self.rows_of(line, columns, if room >= WRAPPING_ROWS_MIN { room } else { 1 });
-            if shown.len() + own.len() > room {
+            let wrapped = self.rows_of(line, columns, if free_rows >= WRAPPING_ROWS_MIN { free_rows } else { 1 });
+            if shown.len() + wrapped.len() > free_rows {
                 break;
             }
-            own.into_iter().rev().for_each(|row| shown.push_front(row));
+            wrapped.into_iter().rev().for_each(|row| shown.push_front(row));
             kept += 1;
         }
 
@@ -135,8 +135,8 @@ impl Screen {
             text.splice(cells * rows_max - 1.., ['~']);
         }
         let parts = text.chunks(cells).enumerate();
-        let rows = parts.map(|(at, part)| {
-            let margin = if at == 0 { self.paint("2", time) } else { " ".repeat(time.len()) };
+        let rows = parts.map(|(index, part)| {
+            let margin = if index == 0 { self.paint("2", time) } else { " ".repeat(time.len()) };
             margin + &self.paint(line.colour, &String::from_iter(part))
         });
         rows.collect()

@@ -15,7 +15,7 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn of(status: &NodeStatus, name_of: &dyn Fn(NodeId) -> String) -> State {
+    pub(super) fn from_status(status: &NodeStatus, name_of: &dyn Fn(NodeId) -> String) -> State {
         let NodeStatus { term, commit, executing, .. } = *status;
         let name = plain(&status.name);
         let is_pause = |fault: &wire::Fault| matches!(fault.spec, Some(FaultSpec { fault: Some(Fault::Pause(_)), .. }));

@@ -14,28 +14,30 @@ use raftdeck_platform::telemetry::{
 use raftdeck_raft::NodeId;
 use raftdeck_shared::wire::NodeStatus;
 
-use super::out::{Labels, Out};
+use super::out::{Labels, MetricsWriter};
 use crate::{context::GroupContext, handle::RequestError};
 
 /// The etcd-compatible metrics. `calls` is served on every port, the other fields only on the etcd client port.
 #[derive(Debug, Default)]
-pub(super) struct AsEtcd {
+pub(super) struct EtcdMetrics {
     calls: Vec<(String, Method<Histogram>)>,
-    numbers: Vec<(MetricType, &'static str, &'static str, u64)>,
+    scalars: Vec<(MetricType, &'static str, &'static str, u64)>,
     times: Vec<(&'static str, &'static str, Histogram)>,
     /// Each peer's ID, connection failures and round-trip times.
     peers: Vec<(String, u64, Histogram)>,
 }
 
-impl AsEtcd {
+impl EtcdMetrics {
     /// Collects the metrics. `watches` is only given on the etcd client port. Without it, we only collect `calls`.
-    pub(super) async fn of(
+    pub(super) async fn collect(
         context: &GroupContext,
         status: &NodeStatus,
         watches: Option<usize>,
-    ) -> Result<AsEtcd, RequestError> {
+    ) -> Result<EtcdMetrics, RequestError> {
         let (counts, latencies, links) = (&context.observer.counts, &context.latencies, &context.links);
-        let Some(watches) = watches else { return Ok(AsEtcd { calls: counts.calls.all(), ..AsEtcd::default() }) };
+        let Some(watches) = watches else {
+            return Ok(EtcdMetrics { calls: counts.calls.all(), ..EtcdMetrics::default() });
+        };
         let query = context.handle.query(|replica, _| {
             let keys = &replica.machine().service().keys;
             let [revision, compacted] = [keys.revision(), keys.compacted().max(0)].map(i64::cast_unsigned);
@@ -50,7 +52,7 @@ impl AsEtcd {
         // `failed` is the second of the node's counters, which counts failed proposals.
         let ([bytes, memory, keys, revision, compacted], [_, (.., failed), ..]) = (query.await?, counts.all());
         let quota = context.effective_file().keys.store_bytes().min(memory);
-        let numbers = vec![
+        let scalars = vec![
             (Gauge, "etcd_server_has_leader", "Whether the node knows a leader", (status.leader != 0).into()),
             (Gauge, "etcd_server_is_leader", "Whether the node leads", (status.leader == status.node).into()),
             (
@@ -106,19 +108,19 @@ impl AsEtcd {
         let peers = status.peers.iter().map(|peer| NodeId(peer.node));
         let peers =
             peers.map(|peer| (format!("{:x}", peer.0), links.failures(peer), links.round_trips(peer))).collect();
-        Ok(AsEtcd { calls: counts.calls.all(), numbers, times, peers })
+        Ok(EtcdMetrics { calls: counts.calls.all(), scalars, times, peers })
     }
 }
 
 fn labels<'a>(path: &'a str, code: Option<&'a str>) -> Labels<'a> {
     let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
-    let of_method = [("grpc_method", method), ("grpc_service", service), ("grpc_type", calls::kind(path))];
-    code.map(|code| ("grpc_code", code)).into_iter().chain(of_method).collect()
+    let method_labels = [("grpc_method", method), ("grpc_service", service), ("grpc_type", calls::kind(path))];
+    code.map(|code| ("grpc_code", code)).into_iter().chain(method_labels).collect()
 }
 
-impl Collector for AsEtcd {
+impl Collector for EtcdMetrics {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let mut out = Out(encoder);
+        let mut out = MetricsWriter(encoder);
         let began = self.calls.iter().map(|(path, method)| (labels(path, None), method.began as f64));
         out.family(Counter, "grpc_server_started", "Calls of etcd clients that have begun", began)?;
         let ended = self.calls.iter().flat_map(|(path, method)| {
@@ -127,7 +129,7 @@ impl Collector for AsEtcd {
         out.family(Counter, "grpc_server_handled", "Calls of etcd clients that have ended", ended)?;
         let times = self.calls.iter().map(|(path, method)| (labels(path, None), &method.times));
         out.histograms("grpc_server_handling_seconds", "How long calls of etcd clients take", times)?;
-        self.numbers
+        self.scalars
             .iter()
             .try_for_each(|(kind, name, help, value)| out.family(*kind, name, help, [(Vec::new(), *value as f64)]))?;
         self.times.iter().try_for_each(|(name, help, times)| out.histograms(name, help, [(Vec::new(), times)]))?;

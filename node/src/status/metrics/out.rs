@@ -10,9 +10,9 @@ use raftdeck_platform::telemetry::latency::Histogram;
 
 pub(super) type Labels<'a> = Vec<(&'static str, &'a str)>;
 
-pub(super) struct Out<'a>(pub(super) DescriptorEncoder<'a>);
+pub(super) struct MetricsWriter<'a>(pub(super) DescriptorEncoder<'a>);
 
-impl Out<'_> {
+impl MetricsWriter<'_> {
     /// Writes a metric with a line for each set of labels.
     pub(super) fn family<'a>(
         &mut self,

@@ -9,12 +9,12 @@ use std::{
 use raftdeck_diagnosis::{Kind, Severity, capacity::Capacity};
 use raftdeck_shared::wire::{NodeStatus, Problem};
 
-use super::out::Out;
+use super::out::MetricsWriter;
 
 /// Maximum number of series for individual problems. Critical problems take priority.
 const SERIES_MAX: usize = 200;
 
-pub(super) fn write(status: &NodeStatus, out: &mut Out<'_>) -> fmt::Result {
+pub(super) fn write(status: &NodeStatus, out: &mut MetricsWriter<'_>) -> fmt::Result {
     // Always emit a series for every cause, so that queries can tell "no problem" from "no data".
     let mut counts: BTreeMap<(String, Severity), f64> =
         Kind::of_nodes().map(|kind| ((kind.name(), kind.severity()), 0.0)).collect();
@@ -43,8 +43,8 @@ pub(super) fn write(status: &NodeStatus, out: &mut Out<'_>) -> fmt::Result {
 /// Returns a problem's labels. For a queue, they are stable across leader changes. Prometheus drops empty labels.
 fn labels(status: &NodeStatus, problem: &Problem) -> [(&'static str, String); 10] {
     let kind = Kind::of(problem);
-    let is_of_node = problem.queue.is_empty() && problem.user.is_empty();
-    let member = status.known.iter().find(|member| member.node == problem.node && is_of_node);
+    let is_about_node = problem.queue.is_empty() && problem.user.is_empty();
+    let member = status.known.iter().find(|member| member.node == problem.node && is_about_node);
     // Only alerts about a group's replicas need a separate series per group.
     let group = if matches!(kind, Kind::CutOff | Kind::Silent) { problem.group } else { 0 };
     let labels: [(_, &str); 10] = [
@@ -62,7 +62,7 @@ fn labels(status: &NodeStatus, problem: &Problem) -> [(&'static str, String); 10
     labels.map(|(name, value)| (name, escaped(value)))
 }
 
-pub(super) fn write_capacities(table: &[Capacity], out: &mut Out<'_>) -> fmt::Result {
+pub(super) fn write_capacities(table: &[Capacity], out: &mut MetricsWriter<'_>) -> fmt::Result {
     let labels = Vec::from_iter(table.iter().map(|row| {
         [
             ("resource", row.resource.name().to_owned()),

@@ -23,8 +23,8 @@ use raftdeck_shared::wire::{GroupStatus, LinkState, Memory, NodeStatus, Role};
 
 use super::{
     Source,
-    etcd::AsEtcd,
-    out::{Labels, Out},
+    etcd::EtcdMetrics,
+    out::{Labels, MetricsWriter},
     process,
 };
 use crate::{context::GroupContext, handle::RequestError};
@@ -43,14 +43,14 @@ struct Scrape {
     commit: Histogram,
     /// Each peer's name, whether it is connected, and its round-trip times.
     peers: Vec<(String, bool, Histogram)>,
-    led: Vec<Led>,
+    led: Vec<LedGroup>,
     capacities: Vec<Capacity>,
     certificate_expires: Option<f64>,
 }
 
 /// Job statistics for a group that this node leads.
 #[derive(Debug)]
-struct Led {
+struct LedGroup {
     /// The `group` label, if there are several groups.
     group: Option<String>,
     status: NodeStatus,
@@ -58,8 +58,8 @@ struct Led {
     ended: Vec<(Name, Name, [u64; 2])>,
 }
 
-impl Led {
-    async fn of(context: &GroupContext, status: NodeStatus) -> Result<Led, RequestError> {
+impl LedGroup {
+    async fn collect(context: &GroupContext, status: NodeStatus) -> Result<LedGroup, RequestError> {
         let queues: Vec<Name> = status.queues.iter().map(|queue| queue.name.as_str().into()).collect();
         let query = move |jobs: &raftdeck_jobs::Jobs| {
             let statistics = queues.iter().flat_map(|queue| {
@@ -69,7 +69,7 @@ impl Led {
             statistics.collect()
         };
         let ended = context.handle.query(move |replica, _| query(&replica.machine().service().jobs)).await?;
-        Ok(Led { group: (context.handles.len() > 1).then(|| context.group.0.to_string()), status, ended })
+        Ok(LedGroup { group: (context.handles.len() > 1).then(|| context.group.0.to_string()), status, ended })
     }
 
     fn labels<'a>(&'a self, queue: &'a str, others: &[(&'static str, &'a str)]) -> Labels<'a> {
@@ -87,12 +87,12 @@ pub(super) async fn text(Source { groups, tls }: &Source, watches: Option<usize>
     context.problems.first_scrape.get_or_init(Instant::now);
     let status = context.status().await?;
     if status.role() == Role::Leader {
-        led.push(Led::of(context, status.clone()).await?);
+        led.push(LedGroup::collect(context, status.clone()).await?);
     }
     // Group 1 was handled above. Add the other groups that this node leads.
     for (context, own) in groups.iter().zip(&status.groups).skip(1) {
         if own.leader == status.node {
-            led.push(Led::of(context, context.status().await?).await?);
+            led.push(LedGroup::collect(context, context.status().await?).await?);
         }
     }
     let keys = context.handle.query(|replica, _| {
@@ -109,7 +109,7 @@ pub(super) async fn text(Source { groups, tls }: &Source, watches: Option<usize>
         let is_up = peer.link() == LinkState::Up;
         (context.book.name_of(NodeId(peer.node)), is_up, context.links.round_trips(NodeId(peer.node)))
     });
-    let as_etcd = AsEtcd::of(context, &status, watches).await?;
+    let etcd_metrics = EtcdMetrics::collect(context, &status, watches).await?;
     let scrape = Scrape {
         counts: counts.all(),
         keys,
@@ -125,14 +125,14 @@ pub(super) async fn text(Source { groups, tls }: &Source, watches: Option<usize>
     };
     let (mut registry, mut text) = (Registry::default(), String::new());
     registry.register_collector(Box::new(scrape));
-    registry.register_collector(Box::new(as_etcd));
+    registry.register_collector(Box::new(etcd_metrics));
     encode(&mut text, &registry).expect("a string has room");
     Ok(text)
 }
 
 impl Collector for Scrape {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let mut out = Out(encoder);
+        let mut out = MetricsWriter(encoder);
         self.server(&mut out)?;
         self.disk_and_network(&mut out)?;
         self.keys.iter().try_for_each(|(name, help, value)| out.gauge(name, help, *value))?;
@@ -153,7 +153,7 @@ fn flag(is_set: bool) -> f64 {
 }
 
 impl Scrape {
-    fn server(&self, out: &mut Out<'_>) -> fmt::Result {
+    fn server(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
         let status = &self.status;
         let leads = status.role() == Role::Leader;
         let about = vec![("cluster", &*status.cluster_id), ("node", &*status.name), ("version", &*status.version)];
@@ -194,18 +194,18 @@ impl Scrape {
                     (vec![("to", &**name)], status.last.saturating_sub(peer.match_index) as f64)
                 });
             out.gauges("raftdeck_server_follower_lag_entries", "Entries that a follower does not have yet", lags)?;
-            let reached = self.reached(&status.voters, &status.stalled_nodes);
+            let reachable = self.reachable(&status.voters, &status.stalled_nodes);
             out.gauge("raftdeck_server_voters", "Members with a vote", status.voters.len() as f64)?;
             out.gauge(
                 "raftdeck_server_voters_reached",
                 "Members with a vote that the leader reaches, and that store entries",
-                reached as f64,
+                reachable as f64,
             )?;
         }
         Ok(())
     }
 
-    fn memory(&self, out: &mut Out<'_>) -> fmt::Result {
+    fn memory(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
         let budget = self.status.memory.unwrap_or_default().budget_bytes;
         out.gauge("raftdeck_memory_budget_bytes", "The memory that the node may use", budget as f64)?;
         let lines = |figure: fn(Memory) -> u64| {
@@ -214,12 +214,16 @@ impl Scrape {
                 (labels, figure(led.status.memory.unwrap_or_default()) as f64)
             })
         };
-        out.gauges("raftdeck_memory_used_bytes", "Memory of jobs and keys, by the leader", lines(|of| of.used_bytes))?;
+        out.gauges(
+            "raftdeck_memory_used_bytes",
+            "Memory of jobs and keys, by the leader",
+            lines(|memory| memory.used_bytes),
+        )?;
         let help = "Memory limit for jobs and keys, beyond which new ones are refused";
-        out.gauges("raftdeck_memory_limit_bytes", help, lines(|of| of.limit_bytes))
+        out.gauges("raftdeck_memory_limit_bytes", help, lines(|memory| memory.limit_bytes))
     }
 
-    fn disk_and_network(&self, out: &mut Out<'_>) -> fmt::Result {
+    fn disk_and_network(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
         let disk = self.status.disk_space.unwrap_or_default();
         out.gauge("raftdeck_disk_free_bytes", "Free space of the disk", disk.free_bytes as f64)?;
         let limit = "Free space below which the node reports a low disk";
@@ -236,13 +240,13 @@ impl Scrape {
     }
 
     /// Returns how many of `nodes` are reachable and not stalled, counting this node too.
-    fn reached(&self, nodes: &[u64], stalled: &[u64]) -> usize {
+    fn reachable(&self, nodes: &[u64], stalled: &[u64]) -> usize {
         let peers = self.status.peers.iter().filter(|peer| peer.link() == LinkState::Up).map(|peer| peer.node);
         peers.chain([self.status.node]).filter(|node| nodes.contains(node) && !stalled.contains(node)).count()
     }
 
     /// Writes a series for each of this node's replicas, if there are several groups.
-    fn groups(&self, out: &mut Out<'_>) -> fmt::Result {
+    fn groups(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
         let node = self.status.node;
         let own = self.status.groups.iter().filter(|group| group.replicas.contains(&node));
         let own: Vec<_> = own.map(|group| (group.id.to_string(), group)).collect();
@@ -257,12 +261,12 @@ impl Scrape {
         gauge("raftdeck_group_moving", "Whether a replica of the group is moving", &|g| flag(g.moving.is_some()))?;
         gauge("raftdeck_group_replicas", "Replicas of the group", &|g| g.replicas.len() as f64)?;
         gauge("raftdeck_group_replicas_reached", "Replicas that the node reaches", &|g| {
-            self.reached(&g.replicas, &g.stalled_nodes) as f64
+            self.reachable(&g.replicas, &g.stalled_nodes) as f64
         })
     }
 
     /// Writes the job metrics of the groups that this node leads, per queue and handler.
-    fn jobs(&self, out: &mut Out<'_>) -> fmt::Result {
+    fn jobs(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
         let [mut states, mut ended, mut waits, mut runs, mut waiting]: [Vec<(Labels<'_>, f64)>; 5] = Default::default();
         let seconds = |ms: u64| ms as f64 / 1000.0;
         for led in &self.led {

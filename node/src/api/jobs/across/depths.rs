@@ -33,8 +33,8 @@ impl PeerRequest for ReadDepths {
         caller: Option<&H::Caller>,
     ) -> Result<Self::Reply, PeerError> {
         group.read_barrier(0).await?;
-        let own = caller.and_then(|caller| caller.queues().cloned());
-        group.read_jobs(move |jobs, _| of_group(jobs, &self.0, own.as_ref())).await
+        let allowed = caller.and_then(|caller| caller.queues().cloned());
+        group.read_jobs(move |jobs, _| depths_in_group(jobs, &self.0, allowed.as_ref())).await
     }
 }
 
@@ -49,19 +49,19 @@ impl Forwarder {
             WantedQueues::Page { .. } => GroupSet::all(self.router.count()),
         };
         let request = ReadDepths(wanted.clone());
-        let asks = Vec::from_iter(groups.iter().map(|group| ask(self, group, Some(caller), &request, LEADER_MAX)));
-        let mut parts = try_join_all(asks).await.map_err(to_status)?.concat();
-        parts.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(parts.chunk_by(|a, b| a.name == b.name).map(sum).collect())
+        let requests = Vec::from_iter(groups.iter().map(|group| ask(self, group, Some(caller), &request, LEADER_MAX)));
+        let mut partitions = try_join_all(requests).await.map_err(to_status)?.concat();
+        partitions.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(partitions.chunk_by(|a, b| a.name == b.name).map(sum).collect())
     }
 }
 
-/// Returns the depths of the wanted queues in one group. If `own` is set, a page only lists those queues.
-fn of_group(jobs: &Jobs, wanted: &WantedQueues, own: Option<&BTreeSet<Name>>) -> Vec<QueueDepth> {
-    let names: Vec<&str> = match (wanted, own) {
+/// Returns the depths of the wanted queues in one group. If `allowed` is set, a page only lists those queues.
+fn depths_in_group(jobs: &Jobs, wanted: &WantedQueues, allowed: Option<&BTreeSet<Name>>) -> Vec<QueueDepth> {
+    let names: Vec<&str> = match (wanted, allowed) {
         (WantedQueues::Named(name), _) => vec![name],
-        (WantedQueues::Page { after, limit }, Some(own)) => {
-            own.iter().map(|name| name.as_str()).filter(|name| *name > after.as_str()).take(*limit).collect()
+        (WantedQueues::Page { after, limit }, Some(allowed)) => {
+            allowed.iter().map(|name| name.as_str()).filter(|name| *name > after.as_str()).take(*limit).collect()
         }
         (WantedQueues::Page { after, limit }, None) => {
             jobs.queues_after(after).map(|(name, _)| name).take(*limit).collect()
@@ -85,15 +85,15 @@ fn depth(jobs: &Jobs, name: &str) -> QueueDepth {
 }
 
 /// Adds up the partitions of one queue. The queue counts as paused only if all of its partitions are.
-fn sum(parts: &[QueueDepth]) -> QueueDepth {
+fn sum(partitions: &[QueueDepth]) -> QueueDepth {
     QueueDepth {
-        name: parts[0].name.clone(),
-        paused: parts.iter().all(|part| part.paused),
-        available: parts.iter().map(|part| part.available).sum(),
-        running: parts.iter().map(|part| part.running).sum(),
-        scheduled: parts.iter().map(|part| part.scheduled).sum(),
-        retryable: parts.iter().map(|part| part.retryable).sum(),
-        blocked: parts.iter().map(|part| part.blocked).sum(),
-        suspended: parts.iter().map(|part| part.suspended).sum(),
+        name: partitions[0].name.clone(),
+        paused: partitions.iter().all(|partition| partition.paused),
+        available: partitions.iter().map(|partition| partition.available).sum(),
+        running: partitions.iter().map(|partition| partition.running).sum(),
+        scheduled: partitions.iter().map(|partition| partition.scheduled).sum(),
+        retryable: partitions.iter().map(|partition| partition.retryable).sum(),
+        blocked: partitions.iter().map(|partition| partition.blocked).sum(),
+        suspended: partitions.iter().map(|partition| partition.suspended).sum(),
     }
 }

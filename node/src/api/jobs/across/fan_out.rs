@@ -28,7 +28,7 @@ impl Forwarder {
         match fan_out::open_session(self, caller, session).await {
             Ok(()) => Ok(session.0),
             Err(error) if error.cause == Cause::OlderPeer => Err(self.router.session_without_group()),
-            Err(error) => Err(without_count(to_status(error))),
+            Err(error) => Err(without_group_count(to_status(error))),
         }
     }
 
@@ -48,15 +48,15 @@ impl Forwarder {
             // `turn` picks the partition for jobs that may go to any of them.
             let turn = self.router.turn(session);
             let outcome = fan_out::execute(self, caller, request, turn).await;
-            outcome.map_err(|error| without_count(to_status(error)))
+            outcome.map_err(|error| without_group_count(to_status(error)))
         })
     }
 
     /// Validates the whole request before any group executes a part. Also restricts a claim to the caller's queues.
     fn check(&self, request: &mut Request, caller: &Caller) -> Result<Call, Status> {
         let (prepared, _) = stream::prepare(self.router.first(), request.clone(), caller)?;
-        if let (Request::Claim(asked), Op::Claim(confined)) = (request, prepared.proposal.op) {
-            asked.queues = confined.queues.iter().map(ToString::to_string).collect();
+        if let (Request::Claim(claim), Op::Claim(confined)) = (request, prepared.proposal.op) {
+            claim.queues = confined.queues.iter().map(ToString::to_string).collect();
         }
         Ok(prepared.call)
     }
@@ -64,7 +64,7 @@ impl Forwarder {
 
 /// Removes the group count from an error. A 0.2.0 client with a session assumes that there is only one group, and must
 /// not learn otherwise partway through.
-fn without_count(mut status: Status) -> Status {
+fn without_group_count(mut status: Status) -> Status {
     status.metadata_mut().remove(GROUPS_HEADER);
     status
 }

@@ -20,7 +20,7 @@ use crate::{
     access::Caller,
     api::{
         call::{
-            CHANGE_MAX,
+            WRITE_TIMEOUT,
             peer_error::{from_status, is_not_done},
         },
         jobs::{leader::Leader, peers::Peers, routing::Router},
@@ -41,7 +41,7 @@ pub(crate) struct Forwarder {
 
 impl Forwarder {
     /// Returns a [`Leader`] for the local replica of a group. It does not check that this node is actually the leader.
-    pub(crate) fn leader_here(&self, group: GroupId) -> Result<Leader, Status> {
+    pub(crate) fn local_leader(&self, group: GroupId) -> Result<Leader, Status> {
         Ok(Leader { group: Arc::clone(self.router.group(group)?), forwarder: self.clone() })
     }
 
@@ -51,14 +51,14 @@ impl Forwarder {
         self.peers.client.on_behalf_of(self.origin_of(caller))
     }
 
-    /// Returns a client for one group, which tries the presumed leader first. If `is_apart` is set, it uses the
+    /// Returns a client for one group, which tries the presumed leader first. If `is_long_poll` is set, it uses the
     /// separate connections for long-polling RPCs.
-    pub(crate) fn client_of(&self, group: GroupId, caller: Option<&Caller>, is_apart: bool) -> Client {
-        self.aimed(if is_apart { &self.peers.waiting } else { &self.peers.client }, group, caller)
+    pub(crate) fn client_of(&self, group: GroupId, caller: Option<&Caller>, is_long_poll: bool) -> Client {
+        self.routed_client(if is_long_poll { &self.peers.long_poll_client } else { &self.peers.client }, group, caller)
     }
 
     /// Like [`Forwarder::client_of`], but uses `client`'s connections.
-    fn aimed(&self, client: &Client, group: GroupId, caller: Option<&Caller>) -> Client {
+    fn routed_client(&self, client: &Client, group: GroupId, caller: Option<&Caller>) -> Client {
         let mut client = client.in_group(group);
         if let Some(caller) = caller {
             client = client.on_behalf_of(self.origin_of(caller));
@@ -80,7 +80,7 @@ impl Forwarder {
         caller: &'a Caller,
     ) -> BoxFuture<'a, Result<Outcome, Status>> {
         Box::pin(async move {
-            let leader = self.leader_here(group)?;
+            let leader = self.local_leader(group)?;
             // If we turn out to have lost the leadership, the call had no effect, and we forward it below.
             if leader.group.leads() {
                 match Box::pin(leader.call(request.clone(), caller)).await {
@@ -91,12 +91,14 @@ impl Forwarder {
             // Forward over a shared stream if possible. A long poll that finds no room there gets its own RPC.
             let wait_ms = if let call::Request::Claim(claim) = &request { claim.wait_ms } else { 0 };
             // `grace` is the extra time allowed for the leader's answer: the write timeout, plus the claim's wait.
-            let grace = self.limit(CHANGE_MAX) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
+            let grace = self.limit(WRITE_TIMEOUT) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
             let timeout = self.limit(LEADER_MAX);
-            let place = if wait_ms > 0 { self.peers.place_to_wait() } else { None };
-            let outcome = if wait_ms == 0 || place.is_some() {
-                let lane = place.as_ref().map_or(&self.peers.client, |place| place.client);
-                self.aimed(lane, group, Some(caller)).forward_call(&request, (timeout, grace), is_not_done).await
+            let permit = if wait_ms > 0 { self.peers.long_poll_permit() } else { None };
+            let outcome = if wait_ms == 0 || permit.is_some() {
+                let lane = permit.as_ref().map_or(&self.peers.client, |permit| permit.client);
+                self.routed_client(lane, group, Some(caller))
+                    .forward_call(&request, (timeout, grace), is_not_done)
+                    .await
             } else {
                 let client = self.client_of(group, Some(caller), true);
                 let call = wire::Call { number: 0, group: group.0, request: Some(request.clone()) };
@@ -121,7 +123,7 @@ impl Forwarder {
     /// Retries one job, waiting for an election in its group if necessary.
     pub(crate) async fn retry(&self, request: wire::RetryRequest, caller: &Caller) -> Result<wire::RetryReply, Status> {
         let group = GroupSet::of_job(request.id, self.router.count()).only().expect("a job has one group");
-        let deadline = self.now() + self.limit(CHANGE_MAX);
+        let deadline = self.now() + self.limit(WRITE_TIMEOUT);
         loop {
             match self.send(group, request.into_call(), caller).await {
                 Err(status) if is_not_done(&status) && self.now() < deadline => self.sleep(RETRY_PAUSE).await,
@@ -160,10 +162,10 @@ impl Forwarder {
         wait: Duration,
     ) -> Result<Bytes, PeerError> {
         let group = GroupId(request.group);
-        let place = if wait.is_zero() { self.peers.place_to_read() } else { self.peers.place_to_wait() };
-        let reply = match place {
-            Some(place) if request.message.len() <= STREAMED_BYTES_MAX => {
-                self.aimed(place.client, group, None).forward_read(request, timeout, wait).await
+        let permit = if wait.is_zero() { self.peers.read_permit() } else { self.peers.long_poll_permit() };
+        let reply = match permit {
+            Some(permit) if request.message.len() <= STREAMED_BYTES_MAX => {
+                self.routed_client(permit.client, group, None).forward_read(request, timeout, wait).await
             }
             _ => Box::pin(self.client_of(group, None, !wait.is_zero()).forward_alone(request, timeout, wait)).await,
         };

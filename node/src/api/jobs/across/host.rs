@@ -28,13 +28,13 @@ use super::{
 use crate::{
     access::Caller,
     api::{
-        call::{Record, audit::RECORD_MAX, peer_error::from_status, scope},
+        call::{AuditRecord, audit::RECORD_TIMEOUT, peer_error::from_status, scope},
         jobs::group::Group,
     },
 };
 
 /// How long a waiting claim searches for a group's leader.
-const FIND_LEADER_MAX: Duration = Duration::from_millis(200);
+const FIND_LEADER_TIMEOUT: Duration = Duration::from_millis(200);
 
 impl Host for Forwarder {
     type Group = Group;
@@ -61,7 +61,7 @@ impl Host for Forwarder {
     }
 
     fn limit(&self, default: Duration) -> Duration {
-        self.router.first().limit(default)
+        self.router.first().scaled(default)
     }
 
     async fn sleep(&self, time: Duration) {
@@ -94,15 +94,15 @@ impl Host for Forwarder {
         call: &Request,
         timeout: Duration,
     ) -> Result<Prediction, PeerError> {
-        // `at_leader` runs `here` if we lead the group, and otherwise `there` with the time that is left.
-        let here =
-            async { Box::pin(self.leader_here(group)?.predict(call.clone(), caller)).await }.map_err(from_status);
-        let there = |left| async move {
+        // `at_leader` runs `local` if we lead the group, and otherwise `remote` with the time that is left.
+        let local =
+            async { Box::pin(self.local_leader(group)?.predict(call.clone(), caller)).await }.map_err(from_status);
+        let remote = |remaining| async move {
             let call = wire::Call { number: 0, group: group.0, request: Some(call.clone()) };
             let request = older_peers::prediction(self, group, caller, &call);
-            encoding::reply(self.read(&request, left, Duration::ZERO).await?)
+            encoding::reply(self.read(&request, remaining, Duration::ZERO).await?)
         };
-        at_leader(self, group, timeout, here, there).await
+        at_leader(self, group, timeout, local, remote).await
     }
 
     async fn await_jobs(
@@ -111,13 +111,14 @@ impl Host for Forwarder {
         caller: &Caller,
         request: wire::AwaitJobsRequest,
     ) -> Result<bool, PeerError> {
-        let own = self.router.group(group).map_err(from_status)?;
-        if own.leads() {
-            return own.until_claimable(request, caller).await.map_err(from_status);
+        let local_group = self.router.group(group).map_err(from_status)?;
+        if local_group.leads() {
+            return local_group.until_claimable(request, caller).await.map_err(from_status);
         }
         let wait = Duration::from_millis(request.claim.as_ref().map_or(0, |claim| claim.wait_ms));
-        let reply =
-            self.read(&self.request(group, Some(caller), Method::AwaitJobs, &request), FIND_LEADER_MAX, wait).await?;
+        let reply = self
+            .read(&self.request(group, Some(caller), Method::AwaitJobs, &request), FIND_LEADER_TIMEOUT, wait)
+            .await?;
         Ok(encoding::message::<wire::AwaitJobsReply>(reply).map_err(from_status)?.available)
     }
 
@@ -125,11 +126,12 @@ impl Host for Forwarder {
         Box::pin(older_peers::retry_dependents(self, caller, parents)).await.map_err(from_status)
     }
 
-    async fn audit(&self, group: GroupId, caller: &Caller, asked: wire::OperatorRequest, outcome: Outcome) {
+    async fn audit(&self, group: GroupId, caller: &Caller, details: wire::OperatorRequest, outcome: Outcome) {
         let context = &self.router.first().context;
-        let record = Record::new(context, caller, asked);
+        let record = AuditRecord::new(context, caller, details);
         // Try to store the entry in the group's replicated audit log. If that fails, write it to our local file.
-        if ask(self, group, None, &AddToAudit(record.note(context), outcome.clone()), 2 * RECORD_MAX).await.is_ok() {
+        if ask(self, group, None, &AddToAudit(record.note(context), outcome.clone()), 2 * RECORD_TIMEOUT).await.is_ok()
+        {
             record.announce(context, outcome);
         } else {
             record.end(context, Some(outcome));
@@ -164,6 +166,6 @@ impl raftdeck_cross_group::Caller for Caller {
     }
 
     fn confine(&self, query: Query) -> Result<Query, PeerError> {
-        self.logged(scope::confine_query(query, &self.principal)).map_err(from_status)
+        self.log_if_refused(scope::confine_query(query, &self.principal)).map_err(from_status)
     }
 }

@@ -35,7 +35,7 @@ fn position(job: &wire::Job) -> Position {
 }
 
 /// One group's jobs, and the position down to which they are complete. `end` is `None` if there are no older jobs.
-struct Part {
+struct GroupPage {
     reply: ListReply,
     end: Option<Position>,
 }
@@ -62,7 +62,7 @@ impl Forwarder {
         let mut page = ListReply::default();
         loop {
             // Ask every group, then keep only the jobs down to the position that all of them have reached.
-            let reads = Vec::from_iter(groups.iter().map(|group| self.part(group, request, next, caller)));
+            let reads = Vec::from_iter(groups.iter().map(|group| self.group_page(group, request, next, caller)));
             let mut parts = Vec::new();
             for (group, part) in groups.iter().zip(join_all(reads).await) {
                 parts.extend(unless_skipped(part, request, group, &mut page)?);
@@ -70,7 +70,7 @@ impl Forwarder {
             groups = groups.iter().filter(|group| !page.unavailable_groups.contains(&group.0)).collect();
             next = parts.iter().filter_map(|part| part.end).max();
             page.discarded = parts.iter().map(|part| part.reply.discarded).sum();
-            for Part { reply, .. } in parts {
+            for GroupPage { reply, .. } in parts {
                 if has_one_group && page.applied == 0 {
                     page.applied = reply.applied;
                 }
@@ -78,7 +78,7 @@ impl Forwarder {
                 page.jobs.extend(reply.jobs.into_iter().filter(|job| Some(position(job)) >= next));
             }
             page.jobs.sort_by_key(|job| Reverse(position(job)));
-            if let Some(last) = page::cut(&mut page.jobs, limit) {
+            if let Some(last) = page::truncate(&mut page.jobs, limit) {
                 next = Some(position(last));
                 break;
             }
@@ -128,13 +128,13 @@ impl Forwarder {
     }
 
     /// Reads one group's jobs that are older than `start`.
-    async fn part(
+    async fn group_page(
         &self,
         group: GroupId,
         request: &ListRequest,
         start: Option<Position>,
         caller: &Caller,
-    ) -> Result<Part, Status> {
+    ) -> Result<GroupPage, Status> {
         let mut request = ListRequest {
             before_id: start.map_or(0, |start| start.id),
             before_ms: Some(start.map_or(0, |start| start.submitted_at_ms)),
@@ -142,7 +142,10 @@ impl Forwarder {
         };
         let reply = self.list_in(group, &request, caller).await?;
         if let Some(submitted_at_ms) = reply.next_before_ms {
-            return Ok(Part { end: reply.more.then_some(Position { submitted_at_ms, id: reply.next_before }), reply });
+            return Ok(GroupPage {
+                end: reply.more.then_some(Position { submitted_at_ms, id: reply.next_before }),
+                reply,
+            });
         }
         // A 0.3.0 leader does not support positions. It starts from its newest job, so we skip the newer ones here.
         let foreign_start = start.filter(|start| start.submitted_at_ms > 0 && group_of_job(start.id) != group);
@@ -153,8 +156,8 @@ impl Forwarder {
             let mut reply = self.list_in(group, &request, caller).await?;
             reply.jobs.retain(|job| foreign_start.is_none_or(|start| position(job) < start));
             match reply.jobs.last() {
-                _ if !reply.more => return Ok(Part { reply, end: None }),
-                Some(last) => return Ok(Part { end: Some(position(last)), reply }),
+                _ if !reply.more => return Ok(GroupPage { reply, end: None }),
+                Some(last) => return Ok(GroupPage { end: Some(position(last)), reply }),
                 None => request.before_id = reply.next_before,
             }
         }
@@ -170,8 +173,9 @@ impl Forwarder {
         let mut summary = wire::JobSummary::default();
         let mut reply = ListReply::default();
         while let Some(group) = next_group(before_id) {
-            let asked = ListRequest { before_id, before_ms: Some(0), as_of: as_of.to_string(), ..request.clone() };
-            let part = self.list_in(group, &asked, caller).await;
+            let group_request =
+                ListRequest { before_id, before_ms: Some(0), as_of: as_of.to_string(), ..request.clone() };
+            let part = self.list_in(group, &group_request, caller).await;
             before_id = job_id_offset(group);
             match unless_skipped(part, request, group, &mut reply)? {
                 None => {

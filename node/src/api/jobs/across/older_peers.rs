@@ -24,7 +24,7 @@ use super::{
 use crate::{
     access::Caller,
     api::call::{
-        CHANGE_MAX,
+        WRITE_TIMEOUT,
         peer_error::{from_status, to_status},
     },
 };
@@ -107,7 +107,7 @@ pub(super) async fn retry_dependents(
     };
     forwarder
         .client_for(caller)
-        .retry_dependents_with(parents, forwarder.limit(CHANGE_MAX), retry)
+        .retry_dependents_with(parents, forwarder.limit(WRITE_TIMEOUT), retry)
         .await
         .map_err(not_done)
 }

@@ -10,13 +10,13 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
 use super::{forward::Forwarder, older_peers};
-use crate::api::{call::CHANGE_MAX, jobs::group::Group};
+use crate::api::{call::WRITE_TIMEOUT, jobs::group::Group};
 
 /// Delay between a change in the group and the next check of its outbox.
-const LOOK_AFTER: Duration = Duration::from_millis(20);
+const POLL_DELAY: Duration = Duration::from_millis(20);
 
 /// Delay after a failed delivery.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Sends one group's outgoing batches.
 pub(crate) struct Outbox {
@@ -46,7 +46,7 @@ impl Outbox {
                 let _ = timeout(Duration::from_millis(REMIND_EVERY_MS), replica_state.changed()).await;
                 let leads =
                     replica_state.has_changed().and(leadership.wait_for(|leadership| leadership.leads).await.map(drop));
-                sleep(LOOK_AFTER).await;
+                sleep(POLL_DELAY).await;
                 leads
             };
             tokio::select! {
@@ -61,7 +61,7 @@ impl Outbox {
     /// Sends a batch, then commits its receipt in our own group, if it needs one. Returns the receiving group's number.
     async fn deliver(&self, to: GroupId, batch: OutboxBatch) -> u64 {
         let delivery = async {
-            send_batch(&self.forwarder, to, &batch, CHANGE_MAX).await?;
+            send_batch(&self.forwarder, to, &batch, WRITE_TIMEOUT).await?;
             match batch.receipt() {
                 Some(receipt) => self.group.propose_own(receipt).await.map(drop),
                 None => Ok(()),
@@ -69,7 +69,7 @@ impl Outbox {
         };
         if let Err(error) = delivery.await {
             debug!("commands for group {} stay in the outbox: {}", to.0, error.message);
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
         to.0
     }

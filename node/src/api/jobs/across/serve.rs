@@ -43,7 +43,7 @@ impl Forwarder {
         node: Caller,
     ) -> BoxFuture<'_, Result<Vec<u8>, Status>> {
         Box::pin(async move {
-            let leader = self.leader_here(GroupId(request.group))?;
+            let leader = self.local_leader(GroupId(request.group))?;
             let caller = node.on_behalf_of(&request.origin.take().unwrap_or_default(), &leader.group.context.book)?;
             caller.while_unchanged(serve(&leader, request, &caller)).await
         })

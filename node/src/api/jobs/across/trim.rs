@@ -9,7 +9,7 @@ use tracing::warn;
 use super::forward::Forwarder;
 
 /// The interval between rounds.
-const EVERY: Duration = Duration::from_secs(2);
+const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Trims finished jobs periodically, until the node stops.
 pub(crate) async fn trim_forever(forwarder: Forwarder) {
@@ -18,7 +18,7 @@ pub(crate) async fn trim_forever(forwarder: Forwarder) {
     let mut needs_warning = context.cluster.jobs.keep_finished_per.is_none();
     let mut leadership = context.handle.leadership();
     while leadership.has_changed().is_ok() && leadership.wait_for(|state| state.leads).await.is_ok() {
-        sleep(EVERY).await;
+        sleep(INTERVAL).await;
         if retention::trim(&forwarder).await.unwrap_or(false) && std::mem::take(&mut needs_warning) {
             let keep = context.retention().keep_finished;
             warn!(

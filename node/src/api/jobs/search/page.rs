@@ -26,7 +26,7 @@ use super::{
 use crate::{
     access::Caller,
     api::{
-        call::{peer_error::to_status, until_readable},
+        call::{peer_error::to_status, read_barrier},
         jobs::{
             convert::{ERROR_CHARS, job_to_wire},
             group::Group,
@@ -50,7 +50,7 @@ pub(crate) fn list<'a>(
         let query = query_of(request, &caller.principal)?;
         let limit = limit_of(request)?;
         let mut as_of = AsOf::parse(&request.as_of).map_err(to_status)?;
-        until_readable(&group.context, request.min_index).await?;
+        read_barrier(&group.context, request.min_index).await?;
         let has_other_groups = group.group_count() > 1;
         // Find the ID to resume from. If the last page ended in another group, search for that position in ours.
         let before = match (request.before_id, request.before_ms) {
@@ -81,9 +81,9 @@ pub(crate) fn list<'a>(
         }
         reply.more = reply.next_before > 0;
         // Count the discarded jobs in the caller's queues.
-        let own = Vec::from_iter(caller.principal.queues().into_iter().flatten().map(ToString::to_string));
+        let allowed_queues = Vec::from_iter(caller.principal.queues().into_iter().flatten().map(ToString::to_string));
         reply.discarded = group
-            .read_state_db(move |conn, store| store.count_discarded(conn, &own, DISCARDED_MAX))
+            .read_state_db(move |conn, store| store.count_discarded(conn, &allowed_queues, DISCARDED_MAX))
             .await
             .map_err(to_status)?;
         Ok(reply)
@@ -100,16 +100,16 @@ pub(crate) fn limit_of(request: &wire::ListRequest) -> Result<usize, Status> {
 }
 
 /// Truncates a page to `limit` jobs and [`PAGE_BYTES`]. If it removed any jobs, returns the last one kept.
-pub(crate) fn cut(jobs: &mut Vec<wire::Job>, limit: usize) -> Option<&wire::Job> {
+pub(crate) fn truncate(jobs: &mut Vec<wire::Job>, limit: usize) -> Option<&wire::Job> {
     let mut bytes = 0;
     let fits = |job: &&wire::Job| {
         bytes += job.encoded_len();
         bytes <= PAGE_BYTES
     };
     let kept = jobs.iter().take(limit).take_while(fits).count().max(1);
-    let is_cut = jobs.len() > kept;
+    let is_truncated = jobs.len() > kept;
     jobs.truncate(kept);
-    if is_cut { jobs.last() } else { None }
+    if is_truncated { jobs.last() } else { None }
 }
 
 #[derive(Clone)]
@@ -145,7 +145,7 @@ async fn page<Next: Future<Output = Result<Step<Rows>, PeerError>>>(
         reply.applied = *first_index.get_or_insert(step.read.index);
         reply.scanned += step.searched.jobs;
         reply.jobs.extend(step.found.jobs);
-        if let Some(last) = cut(&mut reply.jobs, limit) {
+        if let Some(last) = truncate(&mut reply.jobs, limit) {
             return Ok(wire::ListReply { next_before: last.id, ..reply });
         }
         let Some(next) = step.searched.next else { return Ok(reply) };
@@ -160,12 +160,12 @@ async fn page<Next: Future<Output = Result<Step<Rows>, PeerError>>>(
 const RECORD_BYTES: usize = 200;
 
 #[derive(Clone)]
-struct Counted {
+struct Counter {
     tally: Tally,
     now_ms: u64,
 }
 
-impl Collector for Counted {
+impl Collector for Counter {
     fn add(&mut self, job: &Job) -> ControlFlow<()> {
         let error = job.end.error.as_deref().unwrap_or_default();
         self.tally.add_bytes((RECORD_BYTES + job.payload_bytes() + job.end.result.len() + error.len()) as u64);
@@ -189,7 +189,7 @@ async fn count(search: &Search<'_, Group>, before: JobId, mut as_of: AsOf) -> Re
     let mut tally = Tally::default();
     let mut next = Some(before);
     while let Some(before) = next {
-        let step = search.step(before, Counted { tally: Tally::default(), now_ms: search.now_ms }).await?;
+        let step = search.step(before, Counter { tally: Tally::default(), now_ms: search.now_ms }).await?;
         reply.applied = *as_of.applied.entry(search.group.id()).or_insert(step.read.index);
         reply.scanned += step.searched.jobs;
         tally.add_summary(step.found.tally.into_summary());
@@ -246,6 +246,6 @@ mod tests {
     fn a_page_is_cut_by_bytes() {
         let mut jobs =
             Vec::from_iter((0..1000).map(|id| wire::Job { id, error: "x".repeat(4096), ..Default::default() }));
-        assert_eq!(cut(&mut jobs, 1000).map(|last| last.id), Some(510));
+        assert_eq!(truncate(&mut jobs, 1000).map(|last| last.id), Some(510));
     }
 }

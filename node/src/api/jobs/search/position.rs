@@ -20,12 +20,12 @@ pub(crate) struct Position {
 pub(crate) struct PageEnds(Mutex<VecDeque<Position>>);
 
 impl PageEnds {
-    const KEPT: usize = 4096;
+    const CAPACITY: usize = 4096;
 
     pub(crate) fn remember(&self, end: Position) {
         let mut ends = self.0.lock().expect("no holder panics");
         ends.push_front(end);
-        ends.truncate(Self::KEPT);
+        ends.truncate(Self::CAPACITY);
     }
 
     pub(crate) fn find(&self, id: u64) -> Option<Position> {
@@ -33,19 +33,19 @@ impl PageEnds {
     }
 }
 
-fn of(job: &Job) -> Position {
+fn position_of(job: &Job) -> Position {
     Position { submitted_at_ms: job.submitted_at_ms, id: job.id.0 }
 }
 
 fn newest_in_memory(jobs: &Jobs, before: JobId) -> Option<Position> {
-    jobs.held_before(before, &[]).next().map(|job| of(&job))
+    jobs.held_before(before, &[]).next().map(|job| position_of(&job))
 }
 
 /// Returns the submit time of the newest job with an ID below `before`, if there is one.
 pub(super) async fn time_before(group: &Group, before: JobId) -> Result<Option<u64>, PeerError> {
     let in_memory = group.read_jobs(move |jobs, _| newest_in_memory(jobs, before)).await?;
     let on_disk = group.read_state_db(move |conn, _| newest_finished(conn, before)).await?;
-    Ok(in_memory.max(on_disk.as_ref().map(of)).map(|newest| newest.submitted_at_ms))
+    Ok(in_memory.max(on_disk.as_ref().map(position_of)).map(|newest| newest.submitted_at_ms))
 }
 
 /// Returns the ID below which all of this group's jobs are older than `position`.
@@ -53,23 +53,24 @@ pub(super) async fn seek(group: &Group, position: Position) -> Result<JobId, Pee
     let in_memory =
         group.read_jobs(move |jobs, _| bisect(position, |id| Ok::<_, Infallible>(newest_in_memory(jobs, id))));
     let Ok(in_memory) = in_memory.await?;
-    let on_disk =
-        group.read_state_db(move |conn, _| bisect(position, |id| Ok(newest_finished(conn, id)?.as_ref().map(of))));
+    let on_disk = group
+        .read_state_db(move |conn, _| bisect(position, |id| Ok(newest_finished(conn, id)?.as_ref().map(position_of))));
     Ok(in_memory.max(on_disk.await?))
 }
 
 /// Binary-searches for the newest job older than `position`. Returns its ID plus one, or 0 if there is none.
 fn bisect<E>(position: Position, newest_before: impl Fn(JobId) -> Result<Option<Position>, E>) -> Result<JobId, E> {
     let mut bound = JobId(0);
-    // `open` is the range of IDs still to search. IDs have gaps, so we probe the newest job at or below its middle.
-    let mut open = 0..u64::MAX;
-    while !open.is_empty() {
-        let middle = open.start.midpoint(open.end);
+    // `remaining` is the range of IDs still to search. IDs have gaps, so we probe the newest job at or below its
+    // middle.
+    let mut remaining = 0..u64::MAX;
+    while !remaining.is_empty() {
+        let middle = remaining.start.midpoint(remaining.end);
         match newest_before(JobId(middle + 1))? {
-            Some(job) if job >= position => open.end = job.id.min(middle),
+            Some(job) if job >= position => remaining.end = job.id.min(middle),
             older => {
                 bound = older.map_or(bound, |job| JobId(job.id + 1));
-                open.start = middle + 1;
+                remaining.start = middle + 1;
             }
         }
     }
