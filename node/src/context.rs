@@ -53,6 +53,7 @@ pub struct NodeContext {
     pub config: SharedConfig,
     pub observer: Arc<Observer>,
     pub journal: Arc<Journal>,
+    /// The names and addresses of the nodes.
     pub book: Arc<AddressBook>,
     pub links: Arc<Links>,
     pub faults: Arc<Faults>,
@@ -74,8 +75,9 @@ pub struct NodeContext {
     pub is_stopping: Arc<AtomicBool>,
     /// True while the node is shutting down and its executor has not finished yet.
     pub is_draining_jobs: Arc<AtomicBool>,
-    /// The placement table. Group 1's driver publishes both this and `standing`.
+    /// The placement table, published by group 1's driver.
     pub table: SharedTable,
+    /// What group 1 knows about bootstraps and recoveries. Published along with `table`.
     pub standing: tokio::sync::watch::Sender<Standing>,
     /// A handle to each group's replica.
     pub handles: Arc<[Handle]>,
@@ -85,7 +87,7 @@ impl NodeContext {
     /// Returns whether our link to `peer` is down. A peer may only be removed together with its replicas if it is
     /// disconnected, because a peer that merely hangs may still be using them.
     pub(crate) fn is_disconnected_from(&self, peer: NodeId) -> bool {
-        peer != self.node && self.links.view(peer).0 == wire::LinkState::Down
+        peer != self.node && self.links.state(peer) == wire::LinkState::Down
     }
 
     /// Scales a timeout to the cluster's timing settings. `default` is the timeout under the default timing.
@@ -137,14 +139,14 @@ impl GroupContext {
     pub(crate) fn redirect(&self, leader: Option<NodeId>) -> Option<NodeId> {
         let table = self.table.borrow();
         let row = table.as_ref().and_then(|table| table.groups().get(&self.group));
-        match row.filter(|row| !row.replicas.contains(&self.node) && !self.handle.replica_state().borrow().in_touch) {
+        if let Some(row) = row
+            && !row.replicas.contains(&self.node)
+            && !self.handle.replica_state().borrow().in_touch
+        {
             // We have no replica of this group, so pick a reachable node that does. It will know the leader.
-            Some(row) => [&row.leader]
-                .into_iter()
-                .chain(&row.replicas)
-                .copied()
-                .find(|node| self.links.view(*node).0 == wire::LinkState::Up),
-            None => leader,
+            let mut candidates = std::iter::once(&row.leader).chain(&row.replicas).copied();
+            return candidates.find(|node| self.links.state(*node) == wire::LinkState::Up);
         }
+        leader
     }
 }

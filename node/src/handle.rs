@@ -41,7 +41,6 @@ const MESSAGES_MAX: usize = 1024;
 /// A closure that reads from the replica. Its second argument is the last index persisted to the state database.
 pub(crate) type Query = Box<dyn FnOnce(&Replica, Index) + Send>;
 
-/// A query with a type-erased result.
 type UntypedQuery = Box<dyn FnOnce(&Replica, Index) -> Box<dyn Any + Send> + Send>;
 
 /// This node's view of the placement table, published by group 1's driver. `None` if there is only one group.
@@ -86,7 +85,6 @@ fn applied(answer: Answer) -> Applied<Reply> {
     applied
 }
 
-/// An event from the peer transport.
 #[derive(Debug)]
 pub(crate) enum PeerEvent {
     /// A Raft message, with the sender's clock at the time of sending (Unix milliseconds).
@@ -96,6 +94,7 @@ pub(crate) enum PeerEvent {
     /// The newest log format that the peer can read, and its memory budget for jobs and keys (0 if not reported).
     Hello(NodeId, u32, u64),
     LinkLost(NodeId),
+    /// The peer or its host closed the connection.
     Gone(NodeId),
     ForwardFailed(NodeId),
 }
@@ -103,15 +102,11 @@ pub(crate) enum PeerEvent {
 /// The replica state that other tasks can wait on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaState {
-    /// The last applied index.
     pub applied: u64,
     /// The last index persisted to the state database.
     pub persisted: u64,
-    /// Whether this node is the leader.
     pub leads: bool,
-    /// The leader, as far as this node knows.
     pub leader: Option<NodeId>,
-    /// The current term.
     pub term: u64,
     /// We are hearing from the leader (or, as leader, from a majority), so our applied state is fairly recent.
     pub in_touch: bool,
@@ -142,7 +137,6 @@ pub(crate) struct Leadership {
     pub(crate) term: u64,
 }
 
-/// Why a request failed.
 #[derive(Clone, Debug, Error)]
 pub enum RequestError {
     #[error(transparent)]
@@ -314,7 +308,7 @@ impl Handle {
 
     /// Offers values to the replica's cache, since they may be read again soon.
     pub(crate) fn offer(&self, values: Vec<(u64, Bytes)>) {
-        let _ = self.send(CallerMessage::Query(values, Box::new(|_, _| ()))); // Best effort: skipped if the queue is full.
+        let _ = self.send(CallerMessage::Query(values, Box::new(|_, _| ()))); // Skipped if the queue is full.
     }
 
     /// Delivers a peer's message, along with the peer's clock reading. Waits while the queue is full.
@@ -322,7 +316,6 @@ impl Handle {
         let _ = self.peers.send(PeerEvent::Message(message, unix_ms)).await; // Fails only when the node stops.
     }
 
-    /// Reports whether a peer is low on disk space.
     pub async fn peer_disk_space(&self, peer: NodeId, low: Option<DiskSpace>) {
         let _ = self.peers.send(PeerEvent::DiskSpace(peer, low)).await; // As above.
     }
@@ -355,10 +348,9 @@ impl Handle {
 
     /// Wakes the replica if it is idle.
     pub(crate) fn wake(&self) {
-        let _ = self.send(CallerMessage::Query(Vec::new(), Box::new(|_, _| {}))); // If the queue is full, it is not idle.
+        let _ = self.send(CallerMessage::Query(Vec::new(), Box::new(|_, _| {}))); // A full queue is not idle.
     }
 
-    /// Returns a receiver for the replica's published state.
     #[must_use]
     pub fn replica_state(&self) -> watch::Receiver<ReplicaState> {
         self.replica_state.clone()
@@ -380,7 +372,6 @@ impl Handle {
         self.key_auth.borrow()
     }
 
-    /// Returns a receiver for changes to the users.
     #[must_use]
     pub fn watch_users(&self) -> watch::Receiver<Users> {
         self.users.clone()

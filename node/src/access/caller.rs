@@ -53,7 +53,8 @@ impl Checks {
         is_removed: watch::Sender<bool>,
         recent: Arc<RecentRefusals>,
     ) -> Checks {
-        let (handle, groups) = (handles[0].clone(), handles.len());
+        let handle = handles[0].clone();
+        let groups = handles.len();
         Checks { handle, groups, book, is_removed, quotas: Quotas::default(), refusals: Refusals::default(), recent }
     }
 }
@@ -129,7 +130,7 @@ impl Caller {
         Caller::new(Principal::Unknown, None, None)
     }
 
-    /// Makes this connection's waiting claims count towards the port's waiting room.
+    /// Makes this connection's waiting claims count towards the port's limits on long polls.
     pub(crate) fn with_long_poll_limits(self, limits: &Arc<LongPollLimits>) -> Caller {
         Caller {
             waiting: self.address.map(|address| ConnectionPolls::new(Arc::clone(limits), address.ip()).into()),
@@ -139,7 +140,10 @@ impl Caller {
 
     /// Lets a claim wait if there is room. Otherwise, sets `wait_ms` to 0.
     pub(crate) fn begin_wait(&self, wait_ms: &mut u64) -> Wait {
-        let Some(polls) = self.waiting.as_ref().filter(|_| *wait_ms > 0) else { return Wait::Uncounted };
+        if *wait_ms == 0 {
+            return Wait::Uncounted;
+        }
+        let Some(polls) = &self.waiting else { return Wait::Uncounted };
         let slot = polls.take_slot(|| self.take(Resource::WaitingConnections, 1));
         let allowed = slot
             .and_then(|slot| Ok(Wait::Allowed { _slot: slot, _user_permit: self.take(Resource::WaitingClaims, 1)? }));
@@ -168,13 +172,16 @@ impl Caller {
 
     /// Returns whether to admit a caller that has no role, leaving the permission check to the etcd services.
     fn defers_to_etcd_auth(&self, path: &str) -> bool {
-        let Some(checks) = self.checks.as_ref().filter(|_| self.is_at_etcd_port) else { return false };
-        let is_checked = || permissions::is_etcd_call(path) && checks.handle.key_auth().is_enabled;
+        if !self.is_at_etcd_port {
+            return false;
+        }
+        let Some(checks) = &self.checks else { return false };
+        let is_checked_by_etcd = || permissions::is_etcd_call(path) && checks.handle.key_auth().is_enabled;
         match self.principal {
             Principal::EtcdClient { is_trusted: true, .. } => permissions::is_etcd_call(path) || path == "/metrics",
-            Principal::EtcdClient { .. } => is_checked(),
+            Principal::EtcdClient { .. } => is_checked_by_etcd(),
             Principal::Unknown => {
-                (self.login_token.is_some() || path == "/etcdserverpb.Auth/Authenticate") && is_checked()
+                (self.login_token.is_some() || path == "/etcdserverpb.Auth/Authenticate") && is_checked_by_etcd()
             }
             _ => false,
         }
@@ -299,7 +306,11 @@ impl Caller {
         if let Some(permit) = shared.upgrade() {
             return Ok(Some(permit));
         }
-        Ok(self.take(Resource::Connections, 1)?.map(Arc::new).inspect(|permit| *shared = Arc::downgrade(permit)))
+        let permit = self.take(Resource::Connections, 1)?.map(Arc::new);
+        if let Some(permit) = &permit {
+            *shared = Arc::downgrade(permit);
+        }
+        Ok(permit)
     }
 
     /// Authenticates a single call on this connection, and returns its caller.

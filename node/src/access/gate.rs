@@ -32,7 +32,6 @@ pub(crate) struct Gate {
 }
 
 impl Gate {
-    /// Returns the gate for the API listener.
     pub(crate) fn for_clients(
         tls: Option<Arc<Tls>>,
         handles: &[Handle],
@@ -44,7 +43,6 @@ impl Gate {
         Gate { tls, refusals, ..Gate::default() }
     }
 
-    /// Returns the gate for the peer listener.
     pub(crate) fn for_nodes(tls: Option<Arc<Tls>>, handles: &[Handle], book: Arc<AddressBook>) -> Gate {
         Gate { is_for_nodes: true, ..Gate::for_clients(tls, handles, book, watch::Sender::default(), Arc::default()) }
     }
@@ -73,7 +71,6 @@ impl Gate {
         Gate { is_closed: is_closed.clone(), ..self.clone() }
     }
 
-    /// Waits until the gate is closed.
     pub(crate) async fn closed(&self) {
         let mut is_closed = self.is_closed.subscribe();
         drop(is_closed.wait_for(|is_closed| *is_closed).await);
@@ -102,10 +99,8 @@ impl Gate {
                 reason(&error)
             })?;
             let principal = principal?;
-            match principal {
-                Principal::Node(_) => {}
-                _ if self.is_for_nodes => return Err(format!("{principal} is not a node")),
-                _ => {}
+            if self.is_for_nodes && !matches!(principal, Principal::Node(_)) {
+                return Err(format!("{principal} is not a node"));
             }
             Ok((stream, principal))
         };

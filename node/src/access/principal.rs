@@ -73,7 +73,7 @@ impl Principal {
             let advice = if changes_members { "; `raftdeck add` and `raftdeck remove` change the members" } else { "" };
             return Err(Status::unimplemented(format!("this node does not know the call{advice}")));
         };
-        let is_allowed = match callers {
+        let has_role = match callers {
             Callers::All => true,
             Callers::Nodes => matches!(self, Principal::Anybody | Principal::Node(_)),
             Callers::NodesAndAdmins => matches!(self, Principal::Node(_)) || self.has_role(&[Role::Admin]),
@@ -84,15 +84,18 @@ impl Principal {
             "OpenSession" | "Calls" => "change jobs or queues".to_owned(),
             name => format!("call {name}"),
         };
-        // `is_allowed` covers the roles, and `restrictions_allow` covers the user's queue and prefix restrictions.
-        let restrictions_allow =
-            callers == Callers::All || self.grant().is_none_or(|grant| permissions::restrictions_allow(grant, path));
-        match self {
-            _ if is_allowed && restrictions_allow => Ok(()),
-            _ if is_allowed && (self.queues().is_none() || permissions::is_etcd_call(path)) => {
-                Err(self.prefix_denial(&call()))
+        if has_role {
+            // The role suffices, but the user may be restricted to certain queues or key prefixes.
+            if callers == Callers::All || self.grant().is_none_or(|grant| permissions::restrictions_allow(grant, path))
+            {
+                return Ok(());
             }
-            _ if is_allowed => Err(self.queue_denial(&call())),
+            if self.queues().is_none() || permissions::is_etcd_call(path) {
+                return Err(self.prefix_denial(&call()));
+            }
+            return Err(self.queue_denial(&call()));
+        }
+        match self {
             Principal::Unknown => Err(Status::unauthenticated("expected a client certificate or a token")),
             Principal::EtcdClient { .. } => Err(Status::permission_denied(format!(
                 "{self} has no role: enable etcd's authentication, or name its authority in tls.etcd_authorities"

@@ -35,7 +35,6 @@ const LIMITS: [(usize, &str); 7] = [
 /// A share of a resource, released on drop.
 pub(crate) type Permit = OwnedSemaphorePermit;
 
-/// The remaining quota of one user.
 #[derive(Debug)]
 pub(super) struct Quota {
     user: Arc<str>,
@@ -60,7 +59,8 @@ impl Quotas {
 
 impl Quota {
     pub(super) fn take(&self, resource: Resource, amount: usize) -> Result<Permit, Status> {
-        let (remaining, (limit, what)) = (&self.remaining[resource as usize], LIMITS[resource as usize]);
+        let remaining = &self.remaining[resource as usize];
+        let (limit, what) = LIMITS[resource as usize];
         Arc::clone(remaining).try_acquire_many_owned(u32::try_from(amount).unwrap_or(u32::MAX)).map_err(|_| {
             let used = limit - remaining.available_permits();
             Status::resource_exhausted(format!(

@@ -26,8 +26,9 @@ impl Refusals {
         let mut window = self.0.lock().expect("no holder panics");
         // Start a new interval, and report how many refusals we left out of the last one.
         if window.since.is_none_or(|since| since.elapsed() >= INTERVAL) {
-            if let Some(more) = window.count.checked_sub(LINES_MAX).filter(|more| *more > 0) {
-                warn!("refused {more} more callers in the time before");
+            let more = window.count.saturating_sub(LINES_MAX);
+            if more > 0 {
+                warn!("refused {more} more callers that were not logged");
             }
             *window = Window { since: Some(Instant::now()), count: 0 };
         }

@@ -185,19 +185,20 @@ impl Tls {
     /// Reloads the certificates whenever the files change, and warns before they expire. Runs until the node stops.
     pub async fn watch(self: Arc<Self>) {
         let mut clock = interval(CHECK_INTERVAL);
-        // `loaded_version` is the version of the files that we last tried to load, and `previous_version` is their
-        // version at the last check.
-        let mut loaded_version = self.version();
-        let (mut previous_version, mut warned_at) = (loaded_version, None::<SystemTime>);
+        let mut loaded_version = self.version(); // Also set if loading fails.
+        let mut previous_version = loaded_version;
+        let mut warned_at: Option<SystemTime> = None;
         loop {
             clock.tick().await;
             let tls = Arc::clone(&self);
             let Ok(now) = task::spawn_blocking(move || tls.version()).await else { return };
             // Wait until the files stop changing, since a half-finished update may have a mismatched key.
-            let is_stable = std::mem::replace(&mut previous_version, now) == now;
+            let is_stable = previous_version == now;
+            previous_version = now;
             // Keep retrying after an error, which can be fixed without modifying a file (e.g. by changing its owner).
             if is_stable && (now != loaded_version || self.error().is_some()) {
-                let has_changed = std::mem::replace(&mut loaded_version, now) != now;
+                let has_changed = loaded_version != now;
+                loaded_version = now;
                 let tls = Arc::clone(&self);
                 match task::spawn_blocking(move || tls.reload()).await {
                     Ok(Ok(())) => info!("new certificates are in use"),
@@ -208,8 +209,7 @@ impl Tls {
                     Err(_) => return,
                 }
             }
-            let remaining = self.expires().duration_since(SystemTime::now());
-            let remaining = remaining.unwrap_or_default();
+            let remaining = self.expires().duration_since(SystemTime::now()).unwrap_or_default();
             let is_due = warned_at.is_none_or(|at| at.elapsed().is_ok_and(|past| past >= WARNING_INTERVAL));
             if remaining < EXPIRY_WARNING_PERIOD && is_due {
                 warned_at = Some(SystemTime::now());
@@ -248,7 +248,6 @@ impl Tls {
     }
 }
 
-/// Returns when a caller's certificate expires.
 pub(super) fn expires_ms(chain: &[CertificateDer<'_>]) -> Option<u64> {
     // Unlike webpki, this parser supports X.509 version 1 certificates, which the etcd port accepts.
     let (_, parsed) = parse_x509_certificate(chain.first()?).ok()?;

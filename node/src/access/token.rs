@@ -8,7 +8,7 @@ pub(crate) fn generate(user: &str) -> String {
     format!("{user}.{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple())
 }
 
-/// Hashes a token. A fast hash is enough, because the secret is random and not a password.
+/// A fast hash is enough, because the secret is random and not a password.
 pub(crate) fn hash(token: &str) -> [u8; 32] {
     blake3::hash(token.as_bytes()).into()
 }

@@ -32,7 +32,7 @@ struct Counts {
     by_address: HashMap<IpAddr, usize>,
 }
 
-/// One connection's access to the waiting room.
+/// Tracks the waiting claims of one connection.
 #[derive(Debug)]
 pub(super) struct ConnectionPolls {
     limits: Arc<LongPollLimits>,
@@ -40,7 +40,7 @@ pub(super) struct ConnectionPolls {
     slot: Mutex<Weak<ConnectionSlot>>,
 }
 
-/// A connection's place in the waiting room, shared by all of its waiting claims.
+/// A connection's slot among those that may wait. It is shared by all of its waiting claims.
 #[derive(Debug)]
 pub(crate) struct ConnectionSlot {
     limits: Arc<LongPollLimits>,
@@ -61,7 +61,7 @@ pub(crate) enum Wait {
 }
 
 impl LongPollLimits {
-    /// Creates the room for a port that allows `connections` in total, and `from_address` per remote address.
+    /// Creates the limits for a port that allows `connections` in total, and `from_address` per remote address.
     pub(crate) fn new(connections: usize, from_address: usize) -> LongPollLimits {
         LongPollLimits {
             connections_max: long_poll_share(connections),
@@ -76,12 +76,12 @@ impl ConnectionPolls {
         ConnectionPolls { limits, address, slot: Mutex::default() }
     }
 
-    /// Takes or shares this connection's seat. For a new seat, `take_user_permit` is called to charge the user's quota.
+    /// Takes or shares this connection's slot. For a new slot, `take_user_permit` is called to charge the user's quota.
     pub(super) fn take_slot(
         &self,
         take_user_permit: impl FnOnce() -> Result<Option<Permit>, Status>,
     ) -> Result<Arc<ConnectionSlot>, Status> {
-        // Each waiting claim holds a reference to the seat, so the reference count is the number of waiting claims.
+        // Each waiting claim holds a reference to the slot, so the reference count is the number of waiting claims.
         let mut shared = self.slot.lock().expect("no holder panics");
         check_limit(shared.strong_count(), long_poll_share(CALLS_MAX), "claims wait on this connection")?;
         if let Some(slot) = shared.upgrade() {

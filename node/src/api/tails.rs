@@ -1,4 +1,5 @@
-//! Transfers the log of a replica that has lost its state to the node that is salvaging the group.
+//! Copies a log *tail* (the entries after a given index) between nodes. When a group without a quorum is backed up or
+//! recovered, the newest entries may be on a replica that has lost its state.
 
 use std::time::Duration;
 

@@ -75,7 +75,8 @@ impl Access for AccessService {
         &self,
         request: Request<wire::ChangeUserRequest>,
     ) -> Result<Response<wire::ChangeUserReply>, Status> {
-        let (caller, request) = (Caller::from_request(&request), request.into_inner());
+        let caller = Caller::from_request(&request);
+        let request = request.into_inner();
         let mut reply = wire::ChangeUserReply::default();
         let op = group::Op::Users(Box::new(operation(&caller, &request, &mut reply)?));
         let index =
@@ -227,7 +228,7 @@ fn removes_admin(change: &Change) -> bool {
 fn user_to_wire(name: &str, user: &User, grant: Option<Grant>) -> wire::User {
     let grant = grant.map(|grant| wire::Grant {
         role: grant.main_role().to_string(),
-        roles: grant.roles.iter().filter(|_| grant.roles.len() > 1).map(ToString::to_string).collect(),
+        roles: if grant.roles.len() > 1 { grant.roles.iter().map(ToString::to_string).collect() } else { Vec::new() },
         queues: grant.queues.iter().map(ToString::to_string).collect(),
         key_prefixes: grant.key_prefixes.into_iter().collect(),
     });

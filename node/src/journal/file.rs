@@ -77,7 +77,7 @@ impl JournalFile {
     }
 }
 
-/// Writes the records and returns the number of bytes written.
+/// Returns the number of bytes written.
 fn write(file: &File, records: &[Bytes]) -> io::Result<usize> {
     let mut out = BufWriter::new(file);
     let mut bytes = 0;

@@ -79,7 +79,8 @@ impl Gaps {
     /// Records a gap if the process was paused. No ticks are counted during a pause, so we detect it by the time
     /// between steps: even an idle replica steps once per election timeout.
     fn detect_pause(&mut self, group: GroupId) {
-        let paused_ms = millis(std::mem::replace(&mut self.last_step, Instant::now()).elapsed());
+        let paused_ms = millis(self.last_step.elapsed());
+        self.last_step = Instant::now();
         if let Contact::InTouch { term, leads } = self.contact
             && paused_ms > 2 * self.timing.election_max_ms
         {

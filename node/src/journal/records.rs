@@ -1,5 +1,5 @@
 //! The journal's in-memory records. Each class of record has its own limits, so a flood of records in one class cannot
-//! evict those of another. *Figures* are the periodic samples of statistics.
+//! evict those of another. A record with `figures` is a periodic *sample* of statistics.
 
 use std::collections::VecDeque;
 

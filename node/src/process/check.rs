@@ -76,17 +76,22 @@ fn check_certificates(path: &Path, file: &ClusterFile, name: Option<&str>) -> Ve
     if let Err(why) = read_authorities(&directory.join(AUTHORITIES)) {
         return vec![why];
     }
-    // If no node is named, check whichever certificates exist: the one without a node name, and each node's own. If a
-    // node is named, only check its certificate, which must exist.
-    let common =
-        Some(Files::of_running_node(&directory, "")).filter(|files| own.is_none() && files.certificate.exists());
-    let common = common.and_then(|files| Certificate::load(&files).err());
-    let files = file.nodes.iter().filter_map(|node| match own {
-        Some(own) => (own == node).then(|| (node, Files::of_running_node(&directory, &node.name))),
-        None => Some((node, Files::of_node(&directory, &node.name))).filter(|(_, files)| files.certificate.exists()),
-    });
-    files
-        .filter_map(|(node, files)| Certificate::load_node(&files, &file.cluster_id, node.id).err())
-        .chain(common)
-        .collect()
+    let node_error = |id, files| Certificate::load_node(&files, &file.cluster_id, id).err();
+    if let Some(own) = own {
+        return Vec::from_iter(node_error(own.id, Files::of_running_node(&directory, &own.name)));
+    }
+
+    // No node is named, so check whichever certificates exist: each node's own, and the one without a node name.
+    let mut errors = Vec::new();
+    for node in &file.nodes {
+        let files = Files::of_node(&directory, &node.name);
+        if files.certificate.exists() {
+            errors.extend(node_error(node.id, files));
+        }
+    }
+    let unnamed = Files::of_running_node(&directory, "");
+    if unnamed.certificate.exists() {
+        errors.extend(Certificate::load(&unnamed).err());
+    }
+    errors
 }

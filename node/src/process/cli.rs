@@ -80,7 +80,6 @@ struct NodeSelector {
     node: String,
 }
 
-/// Returns the command-line parser.
 #[must_use]
 pub fn parser() -> clap::Command {
     RunArgs::augment_args(Arguments::command()).args(options())

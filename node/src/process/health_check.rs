@@ -26,7 +26,8 @@ pub(super) async fn check(cluster: &ClusterFile, node: &NodeEntry) -> Result<(),
     let address = node.listen_api.map_or_else(|| node.api.to_string(), |address| address.to_string());
     let dial = Dial::within(cluster.timing.stretch(ANSWER_TIMEOUT));
     let (channel, round_trip) = credentials.connect(&address, dial).await.map_err(|why| format!("{address}: {why}"))?;
-    let (mut health, limit) = (HealthClient::new(channel), dial.limit(round_trip.unwrap_or_default()));
+    let mut health = HealthClient::new(channel);
+    let limit = dial.limit(round_trip.unwrap_or_default());
     let reply = timeout(limit, health.check(HealthCheckRequest { service: jobs_server::SERVICE_NAME.into() })).await;
     let reply = reply.map_err(|_| format!("{address} did not answer within {} ms", limit.as_millis()))?;
     match reply.map_err(|status| format!("{address}: {}", describe(&status)))?.into_inner().status() {

@@ -46,14 +46,12 @@ use crate::{
 /// We need a timeout because observer streams never end on their own.
 const LAST_RESPONSES_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// The options for running a node.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The cluster file. Its certificate directory has been resolved relative to the working directory.
     pub cluster: ClusterFile,
     /// This node's entry in the cluster file.
     pub node: NodeEntry,
-    /// The data directory.
     pub data: PathBuf,
     /// Where to read the settings from on a reload.
     pub source: FileSource,

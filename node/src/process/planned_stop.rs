@@ -52,7 +52,7 @@ pub(crate) async fn finish_jobs(context: &NodeContext, executor: impl Future, mu
         executor.await;
         context.is_draining_jobs.store(false, Ordering::Relaxed);
         let mut others = Vec::from_iter(context.book.members().into_iter().map(|member| NodeId(member.node)));
-        others.retain(|node| context.links.view(*node).0 == LinkState::Up);
+        others.retain(|node| context.links.state(*node) == LinkState::Up);
         loop {
             let statuses = join_all(others.iter().map(|node| context.status_of(*node))).await.into_iter().flatten();
             others = statuses.filter(|status| status.finishing_jobs).map(|status| NodeId(status.node)).collect();
@@ -99,7 +99,9 @@ async fn try_transfer(handle: &Handle) -> Result<(), RequestError> {
 /// Returns the eligible voter with the most up-to-date log, or `None` if there is none or we are not the leader.
 fn successor(replica: &Replica) -> Option<NodeId> {
     let raft = replica.raft();
+    if raft.role() != RoleKind::Leader {
+        return None;
+    }
     let followers = raft.followers().filter(|(node, _)| raft.may_lead(*node));
-    let best = followers.max_by_key(|(_, progress)| progress.matched).map(|(node, _)| node);
-    best.filter(|_| raft.role() == RoleKind::Leader)
+    followers.max_by_key(|(_, progress)| progress.matched).map(|(node, _)| node)
 }

@@ -36,14 +36,15 @@ pub(super) async fn follow(context: Arc<GroupContext>, may_claim: watch::Sender<
             member_status = ask_leader(&context) => member_status,
         };
         let Some(member_status) = member_status else {
-            // No response proves nothing, and other groups may still have a quorum, so keep the previous verdict.
+            // No response proves nothing, and other groups may still have a quorum, so keep the previous status.
             set(&may_claim, !*context.is_removed.borrow());
             continue;
         };
         let is_removed = member_status == MemberStatus::Removed;
         set(&may_claim, !is_removed);
+        let has_changed = set(&context.is_removed, is_removed);
         // Only log the return. The removal is logged when it is reported as a problem.
-        if set(&context.is_removed, is_removed) && !is_removed {
+        if has_changed && !is_removed {
             info!("this node is a member again");
         }
         sleep(ASK_INTERVAL).await;

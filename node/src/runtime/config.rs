@@ -18,7 +18,7 @@ pub(crate) async fn follow(context: Arc<GroupContext>) {
     let replica_state = context.handle.replica_state();
     while replica_state.has_changed().is_ok() {
         sleep(PRESENCE_INTERVAL).await;
-        let presence_of = |node| match context.links.view(node).0 {
+        let presence_of = |node| match context.links.state(node) {
             _ if !context.book.may_be_member(node) => Presence::NoMember,
             LinkState::Down => Presence::Disconnected,
             _ => Presence::Connected,

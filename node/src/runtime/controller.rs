@@ -61,7 +61,8 @@ async fn lead(context: &GroupContext) {
         let started = Instant::now();
         sleep(SURVEY_EVERY).await;
         if started.elapsed() >= SURVEY_EVERY + Duration::from_millis(timing.election_min_ms) {
-            leading_since = Instant::now(); // We were suspended, so the other nodes' silence does not mean that they are down.
+            // We were suspended, so the other nodes' silence does not mean that they are down.
+            leading_since = Instant::now();
         }
     }
 }

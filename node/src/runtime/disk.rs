@@ -28,7 +28,6 @@ pub struct Disk {
     pub latencies: Arc<Latencies>,
 }
 
-/// A disk task in flight.
 pub(super) type RunningTask = BoxFuture<'static, Result<Done, StorageError>>;
 
 impl Disk {

@@ -51,7 +51,6 @@ const STATE_WRITE_TIMEOUT: Duration = Duration::from_millis(300);
 /// How often to check the placement table, if there are several groups.
 const PLACEMENT_INTERVAL_MS: u64 = 100;
 
-/// Runs the scheduler of one group.
 #[derive(Debug)]
 pub struct Driver {
     scheduler: Scheduler,
@@ -199,7 +198,6 @@ impl Driver {
         }
     }
 
-    /// Passes a message from the transport to the scheduler.
     fn handle_peer_event(&mut self, message: PeerEvent) {
         let scheduler = &mut self.scheduler;
         match message {

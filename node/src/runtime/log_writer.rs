@@ -34,7 +34,7 @@ pub(crate) struct LogWriter {
     store: Mutex<Option<LogStore>>,
     /// The durable watermark, which records how far the logs have been written. It is synced on another thread,
     /// concurrently with later writes.
-    mark: Arc<DurableWatermark>,
+    watermark: Arc<DurableWatermark>,
     watermark_written: Notify,
     /// The writes queued for the next transaction, or `None` if no writer task is running.
     queue: Mutex<Option<Vec<QueuedWrite>>>,
@@ -51,9 +51,16 @@ impl LogWriter {
         faults: Arc<Faults>,
         latencies: Arc<Latencies>,
     ) -> LogWriter {
-        let (mark, store) = (store.mark(), Mutex::new(Some(store)));
-        let (watermark_written, queue) = Default::default();
-        LogWriter { thread, store, mark, watermark_written, queue, has_several_groups: groups > 1, faults, latencies }
+        LogWriter {
+            thread,
+            watermark: store.mark(),
+            store: Mutex::new(Some(store)),
+            watermark_written: Notify::new(),
+            queue: Mutex::default(),
+            has_several_groups: groups > 1,
+            faults,
+            latencies,
+        }
     }
 
     /// Writes a group's entries durably. The group must wait for this to return before writing again.
@@ -92,8 +99,8 @@ impl LogWriter {
             if !is_last {
                 sleep(Duration::from_millis(MARK_SYNCED_AFTER_MS)).await;
             }
-            let mark = Arc::clone(&self.mark);
-            task::spawn_blocking(move || mark.sync()).await.expect("a sync of the mark does not panic")?;
+            let watermark = Arc::clone(&self.watermark);
+            task::spawn_blocking(move || watermark.sync()).await.expect("a sync of the mark does not panic")?;
             if is_last {
                 return Ok(());
             }
@@ -133,8 +140,11 @@ impl LogWriter {
     /// Takes the queued writes. If there are none, the writer task ends and the next write starts a new one.
     fn take_queued(&self) -> Vec<QueuedWrite> {
         let mut queue = self.queue.lock().expect("no holder panics");
-        queue.take_if(|writes| writes.is_empty());
-        queue.as_mut().map(std::mem::take).unwrap_or_default()
+        let writes = queue.take().unwrap_or_default();
+        if !writes.is_empty() {
+            *queue = Some(Vec::new());
+        }
+        writes
     }
 
     /// See [`LogStore::read`].
@@ -208,12 +218,12 @@ mod tests {
         let log = open(directory.path());
         append(&log, 1).await; // A new term syncs the watermark immediately.
         append(&log, 2).await;
-        assert!(log.mark.is_behind());
+        assert!(log.watermark.is_behind());
         let (_stop, stops) = watch::channel(false);
         tokio::spawn(Arc::clone(&log).sync_watermark(stops));
         for index in 3..6 {
             wait_for("the mark to catch up", Duration::from_secs(10), async || {
-                wanted(log.mark.is_behind(), |is_behind| !is_behind)
+                wanted(log.watermark.is_behind(), |is_behind| !is_behind)
             })
             .await;
             append(&log, index).await;

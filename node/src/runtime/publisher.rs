@@ -32,7 +32,9 @@ pub(crate) struct Publisher {
     setup: Arc<Setup>,
     observer: Arc<Observer>,
     latencies: Arc<Latencies>,
+    /// Measures the commit latency.
     commits: Commits,
+    /// Records periods without a leader in the journal.
     gaps: Gaps,
     published: Published,
 }
@@ -110,7 +112,6 @@ impl Publisher {
         inbox.leadership.send_if_modified(|published| std::mem::replace(published, leadership) != leadership);
     }
 
-    /// Counts a response in the node's statistics.
     pub(super) fn count(&self, response: &Response) {
         self.observer.counts.ended(response);
         if let Err(refused) = response {
@@ -121,7 +122,8 @@ impl Publisher {
     /// Publishes the cluster-wide state held by group 1: users, settings, placement and members.
     fn publish_cluster(&mut self, replica: &Replica, inbox: &Inbox, outbox: &Outbox) {
         let state = replica.machine().service();
-        if std::mem::replace(&mut self.published.users_digest, state.users.digest()) != state.users.digest() {
+        if self.published.users_digest != state.users.digest() {
+            self.published.users_digest = state.users.digest();
             inbox.users.send_replace(state.users.clone());
         }
         let config = state.placement.config();
@@ -144,7 +146,8 @@ impl Publisher {
         // Compare the term as well, because a log truncation may have replaced the entry at this index.
         let log = replica.raft().log();
         let entry = Some((log.membership_index(), log.term_at(log.membership_index())));
-        if std::mem::replace(&mut self.published.membership, entry) != entry {
+        if self.published.membership != entry {
+            self.published.membership = entry;
             outbox.follow(log.membership());
         }
     }
@@ -152,7 +155,8 @@ impl Publisher {
     /// Logs when the replica halts, and when this node's clock starts or stops disagreeing with the others.
     fn log_changes(&mut self, replica: &Replica) {
         let raft = replica.raft();
-        if raft.is_second_copy() && !std::mem::replace(&mut self.published.is_second_copy, true) {
+        if raft.is_second_copy() && !self.published.is_second_copy {
+            self.published.is_second_copy = true;
             error!("this replica is a second copy of its group: it keeps its data and halts; {EXPORT_FIRST}");
             if replica.group() == GroupId::FIRST {
                 self.setup.context.standing.send_replace(Standing::of(replica));
@@ -165,7 +169,8 @@ impl Publisher {
             );
         }
         let ahead_ms = replica.clock_off_by_ms();
-        if std::mem::replace(&mut self.published.off_by_ms, ahead_ms) != ahead_ms {
+        if self.published.off_by_ms != ahead_ms {
+            self.published.off_by_ms = ahead_ms;
             match ahead_ms {
                 0 => info!("this node's clock agrees with the others again"),
                 _ => warn!("this node's clock is {ahead_ms} ms ahead: it does not lead if another node can"),

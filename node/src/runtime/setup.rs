@@ -20,7 +20,6 @@ use crate::context::NodeContext;
 pub(crate) struct Setup {
     pub(crate) context: Arc<NodeContext>,
     pub(crate) storage: StorageId,
-    /// The memory used by each group's replica.
     pub(crate) memory_by_group: Taken,
     snapshot_gate: SnapshotGate,
 }
@@ -38,7 +37,8 @@ impl Setup {
 
     /// Returns a group's scheduler settings. `bootstrap` is the membership to start with if the log is empty.
     pub(crate) fn settings(&self, group: GroupId, bootstrap: Membership) -> Settings {
-        let (ClusterFile { timing, log, nodes, .. }, budget) = (&*self.context.cluster, &self.context.budget);
+        let ClusterFile { timing, log, nodes, .. } = &*self.context.cluster;
+        let budget = &self.context.budget;
         // The seed must differ between replicas and between restarts, or elections could tie forever.
         let seed = wall_ms() ^ (group.0 << 56) ^ (self.context.node.0 << 48) ^ (u64::from(std::process::id()) << 32);
         let mut config = Config {

@@ -47,8 +47,8 @@ impl StateThread {
         &self,
         work: impl FnOnce(&Connection, &dyn Fn()) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, StorageError> {
-        let own = self.clone();
-        self.call(move |conn| work(conn, &|| own.serve_reads(conn))).await
+        let this = self.clone();
+        self.call(move |conn| work(conn, &|| this.serve_reads(conn))).await
     }
 
     /// Runs a read on the thread. The read sees every write that completed before this call.
@@ -56,16 +56,17 @@ impl StateThread {
         &self,
         read: impl FnOnce(&Connection) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, StorageError> {
-        let ((answer, answered), own) = (oneshot::channel(), self.clone());
+        let (answer, answered) = oneshot::channel();
+        let this = self.clone();
         self.reads.lock().expect("no holder panics").push_back(Box::new(move |conn| drop(answer.send(read(conn)))));
         // Schedule a call that serves the queue. If a copy is running, it may serve our read before that call runs.
-        let turn = self.call(move |conn| {
-            own.serve_reads(conn);
+        let served = self.call(move |conn| {
+            this.serve_reads(conn);
             Ok(())
         });
         tokio::select! {
             biased;
-            Err(error) = turn => Err(error),
+            Err(error) = served => Err(error),
             answer = answered => answer.expect("a read does not panic"),
         }
     }

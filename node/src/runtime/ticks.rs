@@ -35,7 +35,6 @@ impl Ticks {
         Ticks { origin, tick_ms, election_ms: election_min_ms, timer: Box::pin(sleep_until(origin)), last, next: 0 }
     }
 
-    /// Returns the number of the last tick taken.
     pub(super) fn last(&self) -> u64 {
         self.last
     }
@@ -43,7 +42,8 @@ impl Ticks {
     /// Waits until `count` more ticks have elapsed.
     pub(super) async fn wait(&mut self, count: u64) {
         let next = self.last + count;
-        if std::mem::replace(&mut self.next, next) != next {
+        if self.next != next {
+            self.next = next;
             // Create a new timer. After `Sleep::reset` to a later time, the runtime would still wake at the old time.
             self.timer.set(sleep_until(self.origin + Duration::from_millis(next * self.tick_ms)));
         }

@@ -27,8 +27,10 @@ impl GroupContext {
     /// # Errors
     /// The node is stopping.
     pub async fn status(&self) -> Result<wire::NodeStatus, RequestError> {
-        let (tick_ms, budget_bytes) = (self.cluster.timing.tick_ms, self.budget.bytes);
-        let (observed, busiest) = (self.observer.newest(), Arc::clone(&self.busiest));
+        let tick_ms = self.cluster.timing.tick_ms;
+        let budget_bytes = self.budget.bytes;
+        let observed = self.observer.newest();
+        let busiest = Arc::clone(&self.busiest);
         // Read the observation sequence number inside the query, so that clients know which observations are included.
         let query = move |replica: &Replica, persisted| {
             let mut status =
@@ -52,7 +54,8 @@ impl GroupContext {
         status.uptime_ms = millis(self.started.elapsed());
         status.last_backup_ms = self.last_backup.at_ms().unwrap_or(0);
         status.disk_space = Some(self.free_space.now());
-        status.commit_latency = self.latencies.commit.statistics().filter(|_| status.role() == wire::Role::Leader);
+        status.commit_latency =
+            if status.role() == wire::Role::Leader { self.latencies.commit.statistics() } else { None };
         status.fsync_latency = self.latencies.fsync.statistics();
         status.repaired_records = self.handle.replica_state().borrow().health.repaired_records;
         status.message_delay_ms = self.cluster.timing.message_delay_ms;
@@ -65,6 +68,7 @@ impl GroupContext {
         status.known = self.book.known();
         // With several groups, add a summary of each group's replica, and the placement table.
         if self.handles.len() > 1 {
+            // `standing` is what group 1 knows about bootstraps and recoveries.
             let standing = self.table.borrow().is_some().then(|| Arc::new(self.standing.borrow().clone()));
             let queries = self.handles.iter().map(|handle| {
                 let standing = standing.clone();
@@ -90,9 +94,8 @@ impl GroupContext {
         status.problems =
             self.problems.all(status.peers.iter().filter_map(|peer| self.links.problem(NodeId(peer.node))).collect());
         for peer in &mut status.peers {
-            let (link, last_contact) = self.links.view(NodeId(peer.node));
-            peer.link = link.into();
-            peer.heard_ms = last_contact.map(millis);
+            peer.link = self.links.state(NodeId(peer.node)).into();
+            peer.heard_ms = self.links.since_last_contact(NodeId(peer.node)).map(millis);
         }
         Ok(status)
     }

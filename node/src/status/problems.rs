@@ -285,7 +285,7 @@ fn replica_sample(context: &GroupContext, replica: &Replica, woke_at: Option<Ins
     let raft = replica.raft();
     let health = context.handle.replica_state().borrow().health;
     let connected =
-        raft.membership().members().into_iter().filter(|peer| context.links.view(*peer).0 != LinkState::Down);
+        raft.membership().members().into_iter().filter(|peer| context.links.state(*peer) != LinkState::Down);
     let mut sample = ReplicaSample {
         node: context.node.0,
         now_ms: cluster_time::unix_ms(),
@@ -308,7 +308,7 @@ fn replica_sample(context: &GroupContext, replica: &Replica, woke_at: Option<Ins
     let awake = woke_at.map_or(Duration::MAX, |at| cluster_time::now() - at);
     for (node, view) in raft.followers() {
         // Followers do not talk to each other, so a new leader can only measure silence since its election.
-        let (_, last_message) = context.links.view(node);
+        let last_message = context.links.since_last_contact(node);
         let raft_silence =
             view.last_contact_ticks_ago.map(|ticks| Duration::from_millis(ticks * context.cluster.timing.tick_ms));
         // The Raft core forgets its last contacts after a pause. Fall back to the link's, but exclude the pause itself,

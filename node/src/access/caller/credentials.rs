@@ -1,4 +1,4 @@
-//! Reports accepted and refused credentials to the diagnosis.
+//! Reports accepted and refused credentials to the *diagnosis*, which finds the problems listed in the node's status.
 
 use raftdeck_diagnosis::credentials::Credential;
 use raftdeck_platform::clock::wall_ms;

@@ -42,7 +42,6 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the caller has to accept each part. A stalled caller must not keep the database frozen.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Timeout for removing the temporary copy.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum number of parts buffered for the caller.
@@ -98,10 +97,11 @@ impl Backup {
         let caught_up = async {
             replica_state.wait_for(|replica_state| with_log || replica_state.persisted >= min_index).await.is_ok()
         };
-        if !timeout(self.context.scaled(CATCH_UP_TIMEOUT), caught_up).await.is_ok_and(|is| is) {
+        if timeout(self.context.scaled(CATCH_UP_TIMEOUT), caught_up).await != Ok(true) {
             return Err(Status::unavailable(format!("its state has not reached entry {min_index}")));
         }
-        // Seal a consistent copy of the state: with the log tail applied if requested, otherwise as it is.
+        // *Seal* (make read-only) a consistent copy of the state: with the log tail applied if requested, otherwise as
+        // it is.
         let (sealed, losses) = if with_log {
             let losses = self.salvage(log_node).await?;
             if !losses.is_empty() && !without_corrupt_jobs {
@@ -169,7 +169,8 @@ impl Backup {
         let size = |files: &dyn Files| files.size(STATE).map_err(|source| StorageError::Io { file: STATE, source });
         let bytes = self.on_disk(size).await?.unwrap_or_default();
         if !self.context.free_space.now().has_room_for(bytes) {
-            let (mb, space) = (bytes / MB, self.context.free_space.now());
+            let mb = bytes / MB;
+            let space = self.context.free_space.now();
             return Err(Status::resource_exhausted(format!("no disk space for a copy of {mb} MB: {space}")));
         }
         Ok(())
@@ -182,8 +183,8 @@ impl Backup {
         copied.map_err(|error| failed(&error))
     }
 
-    /// Copies the state and applies the log tails to it. We read the logs first: the state only moves forward, so this
-    /// leaves no gap between the two.
+    /// Copies the state and applies the remaining entries of our log, and of `log_node`'s if given. Returns the records
+    /// that were too corrupt to copy. We read the logs first: the state only moves forward, so this leaves no gap.
     async fn salvage(&self, log_node: Option<u64>) -> Result<Losses, Status> {
         let group = self.context.group;
         let own_tail = self.context.handle.query(|replica, _| Tail::of(replica.raft())).await;

@@ -33,7 +33,6 @@ pub(super) fn visibility(kind: &EntryKind, may_see: impl Fn(&raftdeck_keys::Op) 
     per_call.min().unwrap_or(Visibility::All)
 }
 
-/// Returns a one-line description of an entry.
 pub(super) fn summary(kind: &EntryKind) -> String {
     let bytes = match kind {
         EntryKind::Noop => return "a leader's first entry".into(),
@@ -76,7 +75,10 @@ pub(super) fn details(kind: &EntryKind) -> Vec<String> {
     let calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
     let mut lines = calls.flat_map(|call| [vec![call.op.to_string()], jobs(&call.op)].concat());
     let mut shown = Vec::from_iter(lines.by_ref().take(LINES_MAX - 1));
-    shown.extend(Some(lines.count()).filter(|more| *more > 0).map(|more| format!("and {more} more lines")));
+    let more = lines.count();
+    if more > 0 {
+        shown.push(format!("and {more} more lines"));
+    }
     shown
 }
 

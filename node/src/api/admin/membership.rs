@@ -166,7 +166,6 @@ async fn submit_change(context: &GroupContext, control: Control) -> Result<Index
     context.handle.control(control).await
 }
 
-/// Transfers leadership to another node.
 pub(super) async fn transfer(
     context: &GroupContext,
     request: wire::TransferLeadershipRequest,
@@ -263,7 +262,11 @@ impl MemberView {
             promote: learner.is_some_and(|l| l.promote),
             storage_id: storage.map(|s| s.to_string()).unwrap_or_default(),
             match_index: if is_leader { self.last.0 } else { progress.map_or(0, |p| p.matched.0) },
-            heard_ms: if is_leader { Some(0) } else { links.view(node).1.map(|ago| ago.as_millis() as u64) },
+            heard_ms: if is_leader {
+                Some(0)
+            } else {
+                links.since_last_contact(node).map(|ago| ago.as_millis() as u64)
+            },
             damaged: progress.is_some_and(|p| p.damaged),
             snapshot: progress.and_then(|p| snapshot_progress(p, self.snapshot_bytes)),
         }

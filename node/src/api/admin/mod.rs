@@ -118,7 +118,8 @@ impl Admin for AdminService {
         let bytes_max = if with_payload { LOG_BYTES_MAX } else { usize::MAX };
         let query = self.context.handle.query(move |replica, _| {
             let log = replica.raft().log();
-            let (first, (last, _)) = (log.start().index.next(), log.last());
+            let first = log.start().index.next();
+            let (last, _) = log.last();
             (first, last, log.batch(from.max(first), limit as usize, bytes_max))
         });
         let (first, last, entries) = query.await.map_err(|e| stopping(&e))?;
@@ -142,7 +143,7 @@ impl Admin for AdminService {
     async fn inject_fault(&self, request: Request<wire::InjectFaultRequest>) -> Result<Response<wire::Fault>, Status> {
         let injection = request.get_ref();
         let spec = injection.spec.unwrap_or_default();
-        let arguments = Vec::from_iter((injection.ttl_ms > 0).then(|| format!("for_ms={}", injection.ttl_ms)));
+        let arguments = if injection.ttl_ms > 0 { vec![format!("for_ms={}", injection.ttl_ms)] } else { Vec::new() };
         let record = self.record(&request, AuditedRequest::InjectFault(spec), arguments);
         let inject = async {
             self.context.faults.inject(injection.clone()).map(Response::new).map_err(|error| match error {
@@ -308,7 +309,8 @@ impl Admin for AdminService {
         let [name, peer, api, etcd, http] = [name, peer, api, etcd, http].map(|text| format!("{text:.300}"));
         let audited =
             AuditedRequest::AddMember(wire::MemberAddress { node, name, peer, api, etcd, http, moved: false });
-        let mut record = self.record(&request, audited, Vec::from_iter(learner_only.then(|| "learner=true".into())));
+        let arguments = if learner_only { vec!["learner=true".into()] } else { Vec::new() };
+        let mut record = self.record(&request, audited, arguments);
         let note = record.replicate(&self.context);
         record
             .run_audited(&self.context, membership::add(&self.context, request.into_inner(), note))
@@ -320,7 +322,7 @@ impl Admin for AdminService {
         &self,
         request: Request<wire::RemoveMemberRequest>,
     ) -> Result<Response<wire::ChangeReply>, Status> {
-        let details = Vec::from_iter(request.get_ref().force.then(|| "force=true".into()));
+        let details = if request.get_ref().force { vec!["force=true".into()] } else { Vec::new() };
         let mut record = self.record(&request, AuditedRequest::RemoveMember(request.get_ref().node), details);
         let note = record.replicate(&self.context);
         record

@@ -1,4 +1,4 @@
-//! Streams statuses and observations to consoles and `watch`.
+//! Streams this node's status and *observations* (numbered events, such as elections) to consoles and `watch`.
 //!
 //! This runs on the thread that also sends heartbeats, so it has to stay cheap. We limit the number of readers, share
 //! statuses between them, and send less often as more readers connect.
@@ -65,7 +65,6 @@ const BUFFERED_MAX: usize = 8;
 
 pub(super) type Events = ReceiverStream<Result<wire::ObserveEvent, Status>>;
 
-/// The readers that are observing this node.
 #[derive(Debug)]
 pub(super) struct Readers(Arc<Shared>);
 
@@ -100,7 +99,9 @@ impl Readers {
         let full = || Status::resource_exhausted(format!("this node has {OBSERVERS_MAX} observers, the limit"));
         let mut slot = self.0.slots.take(caller.address).ok_or_else(full)?;
         let (events, outgoing) = mpsc::channel(BUFFERED_MAX);
-        let (context, readers, position) = (Arc::clone(&self.0.context), Arc::clone(&self.0), self.0.count() - 1);
+        let context = Arc::clone(&self.0.context);
+        let readers = Arc::clone(&self.0);
+        let position = self.0.count() - 1;
         let reader =
             Reader { context, readers, _permit: permit, request, events: events.clone(), sent_at: Instant::now() };
         let caller = caller.origin(reader.context.node);
@@ -159,7 +160,8 @@ fn status_interval(sent: &[ReplicaState], now: &[ReplicaState], is_demo: bool) -
     if has_only_progressed && !is_demo { PROGRESS_STATUS_INTERVAL } else { Duration::ZERO }
 }
 
-/// Waits until `not_before`, then for the next Raft messages that this node sends. Returns `None` if there is no tap.
+/// Waits until `not_before`, then for the next Raft messages that this node sends. Returns `None` if the reader has not
+/// subscribed to them.
 async fn sent_messages(
     tap: Option<&mut broadcast::Receiver<wire::SentMessage>>,
     not_before: Instant,
@@ -215,7 +217,10 @@ impl Reader {
             tokio::select! {
                 changed = async { sleep_until(next_at).await; newest.changed().await } => {
                     let last = *newest.borrow();
-                    if changed.is_err() || !self.skip_if_crowded(&mut next, last).await || !self.send_observations(&mut next).await {
+                    if changed.is_err() || !self.skip_if_crowded(&mut next, last).await {
+                        return;
+                    }
+                    if !self.send_observations(&mut next).await {
                         return;
                     }
                     next_at = Instant::now() + OBSERVATIONS_INTERVAL.max(self.readers.min_interval());
@@ -233,7 +238,8 @@ impl Reader {
                         if !self.send_status(Event::Status, next, &mut replica_states).await {
                             return;
                         }
-                    } else if self.sent_at.elapsed() >= KEEPALIVE_INTERVAL && !self.send(Event::StillHere(wall_ms())).await {
+                    } else if self.sent_at.elapsed() >= KEEPALIVE_INTERVAL
+                        && !self.send(Event::StillHere(wall_ms())).await {
                         return;
                     }
                 }

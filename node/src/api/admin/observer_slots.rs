@@ -12,7 +12,6 @@ use std::{
 
 use tokio::sync::oneshot;
 
-/// Maximum number of concurrent observers.
 pub(super) const OBSERVERS_MAX: usize = 256;
 
 /// An observer's connection, identified by its remote address.
@@ -71,14 +70,14 @@ fn pick_victim<H: Ord>(slots: impl Iterator<Item = (u64, H)>, newcomer: &H) -> O
     let mut held: BTreeMap<H, (usize, u64)> = BTreeMap::new();
     for (number, holder) in slots {
         let (count, newest) = held.entry(holder).or_default();
-        (*count, *newest) = (*count + 1, number);
+        *count += 1;
+        *newest = number;
     }
     let own = held.get(newcomer).map_or(0, |(count, _)| *count);
     held.into_values().max().filter(|(maximum, _)| *maximum > own + 1).map(|(_, newest)| newest)
 }
 
 impl Slot {
-    /// Waits until this observer is evicted.
     pub(super) async fn evicted(&mut self) {
         let _ = (&mut self.evicted).await; // Completes when the sender is dropped.
     }

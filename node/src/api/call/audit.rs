@@ -4,7 +4,7 @@
 //! or this process dies.
 //!
 //! An entry is normally replicated as a *note* attached to its operation. Otherwise it is written to a local file, once
-//! before the request runs and again with the outcome.
+//! before the request runs and again with the outcome. The audit log has a *trail* (section) for each kind of request.
 
 use std::time::Duration;
 
@@ -92,8 +92,10 @@ impl AuditRecord {
 
     /// Records the outcome, which is `None` if the request was not executed.
     pub(crate) fn end(&self, context: &GroupContext, outcome: Option<Outcome>) {
-        let outcome =
-            outcome.filter(|outcome| !matches!(outcome, Outcome::Refused(_)) || self.records_refusal(context));
+        let outcome = match outcome {
+            Some(Outcome::Refused(_)) if !self.records_refusal(context) => None,
+            outcome => outcome,
+        };
         if !self.is_replicated {
             self.write(context, outcome.clone());
         }
@@ -174,7 +176,7 @@ fn deletes_keys(details: &OperatorRequest) -> bool {
     matches!(&details.request, Some(Request::Etcd(call)) if call.method == "DeleteRange")
 }
 
-/// Chooses the trail (section of the audit log) for a request, by the kind of request and by who made it.
+/// Chooses the trail for a request, by the kind of request and by who made it.
 fn trail(details: &OperatorRequest, caller: &Caller) -> Trail {
     use Request::{CancelJob, ChangeJob, ChangeUser, DeleteJobs, Etcd, Event, RetryJob, SetSchedule};
     let principal = &caller.principal;

@@ -135,11 +135,12 @@ pub(super) async fn with_timeout<T>(
     timeout(limit, pin!(answer)).await.ok_or_else(|| unconfirmed(limit))?.map_err(|error| refused(context, &error))
 }
 
-/// A read barrier. Waits until a majority has confirmed our leadership, and we have applied everything committed before
+/// Waits until a majority has confirmed our leadership, and we have applied everything committed before
 /// the call. Also waits for `min_index`, which the caller may have got from another node.
 pub(super) fn read_barrier(context: &GroupContext, min_index: u64) -> BoxFuture<'_, Result<(), Status>> {
     Box::pin(async move {
-        let (mut state, limit) = (context.handle.replica_state(), context.scaled(READ_TIMEOUT));
+        let mut state = context.handle.replica_state();
+        let limit = context.scaled(READ_TIMEOUT);
         let confirmed = async {
             context.handle.control(Control::Read).await?;
             state.wait_for(|state| state.applied >= min_index).await.map(drop).map_err(|_| RequestError::Stopping)

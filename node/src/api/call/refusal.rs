@@ -45,7 +45,6 @@ pub(crate) fn refused(context: &GroupContext, error: &RequestError) -> Status {
     status
 }
 
-/// Returns the status for a request with an invalid value.
 #[allow(clippy::needless_pass_by_value, reason = "it is passed to map_err")]
 pub(crate) fn invalid(value: Invalid) -> Status {
     invalid_value(value.what.name(), value.to_string())

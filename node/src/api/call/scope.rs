@@ -87,7 +87,8 @@ pub(crate) fn confine_status(status: &mut wire::NodeStatus, principal: &Principa
     status.led_queues.retain(|queue| principal.may_use(&queue.name));
     if principal.queues().is_some() {
         status.queues.retain(|queue| principal.may_use(&queue.name));
-        (status.other_queues, status.other_queue_count) = (None, 0);
+        status.other_queues = None;
+        status.other_queue_count = 0;
         status.groups.iter_mut().for_each(|group| group.job_counts.clear());
     }
 }

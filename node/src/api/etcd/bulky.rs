@@ -28,7 +28,7 @@ pub(super) struct Marker(std::sync::Weak<()>);
 impl Marker {
     /// Returns a token if `weight` is large. Keep the token with the message until the body takes it.
     pub(super) fn mark(&self, weight: usize) -> Option<LargeMessage> {
-        self.0.upgrade().filter(|_| weight > INLINE_KEYS_MAX).map(LargeMessage)
+        if weight > INLINE_KEYS_MAX { self.0.upgrade().map(LargeMessage) } else { None }
     }
 }
 

@@ -85,11 +85,9 @@ impl CertificateAuthorities {
             return self.verifier.verify_client_cert(leaf, chain, now);
         }
         // rustls rejects version 1, so we check the issuer's signature and the validity period ourselves.
-        let (signed, signature, algorithms) = (
-            parsed.tbs_certificate.as_ref(),
-            &parsed.signature_value.data,
-            provider().signature_verification_algorithms.all,
-        );
+        let signed = parsed.tbs_certificate.as_ref();
+        let signature = &parsed.signature_value.data;
+        let algorithms = provider().signature_verification_algorithms.all;
         let mut issuers =
             self.certificates.iter().flat_map(parse).filter(|ca| ca.subject().as_raw() == parsed.issuer().as_raw());
         if !issuers.any(|ca| has_signed(&ca, algorithms, signed, signature)) {
@@ -112,8 +110,8 @@ impl ClientCertificates {
     /// # Errors
     /// The error names the file and says what is wrong with it.
     pub(crate) fn read(cluster_cas: &Path, extra_cas: Option<&Path>) -> Result<ClientCertificates, String> {
-        let (cluster_cas, extra_cas) =
-            (CertificateAuthorities::read(cluster_cas)?, extra_cas.map(CertificateAuthorities::read).transpose()?);
+        let cluster_cas = CertificateAuthorities::read(cluster_cas)?;
+        let extra_cas = extra_cas.map(CertificateAuthorities::read).transpose()?;
         let subjects = extra_cas
             .iter()
             .chain([&cluster_cas])

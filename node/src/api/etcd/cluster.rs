@@ -68,7 +68,7 @@ impl Store {
         }
         let reply = self.run(Op::Alarm { alarm, is_raised }).await;
         let is_changed = reply?.outcome == Ok(Outcome::Alarm { is_changed: true });
-        Ok(Vec::from_iter((is_raised || is_changed).then_some(alarm)))
+        Ok(if is_raised || is_changed { vec![alarm] } else { Vec::new() })
     }
 }
 
@@ -94,8 +94,9 @@ impl Cluster for Store {
 #[tonic::async_trait]
 impl Maintenance for Store {
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
-        let (store, caller, request) =
-            (self.enter(&request).await?, Caller::from_request(&request), request.into_inner());
+        let store = self.enter(&request).await?;
+        let caller = Caller::from_request(&request);
+        let request = request.into_inner();
         // `kind` is `None` if the request names no alarm type. Listing then returns all alarms, and changing does
         // nothing.
         let kind =

@@ -32,13 +32,16 @@ pub(super) async fn enable_pieces(store: Store) {
         if !store.leads() {
             continue;
         }
-        let looked = store.handle().query(|replica, _| {
+        let query = store.handle().query(|replica, _| {
             // A member that is down may run an older release. The log format only advances once we know that none does.
-            let (keys, all_can_read) =
-                (&replica.machine().service().keys, replica.machine().format().has(Feature::KeyPieces));
-            (keys.has_pieces(), keys.wanted_pieces().filter(|_| all_can_read))
+            let all_can_read = replica.machine().format().has(Feature::KeyPieces);
+            let keys = &replica.machine().service().keys;
+            (keys.has_pieces(), if all_can_read { keys.wanted_pieces() } else { None })
         });
-        let Ok((false, wanted)) = looked.await else { return };
+        let Ok((is_enabled, wanted)) = query.await else { return };
+        if is_enabled {
+            return;
+        }
         if let Some(op) = wanted
             && execute(store.handle(), op.sent_by(&Sender::Node), None, None).await.is_err()
         {
@@ -120,14 +123,16 @@ fn revision_by_count(keys: &Keys, keep: u64, bytes_max: u64, memory: MemoryUse) 
     let old_changes = (keys.change_count() - keys.len()) as u64;
     // Do not compact a small history just because jobs are using up the memory.
     let is_full_to = |percent| {
-        memory.reaches_percent(percent) && keys.memory_bytes() >= memory.limit / 32
-            || keys.bytes() >= bytes_max / 100 * percent
+        let history_matters = keys.memory_bytes() >= memory.limit / 32;
+        (memory.reaches_percent(percent) && history_matters) || keys.bytes() >= bytes_max / 100 * percent
     };
     // Under pressure, keep less history than configured: at most half at 75% full, and a single change at 100%.
-    let keep = match () {
-        () if is_full_to(100) => 1,
-        () if is_full_to(75) => keep.min(old_changes / 2).max(1),
-        () => keep,
+    let keep = if is_full_to(100) {
+        1
+    } else if is_full_to(75) {
+        keep.min(old_changes / 2).max(1)
+    } else {
+        keep
     };
     // Wait until there are twice as many old changes as we keep, so that we do not compact after every write.
     keys.revision_before(keep).filter(|revision| old_changes / 2 >= keep && *revision > keys.compacted())

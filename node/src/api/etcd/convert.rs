@@ -115,17 +115,17 @@ pub(crate) fn event(Event { change, previous }: Event) -> pb::Event {
 
 /// Converts an action's result. Only the outermost response gets a complete header.
 pub(crate) fn response(done: Done, header: pb::ResponseHeader) -> Response {
-    let before = header.revision - i64::from(done.has_changed());
-    nested_response(done, Some(header), &mut [before, header.revision])
+    let mut current = header.revision - i64::from(done.has_changed());
+    nested_response(done, Some(header), &mut current, header.revision)
 }
 
 /// Converts the result of an action, which may be nested in a transaction. Actions before a transaction's first write
-/// report the old revision, and all others report the new one. `revisions` is `[revision to report now, new revision]`.
-fn nested_response(done: Done, header: Option<pb::ResponseHeader>, revisions: &mut [i64; 2]) -> Response {
+/// report the old revision, and all others report the new one. `current` is the revision to report now.
+fn nested_response(done: Done, header: Option<pb::ResponseHeader>, current: &mut i64, new_revision: i64) -> Response {
     if !matches!(done, Done::Txn { .. }) && done.has_changed() {
-        revisions[0] = revisions[1];
+        *current = new_revision;
     }
-    let own_header = header.or(Some(pb::ResponseHeader { revision: revisions[0], ..Default::default() }));
+    let own_header = header.or(Some(pb::ResponseHeader { revision: *current, ..Default::default() }));
     let all = |keys: Vec<KeyValue>| keys.into_iter().map(key_value).collect();
     match done {
         Done::Range(Found { keys, more, count }) => {
@@ -142,7 +142,7 @@ fn nested_response(done: Done, header: Option<pb::ResponseHeader>, revisions: &m
         Done::Txn { succeeded, done } => {
             let responses = done
                 .into_iter()
-                .map(|done| pb::ResponseOp { response: Some(nested_response(done, None, revisions)) })
+                .map(|done| pb::ResponseOp { response: Some(nested_response(done, None, current, new_revision)) })
                 .collect();
             Response::ResponseTxn(pb::TxnResponse { header: Some(header.unwrap_or_default()), succeeded, responses })
         }

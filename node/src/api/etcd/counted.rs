@@ -31,9 +31,11 @@ impl Drop for CallGuard {
 /// Wraps the routes in middleware that records each call's method, status code and duration.
 pub(super) fn layer(routes: Routes, context: Arc<GroupContext>) -> Routes {
     let count = move |request: Request, next: Next| {
-        let (context, path, began) = (Arc::clone(&context), request.uri().path().to_owned(), Instant::now());
+        let context = Arc::clone(&context);
+        let path = request.uri().path().to_owned();
+        let began = Instant::now();
         async move {
-            // Offload here, because a separate layer would clone the service once more per call.
+            // Encode large responses on another thread. A separate layer for that would clone the service once more.
             let response = bulky::offload(next.run(request).await);
             // A call that fails at once has its status in the headers. Otherwise, the status follows in the trailers.
             let early_status = Status::from_header_map(response.headers());
@@ -60,10 +62,9 @@ pub(super) fn layer(routes: Routes, context: Arc<GroupContext>) -> Routes {
             response.map(|body| {
                 Body::new(body.map_frame(move |frame| {
                     let guard = &mut guard; // Make the closure capture the whole struct, not just one field.
-                    guard.code = frame
-                        .trailers_ref()
-                        .and_then(Status::from_header_map)
-                        .map_or(guard.code, |status| status.code());
+                    if let Some(status) = frame.trailers_ref().and_then(Status::from_header_map) {
+                        guard.code = status.code();
+                    }
                     frame
                 }))
             })

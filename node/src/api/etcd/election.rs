@@ -14,7 +14,6 @@ use super::{
     store::Store,
 };
 
-/// Unwraps a request's leader key, which is required.
 fn require_key(leader: Option<pb::LeaderKey>) -> Result<pb::LeaderKey, Status> {
     leader.ok_or_else(|| Status::unknown("\"leader\" field must be provided"))
 }

@@ -17,7 +17,6 @@ const BUFFER_BYTES: u64 = 16 << 20;
 /// Maximum number of changes to read at a time.
 const CHANGES_MAX: usize = 1_000;
 
-/// Maximum number of watches on this node.
 const WATCHES_MAX: usize = 1_000_000;
 
 /// After waking many watches, the feed pauses for 1 ms per `WATCHES_PER_MS` watches woken. That is a few times as long
@@ -75,7 +74,8 @@ impl Feed {
     /// Passes new changes to the watches (see [`Watches::advance`]). Returns the first revision that the feed has not
     /// read yet, and how long to pause before the next call.
     pub(super) fn advance(&self, keys: &Keys) -> (i64, Duration) {
-        let (mut watches, mut woken) = (self.lock(), 0);
+        let mut watches = self.lock();
+        let mut woken = 0;
         let unread = watches.advance(keys, CHANGES_MAX, |wake| {
             woken += 1;
             wake.notify_one();

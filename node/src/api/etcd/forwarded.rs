@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Executes a forwarded operation. The forwarding node has already restricted it to the caller's keys, charged the
-/// caller's quota and prepared the audit note.
+/// caller's quota and prepared the audit entry.
 pub(crate) async fn serve_forwarded(
     context: &GroupContext,
     node: &Caller,
@@ -25,7 +25,7 @@ pub(crate) async fn serve_forwarded(
         wire::Origin::decode(&request.origin[..]).map_err(|error| Status::invalid_argument(error.to_string()))?;
     node.on_behalf_of(&origin, &context.book)?.check_current()?;
     let op = decode(&request.operation).map_err(|error| Status::invalid_argument(error.to_string()))?;
-    let audit = (!request.audit.is_empty()).then(|| decode(&request.audit)).transpose();
+    let audit = if request.audit.is_empty() { Ok(None) } else { decode(&request.audit).map(Some) };
     let audit = audit.map_err(|error| Status::invalid_argument(error.to_string()))?;
     let reply = with_timeout(context, WRITE_TIMEOUT, execute(&context.handle, op, session, audit))
         .await?

@@ -130,16 +130,21 @@ pub(super) fn add_routes(grpc: Routes, store: Store, source: Source) -> Router {
 /// check and `exclude` ignores an alarm.
 async fn health(State(Gateway { store, .. }): State<Gateway>, RawQuery(query): RawQuery) -> Response {
     let has = |pair: &str| query.iter().flat_map(|query| query.split('&')).any(|given| given == pair);
-    let (alarms, full) =
-        (store.query(|keys| Vec::from_iter(keys.alarms().map(|alarm| alarm.kind))).await, store.why_full().await);
-    let reason = match alarms.ok().zip(full.ok()) {
-        None => "STOPPING",
-        Some((alarms, full)) if (full.is_some() || alarms.contains(&AlarmKind::NoSpace)) && !has("exclude=NOSPACE") => {
-            "ALARM NOSPACE"
+    let alarms = store.query(|keys| Vec::from_iter(keys.alarms().map(|alarm| alarm.kind))).await;
+    let reason = match (alarms, store.why_full().await) {
+        (Ok(alarms), Ok(why_full)) => {
+            let is_full = why_full.is_some() || alarms.contains(&AlarmKind::NoSpace);
+            if is_full && !has("exclude=NOSPACE") {
+                "ALARM NOSPACE"
+            } else if alarms.contains(&AlarmKind::Corrupt) && !has("exclude=CORRUPT") {
+                "ALARM CORRUPT"
+            } else if !store.has_leader() && !has("serializable=true") {
+                "RAFT NO LEADER"
+            } else {
+                ""
+            }
         }
-        Some((alarms, _)) if alarms.contains(&AlarmKind::Corrupt) && !has("exclude=CORRUPT") => "ALARM CORRUPT",
-        Some(_) if !store.has_leader() && !has("serializable=true") => "RAFT NO LEADER",
-        Some(_) => "",
+        _ => "STOPPING",
     };
     let code = if reason.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, json_body(&json!({ "health": reason.is_empty().to_string(), "reason": reason }))).into_response()
@@ -187,16 +192,14 @@ impl Gateway {
         caller.check(&rpc)?;
         let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await;
         let body = body.map_err(|_| Status::invalid_argument("etcdserver: request is too large"))?;
-        let (is_large, own) = (body.len() > INLINE_BYTES_MAX, method.clone());
+        let is_large = body.len() > INLINE_BYTES_MAX;
+        let descriptor = method.clone();
         // A transaction has three lists: comparisons, success operations and failure operations.
         let items_max = GATEWAY_ITEMS_MAX.max(3 * self.store.context.cluster.keys.txn_operations_max);
-        let read = move || read(&own, &body, items_max);
+        let read = move || read(&descriptor, &body, items_max);
+        let messages = if is_large { task::spawn_blocking(read).await.map_err(|_| stopped())?? } else { read()? };
         // Call the gRPC service in-process, on behalf of the same caller.
-        let mut call = Request::new(stream::iter(if is_large {
-            task::spawn_blocking(read).await.map_err(|_| stopped())?
-        } else {
-            read()
-        }?));
+        let mut call = Request::new(stream::iter(messages));
         call.extensions_mut().insert(caller);
         let mut grpc = Grpc::new(self.grpc.clone()).max_decoding_message_size(usize::MAX);
         let Ok(()) = grpc.ready().await;

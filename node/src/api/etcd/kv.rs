@@ -37,7 +37,8 @@ impl Store {
     /// Executes a write whose reply is too large to build when it is applied, then reads the reply from the history.
     async fn execute_large(&self, action: Action) -> Result<Reply, Status> {
         let reply = self.run(Op::Large(action.clone())).await?;
-        let (revision, mut local_revision) = (reply.revision, self.handle().revision());
+        let revision = reply.revision;
+        let mut local_revision = self.handle().revision();
         let outline = Outline { action, done: done(reply)?, revision };
         // The write has happened, so errors from here on must not suggest that it was refused.
         timeout(
@@ -96,7 +97,8 @@ impl Store {
     /// Converts the store's reply to an etcd response, on a blocking thread if it has many keys. Fails if the response
     /// exceeds the size limit.
     async fn respond(&self, reply: raftdeck_keys::Reply) -> Result<Reply, Status> {
-        let (header, done) = (self.header(reply.revision).unwrap_or_default(), done(reply)?);
+        let header = self.header(reply.revision).unwrap_or_default();
+        let done = done(reply)?;
         let is_large = done.key_count() > INLINE_KEYS_MAX;
         let bytes_max = self.reply_bytes_max();
         let convert = move || {
@@ -133,7 +135,8 @@ impl Kv for Store {
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
         let store = self.enter(&request).await?;
         let request = request.into_inner();
-        let (is_local, revision) = (request.serializable, request.revision.max(0));
+        let is_local = request.serializable;
+        let revision = request.revision.max(0);
         let range = Range { revision, ..range(request)? };
         if !is_local {
             store.catch_up().await?;
@@ -165,17 +168,19 @@ impl Kv for Store {
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
         let store = self.enter(&request).await?;
-        let (is_local, mut txn) = (is_serializable(request.get_ref()), txn(request.into_inner())?);
+        let is_local = is_serializable(request.get_ref());
+        let mut txn = txn(request.into_inner())?;
         // Older members would apply a read at a negative revision differently, so read the current revision instead.
         if !txn.revisions_below_0().is_empty() && !store.is_upgraded().await? {
             txn.revisions_below_0().into_iter().for_each(|revision| *revision = 0);
         }
         let action = Action::Txn(txn);
-        match if is_local {
+        let reply = if is_local {
             store.respond(store.read_locally(Op::Do(action)).await?).await?
         } else {
             store.execute_action(action).await?
-        } {
+        };
+        match reply {
             Reply::ResponseTxn(response) => Ok(respond(weight_of_txn(&response), response)),
             _ => Err(mismatch()),
         }

@@ -1,4 +1,6 @@
 //! Executes key-value operations on the leader, whether they arrived at this node or were forwarded.
+//!
+//! A *large* operation is applied over several log entries, and other writes may have to wait until it has finished.
 
 use std::time::Duration;
 

@@ -43,8 +43,10 @@ impl Logins {
         stored: Option<Password>,
         now_ms: fn() -> u64,
     ) -> Result<Option<String>, Status> {
-        let is_correct = self.passwords.verify(password, stored).await?;
-        Ok(stored.filter(|_| is_correct).map(|stored| issue(user, &stored, now_ms())))
+        if !self.passwords.verify(password, stored).await? {
+            return Ok(None);
+        }
+        Ok(stored.map(|stored| issue(user, &stored, now_ms())))
     }
 
     /// Identifies a sender by its token, or else by its certificate name. Returns `None` if the token is invalid.
@@ -76,8 +78,9 @@ impl Logins {
         if !is_recent(used_ms.get(&signature).copied().unwrap_or(issued_ms.parse().ok()?)) {
             return None;
         }
+        let is_new = used_ms.insert(signature, now_ms).is_none();
         // Evict expired tokens just before the map would have to grow.
-        if used_ms.insert(signature, now_ms).is_none() && used_ms.len() == used_ms.capacity() {
+        if is_new && used_ms.len() == used_ms.capacity() {
             used_ms.retain(|_, at_ms| is_recent(*at_ms));
         }
         Some(Sender::Login { name, salt: password.salt })

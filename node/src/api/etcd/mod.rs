@@ -70,7 +70,6 @@ pub(crate) fn start(context: Arc<GroupContext>, client: Client) -> Store {
     store
 }
 
-/// Returns the routes of the gRPC services.
 pub(crate) fn services(store: &Store) -> Routes {
     // Leave some slack, so that a slightly oversized request gets etcd's error rather than gRPC's, as in etcd.
     let request_bytes_max = store.context.cluster.keys.request_bytes_max + (512 << 10);
@@ -94,10 +93,11 @@ pub(crate) async fn serve(
     gate: Gate,
     stop: signal::Receiver<bool>,
 ) {
-    let (cluster, router) = (Arc::clone(&store.context.cluster), gateway::add_routes(services(&store), store, metrics));
-    // Remote clients may use any host name, so only check it for local clusters. All calls are POSTs, so a web page
-    // cannot hide its origin either way.
-    let hosts = (!cluster.is_remote_allowed()).then(|| cluster.hosts());
+    let cluster = Arc::clone(&store.context.cluster);
+    let router = gateway::add_routes(services(&store), store, metrics);
+    // Without TLS, refuse requests from web pages. All calls are POSTs, so a page cannot hide its origin. We only check
+    // the host name in a local cluster, since remote clients may use any name.
+    let hosts = if cluster.is_remote_allowed() { None } else { Some(cluster.hosts()) };
     let router = if gate.has_tls() { router } else { raftdeck_http::browser::keep_out(router, hosts) };
     let seconds = |seconds: u32| Some(Duration::from_secs(seconds.into()));
     let services = Services {

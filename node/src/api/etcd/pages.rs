@@ -24,16 +24,22 @@ impl Pages {
     /// Takes the cached remainder if `range` continues an earlier page. For a read at the current revision, the caller
     /// must check that the store has not changed since.
     pub(crate) fn take(&self, range: &Range) -> Option<Remainder> {
-        let mut remainders = range.is_page().then(|| self.0.lock().expect("no holder panics"))?;
+        if !range.is_page() {
+            return None;
+        }
+        let mut remainders = self.0.lock().expect("no holder panics");
         let index = remainders.iter().rposition(|remainder| {
             remainder.span == range.span && range.revision_or(remainder.revision) == remainder.revision
         })?;
         remainders.remove(index)
     }
 
-    /// Caches the remainder of a read, if it has more pages. `current_revision` is the store's current revision.
+    /// Caches the remainder of a read, if it has more pages.
     pub(crate) fn insert(&self, range: &Range, found: &Found, current_revision: i64) {
-        let Some(last) = found.keys.last().filter(|_| found.more && range.is_page()) else { return };
+        if !found.more || !range.is_page() {
+            return;
+        }
+        let Some(last) = found.keys.last() else { return };
         // The next page starts at the smallest key after the last one, which is that key followed by a zero byte.
         let span = Span { key: [&last.key[..], b"\0"].concat().into(), end: range.span.end.to_vec().into() };
         let mut remainders = self.0.lock().expect("no holder panics");

@@ -77,9 +77,11 @@ impl Passwords {
         let cost = (may_use_bcrypt && password.len() <= BCRYPT_BYTES_MAX).then_some(self.bcrypt_cost);
         // The blocking task owns the permit, so the permit stays taken even if the caller is cancelled.
         let permit = Arc::clone(&self.hashing).acquire_owned().await;
-        task::spawn_blocking(move || (hash(&password, Uuid::new_v4().into_bytes(), cost), permit).0)
-            .await
-            .map_err(|_| stopped())
+        let hashing = task::spawn_blocking(move || {
+            let _permit = permit;
+            hash(&password, Uuid::new_v4().into_bytes(), cost)
+        });
+        hashing.await.map_err(|_| stopped())
     }
 
     /// Returns whether `password` matches the stored one. An unknown user takes as long as a wrong password.

@@ -32,15 +32,17 @@ pub(super) async fn read(handle: &Handle, scan: Scan, keys_max: usize) -> Result
     };
     let handle = handle.clone();
     in_own_task(async move {
-        let (mut pieces, mut _permit) = (1, None);
+        let mut pieces = 1;
+        let mut _permit = None;
         while scan.key_count() <= keys_max {
             if pieces == LONG_READ_PIECES {
                 _permit = LONG_READS.acquire().await.ok();
             }
             match in_turn(step(&handle, scan)).await? {
-                ControlFlow::Continue(rest) => (scan, pieces) = (rest, pieces + 1),
+                ControlFlow::Continue(rest) => scan = rest,
                 ControlFlow::Break(reply) => return Ok(Some(reply)),
             }
+            pieces += 1;
         }
         Ok(None)
     })
@@ -49,11 +51,12 @@ pub(super) async fn read(handle: &Handle, scan: Scan, keys_max: usize) -> Result
 
 /// Reads the next piece, first loading from disk any values that it needs to compare or sort by.
 async fn step(handle: &Handle, mut scan: Scan) -> Result<ControlFlow<Reply, Scan>, Status> {
-    // `loaded` holds the values loaded so far, and `tried` holds the storage positions that we have tried to load.
-    let (mut loaded, mut tried) = (Vec::<(u64, Bytes)>::new(), Vec::new());
+    let mut loaded: Vec<(u64, Bytes)> = Vec::new();
+    let mut tried = Vec::new(); // The storage positions that we have tried to load, sorted.
     loop {
         let stepped = handle.query_with(loaded.clone(), |replica, _| {
             let keys = &replica.machine().service().keys;
+            // If values are missing from memory, return their positions instead of reading the piece.
             let absent = scan.absent(keys, PIECE_KEYS);
             if absent.is_empty() { Ok(scan.step(keys, PIECE_KEYS)) } else { Err(Box::new((scan, absent))) }
         });
@@ -77,7 +80,8 @@ pub(super) async fn hash(handle: &Handle, revision: i64) -> Result<Result<u64, R
     let handle = handle.clone();
     in_own_task(async move {
         // The hash is the sum of the keys' digests, so it does not depend on where the pages are split.
-        let (mut sum, mut rest) = (digest(&revision), Some(Span::prefix("")));
+        let mut sum = digest(&revision);
+        let mut rest = Some(Span::prefix(""));
         while let Some(span) = rest {
             let keys;
             (keys, rest) = match in_turn(page(&handle, span, revision)).await? {

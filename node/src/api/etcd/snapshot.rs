@@ -29,7 +29,8 @@ pub(super) async fn export(store: &Store) -> Result<Chunks, Status> {
         store.query(|keys| (keys.revision(), keys.lease_ttls(), keys.auth().clone())).await?;
     // Read all keys as of that revision, page by page, up to the memory limit.
     let mut all: Vec<KeyValue> = Vec::new();
-    let (mut bytes, bytes_max) = (0, store.context.budget.state_bytes);
+    let mut bytes = 0;
+    let bytes_max = store.context.budget.state_bytes;
     let mut rest = Some(Span::prefix(""));
     while let Some(span) = rest {
         // The page includes this revision's deletions, because a watch that resumes from it must see them.
@@ -52,7 +53,10 @@ pub(super) async fn export(store: &Store) -> Result<Chunks, Status> {
     let header = store.header(revision);
     // The stream keeps the permit, so no other snapshot can start while this file is in memory.
     let chunks = stream::unfold((file, permit), move |(mut rest, permit)| async move {
-        let blob = Some(rest.split_to(rest.len().min(CHUNK_BYTES))).filter(|blob| !blob.is_empty())?;
+        if rest.is_empty() {
+            return None;
+        }
+        let blob = rest.split_to(rest.len().min(CHUNK_BYTES));
         Some((Ok(SnapshotResponse { header, remaining_bytes: rest.len() as u64, blob }), (rest, permit)))
     });
     Ok(chunks.boxed())

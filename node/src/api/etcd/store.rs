@@ -103,7 +103,7 @@ pub(crate) struct Shared {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum TokenCheck {
     MustBeValid,
-    /// Ignore the token if authentication is off, since it may be left over from when it was on.
+    /// The token may be left over from when authentication was on.
     IgnoreIfAuthIsOff,
 }
 
@@ -117,21 +117,18 @@ impl Deref for Store {
 
 impl Store {
     pub(super) fn new(context: Arc<GroupContext>, client: Client) -> Store {
-        let cluster_id = digest(&context.cluster.cluster_id);
-        let (logins, snapshots) = (Logins::new(&context.cluster.keys), Arc::new(Semaphore::new(1)));
-        let (feed, refusals, pages, started_round, finished_round) = Default::default();
         let shared = Shared {
+            cluster_id: digest(&context.cluster.cluster_id),
+            logins: Logins::new(&context.cluster.keys),
             context,
-            feed,
             client,
-            cluster_id,
-            logins,
-            refusals,
-            pages,
+            feed: Arc::default(),
+            refusals: Refusals::default(),
+            pages: Pages::default(),
             key_memory: KeyMemory::default(),
-            snapshots,
-            started_round,
-            finished_round,
+            snapshots: Arc::new(Semaphore::new(1)),
+            started_round: AtomicU64::default(),
+            finished_round: Mutex::default(),
         };
         Store { shared: Arc::new(shared), sender: Sender::Anonymous, caller: None }
     }
@@ -213,7 +210,8 @@ impl Store {
     fn identify(&self, caller: &Caller, auth: &Auth) -> Option<Sender> {
         let sender =
             self.logins.identify(caller.login_token.as_deref(), caller.principal.certified_name(), auth, wall_ms)?;
-        (!caller.must_be_etcd_user() || auth.is_enabled && auth.rights(&sender).is_ok()).then_some(sender)
+        let is_etcd_user = || auth.is_enabled && auth.rights(&sender).is_ok();
+        if caller.must_be_etcd_user() && !is_etcd_user() { None } else { Some(sender) }
     }
 
     /// Admits a call that needs no etcd user. If the caller was only let in through etcd auth, it must still be a user.
@@ -334,7 +332,8 @@ impl Store {
             let reply = self.propose(op, note).await;
             let outcome = match &reply {
                 Ok(reply) => outcome_of_keys(reply),
-                Err(status) => outcome_of_error(status).filter(|_| !is_no_leader(status)),
+                Err(status) if is_no_leader(status) => None,
+                Err(status) => outcome_of_error(status),
             };
             record.end(&self.context, outcome);
             accepted(reply?)

@@ -9,7 +9,6 @@ use tonic::{Request, Status};
 
 use super::{Store, errors::stopped, values};
 
-/// Maximum number of words in a search.
 const WORDS_MAX: usize = 16;
 const WORD_BYTES_MAX: usize = 256;
 
@@ -26,7 +25,7 @@ impl Store {
             let why = format!("a word of the search has {bytes} bytes, the limit is {WORD_BYTES_MAX}");
             return Err(Status::invalid_argument(why));
         }
-        let from = Some(request.from.clone()).filter(|_| !request.without_keys);
+        let from = if request.without_keys { None } else { Some(request.from.clone()) };
         self.with_values(from, move |keys| find_keys(keys, &request, cluster_time::unix_ms())).await
     }
 

@@ -1,6 +1,7 @@
 //! Fills in the values missing from replies and events, from the replica's memory or from the state database.
 //!
-//! A key is *absent* if it carries only its value's length. A *place* is a change's position in the state database.
+//! A key is *absent* if it carries only its value's length. Each stored change has a numeric *position* in the state
+//! database.
 
 use std::collections::HashMap;
 
@@ -36,7 +37,11 @@ async fn read_changes(handle: &Handle, positions: Vec<u64>) -> Result<Vec<(u64, 
 pub(super) async fn complete_reply(handle: &Handle, reply: &mut Reply) -> Result<bool, Status> {
     let mut absent = Vec::new();
     if let Ok(Outcome::Done(done)) = &mut reply.outcome {
-        done.for_each_key(&mut |key| absent.extend(key.is_absent().then_some(key)));
+        done.for_each_key(&mut |key| {
+            if key.is_absent() {
+                absent.push(key);
+            }
+        });
     }
     complete(handle, absent).await
 }
@@ -44,7 +49,8 @@ pub(super) async fn complete_reply(handle: &Handle, reply: &mut Reply) -> Result
 /// Fills in these keys' missing values. Returns false if a compaction has removed any of them.
 pub(super) async fn complete(handle: &Handle, mut keys: Vec<&mut KeyValue>) -> Result<bool, Status> {
     keys.retain(|key| key.is_absent());
-    let (should_cache, mut rest) = (keys.len() <= CACHED_KEYS_MAX, &mut keys[..]);
+    let should_cache = keys.len() <= CACHED_KEYS_MAX;
+    let mut rest = &mut keys[..];
     while !rest.is_empty() {
         // Split off the next batch. It has at least one key, even if that key's value exceeds the size limit.
         let mut bytes = 0;
@@ -71,7 +77,8 @@ async fn complete_batch(handle: &Handle, keys: &mut [&mut KeyValue], should_cach
         // Only use the row from disk if it is the same change. Otherwise, fall back to the copy in memory.
         let stored = stored.get(position).filter(|stored| (&stored.key, stored.modified) == (&key.key, key.modified));
         let source = stored.unwrap_or(change);
-        (key.value, key.absent_bytes) = (source.value.clone(), source.absent_bytes);
+        key.value = source.value.clone();
+        key.absent_bytes = source.absent_bytes;
     }
     // A value is still missing. If the store still lists its change, data is lost. Otherwise, a compaction removed the
     // change while we were reading.

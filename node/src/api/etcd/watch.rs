@@ -44,7 +44,7 @@ const RESPONSES_MAX: usize = 4;
 /// The watch ID used in responses about all watches, or about a watch that could not be created.
 const NO_WATCH: i64 = -1;
 
-/// The client has disconnected.
+/// The stream must end, usually because the client has disconnected.
 struct Disconnected;
 
 struct Watch {
@@ -52,13 +52,11 @@ struct Watch {
     _permit: Option<Permit>,
     span: Span,
     in_fragments: bool,
-    /// Whether the client asked for periodic progress notifications.
     wants_progress: bool,
     /// Whether no events were sent in this interval. Only quiet watches get a progress notification.
     is_quiet: bool,
 }
 
-/// A client's stream and its watches.
 struct Stream {
     store: Store,
     caller: Caller,
@@ -66,6 +64,7 @@ struct Stream {
     next_id: i64,
     wake: Arc<Notify>,
     responses: mpsc::Sender<(Result<pb::WatchResponse, Status>, Option<LargeMessage>)>,
+    /// Marks large responses, so that they are encoded on another thread.
     marker: Marker,
     /// The client has requested a progress notification for all watches, which we have not sent yet.
     is_progress_requested: bool,
@@ -104,9 +103,11 @@ impl Stream {
     /// Serves the client until it disconnects. A client that has closed its request stream still receives events.
     fn run(mut self, requests: Streaming<pb::WatchRequest>, needs_leader: bool) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let (store, mut requests) = (self.store.clone(), requests.ready_chunks(REQUESTS_MAX));
+            let store = self.store.clone();
+            let mut requests = requests.ready_chunks(REQUESTS_MAX);
             let progress_every = Duration::from_secs(store.context.cluster.keys.progress_every_s.into());
-            let (wake, responses) = (Arc::clone(&self.wake), self.responses.clone());
+            let wake = Arc::clone(&self.wake);
+            let responses = self.responses.clone();
             let mut is_open = true;
             let mut progress_timer = interval_at(Instant::now() + progress_every, progress_every);
             progress_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -304,7 +305,8 @@ impl Stream {
         // Load the values that are only on disk, and check that the client may still read them.
         let absent = Vec::from_iter(events.keys_mut().filter(|key| key.is_absent()));
         // Each watch loads its own copy, so limit the size. Only a single huge revision can exceed the limit.
-        let (bytes, bytes_max) = (absent.iter().map(|key| key.value_bytes()).sum(), self.store.values_bytes_max());
+        let bytes = absent.iter().map(|key| key.value_bytes()).sum();
+        let bytes_max = self.store.values_bytes_max();
         let completed = if bytes > bytes_max {
             Err(reply_too_large(bytes, bytes_max))
         } else {
@@ -374,11 +376,12 @@ impl Stream {
     async fn notify_quiet_watches(&mut self) -> Result<(), Disconnected> {
         let mut quiet = Vec::new();
         for (id, watch) in self.watches.iter_mut().filter(|(_, watch)| watch.wants_progress) {
-            if std::mem::replace(&mut watch.is_quiet, true)
+            if watch.is_quiet
                 && let Some(revision) = watch.watcher.progress()
             {
                 quiet.push((*id, revision));
             }
+            watch.is_quiet = true;
         }
         for (watch_id, revision) in quiet {
             let header = self.store.header(revision);

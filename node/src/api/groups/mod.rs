@@ -34,7 +34,8 @@ impl Groups for GroupsService {
 
     async fn forward_calls(&self, calls: Request<Streaming<wire::ForwardFrame>>) -> Result<Response<Answers>, Status> {
         // Naming a group for the stream prevents its calls from being forwarded again.
-        let (node, named) = (Caller::from_request(&calls), Some(GroupId::FIRST));
+        let named = Some(GroupId::FIRST);
+        let node = Caller::from_request(&calls);
         Ok(Response::new(stream::serve(
             self.forwarder.clone(),
             named,

@@ -19,7 +19,6 @@ use crate::{
 /// How long to wait for the nodes' statuses. It is well below the client's timeout, so that the client sees a refusal.
 const ROLL_CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Converts a request to an operation on the placement table.
 pub(super) fn operation(context: &NodeContext, request: &wire::PlaceRequest) -> Result<Op, Status> {
     if context.handles.len() == 1 {
         return Err(Status::aborted("this cluster has one group, and every node has a replica of it"));

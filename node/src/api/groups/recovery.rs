@@ -23,7 +23,8 @@ use crate::{
 impl GroupsService {
     /// Validates and converts a request. Nodes that the request does not list as answering are recorded as silent.
     pub(super) fn parse_recovery(&self, request: &RecoverRequest) -> Result<Recovery, Status> {
-        let (group, count) = (GroupId(request.group), self.context.handles.len());
+        let group = GroupId(request.group);
+        let count = self.context.handles.len();
         if group.position() >= count {
             return Err(Status::invalid_argument(format!("group {}: expected 1 to {count}", group.0)));
         }
@@ -50,6 +51,7 @@ impl GroupsService {
             Err(_) => return Err(Status::invalid_argument(format!("source {}: expected 0 to 2", request.source))),
         };
         let handle = &self.context.handles[recovery.group.position()];
+        // The lineage is the history of earlier recoveries.
         let lineage = self.context.standing.borrow().lineage.clone();
         let row = self.context.table.borrow().as_ref().and_then(|table| table.groups().get(&recovery.group).cloned());
         // If our replica of group 1 is empty, we had no users to check the caller against, so pass the user's name on.

@@ -42,7 +42,9 @@ pub(super) fn bulk_arguments(request: &wire::BulkRequest) -> Vec<String> {
 impl Arguments {
     /// Adds a value unless it is the default.
     fn add<T: Default + Display + PartialEq>(&mut self, name: &str, value: T) {
-        self.add_some(name, Some(value).filter(|value| *value != T::default()));
+        if value != T::default() {
+            self.add_some(name, Some(value));
+        }
     }
 
     fn add_some(&mut self, name: &str, value: Option<impl Display>) {

@@ -32,18 +32,19 @@ impl Group {
         let claim = claim.ok_or_else(|| Status::invalid_argument("the request has no claim"))?;
         let operations::Prepared { details, proposal, .. } = operations::prepare(self, claim, caller)?;
         let Op::Claim(claim) = proposal.op else { unreachable!("the request is a claim") };
-        let (claim, deadline) = (Arc::new(claim), Instant::now() + details.wait.unwrap_or_default());
+        let claim = Arc::new(claim);
+        let deadline = Instant::now() + details.wait.unwrap_or_default();
         let mut replica_state = self.handle().replica_state();
         loop {
-            let (state, claim, next_poll) =
-                (*replica_state.borrow_and_update(), Arc::clone(&claim), Instant::now() + POLL_INTERVAL);
+            let state = *replica_state.borrow_and_update();
+            let next_poll = Instant::now() + POLL_INTERVAL;
             if !state.leads || !state.in_touch {
                 let refused =
                     if state.leads { Refused::NoMajority } else { Refused::NotLeader { leader: state.leader } };
                 return Err(self.status(&refused.into()));
             }
             // Only look at the jobs once we have applied something newer than the caller has already seen.
-            if state.applied > after_index && self.is_claimable(claim).await? {
+            if state.applied > after_index && self.is_claimable(Arc::clone(&claim)).await? {
                 return Ok(true);
             }
             match timeout_at(deadline, replica_state.changed()).await {

@@ -129,7 +129,8 @@ pub(super) fn settled_to_wire(settled: Result<Settled, LeaseRefusal>) -> wire::S
 
 /// Converts a job. `with_details` includes the payload, result and history, which lists omit.
 pub(super) fn job_to_wire(job: &Job, with_details: bool) -> wire::Job {
-    let (last_attempt, (schedule, scheduled_at_ms)) = (job.last_attempt(), job.options.scheduled().unzip());
+    let last_attempt = job.last_attempt();
+    let (schedule, scheduled_at_ms) = job.options.scheduled().unzip();
     wire::Job {
         id: job.id.0,
         queue: job.queue.to_string(),
@@ -185,7 +186,7 @@ pub(super) fn brief_error(job: &Job) -> String {
     error_line(job.end.error.as_deref().unwrap_or_default()).chars().take(ERROR_CHARS).collect()
 }
 
-/// Returns the abbreviated progress shown in lists.
+/// Returns the progress shown in lists: no steps, and only the last log line.
 fn brief_progress(Progress { done, total, log, .. }: &Progress) -> wire::Progress {
     wire::Progress { steps: Vec::new(), done: *done, total: *total, log: Vec::from_iter(log.last().cloned()) }
 }

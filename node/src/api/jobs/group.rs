@@ -39,7 +39,6 @@ pub(crate) struct Group {
     pub(super) state_db: StateDb,
     pub(super) payloads: Payloads,
     pub(super) waiters: Waiters,
-    /// See [`POLLS_MAX`].
     pub(super) poll_permits: Semaphore,
 }
 
@@ -54,7 +53,6 @@ impl Group {
         }
     }
 
-    /// Returns the number of groups in the cluster.
     pub(super) fn group_count(&self) -> usize {
         self.context.handles.len()
     }
@@ -74,7 +72,6 @@ impl Group {
         &self.context.handle
     }
 
-    /// Converts a request error to a gRPC status.
     pub(super) fn status(&self, error: &RequestError) -> Status {
         refused(&self.context, error)
     }

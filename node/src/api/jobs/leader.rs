@@ -78,13 +78,14 @@ impl Leader {
                 Box::pin(self.check_queues_of(&delete.jobs, caller)).await?;
             }
             let decided = async {
-                match self.needs_lookup(&proposal.op) {
-                    true => self.read_and_propose(proposal, details.clone(), caller).await,
-                    false => self.group.propose(proposal).await,
+                if self.needs_lookup(&proposal.op) {
+                    self.read_and_propose(proposal, details.clone(), caller).await
+                } else {
+                    self.group.propose(proposal).await
                 }
             };
-            self.complete(&details, call.run(&self.group.context, decided.map_err(to_status), outcome_of_jobs).await?)
-                .await
+            let applied = call.run(&self.group.context, decided.map_err(to_status), outcome_of_jobs).await?;
+            self.complete(&details, applied).await
         })
     }
 
@@ -92,14 +93,8 @@ impl Leader {
     async fn check_queues_of(&self, jobs: &[JobId], caller: &Caller) -> Result<(), Status> {
         read_barrier(&self.group.context, 0).await?;
         for id in jobs {
-            if self
-                .group
-                .look_up(*id)
-                .await
-                .map_err(to_status)?
-                .job()
-                .is_some_and(|job| !caller.principal.may_use(&job.queue))
-            {
+            let lookup = self.group.look_up(*id).await.map_err(to_status)?;
+            if lookup.job().is_some_and(|job| !caller.principal.may_use(&job.queue)) {
                 return Err(no_job(*id));
             }
         }

@@ -95,20 +95,14 @@ impl Leader {
     async fn unreadable(&self, jobs: BTreeSet<JobId>, caller: &Caller) -> BTreeSet<JobId> {
         let hidden = async |job: JobId| {
             let group = if self.group.group_count() == 1 { self.group.id() } else { GroupId(job.group()) };
-            let is_readable = match group == self.group.id() {
-                true => self
-                    .group
-                    .look_up(job)
-                    .await
-                    .is_ok_and(|found| found.job().is_some_and(|job| caller.principal.may_use(&job.queue))),
-                false => self
-                    .forwarder
-                    .client_of(group, Some(caller), false)
-                    .get(job, 0, self.group.scaled(OTHER_GROUP_MAX))
-                    .await
-                    .is_ok(),
+            let is_readable = if group == self.group.id() {
+                let found = self.group.look_up(job).await;
+                found.is_ok_and(|found| found.job().is_some_and(|job| caller.principal.may_use(&job.queue)))
+            } else {
+                let client = self.forwarder.client_of(group, Some(caller));
+                client.get(job, 0, self.group.scaled(OTHER_GROUP_MAX)).await.is_ok()
             };
-            (!is_readable).then_some(job)
+            if is_readable { None } else { Some(job) }
         };
         join_all(Vec::from_iter(jobs.into_iter().map(hidden))).await.into_iter().flatten().collect::<BTreeSet<_>>()
     }

@@ -47,7 +47,6 @@ pub(super) trait Serve: Declared {
     /// Converts the request to an operation. [`Op::validate`] checks the limits afterwards.
     fn into_op(self) -> Result<Op, Status>;
 
-    /// Converts the state machine's reply.
     fn to_reply(details: Details, index: Index, reply: Reply) -> Result<Self::Reply, Status>;
 }
 
@@ -304,7 +303,8 @@ impl Serve for wire::RetryRequest {
             Err(refusal @ RetryRefusal::UnknownJob { .. }) => return Err(Status::not_found(refusal.to_string())),
             Err(held_back) => (None, held_back.to_string()),
         };
-        let (changed, overrode) = (outcome.is_ok_and(RetryOutcome::has_changed), outcome == Ok(RetryOutcome::Overrode));
+        let changed = outcome.is_ok_and(RetryOutcome::has_changed);
+        let overrode = outcome == Ok(RetryOutcome::Overrode);
         Ok(wire::RetryReply {
             state: state.map_or(0, |state| state.number().into()),
             index: index.0,
@@ -344,7 +344,7 @@ impl Serve for wire::PauseQueueRequest {
 
 impl Serve for wire::PurgeRequest {
     fn into_op(self) -> Result<Op, Status> {
-        let state = (self.state != 0).then(|| known_state(self.state)).transpose()?;
+        let state = if self.state == 0 { None } else { Some(known_state(self.state)?) };
         let queue = Some(Name::from(self.queue)).filter(|queue| !queue.is_empty());
         Ok(Op::Purge(Purge { queue, state, older_than_ms: self.older_than_ms }))
     }

@@ -22,7 +22,6 @@ pub(super) fn submit(jobs: Vec<wire::NewJob>) -> Result<Op, Status> {
     Ok(Op::Submit(Submit::with_options(jobs.into_iter().map(job).collect::<Result<_, _>>()?)))
 }
 
-/// Extracts the options from a job.
 pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> {
     // No `..` here, so that forgetting a new field is a compile error. `new_job` handles the non-option fields.
     let wire::NewJob {
@@ -70,8 +69,12 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
     // A dependency can name a job, a batch, or both. If it names neither, we pass it on as a dependency on job 0.
     for wire::After { job, if_failed, batch } in std::mem::take(after) {
         let if_failed = choice::<IfFailed>(&if_failed)?;
-        options.extend((job > 0 || batch.is_empty()).then_some(JobOption::After { job: JobId(job), if_failed }));
-        options.extend((!batch.is_empty()).then(|| JobOption::AfterBatch { batch: batch.into(), if_failed }));
+        if job > 0 || batch.is_empty() {
+            options.push(JobOption::After { job: JobId(job), if_failed });
+        }
+        if !batch.is_empty() {
+            options.push(JobOption::AfterBatch { batch: batch.into(), if_failed });
+        }
     }
     options.extend(std::mem::take(events).into_iter().map(|event| JobOption::Event(event.into())));
     if !key.is_empty() {
@@ -81,11 +84,19 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
     options.extend(expires_ms.map(|after_ms| JobOption::Expires { after_ms }));
     // Sort and deduplicate, so that each label counts only once and jobs with the same labels queue together.
     options.extend(needs.iter().collect::<BTreeSet<_>>().into_iter().map(|label| JobOption::Needs(label.into())));
-    options.extend((!batch.is_empty()).then(|| JobOption::Batch(batch.as_str().into())));
-    options.extend(suspended.then_some(JobOption::Suspended));
+    if !batch.is_empty() {
+        options.push(JobOption::Batch(batch.as_str().into()));
+    }
+    if *suspended {
+        options.push(JobOption::Suspended);
+    }
     options.extend(fence.take().map(|fence| JobOption::Fence { lock: fence.lock.into(), token: fence.token }));
-    options.extend(allow_unknown_handler.then_some(JobOption::UnknownHandler));
-    options.extend((*retry_of > 0).then_some(JobOption::RetryOf(JobId(*retry_of))));
+    if *allow_unknown_handler {
+        options.push(JobOption::UnknownHandler);
+    }
+    if *retry_of > 0 {
+        options.push(JobOption::RetryOf(JobId(*retry_of)));
+    }
     Ok(options)
 }
 
@@ -138,7 +149,6 @@ pub(super) fn check_parents(op: &Op, groups: usize) -> Result<(), Status> {
     })
 }
 
-/// Returns the status for a refused submit.
 pub(super) fn refused(refusal: &SubmitRefusal) -> Status {
     let text = refusal.to_string();
     match refusal {

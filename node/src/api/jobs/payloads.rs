@@ -29,7 +29,6 @@ pub(super) struct Payloads(Mutex<Cache>);
 struct Cache {
     jobs: HashMap<JobId, Job>,
     bytes: u64,
-    /// The number of further claims after which to prefetch again.
     claims_until_prefetch: usize,
     is_prefetching: bool,
 }
@@ -70,13 +69,17 @@ pub(super) async fn load(group: &Arc<Group>, jobs: &mut Vec<ClaimedJob>) -> Resu
         cache.is_prefetching |= should_prefetch;
         (missed, should_prefetch)
     };
-    if let Some(last) = jobs.last().filter(|_| should_prefetch) {
+    if should_prefetch && let Some(last) = jobs.last() {
         task::spawn(prefetch(Arc::clone(group), last.clone()));
     }
     if !missed.is_empty() {
         let stored = read_payloads(group, missed).await;
         let stored = HashMap::<_, _>::from_iter(stored.iter().map(|job| (job.id, job)));
-        jobs.iter_mut().for_each(|job| stored.get(&job.id).into_iter().for_each(|stored| job.take_payload(stored)));
+        for job in jobs.iter_mut() {
+            if let Some(stored) = stored.get(&job.id) {
+                job.take_payload(stored);
+            }
+        }
     }
     let unread = Vec::from_iter(jobs.extract_if(.., |job| job.absent.is_some()));
     if !unread.is_empty() {
@@ -102,7 +105,7 @@ async fn read_payloads(group: &Group, ids: Vec<JobId>) -> Vec<Job> {
     join_all(reads).await.into_iter().flatten().collect()
 }
 
-/// Prefetches the next jobs in the same lane as `claimed`. They may use half of the budget, so that two lanes fit.
+/// Prefetches the next jobs in the same lane as `claimed`. They may use half of the cache, so that two lanes fit.
 async fn prefetch(group: Arc<Group>, claimed: ClaimedJob) {
     let capacity = group.state_db.store.cache_bytes / 2;
     let next = group.read_jobs(move |jobs, _| {
@@ -125,6 +128,7 @@ async fn prefetch(group: Arc<Group>, claimed: ClaimedJob) {
         *cache = Cache::default();
     }
     cache.jobs.extend(stored.into_iter().map(|job| (job.id, job)));
-    (cache.bytes, cache.claims_until_prefetch, cache.is_prefetching) =
-        (cache.bytes + bytes, claims_until_prefetch, false);
+    cache.bytes += bytes;
+    cache.claims_until_prefetch = claims_until_prefetch;
+    cache.is_prefetching = false;
 }

@@ -78,8 +78,10 @@ fn waits(jobs: &Jobs, principal: &Principal) -> Vec<wire::Wait> {
         // Only name the running jobs if it is the limit on running jobs that holds the queue back.
         let is_full =
             limits.running.is_some_and(|limit| jobs.queue_counts(queue).get(JobState::Running) >= limit.into());
-        let behind =
-            running.get(queue).filter(|_| is_full).into_iter().flatten().rev().take(BEHIND_MAX).copied().collect();
+        let behind = match running.get(queue) {
+            Some(ids) if is_full => ids.iter().rev().take(BEHIND_MAX).copied().collect(),
+            _ => Vec::new(),
+        };
         wire::Wait { queue: queue.into(), waiting: jobs.withheld(queue), behind, ..Default::default() }
     });
     // A line holds the jobs that share an ordering key.

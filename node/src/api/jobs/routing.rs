@@ -162,7 +162,7 @@ impl Group {
     ) -> Result<Option<SessionCall>, Status> {
         let Some(wire::SessionCall { id, seq }) = call else { return Ok(None) };
         // A session shared by all groups has the same ID everywhere. Any other wire ID must be unmasked.
-        let session = Some(SessionId(id)).filter(|id| id.is_shared()).unwrap_or(SessionId(id ^ self.session_mask()));
+        let session = if SessionId(id).is_shared() { SessionId(id) } else { SessionId(id ^ self.session_mask()) };
         if self.group_count() > 1 && session.owner() != user.map_or(SessionOwner::NONE, SessionOwner::named) {
             let group = self.context.group.0;
             return Err(Status::permission_denied(format!(

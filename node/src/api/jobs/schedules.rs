@@ -42,7 +42,8 @@ impl Serve for wire::SetScheduleRequest {
         let timing = Timing::parse(&schedule.cron).map_err(invalid)?;
         let zone = zone(timing.zone.unwrap_or(&schedule.time_zone))?;
         // The cron expression can name a time zone too. If both name one, they must agree.
-        if let Some(named) = timing.zone.filter(|_| !schedule.time_zone.is_empty())
+        if let Some(named) = timing.zone
+            && !schedule.time_zone.is_empty()
             && zone != self::zone(&schedule.time_zone)?
         {
             let limit = format!("but the expression names {named:?}");
@@ -173,11 +174,11 @@ impl Group {
     ) -> Result<Vec<wire::ScheduleStatus>, Status> {
         let ids = Vec::from_iter(schedules.iter().map(|status| JobId(status.last_job.unwrap_or(0))));
         let lookups = self.read_jobs(move |jobs, applied| ids.iter().map(|id| jobs.look_up(*id, applied)).collect());
-        for (status, lookup) in
-            schedules.iter_mut().zip(self.completed(lookups.await.map_err(to_status)?).await.map_err(to_status)?)
-        {
+        let lookups = self.completed(lookups.await.map_err(to_status)?).await.map_err(to_status)?;
+        for (status, lookup) in schedules.iter_mut().zip(lookups) {
             if let Some(job) = lookup.job() {
-                (status.last_state, status.last_attempt) = (job.state.number().into(), job.attempt);
+                status.last_state = job.state.number().into();
+                status.last_attempt = job.attempt;
                 status.last_error = brief_error(job);
             }
         }

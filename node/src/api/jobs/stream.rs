@@ -63,7 +63,6 @@ const LARGE_FRAME_CALLS: usize = 256;
 /// Size limit for a frame with several answers. Two maximum-size answers would exceed a client's message limit.
 const FRAME_BYTES_MAX: usize = 1 << 20;
 
-/// The answer side of a stream.
 pub(crate) type Answers = ReceiverStream<Result<wire::AnswerFrame, Status>>;
 
 /// Converts a call's outcome for the wire. Each operation has its own function.
@@ -169,28 +168,25 @@ struct CallStream {
     waits: BTreeMap<u64, Wait>,
     /// A claim was refused because there was no room for it to wait.
     refused_long_poll: bool,
-    /// Answers that are ready to send.
     ready: Vec<wire::Answer>,
 }
 
 impl CallStream {
     fn new(forwarder: Forwarder, named: Option<GroupId>, caller: Caller, is_forwarded: bool) -> CallStream {
         let (replies, outcomes) = mpsc::channel(OUTCOMES_MAX);
-        let (pending, futures, ready) = (BTreeMap::new(), FuturesUnordered::new(), Vec::new());
-        let (caller, cancellable) = (Arc::new(caller), BTreeMap::new());
         CallStream {
             forwarder,
             named,
-            caller,
+            caller: Arc::new(caller),
             is_forwarded,
-            pending,
+            pending: BTreeMap::new(),
             replies,
             outcomes,
-            futures,
-            cancellable,
+            futures: FuturesUnordered::new(),
+            cancellable: BTreeMap::new(),
             waits: BTreeMap::new(),
             refused_long_poll: false,
-            ready,
+            ready: Vec::new(),
         }
     }
 
@@ -311,7 +307,16 @@ impl CallStream {
                 .request
                 .as_mut()
                 .map_or(Ok(GroupId::FIRST), |request| self.forwarder.router.group_for(named, request));
-            group.map(|group| call.group = group.0).map_err(|status| self.answer(call.number, Err(status))).is_ok()
+            match group {
+                Ok(group) => {
+                    call.group = group.0;
+                    true
+                }
+                Err(status) => {
+                    self.answer(call.number, Err(status));
+                    false
+                }
+            }
         });
         // Submit the remaining calls in one batch per group.
         while let Some(&(wire::Call { group, .. }, _)) = calls.first() {
@@ -366,7 +371,8 @@ impl CallStream {
                     self.futures.push(Box::pin(async move { (number, outcome.await) }));
                 }
                 Ok((Prepared { details, proposal, call }, convert)) => {
-                    let (leader, deadline) = (Arc::clone(leader), now + call.timeout);
+                    let leader = Arc::clone(leader);
+                    let deadline = now + call.timeout;
                     self.pending.insert(number, Pending { leader, details, convert, deadline, call });
                     proposals.push((number, proposal));
                 }

@@ -100,7 +100,8 @@ impl ConnectionService {
             }
         };
         // Route the call to the group named in its header, or to group 1 by default.
-        let (header, groups) = (request.headers().get(GROUP_HEADER), self.routes.len());
+        let groups = self.routes.len();
+        let header = request.headers().get(GROUP_HEADER);
         let group = header.map_or("1", |header| header.to_str().unwrap_or_default());
         let Some(routes) = group.parse().ok().and_then(|id| self.routes.get_mut(GroupId(id).position())) else {
             return refuse(no_group(group, groups));

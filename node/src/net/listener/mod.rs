@@ -62,7 +62,6 @@ const HTTP2_FRAME_BYTES_MAX: u32 = 64 << 10;
 /// How long an evicted client has to close its connection before we cut it off.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A listener's services and server settings.
 #[derive(Clone, Debug)]
 pub(crate) struct Services {
     pub(crate) server: Server,
@@ -109,10 +108,12 @@ pub(crate) async fn serve_up_to(
 /// Gives each accepted connection a slot and serves it. After `stop`, waits for the open connections to end.
 async fn serve_in(slots: Slots, listener: TcpListener, services: Services, stop: watch::Receiver<bool>) {
     let long_polls = Arc::new(slots.long_poll_limits());
-    let (slots, mut stops) = (Arc::new(slots), stop.clone());
+    let slots = Arc::new(slots);
+    let mut stops = stop.clone();
     let (ready, mut accepted) = mpsc::channel(CONNECTIONS_MAX);
     task::spawn(accept_all(listener, services.gate.clone(), services.accepts_http1, ready));
-    let (mut served, mut budget) = (JoinSet::new(), AcceptBudget::default());
+    let mut served = JoinSet::new();
+    let mut budget = AcceptBudget::default();
     loop {
         let next = tokio::select! {
             _ = stops.wait_for(|stop| *stop) => None,

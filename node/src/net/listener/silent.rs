@@ -109,7 +109,8 @@ async fn accept(listener: &TcpListener) -> TcpStream {
                 return stream;
             }
             Err(error) => {
-                if !std::mem::replace(&mut failed, true) {
+                if !failed {
+                    failed = true;
                     warn!("no connection is accepted for now: {error}");
                 }
                 sleep(PAUSE).await;

@@ -10,13 +10,11 @@ use tokio::{sync::watch, time::Instant};
 
 use crate::access::LongPollLimits;
 
-/// The state of an open connection.
 #[derive(Debug)]
 struct Connection {
     address: IpAddr,
     calls: usize,
     idle_since: Instant,
-    /// True once this connection has been evicted.
     is_evicted: watch::Sender<bool>,
 }
 
@@ -37,8 +35,9 @@ impl Connections {
     /// Evicts the longest-idle connection that matches `is_candidate`. Returns false if no such connection is idle.
     fn evict_idle(&self, is_candidate: impl Fn(&Connection) -> bool) -> bool {
         let idle = self.active().filter(|connection| connection.calls == 0 && is_candidate(connection));
-        let longest = idle.min_by_key(|connection| connection.idle_since);
-        longest.is_some_and(|connection| !connection.is_evicted.send_replace(true))
+        let Some(longest) = idle.min_by_key(|connection| connection.idle_since) else { return false };
+        longest.is_evicted.send_replace(true);
+        true
     }
 }
 
@@ -80,7 +79,8 @@ impl Slots {
             return None;
         }
         connections.last += 1;
-        let (id, (sender, is_evicted)) = (connections.last, watch::channel(false));
+        let id = connections.last;
+        let (sender, is_evicted) = watch::channel(false);
         connections.by_id.insert(id, Connection { address, calls: 0, idle_since: Instant::now(), is_evicted: sender });
         Some(Slot { slots: Arc::clone(self), id, is_evicted })
     }
@@ -99,9 +99,8 @@ pub(super) struct Slot {
 }
 
 impl Slot {
-    /// Waits until this connection is evicted.
     pub(super) async fn evicted(&self) {
-        let _ = self.is_evicted.clone().wait_for(|is_evicted| *is_evicted).await; // The sender lives as long as this slot.
+        let _ = self.is_evicted.clone().wait_for(|evicted| *evicted).await; // The sender lives as long as this slot.
     }
 
     pub(super) fn has_calls(&self) -> bool {
@@ -141,10 +140,12 @@ impl Drop for Call {
     fn drop(&mut self) {
         let mut connections = self.0.slots.lock();
         let Connections { by_id, busy, .. } = &mut *connections;
-        let connection = by_id.get_mut(&self.0.id).expect("it stays as long as the place");
+        let connection = by_id.get_mut(&self.0.id).expect("it stays as long as the slot");
         connection.calls -= 1;
         connection.idle_since = Instant::now();
-        *busy -= usize::from(connection.calls == 0);
+        if connection.calls == 0 {
+            *busy -= 1;
+        }
     }
 }
 

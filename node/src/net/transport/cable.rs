@@ -15,7 +15,6 @@ use tokio::time::Instant;
 /// Maximum number of frames on a cable. Further frames are dropped, as with any full transport queue.
 const FRAMES_MAX: usize = 4096;
 
-/// The cables of all open streams.
 #[derive(Debug, Default)]
 pub(super) struct Cables(Mutex<Vec<Weak<Cable>>>);
 

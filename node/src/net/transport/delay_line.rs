@@ -9,10 +9,8 @@ use std::{collections::BTreeMap, time::Duration};
 use raftdeck_platform::{cluster_time::sleep_until, faults::Fate};
 use tokio::time::Instant;
 
-/// Maximum number of messages in the queue.
 const MESSAGES_MAX: usize = 4096;
 
-/// Maximum total size of the queued messages.
 const BYTES_MAX: usize = 32 << 20;
 
 #[derive(Debug)]
@@ -106,8 +104,11 @@ impl<T: Clone> DelayLine<T> {
             bytes += waiting.bytes;
             self.bytes -= waiting.bytes;
             due.messages.push(waiting.message);
-            due.delays
-                .extend(waiting.delayed_by.filter(|(_, since)| at > *since).map(|(fault, since)| (fault, now - since)));
+            if let Some((fault, since)) = waiting.delayed_by
+                && at > since
+            {
+                due.delays.push((fault, now - since));
+            }
         }
         due
     }

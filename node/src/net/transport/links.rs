@@ -61,12 +61,12 @@ struct Link {
     failures: u64,
 }
 
-/// The state of the links to peers.
 #[derive(Debug)]
 pub struct Links {
     pub(super) faults: Arc<Faults>,
     pub(super) observer: Arc<Observer>,
     pub(super) free_space: Arc<FreeSpace>,
+    /// Reports a sample of the outgoing messages to observers.
     pub(crate) tap: Tap,
     cables: Cables,
     timing: Timing,
@@ -75,7 +75,6 @@ pub struct Links {
 }
 
 impl Links {
-    /// Creates the link state, with all links down.
     #[must_use]
     pub fn new(faults: Arc<Faults>, observer: Arc<Observer>, free_space: Arc<FreeSpace>, timing: Timing) -> Links {
         Links {
@@ -90,18 +89,19 @@ impl Links {
         }
     }
 
-    /// Returns the state of the link to `peer`, and the time since we last heard from it.
     #[must_use]
-    pub fn view(&self, peer: NodeId) -> (LinkState, Option<Duration>) {
-        let links = self.links.lock().expect("no holder panics");
-        let (up, last_contact_at) = links.get(&peer).map_or((false, None), |link| (link.up, link.last_contact_at));
-        drop(links);
-        let state = match (self.faults.is_cut(peer), up) {
+    pub fn state(&self, peer: NodeId) -> LinkState {
+        let is_up = self.links.lock().expect("no holder panics").get(&peer).is_some_and(|link| link.up);
+        match (self.faults.is_cut(peer), is_up) {
             (true, _) => LinkState::Cut,
             (false, true) => LinkState::Up,
             (false, false) => LinkState::Down,
-        };
-        (state, last_contact_at.map(|at| cluster_time::now() - at))
+        }
+    }
+
+    pub(crate) fn since_last_contact(&self, peer: NodeId) -> Option<Duration> {
+        let last_contact_at = self.links.lock().expect("no holder panics").get(&peer)?.last_contact_at?;
+        Some(cluster_time::now() - last_contact_at)
     }
 
     /// Returns a histogram of the heartbeat round-trip times to `peer`.
@@ -213,15 +213,20 @@ impl Links {
     /// Marks the link as up. Reports a problem if its round trip is too long for the election timeout.
     pub(super) fn connected(&self, peer: NodeId, round_trip: Option<Duration>) {
         let election_ms = self.timing.election_min_ms;
-        let too_far =
-            round_trip.map(|time| time.as_millis()).filter(|ms| *ms >= too_far_ms(election_ms).into()).map(|ms| {
-                let detail = format!("a round trip takes {ms} ms, and election_min_ms is {election_ms}");
-                warn!(peer = peer.0, "{peer} is too far: {detail}; {}", ProblemCause::TooFar.remedy());
-                Problem { since_ms: wall_ms(), ..Kind::Cause(ProblemCause::TooFar).problem(peer.0, detail) }
-            });
+        let mut problem = None;
+        if let Some(ms) = round_trip.map(|time| time.as_millis())
+            && ms >= too_far_ms(election_ms).into()
+        {
+            let detail = format!("a round trip takes {ms} ms, and election_min_ms is {election_ms}");
+            warn!(peer = peer.0, "{peer} is too far: {detail}; {}", ProblemCause::TooFar.remedy());
+            problem =
+                Some(Problem { since_ms: wall_ms(), ..Kind::Cause(ProblemCause::TooFar).problem(peer.0, detail) });
+        }
         let mut links = self.links.lock().expect("no holder panics");
         let link = links.entry(peer).or_default();
-        (link.failing_since, link.warned, link.problem) = (None, None, too_far);
+        link.failing_since = None;
+        link.warned = None;
+        link.problem = problem;
         drop(links);
         if self.set_up(peer, true) {
             info!(peer = peer.0, "connected to {peer}");

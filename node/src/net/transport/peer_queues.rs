@@ -50,7 +50,6 @@ struct Streams {
 }
 
 impl Outbox {
-    /// Creates an outbox with no open streams.
     #[must_use]
     pub fn new(me: Me, book: Arc<AddressBook>, links: Arc<Links>, handles: Arc<[Handle]>) -> Outbox {
         Outbox(Arc::new(Mutex::new(Streams {

@@ -211,7 +211,8 @@ async fn read(
         links.observer.merge(Moment { at_ms: batch.at_ms, logical: batch.logical });
         // Release 0.1 sends only its hybrid clock.
         let clock_ms = if batch.clock_ms == 0 { batch.at_ms } else { batch.clock_ms };
-        if std::mem::replace(&mut low_disk, batch.low_disk) != batch.low_disk {
+        if low_disk != batch.low_disk {
+            low_disk = batch.low_disk;
             for handle in handles {
                 handle.peer_disk_space(from, batch.low_disk).await;
             }

@@ -2,7 +2,7 @@
 //!
 //! Injected link faults are applied here. A cut drops whole frames. Other faults delay, drop or duplicate individual
 //! messages before they are put in a frame ([`DelayLine`]). Slow motion is separate from faults: it delays every frame
-//! afterwards, like a long `cable`.
+//! afterwards, in a queue called a *cable*.
 
 use std::{iter::repeat, sync::Arc, time::Duration};
 
@@ -33,7 +33,6 @@ const RETRY_MIN: Duration = Duration::from_millis(25);
 /// Kept short, because a restarted node must hear from its leader before its election timeout expires.
 const RETRY_MAX: Duration = Duration::from_millis(150);
 
-/// Maximum number of messages in a frame.
 const FRAME_MESSAGES_MAX: usize = 256;
 
 /// A frame is considered full once its payload reaches this size.
@@ -175,7 +174,8 @@ async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) ->
     };
     frames.try_send(frame(Frame::Hello(hello))).expect("the queue is new");
     let outgoing = stream::unfold(Outgoing { queue, config, reported }, Outgoing::next_frame).fuse();
-    let (limit, started) = (dial.limit(round_trip.unwrap_or_default()), Instant::now());
+    let limit = dial.limit(round_trip.unwrap_or_default());
+    let started = Instant::now();
     let opening = async {
         let mut responses = client.exchange(outgoing).await?.into_inner();
         Ok((responses.message().await?, responses))

@@ -53,8 +53,10 @@ impl Tap {
         if self.observers.receiver_count() == 0 {
             return;
         }
-        for message in messages.filter(|message| self.should_report(message)) {
-            let _ = self.observers.send(message); // The last observer may have just left.
+        for message in messages {
+            if self.should_report(&message) {
+                let _ = self.observers.send(message); // The last observer may have just left.
+            }
         }
     }
 

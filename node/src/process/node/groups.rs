@@ -27,7 +27,6 @@ use crate::{
     },
 };
 
-/// The running drivers of all groups.
 pub(super) struct Drivers {
     pub(super) stop: watch::Sender<bool>,
     task: JoinHandle<Result<(), StorageError>>,
@@ -58,7 +57,7 @@ pub(super) fn start(
     let setup = Arc::new(Setup::new(Arc::clone(&node.context)));
     let stored = groups[0].machine.service().placement.clone();
     setup.publish_config(&stored);
-    // With several groups, a founding node takes each group's initial members from the placement table.
+    // With several groups, an initial member of the cluster takes each group's members from the placement table.
     let joins = node.entry.joins || groups[0].found.joins;
     let first_table = if joins || count == 1 { None } else { bootstrap_table(cluster, &stored, &groups[0].found)? };
     let startup =
@@ -84,7 +83,7 @@ pub(super) fn start(
     Ok((Drivers { stop, task, data: node.data.clone() }, parts))
 }
 
-/// Returns the placement table that a founding node bootstraps its groups from. `first` is group 1's log.
+/// Returns the placement table that an initial member bootstraps its groups from. `first` is group 1's log.
 fn bootstrap_table(cluster: &ClusterFile, stored: &Placement, first: &Found) -> Result<Option<Table>, NodeError> {
     Ok(match stored.table() {
         Some(table) => Some(table.clone()), // The cluster file may no longer have enough nodes to build one.
@@ -150,7 +149,8 @@ async fn run_drivers(
     log: Arc<LogWriter>,
     stop: watch::Receiver<bool>,
 ) -> Result<(), StorageError> {
-    let (count, mut tasks) = (drivers.len(), tokio::task::JoinSet::new());
+    let count = drivers.len();
+    let mut tasks = tokio::task::JoinSet::new();
     for (group, driver) in GroupId::all(count).zip(drivers) {
         tasks.spawn(driver.run(stop.clone()).instrument(span(group, count)));
     }

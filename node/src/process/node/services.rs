@@ -58,7 +58,8 @@ pub(super) fn start(
 ) -> Result<Services, NodeError> {
     let first = Arc::clone(&groups[0].context);
     let executor_client = node.client(&ports)?;
-    let (bound, loopback_name) = (ports.to_string(), ports.loopback_name(&node.entry));
+    let bound = ports.to_string();
+    let loopback_name = ports.loopback_name(&node.entry);
     let source =
         Source { groups: groups.iter().map(|group| Arc::clone(&group.context)).collect(), tls: node.tls.clone() };
     start_background_tasks(node, &source);

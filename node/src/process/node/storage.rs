@@ -31,11 +31,14 @@ pub(super) struct Storage {
 /// release cannot read.
 pub(super) async fn open(Options { cluster, node, data, .. }: &Options, budget: &Budget) -> Result<Storage, NodeError> {
     let identity = Identity { cluster_id: cluster.cluster_id.clone(), node: node.id };
-    let (path, groups, log_bytes) = (data.clone(), cluster.groups.count, budget.log_bytes_max());
+    let path = data.clone();
+    let groups = cluster.groups.count;
+    let log_bytes = budget.log_bytes_max();
     let opening = task::spawn_blocking(move || {
         let directory = Directory::open(&path)?;
         free_space::release_reserve(&path);
         let opened = storage::open_with_budget(&directory, groups, &identity, log_bytes)?;
+        // Remember which files are open, so that `files_replaced` can detect a change.
         directory.know().map_err(|source| StorageError::Io { file: "data directory", source })?;
         Ok(Storage { directory, opened })
     });
@@ -59,7 +62,8 @@ pub(super) async fn files_replaced(directory: &Directory) -> StorageError {
     }
 }
 
-/// Advances the data directory's generation whenever a replica's state (such as its log or term) changes.
+/// Advances the data directory's generation whenever a replica's state (such as its log or term) changes. The
+/// generation is a counter that lets a later start detect that the directory was replaced by an old copy.
 pub(super) async fn advance_generations(
     directory: Directory,
     storage_id: String,

@@ -3,11 +3,18 @@
 use raftdeck_shared::plain::plain;
 use time::{OffsetDateTime, UtcOffset, format_description::well_known::Rfc3339};
 
+// The parameters of the ANSI escape codes for colours.
+const PLAIN: &str = "0";
+pub(super) const DIM: &str = "2";
+const RED: &str = "31";
+const BOLD_RED: &str = "1;31";
+const YELLOW: &str = "33";
+const CYAN: &str = "36";
+
 #[derive(Debug)]
 pub(super) struct Line {
     /// Empty if the line is not a log record.
     pub(super) time: String,
-    /// The parameters of the ANSI escape code for the colour.
     pub(super) colour: &'static str,
     pub(super) text: String,
 }
@@ -18,20 +25,20 @@ impl Line {
         let line = plain(line);
         let (stamp, rest) = line.split_once(' ').unwrap_or_default();
         let Ok(at) = OffsetDateTime::parse(stamp, &Rfc3339) else {
-            return Line { time: String::new(), colour: "31", text: line };
+            return Line { time: String::new(), colour: RED, text: line };
         };
         let (colour, text) = match rest.trim_start().split_once(' ').unwrap_or_default() {
-            ("INFO", text) => ("0", without_fields(text)),
-            (level @ "WARN", text) => ("33", format!("{level} {text}")),
-            (level @ "ERROR", text) => ("1;31", format!("{level} {text}")),
-            (_, text) => ("2", text.to_owned()),
+            ("INFO", text) => (PLAIN, without_fields(text)),
+            (level @ "WARN", text) => (YELLOW, format!("{level} {text}")),
+            (level @ "ERROR", text) => (BOLD_RED, format!("{level} {text}")),
+            (_, text) => (DIM, text.to_owned()),
         };
         Line { time: local_time(at), colour, text }
     }
 
     /// Creates a line that appears only in the tab, not in the log.
     pub(super) fn now(text: String) -> Line {
-        Line { time: local_time(OffsetDateTime::now_utc()), colour: "36", text }
+        Line { time: local_time(OffsetDateTime::now_utc()), colour: CYAN, text }
     }
 }
 

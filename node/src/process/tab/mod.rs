@@ -93,7 +93,10 @@ pub(super) fn open(log_file: Option<&Path>) -> bool {
         drop(writes);
     });
     *TAB.lock().expect("no holder panics") = Some(Tab { updates, written, dropped: 0 });
-    let _ = log_file.map(|path| Lines.write(history(path)?.as_bytes())); // A new node has no log file yet.
+    // A new node has no log file yet.
+    if let Some(Ok(history)) = log_file.map(history) {
+        let _ = Lines.write(history.as_bytes());
+    }
     true
 }
 
@@ -167,7 +170,9 @@ pub(super) fn follow(context: &Arc<GroupContext>) {
 fn poll_status(context: &Weak<GroupContext>, runtime: &Handle) {
     let mut next = 1;
     let mut own_name = String::new();
-    while let Some(context) = context.upgrade().filter(|_| TAB.lock().expect("no holder panics").is_some()) {
+    while let Some(context) = context.upgrade()
+        && TAB.lock().expect("no holder panics").is_some()
+    {
         if let Ok(Ok(status)) = runtime.block_on(async { timeout(STATUS_TIMEOUT, context.status()).await }) {
             let observations = context.observer.page(next, PAGE_MAX).observations;
             next = observations.last().map_or(next, |last| last.seq + 1);

@@ -9,7 +9,10 @@ use std::collections::VecDeque;
 use raftdeck_look::{banner, terminal::Colours};
 use raftdeck_shared::system;
 
-use super::{line::Line, state::State};
+use super::{
+    line::{DIM, Line},
+    state::State,
+};
 
 /// If fewer rows than this are available for log lines, long lines are truncated instead of wrapped.
 const WRAPPING_ROWS_MIN: usize = 12;
@@ -122,7 +125,7 @@ impl Screen {
     /// Removes the oldest `count` lines and returns them as ordinary output, without cursor movement.
     fn scroll(&mut self, count: usize) -> String {
         let lines = Vec::from_iter(self.lines.drain(..count));
-        lines.iter().map(|line| self.paint("2", &line.time) + &self.paint(line.colour, &line.text) + "\n").collect()
+        lines.iter().map(|line| self.paint(DIM, &line.time) + &self.paint(line.colour, &line.text) + "\n").collect()
     }
 
     /// Wraps a line into at most `rows_max` rows. A truncated line ends with `~`.
@@ -136,7 +139,7 @@ impl Screen {
         }
         let parts = text.chunks(cells).enumerate();
         let rows = parts.map(|(index, part)| {
-            let margin = if index == 0 { self.paint("2", time) } else { " ".repeat(time.len()) };
+            let margin = if index == 0 { self.paint(DIM, time) } else { " ".repeat(time.len()) };
             margin + &self.paint(line.colour, &String::from_iter(part))
         });
         rows.collect()

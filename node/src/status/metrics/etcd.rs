@@ -21,7 +21,9 @@ use crate::{context::GroupContext, handle::RequestError};
 #[derive(Debug, Default)]
 pub(super) struct EtcdMetrics {
     calls: Vec<(String, Method<Histogram>)>,
+    /// Each counter's or gauge's type, name, help text and value.
     scalars: Vec<(MetricType, &'static str, &'static str, u64)>,
+    /// Each histogram's name, help text and values.
     times: Vec<(&'static str, &'static str, Histogram)>,
     /// Each peer's ID, connection failures and round-trip times.
     peers: Vec<(String, u64, Histogram)>,
@@ -34,7 +36,9 @@ impl EtcdMetrics {
         status: &NodeStatus,
         watches: Option<usize>,
     ) -> Result<EtcdMetrics, RequestError> {
-        let (counts, latencies, links) = (&context.observer.counts, &context.latencies, &context.links);
+        let counts = &context.observer.counts;
+        let latencies = &context.latencies;
+        let links = &context.links;
         let Some(watches) = watches else {
             return Ok(EtcdMetrics { calls: counts.calls.all(), ..EtcdMetrics::default() });
         };
@@ -49,8 +53,9 @@ impl EtcdMetrics {
                 compacted,
             ]
         });
-        // `failed` is the second of the node's counters, which counts failed proposals.
-        let ([bytes, memory, keys, revision, compacted], [_, (.., failed), ..]) = (query.await?, counts.all());
+        let [bytes, memory, keys, revision, compacted] = query.await?;
+        // The second of the node's counters counts failed proposals.
+        let (_, _, failed) = counts.all()[1];
         let quota = context.effective_file().keys.store_bytes().min(memory);
         let scalars = vec![
             (Gauge, "etcd_server_has_leader", "Whether the node knows a leader", (status.leader != 0).into()),

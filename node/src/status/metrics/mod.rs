@@ -28,7 +28,6 @@ use tokio::{
 use super::health;
 use crate::{access::Tls, context::GroupContext};
 
-/// Maximum number of concurrent connections.
 const CONNECTIONS_MAX: usize = 64;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,7 +41,6 @@ const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// The node state from which responses are built.
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
-    /// The context of each group.
     pub(crate) groups: Arc<[Arc<GroupContext>]>,
     pub(crate) tls: Option<Arc<Tls>>,
 }

@@ -32,10 +32,10 @@ use crate::{context::GroupContext, handle::RequestError};
 /// The queue label for the total of all queues without their own series. It is not a valid queue name.
 const OTHER_QUEUES: &str = "(others)";
 
-/// The values collected for one scrape.
 #[derive(Debug)]
 struct Scrape {
     status: NodeStatus,
+    /// The node's counters: name, help text and value.
     counts: [(&'static str, &'static str, u64); 5],
     /// The key-value store's gauges: name, help text and value.
     keys: [(&'static str, &'static str, f64); 4],
@@ -83,7 +83,8 @@ impl LedGroup {
 /// # Errors
 /// The node is stopping.
 pub(super) async fn text(Source { groups, tls }: &Source, watches: Option<usize>) -> Result<String, RequestError> {
-    let (context, mut led) = (&groups[0], Vec::new());
+    let context = &groups[0];
+    let mut led = Vec::new();
     context.problems.first_scrape.get_or_init(Instant::now);
     let status = context.status().await?;
     if status.role() == Role::Leader {
@@ -104,14 +105,14 @@ pub(super) async fn text(Source { groups, tls }: &Source, watches: Option<usize>
             ("raftdeck_keys_leases", "Leases of keys", keys.lease_count() as f64),
         ]
     });
-    let (keys, counts) = (keys.await?, &context.observer.counts);
+    let keys = keys.await?;
     let peers = status.peers.iter().map(|peer| {
         let is_up = peer.link() == LinkState::Up;
         (context.book.name_of(NodeId(peer.node)), is_up, context.links.round_trips(NodeId(peer.node)))
     });
     let etcd_metrics = EtcdMetrics::collect(context, &status, watches).await?;
     let scrape = Scrape {
-        counts: counts.all(),
+        counts: context.observer.counts.all(),
         keys,
         fsync: context.latencies.fsync.histogram(),
         commit: context.latencies.commit.histogram(),
@@ -123,10 +124,11 @@ pub(super) async fn text(Source { groups, tls }: &Source, watches: Option<usize>
             .and_then(|tls| Some(tls.expires().duration_since(UNIX_EPOCH).ok()?.as_secs_f64())),
         status,
     };
-    let (mut registry, mut text) = (Registry::default(), String::new());
+    let mut registry = Registry::default();
+    let mut text = String::new();
     registry.register_collector(Box::new(scrape));
     registry.register_collector(Box::new(etcd_metrics));
-    encode(&mut text, &registry).expect("a string has room");
+    encode(&mut text, &registry).expect("writing to a string cannot fail");
     Ok(text)
 }
 

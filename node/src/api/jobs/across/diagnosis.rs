@@ -1,5 +1,7 @@
-//! Polls each group's leader for this node's diagnosis. We fetch the leader's problems, so that they survive a leader
-//! change, and the workers that are busy in its group, so that other groups do not report them as missing.
+//! Polls each group's leader for the inputs of this node's *diagnosis*, which finds the problems listed in its status.
+//!
+//! We fetch the leader's problems, so that they survive a leader change. We also fetch the workers that are busy in the
+//! leader's group, so that other groups do not report them as missing.
 //!
 //! The request takes the same path as forwarded calls, so it also detects an unreachable API port before a client does.
 

@@ -8,12 +8,10 @@ use tonic::Status;
 
 use crate::api::call::peer_error::from_status;
 
-/// Serialises a request or reply.
 pub(super) fn pack(value: &impl Serialize) -> Vec<u8> {
     raftdeck_state_machine::encode(value, 64)
 }
 
-/// Decodes a Protobuf message.
 pub(super) fn message<T: Message + Default>(bytes: impl bytes::Buf) -> Result<T, Status> {
     T::decode(bytes).map_err(|error| Status::invalid_argument(error.to_string()))
 }

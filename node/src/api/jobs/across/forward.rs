@@ -47,14 +47,22 @@ impl Forwarder {
 
     /// Returns a client that reads from all groups on behalf of `caller`.
     pub(crate) fn client_for(&self, caller: &Caller) -> Client {
-        GroupId::all(self.router.count()).for_each(|group| drop(self.client_of(group, None, false)));
+        // Clients share their guesses of the leaders, and creating a group's client updates that guess.
+        for group in GroupId::all(self.router.count()) {
+            drop(self.client_of(group, None));
+        }
         self.peers.client.on_behalf_of(self.origin_of(caller))
     }
 
-    /// Returns a client for one group, which tries the presumed leader first. If `is_long_poll` is set, it uses the
-    /// separate connections for long-polling RPCs.
-    pub(crate) fn client_of(&self, group: GroupId, caller: Option<&Caller>, is_long_poll: bool) -> Client {
-        self.routed_client(if is_long_poll { &self.peers.long_poll_client } else { &self.peers.client }, group, caller)
+    /// Returns a client for one group, which tries the presumed leader first.
+    pub(crate) fn client_of(&self, group: GroupId, caller: Option<&Caller>) -> Client {
+        self.routed_client(&self.peers.client, group, caller)
+    }
+
+    /// Like [`Forwarder::client_of`], but uses the separate connections for long polls unless `wait` is zero.
+    pub(super) fn client_for_wait(&self, group: GroupId, caller: Option<&Caller>, wait: Duration) -> Client {
+        let client = if wait.is_zero() { &self.peers.client } else { &self.peers.long_poll_client };
+        self.routed_client(client, group, caller)
     }
 
     /// Like [`Forwarder::client_of`], but uses `client`'s connections.
@@ -95,12 +103,12 @@ impl Forwarder {
             let timeout = self.limit(LEADER_MAX);
             let permit = if wait_ms > 0 { self.peers.long_poll_permit() } else { None };
             let outcome = if wait_ms == 0 || permit.is_some() {
-                let lane = permit.as_ref().map_or(&self.peers.client, |permit| permit.client);
-                self.routed_client(lane, group, Some(caller))
+                let client = permit.as_ref().map_or(&self.peers.client, |permit| permit.client);
+                self.routed_client(client, group, Some(caller))
                     .forward_call(&request, (timeout, grace), is_not_done)
                     .await
             } else {
-                let client = self.client_of(group, Some(caller), true);
+                let client = self.routed_client(&self.peers.long_poll_client, group, Some(caller));
                 let call = wire::Call { number: 0, group: group.0, request: Some(request.clone()) };
                 let answer = Box::pin(client.forward::<wire::Answer>(Method::Call, &call, timeout, grace)).await;
                 answer.map(|answer| match answer.outcome {
@@ -167,7 +175,7 @@ impl Forwarder {
             Some(permit) if request.message.len() <= STREAMED_BYTES_MAX => {
                 self.routed_client(permit.client, group, None).forward_read(request, timeout, wait).await
             }
-            _ => Box::pin(self.client_of(group, None, !wait.is_zero()).forward_alone(request, timeout, wait)).await,
+            _ => Box::pin(self.client_for_wait(group, None, wait).forward_alone(request, timeout, wait)).await,
         };
         reply.map_err(|error| from_status(not_done_in(group, error)))
     }

@@ -150,7 +150,7 @@ impl Forwarder {
     ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
         Box::pin(async move {
             let group = GroupId(request.group);
-            let reply = self.client_of(group, None, false).forward_alone(&request, timeout, Duration::ZERO).await;
+            let reply = self.client_of(group, None).forward_alone(&request, timeout, Duration::ZERO).await;
             reply.map_err(|error| older_peers::classify(self, group, since, not_done_in(group, error)))
         })
     }

@@ -211,7 +211,7 @@ impl Forwarder {
         let request = ListRequest { min_index: 0, allow_empty: true, ..request.clone() };
         let is_silent = request.skip_unavailable && self.volatile_state().silent_since(group).is_some();
         let timeout = self.limit(if is_silent { SILENT_TIMEOUT } else { LEADER_MAX });
-        let client = self.client_of(group, Some(caller), false);
+        let client = self.client_of(group, Some(caller));
         let reply = client.forward::<ListReply>(Method::List, &request, timeout, self.limit(LEADER_MAX)).await;
         let reply = reply.map_err(|error| not_done_in(group, error));
         self.volatile_state().set_silent(group, reply.as_ref().is_err_and(is_not_done), self.now());

@@ -80,7 +80,7 @@ pub(super) async fn deliver(
     };
     let request = wire::DeliverRequest { messages: pack(messages).into() };
     forwarder
-        .client_of(to, None, false)
+        .client_of(to, None)
         .deliver(request, forwarder.limit(timeout))
         .await
         .map_err(not_done)

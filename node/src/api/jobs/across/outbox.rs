@@ -1,4 +1,5 @@
-//! Delivers batches from one group's outbox to another group's log. [`OutboxSender`] decides what to send.
+//! Delivers batches from one group's *outbox* (its replicated queue of messages) to another group's log.
+//! [`OutboxSender`] decides what to send.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +16,6 @@ use crate::api::{call::WRITE_TIMEOUT, jobs::group::Group};
 /// Delay between a change in the group and the next check of its outbox.
 const POLL_DELAY: Duration = Duration::from_millis(20);
 
-/// Delay after a failed delivery.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Sends one group's outgoing batches.
@@ -41,7 +41,7 @@ impl Outbox {
                 sender = changed;
                 deliveries.extend(batches.into_iter().map(|(to, batch)| self.deliver(GroupId(to), batch)));
             }
-            // Check the outbox again when the replica changes or reminders are due, but only once we are the leader.
+            // Check the outbox again when the replica changes or a resend is due, but only once we are the leader.
             let changed = async {
                 let _ = timeout(Duration::from_millis(REMIND_EVERY_MS), replica_state.changed()).await;
                 let leads =

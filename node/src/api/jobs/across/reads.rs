@@ -22,7 +22,7 @@ impl Forwarder {
     pub(crate) async fn get(&self, request: wire::GetRequest, caller: &Caller) -> Result<wire::GetReply, Status> {
         let group = GroupSet::of_job(request.id, self.router.count()).only().expect("a job has one group");
         let wait = Duration::from_millis(request.wait_ms).min(CLAIM_WAIT_MAX);
-        let client = self.client_of(group, Some(caller), !wait.is_zero());
+        let client = self.client_for_wait(group, Some(caller), wait);
         let request = wire::GetRequest { min_index: 0, ..request };
         let reply = client.forward(Method::Get, &request, 2 * self.limit(LEADER_MAX), wait).await;
         reply.map_err(|error| not_done_in(group, error))
@@ -94,7 +94,7 @@ impl Forwarder {
         request: &impl Message,
         caller: &Caller,
     ) -> Result<Reply, Status> {
-        let client = self.client_of(group, Some(caller), false);
+        let client = self.client_of(group, Some(caller));
         let reply = client.forward(method, request, self.limit(LEADER_MAX), Duration::ZERO).await;
         reply.map_err(|error| not_done_in(group, error))
     }

@@ -8,7 +8,6 @@ use tracing::warn;
 
 use super::forward::Forwarder;
 
-/// The interval between rounds.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Trims finished jobs periodically, until the node stops.
@@ -19,7 +18,9 @@ pub(crate) async fn trim_forever(forwarder: Forwarder) {
     let mut leadership = context.handle.leadership();
     while leadership.has_changed().is_ok() && leadership.wait_for(|state| state.leads).await.is_ok() {
         sleep(INTERVAL).await;
-        if retention::trim(&forwarder).await.unwrap_or(false) && std::mem::take(&mut needs_warning) {
+        let has_trimmed = retention::trim(&forwarder).await.unwrap_or(false);
+        if has_trimmed && needs_warning {
+            needs_warning = false;
             let keep = context.retention().keep_finished;
             warn!(
                 "the groups together have more than keep_finished = {keep} finished jobs, so the oldest are deleted; to keep \

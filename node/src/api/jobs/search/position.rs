@@ -61,7 +61,7 @@ pub(super) async fn seek(group: &Group, position: Position) -> Result<JobId, Pee
 /// Binary-searches for the newest job older than `position`. Returns its ID plus one, or 0 if there is none.
 fn bisect<E>(position: Position, newest_before: impl Fn(JobId) -> Result<Option<Position>, E>) -> Result<JobId, E> {
     let mut bound = JobId(0);
-    // `remaining` is the range of IDs still to search. IDs have gaps, so we probe the newest job at or below its
+    // IDs have gaps, so we probe the newest job at or below its
     // middle.
     let mut remaining = 0..u64::MAX;
     while !remaining.is_empty() {
