@@ -101,23 +101,23 @@ impl ConfigSources {
     /// Returns the size limit for finished jobs that fits a node's disk. Nodes on one host are assumed to share a disk.
     #[must_use]
     pub fn finished_bytes_of_disk(file: &ClusterFile, own: &NodeEntry, usable_bytes: u64, log_bytes: u64) -> u64 {
-        let sharing = file.nodes.iter().filter(|node| node.api.host() == own.api.host()).count().max(1) as u64;
-        ((usable_bytes / sharing).saturating_sub(log_bytes) / FINISHED_JOBS_SHARE).max(MB)
+        let nodes_on_host = file.nodes.iter().filter(|node| node.api.host() == own.api.host()).count().max(1) as u64;
+        ((usable_bytes / nodes_on_host).saturating_sub(log_bytes) / FINISHED_JOBS_SHARE).max(MB)
     }
 
     /// Returns the default size limit for completed jobs. We use the median over all nodes, so that one node with the
     /// wrong volume cannot cause deletions.
     #[must_use]
     pub fn default_finished_bytes(&self) -> Option<u64> {
-        let of_peers = self.members().map(|peer| peer.report.finished_bytes_max);
-        let mut shares = Vec::from_iter(of_peers.chain([self.finished_bytes_max]).filter(|bytes| *bytes > 0));
+        let from_peers = self.members().map(|peer| peer.report.finished_bytes_max);
+        let mut shares = Vec::from_iter(from_peers.chain([self.finished_bytes_max]).filter(|bytes| *bytes > 0));
         shares.sort_unstable();
         shares.get(shares.len() / 2).copied()
     }
 
     pub fn set_file(&mut self, file: Arc<ClusterFile>) {
         self.file = file;
-        self.combine();
+        self.update_effective();
     }
 
     /// Updates the stored settings from this node's replica of group 1.
@@ -126,7 +126,7 @@ impl ConfigSources {
         let settings = if self.is_applied() { &placement.config().settings } else { &placement.agreed().settings };
         self.stored = ClusterSettings::parse(settings).ok();
         self.recorded = placement.recorded_files().cloned();
-        self.combine();
+        self.update_effective();
     }
 
     /// Returns whether `config apply` has been used. If so, files no longer change cluster-wide settings.
@@ -152,7 +152,7 @@ impl ConfigSources {
     }
 
     /// Recomputes the effective file.
-    fn combine(&mut self) {
+    fn update_effective(&mut self) {
         self.effective = match &self.stored {
             Some(stored) => Arc::new(stored.laid_over(&self.file)),
             None => Arc::clone(&self.file),
@@ -281,8 +281,8 @@ impl ConfigSources {
     /// Returns the handlers that connected members have but this node's file lacks.
     #[must_use]
     pub fn missing_handlers(&self) -> BTreeSet<&str> {
-        let of_peers = self.connected().flat_map(|(_, peer)| &peer.report.handlers).map(String::as_str);
-        of_peers.filter(|name| !self.file.handlers.contains_key(*name)).collect()
+        let from_peers = self.connected().flat_map(|(_, peer)| &peer.report.handlers).map(String::as_str);
+        from_peers.filter(|name| !self.file.handlers.contains_key(*name)).collect()
     }
 
     /// Returns how this node's file differs from the settings in the log. If the log has none, we compare with the
@@ -292,14 +292,14 @@ impl ConfigSources {
         let own = self.file_settings();
         let (reference, settings) = match &self.stored {
             Some(stored) => (Reference::Log, stored),
-            None => self.rival(&own)?,
+            None => self.competing_settings(&own)?,
         };
         let differences = settings.differences(&own);
         (!differences.is_empty()).then_some((reference, differences))
     }
 
     /// Finds other settings that at least as many nodes have as `own`.
-    fn rival(&self, own: &ClusterSettings) -> Option<(Reference, &ClusterSettings)> {
+    fn competing_settings(&self, own: &ClusterSettings) -> Option<(Reference, &ClusterSettings)> {
         let files = Vec::from_iter(self.files_of_peers());
         let peers_with = |wanted: &ClusterSettings| files.iter().filter(|(_, settings)| *settings == wanted).count();
         // `agreeing` does not count this node, so a strictly larger count of peers is at least a tie.

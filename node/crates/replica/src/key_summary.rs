@@ -23,7 +23,7 @@ const VALUE_BYTES_MAX: usize = 40;
 const SEARCHED_BYTES_MAX: usize = 400;
 
 /// Maximum size of a key or value that a row includes in full.
-const WHOLE_BYTES_MAX: usize = 4096;
+const UNTRUNCATED_BYTES_MAX: usize = 4096;
 
 /// Maximum bytes of values to read from disk for one summary or search.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -35,15 +35,15 @@ pub fn absent_values(keys: &Keys, search_from: Option<Bytes>) -> Vec<u64> {
     if keys.absent_bytes() == 0 {
         return Vec::new();
     }
-    let of_locks = places(keys).unwrap_or_default();
-    let maximum = if search_from.is_some() { LOOKED_AT_MAX } else { ROWS_MAX + of_locks.len() };
+    let lock_keys = lock_entries(keys).unwrap_or_default();
+    let maximum = if search_from.is_some() { LOOKED_AT_MAX } else { ROWS_MAX + lock_keys.len() };
     let others = keys.all_from(search_from.unwrap_or_default()).take(LOOKED_AT_MAX).filter_map(|(_, key)| key);
-    let absent = others.take(maximum).chain(of_locks.iter().take(ROWS_MAX).map(|place| &place.key));
+    let absent = others.take(maximum).chain(lock_keys.iter().take(ROWS_MAX).map(|entry| &entry.key));
     let (mut found, mut bytes) = (Vec::new(), 0);
     for key in absent.filter(|key| key.is_absent()) {
         if bytes < READ_BYTES_MAX {
             bytes += key.value_bytes();
-            found.extend(keys.stored_as(key).map(|(place, _)| place));
+            found.extend(keys.stored_as(key).map(|(row_id, _)| row_id));
         }
     }
     found
@@ -53,13 +53,15 @@ pub fn absent_values(keys: &Keys, search_from: Option<Bytes>) -> Vec<u64> {
 /// first ones.
 #[must_use]
 pub fn summarize_keys(keys: &Keys, watched: &[Span], watchers: usize, now_ms: u64) -> KeysSummary {
-    let places = places(keys);
-    let locks_unknown = places.is_none();
-    let places = places.unwrap_or_default();
-    let locks: Vec<_> =
-        in_queues(&places).take(ROWS_MAX).map(|(ahead, place)| lock_row(place, ahead, now_ms)).collect();
-    let of_locks: BTreeSet<_> = places.iter().map(|place| &place.key.key).collect();
-    let others = keys.all().take(LOOKED_AT_MAX).flatten().filter(|key| !of_locks.contains(&key.key));
+    let lock_entries = lock_entries(keys);
+    let locks_unknown = lock_entries.is_none();
+    let lock_entries = lock_entries.unwrap_or_default();
+    let locks: Vec<_> = with_queue_positions(&lock_entries)
+        .take(ROWS_MAX)
+        .map(|(ahead, entry)| lock_row(entry, ahead, now_ms))
+        .collect();
+    let lock_keys: BTreeSet<_> = lock_entries.iter().map(|entry| &entry.key.key).collect();
+    let others = keys.all().take(LOOKED_AT_MAX).flatten().filter(|key| !lock_keys.contains(&key.key));
     let others: Vec<_> = others.take(ROWS_MAX).map(key_row).collect();
     let leases: Vec<_> = keys.lease_refs().take(ROWS_MAX).map(|lease| lease_row(lease, now_ms)).collect();
     let watches = watch_rows(watched);
@@ -67,8 +69,8 @@ pub fn summarize_keys(keys: &Keys, watched: &[Span], watchers: usize, now_ms: u6
         revision: keys.revision(),
         compacted: keys.compacted(),
         key_count: keys.len() as u64,
-        more_locks: (places.len() - locks.len()) as u64,
-        more_keys: (keys.len() - places.len() - others.len()) as u64,
+        more_locks: (lock_entries.len() - locks.len()) as u64,
+        more_keys: (keys.len() - lock_entries.len() - others.len()) as u64,
         more_leases: (keys.lease_count() - leases.len()) as u64,
         more_watchers: watchers as u64 - watches.iter().map(|row| row.watchers).sum::<u64>(),
         locks,
@@ -90,41 +92,41 @@ pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSum
         let text = texts.join(" ").to_lowercase();
         words.iter().all(|word| text.contains(word))
     };
-    let whole = |bytes: &Bytes| (bytes.len() <= WHOLE_BYTES_MAX).then(|| bytes.clone());
+    let untruncated = |bytes: &Bytes| (bytes.len() <= UNTRUNCATED_BYTES_MAX).then(|| bytes.clone());
     let mut found = KeysSummary { revision: keys.revision(), compacted: keys.compacted(), ..KeysSummary::default() };
-    let places = places(keys);
-    (found.key_count, found.locks_unknown) = (keys.len() as u64, places.is_none());
-    let places = places.unwrap_or_default();
-    let locks = in_queues(&places).map(|(ahead, place)| LockRow {
-        whole_key: whole(&place.key.key).unwrap_or_default(),
-        ..lock_row(place, ahead, now_ms)
+    let lock_entries = lock_entries(keys);
+    (found.key_count, found.locks_unknown) = (keys.len() as u64, lock_entries.is_none());
+    let lock_entries = lock_entries.unwrap_or_default();
+    let locks = with_queue_positions(&lock_entries).map(|(ahead, entry)| LockRow {
+        whole_key: untruncated(&entry.key.key).unwrap_or_default(),
+        ..lock_row(entry, ahead, now_ms)
     });
     let mut locks = locks.filter(|row| has_words(&[&row.lock, &row.client, &format!("{:x}", row.lease)]));
     found.locks = locks.by_ref().take(ROWS_MAX).collect();
     found.more_locks = locks.count() as u64;
 
     let rows = keys.lease_refs().take(LOOKED_AT_MAX).map(|lease| lease_row(lease, now_ms));
-    let (mut looked_at, is_wanted) = (0, |row: &LeaseRow| has_words(&[&format!("{:x}", row.lease), &row.first_key]));
-    found.leases = rows.inspect(|_| looked_at += 1).filter(is_wanted).take(ROWS_MAX).collect();
-    found.more_leases = (keys.lease_count() - looked_at) as u64;
+    let (mut examined, is_wanted) = (0, |row: &LeaseRow| has_words(&[&format!("{:x}", row.lease), &row.first_key]));
+    found.leases = rows.inspect(|_| examined += 1).filter(is_wanted).take(ROWS_MAX).collect();
+    found.more_leases = (keys.lease_count() - examined) as u64;
 
-    let of_locks: BTreeSet<_> = places.iter().map(|place| &place.key.key).collect();
-    let mut looked_at = 0;
+    let lock_keys: BTreeSet<_> = lock_entries.iter().map(|entry| &entry.key.key).collect();
+    let mut examined = 0;
     for (name, key) in keys.all_from(request.from.clone()).take_while(|_| !request.without_keys) {
         // Stop at an evicted value, so that the next call can load it.
-        let is_unread = looked_at > 0 && key.is_some_and(KeyValue::is_absent);
-        if looked_at >= LOOKED_AT_MAX || found.keys.len() == ROWS_MAX || is_unread {
+        let is_evicted = examined > 0 && key.is_some_and(KeyValue::is_absent);
+        if examined >= LOOKED_AT_MAX || found.keys.len() == ROWS_MAX || is_evicted {
             found.next = name.clone();
             break;
         }
-        looked_at += 1;
-        let Some(key) = key.filter(|_| !of_locks.contains(name)) else { continue };
+        examined += 1;
+        let Some(key) = key.filter(|_| !lock_keys.contains(name)) else { continue };
         let texts = [name, &key.value].map(|bytes| excerpt(bytes, SEARCHED_BYTES_MAX));
         // A long key counts as several.
-        looked_at += (texts[0].len() + texts[1].len()) / KEY_BYTES_MAX;
+        examined += (texts[0].len() + texts[1].len()) / KEY_BYTES_MAX;
         if has_words(&[&texts[0], &texts[1]]) {
             let (whole_key, whole_value) =
-                (whole(name).unwrap_or_default(), whole(&key.value).filter(|_| !key.is_absent()));
+                (untruncated(name).unwrap_or_default(), untruncated(&key.value).filter(|_| !key.is_absent()));
             found.keys.push(KeyRow { whole_key, whole_value, ..key_row(key) });
         }
     }
@@ -132,13 +134,13 @@ pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSum
 }
 
 /// Pairs each place with the number of places ahead of it in its lock's queue.
-fn in_queues<'a>(places: &'a [Place<'a>]) -> impl Iterator<Item = (usize, &'a Place<'a>)> {
-    places.chunk_by(|a, b| a.lock == b.lock).flat_map(|queue| queue.iter().enumerate())
+fn with_queue_positions<'a>(lock_entries: &'a [LockEntry<'a>]) -> impl Iterator<Item = (usize, &'a LockEntry<'a>)> {
+    lock_entries.chunk_by(|a, b| a.lock == b.lock).flat_map(|queue| queue.iter().enumerate())
 }
 
 /// A client's place in the queue of a lock. Each client that holds or awaits the lock has a key named `LOCK/LEASE`,
 /// with the lease id in hexadecimal. The oldest keys hold the lock.
-struct Place<'a> {
+struct LockEntry<'a> {
     lock: &'a [u8],
     key: KeyValue,
     lease: LeaseRef<'a>,
@@ -146,24 +148,24 @@ struct Place<'a> {
 
 /// Returns the places in all lock queues, in order. Returns `None` if there are too many keys to search, or if an
 /// operation has only changed some of its keys so far. A partial result could show the wrong holder.
-fn places(keys: &Keys) -> Option<Vec<Place<'_>>> {
+fn lock_entries(keys: &Keys) -> Option<Vec<LockEntry<'_>>> {
     if keys.in_flight().is_some() {
         return None;
     }
-    let (mut places, mut left) = (Vec::new(), LOOKED_AT_MAX);
+    let (mut lock_entries, mut left) = (Vec::new(), LOOKED_AT_MAX);
     for lease in keys.lease_refs() {
         left = left.checked_sub(lease.keys.len().max(1))?;
         let suffix = format!("/{:x}", lease.id.0);
-        places.extend(lease.keys.iter().filter_map(|key| {
+        lock_entries.extend(lease.keys.iter().filter_map(|key| {
             let lock = key.strip_suffix(suffix.as_bytes())?;
-            Some(Place { lock, key: keys.find(Span::one(key.clone())).keys.pop()?, lease })
+            Some(LockEntry { lock, key: keys.find(Span::one(key.clone())).keys.pop()?, lease })
         }));
     }
-    places.sort_by_key(|place| (place.lock, place.key.created));
-    Some(places)
+    lock_entries.sort_by_key(|entry| (entry.lock, entry.key.created));
+    Some(lock_entries)
 }
 
-fn lock_row(Place { lock, key, lease }: &Place<'_>, ahead: usize, now_ms: u64) -> LockRow {
+fn lock_row(LockEntry { lock, key, lease }: &LockEntry<'_>, ahead: usize, now_ms: u64) -> LockRow {
     LockRow {
         lock: excerpt(lock, KEY_BYTES_MAX),
         holds: ahead < lock_limit(&key.value),

@@ -19,7 +19,7 @@ const TAIL_MAX: u64 = 96;
 pub const QUEUES_MAX: usize = 200;
 
 /// Maximum number of queues to examine for one status, because doing so blocks the replica.
-const QUEUES_LOOKED_AT: usize = 2_000;
+const QUEUES_EXAMINED_MAX: usize = 2_000;
 
 /// Maximum number of handlers per queue in a status.
 pub const HANDLERS_MAX: usize = 20;
@@ -35,10 +35,10 @@ pub struct BusiestQueues {
 impl BusiestQueues {
     /// Examines the next batch of queues, and returns the busiest queues found so far, busiest first.
     pub fn look(&mut self, jobs: &Jobs) -> &[Name] {
-        let part: Vec<&str> = jobs.queues_after(&self.last).map(|(name, _)| name).take(QUEUES_LOOKED_AT).collect();
+        let batch: Vec<&str> = jobs.queues_after(&self.last).map(|(name, _)| name).take(QUEUES_EXAMINED_MAX).collect();
         // Continue after the last name next time, or start over if the batch was not full.
-        self.last = part.get(QUEUES_LOOKED_AT - 1).copied().unwrap_or_default().into();
-        let names: BTreeSet<Name> = part.into_iter().map(Name::from).chain(self.found.drain(..)).collect();
+        self.last = batch.get(QUEUES_EXAMINED_MAX - 1).copied().unwrap_or_default().into();
+        let names: BTreeSet<Name> = batch.into_iter().map(Name::from).chain(self.found.drain(..)).collect();
         self.found = names.into_iter().filter(|name| jobs.queue_counts(name).total() > 0).collect();
         self.found.sort_by_cached_key(|name| {
             let counts = jobs.queue_counts(name);
@@ -74,7 +74,7 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
         stalled_nodes: replica.progress().stalled_nodes().map(|node| node.0).collect(),
         commit_stalled_ms: replica.progress().commit_stalled_ms().unwrap_or(0),
         live_jobs: state.jobs.live_count() as u64,
-        job_counts: JobState::ALL.map(|of| state.jobs.total_counts().get(of)).into(),
+        job_counts: JobState::ALL.map(|job_state| state.jobs.total_counts().get(job_state)).into(),
         settled_epoch: report.as_ref().map(|report| report.epoch.0),
         has_moved: report.is_some_and(|report| report.has_moved),
         ..Default::default()

@@ -176,11 +176,11 @@ fn body_from_wire(body: raft_message::Body, term: u64) -> Result<Body, &'static 
         raft_message::Body::AppendRequest(r) => {
             // The entries must follow `prev_index` without gaps. Their terms must never decrease, or exceed the
             // sender's.
-            let beyond = r.prev_index.checked_add(1 + r.entries.len() as u64);
-            let beyond = beyond.ok_or("an append beyond the last index there is")?;
+            let end = r.prev_index.checked_add(1 + r.entries.len() as u64);
+            let end = end.ok_or("an append beyond the last index there is")?;
             let mut entries = Vec::with_capacity(r.entries.len());
-            for (place, entry) in (r.prev_index + 1..beyond).zip(r.entries) {
-                if entry.index != place {
+            for (expected_index, entry) in (r.prev_index + 1..end).zip(r.entries) {
+                if entry.index != expected_index {
                     return Err("an append with a gap");
                 }
                 entries.push(entry_from_wire(entry)?);
@@ -194,11 +194,11 @@ fn body_from_wire(body: raft_message::Body, term: u64) -> Result<Body, &'static 
         }
         raft_message::Body::AppendReply(r) => match r.outcome.ok_or("an answer that is neither yes nor no")? {
             Outcome::MatchIndex(index) => Body::Appended { index: Index(index), damaged: r.damaged },
-            Outcome::Rejected(no) => Body::Rejected(Rejection {
-                prev: Index(no.prev_index),
-                hint: (Index(no.hint_index), Term(no.hint_term)),
+            Outcome::Rejected(rejection) => Body::Rejected(Rejection {
+                prev: Index(rejection.prev_index),
+                hint: (Index(rejection.hint_index), Term(rejection.hint_term)),
                 damaged: r.damaged,
-                wants_snapshot: (no.wants_snapshot > 0).then_some(Index(no.wants_snapshot)),
+                wants_snapshot: (rejection.wants_snapshot > 0).then_some(Index(rejection.wants_snapshot)),
             }),
         },
         raft_message::Body::HeartbeatRequest(r) => {
@@ -247,13 +247,13 @@ pub fn entry_from_wire(entry: wire::LogEntry) -> Result<Entry, &'static str> {
     Ok(Entry { index: Index(entry.index), term: Term(entry.term), kind })
 }
 
-fn refusal_from_wire(refusal: wire::VoteRefusal, whom: NodeId) -> Option<VoteRefusal> {
+fn refusal_from_wire(refusal: wire::VoteRefusal, refused_for: NodeId) -> Option<VoteRefusal> {
     match refusal {
         wire::VoteRefusal::None => None,
         wire::VoteRefusal::StaleTerm => Some(VoteRefusal::StaleTerm),
-        wire::VoteRefusal::AlreadyVoted => Some(VoteRefusal::AlreadyVoted(whom)),
+        wire::VoteRefusal::AlreadyVoted => Some(VoteRefusal::AlreadyVoted(refused_for)),
         wire::VoteRefusal::LogBehind => Some(VoteRefusal::LogBehind),
-        wire::VoteRefusal::LeaderAlive => Some(VoteRefusal::LeaderAlive(whom)),
+        wire::VoteRefusal::LeaderAlive => Some(VoteRefusal::LeaderAlive(refused_for)),
         wire::VoteRefusal::Damaged => Some(VoteRefusal::Damaged),
     }
 }

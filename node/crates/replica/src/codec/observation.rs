@@ -14,7 +14,9 @@ use crate::group::{Details, Event};
 #[must_use]
 pub fn to_wire(group: GroupId, tick: Duration, event: Event) -> wire::Observation {
     let (term, message_id, what) = match event {
-        Event::Core(Observed { term, what }, details) => (term, message_of(&what), core_to_wire(tick, &what, &details)),
+        Event::Core(Observed { term, what }, details) => {
+            (term, message_id_of(&what), core_to_wire(tick, &what, &details))
+        }
         Event::Corrupt { term, record } => {
             (term, 0, What::DiskDamaged(wire::DiskDamaged { until: 0, record: Some(record) }))
         }
@@ -41,7 +43,7 @@ pub fn role_to_wire(role: RoleKind) -> wire::Role {
 }
 
 /// Returns the id of the message that caused an observation, or 0 if there was none.
-fn message_of(what: &Observation) -> u64 {
+fn message_id_of(what: &Observation) -> u64 {
     match *what {
         Observation::LeaderFound { message, .. }
         | Observation::VoteCast { message, .. }
@@ -151,27 +153,27 @@ fn core_to_wire(tick: Duration, what: &Observation, details: &Details) -> What {
 
 /// Converts the reason for a change of role, term or replication mode.
 fn cause_to_wire(tick: Duration, cause: Cause) -> wire::Cause {
-    let of = |reason: Reason| wire::Cause { reason: reason.into(), ..Default::default() };
-    let about = |reason, node: NodeId| wire::Cause { node: node.0, ..of(reason) };
-    let won = |reason, votes| wire::Cause { votes: u32::try_from(votes).unwrap_or(u32::MAX), ..of(reason) };
+    let plain = |reason: Reason| wire::Cause { reason: reason.into(), ..Default::default() };
+    let with_node = |reason, node: NodeId| wire::Cause { node: node.0, ..plain(reason) };
+    let with_votes = |reason, votes| wire::Cause { votes: u32::try_from(votes).unwrap_or(u32::MAX), ..plain(reason) };
     match cause {
         Cause::ElectionTimeout { ticks } => {
             let silent_ms = u64::try_from((tick * ticks).as_millis()).unwrap_or(u64::MAX);
-            wire::Cause { silent_ms, ..of(Reason::ElectionTimeout) }
+            wire::Cause { silent_ms, ..plain(Reason::ElectionTimeout) }
         }
-        Cause::LeaderGone { leader } => about(Reason::LeaderGone, leader),
-        Cause::PreVoteWon { votes } => won(Reason::PreVoteWon, votes),
-        Cause::ElectionWon { votes } => won(Reason::ElectionWon, votes),
-        Cause::CampaignLost => of(Reason::ElectionLost),
-        Cause::HigherTerm { from, .. } => about(Reason::HigherTerm, from),
-        Cause::OtherLeads { leader, .. } => about(Reason::OtherLeader, leader),
-        Cause::MajoritySilent => of(Reason::MajoritySilent),
-        Cause::Removed => of(Reason::Removed),
-        Cause::TransferAsked { from, .. } => about(Reason::Transfer, from),
-        Cause::Answer { .. } => of(Reason::Answer),
-        Cause::SilentInFlight => of(Reason::NoAnswer),
-        Cause::NewLeader => of(Reason::NewLeader),
-        Cause::NewMember => of(Reason::NewMember),
-        Cause::LogCompacted => of(Reason::LogCompacted),
+        Cause::LeaderGone { leader } => with_node(Reason::LeaderGone, leader),
+        Cause::PreVoteWon { votes } => with_votes(Reason::PreVoteWon, votes),
+        Cause::ElectionWon { votes } => with_votes(Reason::ElectionWon, votes),
+        Cause::CampaignLost => plain(Reason::ElectionLost),
+        Cause::HigherTerm { from, .. } => with_node(Reason::HigherTerm, from),
+        Cause::OtherLeads { leader, .. } => with_node(Reason::OtherLeader, leader),
+        Cause::MajoritySilent => plain(Reason::MajoritySilent),
+        Cause::Removed => plain(Reason::Removed),
+        Cause::TransferAsked { from, .. } => with_node(Reason::Transfer, from),
+        Cause::Answer { .. } => plain(Reason::Answer),
+        Cause::SilentInFlight => plain(Reason::NoAnswer),
+        Cause::NewLeader => plain(Reason::NewLeader),
+        Cause::NewMember => plain(Reason::NewMember),
+        Cause::LogCompacted => plain(Reason::LogCompacted),
     }
 }

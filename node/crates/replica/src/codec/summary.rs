@@ -64,11 +64,13 @@ fn purpose(kind: &EntryKind) -> Option<EntryPurpose> {
         EntryKind::Noop => Some(EntryPurpose::NewLeader),
         EntryKind::Membership(_) => Some(EntryPurpose::Membership),
         EntryKind::Command(bytes) if bytes.len() > ENTRY_BYTES_MAX => None,
-        EntryKind::Command(bytes) => Command::decode(bytes).ok()?.calls.iter().map(|call| of_operation(&call.op)).min(),
+        EntryKind::Command(bytes) => {
+            Command::decode(bytes).ok()?.calls.iter().map(|call| purpose_of_op(&call.op)).min()
+        }
     }
 }
 
-fn of_operation(op: &Op) -> EntryPurpose {
+fn purpose_of_op(op: &Op) -> EntryPurpose {
     use raftdeck_jobs::Op as Jobs;
     match op {
         Op::Jobs(op) if op.new_jobs().next().is_some() => EntryPurpose::Submit,

@@ -40,8 +40,8 @@ impl FileVote<'_> {
 
     /// Returns the settings that have won the vote, or `None` if the stored settings stay.
     fn new_settings(&self) -> Option<ClusterSettings> {
-        let of_voters = self.vote_among(self.voters)?;
-        let Some(stored) = self.stored else { return self.vote_among(self.members).or(Some(of_voters)) };
+        let voters_choice = self.vote_among(self.voters)?;
+        let Some(stored) = self.stored else { return self.vote_among(self.members).or(Some(voters_choice)) };
 
         // With several groups, the voters of group 1 may be a minority of the nodes.
         let mut electorates = vec![self.members];
@@ -49,7 +49,7 @@ impl FileVote<'_> {
             electorates.extend([&recorded.voters, &recorded.members]);
         }
         for nodes in electorates {
-            if self.vote_among(nodes)? != of_voters {
+            if self.vote_among(nodes)? != voters_choice {
                 return None;
             }
         }

@@ -93,7 +93,7 @@ impl Standing {
 }
 
 /// Returns whether a message asks this replica to vote in the first election of a group that it may not bootstrap.
-pub(super) fn is_unchartered(group: GroupId, raft: &Raft, envelope: &Envelope) -> bool {
+pub(super) fn is_forbidden_first_election(group: GroupId, raft: &Raft, envelope: &Envelope) -> bool {
     let is_first_election = matches!(envelope.body, Body::RequestVote { last: (Index(0), _), .. });
     is_first_election && group != GroupId::FIRST && raft.membership().voters.is_empty()
 }

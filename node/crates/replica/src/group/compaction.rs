@@ -24,7 +24,7 @@ const STEP_ENTRIES: u64 = 1_000;
 const STEP_BYTES: usize = 1 << 20;
 
 /// Maximum size of the archive for a lagging follower, as a multiple of [`LogCompaction::bytes`].
-const HELD_TIMES: usize = 6;
+const ARCHIVE_SIZE_FACTOR: usize = 6;
 
 /// The memory that one archived entry may use, in the core and in storage together.
 const ARCHIVED_ENTRY_BYTES: u64 = 64;
@@ -132,8 +132,9 @@ impl LogCompaction {
     fn trim_archive(&self, raft: &mut Raft, by_entries: Index, free_bytes: u64, bytes_max: usize) {
         let archive = raft.log().archive();
         // Find the oldest position that a live follower still needs, and that the archive still reaches back to.
-        let served = raft.followers().filter(|(_, follower)| is_in_contact(follower) && !follower.needs_snapshot);
-        let behind = served.map(|(_, follower)| follower.matched).filter(|matched| *matched >= by_entries);
+        let live_followers =
+            raft.followers().filter(|(_, follower)| is_in_contact(follower) && !follower.needs_snapshot);
+        let behind = live_followers.map(|(_, follower)| follower.matched).filter(|matched| *matched >= by_entries);
         let needed = behind.chain(self.hold.after).filter(|index| *index >= archive.after()).min();
         let wanted = if self.is_archive_full(archive, free_bytes) { None } else { needed };
         // Remove at most about `bytes_max` per call, even if nobody needs the remaining entries.
@@ -144,8 +145,8 @@ impl LogCompaction {
     /// Returns whether the archive has reached its limit. A follower whose backlog is much larger than its snapshot
     /// will not catch up. Half of the free memory and half of the spare disk space are reserved for clients.
     fn is_archive_full(&self, archive: &Archive, free_bytes: u64) -> bool {
-        let useful = ((HELD_TIMES * self.bytes) as u64).max(2 * self.hold.snapshot_bytes);
-        archive.bytes() as u64 > useful.min(self.hold.spare_disk_bytes)
+        let useful_bytes_max = ((ARCHIVE_SIZE_FACTOR * self.bytes) as u64).max(2 * self.hold.snapshot_bytes);
+        archive.bytes() as u64 > useful_bytes_max.min(self.hold.spare_disk_bytes)
             || archive.count() as u64 * ARCHIVED_ENTRY_BYTES > free_bytes / 2
     }
 

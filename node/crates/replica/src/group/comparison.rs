@@ -47,18 +47,18 @@ pub(super) struct Comparison {
     /// The last hash of this node's own state.
     own: Option<StateHash>,
     /// The most recent periodic hashes, taken at multiples of [`HASHED_EVERY`].
-    hashes: VecDeque<StateHash>,
+    periodic_hashes: VecDeque<StateHash>,
     /// On a follower, the index of the last hash received from the leader.
-    heard: Option<Index>,
+    leader_hash_index: Option<Index>,
     /// On a follower, the index at which to hash the state next.
-    wanted: Option<Index>,
+    hash_due_at: Option<Index>,
     /// The sender of messages that contradict our committed entries, their number since we last applied an entry, and
     /// the contradicted index.
     contradicted: Option<(NodeId, u32, Index)>,
     /// On a leader, the highest index beyond our log that a follower has applied.
-    ahead: Option<Index>,
+    follower_ahead_at: Option<Index>,
     /// On a leader, the followers' hashes at the index of our own hash.
-    others: BTreeMap<NodeId, u64>,
+    follower_hashes: BTreeMap<NodeId, u64>,
     /// The followers whose last answer differed from this leader's hash.
     differing: BTreeMap<NodeId, Index>,
 }
@@ -67,24 +67,24 @@ impl Comparison {
     /// Starts the next comparison if this node leads and one is due.
     pub(super) fn tick<S: Service>(&mut self, ticks: u64, raft: &mut Raft, machine: &Machine<S>) {
         if raft.role() != RoleKind::Leader {
-            self.others.clear();
+            self.follower_hashes.clear();
             self.differing.clear();
-            self.ahead = None;
+            self.follower_ahead_at = None;
         } else if ticks.is_multiple_of(EVERY_TICKS) {
-            self.others.clear();
-            self.ahead = None;
+            self.follower_hashes.clear();
+            self.follower_ahead_at = None;
             // Prefer a periodic hash that we have not sent yet, because followers that are past its index still have
             // theirs.
             let is_new = |hash: &&StateHash| self.own.is_none_or(|own| own.index < hash.index);
-            let new = self.hashes.front().filter(is_new).copied();
-            self.say(new.unwrap_or_else(|| hash(machine)), raft);
+            let new = self.periodic_hashes.front().filter(is_new).copied();
+            self.publish_hash(new.unwrap_or_else(|| hash(machine)), raft);
         }
     }
 
     /// Makes `hash` our current hash. The core attaches it to our heartbeats or heartbeat replies.
-    fn say(&mut self, hash: StateHash, raft: &mut Raft) {
+    fn publish_hash(&mut self, hash: StateHash, raft: &mut Raft) {
         self.own = Some(hash);
-        self.wanted = None;
+        self.hash_due_at = None;
         raft.say_state(self.own);
     }
 
@@ -92,11 +92,11 @@ impl Comparison {
     pub(super) fn applied<S: Service>(&mut self, index: Index, raft: &mut Raft, machine: &Machine<S>) {
         self.contradicted = None;
         if index.0.is_multiple_of(HASHED_EVERY) {
-            self.hashes.truncate(HASHES_MAX - 1);
-            self.hashes.push_front(hash(machine));
+            self.periodic_hashes.truncate(HASHES_MAX - 1);
+            self.periodic_hashes.push_front(hash(machine));
         }
-        if self.wanted == Some(index) {
-            self.say(hash(machine), raft);
+        if self.hash_due_at == Some(index) {
+            self.publish_hash(hash(machine), raft);
         }
     }
 
@@ -108,77 +108,85 @@ impl Comparison {
 
     /// Returns whether a follower has applied entries beyond this leader's. If so, the leader must append more.
     pub(super) fn is_behind(&self, applied: Index) -> bool {
-        self.ahead.is_some_and(|ahead| ahead >= applied)
+        self.follower_ahead_at.is_some_and(|follower_ahead_at| follower_ahead_at >= applied)
     }
 
     /// Handles a state hash from a member. Returns whether our own state differs from the majority's.
-    pub(super) fn heard<S: Service>(
+    pub(super) fn hash_received<S: Service>(
         &mut self,
         (from, storage): (NodeId, StorageId),
-        said: StateHash,
+        received: StateHash,
         raft: &mut Raft,
         machine: &Machine<S>,
     ) -> bool {
         if raft.role() == RoleKind::Leader {
-            return self.heard_follower((from, storage), said, raft);
+            return self.follower_hash_received((from, storage), received, raft);
         }
         if raft.leader() != Some(from) {
             return false;
         }
         // We are a follower. Answer with our own hash if the leader names a new index, or if we have reached the
         // leader's index without hashing there.
-        let (applied, is_new) = (Index(machine.applied()), self.heard.replace(said.index) != Some(said.index));
-        if is_new || (applied == said.index && self.own.is_none_or(|own| own.index != applied)) {
-            self.wanted = Some(said.index);
-            let kept = self.hashes.iter().find(|hash| hash.index == said.index).copied();
+        let (applied, is_new) =
+            (Index(machine.applied()), self.leader_hash_index.replace(received.index) != Some(received.index));
+        if is_new || (applied == received.index && self.own.is_none_or(|own| own.index != applied)) {
+            self.hash_due_at = Some(received.index);
+            let periodic = self.periodic_hashes.iter().find(|hash| hash.index == received.index).copied();
             // If we have no hash at that index, a hash at a later index shows the leader how far we are.
-            let known = kept.or_else(|| (applied >= said.index).then(|| hash(machine)));
+            let known = periodic.or_else(|| (applied >= received.index).then(|| hash(machine)));
             if let Some(known) = known {
-                self.say(known, raft);
+                self.publish_hash(known, raft);
             }
         }
         // We have diverged if a majority shares the leader's state (`is_common`), and either our hash differs or we
         // keep refusing the leader's entries.
-        let own = self.own.filter(|own| own.is_comparable(said));
-        let is_refused = |(by, times, index)| by == from && times >= CONTRADICTIONS_MAX && index <= said.index;
-        said.is_common && (own.is_some_and(|own| own.hash != said.hash) || self.contradicted.is_some_and(is_refused))
+        let own = self.own.filter(|own| own.is_comparable(received));
+        let is_refused = |(by, times, index)| by == from && times >= CONTRADICTIONS_MAX && index <= received.index;
+        received.is_common
+            && (own.is_some_and(|own| own.hash != received.hash) || self.contradicted.is_some_and(is_refused))
     }
 
     /// Handles a follower's hash on the leader. Returns whether a majority agrees on a hash that differs from ours.
-    fn heard_follower(&mut self, (from, storage): (NodeId, StorageId), said: StateHash, raft: &mut Raft) -> bool {
+    fn follower_hash_received(
+        &mut self,
+        (from, storage): (NodeId, StorageId),
+        received: StateHash,
+        raft: &mut Raft,
+    ) -> bool {
         // The follower has applied entries beyond our log, so its state must be wrong.
-        if said.index > raft.log().last().0 {
-            self.ahead = self.ahead.max(Some(said.index));
-            if self.differing.insert(from, said.index).is_none() {
-                raft.report_difference(from, said.index);
+        if received.index > raft.log().last().0 {
+            self.follower_ahead_at = self.follower_ahead_at.max(Some(received.index));
+            if self.differing.insert(from, received.index).is_none() {
+                raft.report_difference(from, received.index);
             }
             return false;
         }
-        if said.release != HASH_FORMAT {
+        if received.release != HASH_FORMAT {
             // We cannot compare this follower's hashes, so an earlier difference would otherwise never clear.
             self.differing.remove(&from);
         }
-        let Some(own) = self.own.filter(|own| own.is_comparable(said)) else { return false };
-        if said.hash == own.hash {
+        let Some(own) = self.own.filter(|own| own.is_comparable(received)) else { return false };
+        if received.hash == own.hash {
             self.differing.remove(&from);
         } else if self.differing.insert(from, own.index).is_none() {
             raft.report_difference(from, own.index);
         }
         if raft.membership().counts(from, storage) {
-            self.others.insert(from, said.hash);
+            self.follower_hashes.insert(from, received.hash);
         }
         // A hash is "common" if a majority of the voters has it. Once ours is, we tell the followers.
-        let this = raft.id();
+        let own_id = raft.id();
         let is_common = |hash: u64| {
-            let has = |node| if node == this { hash == own.hash } else { self.others.get(&node) == Some(&hash) };
+            let has =
+                |node| if node == own_id { hash == own.hash } else { self.follower_hashes.get(&node) == Some(&hash) };
             raft.membership().majority_of(has)
         };
-        let is_odd = said.hash != own.hash && is_common(said.hash);
+        let has_diverged = received.hash != own.hash && is_common(received.hash);
         if !own.is_common && is_common(own.hash) {
             self.own = Some(StateHash { is_common: true, ..own });
             raft.say_state(self.own);
         }
-        is_odd
+        has_diverged
     }
 
     /// Returns the followers whose state differs from this leader's, with the index at which it differs.

@@ -31,7 +31,7 @@ impl DiskSpaces {
     }
 
     /// Records a node's disk space. `None` means that it is not low.
-    pub(super) fn heard(&mut self, node: NodeId, low: Option<DiskSpace>) {
+    pub(super) fn record(&mut self, node: NodeId, low: Option<DiskSpace>) {
         match low {
             Some(space) => self.low.insert(node, space),
             None => self.low.remove(&node),
@@ -41,8 +41,8 @@ impl DiskSpaces {
     /// Returns why this leader refuses an operation that needs `percent` of the disk limit free, if it does.
     pub(super) fn refusal(&self, raft: &Raft, percent: u64) -> Option<Refused> {
         let members = raft.membership();
-        let has_less = |space: &DiskSpace| space.free_bytes < space.limit_bytes / 100 * percent;
-        let low = self.low.iter().filter(|(node, space)| members.is_voter(**node) && has_less(space));
+        let is_below_threshold = |space: &DiskSpace| space.free_bytes < space.limit_bytes / 100 * percent;
+        let low = self.low.iter().filter(|(node, space)| members.is_voter(**node) && is_below_threshold(space));
         let low: BTreeMap<NodeId, DiskSpace> = low.map(|(node, space)| (*node, *space)).collect();
         if low.is_empty() {
             return None;
@@ -51,7 +51,7 @@ impl DiskSpaces {
         let is_silent = |ticks: Option<u64>| ticks.is_none_or(|ticks| ticks > self.silent_ticks_max);
         let silent: Vec<_> =
             raft.followers().filter(|(_, view)| is_silent(view.last_contact_ticks_ago)).map(|(node, _)| node).collect();
-        let has_room = |node| !low.contains_key(&node) && !silent.contains(&node);
-        (!members.majority_of(has_room)).then(|| Refused::LowDisks(low.into_iter().collect()))
+        let has_space = |node| !low.contains_key(&node) && !silent.contains(&node);
+        (!members.majority_of(has_space)).then(|| Refused::LowDisks(low.into_iter().collect()))
     }
 }

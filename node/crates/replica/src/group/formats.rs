@@ -28,35 +28,35 @@ impl Support {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Formats {
     /// The newest format that each peer reads, as of its last connection.
-    reads: BTreeMap<NodeId, LogFormat>,
+    peer_formats: BTreeMap<NodeId, LogFormat>,
     /// With several groups, all nodes of the cluster: a replica may move to any of them.
     pub(super) nodes: BTreeSet<NodeId>,
 }
 
 impl Formats {
     /// Records the newest format that `peer` can read.
-    pub(super) fn heard(&mut self, peer: NodeId, format: LogFormat) {
-        self.reads.insert(peer, format);
+    pub(super) fn record(&mut self, peer: NodeId, format: LogFormat) {
+        self.peer_formats.insert(peer, format);
     }
 
-    pub(super) fn of_peer(&self, peer: NodeId) -> Option<LogFormat> {
-        self.reads.get(&peer).copied()
+    pub(super) fn peer_format(&self, peer: NodeId) -> Option<LogFormat> {
+        self.peer_formats.get(&peer).copied()
     }
 
-    /// Returns whether all nodes can read the format `wanted`. `reached` is the log's current format.
-    pub(super) fn support(&self, raft: &Raft, reached: LogFormat, wanted: LogFormat) -> Support {
+    /// Returns whether all nodes can read the format `wanted`. `current` is the log's current format.
+    pub(super) fn support(&self, raft: &Raft, current: LogFormat, wanted: LogFormat) -> Support {
         let membership = raft.membership();
-        for (&peer, &format) in &self.reads {
+        for (&peer, &format) in &self.peer_formats {
             if format < wanted && membership.contains(peer) {
                 return Support::Older(peer);
             }
         }
         // The log only reaches a format after all nodes have confirmed it, so silent nodes can read it too.
-        if reached >= wanted {
+        if current >= wanted {
             return Support::All;
         }
         for node in membership.members().into_iter().chain(self.nodes.iter().copied()) {
-            if node != raft.id() && self.of_peer(node).is_none_or(|format| format < wanted) {
+            if node != raft.id() && self.peer_format(node).is_none_or(|format| format < wanted) {
                 return Support::Unconfirmed(node);
             }
         }

@@ -46,7 +46,7 @@ impl Guard {
     }
 
     /// Returns the limit that the keys added by `op` would run into, if any. `memory_bytes` is the group's limit.
-    pub(super) fn full_for(&self, keys: &Keys, op: &raftdeck_keys::Op, memory_bytes: u64) -> Option<Full> {
+    pub(super) fn limit_reached(&self, keys: &Keys, op: &raftdeck_keys::Op, memory_bytes: u64) -> Option<Full> {
         if op.adds()
             && let Some(why) = keys.full(self.store_bytes)
         {
@@ -60,8 +60,8 @@ impl Guard {
 
     /// Returns Celery's quota: `celery_percent` of the key-value store's size limit and of the group's memory limit.
     pub(super) fn celery_quota(&self, memory_bytes: u64) -> CeleryUse {
-        let part = |whole: u64| whole / 100 * self.celery_percent;
-        CeleryUse { store_bytes: part(self.store_bytes), memory_bytes: part(memory_bytes) }
+        let quota_of = |limit: u64| limit / 100 * self.celery_percent;
+        CeleryUse { store_bytes: quota_of(self.store_bytes), memory_bytes: quota_of(memory_bytes) }
     }
 
     /// Refuses unknown handlers, because a job with a mistyped handler would wait forever.

@@ -34,7 +34,7 @@ const RECORD: u8 = 122;
 
 /// Returns the log format that a node must support to apply a call.
 pub(super) fn format(call: &Call<Op>) -> LogFormat {
-    let of_op = match &call.op {
+    let op_format = match &call.op {
         Op::Jobs(op) => Logged::of(op, call.user.as_deref()).format(),
         Op::Keys(op) => LogFormat(op.format()),
         Op::Users(op) => op.change.format(),
@@ -42,7 +42,7 @@ pub(super) fn format(call: &Call<Op>) -> LogFormat {
         Op::Upgrade(format) => *format,
         Op::Record(_) => Feature::Audit.since(),
     };
-    if call.audit.is_some() { of_op.max(Feature::Audit.since()) } else { of_op }
+    if call.audit.is_some() { op_format.max(Feature::Audit.since()) } else { op_format }
 }
 
 /// Serialises a call. A call with an audit log entry (a note) is wrapped in the `AUDITED` variant.
@@ -89,8 +89,8 @@ impl<'de> Visitor<'de> for AnyCall {
     }
 
     fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<Call<Op>, A::Error> {
-        let (number, content): (u32, _) = data.variant()?;
-        Ok(match u8::try_from(number) {
+        let (tag, content): (u32, _) = data.variant()?;
+        Ok(match u8::try_from(tag) {
             Ok(KEYS) => Call::of(Op::Keys(content.newtype_variant()?)),
             Ok(USERS) => Call::of(Op::Users(content.newtype_variant()?)),
             Ok(PLACEMENT) => Call::of(Op::Placement(content.newtype_variant()?)),
@@ -108,7 +108,7 @@ impl<'de> Visitor<'de> for AnyCall {
             }
             _ => {
                 // Any other tag belongs to a job operation. We have consumed the tag, so we replay it.
-                let call = raftdeck_jobs::Op::read(EnumAccessDeserializer::new(Numbered { number, content }))?;
+                let call = raftdeck_jobs::Op::read(EnumAccessDeserializer::new(TaggedVariant { tag, content }))?;
                 Call { user: call.user, ..Call::of(call.op) }
             }
         })
@@ -116,16 +116,16 @@ impl<'de> Visitor<'de> for AnyCall {
 }
 
 /// An enum variant whose tag has already been read.
-struct Numbered<V> {
-    number: u32,
+struct TaggedVariant<V> {
+    tag: u32,
     content: V,
 }
 
-impl<'de, V: serde::de::VariantAccess<'de>> EnumAccess<'de> for Numbered<V> {
+impl<'de, V: serde::de::VariantAccess<'de>> EnumAccess<'de> for TaggedVariant<V> {
     type Error = V::Error;
     type Variant = V;
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, V), V::Error> {
-        Ok((seed.deserialize(self.number.into_deserializer())?, self.content))
+        Ok((seed.deserialize(self.tag.into_deserializer())?, self.content))
     }
 }

@@ -28,7 +28,7 @@ use raftdeck_state_machine::Command;
 
 /// A clock that differs by this much is off. Synchronised clocks differ by milliseconds, and a busy machine delays a
 /// reading by tenths of a second. The shortest lease is 1 s.
-const OFF_MS: u64 = 2_000;
+const SKEW_MAX_MS: u64 = 2_000;
 
 /// How long a leader's clock must be off before the leader acts. If all clocks are set back, one reading may arrive a
 /// second after the others.
@@ -44,15 +44,15 @@ const HAND_OVER_EVERY_MS: u64 = 10_000;
 const SLOWED_BY: u64 = 10;
 
 /// An estimate of a node's wall clock. A delayed reading is always too low, so we use the highest reading of the last
-/// one to two [`WallClock::PERIOD_MS`]. A reading that is [`OFF_MS`] lower takes effect immediately, because the clock
+/// one to two [`WallClock::PERIOD_MS`]. A reading that is [`SKEW_MAX_MS`] lower takes effect immediately, because the clock
 /// may have been corrected.
 #[derive(Clone, Copy, Debug)]
 struct WallClock {
-    /// The highest readings of the current period (`newest`) and the previous one (`before`). We store a reading as the
+    /// The highest readings of the current period (`current`) and the previous one (`previous`). We store a reading as the
     /// unix time (ms) at which our replica started according to that clock. This value is constant while the clock runs
     /// normally, so readings from different moments can be compared.
-    newest: i64,
-    before: i64,
+    current: i64,
+    previous: i64,
     since_ms: u64,
     /// The ticks since the last reading.
     silent_ticks: u64,
@@ -62,23 +62,23 @@ impl WallClock {
     const PERIOD_MS: u64 = 1_000;
 
     fn new(started: i64, now_ms: u64) -> WallClock {
-        WallClock { newest: started, before: started, since_ms: now_ms, silent_ticks: 0 }
+        WallClock { current: started, previous: started, since_ms: now_ms, silent_ticks: 0 }
     }
 
     /// Adds a reading. Starts afresh if the clock was set back, and starts a new period if the current one is over.
-    fn read(&mut self, started: i64, now_ms: u64) {
-        if started.saturating_add_unsigned(OFF_MS) <= self.started() {
+    fn record_reading(&mut self, started: i64, now_ms: u64) {
+        if started.saturating_add_unsigned(SKEW_MAX_MS) <= self.started() {
             *self = WallClock::new(started, now_ms);
         } else if now_ms - self.since_ms >= Self::PERIOD_MS {
-            *self = WallClock { before: self.newest, ..WallClock::new(started, now_ms) };
+            *self = WallClock { previous: self.current, ..WallClock::new(started, now_ms) };
         } else {
-            (self.newest, self.silent_ticks) = (self.newest.max(started), 0);
+            (self.current, self.silent_ticks) = (self.current.max(started), 0);
         }
     }
 
     /// Returns the unix time (ms) at which our replica started, according to this clock.
     fn started(&self) -> i64 {
-        self.newest.max(self.before)
+        self.current.max(self.previous)
     }
 }
 
@@ -99,7 +99,7 @@ pub(super) struct LogTime {
     hand_over_after_ms: u64,
     /// True if, since its clock went wrong, this node has already handed over leadership without a majority agreeing on
     /// the time.
-    has_yielded: bool,
+    has_handed_over_unconfirmed: bool,
     leaderless_ticks: u64,
     election_ticks_max: u64,
 }
@@ -116,16 +116,16 @@ impl LogTime {
             off_by_ms: 0,
             off_since_ms: None,
             hand_over_after_ms: 0,
-            has_yielded: false,
+            has_handed_over_unconfirmed: false,
             leaderless_ticks: 0,
             election_ticks_max: election_ticks_max.into(),
         }
     }
 
     /// Records a reading of a node's wall clock.
-    pub(super) fn read(&mut self, node: NodeId, unix_ms: u64, now_ms: u64) {
+    pub(super) fn record_reading(&mut self, node: NodeId, unix_ms: u64, now_ms: u64) {
         let started = unix_ms.cast_signed().saturating_sub(now_ms.cast_signed());
-        self.clocks.entry(node).or_insert(WallClock::new(started, now_ms)).read(started, now_ms);
+        self.clocks.entry(node).or_insert(WallClock::new(started, now_ms)).record_reading(started, now_ms);
     }
 
     /// Counts ticks, and forgets the clocks of nodes that have been silent for an election timeout.
@@ -158,7 +158,8 @@ impl LogTime {
         term: Option<Term>,
         now_ms: u64,
     ) {
-        let mut before_ms = self.proposed.filter(|(of, _)| Some(*of) == term).map(|(_, stamp_ms)| stamp_ms);
+        let mut before_ms =
+            self.proposed.filter(|(proposed_in, _)| Some(*proposed_in) == term).map(|(_, stamp_ms)| stamp_ms);
         let mut elapsed_ms = now_ms - self.command_at_ms;
         for command in commands {
             let is_step = before_ms.is_none_or(|before_ms| command.stamp_ms > before_ms + elapsed_ms);
@@ -172,18 +173,19 @@ impl LogTime {
     }
 
     /// Returns the latest time that a majority of the voters' clocks has reached, or `None` if too few are known.
-    fn majority(&self, membership: &Membership) -> Option<i64> {
+    fn majority_time(&self, membership: &Membership) -> Option<i64> {
         if membership.voters.is_empty() { None } else { membership.reached(|voter| self.clock_of(voter)) }
     }
 
-    /// Like [`LogTime::majority`], but only if a majority of the clocks agrees with that time.
-    fn agreed(&self, membership: &Membership) -> Option<i64> {
-        self.majority(membership).filter(|right| membership.majority_of(|voter| self.shows(voter, *right)))
+    /// Like [`LogTime::majority_time`], but only if a majority of the clocks agrees with that time.
+    fn agreed_time(&self, membership: &Membership) -> Option<i64> {
+        self.majority_time(membership)
+            .filter(|reference| membership.majority_of(|voter| self.is_clock_near(voter, *reference)))
     }
 
-    /// Returns whether a node's clock is within [`OFF_MS`] of the time `right`.
-    fn shows(&self, node: NodeId, right: i64) -> bool {
-        self.clock_of(node).is_some_and(|clock| clock.abs_diff(right) < OFF_MS)
+    /// Returns whether a node's clock is within [`SKEW_MAX_MS`] of the time `reference`.
+    fn is_clock_near(&self, node: NodeId, reference: i64) -> bool {
+        self.clock_of(node).is_some_and(|clock| clock.abs_diff(reference) < SKEW_MAX_MS)
     }
 
     /// Estimates the current log time, assuming that no clock was adjusted since the last [`LogTime::now`].
@@ -194,10 +196,10 @@ impl LogTime {
     /// Advances and returns the log time, for a leader to stamp its entries with.
     pub(super) fn now(&mut self, membership: &Membership, now_ms: u64) -> u64 {
         // Follow the majority's clocks (`right`), but never advance more slowly than 90% of real time (`slowed`). If
-        // too few clocks are known, advance with our monotonic clock (`running`).
-        let running = self.estimate(now_ms);
-        let slowed = running - (now_ms / SLOWED_BY - self.at_ms / SLOWED_BY);
-        let right = self.majority(membership).map_or(running, |started| now_ms.saturating_add_signed(started));
+        // too few clocks are known, advance with our monotonic clock (`monotonic`).
+        let monotonic = self.estimate(now_ms);
+        let slowed = monotonic - (now_ms / SLOWED_BY - self.at_ms / SLOWED_BY);
+        let right = self.majority_time(membership).map_or(monotonic, |started| now_ms.saturating_add_signed(started));
         (self.log_ms, self.at_ms) = (right.max(slowed), now_ms);
         self.log_ms
     }
@@ -220,17 +222,17 @@ impl LogTime {
         if leads {
             self.now(raft.membership(), now_ms); // Advance now: the readings may expire before the next entry.
         }
-        let right = if leads { self.agreed(raft.membership()) } else { self.clock_of(leader) };
-        let (Some(right), Some(own)) = (right, self.clock_of(raft.id())) else { return };
-        let ahead_ms = own.saturating_sub(right);
-        if ahead_ms.unsigned_abs() < OFF_MS {
-            (self.off_by_ms, self.off_since_ms, self.has_yielded) = (0, None, false);
+        let reference = if leads { self.agreed_time(raft.membership()) } else { self.clock_of(leader) };
+        let (Some(reference), Some(own)) = (reference, self.clock_of(raft.id())) else { return };
+        let ahead_ms = own.saturating_sub(reference);
+        if ahead_ms.unsigned_abs() < SKEW_MAX_MS {
+            (self.off_by_ms, self.off_since_ms, self.has_handed_over_unconfirmed) = (0, None, false);
             return;
         }
         let since_ms = *self.off_since_ms.get_or_insert(now_ms);
         let waits_ms = if leads { LEADER_WAITS_MS } else { FOLLOWER_WAITS_MS };
         // Readings jitter by milliseconds, so only report a large change.
-        if now_ms - since_ms >= waits_ms && ahead_ms.abs_diff(self.off_by_ms) >= OFF_MS {
+        if now_ms - since_ms >= waits_ms && ahead_ms.abs_diff(self.off_by_ms) >= SKEW_MAX_MS {
             self.off_by_ms = ahead_ms;
         }
     }
@@ -246,7 +248,7 @@ impl LogTime {
     }
 
     /// Returns whether this node should let the others campaign first.
-    pub(super) fn lets_others_lead(&self) -> bool {
+    pub(super) fn should_delay_campaign(&self) -> bool {
         self.off_by_ms != 0 && self.leaderless_ticks < 4 * self.election_ticks_max
     }
 
@@ -257,17 +259,17 @@ impl LogTime {
         }
         // If no majority agrees, rely on the last comparison, but only once: two nodes may each think that their own
         // clock is wrong.
-        let compared = self.clock_of(raft.id()).filter(|_| !self.has_yielded);
-        let agreed = self.agreed(raft.membership());
-        let right = agreed.or(compared.map(|own| own.saturating_sub(self.off_by_ms)))?;
+        let compared = self.clock_of(raft.id()).filter(|_| !self.has_handed_over_unconfirmed);
+        let agreed_time = self.agreed_time(raft.membership());
+        let reference = agreed_time.or(compared.map(|own| own.saturating_sub(self.off_by_ms)))?;
         // Choose the most up-to-date follower that may lead, is in contact, and has a correct clock.
-        let able = raft.followers().filter(|(node, view)| {
+        let candidates = raft.followers().filter(|(node, view)| {
             let is_in_contact = view.last_contact_ticks_ago.is_some_and(|ticks| ticks <= self.election_ticks_max);
-            raft.may_lead(*node) && is_in_contact && self.shows(*node, right)
+            raft.may_lead(*node) && is_in_contact && self.is_clock_near(*node, reference)
         });
-        let (successor, _) = able.max_by_key(|(node, view)| (view.matched, Reverse(*node)))?;
+        let (successor, _) = candidates.max_by_key(|(node, view)| (view.matched, Reverse(*node)))?;
         self.hand_over_after_ms = now_ms + HAND_OVER_EVERY_MS;
-        self.has_yielded |= agreed.is_none();
+        self.has_handed_over_unconfirmed |= agreed_time.is_none();
         Some(successor)
     }
 }
@@ -291,7 +293,7 @@ mod tests {
         fn at(&mut self, now_ms: u64, clocks: [Option<u64>; 3]) -> u64 {
             for (node, clock) in (1..).map(NodeId).zip(clocks) {
                 if let Some(unix_ms) = clock {
-                    self.0.read(node, unix_ms, now_ms);
+                    self.0.record_reading(node, unix_ms, now_ms);
                 }
             }
             self.0.now(&self.1, now_ms) - NOON_MS
@@ -301,9 +303,9 @@ mod tests {
     #[test]
     fn a_minority_of_the_clocks_does_not_move_log_time() {
         let mut group = Group::new();
-        let right = Some(NOON_MS + 50);
+        let reference = Some(NOON_MS + 50);
         assert_eq!(group.at(50, [Some(NOON_MS + HOUR_MS), None, None]), 50, "only one clock is known");
-        assert_eq!(group.at(50, [None, right, None]), 50);
+        assert_eq!(group.at(50, [None, reference, None]), 50);
         assert_eq!(group.at(50, [None, None, Some(0)]), 50);
         let later = Some(NOON_MS + HOUR_MS);
         assert_eq!(group.at(60, [None, later, None]), HOUR_MS, "two clocks are a majority");
@@ -340,22 +342,22 @@ mod tests {
     #[test]
     fn a_reading_expires_when_its_node_is_silent() {
         let mut group = Group::new();
-        let (right, ahead) = (Some(NOON_MS), Some(NOON_MS + HOUR_MS));
-        group.at(0, [right, right, ahead]);
+        let (reference, ahead) = (Some(NOON_MS), Some(NOON_MS + HOUR_MS));
+        group.at(0, [reference, reference, ahead]);
         for _ in 0..=60 {
             group.0.count_ticks(1);
-            group.at(0, [right, right, None]);
+            group.at(0, [reference, reference, None]);
         }
-        assert_eq!(group.at(0, [right, ahead, None]), 0);
+        assert_eq!(group.at(0, [reference, ahead, None]), 0);
     }
 
     #[test]
     fn clocks_that_are_ahead_one_after_the_other_are_no_majority() {
         let mut group = Group::new();
-        let (right, ahead) = (Some(NOON_MS), Some(NOON_MS + HOUR_MS));
-        group.at(0, [right, right, ahead]);
-        group.at(0, [right, right, right]);
-        assert_eq!(group.at(0, [right, ahead, right]), 0);
+        let (reference, ahead) = (Some(NOON_MS), Some(NOON_MS + HOUR_MS));
+        group.at(0, [reference, reference, ahead]);
+        group.at(0, [reference, reference, reference]);
+        assert_eq!(group.at(0, [reference, ahead, reference]), 0);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! can serve. If clients retried on their own, every event would wake every idle client.
 //!
 //! Invariants:
-//! - a long poll is answered when it times out or this node can no longer serve it, at most [`AT_ONCE_MAX`] per tick;
+//! - a long poll is answered when it times out or this node can no longer serve it, at most [`BATCH_MAX`] per tick;
 //! - a proposed long poll that lost its job to another claim goes back to its old place in the queue;
 //! - a disconnected client gets no job, because we check with the driver before proposing a long poll;
 //! - the cost of a round does not grow with the number of long polls that it does not affect.
@@ -22,7 +22,7 @@ use super::{
 };
 
 /// Maximum number of long polls to answer per tick, or to examine per round when looking for connected clients.
-const AT_ONCE_MAX: usize = 2048;
+const BATCH_MAX: usize = 2048;
 
 /// How many waiting long polls we check for disconnected clients per tick, round-robin.
 const SWEPT_MAX: usize = 16;
@@ -40,13 +40,13 @@ pub(super) struct LongPolls {
     /// The waiting long polls. Ticket order is arrival order.
     waiting: BTreeMap<Ticket, LongPoll>,
     /// Indexes into `waiting`: by timeout, by session call, and by the kind of jobs that the claim asks for.
-    by_end: BTreeSet<(u64, Ticket)>,
+    by_deadline: BTreeSet<(u64, Ticket)>,
     by_call: BTreeMap<SessionCall, Ticket>,
-    by_wish: WaitingClaims,
+    by_claim: WaitingClaims,
     /// True if the last search found no job for any waiting long poll, and nothing has changed since.
-    are_settled: bool,
+    nothing_to_wake: bool,
     /// The ticket at which the next sweep for disconnected clients starts.
-    swept_to: u64,
+    sweep_from: u64,
     /// Long polls in the log that are not applied yet. Those that get no job go back to `waiting`.
     proposed: BTreeMap<Ticket, LongPoll>,
     /// All claims that are proposed but not applied, by log index. Includes claims that do not wait.
@@ -63,12 +63,12 @@ impl LongPolls {
         if let Some(session) = call.session {
             self.by_call.insert(session, ticket);
         }
-        self.by_end.insert((until_tick, ticket));
+        self.by_deadline.insert((until_tick, ticket));
         if let Op::Jobs(op) = &call.op {
-            self.by_wish.insert(ticket.0, op, call.session.is_some());
+            self.by_claim.insert(ticket.0, op, call.session.is_some());
         }
         self.waiting.insert(ticket, LongPoll { call, until_tick });
-        self.are_settled = false;
+        self.nothing_to_wake = false;
     }
 
     /// Removes a long poll from the queue and from all its indexes.
@@ -77,8 +77,8 @@ impl LongPolls {
         if let Some(session) = poll.call.session.filter(|session| self.by_call.get(session) == Some(&ticket)) {
             self.by_call.remove(&session);
         }
-        self.by_end.remove(&(poll.until_tick, ticket));
-        self.by_wish.remove(ticket.0);
+        self.by_deadline.remove(&(poll.until_tick, ticket));
+        self.by_claim.remove(ticket.0);
         Some(poll)
     }
 
@@ -88,22 +88,22 @@ impl LongPolls {
     }
 
     /// Removes a proposed long poll that was answered.
-    pub(super) fn ended(&mut self, ticket: Ticket) {
+    pub(super) fn remove_proposed(&mut self, ticket: Ticket) {
         self.proposed.remove(&ticket);
     }
 
     /// The tick at which the first waiting long poll ends.
-    pub(super) fn first_end(&self) -> Option<u64> {
-        self.by_end.first().map(|(until_tick, _)| *until_tick)
+    pub(super) fn first_deadline(&self) -> Option<u64> {
+        self.by_deadline.first().map(|(until_tick, _)| *until_tick)
     }
 
     /// Drops long polls whose clients have disconnected, checking [`SWEPT_MAX`] of them per elapsed tick.
     pub(super) fn sweep(&mut self, ticks: u64, is_gone: &mut impl FnMut(Ticket) -> bool) {
-        let count = (SWEPT_MAX * ticks as usize).clamp(SWEPT_MAX, AT_ONCE_MAX);
-        let next = self.waiting.range(Ticket(self.swept_to)..).take(count);
+        let count = (SWEPT_MAX * ticks as usize).clamp(SWEPT_MAX, BATCH_MAX);
+        let next = self.waiting.range(Ticket(self.sweep_from)..).take(count);
         let next: Vec<Ticket> = next.map(|(ticket, _)| *ticket).collect();
         // Continue after the last ticket next time, or start over if we have reached the end of the queue.
-        self.swept_to = next.get(count - 1).map_or(0, |last| last.0 + 1);
+        self.sweep_from = next.get(count - 1).map_or(0, |last| last.0 + 1);
         for ticket in next.into_iter().filter(|ticket| is_gone(*ticket)) {
             self.take(ticket);
         }
@@ -121,7 +121,7 @@ impl LongPolls {
 
     /// Stops a proposed long poll for this session call from waiting again after its entry is applied. Otherwise it
     /// might claim jobs that nobody receives.
-    pub(super) fn end_proposed(&mut self, call: SessionCall) {
+    pub(super) fn expire_proposed(&mut self, call: SessionCall) {
         self.proposed.values_mut().filter(|poll| poll.call.session == Some(call)).for_each(|poll| poll.until_tick = 0);
     }
 
@@ -131,25 +131,25 @@ impl LongPolls {
     }
 
     /// Records that these calls are in the entry at `index`.
-    pub(super) fn entered(&mut self, index: Index, calls: Vec<Call>) {
+    pub(super) fn add_in_flight(&mut self, index: Index, calls: Vec<Call>) {
         self.in_flight.insert(index, calls);
     }
 
     /// Records that the entry at `index` is applied.
     pub(super) fn applied(&mut self, index: Index) {
         self.in_flight.remove(&index);
-        self.are_settled = false;
+        self.nothing_to_wake = false;
     }
 
     /// Records that this node no longer leads: another leader may remove the entries from the log.
-    pub(super) fn none_in_flight(&mut self) {
+    pub(super) fn clear_in_flight(&mut self) {
         self.in_flight.clear();
     }
 
     /// Returns whether there may be a job for a waiting long poll.
     pub(super) fn can_wake(&self, service: &State) -> bool {
         !self.waiting.is_empty()
-            && !self.are_settled
+            && !self.nothing_to_wake
             && !service.placement.is_held()
             && service.jobs.has_more(self.in_flight().filter_map(|poll| poll.op.as_claim()))
     }
@@ -161,27 +161,27 @@ impl LongPolls {
         ahead: &(impl Iterator<Item = &'a Op> + Clone),
         is_gone: &mut impl FnMut(Ticket) -> bool,
     ) -> Vec<(Ticket, Call)> {
-        let mut looked_at = 0;
+        let mut examined = 0;
         // If the last search found nothing, only search again if the operations in `ahead` may add jobs.
         while !self.waiting.is_empty()
             && !service.placement.is_held()
-            && looked_at < AT_ONCE_MAX
-            && (!self.are_settled || ahead.clone().next().is_some())
+            && examined < BATCH_MAX
+            && (!self.nothing_to_wake || ahead.clone().next().is_some())
         {
             let ahead = ahead.clone().filter_map(|op| op.as_jobs());
             let chosen = service.jobs.choose_waiting(
-                &self.by_wish,
+                &self.by_claim,
                 ahead,
                 self.in_flight().filter_map(|poll| poll.op.as_claim()),
             );
-            self.are_settled = chosen.is_empty();
+            self.nothing_to_wake = chosen.is_empty();
             // Drop the chosen claims whose clients have left. If there were any, choose again to reassign their jobs.
             let tickets = chosen.iter().map(|(number, _)| Ticket(*number));
             let gone = tickets.filter(|ticket| is_gone(*ticket)).filter_map(|ticket| self.take(ticket)).count();
             if gone == 0 {
                 return chosen.into_iter().filter_map(|(number, op)| self.propose(Ticket(number), op)).collect();
             }
-            looked_at += chosen.len();
+            examined += chosen.len();
         }
         Vec::new()
     }
@@ -195,7 +195,7 @@ impl LongPolls {
     }
 
     /// Puts an applied long poll back in the queue if it got no jobs and has time left. Returns whether it did so.
-    pub(super) fn waits_on(&mut self, ticket: Ticket, reply: &Reply, now_tick: u64) -> bool {
+    pub(super) fn requeue_if_no_jobs(&mut self, ticket: Ticket, reply: &Reply, now_tick: u64) -> bool {
         let Some(poll) = self.proposed.remove(&ticket) else { return false };
         let waits = poll.until_tick > now_tick && *reply == Reply::NO_JOBS;
         if waits {
@@ -220,8 +220,8 @@ impl LongPolls {
                 Some(Refused::NotLeader { leader: raft.leader() })
             }
         };
-        let ended = self.by_end.iter().take_while(|(until_tick, _)| refusal.is_some() || *until_tick <= now_tick);
-        for ticket in ended.take(AT_ONCE_MAX).map(|(_, ticket)| *ticket).collect::<BTreeSet<_>>() {
+        let ended = self.by_deadline.iter().take_while(|(until_tick, _)| refusal.is_some() || *until_tick <= now_tick);
+        for ticket in ended.take(BATCH_MAX).map(|(_, ticket)| *ticket).collect::<BTreeSet<_>>() {
             self.take(ticket);
             replies.push((ticket, refusal.clone().map_or(Ok(Applied { index, reply: Reply::NO_JOBS }), Err)));
         }

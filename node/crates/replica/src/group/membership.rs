@@ -22,7 +22,7 @@ pub(super) struct Changes {
     /// transfer, in which case its next output has the outcome.
     transfer: Option<(Option<Ticket>, NodeId)>,
     /// Changes that have been appended, by the index and term of their entry.
-    begun: BTreeMap<(Index, Term), Waiting>,
+    appended: BTreeMap<(Index, Term), Waiting>,
     /// Changes whose joint membership is applied. We answer them when it ends, because until then a departing node may
     /// still be needed for a majority.
     joint: Vec<Waiting>,
@@ -32,7 +32,7 @@ pub(super) struct Changes {
 
 impl Changes {
     pub(super) fn unanswered(&self) -> usize {
-        self.begun.len() + self.joint.len() + usize::from(matches!(self.transfer, Some((Some(_), _))))
+        self.appended.len() + self.joint.len() + usize::from(matches!(self.transfer, Some((Some(_), _))))
     }
 
     /// Begins a transfer of leadership.
@@ -73,10 +73,11 @@ impl Changes {
     /// Begins a membership change.
     pub(super) fn begin(&mut self, raft: &mut Raft, waiting: Waiting, change: Change, answers: &mut Answers) {
         let note = if let Change::Audited { note, .. } = &change { Some(note.clone()) } else { None };
-        let begun = next_membership(raft, change).and_then(|next| raft.change_membership(next).map_err(change_refused));
-        match begun {
+        let appended =
+            next_membership(raft, change).and_then(|next| raft.change_membership(next).map_err(change_refused));
+        match appended {
             Ok((term, index)) => {
-                self.begun.insert((index, term), waiting);
+                self.appended.insert((index, term), waiting);
                 self.note = note;
             }
             Err(refused) => answers.push((waiting.ticket, Err(refused))),
@@ -84,7 +85,7 @@ impl Changes {
     }
 
     /// Takes the audit log entry of the change that has just begun, for the caller to propose.
-    pub(super) fn take_note(&mut self) -> Option<Box<Note>> {
+    pub(super) fn take_audit_note(&mut self) -> Option<Box<Note>> {
         self.note.take()
     }
 
@@ -94,8 +95,8 @@ impl Changes {
         let is_lost = |(_, term): &(Index, Term), waiting: &mut Waiting| {
             Some(*term) != leads_in && is_too_long(waiting.since_tick)
         };
-        let begun = self.begun.extract_if(.., is_lost).map(|(_, waiting)| waiting);
-        answers.extend(begun.map(|waiting| (waiting.ticket, Err(Refused::Unknown))));
+        let appended = self.appended.extract_if(.., is_lost).map(|(_, waiting)| waiting);
+        answers.extend(appended.map(|waiting| (waiting.ticket, Err(Refused::Unknown))));
         if leads_in.is_none() {
             let joint = self.joint.extract_if(.., |waiting| is_too_long(waiting.since_tick));
             answers.extend(joint.map(|waiting| (waiting.ticket, Err(Refused::Unknown))));
@@ -103,10 +104,10 @@ impl Changes {
     }
 
     /// Answers the changes whose entries were replaced by a snapshot at `index`. Their outcome is unknown.
-    pub(super) fn skip(&mut self, index: Index, answers: &mut Answers) {
-        let passed = self.begun.extract_if(..=(index, Term(u64::MAX)), |_, _| true).map(|(_, w)| w);
-        let passed = passed.chain(self.joint.drain(..));
-        answers.extend(passed.map(|waiting| (waiting.ticket, Err(Refused::Unknown))));
+    pub(super) fn give_up_until(&mut self, index: Index, answers: &mut Answers) {
+        let covered = self.appended.extract_if(..=(index, Term(u64::MAX)), |_, _| true).map(|(_, w)| w);
+        let covered = covered.chain(self.joint.drain(..));
+        answers.extend(covered.map(|waiting| (waiting.ticket, Err(Refused::Unknown))));
     }
 
     /// Answers the changes that an applied entry decides. The entry may contain a change, complete one, or have
@@ -124,7 +125,7 @@ impl Changes {
         }
         // If the entry has the change's term, it is the change's own entry. Otherwise another leader has replaced the
         // change.
-        while let Some(first) = self.begun.first_entry().filter(|first| first.key().0 <= entry.index) {
+        while let Some(first) = self.appended.first_entry().filter(|first| first.key().0 <= entry.index) {
             let ((_, term), waiting) = first.remove_entry();
             match joint {
                 Some(true) if term == entry.term => self.joint.push(waiting),

@@ -18,7 +18,7 @@ impl Outage {
     }
 
     /// Records that this node leads. We assume the worst: it may have lost its majority two election timeouts ago.
-    pub(super) fn leads(&mut self, term: Term, now_ms: u64, election_ms: u64) {
+    pub(super) fn record_leading(&mut self, term: Term, now_ms: u64, election_ms: u64) {
         // Wait until `end` has measured the previous outage, because this overwrites its start.
         if self.ended_in == Some(term) {
             self.began_ms = Some(now_ms.saturating_sub(2 * election_ms));

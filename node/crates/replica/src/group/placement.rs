@@ -39,14 +39,14 @@ pub fn has_moved_away(replica: &Replica, table: &Table) -> bool {
     let row =
         table.groups().get(&replica.group()).filter(|row| replica.group() != GroupId::FIRST && !row.uses(raft.id()));
     // The group has left this replica behind if it has entries, but no contact with a leader and no pending requests.
-    let is_left = raft.log().last().0 > Index(0) && !raft.in_touch() && replica.unanswered() == 0;
+    let is_abandoned = raft.log().last().0 > Index(0) && !raft.in_touch() && replica.unanswered() == 0;
     // After a recovery and a restart, the table may not list the only voter yet, and that voter has the only copy. A
     // damaged replica is different: it may just have lost the entries of its move.
     if is_only_voter(replica) && !raft.is_superseded() && !raft.is_damaged() {
         return false;
     }
     // Ignore a copy of the table that is older than the row that placed the replica here.
-    is_left && row.is_some_and(|row| newest_epoch(replica) <= Some(row.epoch) && !is_forgotten(replica, row.epoch))
+    is_abandoned && row.is_some_and(|row| newest_epoch(replica) <= Some(row.epoch) && !is_forgotten(replica, row.epoch))
 }
 
 /// Returns whether a replica that has moved away may hold the only copy of some entries. If so, we set its data aside.
@@ -70,11 +70,12 @@ pub fn is_forgotten(replica: &Replica, table: Epoch) -> bool {
     // We count as a voter if either our latest or our committed membership says so. The table has then forgotten us if
     // it does not continue from our row, or if our row does not match that membership.
     let mut own = [raft.membership(), committed].into_iter().filter(|members| members.is_voter(raft.id()));
-    !raft.is_superseded() && own.any(|members| has_lost_row || row.as_ref().is_some_and(|row| !fits(row, members)))
+    !raft.is_superseded()
+        && own.any(|members| has_lost_row || row.as_ref().is_some_and(|row| !voters_match_row(row, members)))
 }
 
 /// Returns whether the voters match the row, before or after its move. Only a recovered table can cause a mismatch.
-fn fits(row: &Group, members: &Membership) -> bool {
+fn voters_match_row(row: &Group, members: &Membership) -> bool {
     [&members.voters, &members.outgoing].into_iter().all(|voters| {
         // A move swaps one voter for another, so no set of voters contains both its source and its target.
         let has_both = row.moving.is_some_and(|Move { from, to, .. }| voters.contains(&from) && voters.contains(&to));

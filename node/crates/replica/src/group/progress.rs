@@ -26,7 +26,7 @@ struct Wait {
 
 impl Wait {
     /// Updates the wait. The timer resets when the index changes, or when we are not waiting for it to advance.
-    fn follow(&mut self, index: Index, is_awaited: bool, now: Moment) {
+    fn update(&mut self, index: Index, is_awaited: bool, now: Moment) {
         if index != self.index || !is_awaited {
             *self = Wait { index, since: None };
         } else {
@@ -62,15 +62,15 @@ impl StallDetector {
         let is_member = raft.term() > Term(0) && raft.membership().contains(raft.id());
         // A member expects the commit index to advance if it has uncommitted entries, or has lost contact with the
         // group.
-        self.commit.follow(raft.commit(), is_member && (last > raft.commit() || !raft.in_touch()), self.now);
+        self.commit.update(raft.commit(), is_member && (last > raft.commit() || !raft.in_touch()), self.now);
 
         self.stored.retain(|node, _| *node == raft.id() || raft.followers().any(|(follower, _)| follower == *node));
         let durable = raft.log().durable();
-        self.stored.entry(raft.id()).or_default().follow(durable, durable < last, self.now);
+        self.stored.entry(raft.id()).or_default().update(durable, durable < last, self.now);
         for (node, view) in raft.followers() {
             // In an idle group, silence is the only sign that a follower would not store entries.
             let is_silent = view.last_contact_ticks_ago.is_some_and(|ticks| ticks > self.election_ticks);
-            self.stored.entry(node).or_default().follow(view.matched, view.matched < last || is_silent, self.now);
+            self.stored.entry(node).or_default().update(view.matched, view.matched < last || is_silent, self.now);
         }
     }
 

@@ -131,7 +131,7 @@ impl Order {
         if group != GroupId::FIRST {
             ops.extend(self.row.clone().map(Op::Follow));
         }
-        ops.extend(self.file_settings.as_ref().and_then(|file| settings_kept(placement, file)));
+        ops.extend(self.file_settings.as_ref().and_then(|file| op_to_keep_settings(placement, file)));
         apply(machine, ops);
         // Skip past any index or id that the lost replicas may have handed out.
         let steps = u64::from(generation - before);
@@ -190,15 +190,15 @@ pub(crate) fn forget_addresses(machine: &mut Machine) {
 
 /// Returns an operation that stores the agreed settings, as `config apply` does, if `file` differs from them. The only
 /// voter is a majority, so a file that the lost nodes had outvoted would otherwise take effect and might delete jobs.
-fn settings_kept(placement: &raftdeck_placement::Placement, file: &ClusterSettings) -> Option<Op> {
+fn op_to_keep_settings(placement: &raftdeck_placement::Placement, file: &ClusterSettings) -> Option<Op> {
     let agreed = &placement.agreed().settings;
     let differs = ClusterSettings::parse(agreed).ok()? != *file;
     (differs && placement.config().version == 0).then(|| Op::Configure(ConfigChange::Settings(agreed.clone())))
 }
 
-/// Stores the agreed settings if `file` differs from them. See [`settings_kept`].
+/// Stores the agreed settings if `file` differs from them. See [`op_to_keep_settings`].
 pub(crate) fn keep_settings(machine: &mut Machine, file: &ClusterSettings) {
-    if let Some(op) = settings_kept(&machine.service().placement, file) {
+    if let Some(op) = op_to_keep_settings(&machine.service().placement, file) {
         apply(machine, vec![op]);
     }
 }

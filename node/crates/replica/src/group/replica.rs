@@ -86,7 +86,7 @@ pub struct Replica {
     /// The key values that must be loaded before the first unapplied entry can be applied.
     awaited: Vec<u64>,
     /// The bytes of the entries that were applied since the state database last took the changes.
-    untaken_bytes: usize,
+    unwritten_entry_bytes: usize,
     /// False after the state database has failed a write or a load.
     is_state_usable: bool,
     /// The state that a snapshot or another replica has replaced.
@@ -151,7 +151,7 @@ impl Replica {
             checked: checked::CheckedCommands::default(),
             unapplied: VecDeque::new(),
             awaited: Vec::new(),
-            untaken_bytes: 0,
+            unwritten_entry_bytes: 0,
             is_state_usable: true,
             replaced: None,
             held: VecDeque::new(),
@@ -194,7 +194,7 @@ impl Replica {
     /// Returns the newest format that a peer can read. Until the peer connects, we assume the oldest format.
     #[must_use]
     pub fn format_of(&self, peer: NodeId) -> LogFormat {
-        self.formats.of_peer(peer).unwrap_or_default()
+        self.formats.peer_format(peer).unwrap_or_default()
     }
 
     #[must_use]
@@ -216,7 +216,7 @@ impl Replica {
 
     /// Records the newest format of log entries that a peer reads.
     pub fn peer_reads(&mut self, peer: NodeId, format: LogFormat) {
-        self.formats.heard(peer, format);
+        self.formats.record(peer, format);
     }
 
     /// Records how much memory a node (possibly this one) has for this group's state.
@@ -251,12 +251,12 @@ impl Replica {
     }
 
     fn support_of_format(&self, format: LogFormat) -> Support {
-        let mut reached = self.machine.format();
+        let mut current = self.machine.format();
         // No entry announces format 4, but a recorded origin proves it.
         if self.raft.origin().is_recorded() {
-            reached = reached.max(Feature::Origin.since());
+            current = current.max(Feature::Origin.since());
         }
-        self.formats.support(&self.raft, reached, format)
+        self.formats.support(&self.raft, current, format)
     }
 
     /// Handles a batch of inputs and returns their combined effects.
@@ -279,8 +279,8 @@ impl Replica {
         // Feed the inputs to the core. Requests are only collected in `proposals`, so that they can share entries.
         for input in inputs {
             match input {
-                Input::Clock(node, unix_ms) => self.log_time.read(node, unix_ms, now_ms),
-                Input::DiskSpace(node, low) => self.disk_spaces.heard(node, low),
+                Input::Clock(node, unix_ms) => self.log_time.record_reading(node, unix_ms, now_ms),
+                Input::DiskSpace(node, low) => self.disk_spaces.record(node, low),
                 Input::SkippedTicks(count) => self.skip_ticks(count, &mut is_gone),
                 Input::Tick => {
                     self.ticks += 1;
@@ -301,8 +301,8 @@ impl Replica {
                     let applied = Index(self.machine.applied());
                     self.long_polls.sweep(1, &mut is_gone);
                     self.long_polls.expire(&self.raft, applied, self.ticks, &mut effects.replies);
-                    if self.time_matters(now_ms, &proposals) {
-                        self.join(&mut proposals, now_ms, None, Call::of(Op::TICK));
+                    if self.needs_tick_entry(now_ms, &proposals) {
+                        self.add_to_proposals(&mut proposals, now_ms, None, Call::of(Op::TICK));
                     }
                     self.propose_if_idle(&mut proposals, now_ms);
                 }
@@ -362,7 +362,7 @@ impl Replica {
                         }
                         // A client that is stopping repeats its call with the shortest wait.
                         if ticks <= 1 {
-                            self.long_polls.end_proposed(session);
+                            self.long_polls.expire_proposed(session);
                         }
                     }
                     self.request(ticket, call, ticks, &mut proposals, now_ms, &mut effects);
@@ -371,12 +371,12 @@ impl Replica {
         }
         // Add the work that was waiting for this round: guarded membership changes, and long polls that can get a job.
         self.quorum_guard.decide(&mut self.raft, &self.progress, &mut self.changes, now_ms, &mut effects.answers);
-        self.record_change(&mut proposals, now_ms);
+        self.propose_change_audit(&mut proposals, now_ms);
         self.share_jobs(&mut proposals, now_ms);
         let ahead = proposals.iter().flat_map(|proposal| &proposal.command.calls).map(|call| &call.op);
         let woken = self.long_polls.wake(self.machine.service(), &ahead, &mut is_gone);
         for (ticket, call) in woken {
-            self.join(&mut proposals, now_ms, Some(ticket), call);
+            self.add_to_proposals(&mut proposals, now_ms, Some(ticket), call);
         }
         // Append the proposals, then apply whatever has been committed.
         self.propose(proposals, now_ms, &mut effects);
@@ -410,10 +410,10 @@ impl Replica {
         if self.log_time.is_own_clock_suspect() {
             return Some(1); // This leader may have to hand over.
         }
-        let of_long_polls = self.long_polls.first_end().map(|tick| tick.saturating_sub(self.ticks));
+        let long_poll_ticks = self.long_polls.first_deadline().map(|tick| tick.saturating_sub(self.ticks));
         let log_ms = self.log_time.estimate(now_ms);
-        let of_machine = self.tick_due_ms().map(|due_ms| due_ms.saturating_sub(log_ms).div_ceil(tick_ms));
-        of_long_polls.into_iter().chain(of_machine).min()
+        let machine_ticks = self.tick_due_ms().map(|due_ms| due_ms.saturating_sub(log_ms).div_ceil(tick_ms));
+        long_poll_ticks.into_iter().chain(machine_ticks).min()
     }
 
     /// Whether this release can apply an entry.
@@ -435,22 +435,22 @@ impl Replica {
         if let Some(entry) = entries.iter().find(|entry| !self.checked.check(entry)) {
             return self.raft.refuse(envelope.from, envelope.id, MessageRefusal::Unreadable(entry.index));
         }
-        if bootstrap::is_unchartered(self.group, &self.raft, &envelope) {
+        if bootstrap::is_forbidden_first_election(self.group, &self.raft, &envelope) {
             return;
         }
         // Only compare states with a sender of the same origin or a later generation: we discard ours for no other.
         let own = self.raft.origin();
         let is_related = envelope.origin == own || envelope.origin.generation > own.generation;
-        let (sender, state) = ((envelope.from, envelope.storage), said_state(&envelope.body).filter(|_| is_related));
+        let (sender, state) = ((envelope.from, envelope.storage), state_hash_in(&envelope.body).filter(|_| is_related));
         let is_from_leader = matches!(envelope.body, Body::Append(_) | Body::Heartbeat { .. });
         self.raft.receive(envelope);
         if is_from_leader && self.raft.leader() == Some(sender.0) {
             self.outage.record_leader_contact(now_ms);
         }
-        if let Some(said) = state
-            && self.comparison.heard(sender, said, &mut self.raft, &self.machine)
+        if let Some(hash) = state
+            && self.comparison.hash_received(sender, hash, &mut self.raft, &self.machine)
         {
-            effects.diverged = Some(said.index);
+            effects.diverged = Some(hash.index);
         }
     }
 
@@ -458,7 +458,7 @@ impl Replica {
     fn compare_clocks(&mut self, now_ms: u64) {
         self.log_time.count_ticks(1);
         self.log_time.compare(&self.raft, now_ms);
-        self.raft.let_others_campaign(self.log_time.lets_others_lead());
+        self.raft.let_others_campaign(self.log_time.should_delay_campaign());
         if let Some(successor) = self.log_time.successor(&self.raft, now_ms) {
             self.changes.hand_over(&mut self.raft, successor);
         }
@@ -467,7 +467,7 @@ impl Replica {
     /// Answers each of these requests with the refusal `why`.
     fn refuse(&mut self, tickets: impl IntoIterator<Item = Ticket>, why: &Refused, effects: &mut Effects) {
         for ticket in tickets {
-            self.long_polls.ended(ticket);
+            self.long_polls.remove_proposed(ticket);
             effects.replies.push((ticket, Err(why.clone())));
         }
     }
@@ -531,7 +531,7 @@ impl Replica {
         }
         if self.raft.role() != RoleKind::Leader {
             self.tick_in_flight = None;
-            self.long_polls.none_in_flight();
+            self.long_polls.clear_in_flight();
             self.originals.clear();
         }
         if is_cut_off {
@@ -575,7 +575,7 @@ impl Replica {
     /// Applies a committed entry, and answers the requests that were waiting for it.
     fn apply(&mut self, entry: &Entry, command: Option<&Command>, effects: &mut Effects) {
         let index = entry.index;
-        self.untaken_bytes += entry.weight_bytes();
+        self.unwritten_entry_bytes += entry.weight_bytes();
         if self.tick_in_flight == Some(index) {
             self.tick_in_flight = None;
         }
@@ -589,21 +589,21 @@ impl Replica {
         };
         // Answer the callers waiting at this index. If the term differs, another leader's entry replaced theirs.
         while let Some(first) = self.waiting.first_entry().filter(|first| first.key().0 <= index) {
-            let ((place, term), Callers { tickets, .. }) = first.remove_entry();
-            assert_eq!(place, index, "a request was left behind at {place}");
+            let ((waited_index, term), Callers { tickets, .. }) = first.remove_entry();
+            assert_eq!(waited_index, index, "a request was left behind at {waited_index}");
             if term != entry.term {
                 self.refuse(tickets.into_all(), &Refused::Superseded, effects);
                 continue;
             }
             // Retries get a copy of the original call's answer.
-            for (place, ticket) in tickets.repeats {
+            for (place, ticket) in tickets.retries {
                 let Answer { index, reply } = answers[place].clone();
                 effects.replies.push((ticket, Ok(Applied { index: Index(index), reply })));
             }
             // Then answer the original calls. A long poll that got no job goes back to waiting instead.
-            for (ticket, Answer { index, reply }) in tickets.first.into_iter().zip(std::mem::take(&mut answers)) {
+            for (ticket, Answer { index, reply }) in tickets.originals.into_iter().zip(std::mem::take(&mut answers)) {
                 let Some(ticket) = ticket else { continue };
-                if !self.long_polls.waits_on(ticket, &reply, self.ticks) {
+                if !self.long_polls.requeue_if_no_jobs(ticket, &reply, self.ticks) {
                     effects.replies.push((ticket, Ok(Applied { index: Index(index), reply })));
                 }
             }
@@ -658,12 +658,12 @@ impl Replica {
         self.unapplied.clear();
         self.awaited.clear();
         self.is_state_usable = true;
-        self.untaken_bytes = 0;
+        self.unwritten_entry_bytes = 0;
         self.raft.set_origin(self.machine.service().placement.origin());
-        let passed = self.waiting.extract_if(..=(index, Term(u64::MAX)), |_, _| true);
-        let tickets: Vec<_> = passed.flat_map(|(_, callers)| callers.tickets.into_all()).collect();
+        let covered = self.waiting.extract_if(..=(index, Term(u64::MAX)), |_, _| true);
+        let tickets: Vec<_> = covered.flat_map(|(_, callers)| callers.tickets.into_all()).collect();
         self.refuse(tickets, &Refused::Unknown, effects);
-        self.changes.skip(index, &mut effects.answers);
+        self.changes.give_up_until(index, &mut effects.answers);
         self.compaction.persisted = index;
     }
 
@@ -710,7 +710,11 @@ impl Replica {
 
     /// Estimates the size of the next state database write. A small entry may change large records.
     pub(crate) fn next_write_bytes(&self) -> usize {
-        if self.is_state_usable { self.untaken_bytes.max(self.machine.service().changed_bytes() as usize) } else { 0 }
+        if self.is_state_usable {
+            self.unwritten_entry_bytes.max(self.machine.service().changed_bytes() as usize)
+        } else {
+            0
+        }
     }
 
     #[must_use]
@@ -729,14 +733,14 @@ impl Replica {
         &self.awaited
     }
 
-    /// Loads the values that were read for `places`. Returns false if the next entry still lacks a value, which means
+    /// Loads the values that were read for `row_ids`. Returns false if the next entry still lacks a value, which means
     /// that the state database is damaged.
     #[must_use]
-    pub fn take_awaited(&mut self, places: &[u64], values: &[(u64, Bytes)]) -> bool {
+    pub fn take_awaited(&mut self, row_ids: &[u64], values: &[(u64, Bytes)]) -> bool {
         self.machine.load_values(values, u64::MAX);
         // If the next entry no longer waits for these places, the read is outdated and shows no damage.
         let Some(Entry { kind: EntryKind::Command(bytes), .. }) =
-            self.unapplied.front().filter(|_| self.awaited == places)
+            self.unapplied.front().filter(|_| self.awaited == row_ids)
         else {
             return true;
         };
@@ -768,7 +772,7 @@ impl Replica {
     /// How many calls are in the log and have no answer yet.
     #[must_use]
     pub fn calls_in_log(&self) -> usize {
-        self.waiting.values().map(|callers| callers.tickets.first.len() + callers.tickets.repeats.len()).sum()
+        self.waiting.values().map(|callers| callers.tickets.originals.len() + callers.tickets.retries.len()).sum()
     }
 
     /// How many requests have no answer yet.
@@ -789,7 +793,7 @@ impl Replica {
             return None;
         }
         let start = log.start_at(applied).expect("what is applied and not persisted is in the log");
-        self.untaken_bytes = 0;
+        self.unwritten_entry_bytes = 0;
         Some((self.machine.take_changes(), start))
     }
 
@@ -840,7 +844,7 @@ fn expanded_size(command: &Command) -> usize {
 }
 
 /// Returns the sender's state hash, if the message carries one.
-fn said_state(body: &Body) -> Option<StateHash> {
+fn state_hash_in(body: &Body) -> Option<StateHash> {
     match body {
         Body::Heartbeat { state, .. } | Body::HeartbeatReply { state, .. } => *state,
         _ => None,

@@ -224,8 +224,8 @@ impl State {
                     self.keys.tick(at);
                 }
                 // Refuse a fenced submit if its sender has lost the lock.
-                let lost = self.fence(op, at).filter(|(lock, token)| !self.keys.passes_fence(lock, *token));
-                Reply::Jobs(match lost {
+                let lost_lock = self.fence(op, at).filter(|(lock, token)| !self.keys.passes_fence(lock, *token));
+                Reply::Jobs(match lost_lock {
                     Some((lock, token)) => raftdeck_jobs::Reply::Submitted(Err(SubmitRefusal::Fenced {
                         lock: lock.as_str().into(),
                         token,
@@ -252,9 +252,9 @@ impl State {
 
     /// Describes the largest consumer of memory.
     pub fn largest_holder(&self) -> Option<String> {
-        let of_keys = self.keys.memory_bytes();
-        if of_keys > self.jobs.live_bytes() {
-            return Some(format!("keys and their history hold {:.1} MB", of_keys as f64 / 1e6));
+        let keys_bytes = self.keys.memory_bytes();
+        if keys_bytes > self.jobs.live_bytes() {
+            return Some(format!("keys and their history hold {:.1} MB", keys_bytes as f64 / 1e6));
         }
         self.jobs.largest_holder()
     }
@@ -265,20 +265,20 @@ impl State {
         let keys = self.keys.memory_bytes();
         let reserve = limit / RESERVE_SHARE;
         // The other service's use only counts up to `limit - reserve`, so each service can always use its reserve.
-        let with = |own: u64, other: u64| own + other.min(limit - reserve);
+        let counted_bytes = |own: u64, other: u64| own + other.min(limit - reserve);
         match op {
             // The jobs of a full cluster must still be able to finish.
             Op::Jobs(raftdeck_jobs::Op::Report(report)) if !report.progress.steps.is_empty() => {
-                Some(with(jobs(), keys).saturating_sub(reserve))
+                Some(counted_bytes(jobs(), keys).saturating_sub(reserve))
             }
             Op::Jobs(op) if self.jobs.held_by_workers(op).is_some_and(|held| held > reserve) => {
-                Some(with(jobs(), keys).saturating_sub(reserve))
+                Some(counted_bytes(jobs(), keys).saturating_sub(reserve))
             }
-            Op::Jobs(op) if op.adds_data() => Some(with(jobs(), keys)),
+            Op::Jobs(op) if op.adds_data() => Some(counted_bytes(jobs(), keys)),
             Op::Keys(op) if op.adds() && !self.keys.awaits_next_revision() => {
                 // Celery's results must not use up the reserve of locks.
                 let results = if op.adds_to_celery() { 0 } else { self.keys.celery_use().memory_bytes.min(keys) };
-                Some(with(keys - results, jobs() + results))
+                Some(counted_bytes(keys - results, jobs() + results))
             }
             _ => None,
         }

@@ -45,24 +45,24 @@ struct Gates {
     /// True while we wait for a new leader. Blocks job operations and reads.
     awaits_leader: bool,
     /// True under backpressure. Blocks operations that add data.
-    holds_new_data: bool,
+    delays_new_data: bool,
 }
 
 impl Admission {
     pub(super) fn add_operation(&mut self, ticket: Ticket, proposal: Proposal<Op>) -> Result<(), Refused> {
-        self.check_room()?;
+        self.check_capacity()?;
         self.batch_bytes += proposal.op.weight_bytes();
         self.batch.push((ticket, proposal));
         Ok(())
     }
 
     pub(super) fn add_control(&mut self, ticket: Ticket, control: Control) -> Result<(), Refused> {
-        self.check_room()?;
+        self.check_capacity()?;
         self.controls.push((ticket, control));
         Ok(())
     }
 
-    fn check_room(&self) -> Result<(), Refused> {
+    fn check_capacity(&self) -> Result<(), Refused> {
         if self.batch.len() + self.controls.len() < WAITING_MAX {
             return Ok(());
         }
@@ -76,13 +76,13 @@ impl Admission {
         &mut self,
         cx: &mut Context,
         has_ticked: bool,
-        holds_new_data: bool,
+        delays_new_data: bool,
         is_gone: &mut impl FnMut(Ticket) -> bool,
     ) {
         // Requests go before the tick, so that a renewal that arrived in time beats the tick that expires its lease.
         let first_tick = cx.inputs.iter().position(|input| matches!(input, Input::Tick)).unwrap_or(cx.inputs.len());
-        let from_tick = cx.inputs.len() - first_tick;
-        let gates = self.gates_now(cx, holds_new_data);
+        let inputs_from_tick = cx.inputs.len() - first_tick;
+        let gates = self.gates_now(cx, delays_new_data);
         // Collect the operations to consider: the parked ones if a gate has changed, and the batch if it is due.
         let mut due = Vec::new();
         if std::mem::replace(&mut self.gates, gates) != gates {
@@ -99,17 +99,17 @@ impl Admission {
             if self.must_park(cx, &proposal.op) {
                 self.parked_bytes += proposal.op.weight_bytes();
                 self.parked.push((ticket, proposal));
-            } else if proposal.op.adds_data() && is_log_crowded(cx, admitted_bytes) {
+            } else if proposal.op.adds_data() && is_log_backlogged(cx, admitted_bytes) {
                 cx.respond(ticket, Err(Refused::Overloaded { limit_bytes: new_data_bytes_max(cx) }));
             } else if !((proposal.wait.is_some() || proposal.op.adds_data()) && is_gone(ticket)) {
                 admitted_bytes += proposal.op.weight_bytes();
-                self.gates.holds_new_data |= is_log_crowded(cx, admitted_bytes);
+                self.gates.delays_new_data |= is_log_backlogged(cx, admitted_bytes);
                 propose(cx, ticket, proposal, has_ticked);
             }
         }
         // Move the tick, and the inputs that followed it, behind the requests that we have just added.
-        cx.inputs[first_tick..].rotate_left(from_tick);
-        for (ticket, control) in self.controls.extract_if(.., |(_, control)| gates.let_pass(control)) {
+        cx.inputs[first_tick..].rotate_left(inputs_from_tick);
+        for (ticket, control) in self.controls.extract_if(.., |(_, control)| gates.allows(control)) {
             cx.inputs.push(match control {
                 Control::Read => Input::Read(ticket),
                 Control::Transfer(target) => Input::Transfer(ticket, target),
@@ -123,7 +123,7 @@ impl Admission {
     /// Returns whether `op` must wait at a gate. If too much is parked already, `op` passes, provided the log has room.
     fn must_park(&self, cx: &Context, op: &Op) -> bool {
         let bytes_max = cx.settings.budget.held_bytes();
-        let is_held = self.gates.holds_new_data && op.adds_data() && self.parked_bytes < bytes_max;
+        let is_held = self.gates.delays_new_data && op.adds_data() && self.parked_bytes < bytes_max;
         let awaits_leader = self.gates.awaits_leader && matches!(op, Op::Jobs(_));
         (is_held || awaits_leader) && self.parked.len() < WAITING_MAX
     }
@@ -135,10 +135,10 @@ impl Admission {
         !self.batch.is_empty() && (is_full || !has_entry_in_flight || !cx.settings.pacing.batches)
     }
 
-    fn gates_now(&self, cx: &Context, holds_new_data: bool) -> Gates {
+    fn gates_now(&self, cx: &Context, delays_new_data: bool) -> Gates {
         let wait_ms = cx.settings.pacing.leader_wait_ms;
         let awaits_leader = self.leaderless_since_ms.is_some_and(|since_ms| cx.now_ms - since_ms < wait_ms);
-        Gates { awaits_leader, holds_new_data: holds_new_data || is_log_crowded(cx, 0) }
+        Gates { awaits_leader, delays_new_data: delays_new_data || is_log_backlogged(cx, 0) }
     }
 
     /// Records whether the group has a leader. Called after each round of the replica.
@@ -148,11 +148,11 @@ impl Admission {
     }
 
     /// Returns whether [`Admission::admit`] has work to do.
-    pub(super) fn has_due(&self, cx: &Context, holds_new_data: bool) -> bool {
-        let gates = self.gates_now(cx, holds_new_data);
+    pub(super) fn has_due(&self, cx: &Context, delays_new_data: bool) -> bool {
+        let gates = self.gates_now(cx, delays_new_data);
         self.is_batch_due(cx)
             || (gates != self.gates && !self.parked.is_empty())
-            || self.controls.iter().any(|(_, control)| gates.let_pass(control))
+            || self.controls.iter().any(|(_, control)| gates.allows(control))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -162,14 +162,14 @@ impl Admission {
 
 impl Gates {
     /// Returns whether a control request may proceed. Only reads wait for a leader.
-    fn let_pass(self, control: &Control) -> bool {
+    fn allows(self, control: &Control) -> bool {
         !(self.awaits_leader && matches!(control, Control::Read))
     }
 }
 
-/// Returns whether `coming_bytes` more would take this leader's uncommitted entries over the limit for new data.
-fn is_log_crowded(cx: &Context, coming_bytes: usize) -> bool {
-    cx.leads() && cx.raft().uncommitted_bytes() + coming_bytes > new_data_bytes_max(cx)
+/// Returns whether `added_bytes` more would take this leader's uncommitted entries over the limit for new data.
+fn is_log_backlogged(cx: &Context, added_bytes: usize) -> bool {
+    cx.leads() && cx.raft().uncommitted_bytes() + added_bytes > new_data_bytes_max(cx)
 }
 
 /// Returns the limit on uncommitted bytes for requests that add data. It leaves room for renewals and results.

@@ -9,7 +9,7 @@ use raftdeck_raft::{Membership, NodeId};
 const PERSISTENT_MS: u64 = 30_000;
 
 /// Complaints further apart than this are treated as unrelated.
-const APART_MS: u64 = 15_000;
+const COMPLAINT_GAP_MS_MAX: u64 = 15_000;
 
 /// How long this node avoids leadership. We need a timeout because nobody probes a follower's api port.
 const UNREACHABLE_FOR_MS: u64 = 300_000;
@@ -36,9 +36,9 @@ impl ApiReach {
     /// Records that `peer` could not forward a request to this node. If a majority of the voters has complained for
     /// long enough, marks this node as unreachable.
     pub(super) fn complaint_received(&mut self, peer: NodeId, members: &Membership, now_ms: u64) {
-        self.complaints.retain(|_, earlier| now_ms - earlier.last_ms < APART_MS);
+        self.complaints.retain(|_, earlier| now_ms - earlier.last_ms < COMPLAINT_GAP_MS_MAX);
         self.complaints.entry(peer).or_insert(Complaints { first_ms: now_ms, last_ms: now_ms }).last_ms = now_ms;
-        let persists = |own: &Complaints| own.last_ms - own.first_ms >= PERSISTENT_MS;
+        let persists = |series: &Complaints| series.last_ms - series.first_ms >= PERSISTENT_MS;
         if members.majority_of(|voter| self.complaints.get(&voter).is_some_and(persists)) {
             self.unreachable_until_ms = now_ms + UNREACHABLE_FOR_MS;
         }

@@ -45,7 +45,7 @@ impl ArchiveReads {
 
     /// Completes the read in flight and sends its append. If the entries could not be read, tells the core that they
     /// are lost.
-    pub(super) fn read(&mut self, cx: &mut Context, entries: Option<Vec<Entry>>) {
+    pub(super) fn read_finished(&mut self, cx: &mut Context, entries: Option<Vec<Entry>>) {
         let (mut envelope, last) = self.in_flight.take().expect("a read was in flight");
         if let (Body::Append(append), Some(entries)) = (&mut envelope.body, entries) {
             append.entries = entries;

@@ -56,13 +56,13 @@ impl Budget {
     }
 
     /// Returns a group's share of a node's `state_bytes`. Every node has group 1, which holds the keys. The remainder
-    /// is divided by the average number of other replicas per node, or by `held` if the node holds more than that.
-    pub fn share(&self, group: GroupId, state_bytes: u64, held: usize) -> u64 {
+    /// is divided by the average number of other replicas per node, or by `replica_count` if the node holds more than that.
+    pub fn share(&self, group: GroupId, state_bytes: u64, replica_count: usize) -> u64 {
         let keys = (state_bytes / 4).min(self.store_bytes + self.store_bytes / 4);
         match self.groups {
             1 => state_bytes,
             _ if group == GroupId::FIRST => keys,
-            _ => (state_bytes - keys) / self.replicas_with_jobs().max(held as u64),
+            _ => (state_bytes - keys) / self.replicas_with_jobs().max(replica_count as u64),
         }
     }
 
@@ -76,15 +76,18 @@ impl Budget {
         others: &[(GroupId, u64)],
     ) -> u64 {
         // Count the member's replicas, apart from group 1.
-        let held = table.groups().values().skip(1).filter(|row| row.uses(member)).count();
-        let share = self.share(group, state_bytes, held);
+        let replica_count = table.groups().values().skip(1).filter(|row| row.uses(member)).count();
+        let share = self.share(group, state_bytes, replica_count);
         if group == GroupId::FIRST {
             return share;
         }
         // Another group only lends us memory if it has the same members as we do, and neither group is moving.
-        let settled = |group| Some(&table.groups().get(&group).filter(|row| row.moving.is_none())?.replicas);
-        let members = settled(group).filter(|members| members.contains(&own));
-        with_loans(share, others.iter().map(|(other, bytes)| (*bytes, members.is_some() && settled(*other) == members)))
+        let stable_members = |group| Some(&table.groups().get(&group).filter(|row| row.moving.is_none())?.replicas);
+        let members = stable_members(group).filter(|members| members.contains(&own));
+        share_with_loans(
+            share,
+            others.iter().map(|(other, bytes)| (*bytes, members.is_some() && stable_members(*other) == members)),
+        )
     }
 
     /// Returns the replicas with jobs per node when they are spread evenly. With several groups, group 1 has no jobs.
@@ -128,14 +131,14 @@ impl Budget {
 ///
 /// `others` lists each other group's memory use and whether it lends. Only groups with the same members lend to each
 /// other, because only then can every leader see all the loans.
-fn with_loans(share: u64, others: impl Iterator<Item = (u64, bool)>) -> u64 {
-    let kept = share / 4;
+fn share_with_loans(share: u64, others: impl Iterator<Item = (u64, bool)>) -> u64 {
+    let reserved = share / 4;
     // Add up all shares, and subtract what the other groups use or reserve. A lender reserves a quarter of its share,
     // and any other group reserves all of it.
     let (shares, taken) = others.fold((share, 0), |(shares, taken), (bytes, lends)| {
-        (shares + share, taken + bytes.max(if lends { kept } else { share }))
+        (shares + share, taken + bytes.max(if lends { reserved } else { share }))
     });
-    shares.saturating_sub(taken).max(kept)
+    shares.saturating_sub(taken).max(reserved)
 }
 
 #[cfg(test)]
@@ -165,10 +168,14 @@ mod tests {
 
     #[test]
     fn a_group_gets_what_others_leave() {
-        assert_eq!(with_loans(100, [(0, true), (40, true)].into_iter()), 235);
-        assert_eq!(with_loans(100, [(235, true), (40, true)].into_iter()), 25, "a full neighbour stops no queue");
-        assert_eq!(with_loans(100, [(0, false), (0, true)].into_iter()), 175);
-        assert_eq!(with_loans(100, [(150, false), (0, true)].into_iter()), 125, "one that is moving keeps its loan");
+        assert_eq!(share_with_loans(100, [(0, true), (40, true)].into_iter()), 235);
+        assert_eq!(share_with_loans(100, [(235, true), (40, true)].into_iter()), 25, "a full neighbour stops no queue");
+        assert_eq!(share_with_loans(100, [(0, false), (0, true)].into_iter()), 175);
+        assert_eq!(
+            share_with_loans(100, [(150, false), (0, true)].into_iter()),
+            125,
+            "one that is moving keeps its loan"
+        );
     }
 
     #[test]

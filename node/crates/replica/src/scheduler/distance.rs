@@ -35,7 +35,7 @@ const DISTANT_ROUNDS_MIN: u64 = 4;
 #[derive(Debug, Default)]
 pub(super) struct Distance {
     /// The entry whose commit latency we are measuring, and the start time.
-    timed: Option<(Index, u64)>,
+    timed_entry: Option<(Index, u64)>,
     /// The end of the log at the previous run.
     last: Index,
     /// The number of consecutive slow commits.
@@ -43,7 +43,7 @@ pub(super) struct Distance {
     /// Until when this node pings because it suspects its own links.
     suspects_until_ms: u64,
     /// Until when this node pings because a peer asked for a comparison.
-    helps_until_ms: u64,
+    pings_for_peer_until_ms: u64,
     next_ping_ms: u64,
     peers: BTreeMap<NodeId, Peer>,
     /// The number of consecutive ping rounds in which this node seemed distant.
@@ -80,19 +80,19 @@ impl Distance {
 
         // Use two limits (hysteresis), so that a link close to one limit does not move leadership back and forth.
         let limit_ms = if self.is_distant() { fast_ms(cx) } else { slow_ms(cx) };
-        let suspects = cx.now_ms < self.suspects_until_ms;
+        let suspects_own_links = cx.now_ms < self.suspects_until_ms;
         let has_nearer_voter = cx.raft().membership().voters.iter().any(|voter| self.is_near_majority(*voter));
         // A voter that has just come back has few samples. A single fast sample is enough to keep us from becoming
         // distant, but a node that is already distant needs a full set to recover.
         let samples_min = if self.is_distant() { SAMPLES } else { 1 };
-        let seems_distant = suspects && has_nearer_voter && !self.reaches_majority(cx, limit_ms, samples_min);
+        let seems_distant = suspects_own_links && has_nearer_voter && !self.reaches_majority(cx, limit_ms, samples_min);
         self.distant_rounds = if seems_distant { self.distant_rounds + 1 } else { 0 };
         if seems_distant {
             self.suspects_until_ms = cx.now_ms + PING_FOR_MS;
         }
 
-        if suspects || cx.now_ms < self.helps_until_ms {
-            let ping = Message::Ping { sent_ms: cx.now_ms, wants_comparison: suspects };
+        if suspects_own_links || cx.now_ms < self.pings_for_peer_until_ms {
+            let ping = Message::Ping { sent_ms: cx.now_ms, wants_comparison: suspects_own_links };
             let own = cx.raft().id();
             for voter in cx.raft().membership().voters.clone().into_iter().filter(|voter| *voter != own) {
                 cx.send(voter, &ping);
@@ -102,7 +102,7 @@ impl Distance {
 
     pub(super) fn ping_received(&mut self, cx: &mut Context, peer: NodeId, sent_ms: u64, wants_comparison: bool) {
         if wants_comparison {
-            self.helps_until_ms = cx.now_ms + PING_FOR_MS;
+            self.pings_for_peer_until_ms = cx.now_ms + PING_FOR_MS;
         }
         let is_near_majority = self.reaches_majority(cx, fast_ms(cx), SAMPLES);
         cx.send(peer, &Message::Pong { sent_ms, is_near_majority });
@@ -123,12 +123,12 @@ impl Distance {
         let (last, _) = cx.raft().log().last();
         let previous_last = std::mem::replace(&mut self.last, last);
         if !cx.leads() {
-            self.timed = None;
+            self.timed_entry = None;
             self.slow_commits = 0;
             return;
         }
         let commit = cx.raft().commit();
-        if let Some((_, since_ms)) = self.timed.take_if(|(index, _)| *index <= commit) {
+        if let Some((_, since_ms)) = self.timed_entry.take_if(|(index, _)| *index <= commit) {
             self.slow_commits = if cx.now_ms - since_ms > slow_ms(cx) { self.slow_commits + 1 } else { 0 };
             if self.slow_commits >= SLOW_COMMITS_MIN {
                 self.suspects_until_ms = cx.now_ms + PING_FOR_MS;
@@ -136,7 +136,7 @@ impl Distance {
         }
         // Only time a new entry. An older entry may commit right after its predecessor even if both were slow.
         if last > previous_last.max(commit) {
-            self.timed.get_or_insert((last, cx.now_ms));
+            self.timed_entry.get_or_insert((last, cx.now_ms));
         }
     }
 

@@ -23,13 +23,13 @@ pub(super) struct Handover {
     /// The earliest time for the next transfer.
     not_before_ms: u64,
     /// The target of the last transfer.
-    tried: Option<NodeId>,
+    last_target: Option<NodeId>,
     /// How long the current state database task has run. We count ticks to exclude time when the process was suspended.
     task_ticks: u64,
     /// The peers that reported themselves unfit, and when each report expires.
     unfit_peers: BTreeMap<NodeId, u64>,
     /// The leader to which we last reported being unfit, and when.
-    told: Option<(NodeId, u64)>,
+    reported_to: Option<(NodeId, u64)>,
 }
 
 impl Handover {
@@ -52,38 +52,45 @@ impl Handover {
         self.unfit_peers.insert(peer, cx.now_ms + 2 * cx.election_ms());
     }
 
-    /// Tells the core which nodes are unfit. If this node is unfit, `unfitness` gives the reason, and we either step
+    /// Tells the core which nodes are unfit. If this node is unfit, `unfit_reason` gives the reason, and we either step
     /// aside or tell the leader.
-    pub(super) fn follow(&mut self, cx: &mut Context, unfitness: Option<&str>) {
+    pub(super) fn update_unfit_nodes(&mut self, cx: &mut Context, unfit_reason: Option<&str>) {
         self.unfit_peers.retain(|_, until_ms| *until_ms > cx.now_ms);
-        let own = unfitness.map(|_| cx.raft().id());
+        let own = unfit_reason.map(|_| cx.raft().id());
         cx.replica.raft_mut().set_unfit(self.unfit_peers.keys().copied().chain(own).collect());
-        let (Some(why), Some(leader)) = (unfitness, cx.raft().leader()) else { return };
+        let (Some(why), Some(leader)) = (unfit_reason, cx.raft().leader()) else { return };
         if cx.leads() {
-            self.step_aside(cx, why);
+            self.transfer_leadership(cx, why);
             if self.distance.is_distant() {
                 cx.replica.raft_mut().hurry_transfer();
             }
-        } else if self.told.is_none_or(|(told, at_ms)| told != leader || cx.now_ms - at_ms >= cx.election_ms() / 2) {
-            self.told = Some((leader, cx.now_ms));
+        } else if self
+            .reported_to
+            .is_none_or(|(reported_to, at_ms)| reported_to != leader || cx.now_ms - at_ms >= cx.election_ms() / 2)
+        {
+            self.reported_to = Some((leader, cx.now_ms));
             cx.send(leader, &Message::Unfit);
         }
     }
 
     /// Transfers leadership if this node leads. Successive calls try the up-to-date voters in order of id.
-    pub(super) fn step_aside(&mut self, cx: &mut Context, why: &str) {
+    pub(super) fn transfer_leadership(&mut self, cx: &mut Context, why: &str) {
         if cx.now_ms < self.not_before_ms {
             return;
         }
         let raft = cx.raft();
-        let previous = self.tried.unwrap_or(raft.id());
-        let able = cx.live_followers().filter(|(node, view)| raft.may_lead(*node) && view.matched >= raft.commit());
+        let previous = self.last_target.unwrap_or(raft.id());
+        let candidates =
+            cx.live_followers().filter(|(node, view)| raft.may_lead(*node) && view.matched >= raft.commit());
         // If our own links are slow, only a node with fast links is an improvement.
-        let able = able.filter(|(node, _)| !self.distance.is_distant() || self.distance.is_near_majority(*node));
+        let candidates =
+            candidates.filter(|(node, _)| !self.distance.is_distant() || self.distance.is_near_majority(*node));
         // Pick the next id after the previous target, wrapping around to the lowest.
-        let Some(successor) = able.map(|(node, _)| node).min_by_key(|node| (*node <= previous, *node)) else { return };
+        let Some(successor) = candidates.map(|(node, _)| node).min_by_key(|node| (*node <= previous, *node)) else {
+            return;
+        };
         warn!("hands leadership over to {successor}, because {why}");
-        self.tried = Some(successor);
+        self.last_target = Some(successor);
         self.not_before_ms = cx.now_ms + PAUSE_MS;
         cx.inputs.push(Input::Transfer(Ticket::OWN, successor));
     }

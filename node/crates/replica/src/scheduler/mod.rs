@@ -76,7 +76,7 @@ use self::{
     retention::Retention,
     scrubbing::Scrubbing,
     sending::Sending,
-    space::Floor,
+    space::SpaceGuard,
     state_writes::StateWrites,
 };
 pub use self::{
@@ -116,7 +116,7 @@ pub struct Scheduler {
     sending: Sending,
     receiving: Receiving,
     archive_reads: ArchiveReads,
-    floor: Floor,
+    space_guard: SpaceGuard,
     scrubbing: Scrubbing,
     repairs: Repairs,
     resync: Resync,
@@ -180,7 +180,7 @@ impl Scheduler {
             sending: Sending::default(),
             receiving: Receiving::default(),
             archive_reads: ArchiveReads::default(),
-            floor: Floor::default(),
+            space_guard: SpaceGuard::default(),
             scrubbing: Scrubbing::default(),
             repairs: Repairs::default(),
             resync: Resync::default(),
@@ -221,17 +221,19 @@ impl Scheduler {
         }
         if let Input::Message(envelope) = &input {
             match &envelope.body {
-                Body::Repair(bytes) => return self.hear(envelope, bytes),
+                Body::Repair(bytes) => return self.message_received(envelope, bytes),
                 Body::Append(append) if append.prev.0 == Index(0) && self.gets_no_snapshot_from(envelope.from) => {
                     self.to_replace.get_or_insert(Reason::OlderLeader);
                 }
-                Body::Append(append) if self.floor.declines(&mut self.cx, append) => return,
+                Body::Append(append) if self.space_guard.drops_append(&mut self.cx, append) => return,
                 Body::Appended { .. } | Body::Rejected(Rejection { wants_snapshot: None, .. }) => {
-                    self.sending.has_answered(envelope.from);
+                    self.sending.follower_responded(envelope.from);
                 }
                 Body::SnapshotOffer(meta) => self.receiving.note_origin(meta.id(), envelope.origin),
                 // The follower can store a snapshot now, but the one we made for it is gone.
-                Body::SnapshotWanted { .. } if !self.sending.is_frozen() => self.sending.has_answered(envelope.from),
+                Body::SnapshotWanted { .. } if !self.sending.is_frozen() => {
+                    self.sending.follower_responded(envelope.from)
+                }
                 _ => {}
             }
         }
@@ -267,7 +269,7 @@ impl Scheduler {
         if self.cx.raft().was_recovered() {
             self.cx.inputs.push(Input::Connected(peer));
         }
-        self.sending.has_answered(peer);
+        self.sending.follower_responded(peer);
         if state_bytes > 0 {
             self.set_node_memory(peer, state_bytes);
         }
@@ -300,7 +302,7 @@ impl Scheduler {
         }
         match done {
             Done::Log(LogDone::Appended(seq)) => self.cx.inputs.push(Input::Persisted(seq)),
-            Done::Log(LogDone::Read(entries)) => self.archive_reads.read(&mut self.cx, entries),
+            Done::Log(LogDone::Read(entries)) => self.archive_reads.read_finished(&mut self.cx, entries),
             Done::Log(LogDone::Deleted(_)) => unreachable!("only a replacement deletes the log"),
             Done::State(done) => self.state_task_finished(done),
             Done::File(done) => self.file_task_finished(done),
@@ -353,7 +355,7 @@ impl Scheduler {
     }
 
     /// Handles a [`Message`] from a peer's scheduler.
-    fn hear(&mut self, envelope: &Envelope, bytes: &[u8]) {
+    fn message_received(&mut self, envelope: &Envelope, bytes: &[u8]) {
         // Ids and indexes are only comparable between logs with the same origin.
         if envelope.origin != self.cx.raft().origin() {
             return;
@@ -366,7 +368,7 @@ impl Scheduler {
             Message::ResyncWanted { asked_ms } => {
                 // If our own state is corrupt, we cannot resync the follower, and we may need the follower's copies.
                 if !self.resync.is_corrupt() && self.repairs.is_empty() {
-                    self.grants.wanted(&mut self.cx, &mut self.sending, peer, asked_ms);
+                    self.grants.request_received(&mut self.cx, &mut self.sending, peer, asked_ms);
                 }
             }
             Message::Ping { sent_ms, wants_comparison } => {
@@ -383,7 +385,7 @@ impl Scheduler {
             }
             // Our database is still shrinking, which may free enough space without a snapshot.
             Message::Size { .. } if self.state_writes.is_shrinking => {}
-            Message::Size { snapshot_bytes } => self.floor.compare_sizes(&mut self.cx, snapshot_bytes),
+            Message::Size { snapshot_bytes } => self.space_guard.compare_sizes(&mut self.cx, snapshot_bytes),
             Message::ForwardFailed => {
                 self.handover.api_reach.complaint_received(peer, self.cx.raft().membership(), self.cx.now_ms);
             }
@@ -400,7 +402,7 @@ impl Scheduler {
             StateDone::Written { changes, has_more, size, wal_bytes, expired, rules } => {
                 cx.state_size = size;
                 self.state_writes.written(cx, changes.as_deref(), has_more, !expired.expiries.is_empty());
-                self.retention.found(expired, rules);
+                self.retention.record_expired(expired, rules);
                 self.sending.limit_wal(cx, wal_bytes);
             }
             StateDone::Loaded { places, values } => {
@@ -420,7 +422,7 @@ impl Scheduler {
             StateDone::Frozen { bytes } => self.sending.frozen(bytes),
             StateDone::Installed => {
                 self.receiving.installed(cx);
-                self.forget_database();
+                self.database_replaced();
             }
             StateDone::Rewritten if !cx.replica.is_state_usable() => {
                 _ = self.to_replace.get_or_insert(Reason::Rewritten);
@@ -448,7 +450,7 @@ impl Scheduler {
                 let is_structural = corrupt.is_empty() && error.is_corruption();
                 let may_be_repaired = self.repairs.add_all(cx, corrupt);
                 if self.sending.not_sealed(cx, &error) && !may_be_repaired {
-                    self.handover.step_aside(cx, "it cannot make a snapshot");
+                    self.handover.transfer_leadership(cx, "it cannot make a snapshot");
                 }
                 if is_structural {
                     self.resync.note_corruption(error);
@@ -459,7 +461,7 @@ impl Scheduler {
             FileDone::Stored { id, stored } => self.receiving.stored(cx, id, stored),
             FileDone::Checkpointed => self.sending.checkpointed(),
             FileDone::Discarded => {}
-            FileDone::RoomMade => self.receiving.room_made(cx),
+            FileDone::RoomMade => self.receiving.space_freed(cx),
             FileDone::Verified { meta, machine } => self.receiving.verified(cx, meta, machine),
         }
     }
@@ -481,9 +483,9 @@ impl Scheduler {
     }
 
     /// Resets everything that referred to the old state database, after the file has been replaced.
-    fn forget_database(&mut self) {
-        self.sending.forget_database(&mut self.cx);
-        self.repairs.forget_database(&mut self.cx);
+    fn database_replaced(&mut self) {
+        self.sending.database_replaced(&mut self.cx);
+        self.repairs.database_replaced(&mut self.cx);
         self.scrubbing = Scrubbing::default();
         self.resync = Resync::default();
     }
@@ -500,7 +502,7 @@ impl Scheduler {
         !self.cx.inputs.is_empty()
             || self.may_wake
             || self.cx.replica.has_unapplied()
-            || self.admission.has_due(&self.cx, self.holds_new_data())
+            || self.admission.has_due(&self.cx, self.delays_new_data())
     }
 
     #[must_use]
@@ -542,7 +544,7 @@ impl Scheduler {
             corrupt_records: self.repairs.len(),
             repaired_records: self.repairs.repaired,
             is_corrupt: self.resync.is_corrupt(),
-            is_held_up: self.receiving.is_active() || self.floor.is_declining(&self.cx),
+            is_held_up: self.receiving.is_active() || self.space_guard.is_dropping_appends(&self.cx),
             lacks_room_for: self.receiving.lacks_room_for(&self.cx),
             stuck_follower: self.sending.stuck_follower(&self.cx),
             jobs_deleted_early: self.retention.jobs_deleted_early(self.cx.now_ms),

@@ -26,7 +26,7 @@ use crate::{
 const STALLED_TIMEOUTS: u64 = 4;
 
 /// The host measures the free disk space at least this often.
-const MEASURED_MS: u64 = 1_000;
+const DISK_MEASUREMENT_MS: u64 = 1_000;
 
 /// A follower's progress in receiving and installing a snapshot.
 #[derive(Debug, Default)]
@@ -55,12 +55,12 @@ struct Transfer {
     /// The size of the state database that the snapshot will replace.
     state_bytes: u64,
     /// When we let the core request the next chunk. `None` while the core waits for our permission.
-    asked_ms: Option<u64>,
+    requested_ms: Option<u64>,
     permit: Option<Permit>,
     /// Since when the rest of the snapshot has not fitted on the disk.
-    short_since_ms: Option<u64>,
+    no_space_since_ms: Option<u64>,
     /// Whether we have tried to free space by deleting a file that was set aside.
-    has_sought_room: bool,
+    has_tried_freeing_space: bool,
 }
 
 impl Transfer {
@@ -69,16 +69,16 @@ impl Transfer {
     }
 
     /// Lets the core request the next chunk, if we can get a permit and the rest of the snapshot fits on disk.
-    fn admit(&mut self, cx: &mut Context) {
+    fn request_next_chunk(&mut self, cx: &mut Context) {
         let Some(permit) = self.permit.take().or_else(|| Permit::take(cx, self.meta.bytes)) else { return };
         if self.missing_bytes() == 0 || cx.disk.has_room_for(self.missing_bytes()) {
             self.permit = Some(permit);
-            self.short_since_ms = None;
-            self.asked_ms = Some(cx.now_ms);
+            self.no_space_since_ms = None;
+            self.requested_ms = Some(cx.now_ms);
             cx.inputs.push(Input::ChunkStored(self.meta.id(), self.stored));
-        } else if self.short_since_ms.is_none() {
+        } else if self.no_space_since_ms.is_none() {
             warn!("no disk space to receive a snapshot of {} MB: {}", self.meta.bytes / MB, cx.disk);
-            self.short_since_ms = Some(cx.now_ms);
+            self.no_space_since_ms = Some(cx.now_ms);
         }
     }
 }
@@ -120,20 +120,20 @@ impl Receiving {
                 meta,
                 stored,
                 state_bytes,
-                asked_ms: None,
+                requested_ms: None,
                 permit: None,
-                short_since_ms: None,
-                has_sought_room: false,
+                no_space_since_ms: None,
+                has_tried_freeing_space: false,
             })
-            .admit(cx);
+            .request_next_chunk(cx);
     }
 
     /// Records that `stored` bytes of the snapshot are on disk, and tries to request the next chunk.
     pub(super) fn stored(&mut self, cx: &mut Context, id: SnapshotId, stored: u64) {
         if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.meta.id() == id) {
             transfer.stored = stored;
-            transfer.asked_ms = None;
-            transfer.admit(cx);
+            transfer.requested_ms = None;
+            transfer.request_next_chunk(cx);
         }
     }
 
@@ -150,24 +150,26 @@ impl Receiving {
         }
         // If the transfer is waiting for space or a permit, try again. If the leader has stopped sending, release the
         // permit for other groups.
-        match transfer.asked_ms {
-            None => transfer.admit(cx),
-            Some(asked_ms) if cx.now_ms - asked_ms >= STALLED_TIMEOUTS * cx.election_ms() => transfer.permit = None,
+        match transfer.requested_ms {
+            None => transfer.request_next_chunk(cx),
+            Some(requested_ms) if cx.now_ms - requested_ms >= STALLED_TIMEOUTS * cx.election_ms() => {
+                transfer.permit = None
+            }
             Some(_) => {}
         }
         if self.lacks_room_for(cx).is_some() {
-            self.seek_room(cx);
+            self.free_space(cx);
         }
     }
 
     /// Tries to make room by deleting a file that was set aside. We prefer that to deleting the state.
-    fn seek_room(&mut self, cx: &Context) {
+    fn free_space(&mut self, cx: &Context) {
         let (Some(transfer), Some((offered, origin))) = (&mut self.transfer, self.offer) else { return };
-        if offered != transfer.meta.id() || transfer.has_sought_room {
+        if offered != transfer.meta.id() || transfer.has_tried_freeing_space {
             return;
         }
-        transfer.has_sought_room = true;
-        transfer.short_since_ms = Some(cx.now_ms);
+        transfer.has_tried_freeing_space = true;
+        transfer.no_space_since_ms = Some(cx.now_ms);
         // After the snapshot is stored, half of the free-space limit must still be free. `lacking_bytes` is what we
         // would be short of even if we deleted our own state. Storage keeps the file if it is smaller than that.
         let needed_bytes = transfer.missing_bytes() + cx.disk.limit_bytes / 2;
@@ -176,8 +178,8 @@ impl Receiving {
     }
 
     /// Restarts the wait for space, so that the host can measure the free space again.
-    pub(super) fn room_made(&mut self, cx: &Context) {
-        if let Some(Transfer { short_since_ms: Some(since_ms), .. }) = &mut self.transfer {
+    pub(super) fn space_freed(&mut self, cx: &Context) {
+        if let Some(Transfer { no_space_since_ms: Some(since_ms), .. }) = &mut self.transfer {
             *since_ms = cx.now_ms;
         }
     }
@@ -217,11 +219,11 @@ impl Receiving {
         self.installation.is_some()
     }
 
-    /// Returns the size of the snapshot if it does not fit on disk. We only report this after `MEASURED_MS`, so that a
+    /// Returns the size of the snapshot if it does not fit on disk. We only report this after `DISK_MEASUREMENT_MS`, so that a
     /// new measurement of the free space has confirmed it.
     pub(super) fn lacks_room_for(&self, cx: &Context) -> Option<u64> {
         let transfer = self.transfer.as_ref()?;
-        (cx.now_ms - transfer.short_since_ms? >= MEASURED_MS).then_some(transfer.meta.bytes)
+        (cx.now_ms - transfer.no_space_since_ms? >= DISK_MEASUREMENT_MS).then_some(transfer.meta.bytes)
     }
 
     pub(super) fn is_active(&self) -> bool {

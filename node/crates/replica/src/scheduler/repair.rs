@@ -46,19 +46,19 @@ pub fn give_back<'a>(jobs: impl IntoIterator<Item = &'a ClaimedJob>) -> Op {
 /// The corrupt records of this replica, and the queued tasks that repair them or serve peers.
 #[derive(Debug, Default)]
 pub(super) struct Repairs {
-    corrupt: BTreeMap<Record, Corrupt>,
+    corrupt: BTreeMap<Record, RecordRepair>,
     /// The record that blocks the next entry from being applied, and since when.
     blocking: Option<(Record, u64)>,
     /// A record of which the peers have sent only copies that cannot be verified.
     unverifiable: Option<Record>,
     tasks: VecDeque<StateTask>,
-    next_look_ms: u64,
+    next_check_ms: u64,
     pub(super) repaired: u64,
 }
 
 /// The progress of one record's repair. `waiters` are the reads that wait for the record.
 #[derive(Debug)]
-struct Corrupt {
+struct RecordRepair {
     since_ms: u64,
     ask_at_ms: u64,
     attempts: usize,
@@ -90,7 +90,7 @@ impl Repairs {
     pub(super) fn add_waiter(&mut self, cx: &mut Context, ticket: Ticket, record: &Record) -> Result<(), Refused> {
         self.add_all(cx, [record.clone()]);
         let corrupt = self.corrupt.get_mut(record).filter(|corrupt| corrupt.is_worth_waiting(cx));
-        corrupt.ok_or_else(no_copy)?.waiters.push(ticket);
+        corrupt.ok_or_else(no_copy_error)?.waiters.push(ticket);
         Ok(())
     }
 
@@ -98,20 +98,26 @@ impl Repairs {
         self.corrupt.entry(record).or_insert_with_key(|record| {
             warn!("{record} is corrupt on this disk; asking the other replicas for a copy");
             cx.output.events.push(Event::Corrupt { term: cx.replica.raft().term(), record: record.to_wire() });
-            Corrupt { since_ms: cx.now_ms, ask_at_ms: cx.now_ms, attempts: 0, rejected_ms: None, waiters: Vec::new() }
+            RecordRepair {
+                since_ms: cx.now_ms,
+                ask_at_ms: cx.now_ms,
+                attempts: 0,
+                rejected_ms: None,
+                waiters: Vec::new(),
+            }
         });
     }
 
     /// Refuses the reads that have waited too long, and asks the next peer for each record that is due. Runs at most
     /// once per tick.
     pub(super) fn ask_peers(&mut self, cx: &mut Context) {
-        if self.corrupt.is_empty() || cx.now_ms < self.next_look_ms {
+        if self.corrupt.is_empty() || cx.now_ms < self.next_check_ms {
             return;
         }
-        self.next_look_ms = cx.now_ms + cx.settings.tick_ms;
+        self.next_check_ms = cx.now_ms + cx.settings.tick_ms;
         for corrupt in self.corrupt.values_mut() {
             if !corrupt.is_worth_waiting(cx) {
-                corrupt.waiters.drain(..).for_each(|ticket| cx.respond(ticket, Err(no_copy())));
+                corrupt.waiters.drain(..).for_each(|ticket| cx.respond(ticket, Err(no_copy_error())));
             }
         }
         let peers = Vec::from_iter(cx.raft().membership().members().into_iter().filter(|node| *node != cx.raft().id()));
@@ -119,8 +125,8 @@ impl Repairs {
         let mut due = Vec::from_iter(self.corrupt.iter_mut().filter(|(_, corrupt)| corrupt.ask_at_ms <= cx.now_ms));
         due.sort_by_key(|(_, corrupt)| (corrupt.waiters.is_empty(), corrupt.ask_at_ms));
         // Keep half of the task queue free for the answers.
-        let room = (TASKS_MAX / 2).saturating_sub(self.tasks.len());
-        for (record, corrupt) in due.into_iter().take(room.min(REQUESTS_MAX)) {
+        let free_slots = (TASKS_MAX / 2).saturating_sub(self.tasks.len());
+        for (record, corrupt) in due.into_iter().take(free_slots.min(REQUESTS_MAX)) {
             if !peers.is_empty() {
                 cx.send(peers[corrupt.attempts % peers.len()], &Message::CopyWanted(record.clone()));
             }
@@ -181,7 +187,7 @@ impl Repairs {
     }
 
     /// Ends all repairs, because a snapshot has replaced every record.
-    pub(super) fn forget_database(&mut self, cx: &mut Context) {
+    pub(super) fn database_replaced(&mut self, cx: &mut Context) {
         let old = std::mem::replace(self, Repairs { repaired: self.repaired, ..Repairs::default() });
         for ticket in old.corrupt.into_values().flat_map(|corrupt| corrupt.waiters) {
             cx.respond(ticket, Ok(Answer::Repaired));
@@ -201,12 +207,12 @@ impl Repairs {
     }
 }
 
-impl Corrupt {
+impl RecordRepair {
     fn is_worth_waiting(&self, cx: &Context) -> bool {
         cx.now_ms - self.since_ms < READ_WAIT_MS
     }
 }
 
-fn no_copy() -> Refused {
+fn no_copy_error() -> Refused {
     Refused::NotNow("no other replica has sent a good copy yet".into())
 }

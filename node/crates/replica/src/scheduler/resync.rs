@@ -16,14 +16,14 @@ use super::{context::Context, message::Message, replacement::Reason, sending::Se
 use crate::storage::{Record, StorageError, tasks::StateTask};
 
 /// How often a follower repeats its request, in election timeouts. A new request voids any grant for the previous one.
-const ASK_EVERY: u64 = 2;
+const ASK_EVERY_TIMEOUTS: u64 = 2;
 
 /// How long the leader counts a follower as lost after a grant, in election timeouts. By then the follower is silent,
 /// is asking for a snapshot, or has not used the grant.
-const COUNTS_AS_LOST: u64 = 4 * ASK_EVERY;
+const LOST_FOR_TIMEOUTS: u64 = 4 * ASK_EVERY_TIMEOUTS;
 
 /// How long a node waits for consent before it rewrites its database, in election timeouts.
-const REWRITE_AFTER: u64 = 4 * ASK_EVERY;
+const REWRITE_AFTER_TIMEOUTS: u64 = 4 * ASK_EVERY_TIMEOUTS;
 
 /// Maximum pause between two attempts to rewrite. The pause starts short and grows with the age of the corruption, so
 /// that a node soon notices when a transient read error has ended.
@@ -64,7 +64,7 @@ impl Resync {
     }
 
     /// Returns a reason to rebuild the state locally, if the state is blocking progress and the log is complete.
-    pub(super) fn rebuild(&mut self, cx: &Context) -> Option<Reason> {
+    pub(super) fn reason_to_rebuild(&mut self, cx: &Context) -> Option<Reason> {
         if cx.raft().log().start().index > Index(0) {
             return None;
         }
@@ -79,7 +79,7 @@ impl Resync {
     /// Returns the task that rewrites the corrupt database, once we have waited long enough for the leader's consent.
     pub(super) fn next_task(&mut self, cx: &Context) -> Option<StateTask> {
         self.corruption.as_ref()?;
-        if cx.now_ms < *self.rewrite_at_ms.get_or_insert(cx.now_ms + REWRITE_AFTER * cx.election_ms()) {
+        if cx.now_ms < *self.rewrite_at_ms.get_or_insert(cx.now_ms + REWRITE_AFTER_TIMEOUTS * cx.election_ms()) {
             return None;
         }
         let mut live = Vec::new();
@@ -91,7 +91,7 @@ impl Resync {
             if cx.replica.is_state_usable() {
                 live.extend(cx.replica.machine().service().jobs.live().map(|job| (job.id, job.digest())));
             }
-            let pause_ms = (age_ms / 2).max(REWRITE_AFTER * cx.election_ms()).min(REWRITE_PAUSE_MS_MAX);
+            let pause_ms = (age_ms / 2).max(REWRITE_AFTER_TIMEOUTS * cx.election_ms()).min(REWRITE_PAUSE_MS_MAX);
             self.rewrite_at_ms = Some(cx.now_ms + pause_ms);
         }
         let accepts_read_errors = age_ms >= READ_ERROR_TIMEOUT_MS;
@@ -121,7 +121,7 @@ impl Resync {
             return None;
         }
         let leader = cx.raft().leader()?;
-        if self.asked_ms.is_none_or(|asked_ms| cx.now_ms - asked_ms >= ASK_EVERY * cx.election_ms()) {
+        if self.asked_ms.is_none_or(|asked_ms| cx.now_ms - asked_ms >= ASK_EVERY_TIMEOUTS * cx.election_ms()) {
             self.asked_ms = Some(cx.now_ms);
             cx.send(leader, &Message::ResyncWanted { asked_ms: cx.now_ms });
             return None;
@@ -134,7 +134,7 @@ impl Resync {
 #[derive(Debug, Default)]
 pub(super) struct Grants {
     /// The time of each follower's last request, and the commit index at that time.
-    asked: BTreeMap<NodeId, (u64, Index)>,
+    last_requests: BTreeMap<NodeId, (u64, Index)>,
     granted_ms: BTreeMap<NodeId, u64>,
 }
 
@@ -142,7 +142,13 @@ impl Grants {
     /// Handles a follower's request for a resync. We only grant a repeated request, and only if a majority without this
     /// follower has stored everything that was committed at the previous request. This excludes nodes that answer
     /// heartbeats while their disk hangs.
-    pub(super) fn wanted(&mut self, cx: &mut Context, sending: &mut Sending, follower: NodeId, asked_ms: u64) {
+    pub(super) fn request_received(
+        &mut self,
+        cx: &mut Context,
+        sending: &mut Sending,
+        follower: NodeId,
+        asked_ms: u64,
+    ) {
         let raft = cx.raft();
         // Only decide once we have committed an entry in our term, and no membership change is in progress.
         let is_settled = raft.log().term_at(raft.commit()) == Some(raft.term())
@@ -151,9 +157,9 @@ impl Grants {
         if !cx.leads() || !is_settled {
             return;
         }
-        let is_recent = |at_ms: u64| cx.now_ms - at_ms < COUNTS_AS_LOST * cx.election_ms();
-        let before = self.asked.insert(follower, (cx.now_ms, raft.commit()));
-        let Some((_, committed)) = before.filter(|(at_ms, _)| is_recent(*at_ms)) else { return };
+        let is_recent = |at_ms: u64| cx.now_ms - at_ms < LOST_FOR_TIMEOUTS * cx.election_ms();
+        let previous = self.last_requests.insert(follower, (cx.now_ms, raft.commit()));
+        let Some((_, committed)) = previous.filter(|(at_ms, _)| is_recent(*at_ms)) else { return };
         // A node counts towards the majority if it has stored everything up to `committed`, and has not recently been
         // allowed to resync itself.
         let has_history = |node: NodeId| {
@@ -170,7 +176,7 @@ impl Grants {
             return debug!("{follower} must keep its replica: there is no healthy majority without it");
         }
         // Our own database must be intact, or the follower may hold the only good copy of a record.
-        if !sending.check_database(cx, COUNTS_AS_LOST * cx.election_ms()) {
+        if !sending.check_database(cx, LOST_FOR_TIMEOUTS * cx.election_ms()) {
             return;
         }
         info!("{follower} may give up its replica and resync");

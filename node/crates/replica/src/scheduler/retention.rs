@@ -28,7 +28,7 @@ const REPORT_MS: u64 = 3_600_000;
 pub(super) struct Retention {
     /// The inputs from which we last computed the retention rules and the *agreement*, meaning the settings that the
     /// members' cluster files agree on. `None` after a configuration change.
-    basis: Option<Basis>,
+    rule_inputs: Option<RuleInputs>,
     /// When to propose the agreement again, in case the proposal was lost.
     agree_again_ms: Option<u64>,
     /// The expired jobs that the last write found, and the rules it used.
@@ -47,7 +47,7 @@ struct EarlyDeletions {
 
 /// The replica's state as far as it affects the rules and the agreement. We recompute both when it changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Basis {
+struct RuleInputs {
     format: LogFormat,
     is_held: bool,
     may_agree: bool,
@@ -57,11 +57,11 @@ struct Basis {
 
 impl Retention {
     pub(super) fn config_changed(&mut self) {
-        self.basis = None;
+        self.rule_inputs = None;
     }
 
     /// Records the expired jobs that a write has found under `rules`.
-    pub(super) fn found(&mut self, expired: Expired, rules: Arc<JobSettings>) {
+    pub(super) fn record_expired(&mut self, expired: Expired, rules: Arc<JobSettings>) {
         self.expired = (!expired.expiries.is_empty()).then_some((expired, rules));
     }
 
@@ -79,8 +79,8 @@ impl Retention {
     }
 
     /// Updates the retention rules and proposes deletions, before each round. Returns whether the rules changed.
-    pub(super) fn follow(&mut self, cx: &mut Context) -> bool {
-        let has_changed = self.follow_config(cx);
+    pub(super) fn update(&mut self, cx: &mut Context) -> bool {
+        let has_changed = self.update_config(cx);
         // Discard the result of a search if the rules have changed since.
         if let Some((Expired { expiries, early_seqs }, rules)) = self.expired.take()
             && rules == cx.retention_rules
@@ -92,9 +92,9 @@ impl Retention {
     }
 
     /// Recomputes the agreement and the retention rules if necessary. Returns whether the rules changed.
-    fn follow_config(&mut self, cx: &mut Context) -> bool {
+    fn update_config(&mut self, cx: &mut Context) -> bool {
         let Some(config) = &cx.settings.config else { return false };
-        let basis = Basis {
+        let rule_inputs = RuleInputs {
             format: cx.replica.machine().format(),
             is_held: cx.replica.machine().service().placement.is_held(),
             may_agree: cx.settings.group == GroupId::FIRST
@@ -103,14 +103,16 @@ impl Retention {
             may_record_files: cx.replica.support(Feature::RecordedFiles).is_all(),
             membership: cx.raft().log().membership_index(),
         };
-        if self.basis.replace(basis) == Some(basis) && self.agree_again_ms.is_none_or(|at_ms| cx.now_ms < at_ms) {
+        if self.rule_inputs.replace(rule_inputs) == Some(rule_inputs)
+            && self.agree_again_ms.is_none_or(|at_ms| cx.now_ms < at_ms)
+        {
             return false;
         }
         let mut ops = Vec::new();
-        if basis.may_agree {
+        if rule_inputs.may_agree {
             let agreement = config.agreement(cx.raft().id(), cx.raft().membership());
             ops.extend(agreement.settings.map(|settings| raftdeck_placement::Op::Agree(settings.to_toml())));
-            if basis.may_record_files {
+            if rule_inputs.may_record_files {
                 ops.extend(agreement.files.map(raftdeck_placement::Op::RecordFiles));
             }
         }
@@ -125,10 +127,10 @@ impl Retention {
 /// Returns the disk limit for this group's finished jobs. An upgraded group has none until an operator sets one.
 pub(super) fn finished_bytes_max(cx: &Context) -> Option<u64> {
     let machine = cx.replica.machine();
-    let of_node = match cx.retention_rules.keep_finished_mb {
+    let node_bytes = match cx.retention_rules.keep_finished_mb {
         Some(mb) if machine.format().has(Feature::RetentionBytes) => mb.checked_mul(MB)?,
         None if machine.began_with(Feature::RetentionBytes) => cx.settings.config.as_ref()?.default_finished_bytes()?,
         Some(_) | None => return None,
     };
-    Some(of_node / cx.settings.budget.replicas_with_jobs())
+    Some(node_bytes / cx.settings.budget.replicas_with_jobs())
 }

@@ -21,11 +21,11 @@ impl Scheduler {
         self.cx.now_ms = now_ms;
         let has_ticked = std::mem::take(&mut self.has_ticked);
         if self.replacement.is_none() {
-            if self.retention.follow(&mut self.cx) {
-                self.state_writes.look_for_deletions();
+            if self.retention.update(&mut self.cx) {
+                self.state_writes.force_next_write();
             }
-            let holds_writes = self.holds_new_data();
-            self.admission.admit(&mut self.cx, has_ticked, holds_writes, &mut is_gone);
+            let delays_new_data = self.delays_new_data();
+            self.admission.admit(&mut self.cx, has_ticked, delays_new_data, &mut is_gone);
             self.round(is_gone);
             self.supervise();
         }
@@ -41,14 +41,14 @@ impl Scheduler {
     /// Lets the replica handle the queued inputs (a *round*), and distributes the effects.
     fn round(&mut self, is_gone: impl FnMut(Ticket) -> bool) {
         let cx = &mut self.cx;
-        let has_news = !cx.inputs.is_empty() || cx.replica.has_unapplied();
-        if !has_news && !self.may_wake {
+        let has_new_work = !cx.inputs.is_empty() || cx.replica.has_unapplied();
+        if !has_new_work && !self.may_wake {
             return;
         }
         cx.replica.keep_log(self.sending.log_hold(cx));
         let effects = cx.replica.handle_for(cx.now_ms - self.replica_since_ms, cx.inputs.drain(..), is_gone);
         // Only ask for another round if this one had new inputs or entries.
-        self.may_wake = has_news && cx.replica.can_wake();
+        self.may_wake = has_new_work && cx.replica.can_wake();
         self.admission.note_leader(cx);
 
         // Queue the writes and snapshot work as disk tasks, and pass everything else on to the host.
@@ -88,25 +88,25 @@ impl Scheduler {
     /// Handles timeouts and disk problems.
     fn supervise(&mut self) {
         self.handover.distance.supervise(&mut self.cx);
-        let unfitness = self.unfitness();
+        let unfit_reason = self.unfit_reason();
         let cx = &mut self.cx;
         self.resync.set_overdue(self.repairs.overdue(cx));
         self.repairs.ask_peers(cx);
         self.sending.supervise(cx);
         self.state_writes.has_stuck_follower = self.sending.stuck_follower(cx).is_some();
         self.receiving.supervise(cx);
-        self.handover.follow(cx, unfitness);
+        self.handover.update_unfit_nodes(cx, unfit_reason);
         if self.receiving.is_installing() {
             return; // The snapshot replaces the replica first.
         }
         let resync = if self.receiving.needs_own_space(cx) { Some(Reason::NoRoom) } else { self.resync.ask_leader(cx) };
-        if let Some(reason) = self.to_replace.take().or(resync).or_else(|| self.resync.rebuild(cx)) {
+        if let Some(reason) = self.to_replace.take().or(resync).or_else(|| self.resync.reason_to_rebuild(cx)) {
             self.begin_replacement(reason);
         }
     }
 
     /// Returns the reason why this node should not lead, if any.
-    fn unfitness(&self) -> Option<&'static str> {
+    fn unfit_reason(&self) -> Option<&'static str> {
         if self.resync.is_corrupt() {
             Some("its state database is corrupt")
         } else if self.handover.is_state_hanging(&self.cx) || self.sending.is_checkpoint_hanging(&self.cx) {
@@ -137,13 +137,13 @@ impl Scheduler {
 
     /// Returns whether this leader delays requests that add data. Claims, renewals and results are never delayed,
     /// because leases keep running.
-    pub(super) fn holds_new_data(&self) -> bool {
+    pub(super) fn delays_new_data(&self) -> bool {
         self.cx.leads() && self.is_state_behind()
     }
 
     /// Returns whether this follower delays its log writes, and with them its acknowledgements. Without a leader we
     /// never delay, because the write may be a vote.
-    fn holds_log(&self) -> bool {
+    fn delays_log_writes(&self) -> bool {
         let replica = &self.cx.replica;
         // A replica that cannot write its state keeps serving its group while its log fits in memory.
         let is_full = || !replica.is_state_usable() && replica.memory_use().reaches_percent(100);
@@ -158,7 +158,7 @@ impl Scheduler {
         if self.in_flight.log {
             return;
         }
-        let is_write_waiting = !self.log_writes.is_empty() && !self.holds_log();
+        let is_write_waiting = !self.log_writes.is_empty() && !self.delays_log_writes();
         if self.replacement.is_none()
             && let Some(read) = self.archive_reads.next_task(is_write_waiting)
         {
@@ -195,7 +195,7 @@ impl Scheduler {
         if self.receiving.is_installing() {
             return self.receiving.next_state_task(&self.cx);
         }
-        if self.state_writes.has_had_its_turn() {
+        if self.state_writes.was_last_task_a_write() {
             self.next_other_task().or_else(|| self.state_writes.next_task(&mut self.cx, has_ticked))
         } else {
             self.state_writes.next_task(&mut self.cx, has_ticked).or_else(|| self.next_other_task())
@@ -249,12 +249,12 @@ impl Scheduler {
             self.replacement = Some(replacement);
             self.begin(task);
         } else if let Some((found, machine)) = replacement.end(&mut self.cx) {
-            self.renew(found, machine);
+            self.switch_replica(found, machine);
         }
     }
 
     /// Switches to a new replica. Only our knowledge of the peers carries over.
-    fn renew(&mut self, found: Restart, machine: Machine) {
+    fn switch_replica(&mut self, found: Restart, machine: Machine) {
         let node_memory = std::mem::take(&mut self.node_memory);
         let next = self.cx.successor(found, machine);
         *self = Scheduler { node_memory, ..Scheduler::with_context(next) };

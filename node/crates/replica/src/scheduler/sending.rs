@@ -62,14 +62,14 @@ pub(super) struct Sending {
     frozen: Option<Frozen>,
     thawing: Thawing,
     /// Set while the core waits for a snapshot at this index or later.
-    wanted: Option<Index>,
+    wanted_index: Option<Index>,
     /// A backup that waits for the database, and since when.
     backup: Option<(Ticket, u64)>,
     reads: VecDeque<FileTask>,
     /// The followers for which the last snapshot was made, until they answer an append.
     served: BTreeSet<NodeId>,
     /// The served followers that have needed another snapshot since.
-    given_up: BTreeSet<NodeId>,
+    stuck: BTreeSet<NodeId>,
     /// When the followers that were served may get the next snapshot.
     retry_at_ms: u64,
     /// The followers that are reading a snapshot or catching up from one, with the snapshot's index.
@@ -128,17 +128,17 @@ impl Sending {
 
     /// Records that the core needs a new snapshot, because it has none from which its log continues.
     pub(super) fn snapshot_wanted(&mut self, at_least: Index) {
-        self.wanted = Some(at_least);
-        self.given_up.clone_from(&self.served);
+        self.wanted_index = Some(at_least);
+        self.stuck.clone_from(&self.served);
         if self.snapshot().is_some() {
             self.thaw();
         }
     }
 
     /// Records that a follower has answered an append or has restarted.
-    pub(super) fn has_answered(&mut self, follower: NodeId) {
+    pub(super) fn follower_responded(&mut self, follower: NodeId) {
         self.served.remove(&follower);
-        self.given_up.remove(&follower);
+        self.stuck.remove(&follower);
     }
 
     /// Returns the next freeze or thaw. We don't retry a snapshot while the database `is_shrinking`, because the last
@@ -153,7 +153,9 @@ impl Sending {
         let backup = self.backup.take().map(|(ticket, _)| ticket);
         // A follower that has already been served a snapshot must wait until `retry_at_ms` for another.
         let is_due = |follower| !self.served.contains(&follower) || (cx.now_ms >= self.retry_at_ms && !is_shrinking);
-        if backup.is_none() && !(self.wanted.is_some_and(|index| index <= cx.persisted) && lagging(cx).any(is_due)) {
+        if backup.is_none()
+            && !(self.wanted_index.is_some_and(|index| index <= cx.persisted) && lagging(cx).any(is_due))
+        {
             return None;
         }
         // The start is only unknown if the replica lacks its state. That only happens for a backup, which ignores it.
@@ -198,8 +200,8 @@ impl Sending {
         }
         let meta = SnapshotMeta { start: frozen.start.clone(), bytes: sealed.bytes, checksum: sealed.id.checksum };
         info!("made a snapshot as of {}: {} bytes in {took_ms} ms", sealed.id.index, sealed.bytes);
-        self.wanted = None;
-        self.pause(cx, took_ms);
+        self.wanted_index = None;
+        self.delay_next_snapshot(cx, took_ms);
         cx.inputs.push(Input::SnapshotTaken(meta));
     }
 
@@ -247,11 +249,12 @@ impl Sending {
         // Normally the log may use the spare disk space. If the disk would be low even without the log, allow a quarter
         // of the free space.
         let is_low_anyway = cx.disk.free_bytes + wal_bytes < cx.disk.limit_bytes;
-        let mut room = if is_low_anyway { cx.disk.free_bytes / 4 } else { cx.spare_disk_bytes() }.max(USUAL_WAL_BYTES);
+        let mut wal_bytes_max =
+            if is_low_anyway { cx.disk.free_bytes / 4 } else { cx.spare_disk_bytes() }.max(USUAL_WAL_BYTES);
         if cx.raft().followers().next().is_some() {
-            room = room.min(LEADER_WAL_BYTES_MAX.max(2 * self.snapshot_bytes));
+            wal_bytes_max = wal_bytes_max.min(LEADER_WAL_BYTES_MAX.max(2 * self.snapshot_bytes));
         }
-        if self.frozen.is_some() && wal_bytes > room {
+        if self.frozen.is_some() && wal_bytes > wal_bytes_max {
             let why = format!("no room for the {} MB that were written meanwhile: {}", wal_bytes / MB, cx.disk);
             self.give_up(cx, Refused::Full(Full::BackupSpace(why)));
         }
@@ -270,7 +273,7 @@ impl Sending {
                 Err(Refused::AskAgain("its state database is busy with a snapshot, or its disk hangs".into())),
             );
         }
-        self.release_waiting_backup(cx);
+        self.fail_hanging_backup(cx);
         // Forget the followers that have caught up.
         let is_behind = |node: &NodeId| {
             cx.raft()
@@ -279,7 +282,7 @@ impl Sending {
         };
         self.catching_up.retain(|node, _| is_behind(node));
         self.served.retain(is_behind);
-        self.given_up.retain(is_behind);
+        self.stuck.retain(is_behind);
 
         let Some(Frozen { backup, phase: Phase::Sealed(sealed), used_ms, .. }) = &self.frozen else { return };
         if backup.is_some() {
@@ -300,7 +303,7 @@ impl Sending {
     }
 
     /// Fails a backup if the disk hangs, so that the caller can try another node. We drop the task's eventual result.
-    fn release_waiting_backup(&mut self, cx: &mut Context) {
+    fn fail_hanging_backup(&mut self, cx: &mut Context) {
         let Some(Frozen { backup: Some(ticket), phase, used_ms, .. }) = &mut self.frozen else { return };
         let limit_ms = match phase {
             Phase::Freezing => BACKUP_WAIT_MS,
@@ -330,7 +333,7 @@ impl Sending {
     }
 
     /// Abandons any transfer, because a snapshot from the leader has replaced the file.
-    pub(super) fn forget_database(&mut self, cx: &mut Context) {
+    pub(super) fn database_replaced(&mut self, cx: &mut Context) {
         self.give_up(cx, Refused::AskAgain("its state was replaced by a snapshot".into()));
         self.thawing = Thawing::Idle; // The new file was never frozen.
     }
@@ -351,7 +354,7 @@ impl Sending {
 
     /// Returns a follower that still needs a snapshot although we have already made one for it.
     pub(super) fn stuck_follower(&self, cx: &Context) -> Option<NodeId> {
-        self.given_up.iter().copied().find(|node| lagging(cx).any(|lagging| lagging == *node))
+        self.stuck.iter().copied().find(|node| lagging(cx).any(|lagging| lagging == *node))
     }
 
     fn snapshot(&self) -> Option<&Arc<Sealed>> {
@@ -370,12 +373,12 @@ impl Sending {
             (Some(_), Phase::Sealed(_)) => {}
             (Some(ticket), _) => cx.respond(ticket, Err(why)),
             (None, Phase::Sealed(sealed)) => cx.inputs.push(Input::SnapshotLost(sealed.id)),
-            (None, _) => self.pause(cx, cx.now_ms - used_ms),
+            (None, _) => self.delay_next_snapshot(cx, cx.now_ms - used_ms),
         }
     }
 
     /// Marks the lagging followers as served, and delays their next snapshot in proportion to how long this one took.
-    fn pause(&mut self, cx: &Context, took_ms: u64) {
+    fn delay_next_snapshot(&mut self, cx: &Context, took_ms: u64) {
         self.served.extend(lagging(cx));
         self.pause_ms = RETRY_MS.max(RETRY_FACTOR * took_ms);
         self.retry_at_ms = cx.now_ms + self.pause_ms;

@@ -12,21 +12,23 @@ impl Scheduler {
     /// Returns how many ticks the host may sleep after tick `last_tick`. All groups of a node number their ticks alike.
     #[must_use]
     pub fn sleep_ticks(&self, last_tick: u64) -> u64 {
-        if self.needs_each_tick() {
+        if self.needs_every_tick() {
             return 1;
         }
-        let of_core = if self.cx.is_idle_among_groups() { self.idle_group_ticks(last_tick) } else { self.core_ticks() };
-        if of_core == 1 {
+        let core_ticks =
+            if self.cx.is_idle_among_groups() { self.idle_group_ticks(last_tick) } else { self.core_ticks() };
+        if core_ticks == 1 {
             return 1;
         }
         let tick_ms = self.cx.settings.tick_ms;
-        let of_replica = self.cx.replica.ticks_until_due(self.cx.now_ms - self.replica_since_ms, tick_ms);
-        let of_state = self.state_task_due_ms().map(|due_ms| due_ms.saturating_sub(self.cx.now_ms).div_ceil(tick_ms));
-        of_replica.into_iter().chain(of_state).fold(of_core, u64::min).max(1)
+        let replica_ticks = self.cx.replica.ticks_until_due(self.cx.now_ms - self.replica_since_ms, tick_ms);
+        let state_task_ticks =
+            self.state_task_due_ms().map(|due_ms| due_ms.saturating_sub(self.cx.now_ms).div_ceil(tick_ms));
+        replica_ticks.into_iter().chain(state_task_ticks).fold(core_ticks, u64::min).max(1)
     }
 
     /// Returns whether there is work in progress that must be checked at every tick.
-    fn needs_each_tick(&self) -> bool {
+    fn needs_every_tick(&self) -> bool {
         !self.admission.is_empty()
             || !self.cx.inputs.is_empty()
             || !self.repairs.is_empty()

@@ -28,7 +28,7 @@ use crate::group::{Command, Input};
 const SMALL_SNAPSHOTS: u64 = 128;
 
 /// With this much free space, a follower skips estimating the size of its appends.
-const PLENTY_BYTES: u64 = 256 << 20;
+const AMPLE_FREE_BYTES: u64 = 256 << 20;
 
 /// Lets only one group of a node receive a large snapshot at a time. Clones share the same gate.
 #[derive(Clone, Debug, Default)]
@@ -60,13 +60,13 @@ impl Drop for Permit {
 
 /// Keeps a follower from filling its disk.
 #[derive(Debug, Default)]
-pub(super) struct Floor {
-    declined: Option<Declined>,
+pub(super) struct SpaceGuard {
+    dropping: Option<Dropping>,
 }
 
 /// The state of a follower that is dropping (declining) appends for lack of space.
 #[derive(Debug)]
-struct Declined {
+struct Dropping {
     /// The space that the last append would have taken.
     needed_bytes: u64,
     /// When the leader is next asked for the size of its state.
@@ -76,12 +76,12 @@ struct Declined {
     commit_since_ms: u64,
 }
 
-impl Floor {
+impl SpaceGuard {
     /// Returns whether to drop an append for lack of disk space, as if it had been lost.
-    pub(super) fn declines(&mut self, cx: &mut Context, append: &Append) -> bool {
-        let has_plenty = cx.disk.limit_bytes == 0 || cx.disk.has_room_for(PLENTY_BYTES);
-        if has_plenty || cx.disk.has_room_for(needed_bytes(cx, append)) {
-            self.declined = None;
+    pub(super) fn drops_append(&mut self, cx: &mut Context, append: &Append) -> bool {
+        let has_ample_space = cx.disk.limit_bytes == 0 || cx.disk.has_room_for(AMPLE_FREE_BYTES);
+        if has_ample_space || cx.disk.has_room_for(needed_bytes(cx, append)) {
+            self.dropping = None;
             return false;
         }
         let log = cx.raft().log();
@@ -99,32 +99,32 @@ impl Floor {
             return false;
         }
         let now_ms = cx.now_ms;
-        let declined = self.declined.get_or_insert_with(|| {
+        let dropping = self.dropping.get_or_insert_with(|| {
             warn!("stores no new data until it has disk space again: {}", cx.disk);
-            Declined {
+            Dropping {
                 needed_bytes: 0,
                 ask_at_ms: now_ms + cx.election_ms(),
                 commit: append.commit,
                 commit_since_ms: now_ms,
             }
         });
-        if std::mem::replace(&mut declined.commit, append.commit) != append.commit {
-            declined.commit_since_ms = now_ms;
+        if std::mem::replace(&mut dropping.commit, append.commit) != append.commit {
+            dropping.commit_since_ms = now_ms;
         }
         // If the commit is stuck, accept entries that the leader admitted before it knew that we are full. Otherwise
         // they would block the purge that follows them.
         let is_pending = append.entries.last().is_some_and(|last| last.index > append.commit);
-        if is_pending && now_ms - declined.commit_since_ms >= cx.election_ms() {
-            self.declined = None;
+        if is_pending && now_ms - dropping.commit_since_ms >= cx.election_ms() {
+            self.dropping = None;
             return false;
         }
-        declined.needed_bytes = needed_bytes(cx, append);
+        dropping.needed_bytes = needed_bytes(cx, append);
         // If we lack committed entries, periodically ask for the size of the leader's state. A snapshot may fit.
-        if now_ms >= declined.ask_at_ms
+        if now_ms >= dropping.ask_at_ms
             && append.commit > log.last().0
             && let Some(leader) = cx.raft().leader()
         {
-            declined.ask_at_ms = now_ms + cx.election_ms();
+            dropping.ask_at_ms = now_ms + cx.election_ms();
             cx.send(leader, &Message::SizeWanted);
         }
         true
@@ -133,7 +133,7 @@ impl Floor {
     /// Requests a snapshot of `snapshot_bytes` if the entries don't fit but the snapshot does. It may fit next to our
     /// state, or, together with the entries, in place of our state.
     pub(super) fn compare_sizes(&self, cx: &mut Context, snapshot_bytes: u64) {
-        let Some(Declined { needed_bytes, .. }) = self.declined else { return };
+        let Some(Dropping { needed_bytes, .. }) = self.dropping else { return };
         let without_state = DiskSpace { free_bytes: cx.disk.free_bytes + cx.state_size.file_bytes, ..cx.disk };
         // An append may be larger than the whole state, so it is also enough that the leader's state is clearly smaller.
         let has_shrunk = snapshot_bytes <= cx.state_size.file_bytes / 4 * 3;
@@ -144,8 +144,8 @@ impl Floor {
         }
     }
 
-    pub(super) fn is_declining(&self, cx: &Context) -> bool {
-        self.declined.is_some() && cx.disk.is_low()
+    pub(super) fn is_dropping_appends(&self, cx: &Context) -> bool {
+        self.dropping.is_some() && cx.disk.is_low()
     }
 }
 
@@ -153,16 +153,16 @@ impl Floor {
 /// both to a database and to its write-ahead log.
 fn needed_bytes(cx: &Context, append: &Append) -> u64 {
     let log = cx.raft().log();
-    let weigh = |entries: &[Entry]| entries.iter().map(Entry::weight_bytes).sum::<usize>() as u64;
-    let mut incoming_bytes = weigh(&append.entries);
+    let bytes_of = |entries: &[Entry]| entries.iter().map(Entry::weight_bytes).sum::<usize>() as u64;
+    let mut incoming_bytes = bytes_of(&append.entries);
     for input in &cx.inputs {
         if let Input::Message(envelope) = input
             && let Body::Append(earlier) = &envelope.body
         {
-            incoming_bytes += weigh(&earlier.entries);
+            incoming_bytes += bytes_of(&earlier.entries);
         }
     }
-    2 * weigh(log.range(cx.persisted.next(), log.last().0)) + 4 * incoming_bytes
+    2 * bytes_of(log.range(cx.persisted.next(), log.last().0)) + 4 * incoming_bytes
 }
 
 /// Returns whether an entry contains an operation that requires free disk space.

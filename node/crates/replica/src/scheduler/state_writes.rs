@@ -34,13 +34,13 @@ const CHURN_INTERVAL_FACTOR: u64 = 4;
 #[derive(Debug, Default)]
 pub(super) struct StateWrites {
     /// When the last write began.
-    begun_ms: u64,
+    last_write_ms: u64,
     /// The [`churn_jobs`] of the last write.
     churn_jobs: usize,
     /// When to continue a deletion that has not fitted into the last write.
     continue_at_ms: Option<u64>,
     /// Whether a write has been due since startup. The first write resumes deletions left over from the last process.
-    has_begun: bool,
+    has_written: bool,
     /// Whether the disk was low at the last write.
     was_disk_low: bool,
     /// True if the most recent state database task was a write.
@@ -54,7 +54,7 @@ impl StateWrites {
     /// The end of the pause after the last write.
     fn due_ms(&self, cx: &Context) -> u64 {
         let factor = if self.churn_jobs >= CHURN_JOBS_MIN { CHURN_INTERVAL_FACTOR } else { 1 };
-        (self.begun_ms + factor * cx.settings.pacing.write_every_ms).min(self.continue_at_ms.unwrap_or(u64::MAX))
+        (self.last_write_ms + factor * cx.settings.pacing.write_every_ms).min(self.continue_at_ms.unwrap_or(u64::MAX))
     }
 
     /// Whether the changes are so large that the next tick writes them, without waiting for the end of the pause.
@@ -85,13 +85,13 @@ impl StateWrites {
         if changes.is_none() && !is_due {
             return None;
         }
-        self.begun_ms = cx.now_ms;
+        self.last_write_ms = cx.now_ms;
         self.churn_jobs = changes.as_deref().map_or(0, |(changes, _)| churn_jobs(changes));
         // Retention uses log time, so no more jobs expire without a new entry. If the disk is low, we return all free
         // pages. We also do so for a stuck follower, which may lack room for a snapshot that includes free pages.
         let is_disk_low = cx.disk.is_low() || self.has_stuck_follower;
-        let may_delete = !self.has_begun || self.was_disk_low != is_disk_low || self.continue_at_ms.is_some();
-        self.has_begun = true;
+        let may_delete = !self.has_written || self.was_disk_low != is_disk_low || self.continue_at_ms.is_some();
+        self.has_written = true;
         self.was_disk_low = is_disk_low;
         (changes.is_some() || may_delete).then(|| StateTask::Write {
             changes,
@@ -124,8 +124,8 @@ impl StateWrites {
     }
 
     /// Forces the next write even if nothing has changed, as after startup.
-    pub(super) fn look_for_deletions(&mut self) {
-        self.has_begun = false;
+    pub(super) fn force_next_write(&mut self) {
+        self.has_written = false;
     }
 
     /// Records that a task on the state database is starting.
@@ -134,7 +134,7 @@ impl StateWrites {
     }
 
     /// Returns whether the most recent task was a write. If so, other tasks go first.
-    pub(super) fn has_had_its_turn(&self) -> bool {
+    pub(super) fn was_last_task_a_write(&self) -> bool {
         self.was_last_task
     }
 }

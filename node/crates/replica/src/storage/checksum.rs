@@ -16,25 +16,25 @@ pub(crate) struct Chain(pub(super) [u8; 16]);
 
 /// An entry in its stored form. The checksum and the chain are computed over this form.
 #[derive(Clone, Debug)]
-pub(crate) struct Raw<'a> {
+pub(crate) struct RawEntry<'a> {
     pub(super) index: Index,
     pub(super) term: Term,
     pub(super) kind: i64,
     pub(super) payload: Cow<'a, [u8]>,
 }
 
-impl<'a> From<&'a Entry> for Raw<'a> {
-    fn from(entry: &'a Entry) -> Raw<'a> {
+impl<'a> From<&'a Entry> for RawEntry<'a> {
+    fn from(entry: &'a Entry) -> RawEntry<'a> {
         let (kind, payload) = match &entry.kind {
             EntryKind::Noop => (1, Cow::Borrowed(&[][..])),
             EntryKind::Command(payload) => (2, Cow::Borrowed(&payload[..])),
             EntryKind::Membership(membership) => (3, Cow::Owned(membership_bytes(membership))),
         };
-        Raw { index: entry.index, term: entry.term, kind, payload }
+        RawEntry { index: entry.index, term: entry.term, kind, payload }
     }
 }
 
-impl Raw<'_> {
+impl RawEntry<'_> {
     /// Decodes the entry; `None` if its kind or content is unknown.
     pub(super) fn decode(self) -> Option<Entry> {
         let kind = match self.kind {
@@ -70,28 +70,28 @@ pub(super) fn membership_from(bytes: &[u8]) -> Option<Membership> {
 
 impl Chain {
     /// Extends the chain by one entry.
-    pub(super) fn then(self, raw: &Raw<'_>) -> Chain {
+    pub(super) fn extended(self, raw: &RawEntry<'_>) -> Chain {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&self.0);
         hasher.update(&raw.index.0.to_le_bytes());
         hasher.update(&raw.term.0.to_le_bytes());
         hasher.update(&[raw.kind.to_le_bytes()[0]]);
         hasher.update(&raw.payload);
-        Chain::short(&hasher)
+        Chain::from_hasher(&hasher)
     }
 
     /// Returns the initial chain of a log that starts after a snapshot.
-    pub(super) fn begun(index: Index, term: Term) -> Chain {
+    pub(super) fn after_snapshot(index: Index, term: Term) -> Chain {
         let mut hasher = blake3::Hasher::new();
         hasher.update(b"raftdeck log start");
         hasher.update(&index.0.to_le_bytes());
         hasher.update(&term.0.to_le_bytes());
-        Chain::short(&hasher)
+        Chain::from_hasher(&hasher)
     }
 
-    fn short(hasher: &blake3::Hasher) -> Chain {
-        let mut short = [0; 16];
-        short.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
-        Chain(short)
+    fn from_hasher(hasher: &blake3::Hasher) -> Chain {
+        let mut prefix = [0; 16];
+        prefix.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
+        Chain(prefix)
     }
 }

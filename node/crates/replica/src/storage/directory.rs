@@ -22,7 +22,7 @@ use super::{
     GENERATION, GroupFiles, INSTALLING, LOG, MARK, STATE,
     error::StorageError,
     log::mark::{FileMark, MarkFile},
-    sqlite::checkpoint_beside_writes,
+    sqlite::checkpoint_concurrently,
 };
 
 /// The files of one node, by name. The simulator implements them in memory.
@@ -123,7 +123,7 @@ type Inode = (u64, u64);
 const ROOT_USER: u32 = 0;
 
 /// Adds a hint to a permission error: only the owner of a directory may set its permissions.
-fn name_owner(path: &Path, error: io::Error) -> io::Error {
+fn with_owner_hint(path: &Path, error: io::Error) -> io::Error {
     match fs::metadata(path) {
         Ok(metadata) if error.kind() == io::ErrorKind::PermissionDenied => {
             let remedy = "give it and the files beside it to the user of the node with `chown -R`";
@@ -135,8 +135,8 @@ fn name_owner(path: &Path, error: io::Error) -> io::Error {
 
 /// Whether a file is the state database of a group.
 fn is_state(name: &str) -> bool {
-    let of_group = name.strip_prefix('g').and_then(|rest| rest.split_once('.'));
-    name == STATE || of_group.is_some_and(|(group, file)| file == STATE && group.parse::<u64>().is_ok())
+    let group_and_file = name.strip_prefix('g').and_then(|rest| rest.split_once('.'));
+    name == STATE || group_and_file.is_some_and(|(group, file)| file == STATE && group.parse::<u64>().is_ok())
 }
 
 fn open_database(path: &Path) -> rusqlite::Result<Connection> {
@@ -158,7 +158,7 @@ pub struct Directory {
     id_file: PathBuf,
     /// The inodes of the log, the mark and the state databases that this process has open. `None` while
     /// [`Directory::check`] is disabled.
-    known: Arc<Mutex<Option<BTreeMap<String, Inode>>>>,
+    open_inodes: Arc<Mutex<Option<BTreeMap<String, Inode>>>>,
     /// The state databases that we have read as plain files. We keep them open, because closing any descriptor of a
     /// file releases SQLite's locks on it.
     databases: Arc<Mutex<BTreeMap<String, Arc<fs::File>>>>,
@@ -173,10 +173,15 @@ impl Directory {
         let error = StorageError::io("data directory");
         fs::create_dir_all(path).map_err(&error)?;
         let path = path.canonicalize().map_err(&error)?;
-        fs::set_permissions(&path, Permissions::from_mode(0o700)).map_err(|why| error(name_owner(&path, why)))?;
+        fs::set_permissions(&path, Permissions::from_mode(0o700)).map_err(|why| error(with_owner_hint(&path, why)))?;
         let mut name = path.file_name().unwrap_or_default().to_owned();
         name.push(".id");
-        Ok(Directory { id_file: path.with_file_name(name), path, known: Arc::default(), databases: Arc::default() })
+        Ok(Directory {
+            id_file: path.with_file_name(name),
+            path,
+            open_inodes: Arc::default(),
+            databases: Arc::default(),
+        })
     }
 
     /// Hands files that root has written to the node's user: the owner of the directory, or else of its parent. Does
@@ -191,9 +196,9 @@ impl Directory {
         paths.extend([self.id_file.clone(), self.generation_file(), self.path.clone()]);
         for path in paths {
             // Skip hard links, which could point to a file that is not the node's.
-            let is_meant = fs::symlink_metadata(&path)
+            let needs_new_owner = fs::symlink_metadata(&path)
                 .is_ok_and(|file| file.uid() == ROOT_USER && (file.is_dir() || file.nlink() == 1));
-            if is_meant
+            if needs_new_owner
                 && let Err(error) = lchown(&path, Some(owner.uid()), Some(owner.gid()))
                 && error.kind() != io::ErrorKind::PermissionDenied
             {
@@ -236,7 +241,7 @@ impl Directory {
         for name in files.filter(|name| is_state(name)).chain([LOG, MARK].map(str::to_owned)) {
             inodes.insert(name.clone(), self.inode(&name)?);
         }
-        *self.known.lock().expect("no holder panics") = Some(inodes);
+        *self.open_inodes.lock().expect("no holder panics") = Some(inodes);
         Ok(())
     }
 
@@ -245,8 +250,8 @@ impl Directory {
     /// # Errors
     /// A file was removed or replaced.
     pub fn check(&self) -> Result<(), StorageError> {
-        let known = self.known.lock().expect("no holder panics");
-        for (name, inode) in known.iter().flatten() {
+        let open_inodes = self.open_inodes.lock().expect("no holder panics");
+        for (name, inode) in open_inodes.iter().flatten() {
             match self.inode(name) {
                 Ok(now) if now == *inode => {}
                 Ok(_) => return Err(StorageError::Replaced(format!("this node has another {name} open"))),
@@ -276,7 +281,7 @@ impl Directory {
     }
 
     /// Returns whether `error` means that no file can be created next to the directory, as in a read-only root.
-    fn stands_alone(&self, error: &io::Error) -> bool {
+    fn is_parent_read_only(&self, error: &io::Error) -> bool {
         matches!(error.kind(), io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied)
             && !self.id_file.exists()
     }
@@ -304,7 +309,7 @@ impl Directory {
     }
 
     /// Syncs the directory itself, which makes renames and removals durable.
-    fn sync_names(&self) -> io::Result<()> {
+    fn sync_directory(&self) -> io::Result<()> {
         fs::File::open(&self.path)?.sync_all()
     }
 }
@@ -336,7 +341,7 @@ impl Files for Directory {
         let conn = open_database(&self.path.join(name))
             .and_then(|conn| conn.execute_batch("select 1 from sqlite_schema limit 0").map(|()| conn));
         match conn {
-            Ok(conn) => checkpoint_beside_writes(&conn, || file.sync_data()),
+            Ok(conn) => checkpoint_concurrently(&conn, || file.sync_data()),
             // We are out of descriptors, or the schema is corrupt. Neither affects the connection that is already open.
             Err(_) => Ok(()),
         }
@@ -381,30 +386,30 @@ impl Files for Directory {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let mut known = self.known.lock().expect("no holder panics");
+        let mut open_inodes = self.open_inodes.lock().expect("no holder panics");
         fs::rename(self.path.join(from), self.path.join(to))?;
         self.close(from);
         self.close(to);
         // The node has discarded its data. Disable `check`, so that the node exits for that reason and starts over.
         if from == MARK {
-            *known = None;
+            *open_inodes = None;
         }
-        if let Some(known) = &mut *known {
-            known.remove(from);
+        if let Some(open_inodes) = &mut *open_inodes {
+            open_inodes.remove(from);
             if is_state(to) {
-                known.insert(to.to_owned(), self.inode(to)?);
+                open_inodes.insert(to.to_owned(), self.inode(to)?);
             }
         }
-        self.sync_names()
+        self.sync_directory()
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        if let Some(known) = &mut *self.known.lock().expect("no holder panics") {
-            known.remove(name);
+        if let Some(open_inodes) = &mut *self.open_inodes.lock().expect("no holder panics") {
+            open_inodes.remove(name);
         }
         self.close(name);
         match fs::remove_file(self.path.join(name)) {
-            Ok(()) => self.sync_names(),
+            Ok(()) => self.sync_directory(),
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(e) => Err(e),
         }
@@ -423,7 +428,7 @@ impl Files for Directory {
         let mut next = self.id_file.clone().into_os_string();
         next.push(".next");
         let mut file = match fs::File::create(&next) {
-            Err(error) if self.stands_alone(&error) => {
+            Err(error) if self.is_parent_read_only(&error) => {
                 let id_file = self.id_file.display();
                 warn!("{id_file}: {error}; the node will not notice if its data directory is replaced by an old copy");
                 return Ok(());
@@ -447,7 +452,7 @@ impl Files for Directory {
         // Overwrite in place, so that being killed here cannot leave an empty file.
         let mut file =
             match fs::OpenOptions::new().write(true).create(true).truncate(false).open(self.generation_file()) {
-                Err(error) if self.stands_alone(&error) => return Ok(()),
+                Err(error) if self.is_parent_read_only(&error) => return Ok(()),
                 file => file?,
             };
         file.write_all(record)?;

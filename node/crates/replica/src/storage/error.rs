@@ -92,16 +92,16 @@ impl StorageError {
 
     /// Returns SQLite's error for a full disk, for fault injection.
     pub fn as_if_full(fault: u64) -> StorageError {
-        StorageError::by_fault(rusqlite::ffi::SQLITE_FULL, format!("database or disk is full (by fault {fault})"))
+        StorageError::injected(rusqlite::ffi::SQLITE_FULL, format!("database or disk is full (by fault {fault})"))
     }
 
     /// Returns SQLite's error for a failed fsync, for fault injection.
     pub fn as_if_unsynced(fault: u64) -> StorageError {
-        StorageError::by_fault(rusqlite::ffi::SQLITE_IOERR_FSYNC, format!("fsync failed (by fault {fault})"))
+        StorageError::injected(rusqlite::ffi::SQLITE_IOERR_FSYNC, format!("fsync failed (by fault {fault})"))
     }
 
-    fn by_fault(code: i32, words: String) -> StorageError {
-        let source = rusqlite::Error::SqliteFailure(rusqlite::ffi::Error::new(code), Some(words));
+    fn injected(code: i32, message: String) -> StorageError {
+        let source = rusqlite::Error::SqliteFailure(rusqlite::ffi::Error::new(code), Some(message));
         StorageError::Sqlite { file: LOG, source }
     }
 
@@ -110,7 +110,7 @@ impl StorageError {
     pub fn is_corruption(&self) -> bool {
         match self {
             StorageError::Corrupt(_) | StorageError::CorruptRecord(..) => true,
-            StorageError::Sqlite { source, .. } => says_corruption(source),
+            StorageError::Sqlite { source, .. } => indicates_corruption(source),
             StorageError::Io { .. }
             | StorageError::Replaced(_)
             | StorageError::OtherNode { .. }
@@ -124,7 +124,7 @@ impl StorageError {
 }
 
 /// Whether an error of SQLite means that the file is damaged. Otherwise the disk or the process is at fault.
-fn says_corruption(error: &rusqlite::Error) -> bool {
+fn indicates_corruption(error: &rusqlite::Error) -> bool {
     use rusqlite::{ErrorCode as Code, ffi};
     let rusqlite::Error::SqliteFailure(failure, _) = error else {
         return true; // A value has a different type from the one we wrote.

@@ -39,9 +39,9 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
     let error = StorageError::sqlite(file);
     conn.busy_timeout(Duration::from_millis(200)).map_err(&error)?;
     let set = |pragma, value: &dyn ToSql| {
-        conn.pragma_update_and_check(None, pragma, value, |_| Ok(())).or_else(no_row).map_err(&error)
+        conn.pragma_update_and_check(None, pragma, value, |_| Ok(())).or_else(ignore_no_rows).map_err(&error)
     };
-    // A state database must allow the second connection that `checkpoint_beside_writes` uses.
+    // A state database must allow the second connection that `checkpoint_concurrently` uses.
     if file != STATE {
         set("locking_mode", &"EXCLUSIVE")?;
     }
@@ -100,7 +100,7 @@ pub(super) fn set_cache(conn: &Connection, bytes: u64) -> rusqlite::Result<()> {
 }
 
 /// Ignores the "no rows" error, because only some pragmas return a row.
-fn no_row(error: rusqlite::Error) -> Result<(), rusqlite::Error> {
+fn ignore_no_rows(error: rusqlite::Error) -> Result<(), rusqlite::Error> {
     match error {
         rusqlite::Error::QueryReturnedNoRows => Ok(()),
         other => Err(other),
@@ -119,7 +119,7 @@ pub(super) fn checkpoint(conn: &Connection) -> Result<(), StorageError> {
 ///
 /// SQLite only flushes the file once it has copied everything. We call `flush` after each pass, or the writer's next
 /// checkpoint would have to flush all passes.
-pub(super) fn checkpoint_beside_writes(
+pub(super) fn checkpoint_concurrently(
     conn: &Connection,
     flush: impl Fn() -> io::Result<()>,
 ) -> Result<(), StorageError> {
@@ -169,7 +169,7 @@ pub(super) fn vacuum(tx: &Transaction<'_>, pages: i64) -> rusqlite::Result<()> {
 }
 
 /// Reads all rows of a query on the state database. An error from `read` does not fail the enclosing transaction.
-pub(super) fn read_with<T>(
+pub(super) fn read_rows<T>(
     db: &impl Database,
     sql: &str,
     values: Vec<Value>,
@@ -244,8 +244,8 @@ impl<'a> Inserts<'a> {
     /// Writes the buffered rows: a full batch with one statement, and a partial batch row by row.
     fn write(&mut self) -> rusqlite::Result<()> {
         let (columns, rows) = (self.values.len() / self.rows, if self.rows == Self::ROWS { self.rows } else { 1 });
-        let marks = vec![format!("({})", vec!["?"; columns].join(",")); rows].join(",");
-        let sql = format!("insert or replace into {} values {marks}", self.table);
+        let placeholders = vec![format!("({})", vec!["?"; columns].join(",")); rows].join(",");
+        let sql = format!("insert or replace into {} values {placeholders}", self.table);
         self.tx.execute_each(&sql, self.values.chunks(columns * rows).map(rusqlite::params_from_iter))?;
         self.values.clear();
         (self.rows, self.bytes) = (0, 0);

@@ -282,7 +282,7 @@ impl GroupDisk<'_> {
             }
             StateTask::LoadValues(places) => {
                 let changes = StateStore::key_changes(conn, &places)?;
-                let values = changes.into_iter().map(|(place, change)| (place, change.value)).collect();
+                let values = changes.into_iter().map(|(row_id, change)| (row_id, change.value)).collect();
                 Ok(StateDone::Loaded { places, values })
             }
             StateTask::Scrub { from, bytes_max, moves_payloads } => {

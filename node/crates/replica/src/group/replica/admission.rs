@@ -12,7 +12,7 @@ use crate::group::{Applied, Call, Effects, Full, Guard, MemoryUse, Op, Refused, 
 enum Admitted {
     ToLog,
     /// The call is a claim that would get no job, so it needs no entry.
-    GetsNothing,
+    NoJobs,
 }
 
 /// What would happen to a call in a group. A call that spans several groups visits them in the order of these variants.
@@ -56,14 +56,14 @@ impl Replica {
         now_ms: u64,
         effects: &mut Effects,
     ) {
-        if self.follow_original(ticket, &call, proposals, now_ms, effects) {
+        if self.handle_retry(ticket, &call, proposals, now_ms, effects) {
             return;
         }
         let until_tick = self.ticks + wait_ticks;
         match self.admit(&mut call, proposals) {
             Err(refused) => effects.replies.push((ticket, Err(refused))),
-            Ok(Admitted::GetsNothing) if wait_ticks > 0 => self.long_polls.wait(ticket, call, until_tick),
-            Ok(Admitted::GetsNothing) => {
+            Ok(Admitted::NoJobs) if wait_ticks > 0 => self.long_polls.wait(ticket, call, until_tick),
+            Ok(Admitted::NoJobs) => {
                 let index = Index(self.machine.applied());
                 effects.replies.push((ticket, Ok(Applied { index, reply: Reply::NO_JOBS })));
             }
@@ -72,7 +72,7 @@ impl Replica {
                 if wait_ticks > 0 {
                     self.long_polls.proposed(ticket, call.clone(), until_tick);
                 }
-                self.join(proposals, now_ms, Some(ticket), call);
+                self.add_to_proposals(proposals, now_ms, Some(ticket), call);
             }
         }
     }
@@ -126,22 +126,22 @@ impl Replica {
             return Err(Refused::NoMajority);
         }
         self.check_leases(call)?;
-        self.fit_to_members(call)?;
+        self.downgrade_for_members(call)?;
         // A retried call just gets its original answer, so it needs neither room nor a handler.
         if call.session.is_some_and(|session| !self.machine.is_new_call(session)) {
             return Ok(Admitted::ToLog);
         }
         self.check_handlers(&call.op)?;
-        self.check_room(call, proposals)?;
+        self.check_capacity(call, proposals)?;
 
         // Keep a claim out of the log if it would get no job, unless an earlier attempt may still be in flight.
         let Some(claim) = call.op.as_claim() else { return Ok(Admitted::ToLog) };
         let in_flight = self.long_polls.in_flight().chain(proposals.iter().flat_map(|proposal| &proposal.polls));
         let claims = in_flight.clone().filter_map(|poll| poll.op.as_claim());
         let state = self.machine.service();
-        let gets_nothing = (state.placement.is_held() || claim.would_get_nothing(&state.jobs, claims))
+        let gets_no_job = (state.placement.is_held() || claim.would_get_nothing(&state.jobs, claims))
             && !call.session.is_some_and(|session| self.may_be_in_flight(session, in_flight));
-        Ok(if gets_nothing { Admitted::GetsNothing } else { Admitted::ToLog })
+        Ok(if gets_no_job { Admitted::NoJobs } else { Admitted::ToLog })
     }
 
     /// Checks that the user owns the leases in a call. A token is derived from its claim's log index, so a user could
@@ -162,7 +162,7 @@ impl Replica {
     }
 
     /// Removes from the call what an older member cannot read. Refuses the call if that would change its meaning.
-    fn fit_to_members(&self, call: &mut Call) -> Result<(), Refused> {
+    fn downgrade_for_members(&self, call: &mut Call) -> Result<(), Refused> {
         if let Op::Jobs(op) = &mut call.op {
             op.downgrade(|feature| self.support(feature).is_all());
         }
@@ -201,7 +201,7 @@ impl Replica {
     }
 
     /// Refuses a call if disk space, memory, or a limit of the job queue or key-value store leaves no room for it.
-    fn check_room(&self, call: &Call, proposals: &[Proposal]) -> Result<(), Refused> {
+    fn check_capacity(&self, call: &Call, proposals: &[Proposal]) -> Result<(), Refused> {
         let state = self.machine.service();
         if let Some(refused) = self.disk_spaces.refusal(&self.raft, call.op.free_space_percent()) {
             return Err(refused);
@@ -212,7 +212,7 @@ impl Replica {
         let (memory_bytes, _) = self.memory_limits.smallest(&self.raft);
         let full = match &call.op {
             Op::Jobs(op) => state.jobs.limit_reached(op, call.user.as_deref(), memory_bytes).map(Full::Jobs),
-            Op::Keys(op) => self.guard.full_for(&state.keys, op, memory_bytes),
+            Op::Keys(op) => self.guard.limit_reached(&state.keys, op, memory_bytes),
             Op::Users(_) | Op::Placement(_) | Op::Upgrade(_) | Op::Record(_) => None,
         };
         full.map_or(Ok(()), |full| Err(Refused::Full(full)))
@@ -227,8 +227,8 @@ impl Replica {
         // Also count the entries that will reach the state before `op`: those that are unapplied, uncommitted or about
         // to be proposed.
         let unapplied = self.raft.log().range(Index(self.machine.applied()).next(), self.raft.commit());
-        let coming = self.raft.uncommitted_bytes() + unapplied.iter().map(Entry::weight_bytes).sum::<usize>();
-        let log = self.compaction.counted_bytes(&self.raft) + coming as u64 + proposed();
+        let pending_bytes = self.raft.uncommitted_bytes() + unapplied.iter().map(Entry::weight_bytes).sum::<usize>();
+        let log = self.compaction.counted_bytes(&self.raft) + pending_bytes as u64 + proposed();
         (state + log >= limit).then(|| MemoryUse {
             bytes: self.machine.service().memory_bytes() + overhead + log,
             limit,

@@ -9,23 +9,23 @@ use raftdeck_raft::{Entry, EntryKind, Index};
 use crate::group::{Call, Command};
 
 /// Maximum size of the cache. Commands that don't fit, as when a follower catches up, are decoded twice.
-const KEPT_BYTES_MAX: usize = 2 << 20;
+const CACHE_BYTES_MAX: usize = 2 << 20;
 
 /// The cache of decoded commands, by log index.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CheckedCommands {
-    kept: BTreeMap<Index, Checked>,
-    kept_bytes: usize,
+    cache: BTreeMap<Index, CachedCommand>,
+    cache_bytes: usize,
 }
 
 /// A decoded command, and the bytes that it was decoded from.
 #[derive(Clone, Debug)]
-struct Checked {
+struct CachedCommand {
     encoded: Bytes,
     command: Command,
 }
 
-impl Checked {
+impl CachedCommand {
     /// Estimates the memory that this command uses in the cache.
     fn bytes(&self) -> usize {
         self.encoded.len() + self.command.calls.len() * size_of::<Call>()
@@ -37,11 +37,11 @@ impl CheckedCommands {
     pub(super) fn check(&mut self, entry: &Entry) -> bool {
         let EntryKind::Command(encoded) = &entry.kind else { return true };
         let Ok(command) = Command::decode(encoded) else { return false };
-        let checked = Checked { encoded: encoded.clone(), command };
-        if self.kept_bytes + checked.bytes() <= KEPT_BYTES_MAX {
-            self.kept_bytes += checked.bytes();
-            if let Some(replaced) = self.kept.insert(entry.index, checked) {
-                self.kept_bytes -= replaced.bytes();
+        let cached = CachedCommand { encoded: encoded.clone(), command };
+        if self.cache_bytes + cached.bytes() <= CACHE_BYTES_MAX {
+            self.cache_bytes += cached.bytes();
+            if let Some(replaced) = self.cache.insert(entry.index, cached) {
+                self.cache_bytes -= replaced.bytes();
             }
         }
         true
@@ -50,12 +50,12 @@ impl CheckedCommands {
     /// Returns the command of a committed entry, and evicts the cached commands up to its index.
     pub(super) fn take(&mut self, entry: &Entry) -> Option<Command> {
         let EntryKind::Command(encoded) = &entry.kind else { return None };
-        while let Some(first) = self.kept.first_entry().filter(|first| *first.key() <= entry.index) {
-            let checked = first.remove();
-            self.kept_bytes -= checked.bytes();
+        while let Some(first) = self.cache.first_entry().filter(|first| *first.key() <= entry.index) {
+            let cached = first.remove();
+            self.cache_bytes -= cached.bytes();
             // The core may have refused the checked entry, or replaced it.
-            if checked.encoded == *encoded {
-                return Some(checked.command);
+            if cached.encoded == *encoded {
+                return Some(cached.command);
             }
         }
         Some(Command::decode(encoded).expect("entries are checked when they arrive, and at the start"))
@@ -87,16 +87,16 @@ mod tests {
         assert!(commands.check(&entry(1, &submit(1))));
         assert!(commands.check(&entry(1, &submit(2))));
         assert_eq!(commands.take(&entry(1, &submit(1))), Some(submit(1)));
-        assert_eq!(commands.kept_bytes, 0);
+        assert_eq!(commands.cache_bytes, 0);
     }
 
     #[test]
     fn commands_beyond_the_bound_are_decoded_again() {
         let mut commands = CheckedCommands::default();
-        let command = submit(KEPT_BYTES_MAX / 3);
+        let command = submit(CACHE_BYTES_MAX / 3);
         assert!((1..=5).all(|index| commands.check(&entry(index, &command))));
-        assert_eq!(commands.kept.len(), 2);
+        assert_eq!(commands.cache.len(), 2);
         assert_eq!(commands.take(&entry(5, &submit(7))), Some(submit(7)));
-        assert_eq!(commands.kept_bytes, 0);
+        assert_eq!(commands.cache_bytes, 0);
     }
 }

@@ -6,7 +6,7 @@ use raftdeck_users::audit;
 
 use super::{
     Callers, Replica,
-    repeats::{Original, Tickets, repeatable},
+    repeats::{Original, Tickets, retryable_session},
 };
 use crate::group::{
     Call, Command, Op,
@@ -35,18 +35,18 @@ impl Proposal {
         Self { command, weight_bytes: 0, tickets: Tickets::default(), polls: Vec::new() }
     }
 
-    /// Adds a call, for which [`Proposal::takes`] must hold.
+    /// Adds a call, for which [`Proposal::accepts`] must hold.
     fn add(&mut self, call: Call, ticket: Option<Ticket>) {
         self.weight_bytes += call.op.weight_bytes() + call.audit.as_ref().map_or(0, |note| note.request.len());
         if call.op.as_claim().is_some() {
             self.polls.push(call.clone());
         }
         self.command.calls.push(call);
-        self.tickets.first.push(ticket);
+        self.tickets.originals.push(ticket);
     }
 
     /// Returns whether `op` may join this entry: the entry is not full, and `op` may follow the calls already in it.
-    fn takes(&self, op: &Op) -> bool {
+    fn accepts(&self, op: &Op) -> bool {
         let is_full = self.command.calls.len() >= COMMAND_CALLS_MAX || self.weight_bytes >= COMMAND_FULL_BYTES;
         !is_full && self.command.takes(op)
     }
@@ -58,7 +58,7 @@ impl Proposal {
 }
 
 /// Adds one of the leader's own operations to the first proposal that can take it. If none can, the next round retries.
-fn add_unasked(proposals: &mut [Proposal], op: Op) {
+fn add_leader_op(proposals: &mut [Proposal], op: Op) {
     if let Some(proposal) = proposals.iter_mut().find(|proposal| proposal.command.takes(&op)) {
         proposal.add(Call::of(op), None);
     }
@@ -67,7 +67,7 @@ fn add_unasked(proposals: &mut [Proposal], op: Op) {
 impl Replica {
     /// Returns whether to propose a tick entry: none is in flight, and a tick would change the state or a state
     /// comparison needs more entries.
-    pub(super) fn time_matters(&mut self, now_ms: u64, proposals: &[Proposal]) -> bool {
+    pub(super) fn needs_tick_entry(&mut self, now_ms: u64, proposals: &[Proposal]) -> bool {
         self.raft.role() == RoleKind::Leader
             && self.tick_in_flight.is_none()
             && !proposals.iter().any(Proposal::is_tick)
@@ -88,21 +88,27 @@ impl Replica {
     }
 
     /// Adds a call to the last proposal, or to a new proposal if the last one is full or cannot take this call.
-    pub(super) fn join(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64, ticket: Option<Ticket>, call: Call) {
-        if proposals.last().is_none_or(|last| !last.takes(&call.op)) {
+    pub(super) fn add_to_proposals(
+        &mut self,
+        proposals: &mut Vec<Proposal>,
+        now_ms: u64,
+        ticket: Option<Ticket>,
+        call: Call,
+    ) {
+        if proposals.last().is_none_or(|last| !last.accepts(&call.op)) {
             proposals.push(Proposal::new(self.stamp_ms(now_ms)));
         }
-        if let Some(session) = repeatable(&call) {
+        if let Some(session) = retryable_session(&call) {
             self.originals.insert(session, Original::Proposed);
         }
         proposals.last_mut().expect("there is one now").add(call, ticket);
     }
 
     /// Proposes the audit log entry for a membership change that was appended in this round.
-    pub(super) fn record_change(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
-        if let Some(note) = self.changes.take_note() {
+    pub(super) fn propose_change_audit(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
+        if let Some(note) = self.changes.take_audit_note() {
             let record = Op::Record(Box::new((*note, audit::Outcome::Done(String::new()))));
-            self.join(proposals, now_ms, None, Call::of(record));
+            self.add_to_proposals(proposals, now_ms, None, Call::of(record));
         }
     }
 
@@ -125,7 +131,7 @@ impl Replica {
             return;
         }
         let stamp_ms = proposals[0].command.stamp_ms;
-        add_unasked(
+        add_leader_op(
             proposals,
             raftdeck_placement::Op::Found(Origin::new(origin.generation, stamp_ms, self.raft.id())).into(),
         );
@@ -148,7 +154,7 @@ impl Replica {
         let fits = |op: &mut Op| proposals.iter().any(|proposal| proposal.command.takes(op));
         let agreement = Vec::from_iter(self.agreement.extract_if(.., fits));
         for op in self.upgrade().into_iter().chain(agreement) {
-            add_unasked(proposals, op);
+            add_leader_op(proposals, op);
         }
     }
 
@@ -176,7 +182,7 @@ impl Replica {
         // We don't know the length of a tick here, so we derive it from the time and the ticks since the replica
         // started.
         let (term, election_ms) = (self.raft.term(), self.election_ticks * now_ms / self.ticks.max(1));
-        self.outage.leads(term, now_ms, election_ms);
+        self.outage.record_leading(term, now_ms, election_ms);
         if let Some(first) = proposals.first()
             && let Some(ms) = self.outage.end(term, now_ms, election_ms)
             && self.support(Feature::SteadyTime).is_all()
@@ -210,14 +216,14 @@ impl Replica {
                         self.tick_in_flight = Some(index);
                     }
                     let Proposal { command, tickets, polls, .. } = proposal;
-                    for session in command.calls.iter().filter_map(repeatable) {
+                    for session in command.calls.iter().filter_map(retryable_session) {
                         self.originals.insert(session, Original::Logged(index));
                     }
-                    if tickets.first.iter().any(Option::is_some) {
+                    if tickets.originals.iter().any(Option::is_some) {
                         self.waiting.insert((index, term), Callers { tickets, since_tick: self.ticks });
                     }
                     if !polls.is_empty() {
-                        self.long_polls.entered(index, polls);
+                        self.long_polls.add_in_flight(index, polls);
                     }
                 }
                 return;

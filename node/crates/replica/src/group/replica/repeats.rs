@@ -23,32 +23,32 @@ pub(super) enum Original {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tickets {
     /// One ticket per call, in the order of the calls.
-    pub(super) first: Vec<Option<Ticket>>,
+    pub(super) originals: Vec<Option<Ticket>>,
     /// The tickets of retries, each with the position of the original call.
-    pub(super) repeats: Vec<(usize, Ticket)>,
+    pub(super) retries: Vec<(usize, Ticket)>,
 }
 
 impl Tickets {
     pub(super) fn into_all(self) -> impl Iterator<Item = Ticket> {
-        self.first.into_iter().flatten().chain(self.repeats.into_iter().map(|(_, ticket)| ticket))
+        self.originals.into_iter().flatten().chain(self.retries.into_iter().map(|(_, ticket)| ticket))
     }
 }
 
 /// Returns the session call if a retry would get the same answer. A claim would not, because its leases may have ended.
-pub(super) fn repeatable(call: &Call) -> Option<SessionCall> {
+pub(super) fn retryable_session(call: &Call) -> Option<SessionCall> {
     if call.op.as_jobs().is_some() && call.op.as_claim().is_none() { call.session } else { None }
 }
 
-/// Returns the position in `command` of the call that `repeat` retries: same session call, same request.
-fn place_of_original(command: &Command, repeat: &Call) -> Option<usize> {
+/// Returns the position in `command` of the call that `retry` retries: same session call, same request.
+fn position_of_original(command: &Command, retry: &Call) -> Option<usize> {
     let is_original =
-        |call: &Call| call.session == repeat.session && call.op.request_digest() == repeat.op.request_digest();
+        |call: &Call| call.session == retry.session && call.op.request_digest() == retry.op.request_digest();
     command.calls.iter().position(is_original)
 }
 
 impl Replica {
     /// Answers a retried call, or makes it wait for the original. Returns false if the call must be admitted normally.
-    pub(super) fn follow_original(
+    pub(super) fn handle_retry(
         &mut self,
         ticket: Ticket,
         call: &Call,
@@ -59,7 +59,7 @@ impl Replica {
         if self.raft.role() != RoleKind::Leader || !self.raft.in_touch() {
             return false;
         }
-        let Some(session) = repeatable(call) else { return false };
+        let Some(session) = retryable_session(call) else { return false };
         if let Some(Answer { index, reply }) = self.machine.kept_answer(session, &call.op) {
             // Only an entry can renew or end a session, so the retry goes through the log if the session is old.
             let stamp_ms = self.stamp_ms(now_ms);
@@ -74,26 +74,26 @@ impl Replica {
             None => None,
             Some(Original::Proposed) => proposals
                 .iter_mut()
-                .find_map(|proposal| Some((place_of_original(&proposal.command, call)?, &mut proposal.tickets))),
+                .find_map(|proposal| Some((position_of_original(&proposal.command, call)?, &mut proposal.tickets))),
             Some(Original::Logged(index)) => self.logged_original(index, call),
         };
-        let Some((place, tickets)) = found else { return false };
-        tickets.repeats.push((place, ticket));
+        let Some((position, tickets)) = found else { return false };
+        tickets.retries.push((position, ticket));
         true
     }
 
-    /// Finds the original of `repeat` in the entry at `index`. Returns its position, and the tickets waiting for that
+    /// Finds the original of `retry` in the entry at `index`. Returns its position, and the tickets waiting for that
     /// entry.
-    fn logged_original(&mut self, index: Index, repeat: &Call) -> Option<(usize, &mut Tickets)> {
+    fn logged_original(&mut self, index: Index, retry: &Call) -> Option<(usize, &mut Tickets)> {
         let callers = self.waiting.get_mut(&(index, self.raft.term()))?;
         let EntryKind::Command(bytes) = &self.raft.log().range(index, index).first()?.kind else { return None };
-        let place = place_of_original(&Command::decode(bytes).ok()?, repeat)?;
-        Some((place, &mut callers.tickets))
+        let position = position_of_original(&Command::decode(bytes).ok()?, retry)?;
+        Some((position, &mut callers.tickets))
     }
 
     /// Forgets the calls of a command that was applied or refused.
     pub(super) fn forget_originals(&mut self, command: &Command) {
-        for session in command.calls.iter().filter_map(repeatable) {
+        for session in command.calls.iter().filter_map(retryable_session) {
             self.originals.remove(&session);
         }
     }

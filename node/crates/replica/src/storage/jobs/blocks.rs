@@ -11,7 +11,7 @@ use super::rows::read_job;
 use crate::storage::{
     STATE,
     error::StorageError,
-    sqlite::{blob, read_with},
+    sqlite::{blob, read_rows},
     transaction::{Database as _, Transaction},
 };
 
@@ -47,10 +47,10 @@ pub(crate) fn has_any(conn: &Connection) -> bool {
     conn.prepare("select 1 from blocks").and_then(|mut select| select.exists([])).unwrap_or(false)
 }
 
-/// Passes the live jobs to `take` in order of id: as blocks where possible, and otherwise as single records.
+/// Passes the live jobs to `consume` in order of id: as blocks where possible, and otherwise as single records.
 pub(crate) fn read_live<T>(
     conn: &Connection,
-    take: impl FnOnce(&mut dyn Iterator<Item = Stored>) -> T,
+    consume: impl FnOnce(&mut dyn Iterator<Item = Stored>) -> T,
 ) -> Result<T, StorageError> {
     let error = StorageError::sqlite(STATE);
     let mut select = conn.prepare("select record, crc from blocks order by first_id").map_err(&error)?;
@@ -66,7 +66,7 @@ pub(crate) fn read_live<T>(
         let until = block.as_ref().map_or(i64::MAX, |block| block.ids().start.cast_signed());
         let sql = "select record, crc from live where id >= ? and id < ? order by id limit 16";
         let bounds = vec![Value::Integer(from), Value::Integer(until)];
-        let found = if from < until { read_with(conn, sql, bounds, read_job)? } else { Vec::new() };
+        let found = if from < until { read_rows(conn, sql, bounds, read_job)? } else { Vec::new() };
         if found.iter().any(|job| !(from..until).contains(&job.id.0.cast_signed())) {
             return Err(StorageError::Corrupt(format!("{STATE}: the record of a job is in the row of another")));
         }
@@ -82,16 +82,16 @@ pub(crate) fn read_live<T>(
     };
     // The iterator cannot return errors. It ends at the first error, which we report afterwards.
     let mut failure = Ok(());
-    let taken = take(&mut std::iter::from_fn(|| next().map_err(|error| failure = Err(error)).ok().flatten()));
+    let taken = consume(&mut std::iter::from_fn(|| next().map_err(|error| failure = Err(error)).ok().flatten()));
     failure.map(|()| taken)
 }
 
 /// Checks that each block matches the rows of its jobs.
 pub(crate) fn check(conn: &Connection) -> Result<(), StorageError> {
-    for block in read_with(conn, "select record, crc from blocks", Vec::new(), read_block)? {
+    for block in read_rows(conn, "select record, crc from blocks", Vec::new(), read_block)? {
         let ids = block.ids();
         let bounds = [ids.start, ids.end].map(|id| Value::Integer(id.cast_signed())).into();
-        let jobs = read_with(conn, "select record, crc from live where id >= ? and id < ?", bounds, read_job)?;
+        let jobs = read_rows(conn, "select record, crc from live where id >= ? and id < ?", bounds, read_job)?;
         if jobs.iter().map(raftdeck_jobs::Job::digest).fold(0, u64::wrapping_add) != block.digest() {
             return Err(StorageError::Corrupt(format!("{STATE}: the block of the jobs {ids:?} is out of date")));
         }

@@ -108,26 +108,26 @@ pub(crate) fn order_row(job: &Job, digest: u64) -> Option<[i64; 4]> {
 
 /// Deletes jobs that are no longer finished, or were deleted by id.
 pub(crate) fn withdraw(tx: &Transaction<'_>, jobs: &[Job], withdrawn: &Withdrawn) -> rusqlite::Result<()> {
-    let place =
+    let deletion_row =
         |job: &Job| (job.end.finish_seq.unwrap_or_default().cast_signed(), job.id.0.cast_signed(), job.digest());
-    delete(tx, &jobs.iter().map(place).collect::<Vec<_>>())?;
+    delete(tx, &jobs.iter().map(deletion_row).collect::<Vec<_>>())?;
     count_deleted(tx, withdrawn.unwritten, withdrawn.unwritten_digest)
 }
 
 /// Deletes finished jobs without reading their records. `jobs` must be sorted.
 pub(crate) fn delete_unread(tx: &Transaction<'_>, jobs: &[JobId]) -> rusqlite::Result<()> {
-    let mut gone = Vec::new();
+    let mut to_delete = Vec::new();
     tx.with_statement("select seq, job, digest from finish_order", |select| {
         let mut rows = select.query([])?;
         while let Some(row) = rows.next()? {
             let (seq, job, digest): (i64, i64, i64) = row.try_into()?;
             if jobs.binary_search(&JobId(job.cast_unsigned())).is_ok() {
-                gone.push((seq, job, digest.cast_unsigned()));
+                to_delete.push((seq, job, digest.cast_unsigned()));
             }
         }
         Ok(())
     })?;
-    delete(tx, &gone)
+    delete(tx, &to_delete)
 }
 
 /// Records a purge. From now on, reads no longer find its jobs.
@@ -333,12 +333,12 @@ impl Sweep<'_> {
         let sql = "select seq, at_ms, job, finish_order.digest, queue, state, length(record) + ifnull(length(bytes), 0)
              from finish_order cross join finished on finished.id = finish_order.job
              left join payloads on payloads.id = finish_order.job where seq > ? order by seq";
-        let mut gone = Vec::new();
+        let mut to_delete = Vec::new();
         let is_complete = tx.with_statement(sql, |select| {
             let mut rows = select.query([self.after_seq])?;
             while let Some(row) = rows.next()? {
                 // Stop at the first job that meets none of the sweep's three conditions.
-                if gone.len() as u64 >= self.surplus
+                if to_delete.len() as u64 >= self.surplus
                     && row.get::<_, i64>(1)? >= self.before_ms
                     && row.get::<_, i64>(0)? > self.through_seq
                 {
@@ -350,30 +350,30 @@ impl Sweep<'_> {
                 self.after_seq = row.get(0)?;
                 budget.jobs -= 1;
                 if (self.matches)(row.get_ref(4)?.as_str().unwrap_or_default(), row.get(5)?) {
-                    gone.push((self.after_seq, row.get(2)?, row.get::<_, i64>(3)?.cast_unsigned()));
+                    to_delete.push((self.after_seq, row.get(2)?, row.get::<_, i64>(3)?.cast_unsigned()));
                     budget.bytes = budget.bytes.saturating_sub(row.get::<_, u32>(6)? as usize);
                 }
             }
             Ok(true)
         })?;
-        delete(tx, &gone)?;
+        delete(tx, &to_delete)?;
         Ok(is_complete)
     }
 }
 
 /// Deletes jobs, each given as its position in `finish_order`, its id and its digest.
-fn delete(tx: &Transaction<'_>, gone: &[(i64, i64, u64)]) -> rusqlite::Result<()> {
-    if gone.is_empty() {
+fn delete(tx: &Transaction<'_>, to_delete: &[(i64, i64, u64)]) -> rusqlite::Result<()> {
+    if to_delete.is_empty() {
         return Ok(());
     }
-    finished_bytes::subtract(tx, gone.iter().map(|(seq, _, _)| *seq))?;
-    dependents::remove(tx, gone.iter().map(|(_, job, _)| *job))?;
-    let jobs = Vec::from_iter(gone.iter().map(|(_, job, _)| *job));
+    finished_bytes::subtract(tx, to_delete.iter().map(|(seq, _, _)| *seq))?;
+    dependents::remove(tx, to_delete.iter().map(|(_, job, _)| *job))?;
+    let jobs = Vec::from_iter(to_delete.iter().map(|(_, job, _)| *job));
     delete_rows(tx, "finished", jobs.clone())?;
     payloads::delete(tx, jobs)?;
-    delete_rows(tx, "finish_order", gone.iter().map(|(seq, _, _)| *seq).collect())?;
-    let digest = gone.iter().fold(0, |sum: u64, (_, _, digest)| sum.wrapping_add(*digest));
-    count_deleted(tx, gone.len() as u64, digest)
+    delete_rows(tx, "finish_order", to_delete.iter().map(|(seq, _, _)| *seq).collect())?;
+    let digest = to_delete.iter().fold(0, |sum: u64, (_, _, digest)| sum.wrapping_add(*digest));
+    count_deleted(tx, to_delete.len() as u64, digest)
 }
 
 /// Adds jobs to the totals of deleted jobs.

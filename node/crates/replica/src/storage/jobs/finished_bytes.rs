@@ -145,7 +145,7 @@ fn scan(
         Order::OldestFirst => "asc",
         Order::NewestFirst => "desc",
     };
-    let of_pieces = if db.has_table(PIECES)? {
+    let pieces_bytes_sql = if db.has_table(PIECES)? {
         format!(
             "select ifnull(sum(length(piece.bytes)), 0) from {PIECES} as piece
              where piece.id >= job * {PIECE_IDS_PER_JOB} and piece.id < (job + 1) * {PIECE_IDS_PER_JOB}"
@@ -155,7 +155,7 @@ fn scan(
     };
     let sql = format!(
         "select seq, queue, state, length(record) + length(queue) + length(handler) + iif(payloads.id is null, 0,
-             length(payloads.bytes) + ({of_pieces}))
+             length(payloads.bytes) + ({pieces_bytes_sql}))
          from finish_order cross join finished on finished.id = job left join payloads on payloads.id = job
          where seq between ? and ? order by seq {order}"
     );
@@ -177,7 +177,7 @@ fn scan(
 }
 
 /// Ends a [`scan`] if `is_done`.
-fn until(is_done: bool) -> ControlFlow<()> {
+fn stop_if(is_done: bool) -> ControlFlow<()> {
     if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
 }
 
@@ -205,7 +205,7 @@ pub(crate) fn count_next(
             sum.bytes += job.bytes;
         }
         jobs_left -= 1;
-        until(jobs_left == 0)
+        stop_if(jobs_left == 0)
     })?;
     if sum.through_seq > counted_seq {
         sum.write(tx)?;
@@ -271,7 +271,7 @@ pub(crate) fn expired(
                     expired.early_seqs.insert(through_seq);
                 }
             }
-            until(found_bytes >= surplus_bytes || searched == jobs_max)
+            stop_if(found_bytes >= surplus_bytes || searched == jobs_max)
         })?;
         // Even an entry that deletes nothing is useful: the next search can skip the jobs of other kinds.
         if searched > 0 {
@@ -285,7 +285,7 @@ pub(crate) fn expired(
 }
 
 /// Estimates how many jobs a new limit would delete from a database that had no limit.
-pub(crate) fn count_beyond(conn: &Connection, keep: &JobSettings, bytes_max: u64) -> rusqlite::Result<u64> {
+pub(crate) fn count_over_limit(conn: &Connection, keep: &JobSettings, bytes_max: u64) -> rusqlite::Result<u64> {
     if DatabaseSize::of(conn)?.used_bytes <= bytes_max {
         return Ok(0);
     }
@@ -314,7 +314,7 @@ fn first_of_newest(conn: &Connection, bytes_min: u64) -> rusqlite::Result<i64> {
         first_seq = job.seq;
         bytes += job.bytes;
         jobs += 1;
-        until(bytes >= bytes_min || jobs == NEWEST_JOBS_MAX)
+        stop_if(bytes >= bytes_min || jobs == NEWEST_JOBS_MAX)
     })?;
     Ok(first_seq)
 }

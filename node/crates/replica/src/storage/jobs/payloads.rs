@@ -14,7 +14,7 @@ use tokio_rusqlite::{params, rusqlite};
 use crate::storage::{
     STATE,
     error::StorageError,
-    sqlite::{blob, delete_ranges, read_with, runs},
+    sqlite::{blob, delete_ranges, read_rows, runs},
     state::compression::{COMPRESSED, decompress},
     transaction::{Database, Transaction},
 };
@@ -124,7 +124,7 @@ pub(crate) fn delete(tx: &Transaction<'_>, jobs: Vec<i64>) -> rusqlite::Result<(
 pub(crate) fn read(db: &impl Database, job: JobId) -> Result<Option<Payload>, StorageError> {
     let id = job.0.cast_signed();
     let mut rows =
-        read_with(db, "select bytes from payloads where id = ?", vec![id.into()], |row| match blob(row, 0)? {
+        read_rows(db, "select bytes from payloads where id = ?", vec![id.into()], |row| match blob(row, 0)? {
             [HAS_PIECES, count, first @ ..] => decode(&join(db, id, first, *count)?),
             bytes => decode(bytes),
         })?;
@@ -139,7 +139,7 @@ fn join(db: &impl Database, job: i64, first: &[u8], count: u8) -> Result<Vec<u8>
     let first_id = *piece_ids(job..=job).start();
     let bounds = vec![first_id.into(), (first_id + i64::from(count)).into()];
     let mut bytes = first.to_vec();
-    read_with(db, "select bytes from payload_pieces where id >= ? and id < ? order by id", bounds, |row| {
+    read_rows(db, "select bytes from payload_pieces where id >= ? and id < ? order by id", bounds, |row| {
         bytes.extend_from_slice(blob(row, 0)?);
         Ok(())
     })?;

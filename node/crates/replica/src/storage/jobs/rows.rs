@@ -10,7 +10,7 @@ use super::payloads::{self, Layout};
 use crate::storage::{
     STATE,
     error::StorageError,
-    sqlite::{blob, read_with},
+    sqlite::{blob, read_rows},
     state::compression::{COMPRESSED, compress, decompress},
     transaction::{Database, Transaction},
 };
@@ -19,16 +19,18 @@ use crate::storage::{
 const HEAD: u8 = 0xC2;
 
 /// Encodes a job together with its payload.
-pub(crate) fn whole_record(tx: &Transaction<'_>, job: &Job) -> Result<Vec<u8>, StorageError> {
-    let record = whole(tx, job)?.encode();
+pub(crate) fn full_record(tx: &Transaction<'_>, job: &Job) -> Result<Vec<u8>, StorageError> {
+    let record = with_payload_and_notes(tx, job)?.encode();
     Ok(compress(&record).unwrap_or(record))
 }
 
 /// Writes a job's payload unless it is already stored, and returns the head.
 pub(crate) fn write_head(tx: &Transaction<'_>, layout: Layout, job: &Job) -> Result<Vec<u8>, StorageError> {
     let written = match payloads::digest(tx, job.id).map_err(StorageError::sqlite(STATE))? {
-        None => payloads::insert(tx, layout, &*whole(tx, job)?),
-        Some(digest) if digest != job.payload_digest => payloads::replace(tx, layout, &*whole(tx, job)?),
+        None => payloads::insert(tx, layout, &*with_payload_and_notes(tx, job)?),
+        Some(digest) if digest != job.payload_digest => {
+            payloads::replace(tx, layout, &*with_payload_and_notes(tx, job)?)
+        }
         Some(_) => Ok(()),
     };
     written.map_err(StorageError::sqlite(STATE))?;
@@ -47,38 +49,42 @@ pub(crate) fn with_notes<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a,
         return Ok(Cow::Borrowed(job));
     }
     let id = vec![Value::Integer(job.id.0.cast_signed())];
-    match read_with(db, "select record, crc from live where id = ?", id, read_job)?.pop() {
+    match read_rows(db, "select record, crc from live where id = ?", id, read_job)?.pop() {
         Some(stored) if !stored.lacks_notes() => Ok(Cow::Owned(job.clone().with_notes_of(&stored))),
         _ => Err(corrupt(format!("the error and the history of job {} are missing", job.id))),
     }
 }
 
 /// Like [`with_notes`], but also loads an evicted payload.
-pub(crate) fn whole<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>, StorageError> {
+pub(crate) fn with_payload_and_notes<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>, StorageError> {
     let job = with_notes(db, job)?;
     if job.absent_bytes == 0 {
         return Ok(job);
     }
     // A long payload may have its own row. Otherwise it is inside the job's stored record.
-    let apart = match job.payload_bytes() {
+    let separate_payload = match job.payload_bytes() {
         ..PAYLOAD_ROW_BYTES_MIN => None,
         _ => payloads::read(db, job.id)?,
     };
-    let whole = match apart {
+    let complete = match separate_payload {
         Some(payload) => job.with_payload(payload),
         None => {
             let id = vec![Value::Integer(job.id.0.cast_signed())];
-            let stored = read_with(db, "select record, crc from live where id = ?", id, read_job)?.pop();
+            let stored = read_rows(db, "select record, crc from live where id = ?", id, read_job)?.pop();
             stored.filter(|stored| stored.absent_bytes == 0).and_then(|stored| job.with_payload_of(&stored))
         }
     };
-    whole.map(Cow::Owned).ok_or_else(|| corrupt(format!("the payload of job {} is missing or altered", job.id)))
+    complete.map(Cow::Owned).ok_or_else(|| corrupt(format!("the payload of job {} is missing or altered", job.id)))
 }
 
 /// Decodes the columns `record` and `crc`, and loads the payload if the record is a head.
-pub(crate) fn read_whole(conn: &Connection, row: &Row<'_>) -> Result<Job, StorageError> {
+pub(crate) fn read_full_job(conn: &Connection, row: &Row<'_>) -> Result<Job, StorageError> {
     let job = read_job(row)?;
-    if job.absent_bytes == 0 && !job.lacks_notes() { Ok(job) } else { whole(conn, &job).map(Cow::into_owned) }
+    if job.absent_bytes == 0 && !job.lacks_notes() {
+        Ok(job)
+    } else {
+        with_payload_and_notes(conn, &job).map(Cow::into_owned)
+    }
 }
 
 /// Reads the columns `record` and `crc`.

@@ -20,7 +20,7 @@ use super::{
 use crate::storage::{
     Record, STATE,
     error::StorageError,
-    sqlite::{blob, read_with},
+    sqlite::{blob, read_rows},
 };
 
 /// Maximum jobs and bytes per step. Steps are short because a write may be waiting.
@@ -67,7 +67,7 @@ pub fn step(
         };
         let flow = match (in_memory.pop_if(|newest| *newest == id), row) {
             (None, Some(row)) => step.visit_row(id, row, found),
-            _ => step.visit_held(id, found),
+            _ => step.visit_in_memory(id, found),
         };
         let flow = flow.map_err(|error| error.in_record(Record::Job(id)))?;
         jobs += 1;
@@ -91,14 +91,14 @@ pub fn newest_finished(conn: &Connection, before: JobId) -> Result<Option<Job>, 
         let id = id_of(row)?;
         read_job(row).map_err(|error| error.in_record(Record::Job(id)))
     };
-    Ok(read_with(conn, sql, vec![Value::Integer(row_id(before))], read)?.pop())
+    Ok(read_rows(conn, sql, vec![Value::Integer(row_id(before))], read)?.pop())
 }
 
 /// Builds the query for finished jobs that may be in these states. Only the rare states are indexed.
 fn select_finished(states: &[JobState]) -> String {
     let select = "select record, crc, id, state, queue, handler from finished where id >= ?1 and id < ?2";
-    let of_state = |state: &JobState| format!("{select} and state = {} and state > {COMPLETED}", state.number());
-    let by_index = Vec::from_iter(states.iter().filter(|state| state.is_final()).map(of_state));
+    let select_state = |state: &JobState| format!("{select} and state = {} and state > {COMPLETED}", state.number());
+    let by_index = Vec::from_iter(states.iter().filter(|state| state.is_final()).map(select_state));
     if states.contains(&JobState::Completed) {
         format!("{select} order by id desc")
     } else if by_index.is_empty() {
@@ -153,7 +153,7 @@ impl Step<'_> {
     }
 
     /// Visits a job from the excerpt. Reads the parts that were evicted from memory if the query needs them.
-    fn visit_held(&mut self, id: JobId, found: &mut dyn FnMut(&Job) -> ControlFlow<()>) -> Visited {
+    fn visit_in_memory(&mut self, id: JobId, found: &mut dyn FnMut(&Job) -> ControlFlow<()>) -> Visited {
         let lacks_text = self.query.reads_payload() && self.excerpt.is_cold(id) && self.live_row_lacks_text(id)?;
         if lacks_text && self.query.needs_payload() {
             return SKIPPED;
@@ -163,7 +163,7 @@ impl Step<'_> {
             let sql =
                 "select record, crc from live where id = ?1 union all select record, crc from finished where id = ?1";
             // Without a row, the job has finished and was deleted since the excerpt.
-            let Some(stored) = read_with(self.conn, sql, vec![Value::Integer(row_id(id))], read_job)?.pop() else {
+            let Some(stored) = read_rows(self.conn, sql, vec![Value::Integer(row_id(id))], read_job)?.pop() else {
                 return SKIPPED;
             };
             self.bytes += stored.head_bytes();
@@ -198,7 +198,7 @@ impl Step<'_> {
             let ids = Block::ids_around(id);
             let sql = "select record, crc, id from live where id >= ? and id < ? and length(record) <= 4096";
             let bounds = [ids.start, ids.end].map(|id| Value::Integer(id.cast_signed())).into();
-            let rows = read_with(self.conn, sql, bounds, |row| self.lacks_text(row).then(|| id_of(row)).transpose())?;
+            let rows = read_rows(self.conn, sql, bounds, |row| self.lacks_text(row).then(|| id_of(row)).transpose())?;
             self.without_text = rows.into_iter().flatten().collect();
             self.screened = ids;
         }

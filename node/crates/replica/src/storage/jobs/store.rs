@@ -13,12 +13,12 @@ use tokio_rusqlite::rusqlite::{self, Connection, types::Value};
 use super::{
     blocks, deletion, dependents, expiries,
     payloads::{self, Layout},
-    rows::{self, read_job, read_whole},
+    rows::{self, read_full_job, read_job},
 };
 use crate::storage::{
     Record, STATE,
     error::StorageError,
-    sqlite::{Inserts, delete_rows, read_with},
+    sqlite::{Inserts, delete_rows, read_rows},
     transaction::{Database as _, Transaction},
 };
 
@@ -69,7 +69,7 @@ fn withdraw(tx: &Transaction<'_>, withdrawn: &Withdrawn) -> Result<(), StorageEr
     let mut corrupt = Vec::new();
     for id in withdrawn.jobs.iter().map(|id| id.0.cast_signed()) {
         let sql = "select record, crc from finished where id = ?";
-        match read_with(tx, sql, vec![Value::Integer(id)], read_job) {
+        match read_rows(tx, sql, vec![Value::Integer(id)], read_job) {
             Err(error) if error.is_corruption() => corrupt.push(JobId(id.cast_unsigned())),
             read => records.extend(read?),
         }
@@ -94,8 +94,8 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageE
     // Skip needless deletes: in a short queue, most jobs finish before they are written, and most payloads are short.
     let last_live: Option<i64> = tx.value("select max(id) from live").map_err(&error)?;
     let last_payload: Option<i64> = tx.value("select max(id) from payloads").map_err(&error)?;
-    let mut live_gone = Vec::new();
-    let mut payloads_gone = Vec::new();
+    let mut obsolete_live = Vec::new();
+    let mut obsolete_payloads = Vec::new();
     let [mut live, mut finished, mut order] = ["live", "finished", "finish_order"].map(|table| Inserts::new(tx, table));
     for (job, digest) in records.jobs.iter().zip(&records.digests) {
         let id = job.id.0.cast_signed();
@@ -105,26 +105,26 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageE
         };
         let job = &*job;
         // A long payload is stored apart, in its own row, once the log format shows that all members can read that.
-        let is_apart = if job.payload_bytes() < PAYLOAD_ROW_BYTES_MIN {
+        let has_payload_row = if job.payload_bytes() < PAYLOAD_ROW_BYTES_MIN {
             false
         } else if job.state.is_final() {
             records.format.has(Feature::PayloadStoredOnce)
         } else {
             records.format.has(Feature::PayloadRows)
         };
-        let record = if is_apart { rows::write_head(tx, layout, job) } else { rows::whole_record(tx, job) };
+        let record = if has_payload_row { rows::write_head(tx, layout, job) } else { rows::full_record(tx, job) };
         // If the stored payload is corrupt, write the job without it. A repair can restore it later.
         let record = match record {
             Err(error) if error.is_corruption() => rows::head(job),
             record => record?,
         };
-        if !is_apart && Some(id) <= last_payload {
-            payloads_gone.push(id);
+        if !has_payload_row && Some(id) <= last_payload {
+            obsolete_payloads.push(id);
         }
         let (crc, record) = (crc32fast::hash(&record).into(), Value::Blob(record));
         if job.state.is_final() {
             if Some(id) <= last_live {
-                live_gone.push(id);
+                obsolete_live.push(id);
             }
             let [queue, handler] = [&job.queue, &job.handler].map(|name| Value::Text(name.to_string()));
             finished.add([id.into(), job.state.number().into(), queue, handler, record, crc]).map_err(&error)?;
@@ -135,8 +135,8 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageE
             live.add([id.into(), record, crc]).map_err(&error)?;
         }
     }
-    payloads::delete(tx, payloads_gone).map_err(&error)?;
-    delete_rows(tx, "live", live_gone).map_err(&error)?;
+    payloads::delete(tx, obsolete_payloads).map_err(&error)?;
+    delete_rows(tx, "live", obsolete_live).map_err(&error)?;
     [live, finished, order].into_iter().try_for_each(Inserts::finish).map_err(&error)
 }
 
@@ -162,7 +162,7 @@ pub(crate) fn find_all(conn: &Connection, ids: &[JobId]) -> Result<Vec<Job>, Sto
         "select record, crc from live where id = ?1 union all select record, crc from finished where id = ?1 limit 1";
     let mut found = Vec::with_capacity(ids.len());
     for id in ids {
-        let read = read_with(conn, sql, vec![Value::Integer(id.0.cast_signed())], |row| read_whole(conn, row));
+        let read = read_rows(conn, sql, vec![Value::Integer(id.0.cast_signed())], |row| read_full_job(conn, row));
         found.extend(read.map_err(|error| error.in_record(Record::Job(*id)))?);
     }
     Ok(found)
@@ -192,7 +192,7 @@ pub(crate) fn find_corrupt(conn: &Connection) -> Result<Vec<JobId>, StorageError
     let mut statement = conn.prepare(sql).map_err(&error)?;
     let mut rows = statement.query([]).map_err(&error)?;
     while let Some(row) = rows.next().map_err(&error)? {
-        match read_whole(conn, row) {
+        match read_full_job(conn, row) {
             Err(why) if why.is_corruption() => {
                 corrupt.push(JobId(row.get::<_, i64>(2).map_err(&error)?.cast_unsigned()));
             }
@@ -203,18 +203,18 @@ pub(crate) fn find_corrupt(conn: &Connection) -> Result<Vec<JobId>, StorageError
     Ok(corrupt)
 }
 
-/// Calls `look` with each job until it returns false. Jobs are streamed because they may not all fit in memory.
+/// Calls `visit` with each job until it returns false. Jobs are streamed because they may not all fit in memory.
 fn for_each_job(
     conn: &Connection,
     sql: &str,
     values: &[Value],
-    mut look: impl FnMut(Job) -> bool,
+    mut visit: impl FnMut(Job) -> bool,
 ) -> Result<(), StorageError> {
     let error = StorageError::sqlite(STATE);
     let mut statement = conn.prepare(sql).map_err(&error)?;
     let mut rows = statement.query(rusqlite::params_from_iter(values)).map_err(&error)?;
     while let Some(row) = rows.next().map_err(&error)? {
-        if !look(read_whole(conn, row)?) {
+        if !visit(read_full_job(conn, row)?) {
             break;
         }
     }

@@ -155,7 +155,7 @@ struct Slots {
 
 /// The content of a mark when it was opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Reading {
+pub(crate) enum MarkContent {
     /// The mark did not exist.
     Absent,
     /// No slot can be read.
@@ -187,7 +187,10 @@ impl LogEnd {
 
 impl DurableWatermark {
     /// Opens the mark, and returns it together with its content.
-    pub(crate) fn open(file: Box<dyn MarkFile>, groups: usize) -> Result<(DurableWatermark, Reading), StorageError> {
+    pub(crate) fn open(
+        file: Box<dyn MarkFile>,
+        groups: usize,
+    ) -> Result<(DurableWatermark, MarkContent), StorageError> {
         let error = StorageError::io("mark");
         let bytes = file.read().map_err(&error)?;
         let (synced, counter, reading) = match newest_slot(&bytes, groups) {
@@ -195,10 +198,10 @@ impl DurableWatermark {
                 // Write the slot again, because it may exist only in the page cache.
                 file.write(offset(slot, groups), &encode_slot(counter, &ends)).map_err(&error)?;
                 file.sync().map_err(&error)?;
-                (slot, counter, Reading::Found(ends))
+                (slot, counter, MarkContent::Found(ends))
             }
-            None if bytes.is_empty() => (0, 0, Reading::Absent),
-            None => (0, 0, Reading::Unreadable),
+            None if bytes.is_empty() => (0, 0, MarkContent::Absent),
+            None => (0, 0, MarkContent::Unreadable),
         };
         let slots = Slots { counter, synced, writing: (synced + 1) % SLOTS, is_dirty: false, has_failed: false };
         Ok((DurableWatermark { file, slots: Mutex::new(slots), syncing: Mutex::new(()) }, reading))
@@ -343,13 +346,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("mark");
         let open = || DurableWatermark::open(Box::new(FileMark::open(&path).unwrap()), 1).unwrap();
-        assert_eq!(open().1, Reading::Absent);
+        assert_eq!(open().1, MarkContent::Absent);
         for last in 1..=4 {
             let (mark, _) = open();
             assert!(matches!(FileMark::open(&path), Err(StorageError::InUse(_))));
             mark.set(&[end(last)]).unwrap();
             drop(mark);
-            assert_eq!(open().1, Reading::Found(vec![end(last)]));
+            assert_eq!(open().1, MarkContent::Found(vec![end(last)]));
         }
     }
 
@@ -364,9 +367,11 @@ mod tests {
         let reading = |bytes: &[u8]| DurableWatermark::open(Box::new(Mutex::new(bytes.to_vec())), 1).unwrap().1;
         for bit in 0..(BODY_BYTES + 4) * 8 {
             let mut bytes = bytes.clone();
-            for (slot, left) in
-                [(1, Reading::Found(vec![end(2)])), (0, Reading::Found(vec![end(1)])), (2, Reading::Unreadable)]
-            {
+            for (slot, left) in [
+                (1, MarkContent::Found(vec![end(2)])),
+                (0, MarkContent::Found(vec![end(1)])),
+                (2, MarkContent::Unreadable),
+            ] {
                 bytes[slot * PAGE_BYTES + bit / 8] ^= 1 << (bit % 8);
                 assert_eq!(reading(&bytes), left, "bit {bit}");
             }

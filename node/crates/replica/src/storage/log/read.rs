@@ -20,7 +20,7 @@ use super::{
 };
 use crate::storage::{
     Identity, LOG,
-    checksum::{Chain, Raw, membership_bytes, membership_from},
+    checksum::{Chain, RawEntry, membership_bytes, membership_from},
     error::StorageError,
     sqlite::prepare,
     transaction::{Database as _, Transaction},
@@ -58,7 +58,7 @@ const SCHEMA: &str = "
 ";
 
 /// Columns that format 2 added.
-const ADDED: &str = "
+const FORMAT_2_COLUMNS: &str = "
     alter table hard add column damage_until integer not null default 0;
     alter table hard add column damage_term integer not null default 0;
     alter table identity add column joins integer not null default 0;
@@ -68,7 +68,7 @@ const ADDED: &str = "
 ";
 
 /// Packs an entry's group and index into one number. A row without a `place` column uses this number as its key.
-pub(crate) fn place(group: GroupId, index: Index) -> i64 {
+pub(crate) fn packed_index(group: GroupId, index: Index) -> i64 {
     assert!(index.0 < 1 << INDEX_BITS && group.0 < 1 << 15, "group {group} index {index} do not fit a key");
     i64::try_from(group.0 << INDEX_BITS | index.0).expect("15 and 48 bits fit an i64")
 }
@@ -98,20 +98,21 @@ impl Owner {
 
 /// Where a stored log begins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Beginning {
+pub(crate) struct ChainedStart {
     pub(crate) start: LogStart,
     pub(crate) chain: Chain,
 }
 
-impl Beginning {
+impl ChainedStart {
     /// A log after a snapshot.
-    pub(crate) fn after(start: LogStart) -> Beginning {
-        let chain = if start.index == Index(0) { Chain::default() } else { Chain::begun(start.index, start.term) };
-        Beginning { start, chain }
+    pub(crate) fn after(start: LogStart) -> ChainedStart {
+        let chain =
+            if start.index == Index(0) { Chain::default() } else { Chain::after_snapshot(start.index, start.term) };
+        ChainedStart { start, chain }
     }
 
     pub(crate) fn checksum(&self, group: GroupId) -> u32 {
-        let Beginning { start: LogStart { index, term, membership }, chain } = self;
+        let ChainedStart { start: LogStart { index, term, membership }, chain } = self;
         let numbers = [group.0, index.0, term.0].map(u64::to_le_bytes).concat();
         crc32fast::hash(&[&numbers[..], &chain.0, &membership_bytes(membership)].concat())
     }
@@ -129,7 +130,7 @@ pub(crate) struct LogRead {
     pub(crate) owner: Option<Owner>,
     /// `None` if it was never written or cannot be read.
     pub(crate) hard: Option<HardState>,
-    pub(crate) beginning: Beginning,
+    pub(crate) beginning: ChainedStart,
     /// True if the chain at the beginning must be taken from that entry's row. The next entry then verifies it.
     pub(crate) lacks_first_chain: bool,
     pub(crate) entries: Vec<Entry>,
@@ -139,7 +140,7 @@ pub(crate) struct LogRead {
     /// The rows of the entries, preceded by any remaining rows from before the start of the log.
     pub(crate) rows: Vec<EntryRow>,
     /// The first damage found. A damaged file must not be written to.
-    pub(crate) trouble: Option<String>,
+    pub(crate) corruption: Option<String>,
 }
 
 /// Limits the memory used while reading a log. The oldest entries are verified and then *unloaded*: their commands stay
@@ -169,21 +170,21 @@ impl LogRead {
     }
 
     pub(crate) fn is_unloaded(&self, index: Index) -> bool {
-        self.place(index).is_some_and(|place| place < self.memory.unloaded_entries)
+        self.position(index).is_some_and(|position| position < self.memory.unloaded_entries)
     }
 
     /// Returns where the log would begin if it were compacted up to `index`.
-    pub(crate) fn beginning_after(&self, index: Index) -> Option<Beginning> {
-        let place = self.place(index)?;
-        let membership = newest_membership(&self.beginning.start, &self.entries[..=place]).clone();
-        let start = LogStart { index, term: self.entries[place].term, membership };
-        Some(Beginning { start, chain: self.chains[place] })
+    pub(crate) fn beginning_after(&self, index: Index) -> Option<ChainedStart> {
+        let position = self.position(index)?;
+        let membership = newest_membership(&self.beginning.start, &self.entries[..=position]).clone();
+        let start = LogStart { index, term: self.entries[position].term, membership };
+        Some(ChainedStart { start, chain: self.chains[position] })
     }
 
     /// Reads an unloaded entry again.
     pub(crate) fn load(&self, conn: &Connection, group: GroupId, index: Index) -> Result<Entry, StorageError> {
         // `rows` may start with rows from before the first entry, so skip those.
-        let key = self.place(index).map(|place| self.rows[self.rows.len() - self.entries.len() + place].key);
+        let key = self.position(index).map(|position| self.rows[self.rows.len() - self.entries.len() + position].key);
         let entry = key.and_then(|key| read_by_key(conn, group, index, key));
         entry.ok_or_else(|| StorageError::Corrupt(format!("entry {index} cannot be read a second time")))
     }
@@ -196,7 +197,7 @@ impl LogRead {
     /// Whether nothing was ever written to the log.
     pub(crate) fn is_untouched(&self) -> bool {
         let empty = self.entries.is_empty() && self.beginning.start.index == Index(0);
-        self.trouble.is_none() && empty && self.hard.unwrap_or_default() == HardState::default()
+        self.corruption.is_none() && empty && self.hard.unwrap_or_default() == HardState::default()
     }
 
     pub(crate) fn membership(&self) -> &Membership {
@@ -216,22 +217,22 @@ impl LogRead {
     /// The term of an entry; `None` if the log does not have it.
     pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
         let start = &self.beginning.start;
-        if index == start.index { Some(start.term) } else { self.place(index).map(|i| self.entries[i].term) }
+        if index == start.index { Some(start.term) } else { self.position(index).map(|i| self.entries[i].term) }
     }
 
     /// Whether the log has every entry that was acknowledged according to the mark, or begins after it.
-    pub(crate) fn holds(&self, mark: &LogEnd) -> bool {
-        let said = (mark.last_term, mark.chain);
+    pub(crate) fn reaches_mark(&self, mark: &LogEnd) -> bool {
+        let marked = (mark.last_term, mark.chain);
         let start = &self.beginning;
         mark.last < start.start.index
-            || (mark.last == start.start.index && (start.start.term, start.chain) == said)
-            || self.place(mark.last).is_some_and(|i| (self.entries[i].term, self.chains[i]) == said)
+            || (mark.last == start.start.index && (start.start.term, start.chain) == marked)
+            || self.position(mark.last).is_some_and(|i| (self.entries[i].term, self.chains[i]) == marked)
     }
 
     /// Returns the position in `entries` of the entry at `index`.
-    fn place(&self, index: Index) -> Option<usize> {
-        let place = usize::try_from(index.0.checked_sub(self.beginning.start.index.0 + 1)?).ok()?;
-        (place < self.entries.len()).then_some(place)
+    fn position(&self, index: Index) -> Option<usize> {
+        let position = usize::try_from(index.0.checked_sub(self.beginning.start.index.0 + 1)?).ok()?;
+        (position < self.entries.len()).then_some(position)
     }
 
     /// Records damage; returns any other error.
@@ -239,7 +240,7 @@ impl LogRead {
         if !error.is_corruption() {
             return Err(error);
         }
-        self.trouble.get_or_insert(error.to_string());
+        self.corruption.get_or_insert(error.to_string());
         Ok(())
     }
 }
@@ -262,7 +263,7 @@ pub(crate) fn read_logs(
     read_owner(conn, wanted, &mut common).or_else(|error| common.note_damage(error))?;
     let mut reads = vec![common; groups];
     read_groups(conn, GroupId::FIRST, &mut reads)?;
-    if reads.iter().all(|read| read.trouble.is_none()) {
+    if reads.iter().all(|read| read.corruption.is_none()) {
         check_file(conn, groups).or_else(|error| reads[0].note_damage(error))?;
     }
     Ok(reads)
@@ -286,10 +287,10 @@ pub(crate) fn read_any_log(conn: &mut Connection, group: GroupId) -> Result<LogR
 /// Reads the logs of the groups from `first` on, each up to its first entry that is missing or corrupt.
 fn read_groups(conn: &Connection, first: GroupId, reads: &mut [LogRead]) -> Result<(), StorageError> {
     // The groups whose entries are still being read.
-    let mut open = Vec::new();
+    let mut open_logs = Vec::new();
     for (group, read) in (first.0..).map(GroupId).zip(reads) {
         read_hard(conn, group).map(|hard| read.hard = hard).or_else(|error| read.note_damage(error))?;
-        open.push(match read_beginning(conn, group) {
+        open_logs.push(match read_beginning(conn, group) {
             Ok(beginning) => {
                 read.beginning = beginning.unwrap_or_default();
                 Some(read)
@@ -297,7 +298,7 @@ fn read_groups(conn: &Connection, first: GroupId, reads: &mut [LogRead]) -> Resu
             Err(error) => read.note_damage(error).map(|()| None)?,
         });
     }
-    scan(conn, first, open, 0)
+    scan(conn, first, open_logs, 0)
 }
 
 /// Reads a log as if it had been compacted up to `start`, ignoring any corruption before that.
@@ -307,33 +308,34 @@ pub(crate) fn read_after(
     start: LogStart,
     broken: &LogRead,
 ) -> Result<LogRead, StorageError> {
-    let from = if has_places(conn).map_err(StorageError::sqlite(LOG))? { 0 } else { place(group, start.index) };
+    let from =
+        if has_place_column(conn).map_err(StorageError::sqlite(LOG))? { 0 } else { packed_index(group, start.index) };
     let mut read = LogRead {
         owner: broken.owner.clone(),
         hard: broken.hard,
-        trouble: broken.trouble.clone(),
+        corruption: broken.corruption.clone(),
         lacks_first_chain: start.index != broken.beginning.start.index,
-        beginning: Beginning { start, chain: broken.beginning.chain },
+        beginning: ChainedStart { start, chain: broken.beginning.chain },
         ..LogRead::default()
     };
     scan(conn, group, vec![Some(&mut read)], from)?;
     Ok(read)
 }
 
-/// Reads entries from the row key `from` on. `open` has a slot for each group from `first` on, which is `None` if we
+/// Reads entries from the row key `from` on. `open_logs` has a slot for each group from `first` on, which is `None` if we
 /// are not reading that group.
 fn scan(
     conn: &Connection,
     first: GroupId,
-    mut open: Vec<Option<&mut LogRead>>,
+    mut open_logs: Vec<Option<&mut LogRead>>,
     mut from: i64,
 ) -> Result<(), StorageError> {
     // The groups' rows are interleaved, and an unreadable page may not affect every group. Skip it and keep scanning.
-    let (mut step, mut trouble) = (1, None);
-    for _ in 0..if has_places(conn).unwrap_or(false) { SCANS_MAX } else { 1 } {
+    let (mut step, mut corruption) = (1, None);
+    for _ in 0..if has_place_column(conn).unwrap_or(false) { SCANS_MAX } else { 1 } {
         let began = from;
-        match read_entries(conn, first, &mut open, &mut from) {
-            Err(error) if error.is_corruption() => trouble = trouble.or(Some(error.to_string())),
+        match read_entries(conn, first, &mut open_logs, &mut from) {
+            Err(error) if error.is_corruption() => corruption = corruption.or(Some(error.to_string())),
             done => {
                 done?;
                 break;
@@ -343,14 +345,14 @@ fn scan(
         step = if from == began { step + step / 4 + 1 } else { 1 };
         from = from.saturating_add(step);
     }
-    for read in open.into_iter().flatten() {
-        read.trouble = read.trouble.take().or_else(|| trouble.clone());
+    for read in open_logs.into_iter().flatten() {
+        read.corruption = read.corruption.take().or_else(|| corruption.clone());
     }
     Ok(())
 }
 
 /// Whether the entries have the column `place`, which only several groups need.
-fn has_places(conn: &Connection) -> tokio_rusqlite::rusqlite::Result<bool> {
+fn has_place_column(conn: &Connection) -> tokio_rusqlite::rusqlite::Result<bool> {
     conn.query_row("select count(*) from pragma_table_info('entries') where name = 'place'", [], |r| r.get(0))
 }
 
@@ -358,14 +360,14 @@ fn has_places(conn: &Connection) -> tokio_rusqlite::rusqlite::Result<bool> {
 /// Call this before changing any other file.
 pub(crate) fn upgrade(conn: &Connection, groups: usize) -> Result<(), StorageError> {
     let error = StorageError::sqlite(LOG);
-    let needs_places = groups > 1 && !has_places(conn).map_err(&error)?;
+    let needs_place_column = groups > 1 && !has_place_column(conn).map_err(&error)?;
     let select = "select cluster_id, node, storage_id, joins, instead_of from identity where format < ?";
     let outdated = conn.query_row(select, [FORMAT], owner_row).optional().map_err(&error)?;
-    if !needs_places && outdated.is_none() {
+    if !needs_place_column && outdated.is_none() {
         return Ok(());
     }
     let tx = Transaction::begin(conn).map_err(&error)?;
-    if needs_places {
+    if needs_place_column {
         tx.execute_batch("alter table entries add column place integer").map_err(&error)?;
     }
     if let Some(owner) = outdated {
@@ -407,7 +409,7 @@ fn read_owner(conn: &mut Connection, wanted: &Identity, read: &mut LogRead) -> R
         if format.is_some() {
             let select = "select cluster_id, node, storage_id, 0, '' from identity";
             let owner = conn.query_row(select, [], owner_row).map_err(&error)?;
-            is_ours(&owner, wanted)?;
+            check_owner(&owner, wanted)?;
         }
         migrate(conn)?;
     }
@@ -421,7 +423,7 @@ fn read_owner(conn: &mut Connection, wanted: &Identity, read: &mut LogRead) -> R
     if crc != i64::from(owner.checksum(format)) {
         return Err(StorageError::Corrupt(format!("{LOG}: its owner's row does not match its checksum")));
     }
-    is_ours(&owner, wanted)?;
+    check_owner(&owner, wanted)?;
     read.owner = Some(owner);
     Ok(())
 }
@@ -444,7 +446,7 @@ pub(crate) fn move_to_cluster(conn: &Connection, cluster_id: &str) -> Result<(),
     moved.map_err(StorageError::sqlite(LOG))
 }
 
-fn is_ours(owner: &Owner, wanted: &Identity) -> Result<(), StorageError> {
+fn check_owner(owner: &Owner, wanted: &Identity) -> Result<(), StorageError> {
     if owner.identity == *wanted {
         return Ok(());
     }
@@ -455,7 +457,7 @@ fn is_ours(owner: &Owner, wanted: &Identity) -> Result<(), StorageError> {
 fn migrate(conn: &mut Connection) -> Result<(), StorageError> {
     let error = StorageError::sqlite(LOG);
     let tx = Transaction::begin(conn).map_err(&error)?;
-    tx.execute_batch(SCHEMA).and_then(|()| tx.execute_batch(ADDED)).map_err(&error)?;
+    tx.execute_batch(SCHEMA).and_then(|()| tx.execute_batch(FORMAT_2_COLUMNS)).map_err(&error)?;
     let select = "select cluster_id, node, storage_id, joins, instead_of from identity";
     if let Some(owner) = tx.first_row(select, [], owner_row).map_err(&error)? {
         tx.execute("update identity set crc = ?", [owner.checksum(2)]).map_err(&error)?;
@@ -489,7 +491,7 @@ fn read_hard(conn: &Connection, group: GroupId) -> Result<Option<HardState>, Sto
     }
 }
 
-fn read_beginning(conn: &Connection, group: GroupId) -> Result<Option<Beginning>, StorageError> {
+fn read_beginning(conn: &Connection, group: GroupId) -> Result<Option<ChainedStart>, StorageError> {
     let corrupt = || StorageError::Corrupt("the stored start of the log does not match its checksum".into());
     let select = "select idx, term, chain, membership, crc from starts where grp = ?";
     let row = conn.query_row(select, [signed(group.0)], |r| {
@@ -501,7 +503,7 @@ fn read_beginning(conn: &Connection, group: GroupId) -> Result<Option<Beginning>
     };
     let chain = Chain(chain.try_into().map_err(|_| corrupt())?);
     let membership = membership_from(&membership).ok_or_else(corrupt)?;
-    let beginning = Beginning { start: LogStart { index, term, membership }, chain };
+    let beginning = ChainedStart { start: LogStart { index, term, membership }, chain };
     if crc == i64::from(beginning.checksum(group)) { Ok(Some(beginning)) } else { Err(corrupt()) }
 }
 
@@ -509,19 +511,20 @@ fn read_beginning(conn: &Connection, group: GroupId) -> Result<Option<Beginning>
 fn read_entries(
     conn: &Connection,
     first: GroupId,
-    open: &mut [Option<&mut LogRead>],
+    open_logs: &mut [Option<&mut LogRead>],
     from: &mut i64,
 ) -> Result<(), StorageError> {
     let error = StorageError::sqlite(LOG);
-    let place = if has_places(conn).map_err(&error)? { "coalesce(place, key)" } else { "key" };
+    let column = if has_place_column(conn).map_err(&error)? { "coalesce(place, key)" } else { "key" };
     let select =
-        format!("select {place}, term, kind, payload, crc, chain, key from entries where key >= ? order by key");
+        format!("select {column}, term, kind, payload, crc, chain, key from entries where key >= ? order by key");
     let mut statement = conn.prepare(&select).map_err(&error)?;
     let mut rows = statement.query([*from]).map_err(&error)?;
     while let Some(row) = rows.next().map_err(&error)? {
         *from = row.get::<_, i64>(6).map_err(&error)?.saturating_add(1).max(*from);
         let group = GroupId(row.get::<_, i64>(0).map_err(&error)?.cast_unsigned() >> INDEX_BITS);
-        let Some(slot) = usize::try_from(group.0.wrapping_sub(first.0)).ok().and_then(|at| open.get_mut(at)) else {
+        let Some(slot) = usize::try_from(group.0.wrapping_sub(first.0)).ok().and_then(|at| open_logs.get_mut(at))
+        else {
             continue;
         };
         if let Some(read) = slot
@@ -540,7 +543,7 @@ fn read_entry(row: &Row<'_>, group: GroupId, read: &mut LogRead) -> Result<(), S
     let number = |column| row.get::<_, i64>(column).map(i64::cast_unsigned).map_err(&error);
     let (index, end) = (Index(number(0)? & ((1 << INDEX_BITS) - 1)), read.end());
     let payload = row.get::<_, Vec<u8>>(3).map_err(&error)?;
-    let own = EntryRow { key: row.get(6).map_err(&error)?, payload_bytes: payload.len() };
+    let entry_row = EntryRow { key: row.get(6).map_err(&error)?, payload_bytes: payload.len() };
     // This entry was compacted, but its row has not been deleted yet. Remember the row, so that it can be deleted
     // later.
     if index <= read.beginning.start.index && read.entries.is_empty() {
@@ -548,10 +551,11 @@ fn read_entry(row: &Row<'_>, group: GroupId, read: &mut LogRead) -> Result<(), S
         if read.lacks_first_chain && index == start.index && Term(number(1)?) == start.term {
             read.beginning.chain = Chain(row.get(5).unwrap_or_default());
         }
-        read.rows.push(own);
+        read.rows.push(entry_row);
         return Ok(());
     }
-    let raw = Raw { index, term: Term(number(1)?), kind: row.get(2).map_err(&error)?, payload: Cow::Owned(payload) };
+    let raw =
+        RawEntry { index, term: Term(number(1)?), kind: row.get(2).map_err(&error)?, payload: Cow::Owned(payload) };
     let expected = end.last.next();
     if index != expected {
         return Err(StorageError::Corrupt(format!("entry {expected} is missing")));
@@ -559,13 +563,13 @@ fn read_entry(row: &Row<'_>, group: GroupId, read: &mut LogRead) -> Result<(), S
     if row.get::<_, i64>(4).map_err(&error)? != i64::from(raw.checksum(group.0)) {
         return Err(StorageError::Corrupt(format!("entry {expected} does not match its checksum")));
     }
-    let chain = end.chain.then(&raw);
+    let chain = end.chain.extended(&raw);
     let fits = chain.0 == row.get::<_, Vec<u8>>(5).map_err(&error)?[..];
     if !fits {
         return Err(StorageError::Corrupt(format!("entry {expected} does not follow from the one before it")));
     }
     let unknown = || StorageError::Corrupt(format!("entry {expected} is of a kind that cannot be read"));
-    read.push(raw.decode().ok_or_else(unknown)?, chain, own);
+    read.push(raw.decode().ok_or_else(unknown)?, chain, entry_row);
     Ok(())
 }
 
@@ -573,7 +577,7 @@ fn read_entry(row: &Row<'_>, group: GroupId, read: &mut LogRead) -> Result<(), S
 pub(crate) fn read_by_key(conn: &Connection, group: GroupId, index: Index, key: i64) -> Option<Entry> {
     let row = conn.first_row("select term, kind, payload, crc from entries where key = ?", [key], |row| row.try_into());
     let (term, kind, payload, crc): (i64, i64, Vec<u8>, u32) = row.ok()??;
-    let raw = Raw { index, term: Term(term.cast_unsigned()), kind, payload: payload.into() };
+    let raw = RawEntry { index, term: Term(term.cast_unsigned()), kind, payload: payload.into() };
     if raw.checksum(group.0) == crc { raw.decode() } else { None }
 }
 

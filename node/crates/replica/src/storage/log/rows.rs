@@ -20,7 +20,7 @@ const ROW_BYTES: u64 = 64;
 const SWEPT_BYTES_MAX: u64 = 2 << 20;
 
 /// The same limit with a single group. Only an archive left by an earlier process can exceed it.
-const RETIRED_BYTES_MAX: u64 = 48 << 20;
+const SINGLE_GROUP_SWEPT_BYTES_MAX: u64 = 48 << 20;
 
 /// We keep free pages for new entries, up to this size or this fraction of the logs. The fraction is what the largest
 /// compaction step frees.
@@ -79,7 +79,7 @@ impl Rows {
     }
 
     /// Moves a group's first `count` rows from its log to its archive.
-    pub(crate) fn retire(&mut self, group: GroupId, count: usize) {
+    pub(crate) fn archive(&mut self, group: GroupId, count: usize) {
         for row in self.live[group.position()].drain(..count) {
             self.archived[group.position()].push_back(row);
             self.live_bytes -= row.bytes();
@@ -105,33 +105,33 @@ impl Rows {
 
     /// Deletes the rows of a group's log, except for the first `kept`.
     pub(crate) fn truncate(&mut self, tx: &Transaction<'_>, group: GroupId, kept: usize) -> rusqlite::Result<()> {
-        let gone = self.live[group.position()].split_off(kept);
-        self.live_bytes -= gone.iter().map(|row| row.bytes()).sum::<u64>();
-        delete_rows(tx, "entries", Vec::from_iter(gone.iter().map(|row| row.key)))
+        let removed = self.live[group.position()].split_off(kept);
+        self.live_bytes -= removed.iter().map(|row| row.bytes()).sum::<u64>();
+        delete_rows(tx, "entries", Vec::from_iter(removed.iter().map(|row| row.key)))
     }
 
     /// Deletes all rows of a group, because its start is moving backwards.
     pub(crate) fn clear(&mut self, tx: &Transaction<'_>, group: GroupId) -> rusqlite::Result<()> {
         self.keep_archived(group, 0);
-        let gone = Vec::from_iter(self.dead.extract_if(.., |_, (own, _)| *own == group));
-        self.dead_bytes -= gone.iter().map(|(_, (_, bytes))| bytes).sum::<u64>();
-        delete_rows(tx, "entries", Vec::from_iter(gone.into_iter().map(|(key, _)| key)))?;
+        let removed = Vec::from_iter(self.dead.extract_if(.., |_, (own, _)| *own == group));
+        self.dead_bytes -= removed.iter().map(|(_, (_, bytes))| bytes).sum::<u64>();
+        delete_rows(tx, "entries", Vec::from_iter(removed.into_iter().map(|(key, _)| key)))?;
         self.truncate(tx, group, 0)
     }
 
     /// Deletes the oldest dead rows once they take half as much space as the logs, or immediately with a single group.
     /// Returns whether the file has shrunk significantly.
     pub(crate) fn sweep(&mut self, tx: &Transaction<'_>) -> rusqlite::Result<bool> {
-        // `left` is how many dead bytes may remain. With several groups, we aim for 3/8 of the size of the logs,
+        // `dead_bytes_max` is how many dead bytes may remain. With several groups, we aim for 3/8 of the size of the logs,
         // somewhat below the threshold of one half.
-        let left = match self.live.len() {
-            1 => self.dead_bytes.saturating_sub(RETIRED_BYTES_MAX),
+        let dead_bytes_max = match self.live.len() {
+            1 => self.dead_bytes.saturating_sub(SINGLE_GROUP_SWEPT_BYTES_MAX),
             _ if self.dead_bytes <= self.live_bytes / 2 => return Ok(false),
             _ => (self.live_bytes / 8 * 3).max(self.dead_bytes.saturating_sub(SWEPT_BYTES_MAX)),
         };
-        let swept_bytes = self.dead_bytes.saturating_sub(left);
+        let swept_bytes = self.dead_bytes.saturating_sub(dead_bytes_max);
         let mut keys = Vec::new();
-        while self.dead_bytes > left
+        while self.dead_bytes > dead_bytes_max
             && let Some((key, (_, bytes))) = self.dead.pop_first()
         {
             self.dead_bytes -= bytes;

@@ -16,12 +16,12 @@ use tokio_rusqlite::{params, rusqlite::Connection};
 
 use super::{
     mark::{DurableWatermark, LogEnd},
-    read::{Beginning, FORMAT, LogRead, Owner, hard_checksum, place, read_by_key, signed, upgrade},
+    read::{ChainedStart, FORMAT, LogRead, Owner, hard_checksum, packed_index, read_by_key, signed, upgrade},
     rows::{EntryRow, Rows},
 };
 use crate::storage::{
     LOG,
-    checksum::{Chain, Raw, membership_bytes},
+    checksum::{Chain, RawEntry, membership_bytes},
     error::StorageError,
     transaction::{Database, Transaction},
 };
@@ -43,13 +43,13 @@ pub struct Found {
 
 /// Where the stored log begins and ends.
 #[derive(Clone, Debug)]
-struct Stored {
-    beginning: Beginning,
+struct StoredLog {
+    beginning: ChainedStart,
     /// The end of the log, as recorded in the mark.
     end: LogEnd,
 }
 
-impl Stored {
+impl StoredLog {
     /// The number of entries up to an index.
     fn count_to(&self, index: Index) -> usize {
         usize::try_from(index.0 - self.beginning.start.index.0).expect("the entries are in memory")
@@ -61,7 +61,7 @@ impl Stored {
 pub struct LogStore {
     mark: Arc<DurableWatermark>,
     /// For each group, as of the last transaction.
-    stored: Vec<Stored>,
+    stored: Vec<StoredLog>,
     rows: Rows,
 }
 
@@ -70,12 +70,12 @@ impl LogStore {
     pub(crate) fn resume(mark: DurableWatermark, reads: &[LogRead]) -> LogStore {
         let stored = reads.iter().map(|read| {
             let end = LogEnd { hard: read.hard.unwrap_or_default(), ..read.end() };
-            Stored { beginning: read.beginning.clone(), end }
+            StoredLog { beginning: read.beginning.clone(), end }
         });
         let mut rows = Rows::new(reads.len());
         for (group, read) in GroupId::all(reads.len()).zip(reads) {
             read.rows.iter().for_each(|row| rows.push(group, *row));
-            rows.retire(group, read.rows.len() - read.entries.len());
+            rows.archive(group, read.rows.len() - read.entries.len());
             rows.keep_archived(group, 0);
         }
         LogStore { mark: Arc::new(mark), stored: stored.collect(), rows }
@@ -86,7 +86,7 @@ impl LogStore {
         conn: &mut Connection,
         mark: DurableWatermark,
         owner: &Owner,
-        logs: impl ExactSizeIterator<Item = (Beginning, &'a [Entry], HardState)>,
+        logs: impl ExactSizeIterator<Item = (ChainedStart, &'a [Entry], HardState)>,
     ) -> Result<LogStore, StorageError> {
         let error = StorageError::sqlite(LOG);
         let mut rows = Rows::new(logs.len());
@@ -115,7 +115,7 @@ impl LogStore {
             let end =
                 entries.iter().try_fold(beginning.end(), |end, entry| insert(&tx, &mut rows, group, end, entry))?;
             write_hard(&tx, group, hard)?;
-            stored.push(Stored { beginning, end: LogEnd { hard, ..end } });
+            stored.push(StoredLog { beginning, end: LogEnd { hard, ..end } });
         }
         tx.commit().map_err(&error)?;
         let store = LogStore { mark: Arc::new(mark), stored, rows };
@@ -162,10 +162,10 @@ impl LogStore {
         // `is_voted` is set if any term, vote or damage changes. Only then do we wait for the mark to be synced.
         let mut is_voted = false;
         for (group, writes) in batch {
-            let now = &mut self.stored[group.position()];
-            let before = now.end.hard;
-            writes.as_ref().iter().try_for_each(|write| apply_write(&tx, &mut self.rows, *group, now, write))?;
-            is_voted |= now.end.hard != before;
+            let current = &mut self.stored[group.position()];
+            let before = current.end.hard;
+            writes.as_ref().iter().try_for_each(|write| apply_write(&tx, &mut self.rows, *group, current, write))?;
+            is_voted |= current.end.hard != before;
         }
         let has_shrunk = self.rows.sweep(&tx).map_err(&error)?;
         tx.commit().map_err(&error)?;
@@ -203,8 +203,8 @@ impl LogStore {
             let (stored, writes) = (&self.stored[group.position()], writes.as_ref());
             let lowest = writes.iter().map(|w| w.from).min().expect("an append of no writes");
             if lowest <= stored.end.last {
-                let moves = writes.iter().any(|w| w.start.is_some());
-                let kept = if moves {
+                let moves_start = writes.iter().any(|w| w.start.is_some());
+                let kept = if moves_start {
                     stored.beginning.end()
                 } else {
                     end_at(conn, &self.rows, *group, stored, lowest.prev())?
@@ -228,11 +228,11 @@ impl LogStore {
         let until = hard.damage.map_or(last, |damage| damage.until.max(last));
         let hard = HardState { damage: (until > Index(0)).then_some(Damage { until, term: hard.term }), ..hard };
         self.stored[group.position()] =
-            Stored { beginning: Beginning::default(), end: LogEnd { hard, ..LogEnd::default() } };
+            StoredLog { beginning: ChainedStart::default(), end: LogEnd { hard, ..LogEnd::default() } };
         self.set_mark()?;
         let tx = Transaction::begin(conn).map_err(&error)?;
         self.rows.clear(&tx, group).map_err(&error)?;
-        write_beginning(&tx, group, &Beginning::default())?;
+        write_beginning(&tx, group, &ChainedStart::default())?;
         write_hard(&tx, group, hard)?;
         tx.commit().map_err(&error)?;
         Ok(hard)
@@ -244,26 +244,26 @@ fn apply_write(
     tx: &Transaction<'_>,
     rows: &mut Rows,
     group: GroupId,
-    now: &mut Stored,
+    current: &mut StoredLog,
     write: &Write,
 ) -> Result<(), StorageError> {
     // Apply the parts in order: move the start, truncate replaced entries, append new ones, and store the term and
     // vote.
     if let Some(start) = &write.start {
-        move_start(tx, rows, group, now, start, write.from)?;
+        move_start(tx, rows, group, current, start, write.from)?;
         rows.keep_archived(group, write.archived);
     }
-    if write.from <= now.end.last {
-        let kept = end_at(tx, rows, group, now, write.from.prev())?;
-        rows.truncate(tx, group, now.count_to(kept.last)).map_err(StorageError::sqlite(LOG))?;
-        now.end = LogEnd { hard: now.end.hard, ..kept };
+    if write.from <= current.end.last {
+        let kept = end_at(tx, rows, group, current, write.from.prev())?;
+        rows.truncate(tx, group, current.count_to(kept.last)).map_err(StorageError::sqlite(LOG))?;
+        current.end = LogEnd { hard: current.end.hard, ..kept };
     }
     for entry in &write.entries {
-        now.end = insert(tx, rows, group, now.end, entry)?;
+        current.end = insert(tx, rows, group, current.end, entry)?;
     }
-    if write.hard != now.end.hard {
+    if write.hard != current.end.hard {
         write_hard(tx, group, write.hard)?;
-        now.end.hard = write.hard;
+        current.end.hard = write.hard;
     }
     Ok(())
 }
@@ -273,29 +273,29 @@ fn move_start(
     tx: &Transaction<'_>,
     rows: &mut Rows,
     group: GroupId,
-    now: &mut Stored,
+    current: &mut StoredLog,
     start: &LogStart,
     from: Index,
 ) -> Result<(), StorageError> {
     let LogStart { index, term, .. } = *start;
-    assert!(index >= now.beginning.start.index, "the start of the log would move back to {index}");
+    assert!(index >= current.beginning.start.index, "the start of the log would move back to {index}");
     // If the log has the new start entry, keep the entries after it and continue the hash chain. Otherwise a snapshot
     // replaces the whole log.
-    let known = find_end(tx, rows, group, now, index)?.filter(|known| known.last_term == term);
-    now.beginning = match known {
+    let known = find_end(tx, rows, group, current, index)?.filter(|known| known.last_term == term);
+    current.beginning = match known {
         Some(known) => {
-            rows.retire(group, now.count_to(index));
-            Beginning { start: start.clone(), chain: known.chain }
+            rows.archive(group, current.count_to(index));
+            ChainedStart { start: start.clone(), chain: known.chain }
         }
         None => {
             assert_eq!(from, index.next(), "a snapshot that the log does not contain replaces the whole log");
             rows.truncate(tx, group, 0).map_err(StorageError::sqlite(LOG))?;
-            let beginning = Beginning::after(start.clone());
-            now.end = LogEnd { hard: now.end.hard, ..beginning.end() };
+            let beginning = ChainedStart::after(start.clone());
+            current.end = LogEnd { hard: current.end.hard, ..beginning.end() };
             beginning
         }
     };
-    write_beginning(tx, group, &now.beginning)
+    write_beginning(tx, group, &current.beginning)
 }
 
 /// Returns what the mark would record if the log ended at `index`.
@@ -303,7 +303,7 @@ fn end_at(
     db: &impl Database,
     rows: &Rows,
     group: GroupId,
-    stored: &Stored,
+    stored: &StoredLog,
     index: Index,
 ) -> Result<LogEnd, StorageError> {
     let missing = || StorageError::Corrupt(format!("entry {index} is missing"));
@@ -315,7 +315,7 @@ fn find_end(
     db: &impl Database,
     rows: &Rows,
     group: GroupId,
-    stored: &Stored,
+    stored: &StoredLog,
     index: Index,
 ) -> Result<Option<LogEnd>, StorageError> {
     if index == stored.beginning.start.index {
@@ -334,32 +334,32 @@ fn find_end(
     Ok(Some(LogEnd { last: index, last_term: Term(term.cast_unsigned()), chain: Chain(chain), hard }))
 }
 
-/// Appends an entry to a log that ends at `now`, and returns the new end.
+/// Appends an entry to a log that ends at `current`, and returns the new end.
 fn insert(
     tx: &Transaction<'_>,
     rows: &mut Rows,
     group: GroupId,
-    now: LogEnd,
+    current: LogEnd,
     entry: &Entry,
 ) -> Result<LogEnd, StorageError> {
-    assert_eq!(entry.index, now.last.next(), "a write leaves a gap in the stored log");
-    let raw = Raw::from(entry);
-    let (chain, place) = (now.chain.then(&raw), place(group, raw.index));
+    assert_eq!(entry.index, current.last.next(), "a write leaves a gap in the stored log");
+    let raw = RawEntry::from(entry);
+    let (chain, packed) = (current.chain.extended(&raw), packed_index(group, raw.index));
     // With several groups, SQLite assigns the next key, so that all groups append to the end of the table.
     let sql = match rows.has_several_groups() {
         true => "insert into entries (place, term, kind, payload, crc, chain) values (?, ?, ?, ?, ?, ?)",
         false => "insert into entries (key, term, kind, payload, crc, chain) values (?, ?, ?, ?, ?, ?)",
     };
-    let row = params![place, signed(raw.term.0), raw.kind, &*raw.payload, raw.checksum(group.0), &chain.0[..]];
+    let row = params![packed, signed(raw.term.0), raw.kind, &*raw.payload, raw.checksum(group.0), &chain.0[..]];
     let key = tx.with_statement(sql, |insert| insert.insert(row)).map_err(StorageError::sqlite(LOG))?;
     rows.push(group, EntryRow { key, payload_bytes: raw.payload.len() });
-    Ok(LogEnd { last: entry.index, last_term: entry.term, chain, hard: now.hard })
+    Ok(LogEnd { last: entry.index, last_term: entry.term, chain, hard: current.hard })
 }
 
-fn write_beginning(tx: &Transaction<'_>, group: GroupId, beginning: &Beginning) -> Result<(), StorageError> {
-    let Beginning { start: LogStart { index, term, membership }, chain } = beginning;
-    let (sum, membership) = (beginning.checksum(group), membership_bytes(membership));
-    let row = params![signed(group.0), signed(index.0), signed(term.0), &chain.0[..], membership, sum];
+fn write_beginning(tx: &Transaction<'_>, group: GroupId, beginning: &ChainedStart) -> Result<(), StorageError> {
+    let ChainedStart { start: LogStart { index, term, membership }, chain } = beginning;
+    let (checksum, membership) = (beginning.checksum(group), membership_bytes(membership));
+    let row = params![signed(group.0), signed(index.0), signed(term.0), &chain.0[..], membership, checksum];
     tx.execute("insert or replace into starts values (?, ?, ?, ?, ?, ?)", row).map_err(StorageError::sqlite(LOG))
 }
 
@@ -367,8 +367,8 @@ fn write_hard(tx: &Transaction<'_>, group: GroupId, hard: HardState) -> Result<(
     let HardState { term, voted_for, damage } = hard;
     let vote = voted_for.map_or(0, |n| n.0);
     let Damage { until, term: damage_term } = damage.unwrap_or(Damage { until: Index(0), term: Term(0) });
-    let sum = hard_checksum(group, hard).into();
-    let row = [signed(group.0), signed(term.0), signed(vote), sum, signed(until.0), signed(damage_term.0)];
+    let checksum = hard_checksum(group, hard).into();
+    let row = [signed(group.0), signed(term.0), signed(vote), checksum, signed(until.0), signed(damage_term.0)];
     tx.execute(
         "insert or replace into hard (grp, term, voted_for, crc, damage_until, damage_term) values (?, ?, ?, ?, ?, ?)",
         row,

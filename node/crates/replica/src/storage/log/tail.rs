@@ -48,14 +48,14 @@ impl Tail {
     /// Like [`Tail::after`], but if the state is older than this log's start, tries to bridge the gap with `others`.
     pub(crate) fn bridged_after(&self, state: &LogStart, owner: Option<&str>, others: &[Tail]) -> Option<Tail> {
         // Take `other`'s entries from the state up to our start, and continue with our own.
-        let through = |other: &Tail| {
+        let bridge_through = |other: &Tail| {
             let mut bridge = other.after(state, owner)?;
             let rest = self.after(&bridge.position_at(self.start.index)?, other.owner.as_deref())?;
             bridge.entries.retain(|entry| entry.index <= self.start.index);
             bridge.entries.extend(rest.entries);
             Some(bridge)
         };
-        self.after(state, owner).or_else(|| others.iter().find_map(through))
+        self.after(state, owner).or_else(|| others.iter().find_map(bridge_through))
     }
 }
 

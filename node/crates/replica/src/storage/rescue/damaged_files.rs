@@ -12,25 +12,25 @@ pub(crate) fn damaged(name: &str) -> String {
 
 /// Renames a database or the `mark` file to `NAME.damaged`. If the file does not exist, only removes any journals that
 /// it left behind.
-pub(crate) fn put_aside(files: &dyn Files, name: &str) -> Result<(), StorageError> {
-    if exists(files, name)? { put_aside_as(files, name, name) } else { remove(files, name) }
+pub(crate) fn set_file_aside(files: &dyn Files, name: &str) -> Result<(), StorageError> {
+    if exists(files, name)? { set_aside_as(files, name, name) } else { remove(files, name) }
 }
 
-/// Like [`put_aside`], but if the database is empty and `NAME.damaged` already exists, deletes the database instead.
+/// Like [`set_file_aside`], but if the database is empty and `NAME.damaged` already exists, deletes the database instead.
 /// The existing `NAME.damaged` may hold the last copy of the data, so an empty file must not replace it.
-pub(crate) fn put_aside_unless_empty(
+pub(crate) fn set_aside_unless_empty(
     files: &dyn Files,
     name: &str,
     is_empty: impl FnOnce() -> bool,
 ) -> Result<(), StorageError> {
-    if exists(files, &damaged(name))? && is_empty() { remove(files, name) } else { put_aside(files, name) }
+    if exists(files, &damaged(name))? && is_empty() { remove(files, name) } else { set_file_aside(files, name) }
 }
 
 /// Sets `file` aside as the damaged version of `name`, replacing any earlier one.
 ///
 /// We copy the write-ahead log before renaming the database. Otherwise a crash could leave a database, under either
 /// name, that lacks its write-ahead log but looks complete.
-pub(crate) fn put_aside_as(files: &dyn Files, file: &str, name: &str) -> Result<(), StorageError> {
+pub(crate) fn set_aside_as(files: &dyn Files, file: &str, name: &str) -> Result<(), StorageError> {
     let (io, kept) = (StorageError::io("data directory"), damaged(name));
     remove(files, &kept)?;
     copy_file(files, &wal(file), (files, &wal(&kept)))?;

@@ -39,15 +39,15 @@ impl RestoreForecast {
         // The size limit applies if the operator has set one, or if the group has had a default limit from the
         // beginning.
         let is_bounded = start.keep.keep_finished_mb.is_some() || machine.began_with(Feature::RetentionBytes);
-        let beyond_bound = match start.finished_bytes_max {
+        let over_size_limit = match start.finished_bytes_max {
             Some(bytes_max) if is_bounded => {
-                finished_bytes::count_beyond(conn, &start.keep, bytes_max).map_err(&error)?
+                finished_bytes::count_over_limit(conn, &start.keep, bytes_max).map_err(&error)?
             }
             _ => 0,
         };
         let mut forecast = RestoreForecast {
             schedules: jobs.schedules_after("").filter(|(_, _, state)| state.next_ms.is_some()).count() as u64,
-            deleted_jobs: beyond_retention(conn, &start.keep, now_ms).map_err(&error)?.max(beyond_bound),
+            deleted_jobs: count_over_retention(conn, &start.keep, now_ms).map_err(&error)?.max(over_size_limit),
             ..RestoreForecast::default()
         };
         jobs::store::read_live(conn, |live| {
@@ -76,7 +76,7 @@ impl RestoreForecast {
 }
 
 /// Counts the finished jobs that exceed their retention rule's limit on number or age.
-fn beyond_retention(conn: &Connection, keep: &JobSettings, now_ms: u64) -> rusqlite::Result<u64> {
+fn count_over_retention(conn: &Connection, keep: &JobSettings, now_ms: u64) -> rusqlite::Result<u64> {
     let newest_first =
         "select queue, at_ms from finish_order cross join finished on finished.id = job order by seq desc";
     conn.with_statement(newest_first, |select| {

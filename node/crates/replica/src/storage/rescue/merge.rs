@@ -9,7 +9,7 @@ use raftdeck_raft::{GroupId, Index};
 
 use super::{
     damaged_files::{copy, remove},
-    read_errors::give_up_unreadable_blocks,
+    read_errors::zero_unreadable_blocks,
     salvage::{Goal, Losses, Salvage, Salvaged, Scope},
 };
 use crate::storage::{
@@ -51,7 +51,7 @@ impl Merge<'_> {
     /// The node is running, or its directory cannot be opened.
     pub fn install(&self, groups: usize, identity: &Identity) -> Result<Vec<GroupOutcome>, StorageError> {
         if self.accepts_losses {
-            give_up_unreadable_blocks(self.directories[0], groups)?;
+            zero_unreadable_blocks(self.directories[0], groups)?;
         }
         // The log store keeps the directory locked.
         let node = open_groups(self.directories[0], groups, identity)?;
@@ -81,7 +81,7 @@ impl Merge<'_> {
         let salvaged = salvage.run(Goal::StartOf(&log), self.scratch)?;
         let Salvaged { end, losses } =
             salvaged.ok_or_else(|| StorageError::Corrupt("no directory has a state".into()))?;
-        if let Some(table) = losses.table_of_counters() {
+        if let Some(table) = losses.lost_counter_table() {
             return Err(StorageError::NeedsNewEpoch(format!("ids or tokens could repeat without the table {table}")));
         }
         let machine = StateCopy::open(self.scratch, group, INSTALLING)?.close(&found.storage_id)?;

@@ -33,40 +33,40 @@ fn is_unreadable(error: &io::Error) -> bool {
 }
 
 /// A part of a file, with zeros in the place of unreadable blocks.
-struct Part {
+struct FileRange {
     bytes: Vec<u8>,
     /// The offsets of those blocks.
     unreadable: Vec<u64>,
 }
 
 /// Reads a range of a file. After a read error, reads it again block by block, to find the unreadable blocks.
-fn read_part(files: &dyn Files, name: &str, offset: u64, bytes_max: usize) -> io::Result<Part> {
+fn read_range(files: &dyn Files, name: &str, offset: u64, bytes_max: usize) -> io::Result<FileRange> {
     match files.read_at(name, offset, bytes_max) {
         Err(error) if is_unreadable(&error) => {}
-        read => return read.map(|bytes| Part { bytes, unreadable: Vec::new() }),
+        read => return read.map(|bytes| FileRange { bytes, unreadable: Vec::new() }),
     }
     let end = files.size(name)?.unwrap_or(0).min(offset + bytes_max as u64);
-    let mut part = Part { bytes: Vec::new(), unreadable: Vec::new() };
+    let mut range = FileRange { bytes: Vec::new(), unreadable: Vec::new() };
     let mut at = offset;
     while at < end {
         // Read up to the next block boundary.
         let length = ((at + 1).next_multiple_of(BLOCK_BYTES).min(end) - at) as usize;
         match files.read_at(name, at, length) {
-            Ok(bytes) => part.bytes.extend(bytes),
+            Ok(bytes) => range.bytes.extend(bytes),
             Err(error) if is_unreadable(&error) => {
-                part.bytes.resize(part.bytes.len() + length, 0);
-                part.unreadable.push(at);
+                range.bytes.resize(range.bytes.len() + length, 0);
+                range.unreadable.push(at);
             }
             Err(error) => return Err(error),
         }
         at += length as u64;
     }
-    Ok(part)
+    Ok(range)
 }
 
 /// Like [`Files::read_at`], but returns zeros for unreadable blocks. The caller must verify what it reads.
 pub(crate) fn read_or_zeros(files: &dyn Files, name: &str, offset: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
-    read_part(files, name, offset, bytes_max).map(|part| part.bytes)
+    read_range(files, name, offset, bytes_max).map(|range| range.bytes)
 }
 
 /// Reads a whole file, and returns the offsets of the blocks that cannot be read.
@@ -74,7 +74,7 @@ pub(crate) fn unreadable_blocks(files: &dyn Files, name: &str) -> Result<Vec<u64
     let io = StorageError::io("data directory");
     let mut unreadable = Vec::new();
     for offset in (0..files.size(name).map_err(&io)?.unwrap_or(0)).step_by(SCANNED_BYTES) {
-        unreadable.extend(read_part(files, name, offset, SCANNED_BYTES).map_err(&io)?.unreadable);
+        unreadable.extend(read_range(files, name, offset, SCANNED_BYTES).map_err(&io)?.unreadable);
     }
     Ok(unreadable)
 }
@@ -121,7 +121,7 @@ pub(crate) fn databases(groups: usize) -> impl Iterator<Item = String> {
 
 /// Replaces each database or write-ahead log that has unreadable blocks with a copy in which they are zeros. Only call
 /// this if the operator has accepted the loss.
-pub(crate) fn give_up_unreadable_blocks(files: &dyn Files, groups: usize) -> Result<(), StorageError> {
+pub(crate) fn zero_unreadable_blocks(files: &dyn Files, groups: usize) -> Result<(), StorageError> {
     let io = StorageError::io("data directory");
     let _lock = files.mark()?;
     for name in databases(groups).flat_map(|database| [format!("{database}-wal"), database]) {

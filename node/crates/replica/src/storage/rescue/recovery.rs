@@ -11,7 +11,7 @@ use tokio_rusqlite::rusqlite::Connection;
 use tracing::warn;
 
 use super::{
-    damaged_files::{exists, put_aside_as, remove},
+    damaged_files::{exists, remove, set_aside_as},
     salvage::{Goal, Losses, Salvage, Salvaged, Scope},
     set_aside::{self, ASIDE},
 };
@@ -109,18 +109,18 @@ pub fn install(
             files.rename(ASIDE, REPLACED).map_err(StorageError::io(STATE))?;
         }
         snapshot::put_in_place(conn, files)?;
-        settle(files)?;
+        finish_installation(files)?;
     }
     Ok(prepared)
 }
 
 /// Completes an installation, even after a crash: if the new replica is in place, sets aside the copy of the old one.
-pub(crate) fn settle(files: &dyn Files) -> Result<(), StorageError> {
+pub(crate) fn finish_installation(files: &dyn Files) -> Result<(), StorageError> {
     if !exists(files, REPLACED)? {
         return Ok(());
     }
     // If the new database still has its temporary name, the old replica was never replaced, and its copy is not needed.
-    if exists(files, INSTALLING)? { remove(files, REPLACED) } else { put_aside_as(files, REPLACED, STATE) }
+    if exists(files, INSTALLING)? { remove(files, REPLACED) } else { set_aside_as(files, REPLACED, STATE) }
 }
 
 /// Salvages the order's source into the file [`INSTALLING`].

@@ -30,7 +30,7 @@ use crate::{
             payloads::{self, Layout},
             rows::read_job,
         },
-        sqlite::{blob, read_with},
+        sqlite::{blob, read_rows},
         state::{
             record::{Record, RowKey},
             store::{CHECKSUM_BYTES, checked},
@@ -87,7 +87,7 @@ pub fn repair(conn: &Connection, record: &Record, copy: Option<&[u8]>) -> Result
 fn read_row(conn: &Connection, table: &str, key: &RowKey) -> Result<Option<Vec<u8>>, StorageError> {
     let Some(schema) = TABLES.iter().find(|schema| schema.table == table) else { return Ok(None) };
     let sql = format!("select record from {} where {} = ?", schema.table, schema.key);
-    Ok(read_with(conn, &sql, vec![key.to_sql()], |row| Ok(blob(row, 0)?.to_vec()))?.pop())
+    Ok(read_rows(conn, &sql, vec![key.to_sql()], |row| Ok(blob(row, 0)?.to_vec()))?.pop())
 }
 
 /// Repairs a row of a service's table. The row consists of a checksum followed by the record.
@@ -109,7 +109,7 @@ fn repair_row(conn: &Connection, table: &str, key: &RowKey, copy: Option<&[u8]>)
 /// Checks a job's record, its payload, and the columns that duplicate parts of the record. Returns the job.
 pub(crate) fn check_job(conn: &Connection, row: &Row<'_>) -> Result<Job, StorageError> {
     let job = read_job(row)?;
-    jobs::rows::whole(conn, &job)?;
+    jobs::rows::with_payload_and_notes(conn, &job)?;
     let has_text = |column, text: &str| row.get_ref(column).is_ok_and(|value| value == text.into());
     let has_columns = !job.state.is_final()
         || (row.get(3) == Ok(job.state.number()) && has_text(4, &job.queue) && has_text(5, &job.handler));
@@ -151,7 +151,7 @@ fn repair_job(conn: &Connection, id: JobId, copy: Option<&[u8]>) -> Result<Verdi
         payloads::replace(&tx, layout, &job).map_err(&error)?;
         jobs::rows::head(&job)
     } else {
-        jobs::rows::whole_record(&tx, &job)?
+        jobs::rows::full_record(&tx, &job)?
     };
     replace_job(&tx, &job, &record)?;
     tx.commit().map_err(&error)?;
@@ -169,7 +169,7 @@ fn read_remains(conn: &Connection, id: JobId) -> Result<Option<Remains>, Storage
     };
     for select in JOB_TABLES {
         let id = vec![Value::Integer(id.0.cast_signed())];
-        if let Some(remains) = read_with(conn, &format!("{select} where id = ?"), id, remains_of)?.pop() {
+        if let Some(remains) = read_rows(conn, &format!("{select} where id = ?"), id, remains_of)?.pop() {
             return Ok(remains);
         }
     }
@@ -186,7 +186,7 @@ fn is_same_version(tx: &Transaction<'_>, remains: &Remains, copy: &Job) -> Resul
     if remains.bytes == copy.digest().to_le_bytes() {
         return Ok(true);
     }
-    let encodings = [jobs::rows::head(copy), jobs::rows::whole_record(tx, copy)?, copy.encode()];
+    let encodings = [jobs::rows::head(copy), jobs::rows::full_record(tx, copy)?, copy.encode()];
     Ok(encodings.iter().any(|record| Some(crc32fast::hash(record)) == remains.crc || *record == remains.bytes))
 }
 

@@ -22,7 +22,7 @@ use raftdeck_shared::{
 
 use super::{
     damaged_files::{copy, remove},
-    read_errors::give_up_unreadable_blocks,
+    read_errors::zero_unreadable_blocks,
     salvage::{Goal, Losses, Salvage, Salvaged, Scope},
     set_aside,
 };
@@ -34,7 +34,7 @@ use crate::{
         directory::{Directory, Files},
         error::StorageError,
         log::{
-            mark::{DurableWatermark, Reading},
+            mark::{DurableWatermark, MarkContent},
             read::{move_to_cluster, read_any_log},
         },
         snapshot::{
@@ -129,14 +129,14 @@ fn restore_groups(
 ) -> Result<BTreeMap<GroupId, RestoreForecast>, BackupError> {
     let io = StorageError::io(STATE);
     let members = |group: GroupId| founders.get(group.position()).filter(|members| !members.voters.is_empty());
-    let headers = backup::read(file, |group, at, part| match members(group) {
-        Some(_) => GroupFiles { files, group }.write_at(INSTALLING, at, part).map_err(&io),
+    let headers = backup::read(file, |group, at, chunk| match members(group) {
+        Some(_) => GroupFiles { files, group }.write_at(INSTALLING, at, chunk).map_err(&io),
         None => Ok(()),
     })?;
     RestoredFrom::new(&headers, start.is_held).write(files)?;
     if headers[0].source() == BackupSource::Etcd {
         // Skip no ids: clients rely on etcd's revisions, and know none of our ids. Other groups bootstrap as usual.
-        let term = take_state(&GroupFiles { files, group: GroupId::FIRST }, &mut opened.groups[0])?;
+        let term = install_backup_state(&GroupFiles { files, group: GroupId::FIRST }, &mut opened.groups[0])?;
         recovery::set_hold(&mut opened.groups[0].machine, start.is_held);
         begin_at_state(&mut opened, GroupId::FIRST, term, founders[0].clone())?;
         return Ok(BTreeMap::new());
@@ -166,7 +166,7 @@ pub fn restore_group(
     is_held: bool,
 ) -> Result<(), BackupError> {
     let own = &mut opened.groups[files.group.position()];
-    take_state(files, own)?;
+    install_backup_state(files, own)?;
     if indexes.len() > 1 {
         recovery::resume(&mut own.machine, group, indexes);
     } else {
@@ -179,7 +179,7 @@ pub fn restore_group(
 }
 
 /// Replaces the state by the copy from a backup, and returns the term of its last entry.
-fn take_state(files: &dyn Files, opened: &mut OpenedGroup) -> Result<Term, BackupError> {
+fn install_backup_state(files: &dyn Files, opened: &mut OpenedGroup) -> Result<Term, BackupError> {
     files.sync(INSTALLING).map_err(StorageError::io(STATE))?;
     snapshot::put_in_place(&mut opened.state, files)?;
     let read = state::store::read(&mut opened.state)?;
@@ -221,7 +221,7 @@ fn begin_at_state(
 /// The directory is in use, or nothing can be recovered from it.
 pub fn survey(files: &dyn Files) -> Result<Survivor, StorageError> {
     let (_lock, reading) = DurableWatermark::open(files.mark()?, 1)?;
-    let Reading::Found(marked) = reading else {
+    let MarkContent::Found(marked) = reading else {
         return Err(StorageError::Corrupt("the mark cannot be read".into()));
     };
     let identity = owner(files)?;
@@ -258,7 +258,7 @@ fn owner(files: &dyn Files) -> Result<Identity, StorageError> {
     let error = match open_log(files, 1, &unknown, false, None) {
         Err(StorageError::OtherNode { found, .. }) => return Ok(found),
         Ok((_, mut reads)) => {
-            StorageError::Corrupt(reads.remove(0).trouble.unwrap_or_else(|| format!("{LOG} belongs to no node")))
+            StorageError::Corrupt(reads.remove(0).corruption.unwrap_or_else(|| format!("{LOG} belongs to no node")))
         }
         Err(error) => error,
     };
@@ -281,7 +281,7 @@ pub fn recover(
 ) -> Result<(), StorageError> {
     // The operator has accepted that data may be lost, so an old copy is good enough.
     files.set_last_generation(&[]).map_err(StorageError::io("data directory"))?;
-    give_up_unreadable_blocks(files, 1)?;
+    zero_unreadable_blocks(files, 1)?;
     let mut opened = open_groups(files, 1, &survivor.identity)?;
     let salvage = Salvage::of_directories(&[files], Scope::All, GroupId::FIRST, (files, INSTALLING))?;
     let Salvaged { end, losses } = finish(salvage, files)?;

@@ -10,7 +10,7 @@ use raftdeck_raft::{GroupId, Index, Origin};
 use tokio_rusqlite::rusqlite::Connection;
 use tracing::warn;
 
-use super::damaged_files::{copy, damaged, exists, put_aside_as, remove};
+use super::damaged_files::{copy, damaged, exists, remove, set_aside_as};
 use crate::storage::{
     GroupFiles, LOG, STATE, Tail,
     directory::Files,
@@ -34,7 +34,7 @@ pub fn keep(
     group: GroupId,
     tail: &Tail,
 ) -> Result<(), StorageError> {
-    if copy_aside(conn, files, store, group, tail)? { put_aside_as(files, ASIDE, STATE) } else { Ok(()) }
+    if copy_aside(conn, files, store, group, tail)? { set_aside_as(files, ASIDE, STATE) } else { Ok(()) }
 }
 
 /// Makes the copy for [`keep`], named [`ASIDE`]. Returns false if the replica has no state, because an empty copy must

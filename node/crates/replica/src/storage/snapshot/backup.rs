@@ -77,12 +77,12 @@ pub enum BackupError {
     Storage(#[from] StorageError),
 }
 
-/// Copies the state database, rebuilding its indexes. Calls `between` every few milliseconds to serve urgent reads.
+/// Copies the state database, rebuilding its indexes. Calls `serve_reads` every few milliseconds to serve urgent reads.
 ///
 /// # Errors
 /// The copy cannot be made. The state database has not changed.
-pub fn copy(conn: &Connection, files: &dyn Files, between: &dyn Fn()) -> Result<(), StorageError> {
-    snapshot::copy_to(conn, files, BACKUP, between)
+pub fn copy(conn: &Connection, files: &dyn Files, serve_reads: &dyn Fn()) -> Result<(), StorageError> {
+    snapshot::copy_to(conn, files, BACKUP, serve_reads)
 }
 
 /// Starts to copy a running replica that has no quorum. Runs on the database's thread. Call [`finish_salvage`] next.
@@ -93,12 +93,12 @@ pub fn begin_salvage(
     files: &dyn Files,
     group: GroupId,
     logs: Vec<Tail>,
-    between: &dyn Fn(),
+    serve_reads: &dyn Fn(),
 ) -> Result<Salvage, StorageError> {
     let mut salvage = Salvage::new(group, BACKUP);
     salvage.logs = logs;
-    salvage.add_state((files, STATE), files, between)?;
-    salvage.add_state_past_bad_frame((files, STATE), files, between)?;
+    salvage.add_state((files, STATE), files, serve_reads)?;
+    salvage.add_state_past_bad_frame((files, STATE), files, serve_reads)?;
     Ok(salvage)
 }
 
@@ -150,17 +150,17 @@ pub fn lacking(header: BackupHeader, losses: &Losses) -> BackupHeader {
     }
 }
 
-/// Makes an empty copy for a group that is completely lost at `at_ms`. `known` is the highest index of another group.
+/// Makes an empty copy for a group that is completely lost at `at_ms`. `other_group_index` is the highest index of another group.
 ///
 /// Nobody knows which ids, tokens and revisions the group has issued, so we continue from a number that grows by ten
 /// per millisecond. Earlier restores added the same offset to all groups, and we take it from the lower digits of
-/// `known`.
+/// `other_group_index`.
 ///
 /// # Errors
 /// The copy cannot be written.
-pub fn make_empty(files: &dyn Files, group: GroupId, at_ms: u64, known: u64) -> Result<(), StorageError> {
+pub fn make_empty(files: &dyn Files, group: GroupId, at_ms: u64, other_group_index: u64) -> Result<(), StorageError> {
     let mut machine = new_machine(group);
-    recovery::begin_empty(&mut machine, at_ms * LOST_IDS_PER_MS + known % RESTORED_IDS_MAX);
+    recovery::begin_empty(&mut machine, at_ms * LOST_IDS_PER_MS + other_group_index % RESTORED_IDS_MAX);
     write_copy(files, machine)
 }
 
@@ -221,8 +221,8 @@ pub fn describe(sealed: &Sealed) -> BackupHeader {
 pub fn preface(header: &BackupHeader) -> Vec<u8> {
     let header = header.encode_to_vec();
     let length = u32::try_from(header.len()).expect("a header is short");
-    let sum = crc32fast::hash(&header);
-    [&MAGIC[..], &[FORMAT], &length.to_le_bytes(), &sum.to_le_bytes(), &header].concat()
+    let checksum = crc32fast::hash(&header);
+    [&MAGIC[..], &[FORMAT], &length.to_le_bytes(), &checksum.to_le_bytes(), &header].concat()
 }
 
 /// Reads a backup and passes each group's database to `take` in parts, with their offsets. A checksum is only verified
@@ -237,7 +237,7 @@ pub fn read(
     mut take: impl FnMut(GroupId, u64, &[u8]) -> Result<(), StorageError>,
 ) -> Result<Vec<BackupHeader>, BackupError> {
     let first = read_header(&mut file)?;
-    read_database(&mut file, &first, |at, part| take(GroupId::FIRST, at, part))?;
+    read_database(&mut file, &first, |at, chunk| take(GroupId::FIRST, at, chunk))?;
     let (groups, mut headers) = (first.groups, vec![first]);
     for group in 2..=u64::from(groups) {
         let header = match read_header(&mut file) {
@@ -247,7 +247,7 @@ pub fn read(
             Ok(header) if header.group != group => Err(BackupError::Corrupt("its groups are not in order")),
             header => header,
         }?;
-        read_database(&mut file, &header, |at, part| take(GroupId(group), at, part))?;
+        read_database(&mut file, &header, |at, chunk| take(GroupId(group), at, chunk))?;
         headers.push(header);
     }
     if file.read(&mut [0])? > 0 {
@@ -263,15 +263,15 @@ fn read_database(
     mut take: impl FnMut(u64, &[u8]) -> Result<(), StorageError>,
 ) -> Result<(), BackupError> {
     let mut file = file.take(header.bytes);
-    let (mut hasher, mut at, mut part) = (blake3::Hasher::new(), 0, Vec::with_capacity(CHUNK_BYTES));
+    let (mut hasher, mut at, mut chunk) = (blake3::Hasher::new(), 0, Vec::with_capacity(CHUNK_BYTES));
     loop {
-        part.clear();
-        let read = file.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut part)?;
+        chunk.clear();
+        let read = file.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk)?;
         if read == 0 {
             break;
         }
-        take(at, &part)?;
-        hasher.update(&part);
+        take(at, &chunk)?;
+        hasher.update(&chunk);
         at += read as u64;
     }
     if at < header.bytes {
@@ -297,7 +297,7 @@ pub fn read_header(file: &mut impl Read) -> Result<BackupHeader, BackupError> {
     if !(1..=FORMAT).contains(&found) {
         return Err(BackupError::Format { found });
     }
-    let (length, sum) = rest.split_first_chunk().ok_or_else(truncated)?;
+    let (length, checksum) = rest.split_first_chunk().ok_or_else(truncated)?;
     let length = usize::try_from(u32::from_le_bytes(*length)).unwrap_or(usize::MAX);
     let corrupt = || BackupError::Corrupt("its header does not match its checksum");
     if length > HEADER_BYTES_MAX {
@@ -307,7 +307,7 @@ pub fn read_header(file: &mut impl Read) -> Result<BackupHeader, BackupError> {
     if file.by_ref().take(length as u64).read_to_end(&mut header)? < length {
         return Err(truncated());
     }
-    if crc32fast::hash(&header).to_le_bytes() != *sum {
+    if crc32fast::hash(&header).to_le_bytes() != *checksum {
         return Err(corrupt());
     }
     BackupHeader::decode(&header[..]).map_err(|_| corrupt())

@@ -42,23 +42,23 @@ const REWRITTEN: &str = "rewritten.db";
 /// The snapshot being received.
 const INCOMING: &str = "incoming.db";
 /// The file that identifies the snapshot being received.
-const INCOMING_OF: &str = "incoming";
+const INCOMING_DESCRIPTOR: &str = "incoming";
 
 /// The content of the file `incoming`. It is stored after a checksum.
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
-struct IncomingOf {
+struct IncomingDescriptor {
     index: u64,
     checksum: u128,
     bytes: u64,
 }
 
-impl From<&SnapshotMeta> for IncomingOf {
-    fn from(meta: &SnapshotMeta) -> IncomingOf {
-        IncomingOf { index: meta.start.index.0, checksum: meta.checksum, bytes: meta.bytes }
+impl From<&SnapshotMeta> for IncomingDescriptor {
+    fn from(meta: &SnapshotMeta) -> IncomingDescriptor {
+        IncomingDescriptor { index: meta.start.index.0, checksum: meta.checksum, bytes: meta.bytes }
     }
 }
 
-impl IncomingOf {
+impl IncomingDescriptor {
     fn to_bytes(&self) -> Vec<u8> {
         let body = postcard::to_allocvec(self).expect("three numbers can be written as bytes");
         [&crc32fast::hash(&body).to_le_bytes()[..], &body].concat()
@@ -79,7 +79,7 @@ pub(super) fn sweep(files: &dyn Files) -> Result<(), StorageError> {
     [INSTALLING, BACKUP].into_iter().try_for_each(|output| salvage::sweep(files, output))
 }
 
-/// Copies the state database. Runs on the database's thread, so there are no concurrent writes. Calls `between` every
+/// Copies the state database. Runs on the database's thread, so there are no concurrent writes. Calls `serve_reads` every
 /// few milliseconds to serve urgent reads.
 ///
 /// # Errors
@@ -88,11 +88,11 @@ pub(super) fn copy_to(
     conn: &Connection,
     files: &dyn Files,
     name: &str,
-    between: &dyn Fn(),
+    serve_reads: &dyn Fn(),
 ) -> Result<(), StorageError> {
     files.remove(name).map_err(io)?;
     let copied = files.connect(name).and_then(|to| {
-        copy_rows(conn, &to, &[], between)?;
+        copy_rows(conn, &to, &[], serve_reads)?;
         close(to)
     });
     copied.inspect_err(|_| {
@@ -108,10 +108,10 @@ pub(super) fn copy_to(
 pub fn begin(files: &dyn Files, meta: &SnapshotMeta, chunk_bytes: usize) -> Result<u64, StorageError> {
     // Resume only if the file `incoming` describes this same snapshot. We read extra bytes, so that a longer file does
     // not match.
-    let said = IncomingOf::from(meta).to_bytes();
-    let known = files.size(INCOMING_OF).map_err(io)?.is_some()
-        && files.read_at(INCOMING_OF, 0, 2 * said.len()).map_err(io)? == said;
-    if known {
+    let descriptor = IncomingDescriptor::from(meta).to_bytes();
+    let is_same_snapshot = files.size(INCOMING_DESCRIPTOR).map_err(io)?.is_some()
+        && files.read_at(INCOMING_DESCRIPTOR, 0, 2 * descriptor.len()).map_err(io)? == descriptor;
+    if is_same_snapshot {
         let stored = files.size(INCOMING).map_err(io)?.unwrap_or(0);
         // A crash may have cut the last chunk that was stored.
         let whole_chunks = stored - stored % chunk_bytes as u64;
@@ -122,7 +122,7 @@ pub fn begin(files: &dyn Files, meta: &SnapshotMeta, chunk_bytes: usize) -> Resu
         }
     }
     remove_incoming(files)?;
-    files.write_at(INCOMING_OF, 0, &said).and_then(|()| files.sync(INCOMING_OF)).map_err(io)?;
+    files.write_at(INCOMING_DESCRIPTOR, 0, &descriptor).and_then(|()| files.sync(INCOMING_DESCRIPTOR)).map_err(io)?;
     Ok(0)
 }
 
@@ -146,10 +146,10 @@ pub fn store(files: &dyn Files, chunk: &Chunk) -> Result<u64, StorageError> {
 /// # Errors
 /// A file operation failed.
 pub fn make_ready(files: &dyn Files, store: &StateStore, meta: &SnapshotMeta) -> Result<Option<Machine>, StorageError> {
-    let is_whole = files.size(INCOMING).map_err(io)?.is_some()
+    let is_intact = files.size(INCOMING).map_err(io)?.is_some()
         && sealed::hash(|offset| files.read_at(INCOMING, offset, CHUNK_BYTES).map_err(io))?
             == (meta.bytes, meta.checksum);
-    if !is_whole {
+    if !is_intact {
         remove_incoming(files)?;
         return Ok(None);
     }
@@ -245,5 +245,5 @@ pub fn install_empty(conn: &mut Connection, files: &dyn Files) -> Result<(), Sto
 }
 
 pub(super) fn remove_incoming(files: &dyn Files) -> Result<(), StorageError> {
-    [INCOMING, INCOMING_OF].into_iter().try_for_each(|name| files.remove(name)).map_err(io)
+    [INCOMING, INCOMING_DESCRIPTOR].into_iter().try_for_each(|name| files.remove(name)).map_err(io)
 }

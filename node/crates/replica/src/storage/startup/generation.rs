@@ -22,7 +22,7 @@ use raftdeck_raft::{Index, Term};
 use crate::storage::{
     GENERATION, MARK,
     directory::Files,
-    log::mark::{DurableWatermark, LogEnd, MarkFile, Reading},
+    log::mark::{DurableWatermark, LogEnd, MarkContent, MarkFile},
 };
 
 /// A record consists of the generation and a checksum over the generation and the storage id.
@@ -178,7 +178,7 @@ impl Summary {
         let groups = u32::from_le_bytes(fields[0]) as usize;
         let (records, promises) = body.split_at(body.len().checked_sub(groups.checked_mul(PROMISE_BYTES)?)?);
         let promises = promises.as_chunks::<PROMISE_BYTES>().0.iter().map(|bytes| {
-            let number = |place: usize| u64::from_le_bytes(bytes.as_chunks().0[place]);
+            let number = |field: usize| u64::from_le_bytes(bytes.as_chunks().0[field]);
             Promise { term: Term(number(0)), log_end: (Term(number(1)), Index(number(2))) }
         });
         let summary = Summary { promises: promises.collect(), writer: u32::from_le_bytes(fields[1]) };
@@ -191,8 +191,8 @@ fn read_mark(files: &dyn Files, groups: usize) -> io::Result<Vec<LogEnd>> {
     let Some(size) = files.size(MARK)? else { return Ok(Vec::new()) };
     let copy = MarkCopy(files.read_at(MARK, 0, size as usize)?);
     match DurableWatermark::open(Box::new(copy), groups).map_err(io::Error::other)?.1 {
-        Reading::Found(ends) => Ok(ends),
-        Reading::Absent | Reading::Unreadable => Ok(Vec::new()),
+        MarkContent::Found(ends) => Ok(ends),
+        MarkContent::Absent | MarkContent::Unreadable => Ok(Vec::new()),
     }
 }
 

@@ -49,13 +49,13 @@ use super::{
     error::StorageError,
     group_files::{GroupFiles, name_in},
     log::{
-        mark::{DurableWatermark, LogEnd, Reading},
-        read::{Beginning, LogRead, Owner, read_after, read_logs, upgrade},
+        mark::{DurableWatermark, LogEnd, MarkContent},
+        read::{ChainedStart, LogRead, Owner, read_after, read_logs, upgrade},
         store::{Found, LogStore},
         tail::newest_membership,
     },
     rescue::{
-        damaged_files::{damaged, exists, put_aside, put_aside_unless_empty},
+        damaged_files::{damaged, exists, set_aside_unless_empty, set_file_aside},
         read_errors::{BLOCK_BYTES, await_readable, databases, read_at_start},
         recovery,
     },
@@ -122,7 +122,7 @@ enum State {
 /// How to start one group from its files.
 #[derive(Default)]
 struct Plan {
-    beginning: Beginning,
+    beginning: ChainedStart,
     entries: Vec<Entry>,
     hard: HardState,
     /// Whether to keep the state database instead of creating a new one.
@@ -210,33 +210,34 @@ fn open_files(
         upgrade(log, groups)?;
     }
     GroupFiles::all(files, groups)
-        .try_for_each(|files| recovery::settle(&files).and_then(|()| snapshot::sweep(&files)))?;
+        .try_for_each(|files| recovery::finish_installation(&files).and_then(|()| snapshot::sweep(&files)))?;
     let id = read.owner.as_ref().map(|owner| owner.storage_id.clone()).or(known_id.clone());
     if read.owner.is_none() && known_id.as_ref().is_some_and(|known_id| generations.belongs_to_other(known_id)) {
         // Under its stand-in's storage id, this directory would be trusted to keep promises that it never made.
         drop(log);
-        return start_anew(files, &reads, identity, id, "an earlier data directory is back without its log");
+        return start_as_new_member(files, &reads, identity, id, "an earlier data directory is back without its log");
     }
     // Without a mark we don't know what we have promised, and must start as a new member, unless this is a first start.
     let (marked, is_first_start) = match reading {
-        Reading::Found(ends) => (ends, false),
-        Reading::Absent | Reading::Unreadable => {
+        MarkContent::Found(ends) => (ends, false),
+        MarkContent::Absent | MarkContent::Unreadable => {
             // A node whose log is empty and has no mark has never acknowledged anything.
-            let is_empty = reads.iter().all(LogRead::is_untouched) && reading == Reading::Absent;
+            let is_empty = reads.iter().all(LogRead::is_untouched) && reading == MarkContent::Absent;
             let was_used = replaced_names().any(|name| matches!(files.size(&name), Ok(Some(_))));
             let may_be_new = (known_id.is_none() && !was_used) || read.owner.as_ref().is_some_and(|o| o.joins);
             if is_new || (is_empty && may_be_new) {
                 (vec![LogEnd::default(); groups], true)
             } else {
                 drop(log);
-                let why = if reading == Reading::Absent { "the mark is missing" } else { "the mark cannot be read" };
-                return start_anew(files, &reads, identity, id, why);
+                let why =
+                    if reading == MarkContent::Absent { "the mark is missing" } else { "the mark cannot be read" };
+                return start_as_new_member(files, &reads, identity, id, why);
             }
         }
     };
     let Some(id) = id.or_else(|| is_first_start.then(new_id)) else {
         drop(log);
-        return start_anew(files, &reads, identity, None, "no file has the storage id of this directory");
+        return start_as_new_member(files, &reads, identity, None, "no file has the storage id of this directory");
     };
     // Decide how to start each group.
     let states: Vec<State> =
@@ -263,7 +264,7 @@ fn open_files(
             "the data directory is an old copy; if all nodes are to go back in time, restore it again and {KEEP_OLD_COPY}"
         );
         drop((log, states));
-        return start_anew(files, &reads, identity, Some(id), "the data directory is an old copy");
+        return start_as_new_member(files, &reads, identity, Some(id), "the data directory is an old copy");
     }
     let missed = generations.missed_promises(&id).unwrap_or_default();
     for ((plan, state), promise) in plans.iter_mut().zip(&states).zip(missed) {
@@ -284,10 +285,10 @@ fn open_files(
         instead_of: String::new(),
     });
     // Carry out the plans, starting with the log.
-    let (log, log_store) = carry_out_log(files, (log, mark, &reads), &owner, &plans)?;
+    let (log, log_store) = apply_log_plans(files, (log, mark, &reads), &owner, &plans)?;
     write_id_file(files, &id)?;
-    let parts = GroupFiles::all(files, groups).zip(plans).zip(states);
-    let groups = parts.map(|((files, plan), state)| carry_out_state(&files, &owner, plan, Some(state)));
+    let per_group = GroupFiles::all(files, groups).zip(plans).zip(states);
+    let groups = per_group.map(|((files, plan), state)| apply_state_plan(&files, &owner, plan, Some(state)));
     Ok(OpenedNode { log, log_store, groups: groups.collect::<Result<_, _>>()? })
 }
 
@@ -298,25 +299,25 @@ fn accept_directory(
     known_id: &str,
     generations: &Generations,
 ) -> Result<(), StorageError> {
-    let here = &owner.storage_id;
-    if here == known_id {
+    let log_id = &owner.storage_id;
+    if log_id == known_id {
         return Ok(());
     }
     // An earlier run may have created this log as a new member, and crashed before it wrote the id file.
     let is_successor = owner.instead_of == known_id;
-    if generations.was_here(here) {
-        warn!("the data directory with storage id {here} is back; the last start used the one with {known_id}");
+    if generations.was_here(log_id) {
+        warn!("the data directory with storage id {log_id} is back; the last start used the one with {known_id}");
     } else if !is_successor {
         return Err(StorageError::Replaced(format!(
-            "log.db has the storage id {here}, the id file beside the directory has {known_id}; mount the right volume, \
+            "log.db has the storage id {log_id}, the id file beside the directory has {known_id}; mount the right volume, \
              or, if this is the node's own directory and no older copy of it, {KEEP_OLD_COPY}"
         )));
     }
-    write_id_file(files, here)
+    write_id_file(files, log_id)
 }
 
 /// Keeps a group's state database or creates a new one, as the plan says.
-fn carry_out_state(
+fn apply_state_plan(
     files: &GroupFiles<&dyn Files>,
     owner: &Owner,
     plan: Plan,
@@ -331,7 +332,7 @@ fn carry_out_state(
                     .map_err(StorageError::sqlite(STATE))?;
             }
             if state.map(drop).is_some() {
-                put_state_aside(files)?;
+                set_state_aside(files)?;
             }
             let mut conn = files.connect(STATE)?;
             let machine = state::store::read(&mut conn)?.machine;
@@ -339,17 +340,17 @@ fn carry_out_state(
         }
     };
     let machine = if machine.applied() == 0 { new_machine(files.group) } else { machine };
-    let Plan { beginning: Beginning { start, .. }, entries, hard, .. } = plan;
+    let Plan { beginning: ChainedStart { start, .. }, entries, hard, .. } = plan;
     let found = Found { storage_id: owner.storage_id.clone(), hard, start, entries, joins: owner.joins };
     Ok(OpenedGroup { state, state_store: StateStore::new(&owner.storage_id), found, machine })
 }
 
-fn put_state_aside(files: &dyn Files) -> Result<(), StorageError> {
-    put_aside_unless_empty(files, STATE, || state::store::is_empty(files))
+fn set_state_aside(files: &dyn Files) -> Result<(), StorageError> {
+    set_aside_unless_empty(files, STATE, || state::store::is_empty(files))
 }
 
-fn put_log_aside(files: &dyn Files, reads: &[LogRead]) -> Result<(), StorageError> {
-    put_aside_unless_empty(files, LOG, || reads.iter().all(|read| read.entries.is_empty() && read.trouble.is_none()))
+fn set_log_aside(files: &dyn Files, reads: &[LogRead]) -> Result<(), StorageError> {
+    set_aside_unless_empty(files, LOG, || reads.iter().all(|read| read.entries.is_empty() && read.corruption.is_none()))
 }
 
 /// Returns the state machine of a group before its first entry.
@@ -408,14 +409,17 @@ pub(super) fn open_log(
     bytes_max: Option<usize>,
 ) -> Result<(Option<Connection>, Vec<LogRead>), StorageError> {
     if !is_new && files.size(LOG).map_err(StorageError::io(LOG))?.is_none() {
-        return Ok((None, vec![LogRead { trouble: Some("log.db is missing".into()), ..LogRead::default() }; groups]));
+        return Ok((
+            None,
+            vec![LogRead { corruption: Some("log.db is missing".into()), ..LogRead::default() }; groups],
+        ));
     }
     let mut conn = files.connect(LOG)?;
     // Disable the checkpoint on close for now, so that a damaged file can be set aside unchanged.
     let keep = |conn: &Connection, on| conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, on);
     keep(&conn, true).map_err(StorageError::sqlite(LOG))?;
     let reads = read_logs(&mut conn, groups, identity, bytes_max)?;
-    if reads.iter().any(|read| read.trouble.is_some()) {
+    if reads.iter().any(|read| read.corruption.is_some()) {
         return Ok((None, reads));
     }
     keep(&conn, false).map_err(StorageError::sqlite(LOG))?;
@@ -461,7 +465,7 @@ fn plan_group(
 ) -> Result<Plan, StorageError> {
     if let State::Healthy(_, healthy) = state
         && let Some(position) = &healthy.position
-        && read.trouble.is_some()
+        && read.corruption.is_some()
         && read.owner.is_some()
         && position.start.index >= read.end().last
     {
@@ -484,19 +488,19 @@ fn connect_to_damaged_log(files: &dyn Files) -> Result<Connection, StorageError>
 
 /// Decides how to start, following the table in the module documentation.
 fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
-    // `holds` is true if the log has every entry that the mark says we acknowledged.
-    let holds = read.holds(mark);
+    // `reaches_mark` is true if the log has every entry that the mark says we acknowledged.
+    let reaches_mark = read.reaches_mark(mark);
     let mut plan = Plan {
         beginning: read.beginning.clone(),
         entries: read.entries.clone(),
         hard: HardState::default(),
         keeps_state: true,
         lacks_state: false,
-        replaces_log: read.trouble.is_some() || !holds,
-        why: read.trouble.clone(),
+        replaces_log: read.corruption.is_some() || !reaches_mark,
+        why: read.corruption.clone(),
     };
     // The last acknowledged entry, if acknowledged entries are missing.
-    let mut lost = (!holds).then_some(mark.last);
+    let mut lost = (!reaches_mark).then_some(mark.last);
     let end = read.end().last;
     // The only voter gains nothing by keeping its vote and waiting for a snapshot.
     let has_peers = read.membership().voters.len() > 1;
@@ -515,7 +519,7 @@ fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
             // The state is intact. Check whether the log leads to it, meaning that the log has the state's last entry
             // with the same term.
             let applied = Index(state.machine.applied());
-            let leads_there = match (&state.position, read.term_at(applied)) {
+            let log_reaches_state = match (&state.position, read.term_at(applied)) {
                 (Some(position), Some(term)) => position.start.term == term,
                 // Builds before release 0.1.0 did not store the term, but their logs begin at the first entry.
                 (None, term) => term.is_some(),
@@ -526,18 +530,18 @@ fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
             } else if applied < read.beginning.start.index {
                 plan.begin_empty("the state database is behind the start of the log");
                 lost = Some(mark.last.max(end));
-            } else if !leads_there {
+            } else if !log_reaches_state {
                 match &state.position {
                     Some(position) => {
-                        plan.beginning = Beginning::after(position.start.clone());
+                        plan.beginning = ChainedStart::after(position.start.clone());
                         plan.entries = Vec::new();
                         plan.replaces_log |= !position.installed;
                         // A snapshot contains all committed entries up to its index, so stored entries that contradict
                         // it were never committed.
-                        let whole = (mark.last, mark.last_term) == (applied, position.start.term)
-                            || (position.installed && (holds || mark.last <= applied));
-                        lost = (!whole).then_some(mark.last.max(applied));
-                        if !whole && plan.why.is_none() && holds {
+                        let has_lost_nothing = (mark.last, mark.last_term) == (applied, position.start.term)
+                            || (position.installed && (reaches_mark || mark.last <= applied));
+                        lost = (!has_lost_nothing).then_some(mark.last.max(applied));
+                        if !has_lost_nothing && plan.why.is_none() && reaches_mark {
                             plan.why =
                                 Some(format!("the state database is as of entry {applied}, which is not in the log"));
                         }
@@ -550,7 +554,7 @@ fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
             }
         }
     }
-    plan.settle_hard(read, mark, lost.filter(|until| *until > Index(0)));
+    plan.decide_hard_state(read, mark, lost.filter(|until| *until > Index(0)));
     plan
 }
 
@@ -645,7 +649,7 @@ impl Plan {
 
     /// Begins with an empty log and a new state database.
     fn begin_empty(&mut self, why: &str) {
-        self.beginning = Beginning::default();
+        self.beginning = ChainedStart::default();
         self.entries = Vec::new();
         self.keeps_state = false;
         self.replaces_log = true;
@@ -653,7 +657,7 @@ impl Plan {
     }
 
     /// Takes the term and vote from the log or the mark, whichever is newer, and adds newly lost entries to the damage.
-    fn settle_hard(&mut self, read: &LogRead, mark: &LogEnd, lost: Option<Index>) {
+    fn decide_hard_state(&mut self, read: &LogRead, mark: &LogEnd, lost: Option<Index>) {
         let (stored, marked) = (read.hard.unwrap_or_default(), mark.hard);
         let mut hard = match stored.term.cmp(&marked.term) {
             std::cmp::Ordering::Greater => stored,
@@ -689,22 +693,22 @@ impl Plan {
 }
 
 /// Updates or replaces `log.db` and the mark according to the plans.
-fn carry_out_log(
+fn apply_log_plans(
     files: &dyn Files,
     (log, mark, reads): (Option<Connection>, DurableWatermark, &[LogRead]),
     owner: &Owner,
     plans: &[Plan],
 ) -> Result<(Connection, LogStore), StorageError> {
     // An earlier start may have created this log and crashed before writing the mark. Keep what it set aside.
-    let has_earlier = exists(files, &damaged(LOG))?;
-    let stays = |(read, plan): (&LogRead, &Plan)| {
-        !plan.replaces_log || (has_earlier && read.entries.is_empty() && read.beginning == plan.beginning)
+    let has_set_aside_log = exists(files, &damaged(LOG))?;
+    let keeps_log = |(read, plan): (&LogRead, &Plan)| {
+        !plan.replaces_log || (has_set_aside_log && read.entries.is_empty() && read.beginning == plan.beginning)
     };
     let (mut conn, is_empty) = match log {
-        Some(conn) if reads.iter().zip(plans).all(stays) => (conn, reads[0].owner.is_none()),
+        Some(conn) if reads.iter().zip(plans).all(keeps_log) => (conn, reads[0].owner.is_none()),
         log => {
             drop(log);
-            put_log_aside(files, reads)?;
+            set_log_aside(files, reads)?;
             let mut conn = files.connect(LOG)?;
             read_logs(&mut conn, 1, &owner.identity, None)?; // Creates the tables.
             (conn, true)
@@ -716,7 +720,7 @@ fn carry_out_log(
         return Ok((conn, store));
     }
     // We keep the log file, and only write the hard states and starts that the plans have changed.
-    let (mut store, mut hards, mut starts) = (LogStore::resume(mark, reads), Vec::new(), Vec::new());
+    let (mut store, mut hard_state_writes, mut start_writes) = (LogStore::resume(mark, reads), Vec::new(), Vec::new());
     for (group, (read, Plan { beginning, entries, hard, .. })) in GroupId::all(plans.len()).zip(reads.iter().zip(plans))
     {
         let write = |start, end: Index| {
@@ -726,16 +730,16 @@ fn carry_out_log(
             )
         };
         if read.hard.unwrap_or_default() != *hard {
-            hards.push(write(None, read.end().last));
+            hard_state_writes.push(write(None, read.end().last));
         }
         if *beginning != read.beginning {
-            starts
+            start_writes
                 .push(write(Some(beginning.start.clone()), entries.last().map_or(beginning.start.index, |e| e.index)));
         }
     }
     // Write the hard states first. Moving a log's start may lower every group's mark to what the log has, which would
     // lose anything that only the mark knows.
-    for writes in [hards, starts].iter().filter(|writes| !writes.is_empty()) {
+    for writes in [hard_state_writes, start_writes].iter().filter(|writes| !writes.is_empty()) {
         store.append_groups(&mut conn, writes)?;
     }
     store.set_mark()?;
@@ -779,11 +783,11 @@ fn rewrite(files: &dyn Files, name: &str, size: u64) -> io::Result<()> {
 /// Makes the node start as a new member next time, because its state at `index` is wrong. Returns the error with which
 /// the process must exit.
 pub fn give_up(files: &dyn Files, index: Index) -> StorageError {
-    put_aside(files, MARK).err().unwrap_or(StorageError::Diverged(index))
+    set_file_aside(files, MARK).err().unwrap_or(StorageError::Diverged(index))
 }
 
 /// Puts all files aside and starts as a new member, because the votes and acknowledgements of this node are unknown.
-fn start_anew(
+fn start_as_new_member(
     files: &dyn Files,
     reads: &[LogRead],
     identity: &Identity,
@@ -797,14 +801,14 @@ fn start_anew(
         owner.storage_id
     );
     let groups = reads.len();
-    GroupFiles::all(files, groups).try_for_each(|files| put_state_aside(&files))?;
-    put_aside(files, MARK)?;
-    put_log_aside(files, reads)?;
+    GroupFiles::all(files, groups).try_for_each(|files| set_state_aside(&files))?;
+    set_file_aside(files, MARK)?;
+    set_log_aside(files, reads)?;
     let (mark, _) = DurableWatermark::open(files.mark()?, groups)?;
     let mut log = files.connect(LOG)?;
     read_logs(&mut log, 1, identity, None)?; // Creates the tables.
     let log_store = LogStore::begin(&mut log, mark, &owner, std::iter::repeat_n(Default::default(), groups))?;
     write_id_file(files, &owner.storage_id)?;
-    let groups = GroupFiles::all(files, groups).map(|files| carry_out_state(&files, &owner, Plan::default(), None));
+    let groups = GroupFiles::all(files, groups).map(|files| apply_state_plan(&files, &owner, Plan::default(), None));
     Ok(OpenedNode { log, log_store, groups: groups.collect::<Result<_, _>>()? })
 }

@@ -19,20 +19,20 @@ use crate::storage::{
     transaction::{Database as _, Transaction},
 };
 
-/// Bytes to copy between two calls of `between`.
+/// Bytes to copy between two calls of `serve_reads`.
 const COPIED_BYTES_MAX: usize = 1 << 20;
 
-/// Copies a database like `vacuum into`, calling `between` every few rows. The copy is not synced.
+/// Copies a database like `vacuum into`, calling `serve_reads` every few rows. The copy is not synced.
 ///
 /// `live` lists the ids and digests of the unfinished jobs. Without it, an unreadable page in their table is an error.
 pub(crate) fn copy_rows(
     from: &Connection,
     to: &Connection,
     live: &[(JobId, u64)],
-    between: &dyn Fn(),
+    serve_reads: &dyn Fn(),
 ) -> Result<(), StorageError> {
     let error = StorageError::sqlite(STATE);
-    let copying = Copying::begin(from, to, between).map_err(&error)?;
+    let copying = Copying::begin(from, to, serve_reads).map_err(&error)?;
     // Copy each table in one scan. If a table of jobs or payloads has an unreadable page, fetch its remaining rows one
     // by one.
     let mut broken = Vec::new();
@@ -61,20 +61,20 @@ pub(crate) fn copy_rows(
 struct Copying<'a> {
     from: &'a Connection,
     tx: Transaction<'a>,
-    between: &'a dyn Fn(),
+    serve_reads: &'a dyn Fn(),
 }
 
 impl<'a> Copying<'a> {
-    fn begin(from: &'a Connection, to: &'a Connection, between: &'a dyn Fn()) -> rusqlite::Result<Self> {
+    fn begin(from: &'a Connection, to: &'a Connection, serve_reads: &'a dyn Fn()) -> rusqlite::Result<Self> {
         to.execute_batch("pragma auto_vacuum = incremental; pragma journal_mode = off; pragma synchronous = off")?;
-        let copying = Copying { from, tx: Transaction::begin(to)?, between };
+        let copying = Copying { from, tx: Transaction::begin(to)?, serve_reads };
         // Create indexes first: building one later would scan a table without a break. Triggers must not fire yet.
-        copying.make(["table", "index"])?;
+        copying.create_objects(["table", "index"])?;
         Ok(copying)
     }
 
     fn finish(self) -> rusqlite::Result<()> {
-        self.make(["view", "trigger"])?;
+        self.create_objects(["view", "trigger"])?;
         self.tx.commit()
     }
 
@@ -85,7 +85,7 @@ impl<'a> Copying<'a> {
     }
 
     /// Creates the original's schema objects of these kinds in the copy.
-    fn make(&self, kinds: [&str; 2]) -> rusqlite::Result<()> {
+    fn create_objects(&self, kinds: [&str; 2]) -> rusqlite::Result<()> {
         kinds
             .into_iter()
             .try_for_each(|kind| self.objects(kind)?.iter().try_for_each(|(_, sql)| self.tx.execute_batch(sql)))
@@ -94,7 +94,7 @@ impl<'a> Copying<'a> {
     /// Copies the rows that match `condition`. An error in reading the original does not fail the transaction.
     fn rows(&self, table: &str, condition: &str) -> Result<(), StorageError> {
         let error = StorageError::sqlite(STATE);
-        (self.between)();
+        (self.serve_reads)();
         let mut select = self.from.prepare(&format!("select * from \"{table}\" {condition}")).map_err(&error)?;
         let columns = select.column_count();
         let sql = format!("insert or ignore into \"{table}\" values ({})", vec!["?"; columns].join(", "));
@@ -115,7 +115,7 @@ impl<'a> Copying<'a> {
                 insert.raw_execute()?;
                 if bytes >= COPIED_BYTES_MAX {
                     bytes = 0;
-                    (self.between)();
+                    (self.serve_reads)();
                 }
             }
         });

@@ -77,7 +77,7 @@ fn apply(conn: &Connection, machine: &mut Machine, entry: &Entry) -> Result<(), 
         EntryKind::Command(bytes) => {
             let command = Command::decode(bytes);
             let command = command.map_err(|e| StorageError::Corrupt(format!("entry {index} cannot be read: {e}")))?;
-            store::supply(conn, machine, |machine| machine.absent(&command))?;
+            store::load_absent_values(conn, machine, |machine| machine.absent(&command))?;
             let _ = machine.apply(index, &command); // No client waits for the answers.
         }
     }

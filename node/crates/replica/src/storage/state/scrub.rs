@@ -55,7 +55,7 @@ pub fn step(conn: &Connection, from: Cursor, bytes_max: u64, moves_payloads: boo
     for table in from.table..JOB_TABLES.len() + TABLES.len() {
         after = match table.checked_sub(JOB_TABLES.len()) {
             None => step.check_jobs(table, after)?,
-            Some(place) => step.check_rows(TABLES[place], after)?,
+            Some(position) => step.check_rows(TABLES[position], after)?,
         };
         if after.is_some() {
             step.scrubbed.next = Some(Cursor { table, after });

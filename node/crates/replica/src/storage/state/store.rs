@@ -33,8 +33,8 @@ use crate::{
         directory::Files,
         error::StorageError,
         jobs::{self, deletion, finished_bytes},
-        rescue::damaged_files::put_aside,
-        sqlite::{STATE_CACHE_BYTES_MAX, blob, checkpoint, is_frozen, prepare, read_with, set_cache},
+        rescue::damaged_files::set_file_aside,
+        sqlite::{STATE_CACHE_BYTES_MAX, blob, checkpoint, is_frozen, prepare, read_rows, set_cache},
         transaction::{Database, Transaction},
     },
 };
@@ -153,7 +153,7 @@ fn read_machine(conn: &Connection, uses_blocks: bool) -> Result<StateRead, Stora
         jobs::store::read_live(conn, |jobs| restore(&mut jobs.map(Stored::Job)))?
     };
     let mut machine = machine.map_err(|e| StorageError::Corrupt(format!("{STATE}: {e}")))?;
-    supply(conn, &mut machine, |machine| machine.service().keys.absent_in_flight())?;
+    load_absent_values(conn, &mut machine, |machine| machine.service().keys.absent_in_flight())?;
     Ok(StateRead { owner: Some(owner), position, machine, uses_blocks })
 }
 
@@ -167,13 +167,13 @@ pub(crate) fn load_tables(conn: &Connection) -> Result<Machine, StorageError> {
 }
 
 /// Loads the key values that `absent` reports as missing from the machine.
-pub(crate) fn supply(
+pub(crate) fn load_absent_values(
     conn: &Connection,
     machine: &mut Machine,
     absent: impl Fn(&Machine) -> Vec<u64>,
 ) -> Result<(), StorageError> {
     let changes = StateStore::key_changes(conn, &absent(machine))?;
-    machine.load_values(&Vec::from_iter(changes.into_iter().map(|(place, change)| (place, change.value))), u64::MAX);
+    machine.load_values(&Vec::from_iter(changes.into_iter().map(|(row_id, change)| (row_id, change.value))), u64::MAX);
     if absent(machine).is_empty() { Ok(()) } else { Err(missing_value()) }
 }
 
@@ -214,7 +214,7 @@ pub(crate) struct Head {
 
 /// Returns true only if a closed database is certain to hold no state. Does not modify it.
 pub(crate) fn is_empty(files: &dyn Files) -> bool {
-    let ask = |conn: Connection| -> rusqlite::Result<bool> {
+    let check_empty = |conn: Connection| -> rusqlite::Result<bool> {
         conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
         let mut tables = conn.prepare("select name from sqlite_schema where type = 'table'")?;
         for table in tables.query_map([], |row| row.get::<_, String>(0))? {
@@ -229,7 +229,7 @@ pub(crate) fn is_empty(files: &dyn Files) -> bool {
         }
         Ok(true)
     };
-    files.connect(STATE).is_ok_and(|conn| ask(conn).unwrap_or(false))
+    files.connect(STATE).is_ok_and(|conn| check_empty(conn).unwrap_or(false))
 }
 
 /// Reads the head. Returns `None` if the database was never written.
@@ -253,7 +253,7 @@ pub(crate) fn read_head(conn: &Connection) -> Result<Option<Head>, StorageError>
 
 pub(crate) fn read_position(conn: &Connection) -> Result<Option<Position>, StorageError> {
     let position =
-        read_with(conn, "select record from position", Vec::new(), |r| unpack::<PositionRecord>(blob(r, 0)?))?;
+        read_rows(conn, "select record from position", Vec::new(), |r| unpack::<PositionRecord>(blob(r, 0)?))?;
     Ok(position.into_iter().next().map(|PositionRecord { index, term, membership, installed }| Position {
         start: LogStart { index: Index(index), term: Term(term), membership },
         installed,
@@ -316,7 +316,7 @@ pub(crate) fn check_records(conn: &Connection) -> Result<LiveSummary, StorageErr
 }
 
 fn read_meta(db: &impl Database) -> Result<Option<Meta>, StorageError> {
-    let mut meta = read_with(db, "select record from meta", Vec::new(), |r| unpack::<Meta>(blob(r, 0)?))?;
+    let mut meta = read_rows(db, "select record from meta", Vec::new(), |r| unpack::<Meta>(blob(r, 0)?))?;
     Ok(meta.pop())
 }
 
@@ -355,7 +355,7 @@ impl StateStore {
     pub fn move_aside(conn: &mut Connection, files: &dyn Files) -> Result<(), StorageError> {
         let placeholder = Connection::open_in_memory().map_err(StorageError::sqlite(STATE))?;
         drop(std::mem::replace(conn, placeholder));
-        put_aside(files, STATE)
+        set_file_aside(files, STATE)
     }
 
     /// Deletes the next batch of finished jobs that are due for deletion, and returns whether more remain. This is for
@@ -446,23 +446,23 @@ impl StateStore {
     ///
     /// # Errors
     /// As [`StateStore::job`].
-    pub fn key_changes(conn: &Connection, places: &[u64]) -> Result<Vec<(u64, KeyValue)>, StorageError> {
-        let [whole, apart] =
+    pub fn key_changes(conn: &Connection, row_ids: &[u64]) -> Result<Vec<(u64, KeyValue)>, StorageError> {
+        let [inline, separate] =
             [CHANGE_TABLE, VALUE_TABLE].map(|table| (table, format!("select record from {table} where id = ?")));
-        let has_apart = conn.table_exists(None, VALUE_TABLE).map_err(StorageError::sqlite(STATE))?;
-        let mut found = Vec::with_capacity(places.len());
-        for place in places {
-            let key = RowKey::Number(place.cast_signed());
+        let has_value_table = conn.table_exists(None, VALUE_TABLE).map_err(StorageError::sqlite(STATE))?;
+        let mut found = Vec::with_capacity(row_ids.len());
+        for row_id in row_ids {
+            let key = RowKey::Number(row_id.cast_signed());
             let read = |(table, sql): &(&str, String)| {
-                let rows = read_with(conn, sql, vec![key.to_sql()], |row| unpack(blob(row, 0)?));
+                let rows = read_rows(conn, sql, vec![key.to_sql()], |row| unpack(blob(row, 0)?));
                 rows.map_err(|error| error.in_record(Record::Row { table: (*table).into(), key: key.clone() }))
             };
             // A snapshot may come from a release without this table.
-            let mut rows = if has_apart { read(&apart)? } else { Vec::new() };
+            let mut rows = if has_value_table { read(&separate)? } else { Vec::new() };
             if rows.is_empty() {
-                rows = read(&whole)?;
+                rows = read(&inline)?;
             }
-            found.extend(rows.pop().map(|change| (*place, change)));
+            found.extend(rows.pop().map(|change| (*row_id, change)));
         }
         Ok(found)
     }
@@ -479,7 +479,7 @@ impl StateStore {
     ) -> Result<Vec<(u64, audit::Entry)>, StorageError> {
         let table = trail.table();
         let sql = format!("select id, record from {table} where id < ? order by id desc limit {limit}");
-        read_with(conn, &sql, vec![i64::try_from(before).unwrap_or(i64::MAX).into()], |row| {
+        read_rows(conn, &sql, vec![i64::try_from(before).unwrap_or(i64::MAX).into()], |row| {
             let position: i64 = row.get(0).map_err(StorageError::sqlite(STATE))?;
             let record = || Record::Row { table: table.into(), key: RowKey::Number(position) };
             let entry = unpack(blob(row, 1)?).map_err(|error| error.in_record(record()))?;

@@ -63,12 +63,12 @@ pub(super) fn connect_scratch(files: &dyn Files, name: &str) -> Result<Connectio
 }
 
 impl SalvagedCopy {
-    /// Copies the good rows of a file, which must not be written meanwhile. Calls `between` every few milliseconds.
+    /// Copies the good rows of a file, which must not be written meanwhile. Calls `serve_reads` every few milliseconds.
     /// Returns `None` if the file holds no state.
     pub(super) fn make(
         pages: &Pages<'_>,
         (to, name): (&dyn Files, &str),
-        between: &dyn Fn(),
+        serve_reads: &dyn Fn(),
     ) -> Result<Option<SalvagedCopy>, StorageError> {
         let error = StorageError::sqlite(STATE);
         if pages.is_empty() {
@@ -81,7 +81,7 @@ impl SalvagedCopy {
         for (table, root) in Schema::read(pages)?.make_tables(&tx).map_err(&error)? {
             let mut copy = TableCopy::new(&tx, &table).map_err(&error)?;
             match root {
-                Some(root) => pages.walk(root, &mut |found| copy.add(found, between).map_err(&error))?,
+                Some(root) => pages.walk(root, &mut |found| copy.add(found, serve_reads).map_err(&error))?,
                 None => copy.open_gap(),
             }
             salvaged.corrupt_live.append(&mut copy.corrupt_live);
@@ -222,16 +222,16 @@ impl<'a> TableCopy<'a> {
     }
 
     /// Copies a good row, which closes any open gap. Anything else opens a gap.
-    fn add(&mut self, found: Found, between: &dyn Fn()) -> rusqlite::Result<()> {
+    fn add(&mut self, found: Found, serve_reads: &dyn Fn()) -> rusqlite::Result<()> {
         self.rows += 1;
         if self.rows.is_multiple_of(ROWS_AT_A_TIME) {
-            between();
+            serve_reads();
         }
         let key = match found {
             Found::Row { id, values } if matches!(self.table, "live" | "finished") => self.add_job(id, &values)?,
             Found::Row { id, values } => self.add_row(id, values)?,
             Found::Gap => None,
-            Found::Disorder => {
+            Found::OutOfOrder => {
                 self.is_in_order = false;
                 None
             }

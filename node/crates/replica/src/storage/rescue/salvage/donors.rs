@@ -16,7 +16,7 @@ use crate::{
         Record, STATE, StorageError, Tail,
         jobs::{self, payloads},
         rescue::repair::{Verdict, repair},
-        sqlite::read_with,
+        sqlite::read_rows,
         transaction::{Database, Transaction},
     },
 };
@@ -80,13 +80,14 @@ impl Donors<'_> {
         for donor in &self.all {
             // Take a job if the base's `finish_order` lists it as missing. If that table has gaps itself, also trust a
             // donor that is at least as recent, for jobs that had finished by the base's index.
-            let stands_for_order = self.base.has_gap("finish_order") && donor.salvaged.applied >= self.base.applied;
+            let replaces_finish_order =
+                self.base.has_gap("finish_order") && donor.salvaged.applied >= self.base.applied;
             for_each_job(&donor.conn, "finished", |job, record| {
-                let is_named = missing.get(&job.id) == job.end.finish_seq.as_ref();
-                let is_in_gap = stands_for_order
+                let is_listed = missing.get(&job.id) == job.end.finish_seq.as_ref();
+                let is_in_gap = replaces_finish_order
                     && self.base.may_lack("finished", job.id)
                     && job.end.finish_seq <= Some(meta.finish_seq);
-                if is_named || is_in_gap { insert_job(tx, job, record) } else { Ok(()) }
+                if is_listed || is_in_gap { insert_job(tx, job, record) } else { Ok(()) }
             })?;
         }
         Ok(())
@@ -108,7 +109,7 @@ impl Donors<'_> {
                 .try_for_each(|job| insert_job(tx, &job, &jobs::rows::head(&job)))
                 .map_err(&error)
         };
-        read_with(tx, "select record, crc from blocks", Vec::new(), keep_heads)?;
+        read_rows(tx, "select record, crc from blocks", Vec::new(), keep_heads)?;
 
         let mut doubtful = Vec::new();
         for donor in &self.all {
@@ -143,16 +144,16 @@ impl Donors<'_> {
         for id in corrupt {
             let sql =
                 "select record, crc from live where id = ?1 union all select record, crc from finished where id = ?1";
-            heads.extend(read_with(conn, sql, vec![id.0.cast_signed().into()], jobs::rows::read_job)?);
+            heads.extend(read_rows(conn, sql, vec![id.0.cast_signed().into()], jobs::rows::read_job)?);
         }
         let logged = logged_payloads(logs, &heads.iter().map(|head| head.payload_digest).collect());
         for head in heads {
             // Try the donors' whole jobs first, then their payload rows, then the logs, until a repair succeeds.
             let donors = || self.all.iter().map(|donor| &donor.conn);
-            let whole = donors().filter_map(|donor| jobs::store::find_all(donor, &[head.id]).ok()?.pop());
-            let apart = donors().filter_map(|donor| payloads::read(donor, head.id).ok().flatten());
-            let payloads = apart.chain(logged.get(&head.payload_digest).cloned());
-            for copy in whole.chain(payloads.filter_map(|payload| head.with_payload(payload))) {
+            let full_jobs = donors().filter_map(|donor| jobs::store::find_all(donor, &[head.id]).ok()?.pop());
+            let payload_rows = donors().filter_map(|donor| payloads::read(donor, head.id).ok().flatten());
+            let payloads = payload_rows.chain(logged.get(&head.payload_digest).cloned());
+            for copy in full_jobs.chain(payloads.filter_map(|payload| head.with_payload(payload))) {
                 if !copy.lacks_notes() && repair(conn, &Record::Job(head.id), Some(&copy.encode()))? != Verdict::Corrupt
                 {
                     break;

@@ -39,7 +39,7 @@ impl Losses {
     }
 
     /// Returns a lost table of counters, if any. The state is then only safe to use in a new epoch.
-    pub(crate) fn table_of_counters(&self) -> Option<&'static str> {
+    pub(crate) fn lost_counter_table(&self) -> Option<&'static str> {
         COUNTERS.into_iter().find(|table| self.tables.contains(*table))
     }
 

@@ -31,7 +31,7 @@ use self::{
     copy::{SalvagedCopy, connect_scratch},
     donors::{Donor, Donors},
     pages::Pages,
-    rebuild::{Rebuild, give_up_payloads},
+    rebuild::{Rebuild, drop_jobs_without_payload},
 };
 use super::damaged_files::{copy, damaged, exists, remove};
 use crate::storage::{
@@ -134,20 +134,25 @@ impl Salvage {
         Ok(salvage)
     }
 
-    /// Adds a state database, which must not be written meanwhile. Calls `between` every few milliseconds.
+    /// Adds a state database, which must not be written meanwhile. Calls `serve_reads` every few milliseconds.
     pub(crate) fn add_state(
         &mut self,
         (from, name): (&dyn Files, &str),
         scratch: &dyn Files,
-        between: &dyn Fn(),
+        serve_reads: &dyn Fn(),
     ) -> Result<(), StorageError> {
-        self.add_pages(&Pages::open(from, name)?, scratch, between)?;
+        self.add_pages(&Pages::open(from, name)?, scratch, serve_reads)?;
         self.flushed = self.flushed.max(self.states.last().and_then(|state| state.applied).unwrap_or_default());
         Ok(())
     }
 
-    fn add_pages(&mut self, pages: &Pages<'_>, scratch: &dyn Files, between: &dyn Fn()) -> Result<(), StorageError> {
-        let made = SalvagedCopy::make(pages, (scratch, &copy_name(self.output, self.states.len())), between);
+    fn add_pages(
+        &mut self,
+        pages: &Pages<'_>,
+        scratch: &dyn Files,
+        serve_reads: &dyn Fn(),
+    ) -> Result<(), StorageError> {
+        let made = SalvagedCopy::make(pages, (scratch, &copy_name(self.output, self.states.len())), serve_reads);
         // Clean up on failure: if the disk is full, the log needs the space.
         self.states.extend(made.inspect_err(|_| drop(sweep(scratch, self.output)))?);
         Ok(())
@@ -182,12 +187,12 @@ impl Salvage {
         &mut self,
         (from, name): (&dyn Files, &str),
         scratch: &dyn Files,
-        between: &dyn Fn(),
+        serve_reads: &dyn Fn(),
     ) -> Result<(), StorageError> {
         if self.lacks_flushed_state()
             && let Some(pages) = Pages::past_bad_frame(from, name)?
         {
-            self.add_pages(&pages, scratch, between)?;
+            self.add_pages(&pages, scratch, serve_reads)?;
         }
         Ok(())
     }
@@ -227,7 +232,7 @@ impl Salvage {
         if name == LOG {
             self.cluster_ids.extend(log.owner.as_ref().map(|owner| owner.identity.cluster_id.clone()));
         }
-        if log.trouble.is_some() {
+        if log.corruption.is_some() {
             // A corrupt entry is harmless if a state has applied it, so also read the log from each state's position.
             let positions = self.states.iter().filter_map(|state| state.position.clone());
             let rests = positions.filter_map(|position| read_after(&conn, group, position, &log).ok());
@@ -348,7 +353,7 @@ impl Salvage {
         if !may_share_history(state.machine.service().placement.origin(), self.origin()) {
             return Err(StorageError::Corrupt("the log has another history than the state".into()));
         }
-        let mut state = give_up_payloads(state, &mut losses)?;
+        let mut state = drop_jobs_without_payload(state, &mut losses)?;
         state.write("")?;
         state::store::check(&state.conn)?;
         let end = state.end.clone();
@@ -363,8 +368,9 @@ impl Salvage {
                 .iter()
                 .filter(|other| other.name != base.name && may_share_history(other.origin, self.origin())),
         );
-        others
-            .sort_by_key(|other| other.applied.zip(base.applied).map_or(u64::MAX, |(its, own)| its.0.abs_diff(own.0)));
+        others.sort_by_key(|other| {
+            other.applied.zip(base.applied).map_or(u64::MAX, |(donor_index, own)| donor_index.0.abs_diff(own.0))
+        });
         let connect = |salvaged: &'a SalvagedCopy| Ok(Donor { conn: scratch.connect(&salvaged.name)?, salvaged });
         Ok(Donors { base, all: others.into_iter().map(connect).collect::<Result<_, StorageError>>()? })
     }

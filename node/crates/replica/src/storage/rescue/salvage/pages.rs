@@ -45,7 +45,7 @@ pub(super) enum Found {
     /// Rows may be missing here.
     Gap,
     /// The following rows may be out of order.
-    Disorder,
+    OutOfOrder,
 }
 
 /// How to treat a frame of the write-ahead log whose checksum or salt is wrong.
@@ -165,9 +165,9 @@ impl<'a> Pages<'a> {
         if first.starts_with(b"SQLite format 3") && largest_root == Some(0) {
             return Ok(());
         }
-        for place in (2..=self.count).step_by(PAGE_BYTES / POINTER_BYTES + 1) {
+        for nominal_page in (2..=self.count).step_by(PAGE_BYTES / POINTER_BYTES + 1) {
             // A map that would fall on SQLite's lock page moves to the next page.
-            let map = place + u32::from((place as usize - 1) * PAGE_BYTES == LOCK_BYTES_AT);
+            let map = nominal_page + u32::from((nominal_page as usize - 1) * PAGE_BYTES == LOCK_BYTES_AT);
             for (child, pointer) in (map + 1..=self.count).zip(self.page(map)?.chunks_exact(POINTER_BYTES)) {
                 if pointer[0] == POINTER_OF_CHILD
                     && let Some(parent) = u32_at(pointer, 1)
@@ -243,7 +243,7 @@ impl<'a> Pages<'a> {
         // Also visit the children that only the pointer maps know about. Their place in the key order is unknown.
         for child in self.children.get(&number).into_iter().flatten() {
             if !seen.contains(child) {
-                visit(Found::Disorder)?;
+                visit(Found::OutOfOrder)?;
                 self.descend(*child, depth + 1, seen, visit)?;
             }
         }

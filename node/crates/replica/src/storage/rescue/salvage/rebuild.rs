@@ -22,7 +22,7 @@ use crate::{
             self, deletion, expiries,
             payloads::{self, PIECE_IDS_PER_JOB, PIECES},
         },
-        sqlite::{blob, delete_rows, read_with},
+        sqlite::{blob, delete_rows, read_rows},
         state::{
             self,
             offline_copy::StateCopy,
@@ -48,34 +48,34 @@ pub(super) struct Rebuild<'a> {
 
 impl Rebuild<'_> {
     /// Rebuilds the base, which is at `position`. Jobs that only lack their payloads are kept until
-    /// [`give_up_payloads`].
+    /// [`drop_jobs_without_payload`].
     pub(super) fn run(self, group: GroupId, position: &LogStart) -> Result<(StateCopy, Losses), StorageError> {
         // Find the counters and the state hash, then restore the finished jobs and the tables that the hash does not
         // cover.
         let written = self.donors.base.meta.or_else(|| self.donors.twins().find_map(|twin| twin.meta));
         let meta = written.map_or_else(|| self.infer_meta(group), Ok)?;
         let mut losses = self.write(|tx| self.complete_finished(tx, &meta))?;
-        let suspects = self.suspects().map_err(StorageError::sqlite(STATE))?;
+        let possibly_lost_jobs = self.possibly_lost_jobs().map_err(StorageError::sqlite(STATE))?;
         self.fill_tables(false)?;
 
-        let is_exact = || {
+        let matches_hash = || {
             Ok::<_, StorageError>(
                 load(&self.conn, position, &meta, Mode::AsWritten)?.machine.state_hash() == meta.state_hash,
             )
         };
         // Donor rows may be other versions, so only take them if the base alone does not match the state hash.
-        let mut is_verified = is_exact()?;
+        let mut is_verified = matches_hash()?;
         if !is_verified {
             self.fill_tables(true)?;
             let tx = Transaction::begin(&self.conn).map_err(StorageError::sqlite(STATE))?;
             let doubtful = self.donors.fill_live(&tx, &meta, &losses.jobs)?;
             tx.execute_batch("delete from blocks").and_then(|()| tx.commit()).map_err(StorageError::sqlite(STATE))?;
-            is_verified = is_exact()?;
+            is_verified = matches_hash()?;
             if !is_verified && !doubtful.is_empty() {
                 // A job whose payload the base still has was not deleted.
-                let unproven = doubtful.iter().filter(|job| !suspects.contains(job));
+                let unproven = doubtful.iter().filter(|job| !possibly_lost_jobs.contains(job));
                 self.write(|tx| delete_rows(tx, "live", unproven.map(|job| job.0.cast_signed()).collect()))?;
-                is_verified = is_exact()?;
+                is_verified = matches_hash()?;
             }
         }
         self.write(|tx| self.complete_payloads(tx))?;
@@ -91,7 +91,7 @@ impl Rebuild<'_> {
             losses.tables.insert(VALUE_TABLE.to_owned());
         }
         if !is_verified {
-            self.add_lost_live(&mut losses, &suspects, missing_jobs).map_err(StorageError::sqlite(STATE))?;
+            self.add_lost_live(&mut losses, &possibly_lost_jobs, missing_jobs).map_err(StorageError::sqlite(STATE))?;
             if written.is_none() || losses.is_empty() {
                 losses.tables.insert(if written.is_none() { "meta" } else { "unknown" }.to_owned());
             }
@@ -100,7 +100,9 @@ impl Rebuild<'_> {
             // Otherwise the submits of a session whose row is lost would be refused.
             self.sessions_after(position).for_each(|session| machine.revive_session(session));
         }
-        state::store::supply(&self.conn, &mut machine, |machine| machine.service().keys.absent_in_flight())?;
+        state::store::load_absent_values(&self.conn, &mut machine, |machine| {
+            machine.service().keys.absent_in_flight()
+        })?;
         Ok((StateCopy { conn: self.conn, machine, end: position.clone() }, losses))
     }
 
@@ -120,7 +122,7 @@ impl Rebuild<'_> {
             job_id_offset(group).max(last("select max(id) from live")?).max(last("select max(id) from finished")?);
         let mut finish_seq = last("select max(seq) from finish_order")?;
         for recent in
-            read_with(&self.conn, "select record from recent", Vec::new(), |row| unpack::<Recent>(blob(row, 0)?))?
+            read_rows(&self.conn, "select record from recent", Vec::new(), |row| unpack::<Recent>(blob(row, 0)?))?
         {
             last_job = last_job.max(recent.job.0);
             finish_seq = finish_seq.max(recent.finish_seq);
@@ -174,7 +176,7 @@ impl Rebuild<'_> {
     }
 
     /// Returns the unfinished jobs for which the base has traces but no good record.
-    fn suspects(&self) -> rusqlite::Result<BTreeSet<JobId>> {
+    fn possibly_lost_jobs(&self) -> rusqlite::Result<BTreeSet<JobId>> {
         let base = self.donors.base;
         let orphans = orphans(&self.conn)?.into_iter().map(|id| JobId(id.cast_unsigned()));
         Ok(orphans.chain(base.corrupt_live.iter().copied()).filter(|job| base.may_lack("live", *job)).collect())
@@ -213,14 +215,14 @@ impl Rebuild<'_> {
     /// Returns the ids of the key changes whose long values are missing.
     fn lost_values(&self) -> Result<Vec<u64>, StorageError> {
         let sql = format!("select id, record from {CHANGE_TABLE} where id not in (select id from {VALUE_TABLE})");
-        let mut places = Vec::new();
-        read_with(&self.conn, &sql, Vec::new(), |row| {
+        let mut ids = Vec::new();
+        read_rows(&self.conn, &sql, Vec::new(), |row| {
             if raftdeck_keys::is_head(checked(blob(row, 1)?)?) {
-                places.push(row.get::<_, i64>(0).map_err(StorageError::sqlite(STATE))?.cast_unsigned());
+                ids.push(row.get::<_, i64>(0).map_err(StorageError::sqlite(STATE))?.cast_unsigned());
             }
             Ok(())
         })?;
-        Ok(places)
+        Ok(ids)
     }
 
     /// Returns the tables with a gap that neither the state hash nor a donor at the same index accounts for.
@@ -245,16 +247,16 @@ impl Rebuild<'_> {
     fn add_lost_live(
         &self,
         losses: &mut Losses,
-        suspects: &BTreeSet<JobId>,
+        possibly_lost_jobs: &BTreeSet<JobId>,
         missing_jobs: u64,
     ) -> rusqlite::Result<()> {
-        let mut named = 0;
-        for job in suspects {
+        let mut identified = 0;
+        for job in possibly_lost_jobs {
             if !has_job(&self.conn, *job)? && losses.jobs.insert(*job) {
-                named += 1;
+                identified += 1;
             }
         }
-        losses.unnamed_jobs += missing_jobs.saturating_sub(named);
+        losses.unnamed_jobs += missing_jobs.saturating_sub(identified);
         // Without the counts, the number of lost jobs is unknown. A donor at another index may also have supplied the
         // wrong version of a job.
         if self.is_unfilled("live") && (self.is_unfilled("queues") || missing_jobs == 0) {
@@ -288,7 +290,7 @@ fn orphans(db: &impl Database) -> rusqlite::Result<Vec<i64>> {
 
 /// Deletes the jobs that have no payload, and ends all waits for lost jobs. This must run after the log is replayed, or
 /// the log's claims would take different jobs than they originally did.
-pub(super) fn give_up_payloads(mut state: StateCopy, losses: &mut Losses) -> Result<StateCopy, StorageError> {
+pub(super) fn drop_jobs_without_payload(mut state: StateCopy, losses: &mut Losses) -> Result<StateCopy, StorageError> {
     state.write("")?;
     let corrupt = jobs::store::find_corrupt(&state.conn)?;
     losses.jobs.extend(&corrupt);
