@@ -151,7 +151,6 @@ impl ConfigSources {
         vote.decide()
     }
 
-    /// Recomputes the effective file.
     fn update_effective(&mut self) {
         self.effective = match &self.stored {
             Some(stored) => Arc::new(stored.laid_over(&self.file)),
@@ -240,7 +239,8 @@ impl ConfigSources {
         !self.is_applied()
             && self.stored.as_ref().is_some_and(|stored| stored.jobs != own)
             && self.files_of_peers().all(|(_, file)| file.jobs == own)
-            && self.unedited_files_with(&own) <= self.files_of_peers().count()
+            // With our own file, there is one more file than peers, so at least one file was edited.
+&& self.unedited_files_with(&own) <= self.files_of_peers().count()
     }
 
     /// Counts the files that have had these rules since the last membership change. If all files have, no new agreement
@@ -262,7 +262,7 @@ impl ConfigSources {
         jobs
     }
 
-    /// Like [`ConfigSources::retention`], but keeps all jobs while the group is on hold.
+    /// Like [`ConfigSources::retention`], but keeps all jobs while the group is on hold after a restore.
     pub(crate) fn retention_of(&self, machine: &Machine) -> JobSettings {
         let mut jobs = self.retention(machine.format());
         if machine.service().placement.is_held() {

@@ -35,11 +35,12 @@ pub fn absent_values(keys: &Keys, search_from: Option<Bytes>) -> Vec<u64> {
     if keys.absent_bytes() == 0 {
         return Vec::new();
     }
-    let lock_keys = lock_entries(keys).unwrap_or_default();
-    let maximum = if search_from.is_some() { LOOKED_AT_MAX } else { ROWS_MAX + lock_keys.len() };
+    let locks = lock_entries(keys).unwrap_or_default();
+    let maximum = if search_from.is_some() { LOOKED_AT_MAX } else { ROWS_MAX + locks.len() };
     let others = keys.all_from(search_from.unwrap_or_default()).take(LOOKED_AT_MAX).filter_map(|(_, key)| key);
-    let absent = others.take(maximum).chain(lock_keys.iter().take(ROWS_MAX).map(|entry| &entry.key));
-    let (mut found, mut bytes) = (Vec::new(), 0);
+    let absent = others.take(maximum).chain(locks.iter().take(ROWS_MAX).map(|entry| &entry.key));
+    let mut found = Vec::new();
+    let mut bytes = 0;
     for key in absent.filter(|key| key.is_absent()) {
         if bytes < READ_BYTES_MAX {
             bytes += key.value_bytes();
@@ -95,7 +96,8 @@ pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSum
     let untruncated = |bytes: &Bytes| (bytes.len() <= UNTRUNCATED_BYTES_MAX).then(|| bytes.clone());
     let mut found = KeysSummary { revision: keys.revision(), compacted: keys.compacted(), ..KeysSummary::default() };
     let lock_entries = lock_entries(keys);
-    (found.key_count, found.locks_unknown) = (keys.len() as u64, lock_entries.is_none());
+    found.key_count = keys.len() as u64;
+    found.locks_unknown = lock_entries.is_none();
     let lock_entries = lock_entries.unwrap_or_default();
     let locks = with_queue_positions(&lock_entries).map(|(ahead, entry)| LockRow {
         whole_key: untruncated(&entry.key.key).unwrap_or_default(),
@@ -105,14 +107,25 @@ pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSum
     found.locks = locks.by_ref().take(ROWS_MAX).collect();
     found.more_locks = locks.count() as u64;
 
-    let rows = keys.lease_refs().take(LOOKED_AT_MAX).map(|lease| lease_row(lease, now_ms));
-    let (mut examined, is_wanted) = (0, |row: &LeaseRow| has_words(&[&format!("{:x}", row.lease), &row.first_key]));
-    found.leases = rows.inspect(|_| examined += 1).filter(is_wanted).take(ROWS_MAX).collect();
+    let mut examined = 0;
+    for lease in keys.lease_refs().take(LOOKED_AT_MAX) {
+        examined += 1;
+        let row = lease_row(lease, now_ms);
+        if has_words(&[&format!("{:x}", row.lease), &row.first_key]) {
+            found.leases.push(row);
+        }
+        if found.leases.len() == ROWS_MAX {
+            break;
+        }
+    }
     found.more_leases = (keys.lease_count() - examined) as u64;
 
     let lock_keys: BTreeSet<_> = lock_entries.iter().map(|entry| &entry.key.key).collect();
     let mut examined = 0;
-    for (name, key) in keys.all_from(request.from.clone()).take_while(|_| !request.without_keys) {
+    for (name, key) in keys.all_from(request.from.clone()) {
+        if request.without_keys {
+            break;
+        }
         // Stop at an evicted value, so that the next call can load it.
         let is_evicted = examined > 0 && key.is_some_and(KeyValue::is_absent);
         if examined >= LOOKED_AT_MAX || found.keys.len() == ROWS_MAX || is_evicted {
@@ -120,20 +133,23 @@ pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSum
             break;
         }
         examined += 1;
-        let Some(key) = key.filter(|_| !lock_keys.contains(name)) else { continue };
+        let Some(key) = key else { continue };
+        if lock_keys.contains(name) {
+            continue;
+        }
         let texts = [name, &key.value].map(|bytes| excerpt(bytes, SEARCHED_BYTES_MAX));
         // A long key counts as several.
         examined += (texts[0].len() + texts[1].len()) / KEY_BYTES_MAX;
         if has_words(&[&texts[0], &texts[1]]) {
-            let (whole_key, whole_value) =
-                (untruncated(name).unwrap_or_default(), untruncated(&key.value).filter(|_| !key.is_absent()));
+            let whole_key = untruncated(name).unwrap_or_default();
+            let whole_value = if key.is_absent() { None } else { untruncated(&key.value) };
             found.keys.push(KeyRow { whole_key, whole_value, ..key_row(key) });
         }
     }
     found
 }
 
-/// Pairs each place with the number of places ahead of it in its lock's queue.
+/// Pairs each entry with the number of entries ahead of it in its lock's queue.
 fn with_queue_positions<'a>(lock_entries: &'a [LockEntry<'a>]) -> impl Iterator<Item = (usize, &'a LockEntry<'a>)> {
     lock_entries.chunk_by(|a, b| a.lock == b.lock).flat_map(|queue| queue.iter().enumerate())
 }
@@ -146,13 +162,14 @@ struct LockEntry<'a> {
     lease: LeaseRef<'a>,
 }
 
-/// Returns the places in all lock queues, in order. Returns `None` if there are too many keys to search, or if an
+/// Returns the entries of all lock queues, in order. Returns `None` if there are too many keys to search, or if an
 /// operation has only changed some of its keys so far. A partial result could show the wrong holder.
 fn lock_entries(keys: &Keys) -> Option<Vec<LockEntry<'_>>> {
     if keys.in_flight().is_some() {
         return None;
     }
-    let (mut lock_entries, mut left) = (Vec::new(), LOOKED_AT_MAX);
+    let mut lock_entries = Vec::new();
+    let mut left = LOOKED_AT_MAX;
     for lease in keys.lease_refs() {
         left = left.checked_sub(lease.keys.len().max(1))?;
         let suffix = format!("/{:x}", lease.id.0);
@@ -178,7 +195,9 @@ fn lock_row(LockEntry { lock, key, lease }: &LockEntry<'_>, ahead: usize, now_ms
 }
 
 fn key_row(key: &KeyValue) -> KeyRow {
-    let (value, modified, lease) = (value_text(key), key.modified, key.lease.0);
+    let value = value_text(key);
+    let modified = key.modified;
+    let lease = key.lease.0;
     KeyRow { key: excerpt(&key.key, KEY_BYTES_MAX), value, modified, lease, ..KeyRow::default() }
 }
 

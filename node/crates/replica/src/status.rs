@@ -52,9 +52,11 @@ impl BusiestQueues {
 /// Returns this replica's part of its group's status.
 #[must_use]
 pub fn group_status(replica: &Replica) -> wire::GroupStatus {
-    let (raft, state) = (replica.raft(), replica.machine().service());
-    let (membership, report) = (raft.membership(), report(raft, &state.placement));
-    let is_joint = membership.is_joint();
+    let raft = replica.raft();
+    let state = replica.machine().service();
+    let membership = raft.membership();
+    let report = report(raft, &state.placement);
+    let joining = if membership.is_joint() { &membership.voters - &membership.outgoing } else { BTreeSet::new() };
     wire::GroupStatus {
         id: replica.group().0,
         term: raft.term().0,
@@ -64,7 +66,7 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
         commit: raft.commit().0,
         last: raft.log().last().0.0,
         voters: membership.voters.union(&membership.outgoing).map(|node| node.0).collect(),
-        joining: (&membership.voters - &membership.outgoing).iter().filter(|_| is_joint).map(|node| node.0).collect(),
+        joining: joining.iter().map(|node| node.0).collect(),
         leaving: membership.outgoing.difference(&membership.voters).map(|node| node.0).collect(),
         learners: membership.learners.keys().map(|node| node.0).collect(),
         damaged: !raft.is_whole() || is_halted(raft),
@@ -81,7 +83,8 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
     }
 }
 
-/// Returns whether a replica has halted, and so cannot be part of any majority.
+/// Returns whether a replica has halted, because its group was bootstrapped twice or was recovered without it. It then
+/// cannot be part of any majority.
 fn is_halted(raft: &Raft) -> bool {
     raft.is_second_copy() || raft.is_superseded()
 }
@@ -90,9 +93,11 @@ fn is_halted(raft: &Raft) -> bool {
 pub fn add_table(status: &mut wire::NodeStatus, table: &Table) {
     let nodes =
         |state| table.nodes().iter().filter(|(_, node)| node.state == state).map(|(id, _)| id.0).collect::<Vec<_>>();
-    (status.draining, status.dead) = ([nodes(State::Draining), nodes(State::Leaving)].concat(), nodes(State::Dead));
+    status.draining = [nodes(State::Draining), nodes(State::Leaving)].concat();
+    status.dead = nodes(State::Dead);
     for (group, row) in status.groups.iter_mut().zip(table.groups().values()) {
-        (group.epoch, group.wanted_leader) = (row.epoch.0, row.leader.0);
+        group.epoch = row.epoch.0;
+        group.wanted_leader = row.leader.0;
         group.replicas = row.replicas.iter().map(|node| node.0).collect();
         group.moving =
             row.moving.map(|moving| wire::ReplicaMove { group: group.id, from: moving.from.0, to: moving.to.0 });
@@ -104,7 +109,7 @@ pub fn snapshot_progress(view: &PeerView, bytes: u64) -> Option<wire::SnapshotPr
     view.snapshot_offset.map(|stored| wire::SnapshotProgress { stored, bytes })
 }
 
-/// Returns the replica's part of the node status. `tick_ms` is the duration of one of the core's ticks.
+/// Returns the replica's part of the node status. `remembered` is the last index that the state database has on disk.
 #[must_use]
 pub fn replica_status(
     replica: &Replica,
@@ -115,10 +120,12 @@ pub fn replica_status(
     let jobs = &replica.machine().service().jobs;
     let queues = queues(jobs, busiest.look(jobs));
     // Sum up the jobs of all queues that are not listed in a single row, `others`.
-    let listed = |state| queues.iter().map(|queue| queue.count(state)).sum::<u64>();
-    let others = wire::QueueStatus::new(String::new(), false, |state| jobs.total_counts().get(state) - listed(state));
-    let listed = queues.iter().filter(|queue| queue.counts.iter().any(|&jobs| jobs > 0)).count();
-    let (raft, machine) = (replica.raft(), replica.machine());
+    let listed_jobs = |state| queues.iter().map(|queue| queue.count(state)).sum::<u64>();
+    let others =
+        wire::QueueStatus::new(String::new(), false, |state| jobs.total_counts().get(state) - listed_jobs(state));
+    let listed_queues = queues.iter().filter(|queue| queue.counts.iter().any(|&jobs| jobs > 0)).count();
+    let raft = replica.raft();
+    let machine = replica.machine();
     let log = raft.log();
     let (last, last_term) = log.last();
     let tail_start = Index((last.0 + 1).saturating_sub(TAIL_MAX).max(1));
@@ -172,7 +179,7 @@ pub fn replica_status(
             .iter()
             .map(|e| wire::LogCell { index: e.index.0, term: e.term.0 })
             .collect(),
-        other_queue_count: jobs.queue_count().saturating_sub(listed) as u64,
+        other_queue_count: jobs.queue_count().saturating_sub(listed_queues) as u64,
         other_queues: Some(others).filter(|others| others.counts.iter().any(|&jobs| jobs > 0)),
         queues,
         live_jobs: jobs.live_count() as u64,

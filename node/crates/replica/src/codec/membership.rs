@@ -22,7 +22,6 @@ pub fn address(node: NodeId, bytes: &[u8]) -> Option<wire::MemberAddress> {
     Some(wire::MemberAddress { node: node.0, ..address })
 }
 
-/// Converts a membership to the wire.
 #[must_use]
 pub fn to_wire(membership: &Membership) -> wire::Membership {
     let Membership { voters, outgoing, learners, storages, addresses } = membership;

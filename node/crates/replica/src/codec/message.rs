@@ -11,7 +11,6 @@ use raftdeck_shared::wire::{self, append_reply::Outcome, raft_message};
 
 use super::membership;
 
-/// Converts a message to the wire.
 #[must_use]
 pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
     // The storage id is omitted, because it was sent once at the start of the stream.
@@ -30,12 +29,14 @@ pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
     };
     let body = match body {
         Body::RequestVote { pre, transfer, last: (index, term) } => {
-            let (last_index, last_term) = (index.0, term.0);
+            let last_index = index.0;
+            let last_term = term.0;
             raft_message::Body::VoteRequest(wire::VoteRequest { pre, last_index, last_term, transfer })
         }
         Body::Vote { pre, asked, refused } => {
             let (refusal, refused_for) = refusal_to_wire(refused);
-            let (granted, refusal) = (refused.is_none(), refusal.into());
+            let granted = refused.is_none();
+            let refusal = refusal.into();
             raft_message::Body::VoteReply(wire::VoteReply { pre, granted, refusal, asked_term: asked.0, refused_for })
         }
         Body::Append(Append { prev: (prev, prev_term), entries, commit }) => {
@@ -48,7 +49,9 @@ pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
         }
         Body::Appended { index, damaged } => append_reply(Outcome::MatchIndex(index.0), damaged),
         Body::Rejected(Rejection { prev, hint: (hint, hint_term), damaged, wants_snapshot }) => {
-            let (prev_index, hint_index, hint_term) = (prev.0, hint.0, hint_term.0);
+            let prev_index = prev.0;
+            let hint_index = hint.0;
+            let hint_term = hint_term.0;
             let wanted = wants_snapshot.unwrap_or_default().0;
             let rejection = wire::AppendRejection { prev_index, hint_index, hint_term, wants_snapshot: wanted };
             // A leader of release 0.4.0 or earlier only falls back to a snapshot if the follower claims to be damaged.
@@ -80,11 +83,13 @@ pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
             })
         }
         Body::SnapshotWanted { id, offset } => {
-            let (index, checksum) = (id.index.0, checksum_to_wire(id.checksum));
+            let index = id.index.0;
+            let checksum = checksum_to_wire(id.checksum);
             raft_message::Body::SnapshotWanted(wire::SnapshotWanted { index, checksum, offset })
         }
         Body::SnapshotChunk(Chunk { id, offset, bytes, checksum: crc }) => {
-            let (index, checksum) = (id.index.0, checksum_to_wire(id.checksum));
+            let index = id.index.0;
+            let checksum = checksum_to_wire(id.checksum);
             raft_message::Body::SnapshotChunk(wire::SnapshotChunk { index, checksum, offset, data: bytes, crc })
         }
     };
@@ -110,11 +115,10 @@ fn checksum_to_wire(checksum: u128) -> Bytes {
 }
 
 fn snapshot_id(index: u64, checksum: &Bytes) -> Result<SnapshotId, &'static str> {
-    let checksum = checksum[..].try_into().map_err(|_| "a snapshot's checksum of the wrong length")?;
+    let checksum = checksum[..].try_into().map_err(|_| "expected a snapshot checksum of 16 bytes")?;
     Ok(SnapshotId { index: Index(index), checksum: u128::from_le_bytes(checksum) })
 }
 
-/// Converts a log entry to the wire.
 #[must_use]
 pub fn entry_to_wire(entry: Entry) -> wire::LogEntry {
     let (kind, payload, membership) = match entry.kind {
@@ -177,7 +181,7 @@ fn body_from_wire(body: raft_message::Body, term: u64) -> Result<Body, &'static 
             // The entries must follow `prev_index` without gaps. Their terms must never decrease, or exceed the
             // sender's.
             let end = r.prev_index.checked_add(1 + r.entries.len() as u64);
-            let end = end.ok_or("an append beyond the last index there is")?;
+            let end = end.ok_or("the entry indexes of an append overflow")?;
             let mut entries = Vec::with_capacity(r.entries.len());
             for (expected_index, entry) in (r.prev_index + 1..end).zip(r.entries) {
                 if entry.index != expected_index {
@@ -187,12 +191,12 @@ fn body_from_wire(body: raft_message::Body, term: u64) -> Result<Body, &'static 
             }
             let terms = std::iter::once(r.prev_term).chain(entries.iter().map(|e| e.term.0));
             if !terms.is_sorted() || entries.last().is_some_and(|e| e.term.0 > term) {
-                return Err("an append whose terms fall, or are above its leader's");
+                return Err("an append whose entry terms decrease, or exceed the sender's term");
             }
             let prev = (Index(r.prev_index), Term(r.prev_term));
             Body::Append(Append { prev, entries, commit: Index(r.commit) })
         }
-        raft_message::Body::AppendReply(r) => match r.outcome.ok_or("an answer that is neither yes nor no")? {
+        raft_message::Body::AppendReply(r) => match r.outcome.ok_or("an append reply without an outcome")? {
             Outcome::MatchIndex(index) => Body::Appended { index: Index(index), damaged: r.damaged },
             Outcome::Rejected(rejection) => Body::Rejected(Rejection {
                 prev: Index(rejection.prev_index),
@@ -214,7 +218,7 @@ fn body_from_wire(body: raft_message::Body, term: u64) -> Result<Body, &'static 
             let id = snapshot_id(r.index, &r.checksum)?;
             let membership = membership::from_wire(&r.membership.ok_or("a snapshot without a membership")?)?;
             if r.term > term {
-                return Err("a snapshot from a term above its leader's");
+                return Err("a snapshot whose term exceeds the sender's term");
             }
             let start = LogStart { index: id.index, term: Term(r.term), membership };
             Body::SnapshotOffer(Box::new(SnapshotMeta { start, bytes: r.bytes, checksum: id.checksum }))
@@ -239,7 +243,7 @@ pub fn entry_from_wire(entry: wire::LogEntry) -> Result<Entry, &'static str> {
         wire::EntryKind::Noop => EntryKind::Noop,
         wire::EntryKind::Command => EntryKind::Command(entry.payload),
         wire::EntryKind::Membership => {
-            let membership = entry.membership.as_ref().ok_or("an entry of membership that names none")?;
+            let membership = entry.membership.as_ref().ok_or("a membership entry without a membership")?;
             EntryKind::Membership(Box::new(membership::from_wire(membership)?))
         }
         wire::EntryKind::Unspecified => return Err("an entry of unknown kind"),

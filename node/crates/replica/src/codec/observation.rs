@@ -31,7 +31,6 @@ pub fn to_wire(group: GroupId, tick: Duration, event: Event) -> wire::Observatio
     wire::Observation { group: group.0, term: term.0, message_id, what: Some(what), ..Default::default() }
 }
 
-/// Converts a role.
 #[must_use]
 pub fn role_to_wire(role: RoleKind) -> wire::Role {
     match role {
@@ -109,7 +108,9 @@ fn core_to_wire(tick: Duration, what: &Observation, details: &Details) -> What {
                 MessageRefusal::Unreadable(Index(index)) => (MessageError::UnreadableEntry, index),
                 MessageRefusal::OtherOrigin => (MessageError::OtherOrigin, 0),
             };
-            let (peer, error, text) = (from.0, error.into(), String::new());
+            let peer = from.0;
+            let error = error.into();
+            let text = String::new();
             What::MessageRefused(wire::MessageRefused { peer, error, number, text })
         }
         Observation::StateDiffers { peer, index } => {
@@ -121,7 +122,8 @@ fn core_to_wire(tick: Duration, what: &Observation, details: &Details) -> What {
                 Sending::Replicating => wire::Replication::Streaming,
                 Sending::Snapshot => wire::Replication::Snapshot,
             };
-            let (peer, replication) = (peer.0, replication.into());
+            let peer = peer.0;
+            let replication = replication.into();
             What::ReplicationChanged(wire::ReplicationChanged { peer, replication, cause: cause(why) })
         }
         Observation::MembershipChanged { index, .. } => {

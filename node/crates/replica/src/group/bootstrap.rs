@@ -54,10 +54,12 @@ pub fn founders(table: &Table, group: GroupId, node: NodeId) -> Membership {
 /// What a node's replica of group 1 shares with the node's other replicas, apart from the table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
+    /// The original data directories, and how often each group has been recovered.
     pub lineage: Lineage,
     /// True if the data directory is one of the cluster's original directories.
     pub may_found: bool,
-    /// True if this node's group 1 is a second copy. Every group that it bootstrapped is then a second copy too.
+    /// True if this node's group 1 is a *second copy*: it was bootstrapped although the group already existed
+    /// elsewhere. Every group that it bootstrapped is then a second copy too.
     pub is_second_copy: bool,
 }
 
@@ -65,7 +67,8 @@ impl Standing {
     /// Reads the standing from `first`, this node's replica of group 1.
     #[must_use]
     pub fn of(first: &Replica) -> Standing {
-        let (raft, lineage) = (first.raft(), first.machine().service().placement.lineage());
+        let raft = first.raft();
+        let lineage = first.machine().service().placement.lineage();
         let may_found = lineage.may_found(raft.id(), raft.storage());
         Standing { lineage: lineage.clone(), may_found, is_second_copy: raft.is_second_copy() }
     }
@@ -74,7 +77,8 @@ impl Standing {
     /// bootstrap its group, the initial members.
     pub fn tell(&self, replica: &mut Replica, table: &Table) {
         replica.set_cluster(table.nodes().keys().copied());
-        let (group, raft) = (replica.group(), replica.raft_mut());
+        let group = replica.group();
+        let raft = replica.raft_mut();
         if self.may_found && raft.membership().voters.is_empty() {
             raft.found(founders(table, group, raft.id()));
         }
@@ -87,7 +91,8 @@ impl Standing {
     /// Returns whether a replica has no entries and may not help to bootstrap its group.
     #[must_use]
     pub fn is_emptied(&self, replica: &Replica) -> bool {
-        let (raft, was_recovered) = (replica.raft(), self.lineage.generation(replica.group()) > 0);
+        let raft = replica.raft();
+        let was_recovered = self.lineage.generation(replica.group()) > 0;
         raft.log().last().0 == Index(0) && (!self.may_found || raft.is_damaged() || was_recovered)
     }
 }

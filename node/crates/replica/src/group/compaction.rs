@@ -18,8 +18,8 @@ use super::{
     input::Ticket,
 };
 
-/// A compaction shortens the log to this much below twice its [`LogCompaction`] size. The step is small because the log
-/// thread reads every page that it deletes (about 64 MiB/s uncached), and cannot write meanwhile.
+/// How far a compaction shortens the log below the size that triggers it. The step is small because the log thread
+/// reads every page that it deletes (about 64 MiB/s uncached), and cannot write meanwhile.
 const STEP_ENTRIES: u64 = 1_000;
 const STEP_BYTES: usize = 1 << 20;
 
@@ -35,7 +35,6 @@ const SILENT_TICKS: u64 = 100;
 /// State database writes smaller than this do not delay other writes.
 const BEHIND_BYTES_MIN: usize = 4 << 20;
 
-/// The default for [`LogCompaction::deleted_bytes_max`].
 const DELETED_BYTES_MAX: usize = 16 << 20;
 
 /// How much of the log and of the backlog is kept.
@@ -106,8 +105,10 @@ impl LogCompaction {
     /// Shortens the log if it is too long, by at most about `bytes_max` per call.
     fn shorten(&mut self, raft: &mut Raft, free_bytes: u64, bytes_max: usize) {
         let log = raft.log();
-        let (start, last) = (log.start().index, log.last().0);
-        let (entries, bytes) = (last.0 - start.0, log.bytes());
+        let start = log.start().index;
+        let last = log.last().0;
+        let entries = last.0 - start.0;
+        let bytes = log.bytes();
         // Only the entries that the state database lacks count against the memory limit. We can compact the others.
         let unwritten = if bytes > 2 * self.bytes { log.range(self.persisted.next(), last) } else { &[] };
         self.unwritten_excess =

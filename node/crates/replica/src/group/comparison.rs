@@ -52,15 +52,21 @@ pub(super) struct Comparison {
     leader_hash_index: Option<Index>,
     /// On a follower, the index at which to hash the state next.
     hash_due_at: Option<Index>,
-    /// The sender of messages that contradict our committed entries, their number since we last applied an entry, and
-    /// the contradicted index.
-    contradicted: Option<(NodeId, u32, Index)>,
+    contradicted: Option<Contradictions>,
     /// On a leader, the highest index beyond our log that a follower has applied.
     follower_ahead_at: Option<Index>,
     /// On a leader, the followers' hashes at the index of our own hash.
     follower_hashes: BTreeMap<NodeId, u64>,
     /// The followers whose last answer differed from this leader's hash.
     differing: BTreeMap<NodeId, Index>,
+}
+
+/// The messages from one sender that have contradicted our committed entry at `index` since we last applied an entry.
+#[derive(Clone, Copy, Debug)]
+struct Contradictions {
+    sender: NodeId,
+    count: u32,
+    index: Index,
 }
 
 impl Comparison {
@@ -101,9 +107,9 @@ impl Comparison {
     }
 
     /// Records that we refused a message because it contradicts a committed entry.
-    pub(super) fn contradicted(&mut self, by: NodeId, index: Index) {
-        let before = self.contradicted.filter(|(node, ..)| *node == by).map_or(0, |(_, times, _)| times);
-        self.contradicted = Some((by, before + 1, index));
+    pub(super) fn contradicted(&mut self, sender: NodeId, index: Index) {
+        let before = self.contradicted.filter(|earlier| earlier.sender == sender).map_or(0, |earlier| earlier.count);
+        self.contradicted = Some(Contradictions { sender, count: before + 1, index });
     }
 
     /// Returns whether a follower has applied entries beyond this leader's. If so, the leader must append more.
@@ -127,8 +133,8 @@ impl Comparison {
         }
         // We are a follower. Answer with our own hash if the leader names a new index, or if we have reached the
         // leader's index without hashing there.
-        let (applied, is_new) =
-            (Index(machine.applied()), self.leader_hash_index.replace(received.index) != Some(received.index));
+        let applied = Index(machine.applied());
+        let is_new = self.leader_hash_index.replace(received.index) != Some(received.index);
         if is_new || (applied == received.index && self.own.is_none_or(|own| own.index != applied)) {
             self.hash_due_at = Some(received.index);
             let periodic = self.periodic_hashes.iter().find(|hash| hash.index == received.index).copied();
@@ -140,10 +146,11 @@ impl Comparison {
         }
         // We have diverged if a majority shares the leader's state (`is_common`), and either our hash differs or we
         // keep refusing the leader's entries.
-        let own = self.own.filter(|own| own.is_comparable(received));
-        let is_refused = |(by, times, index)| by == from && times >= CONTRADICTIONS_MAX && index <= received.index;
-        received.is_common
-            && (own.is_some_and(|own| own.hash != received.hash) || self.contradicted.is_some_and(is_refused))
+        let hash_differs = self.own.is_some_and(|own| own.is_comparable(received) && own.hash != received.hash);
+        let keeps_refusing = self.contradicted.is_some_and(|Contradictions { sender, count, index }| {
+            sender == from && count >= CONTRADICTIONS_MAX && index <= received.index
+        });
+        received.is_common && (hash_differs || keeps_refusing)
     }
 
     /// Handles a follower's hash on the leader. Returns whether a majority agrees on a hash that differs from ours.

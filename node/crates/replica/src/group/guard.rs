@@ -11,7 +11,6 @@ use super::{Full, Refused};
 /// Maximum number of registered handlers to list in an error.
 const LISTED_MAX: usize = 20;
 
-/// The known handlers and the limits of the key-value store. A leader checks requests against them.
 #[derive(Clone, Debug)]
 pub struct Guard {
     /// The handlers that need no registered worker.
@@ -69,8 +68,8 @@ impl Guard {
         let is_known = |name: &str| self.declares(name) || jobs.has_handler(name);
         let Some(name) = op.required_handlers().find(|name| !is_known(name)) else { return Ok(()) };
         let declared = self.declared.iter().map(String::as_str);
-        let known =
-            Vec::from_iter(declared.chain(jobs.handlers().take(LISTED_MAX)).collect::<BTreeSet<_>>()).join(", ");
+        let known: BTreeSet<_> = declared.chain(jobs.handlers().take(LISTED_MAX)).collect();
+        let known = Vec::from_iter(known).join(", ");
         Err(Refused::UnknownHandler(format!(
             "there is no handler {name:?}; the cluster file and the workers have {known}"
         )))

@@ -16,10 +16,8 @@ impl Ticket {
     pub const OWN: Ticket = Ticket(0);
 }
 
-/// An event that a replica handles, or a request.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// A tick of the clock.
     Tick,
     /// The host slept through this many ticks. They only advance timers. An [`Input::Tick`] follows to do what is due.
     SkippedTicks(u64),
@@ -27,7 +25,6 @@ pub enum Input {
     Clock(NodeId, u64),
     /// The disk space of this node or of a peer that sent a message. `None` if the space is not low.
     DiskSpace(NodeId, Option<DiskSpace>),
-    /// A message from a peer.
     Message(Envelope),
     /// An operation to append to the log. If the call belongs to a session, it runs only once.
     Request(Ticket, Call),
@@ -51,11 +48,11 @@ pub enum Input {
     Change(Ticket, Change),
     /// Change the membership if enough voters respond to commit the change.
     GuardedChange(Ticket, Change, ChangeMode),
-    /// The state database has everything up to here.
+    /// The state database has everything up to this index on disk.
     StatePersisted(Index),
     /// Compact the log as far as possible.
     Compact(Ticket),
-    /// The compacted entries up to here cannot be read any more.
+    /// The compacted entries up to this index can no longer be read from disk.
     ArchiveLost(Index),
     /// This follower has no room for the entries that it lacks.
     PreferSnapshot,

@@ -19,10 +19,7 @@ use super::Op;
 /// operations start with their format version.
 pub(super) const KEYS: u8 = 127;
 
-/// The tag of operations on users.
 const USERS: u8 = 126;
-
-/// The tag of operations on placement.
 const PLACEMENT: u8 = 125;
 
 /// The tag of the operation that raises the log format.

@@ -44,13 +44,13 @@ const HAND_OVER_EVERY_MS: u64 = 10_000;
 const SLOWED_BY: u64 = 10;
 
 /// An estimate of a node's wall clock. A delayed reading is always too low, so we use the highest reading of the last
-/// one to two [`WallClock::PERIOD_MS`]. A reading that is [`SKEW_MAX_MS`] lower takes effect immediately, because the clock
-/// may have been corrected.
+/// one to two [`WallClock::PERIOD_MS`]. A reading that is [`SKEW_MAX_MS`] lower takes effect immediately, because the
+/// clock may have been corrected.
 #[derive(Clone, Copy, Debug)]
 struct WallClock {
-    /// The highest readings of the current period (`current`) and the previous one (`previous`). We store a reading as the
-    /// unix time (ms) at which our replica started according to that clock. This value is constant while the clock runs
-    /// normally, so readings from different moments can be compared.
+    /// The highest readings of the current period (`current`) and the previous one (`previous`). We store a reading as
+    /// the unix time (ms) at which our replica started according to that clock. This value is constant while the clock
+    /// runs normally, so readings from different moments can be compared.
     current: i64,
     previous: i64,
     since_ms: u64,
@@ -72,7 +72,8 @@ impl WallClock {
         } else if now_ms - self.since_ms >= Self::PERIOD_MS {
             *self = WallClock { previous: self.current, ..WallClock::new(started, now_ms) };
         } else {
-            (self.current, self.silent_ticks) = (self.current.max(started), 0);
+            self.current = self.current.max(started);
+            self.silent_ticks = 0;
         }
     }
 
@@ -88,7 +89,7 @@ pub(super) struct LogTime {
     /// The log time at `at_ms`.
     log_ms: u64,
     at_ms: u64,
-    /// The last command in the log was stamped at this time or earlier.
+    /// The last command in the log was stamped at this value of `now_ms`, or earlier.
     command_at_ms: u64,
     /// The term and the stamp of the last command that this node proposed.
     proposed: Option<(Term, u64)>,
@@ -147,7 +148,8 @@ impl LogTime {
 
     /// Records that this leader appended commands. `stamp_ms` is the stamp of the last one.
     pub(super) fn proposed(&mut self, term: Term, stamp_ms: u64, now_ms: u64) {
-        (self.proposed, self.command_at_ms) = (Some((term, stamp_ms)), now_ms);
+        self.proposed = Some((term, stamp_ms));
+        self.command_at_ms = now_ms;
     }
 
     /// Sets `elapsed_ms` on each command whose stamp may have advanced by more than the time that really passed since
@@ -164,7 +166,8 @@ impl LogTime {
         for command in commands {
             let is_step = before_ms.is_none_or(|before_ms| command.stamp_ms > before_ms + elapsed_ms);
             command.elapsed_ms = is_step.then_some(elapsed_ms);
-            (before_ms, elapsed_ms) = (Some(command.stamp_ms), 0);
+            before_ms = Some(command.stamp_ms);
+            elapsed_ms = 0;
         }
     }
 
@@ -200,7 +203,8 @@ impl LogTime {
         let monotonic = self.estimate(now_ms);
         let slowed = monotonic - (now_ms / SLOWED_BY - self.at_ms / SLOWED_BY);
         let right = self.majority_time(membership).map_or(monotonic, |started| now_ms.saturating_add_signed(started));
-        (self.log_ms, self.at_ms) = (right.max(slowed), now_ms);
+        self.log_ms = right.max(slowed);
+        self.at_ms = now_ms;
         self.log_ms
     }
 
@@ -208,7 +212,8 @@ impl LogTime {
     /// because it stamped these entries a while ago.
     pub(super) fn applied(&mut self, log_ms: u64, leads: bool, now_ms: u64) {
         if !leads || self.estimate(now_ms) < log_ms {
-            (self.log_ms, self.at_ms) = (log_ms, now_ms);
+            self.log_ms = log_ms;
+            self.at_ms = now_ms;
         }
     }
 
@@ -226,7 +231,9 @@ impl LogTime {
         let (Some(reference), Some(own)) = (reference, self.clock_of(raft.id())) else { return };
         let ahead_ms = own.saturating_sub(reference);
         if ahead_ms.unsigned_abs() < SKEW_MAX_MS {
-            (self.off_by_ms, self.off_since_ms, self.has_handed_over_unconfirmed) = (0, None, false);
+            self.off_by_ms = 0;
+            self.off_since_ms = None;
+            self.has_handed_over_unconfirmed = false;
             return;
         }
         let since_ms = *self.off_since_ms.get_or_insert(now_ms);
@@ -259,9 +266,9 @@ impl LogTime {
         }
         // If no majority agrees, rely on the last comparison, but only once: two nodes may each think that their own
         // clock is wrong.
-        let compared = self.clock_of(raft.id()).filter(|_| !self.has_handed_over_unconfirmed);
+        let own_clock = if self.has_handed_over_unconfirmed { None } else { self.clock_of(raft.id()) };
         let agreed_time = self.agreed_time(raft.membership());
-        let reference = agreed_time.or(compared.map(|own| own.saturating_sub(self.off_by_ms)))?;
+        let reference = agreed_time.or(own_clock.map(|own| own.saturating_sub(self.off_by_ms)))?;
         // Choose the most up-to-date follower that may lead, is in contact, and has a correct clock.
         let candidates = raft.followers().filter(|(node, view)| {
             let is_in_contact = view.last_contact_ticks_ago.is_some_and(|ticks| ticks <= self.election_ticks_max);

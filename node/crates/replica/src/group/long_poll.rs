@@ -34,7 +34,6 @@ struct LongPoll {
     until_tick: u64,
 }
 
-/// The long polls of a replica.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LongPolls {
     /// The waiting long polls. Ticket order is arrival order.
@@ -130,7 +129,7 @@ impl LongPolls {
         self.in_flight.values().flatten()
     }
 
-    /// Records that these calls are in the entry at `index`.
+    /// Records that these claims are in the entry at `index`.
     pub(super) fn add_in_flight(&mut self, index: Index, calls: Vec<Call>) {
         self.in_flight.insert(index, calls);
     }
@@ -176,9 +175,13 @@ impl LongPolls {
             );
             self.nothing_to_wake = chosen.is_empty();
             // Drop the chosen claims whose clients have left. If there were any, choose again to reassign their jobs.
-            let tickets = chosen.iter().map(|(number, _)| Ticket(*number));
-            let gone = tickets.filter(|ticket| is_gone(*ticket)).filter_map(|ticket| self.take(ticket)).count();
-            if gone == 0 {
+            let mut has_dropped = false;
+            for &(number, _) in &chosen {
+                if is_gone(Ticket(number)) {
+                    has_dropped |= self.take(Ticket(number)).is_some();
+                }
+            }
+            if !has_dropped {
                 return chosen.into_iter().filter_map(|(number, op)| self.propose(Ticket(number), op)).collect();
             }
             examined += chosen.len();
@@ -223,7 +226,11 @@ impl LongPolls {
         let ended = self.by_deadline.iter().take_while(|(until_tick, _)| refusal.is_some() || *until_tick <= now_tick);
         for ticket in ended.take(BATCH_MAX).map(|(_, ticket)| *ticket).collect::<BTreeSet<_>>() {
             self.take(ticket);
-            replies.push((ticket, refusal.clone().map_or(Ok(Applied { index, reply: Reply::NO_JOBS }), Err)));
+            let outcome = match &refusal {
+                Some(refused) => Err(refused.clone()),
+                None => Ok(Applied { index, reply: Reply::NO_JOBS }),
+            };
+            replies.push((ticket, outcome));
         }
     }
 }

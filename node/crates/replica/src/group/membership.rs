@@ -35,9 +35,10 @@ impl Changes {
         self.appended.len() + self.joint.len() + usize::from(matches!(self.transfer, Some((Some(_), _))))
     }
 
-    /// Begins a transfer of leadership.
     pub(super) fn transfer(&mut self, raft: &mut Raft, ticket: Ticket, target: NodeId, answers: &mut Answers) {
-        if let Some((_, in_flight)) = self.transfer.filter(|_| raft.role() == RoleKind::Leader) {
+        if raft.role() == RoleKind::Leader
+            && let Some((_, in_flight)) = self.transfer
+        {
             let error = TransferError::UnderWay { target: in_flight };
             answers.push((ticket, Err(transfer_refused(error, target))));
             return;
@@ -70,7 +71,6 @@ impl Changes {
         answers.push((ticket, answer));
     }
 
-    /// Begins a membership change.
     pub(super) fn begin(&mut self, raft: &mut Raft, waiting: Waiting, change: Change, answers: &mut Answers) {
         let note = if let Change::Audited { note, .. } = &change { Some(note.clone()) } else { None };
         let appended =
@@ -114,12 +114,13 @@ impl Changes {
     /// replaced one at the same index. We can only refuse a replaced change now: until another entry commits at its
     /// index, a later leader could still commit the change from its own log.
     pub(super) fn answer(&mut self, entry: &Entry, answers: &mut Answers) {
-        let joint = match &entry.kind {
-            EntryKind::Membership(membership) => Some(membership.is_joint()),
+        let membership = match &entry.kind {
+            EntryKind::Membership(membership) => Some(membership),
             EntryKind::Noop | EntryKind::Command(_) => None,
         };
+        let is_joint = membership.is_some_and(|membership| membership.is_joint());
         // A membership that is not joint completes the changes that were waiting for the joint phase to end.
-        if joint == Some(false) {
+        if membership.is_some() && !is_joint {
             let ended = self.joint.drain(..);
             answers.extend(ended.map(|waiting| (waiting.ticket, Ok(entry.index))));
         }
@@ -127,12 +128,12 @@ impl Changes {
         // change.
         while let Some(first) = self.appended.first_entry().filter(|first| first.key().0 <= entry.index) {
             let ((_, term), waiting) = first.remove_entry();
-            match joint {
-                Some(true) if term == entry.term => self.joint.push(waiting),
-                Some(_) | None => {
-                    let answer = if term == entry.term { Ok(entry.index) } else { Err(Refused::Superseded) };
-                    answers.push((waiting.ticket, answer));
-                }
+            let is_own_entry = term == entry.term;
+            if is_own_entry && is_joint {
+                self.joint.push(waiting);
+            } else {
+                let answer = if is_own_entry { Ok(entry.index) } else { Err(Refused::Superseded) };
+                answers.push((waiting.ticket, answer));
             }
         }
     }

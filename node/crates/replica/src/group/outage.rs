@@ -28,9 +28,12 @@ impl Outage {
     /// Records that this leader is proposing. The first call in a term returns the length of the outage, plus some time
     /// for clients to find the new leader.
     pub(super) fn end(&mut self, term: Term, now_ms: u64, election_ms: u64) -> Option<u64> {
-        let began_ms = self.began_ms.filter(|_| self.ended_in != Some(term));
+        if self.ended_in == Some(term) {
+            return None;
+        }
         self.ended_in = Some(term);
+        let outage_ms = now_ms.saturating_sub(self.began_ms?);
         // Clients get half an election timeout to find us, but no more than the outage itself lasted.
-        began_ms.map(|began_ms| now_ms.saturating_sub(began_ms)).map(|ms| ms + ms.min(election_ms / 2))
+        Some(outage_ms + outage_ms.min(election_ms / 2))
     }
 }

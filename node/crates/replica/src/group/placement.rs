@@ -2,6 +2,9 @@
 //!
 //! Every node has a replica of every group. Most of them are empty non-members, which do nothing until a leader adds
 //! them. Because replicas are never created or destroyed, a late message cannot revive one.
+//!
+//! The table has one *row* per group, which names the group's nodes. Each change gives the row a higher *epoch*, and
+//! the group copies its row into its own log. A replica is *superseded* if its group was recovered without it.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +21,8 @@ pub fn next_input(
     now_ms: u64,
     ticket: Ticket,
 ) -> Option<Input> {
-    let (own, row) = (&replica.machine().service().placement, table.groups().get(&replica.group())?);
+    let own = &replica.machine().service().placement;
+    let row = table.groups().get(&replica.group())?;
     let removed = table
         .nodes()
         .iter()
@@ -63,15 +67,16 @@ fn is_only_voter(replica: &Replica) -> bool {
 /// Whether the group may still count on the vote of this replica, because a recovered table has lost some of its moves.
 #[must_use]
 pub fn is_forgotten(replica: &Replica, table: Epoch) -> bool {
-    let (raft, (row, proposed_at)) = (replica.raft(), newest_row(replica));
+    let raft = replica.raft();
+    let (row, proposed_at) = newest_row(replica);
     let has_lost_row = !table.continues(row.as_ref().map(|row| row.epoch).unwrap_or_default());
     // A leader proposes a row only while its membership is committed.
     let committed = raft.log().membership_at(raft.commit().max(proposed_at));
     // We count as a voter if either our latest or our committed membership says so. The table has then forgotten us if
     // it does not continue from our row, or if our row does not match that membership.
-    let mut own = [raft.membership(), committed].into_iter().filter(|members| members.is_voter(raft.id()));
-    !raft.is_superseded()
-        && own.any(|members| has_lost_row || row.as_ref().is_some_and(|row| !voters_match_row(row, members)))
+    let contradicts_row = |members: &Membership| row.as_ref().is_some_and(|row| !voters_match_row(row, members));
+    let mut with_our_vote = [raft.membership(), committed].into_iter().filter(|members| members.is_voter(raft.id()));
+    !raft.is_superseded() && with_our_vote.any(|members| has_lost_row || contradicts_row(members))
 }
 
 /// Returns whether the voters match the row, before or after its move. Only a recovered table can cause a mismatch.
@@ -90,8 +95,10 @@ fn newest_epoch(replica: &Replica) -> Option<Epoch> {
 /// Returns the newest placement row in the state or the log, and its index if it is not applied yet. After a restart, a
 /// voter may not have applied the row that placed it here.
 fn newest_row(replica: &Replica) -> (Option<Group>, Index) {
-    let (log, machine) = (replica.raft().log(), replica.machine());
-    let (mut newest, mut index) = (machine.service().placement.followed().cloned(), Index(0));
+    let log = replica.raft().log();
+    let machine = replica.machine();
+    let mut newest = machine.service().placement.followed().cloned();
+    let mut index = Index(0);
     for entry in log.range(Index(machine.applied()).next(), log.last().0) {
         let EntryKind::Command(bytes) = &entry.kind else { continue };
         for call in Command::decode(bytes).into_iter().flat_map(|command| command.calls) {
@@ -99,7 +106,8 @@ fn newest_row(replica: &Replica) -> (Option<Group>, Index) {
                 && let Op::Follow(row) = *op
                 && newest.as_ref().is_none_or(|newest| newest.epoch <= row.epoch)
             {
-                (newest, index) = (Some(row), entry.index);
+                newest = Some(row);
+                index = entry.index;
             }
         }
     }

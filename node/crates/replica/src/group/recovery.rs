@@ -69,7 +69,8 @@ impl Order {
     /// # Errors
     /// Returns the reason why the order is refused.
     pub fn check(&self, replica: &Replica, lineage: &Lineage) -> Result<(), Refused> {
-        let (raft, &Recovery { group, generation, .. }) = (replica.raft(), &self.recovery);
+        let raft = replica.raft();
+        let Recovery { group, generation, .. } = self.recovery;
         let refuse = |why: &str| Err(Refused::NotNow(format!("group {} {why}", group.0)));
         self.recovery.check_after(raft.origin().generation).map_err(|why| Refused::NotNow(why.to_string()))?;
         if let Support::Older(node) = replica.support(Feature::Origin) {
@@ -118,7 +119,8 @@ impl Order {
         let Recovery { group, node, generation, .. } = self.recovery;
         self.check_user(&machine.service().users)?;
         let placement = &machine.service().placement;
-        let (before, has_table) = (placement.origin().generation, placement.table().is_some());
+        let before = placement.origin().generation;
+        let has_table = placement.table().is_some();
         // Record the new generation's origin. If the state holds the table, try the recovery on a copy first, so that a
         // refusal leaves `machine` unchanged.
         let mut ops = vec![Op::Found(Origin::new(generation, self.unix_ms, node))];

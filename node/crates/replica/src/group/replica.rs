@@ -83,7 +83,7 @@ pub struct Replica {
     checked: checked::CheckedCommands,
     /// Committed entries that are not applied yet, for example because the last call used up its share of work.
     unapplied: VecDeque<Entry>,
-    /// The key values that must be loaded before the first unapplied entry can be applied.
+    /// The row ids of the key values that must be loaded before the first unapplied entry can be applied.
     awaited: Vec<u64>,
     /// The bytes of the entries that were applied since the state database last took the changes.
     unwritten_entry_bytes: usize,
@@ -124,7 +124,7 @@ pub struct Replica {
     formats: Formats,
     memory_limits: MemoryLimits,
     guard: Guard,
-    /// See [`Replica::set_agreement`].
+    /// Settings that the cluster files agree on, waiting to be added to the next entry.
     agreement: Vec<Op>,
     /// See [`Replica::let_commits_of_jobs_wait`].
     commits_of_jobs_wait: bool,
@@ -134,7 +134,7 @@ impl Replica {
     /// Creates a replica from the state found on disk. `machine` must have applied the log up to `found.applied`.
     #[must_use]
     pub fn new(group: GroupId, config: Config, found: Restart, machine: Machine, compaction: LogCompaction) -> Self {
-        assert_eq!(found.applied, Index(machine.applied()), "core and machine start at different places");
+        assert_eq!(found.applied, Index(machine.applied()), "core and machine start at different indexes");
         let election_ticks = u64::from(config.election_ticks_max);
         let unknown_after_ticks = 4 * election_ticks;
         let deposed_after_ticks = u64::from(config.heartbeat_ticks);
@@ -295,7 +295,8 @@ impl Replica {
                     self.comparison.tick(self.ticks, &mut self.raft, &self.machine);
                     // A former leader gives up on requests that have waited too long. If it was deposed, it soon gives
                     // up on all of them.
-                    let (now, limit) = (self.ticks, self.unknown_after_ticks);
+                    let now = self.ticks;
+                    let limit = self.unknown_after_ticks;
                     let is_deposed = self.give_up_at_tick.take_if(|tick| *tick <= now).is_some();
                     self.give_up_waiting(|since_tick| is_deposed || now - since_tick > limit, &mut effects);
                     let applied = Index(self.machine.applied());
@@ -438,10 +439,12 @@ impl Replica {
         if bootstrap::is_forbidden_first_election(self.group, &self.raft, &envelope) {
             return;
         }
-        // Only compare states with a sender of the same origin or a later generation: we discard ours for no other.
+        // Only compare states with a sender whose log descends from the same bootstrap (*origin*) or from a later
+        // recovery. No other sender can make us discard our state.
         let own = self.raft.origin();
         let is_related = envelope.origin == own || envelope.origin.generation > own.generation;
-        let (sender, state) = ((envelope.from, envelope.storage), state_hash_in(&envelope.body).filter(|_| is_related));
+        let sender = (envelope.from, envelope.storage);
+        let state = if is_related { state_hash_in(&envelope.body) } else { None };
         let is_from_leader = matches!(envelope.body, Body::Append(_) | Body::Heartbeat { .. });
         self.raft.receive(envelope);
         if is_from_leader && self.raft.leader() == Some(sender.0) {
@@ -544,8 +547,8 @@ impl Replica {
     /// their outcome. After a handover we wait longer, because the successor has all our entries and will commit them.
     fn note_deposition(&mut self) {
         let leads_in = (self.raft.role() == RoleKind::Leader).then(|| self.raft.term());
-        // Check whether we led in the last round, and no longer lead in that term.
-        if std::mem::replace(&mut self.led_in, leads_in).is_some_and(|term| Some(term) != leads_in) {
+        let led_in = std::mem::replace(&mut self.led_in, leads_in);
+        if led_in.is_some() && led_in != leads_in {
             let has_handed_over = self.ticks < std::mem::take(&mut self.handing_over_until_tick);
             self.give_up_at_tick = (!has_handed_over).then_some(self.ticks + self.deposed_after_ticks);
         }
@@ -651,7 +654,7 @@ impl Replica {
     /// Replaces the log and state with a snapshot. Requests waiting for entries that it covers get an unknown outcome.
     fn snapshot_installed(&mut self, meta: SnapshotMeta, mut machine: Machine, effects: &mut Effects) {
         let index = meta.start.index;
-        assert_eq!(Index(machine.applied()), index, "a snapshot that holds another state than it says");
+        assert_eq!(Index(machine.applied()), index, "a snapshot's state is not at the index in its metadata");
         self.raft.snapshot_installed(meta);
         machine.take_settings(self.machine.service());
         self.replaced = Some(Box::new(std::mem::replace(&mut self.machine, machine)));
@@ -738,12 +741,11 @@ impl Replica {
     #[must_use]
     pub fn take_awaited(&mut self, row_ids: &[u64], values: &[(u64, Bytes)]) -> bool {
         self.machine.load_values(values, u64::MAX);
-        // If the next entry no longer waits for these places, the read is outdated and shows no damage.
-        let Some(Entry { kind: EntryKind::Command(bytes), .. }) =
-            self.unapplied.front().filter(|_| self.awaited == row_ids)
-        else {
+        // If the next entry no longer waits for these rows, the read is outdated and shows no damage.
+        if self.awaited != row_ids {
             return true;
-        };
+        }
+        let Some(Entry { kind: EntryKind::Command(bytes), .. }) = self.unapplied.front() else { return true };
         self.awaited = self.machine.absent(&Command::decode(bytes).expect("it was decoded before"));
         self.awaited.is_empty()
     }
@@ -788,7 +790,8 @@ impl Replica {
     /// Takes the changes that the state database lacks, together with the start of a log that continues from them.
     /// Returns `None` if there are no changes, or if their entries are not durable in the log yet.
     pub fn take_changes(&mut self, persisted: Index) -> Option<(Changes, LogStart)> {
-        let (applied, log) = (Index(self.machine.applied()), self.raft.log());
+        let applied = Index(self.machine.applied());
+        let log = self.raft.log();
         if applied <= persisted || log.durable() < applied {
             return None;
         }

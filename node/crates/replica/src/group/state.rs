@@ -210,8 +210,8 @@ impl State {
     /// Runs a call on the service that it belongs to.
     fn execute(&mut self, call: &Call<Op>, at: At, events: &mut Vec<JobEvent>) -> Reply {
         match &call.op {
-            // While the cluster is on hold, no job moves and no claim gets a job. A tick only continues a large key
-            // operation that has already begun.
+            // While a restored cluster is on hold, no job moves and no claim gets a job. A tick only continues a large
+            // key operation that has already begun.
             Op::Jobs(raftdeck_jobs::Op::Tick) if self.placement.is_held() => {
                 if self.keys.in_flight().is_some() {
                     self.keys.tick(at);
@@ -297,7 +297,10 @@ impl State {
         if submit.read.as_ref().is_some_and(|read| read.lock.is_some()) {
             return None;
         }
-        let (lock, token) = submit.fences().pop_first().filter(|_| !submit.is_repeat(&self.jobs, at.now_ms))?;
+        let (lock, token) = submit.fences().pop_first()?;
+        if submit.is_repeat(&self.jobs, at.now_ms) {
+            return None;
+        }
         Some((lock.as_str().to_owned(), token))
     }
 }

@@ -85,7 +85,8 @@ impl Admission {
         let gates = self.gates_now(cx, delays_new_data);
         // Collect the operations to consider: the parked ones if a gate has changed, and the batch if it is due.
         let mut due = Vec::new();
-        if std::mem::replace(&mut self.gates, gates) != gates {
+        if self.gates != gates {
+            self.gates = gates;
             due = std::mem::take(&mut self.parked);
             self.parked_bytes = 0;
         }
@@ -101,7 +102,11 @@ impl Admission {
                 self.parked.push((ticket, proposal));
             } else if proposal.op.adds_data() && is_log_backlogged(cx, admitted_bytes) {
                 cx.respond(ticket, Err(Refused::Overloaded { limit_bytes: new_data_bytes_max(cx) }));
-            } else if !((proposal.wait.is_some() || proposal.op.adds_data()) && is_gone(ticket)) {
+            } else {
+                let needs_caller = proposal.wait.is_some() || proposal.op.adds_data();
+                if needs_caller && is_gone(ticket) {
+                    continue;
+                }
                 admitted_bytes += proposal.op.weight_bytes();
                 self.gates.delays_new_data |= is_log_backlogged(cx, admitted_bytes);
                 propose(cx, ticket, proposal, has_ticked);

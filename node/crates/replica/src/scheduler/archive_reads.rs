@@ -34,7 +34,8 @@ impl ArchiveReads {
 
     /// Returns the next read. If a log write is waiting and the previous task was a read, lets the write go first.
     pub(super) fn next_task(&mut self, is_write_waiting: bool) -> Option<LogTask> {
-        if std::mem::take(&mut self.was_last_task) && is_write_waiting {
+        let was_last_task = std::mem::take(&mut self.was_last_task);
+        if was_last_task && is_write_waiting {
             return None;
         }
         let (envelope, last) = self.in_flight.insert(self.waiting.pop_front()?);

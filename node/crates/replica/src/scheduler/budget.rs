@@ -56,7 +56,8 @@ impl Budget {
     }
 
     /// Returns a group's share of a node's `state_bytes`. Every node has group 1, which holds the keys. The remainder
-    /// is divided by the average number of other replicas per node, or by `replica_count` if the node holds more than that.
+    /// is divided by the average number of other replicas per node, or by `replica_count` if the node holds more than
+    /// that.
     pub fn share(&self, group: GroupId, state_bytes: u64, replica_count: usize) -> u64 {
         let keys = (state_bytes / 4).min(self.store_bytes + self.store_bytes / 4);
         match self.groups {
@@ -84,10 +85,8 @@ impl Budget {
         // Another group only lends us memory if it has the same members as we do, and neither group is moving.
         let stable_members = |group| Some(&table.groups().get(&group).filter(|row| row.moving.is_none())?.replicas);
         let members = stable_members(group).filter(|members| members.contains(&own));
-        share_with_loans(
-            share,
-            others.iter().map(|(other, bytes)| (*bytes, members.is_some() && stable_members(*other) == members)),
-        )
+        let lends = |other| members.is_some() && stable_members(other) == members;
+        share_with_loans(share, others.iter().map(|&(other, bytes)| (bytes, lends(other))))
     }
 
     /// Returns the replicas with jobs per node when they are spread evenly. With several groups, group 1 has no jobs.
@@ -135,9 +134,12 @@ fn share_with_loans(share: u64, others: impl Iterator<Item = (u64, bool)>) -> u6
     let reserved = share / 4;
     // Add up all shares, and subtract what the other groups use or reserve. A lender reserves a quarter of its share,
     // and any other group reserves all of it.
-    let (shares, taken) = others.fold((share, 0), |(shares, taken), (bytes, lends)| {
-        (shares + share, taken + bytes.max(if lends { reserved } else { share }))
-    });
+    let mut shares = share;
+    let mut taken = 0;
+    for (bytes, lends) in others {
+        shares += share;
+        taken += bytes.max(if lends { reserved } else { share });
+    }
     shares.saturating_sub(taken).max(reserved)
 }
 

@@ -53,7 +53,7 @@ impl Handover {
     }
 
     /// Tells the core which nodes are unfit. If this node is unfit, `unfit_reason` gives the reason, and we either step
-    /// aside or tell the leader.
+    /// down or tell the leader.
     pub(super) fn update_unfit_nodes(&mut self, cx: &mut Context, unfit_reason: Option<&str>) {
         self.unfit_peers.retain(|_, until_ms| *until_ms > cx.now_ms);
         let own = unfit_reason.map(|_| cx.raft().id());
@@ -64,10 +64,11 @@ impl Handover {
             if self.distance.is_distant() {
                 cx.replica.raft_mut().hurry_transfer();
             }
-        } else if self
-            .reported_to
-            .is_none_or(|(reported_to, at_ms)| reported_to != leader || cx.now_ms - at_ms >= cx.election_ms() / 2)
-        {
+            return;
+        }
+        let is_report_due =
+            self.reported_to.is_none_or(|(node, at_ms)| node != leader || cx.now_ms - at_ms >= cx.election_ms() / 2);
+        if is_report_due {
             self.reported_to = Some((leader, cx.now_ms));
             cx.send(leader, &Message::Unfit);
         }

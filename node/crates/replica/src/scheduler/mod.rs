@@ -296,7 +296,8 @@ impl Scheduler {
             Done::State(_) => &mut self.in_flight.state,
             Done::File(_) => &mut self.in_flight.file,
         };
-        assert!(std::mem::take(in_flight), "a task has ended that was not in flight");
+        assert!(*in_flight, "a task has ended that was not in flight");
+        *in_flight = false;
         if let Some(replacement) = self.replacement.as_mut().filter(|replacement| replacement.has_begun()) {
             return replacement.finished(&mut self.cx, done);
         }
@@ -425,7 +426,7 @@ impl Scheduler {
                 self.database_replaced();
             }
             StateDone::Rewritten if !cx.replica.is_state_usable() => {
-                _ = self.to_replace.get_or_insert(Reason::Rewritten);
+                self.to_replace.get_or_insert(Reason::Rewritten);
             }
             StateDone::Rewritten => {
                 self.resync.rewritten();

@@ -198,7 +198,8 @@ impl Receiving {
     pub(super) fn next_state_task(&mut self, cx: &Context) -> Option<StateTask> {
         let Some(Installation::Verified { is_set_aside, .. }) = &mut self.installation else { return None };
         // The group was recovered without this replica, so it may hold the only copy of some entries. Keep a copy.
-        if cx.raft().is_superseded() && !std::mem::replace(is_set_aside, true) {
+        if cx.raft().is_superseded() && !*is_set_aside {
+            *is_set_aside = true;
             return Some(copy_aside(cx));
         }
         Some(StateTask::Install)
@@ -219,11 +220,12 @@ impl Receiving {
         self.installation.is_some()
     }
 
-    /// Returns the size of the snapshot if it does not fit on disk. We only report this after `DISK_MEASUREMENT_MS`, so that a
-    /// new measurement of the free space has confirmed it.
+    /// Returns the size of the snapshot if it does not fit on disk. We only report this after `DISK_MEASUREMENT_MS`, so
+    /// that a new measurement of the free space has confirmed it.
     pub(super) fn lacks_room_for(&self, cx: &Context) -> Option<u64> {
         let transfer = self.transfer.as_ref()?;
-        (cx.now_ms - transfer.no_space_since_ms? >= DISK_MEASUREMENT_MS).then_some(transfer.meta.bytes)
+        let waited_ms = cx.now_ms - transfer.no_space_since_ms?;
+        (waited_ms >= DISK_MEASUREMENT_MS).then_some(transfer.meta.bytes)
     }
 
     pub(super) fn is_active(&self) -> bool {

@@ -162,8 +162,11 @@ impl Repairs {
         let Some(corrupt) = self.corrupt.get_mut(record) else { return };
         if verdict == Verdict::Corrupt {
             // If the peers' copies have kept failing verification, give up and ask for a resync (see `overdue`).
-            if peer.is_some() && cx.now_ms - *corrupt.rejected_ms.get_or_insert(cx.now_ms) >= GIVE_UP_MS {
-                self.unverifiable = Some(record.clone());
+            if peer.is_some() {
+                let first_rejected_ms = *corrupt.rejected_ms.get_or_insert(cx.now_ms);
+                if cx.now_ms - first_rejected_ms >= GIVE_UP_MS {
+                    self.unverifiable = Some(record.clone());
+                }
             }
             return;
         }

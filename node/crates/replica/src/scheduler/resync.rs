@@ -79,7 +79,8 @@ impl Resync {
     /// Returns the task that rewrites the corrupt database, once we have waited long enough for the leader's consent.
     pub(super) fn next_task(&mut self, cx: &Context) -> Option<StateTask> {
         self.corruption.as_ref()?;
-        if cx.now_ms < *self.rewrite_at_ms.get_or_insert(cx.now_ms + REWRITE_AFTER_TIMEOUTS * cx.election_ms()) {
+        let rewrite_at_ms = *self.rewrite_at_ms.get_or_insert(cx.now_ms + REWRITE_AFTER_TIMEOUTS * cx.election_ms());
+        if cx.now_ms < rewrite_at_ms {
             return None;
         }
         let mut live = Vec::new();
@@ -87,7 +88,8 @@ impl Resync {
         if self.first_rewrite_ms.is_none() {
             self.first_rewrite_ms = Some(cx.now_ms);
         } else {
-            // Listing all jobs is slow, so the first attempt skips it.
+            // The digests of the live jobs let a rewrite get past their unreadable rows. Listing all jobs is slow, so
+            // the first attempt skips it.
             if cx.replica.is_state_usable() {
                 live.extend(cx.replica.machine().service().jobs.live().map(|job| (job.id, job.digest())));
             }
@@ -114,10 +116,7 @@ impl Resync {
     /// Asks the leader for a resync if we need one. Returns the reason for the replacement once the leader agrees.
     pub(super) fn ask_leader(&mut self, cx: &mut Context) -> Option<Reason> {
         let granted_in = self.granted_in.take();
-        if !self.is_corrupt() {
-            return None;
-        }
-        if cx.leads() || cx.raft().is_superseded() {
+        if !self.is_corrupt() || cx.leads() || cx.raft().is_superseded() {
             return None;
         }
         let leader = cx.raft().leader()?;

@@ -103,11 +103,11 @@ impl Retention {
             may_record_files: cx.replica.support(Feature::RecordedFiles).is_all(),
             membership: cx.raft().log().membership_index(),
         };
-        if self.rule_inputs.replace(rule_inputs) == Some(rule_inputs)
-            && self.agree_again_ms.is_none_or(|at_ms| cx.now_ms < at_ms)
-        {
+        let is_repeat_due = self.agree_again_ms.is_some_and(|at_ms| cx.now_ms >= at_ms);
+        if self.rule_inputs == Some(rule_inputs) && !is_repeat_due {
             return false;
         }
+        self.rule_inputs = Some(rule_inputs);
         let mut ops = Vec::new();
         if rule_inputs.may_agree {
             let agreement = config.agreement(cx.raft().id(), cx.raft().membership());

@@ -75,9 +75,9 @@ impl Scheduler {
         }
         cx.output.diverged = diverged;
         // A diverged replica must be replaced. That overrides a pending recovery, whose caller we refuse.
-        if let Some(index) = diverged
-            && let Some(Reason::Recover(ticket, _)) = self.to_replace.replace(Reason::Diverged(index))
-        {
+        let Some(index) = diverged else { return };
+        let overridden = self.to_replace.replace(Reason::Diverged(index));
+        if let Some(Reason::Recover(ticket, _)) = overridden {
             cx.respond(
                 ticket,
                 Err(Refused::NotNow("the state of this replica differs from that of a majority".into())),
@@ -230,7 +230,8 @@ impl Scheduler {
             Task::State(_) => &mut self.in_flight.state,
             Task::File(_) => &mut self.in_flight.file,
         };
-        assert!(!std::mem::replace(in_flight, true), "two tasks of one kind are in flight");
+        assert!(!*in_flight, "two tasks of one kind are in flight");
+        *in_flight = true;
         self.cx.output.tasks.push(task);
     }
 

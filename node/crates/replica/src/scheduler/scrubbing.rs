@@ -40,7 +40,8 @@ impl Scrubbing {
     /// Schedules the next step after one that read `bytes`. `next` is `None` at the end of a pass.
     pub(super) fn advance(&mut self, cx: &Context, next: Option<Cursor>, bytes: u64) {
         let pause_ms = bytes * 1_000 / cx.settings.pacing.scrub_bytes_per_s;
-        self.due_ms = cx.now_ms + pause_ms + if next.is_some() { 0 } else { PASS_PAUSE_MS };
+        let pass_pause_ms = if next.is_some() { 0 } else { PASS_PAUSE_MS };
+        self.due_ms = cx.now_ms + pause_ms + pass_pause_ms;
         self.cursor = next.unwrap_or_default();
     }
 }

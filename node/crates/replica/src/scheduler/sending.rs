@@ -153,9 +153,8 @@ impl Sending {
         let backup = self.backup.take().map(|(ticket, _)| ticket);
         // A follower that has already been served a snapshot must wait until `retry_at_ms` for another.
         let is_due = |follower| !self.served.contains(&follower) || (cx.now_ms >= self.retry_at_ms && !is_shrinking);
-        if backup.is_none()
-            && !(self.wanted_index.is_some_and(|index| index <= cx.persisted) && lagging(cx).any(is_due))
-        {
+        let is_snapshot_due = self.wanted_index.is_some_and(|index| index <= cx.persisted) && lagging(cx).any(is_due);
+        if backup.is_none() && !is_snapshot_due {
             return None;
         }
         // The start is only unknown if the replica lacks its state. That only happens for a backup, which ignores it.
@@ -192,7 +191,8 @@ impl Sending {
     pub(super) fn sealed(&mut self, cx: &mut Context, sealed: Arc<Sealed>) {
         // If the file was thawed meanwhile, the hash may cover a half-finished checkpoint. Ignore it.
         let Some(frozen) = self.frozen.as_mut().filter(|frozen| frozen.phase == Phase::Sealing) else { return };
-        let took_ms = cx.now_ms - std::mem::replace(&mut frozen.used_ms, cx.now_ms);
+        let took_ms = cx.now_ms - frozen.used_ms;
+        frozen.used_ms = cx.now_ms;
         self.sealed_ms = Some(cx.now_ms);
         frozen.phase = Phase::Sealed(Arc::clone(&sealed));
         if let Some(ticket) = frozen.backup {
@@ -249,8 +249,8 @@ impl Sending {
         // Normally the log may use the spare disk space. If the disk would be low even without the log, allow a quarter
         // of the free space.
         let is_low_anyway = cx.disk.free_bytes + wal_bytes < cx.disk.limit_bytes;
-        let mut wal_bytes_max =
-            if is_low_anyway { cx.disk.free_bytes / 4 } else { cx.spare_disk_bytes() }.max(USUAL_WAL_BYTES);
+        let available_bytes = if is_low_anyway { cx.disk.free_bytes / 4 } else { cx.spare_disk_bytes() };
+        let mut wal_bytes_max = available_bytes.max(USUAL_WAL_BYTES);
         if cx.raft().followers().next().is_some() {
             wal_bytes_max = wal_bytes_max.min(LEADER_WAL_BYTES_MAX.max(2 * self.snapshot_bytes));
         }

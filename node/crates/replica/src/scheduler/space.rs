@@ -1,4 +1,5 @@
-//! Stops a node from filling its disk. The host measures the whole file system, so every file counts.
+//! Stops a node from filling its disk. The host measures the whole file system, so every file counts. The *limit* is
+//! the free space that the node tries to keep.
 //!
 //! | free space | what stops |
 //! |---|---|
@@ -24,7 +25,8 @@ use tracing::warn;
 use super::{context::Context, message::Message};
 use crate::group::{Command, Input};
 
-/// A snapshot needs no permit if this many of its size fit in the disk limit. This is twice the maximum group count.
+/// A snapshot is small, and needs no permit, if it is at most 1/`SMALL_SNAPSHOTS` of the disk limit. The number is
+/// twice the maximum group count.
 const SMALL_SNAPSHOTS: u64 = 128;
 
 /// With this much free space, a follower skips estimating the size of its appends.
@@ -64,7 +66,7 @@ pub(super) struct SpaceGuard {
     dropping: Option<Dropping>,
 }
 
-/// The state of a follower that is dropping (declining) appends for lack of space.
+/// The state of a follower that is dropping appends for lack of space.
 #[derive(Debug)]
 struct Dropping {
     /// The space that the last append would have taken.
@@ -91,11 +93,9 @@ impl SpaceGuard {
         // Accept appends that add no data: those that the core will reject anyway, and those whose new entries need no
         // free space.
         let mut new = append.entries.iter().filter(|entry| log.term_at(entry.index) != Some(entry.term));
-        if log.term_at(prev).is_some_and(|term| term != prev_term)
-            || is_probe
-            || cx.raft().lacks_state()
-            || !new.any(adds_data)
-        {
+        let has_conflict = log.term_at(prev).is_some_and(|term| term != prev_term);
+        let will_be_rejected = has_conflict || is_probe || cx.raft().lacks_state();
+        if will_be_rejected || !new.any(adds_data) {
             return false;
         }
         let now_ms = cx.now_ms;
@@ -108,7 +108,8 @@ impl SpaceGuard {
                 commit_since_ms: now_ms,
             }
         });
-        if std::mem::replace(&mut dropping.commit, append.commit) != append.commit {
+        if dropping.commit != append.commit {
+            dropping.commit = append.commit;
             dropping.commit_since_ms = now_ms;
         }
         // If the commit is stuck, accept entries that the leader admitted before it knew that we are full. Otherwise

@@ -76,7 +76,8 @@ impl StateWrites {
     pub(super) fn next_task(&mut self, cx: &mut Context, has_ticked: bool) -> Option<StateTask> {
         let due_ms = self.due_ms(cx);
         // A write is due at a tick. If the database was busy at that tick, it is due as soon as the database is free.
-        let is_due = cx.now_ms >= if has_ticked { due_ms } else { due_ms + 2 * cx.settings.tick_ms };
+        let delay_ms = if has_ticked { 0 } else { 2 * cx.settings.tick_ms };
+        let is_due = cx.now_ms >= due_ms + delay_ms;
         let is_large = has_ticked && self.has_large_changes(cx);
         if !cx.replica.is_state_usable() || !(is_due || is_large || cx.replica.is_state_behind()) {
             return None;
@@ -93,7 +94,10 @@ impl StateWrites {
         let may_delete = !self.has_written || self.was_disk_low != is_disk_low || self.continue_at_ms.is_some();
         self.has_written = true;
         self.was_disk_low = is_disk_low;
-        (changes.is_some() || may_delete).then(|| StateTask::Write {
+        if changes.is_none() && !may_delete {
+            return None;
+        }
+        Some(StateTask::Write {
             changes,
             is_disk_low,
             deleted_bytes_max: cx.settings.compaction.deleted_bytes_max,
@@ -116,7 +120,7 @@ impl StateWrites {
         let pause_ms = if has_more { DELETION_PAUSE_MS } else { REPEAT_AFTER_MS };
         self.continue_at_ms = (has_more || has_expired_jobs).then_some(cx.now_ms + pause_ms);
         if let Some(changes) = changes {
-            assert!(Index(changes.applied) > cx.persisted, "a write has taken the state database back");
+            assert!(Index(changes.applied) > cx.persisted, "a write has moved the state database to an older index");
             cx.replica.persisted(changes);
             cx.persisted = Index(changes.applied);
             cx.inputs.push(Input::StatePersisted(cx.persisted));
@@ -128,7 +132,6 @@ impl StateWrites {
         self.has_written = false;
     }
 
-    /// Records that a task on the state database is starting.
     pub(super) fn note_task(&mut self, task: &StateTask) {
         self.was_last_task = matches!(task, StateTask::Write { .. });
     }

@@ -58,7 +58,6 @@ impl RawEntry<'_> {
     }
 }
 
-/// Encodes a membership.
 pub(super) fn membership_bytes(membership: &Membership) -> Vec<u8> {
     postcard::to_allocvec(membership).expect("a membership can be written as bytes")
 }

@@ -243,12 +243,14 @@ impl<'a> Inserts<'a> {
 
     /// Writes the buffered rows: a full batch with one statement, and a partial batch row by row.
     fn write(&mut self) -> rusqlite::Result<()> {
-        let (columns, rows) = (self.values.len() / self.rows, if self.rows == Self::ROWS { self.rows } else { 1 });
+        let columns = self.values.len() / self.rows;
+        let rows = if self.rows == Self::ROWS { self.rows } else { 1 };
         let placeholders = vec![format!("({})", vec!["?"; columns].join(",")); rows].join(",");
         let sql = format!("insert or replace into {} values {placeholders}", self.table);
         self.tx.execute_each(&sql, self.values.chunks(columns * rows).map(rusqlite::params_from_iter))?;
         self.values.clear();
-        (self.rows, self.bytes) = (0, 0);
+        self.rows = 0;
+        self.bytes = 0;
         Ok(())
     }
 }

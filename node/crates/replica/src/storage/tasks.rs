@@ -78,7 +78,7 @@ pub enum StateTask {
         /// Whether to search for expired jobs. Only a leader does.
         finds_expired: bool,
     },
-    /// Read the evicted key values with these row ids (*places*).
+    /// Read the evicted key values with these row ids.
     LoadValues(Vec<u64>),
     /// Check the next records for corruption.
     Scrub { from: Cursor, bytes_max: u64, moves_payloads: bool },
@@ -115,7 +115,6 @@ pub enum StateTask {
     Exit(StorageError),
 }
 
-/// The result of a [`StateTask`].
 #[derive(Debug)]
 pub enum StateDone {
     Written {
@@ -194,7 +193,6 @@ pub enum FileTask {
     Verify(SnapshotMeta),
 }
 
-/// The result of a [`FileTask`].
 #[derive(Debug)]
 pub enum FileDone {
     Sealed(Arc<Sealed>),

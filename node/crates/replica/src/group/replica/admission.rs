@@ -139,9 +139,9 @@ impl Replica {
         let in_flight = self.long_polls.in_flight().chain(proposals.iter().flat_map(|proposal| &proposal.polls));
         let claims = in_flight.clone().filter_map(|poll| poll.op.as_claim());
         let state = self.machine.service();
-        let gets_no_job = (state.placement.is_held() || claim.would_get_nothing(&state.jobs, claims))
-            && !call.session.is_some_and(|session| self.may_be_in_flight(session, in_flight));
-        Ok(if gets_no_job { Admitted::NoJobs } else { Admitted::ToLog })
+        let gets_no_job = state.placement.is_held() || claim.would_get_nothing(&state.jobs, claims);
+        let may_be_in_flight = || call.session.is_some_and(|session| self.may_be_in_flight(session, in_flight));
+        Ok(if gets_no_job && !may_be_in_flight() { Admitted::NoJobs } else { Admitted::ToLog })
     }
 
     /// Checks that the user owns the leases in a call. A token is derived from its claim's log index, so a user could

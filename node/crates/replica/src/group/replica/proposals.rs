@@ -82,7 +82,7 @@ impl Replica {
         self.machine.service().next_due_ms()
     }
 
-    /// The time stamp of an entry that is proposed now.
+    /// Returns the log time with which to stamp an entry that is proposed now.
     pub(super) fn stamp_ms(&mut self, now_ms: u64) -> u64 {
         self.log_time.now(self.raft.membership(), now_ms).max(self.machine.now_ms())
     }
@@ -124,7 +124,8 @@ impl Replica {
         self.formats.nodes = nodes.collect();
     }
 
-    /// Records the log's origin along with the first client operation, once all members can read it.
+    /// Records the log's *origin*, a unique id of its bootstrap, along with the first client operation. Waits until all
+    /// members can read that operation.
     fn add_origin(&self, proposals: &mut [Proposal]) {
         let origin = self.raft.origin();
         if origin.is_recorded() || !self.support(Feature::Origin).is_all() {
@@ -166,10 +167,10 @@ impl Replica {
             return;
         }
         let state = self.machine.service();
-        if self.machine.format().has(Feature::StoredConfig)
+        let was_used = self.machine.format().has(Feature::StoredConfig)
             || state.jobs.total_counts().total() > 0
-            || state.placement.table().is_some()
-        {
+            || state.placement.table().is_some();
+        if was_used {
             proposals.push(Proposal::new(self.stamp_ms(now_ms)));
         }
     }
@@ -181,7 +182,8 @@ impl Replica {
         }
         // We don't know the length of a tick here, so we derive it from the time and the ticks since the replica
         // started.
-        let (term, election_ms) = (self.raft.term(), self.election_ticks * now_ms / self.ticks.max(1));
+        let term = self.raft.term();
+        let election_ms = self.election_ticks * now_ms / self.ticks.max(1);
         self.outage.record_leading(term, now_ms, election_ms);
         if let Some(first) = proposals.first()
             && let Some(ms) = self.outage.end(term, now_ms, election_ms)

@@ -49,8 +49,8 @@ impl Replica {
     /// Proposes each new claim with its share of the jobs. If no job is left for a claim, it waits as a long poll.
     pub(super) fn share_jobs(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
         for (key, arrivals) in std::mem::take(&mut self.arrivals.0) {
-            // `jobs_left` counts the jobs in all queues, not only those that the claims ask for. A claim may therefore get
-            // more than its fair share, but no job is left unclaimed.
+            // `jobs_left` counts the jobs in all queues, not only those that the claims ask for. A claim may therefore
+            // get more than its fair share, but no job is left unclaimed.
             let mut jobs_left = self.machine.service().jobs.claimable_count();
             // `claims_left` counts down the claims still to serve, so each gets an equal share of the remaining jobs,
             // rounded up.

@@ -29,7 +29,8 @@ pub(crate) fn write(tx: &Transaction<'_>, records: &JobRecords) -> rusqlite::Res
         tx.execute("delete from blocks where first_id = ?", [first])?;
     }
     for block in &records.blocks {
-        let (first, record) = (block.ids().start.cast_signed(), block.encode());
+        let first = block.ids().start.cast_signed();
+        let record = block.encode();
         tx.execute("insert or replace into blocks values (?, ?, ?)", params![first, record, crc32fast::hash(&record)])?;
     }
     Ok(())
@@ -37,8 +38,9 @@ pub(crate) fn write(tx: &Transaction<'_>, records: &JobRecords) -> rusqlite::Res
 
 /// Decodes a row of `blocks`, and verifies its checksum.
 pub(crate) fn read_block(row: &Row<'_>) -> Result<Block, StorageError> {
-    let (record, crc): (_, u32) = (blob(row, 0)?, row.get(1).map_err(StorageError::sqlite(STATE))?);
-    let block = (crc == crc32fast::hash(record)).then(|| Block::decode(record).ok()).flatten();
+    let record = blob(row, 0)?;
+    let crc: u32 = row.get(1).map_err(StorageError::sqlite(STATE))?;
+    let block = if crc == crc32fast::hash(record) { Block::decode(record).ok() } else { None };
     block.ok_or_else(|| StorageError::Corrupt(format!("{STATE}: a block of jobs cannot be read")))
 }
 
@@ -57,7 +59,9 @@ pub(crate) fn read_live<T>(
     let mut blocks = select.query([]).map_err(&error)?;
     let mut next_block = || blocks.next().map_err(&error)?.map(read_block).transpose();
     // `block` is the next block to return, `from` is the lowest id not read yet, and `jobs` buffers single records.
-    let (mut block, mut from, mut jobs) = (next_block()?, 0, Vec::new().into_iter());
+    let mut block = next_block()?;
+    let mut from = 0;
+    let mut jobs = Vec::new().into_iter();
     let mut next = || loop {
         if let Some(job) = jobs.next() {
             return Ok(Some(Stored::Job(job)));
@@ -77,12 +81,19 @@ pub(crate) fn read_live<T>(
         }
         // No single jobs are left before the block, so return the block and continue after it.
         let Some(taken) = block.take() else { return Ok(None) };
-        (from, block) = (taken.ids().end.cast_signed(), next_block()?);
+        from = taken.ids().end.cast_signed();
+        block = next_block()?;
         return Ok(Some(Stored::Block(taken)));
     };
     // The iterator cannot return errors. It ends at the first error, which we report afterwards.
     let mut failure = Ok(());
-    let taken = consume(&mut std::iter::from_fn(|| next().map_err(|error| failure = Err(error)).ok().flatten()));
+    let taken = consume(&mut std::iter::from_fn(|| match next() {
+        Ok(stored) => stored,
+        Err(error) => {
+            failure = Err(error);
+            None
+        }
+    }));
     failure.map(|()| taken)
 }
 

@@ -65,7 +65,6 @@ struct Budget {
     bytes: usize,
 }
 
-/// What a step has done.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Step {
     /// True if the file will shrink at the next checkpoint.
@@ -132,7 +131,8 @@ pub(crate) fn delete_unread(tx: &Transaction<'_>, jobs: &[JobId]) -> rusqlite::R
 
 /// Records a purge. From now on, reads no longer find its jobs.
 pub(crate) fn begin_purge(tx: &Transaction<'_>, which: &FinishedJobs) -> rusqlite::Result<()> {
-    let (queue, state) = (which.queue.as_deref(), which.state.map(JobState::number));
+    let queue = which.queue.as_deref();
+    let state = which.state.map(JobState::number);
     tx.execute("insert into purges values (null, ?, ?, ?, 0)", params![queue, state, which.before_ms.cast_signed()])
 }
 
@@ -193,7 +193,8 @@ fn continue_expiries(tx: &Transaction<'_>, budget: Budget) -> rusqlite::Result<b
         };
         let mut own_budget = budget;
         is_complete &= sweep.run(tx, &mut own_budget)?;
-        has_advanced |= std::mem::replace(after_seq, sweep.after_seq) != sweep.after_seq;
+        has_advanced |= *after_seq != sweep.after_seq;
+        *after_seq = sweep.after_seq;
     }
     if has_advanced {
         expiries::replace(tx, &all)?;
@@ -381,8 +382,8 @@ fn count_deleted(tx: &Transaction<'_>, jobs: u64, digest: u64) -> rusqlite::Resu
     if jobs == 0 {
         return Ok(());
     }
-    let before = deleted(tx)?;
-    let row = [1, (before.0 + jobs).cast_signed(), before.1.wrapping_add(digest).cast_signed()];
+    let (jobs_before, digest_before) = deleted(tx)?;
+    let row = [1, (jobs_before + jobs).cast_signed(), digest_before.wrapping_add(digest).cast_signed()];
     tx.execute("insert or replace into deleted values (?, ?, ?)", row)
 }
 
@@ -400,7 +401,8 @@ pub(crate) fn deleted(db: &impl Database) -> rusqlite::Result<(u64, u64)> {
 /// earlier release cannot shrink, and reuses its free pages instead.
 fn shrink(tx: &Transaction<'_>, all: bool, bytes_max: usize) -> rusqlite::Result<bool> {
     let free = free_pages(tx)?;
-    let is_due = free > if all { 0 } else { SPARE_PAGES };
+    let spare_pages = if all { 0 } else { SPARE_PAGES };
+    let is_due = free > spare_pages;
     if is_due {
         let step_pages = if all { STEP_PAGES_ON_LOW_DISK } else { STEP_PAGES };
         // Moving a page writes two: the page, and the one that points to it.

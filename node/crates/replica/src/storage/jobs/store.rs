@@ -50,16 +50,15 @@ pub(crate) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
     deletion::make_tables(tx)
 }
 
-/// Writes the changed jobs. If a job's stored payload or texts are corrupt, the job is written without them, and stays
-/// unreadable until it is repaired or deleted.
+/// Writes the changed jobs. If a job's stored payload, error or history is corrupt, the job is written without it,
+/// and stays unreadable until it is repaired or deleted.
 pub(crate) fn write(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageError> {
-    let purging = || records.deleted.iter().try_for_each(|which| deletion::begin_purge(tx, which));
     withdraw(tx, &records.withdrawn)?;
     write_jobs(tx, records)?;
     blocks::write(tx, records).map_err(StorageError::sqlite(STATE))?;
     dependents::write(tx, records).map_err(StorageError::sqlite(STATE))?;
     expiries::write(tx, records).map_err(StorageError::sqlite(STATE))?;
-    purging().map_err(StorageError::sqlite(STATE))
+    records.deleted.iter().try_for_each(|which| deletion::begin_purge(tx, which)).map_err(StorageError::sqlite(STATE))
 }
 
 /// Deletes the records of jobs that went back to their queue or were deleted by id. A job that is already gone was
@@ -121,16 +120,17 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageE
         if !has_payload_row && Some(id) <= last_payload {
             obsolete_payloads.push(id);
         }
-        let (crc, record) = (crc32fast::hash(&record).into(), Value::Blob(record));
+        let crc = crc32fast::hash(&record).into();
+        let record = Value::Blob(record);
         if job.state.is_final() {
             if Some(id) <= last_live {
                 obsolete_live.push(id);
             }
             let [queue, handler] = [&job.queue, &job.handler].map(|name| Value::Text(name.to_string()));
             finished.add([id.into(), job.state.number().into(), queue, handler, record, crc]).map_err(&error)?;
-            deletion::order_row(job, *digest)
-                .map_or(Ok(()), |row| order.add(row.map(Value::Integer)))
-                .map_err(&error)?;
+            if let Some(row) = deletion::order_row(job, *digest) {
+                order.add(row.map(Value::Integer)).map_err(&error)?;
+            }
         } else {
             live.add([id.into(), record, crc]).map_err(&error)?;
         }
@@ -148,10 +148,17 @@ pub(crate) fn read_live<T>(
     let error = StorageError::sqlite(STATE);
     let mut statement = conn.prepare("select record, crc from live").map_err(&error)?;
     // The iterator cannot return errors. It ends at the first error, which we report afterwards.
-    let (mut rows, mut failure) = (statement.query([]).map_err(&error)?, Ok(()));
+    let mut rows = statement.query([]).map_err(&error)?;
+    let mut failure = Ok(());
     let taken = take(&mut std::iter::from_fn(|| {
         let job = rows.next().map_err(&error).and_then(|row| row.map(read_job).transpose());
-        job.map_err(|error| failure = Err(error)).ok().flatten()
+        match job {
+            Ok(job) => job,
+            Err(error) => {
+                failure = Err(error);
+                None
+            }
+        }
     }));
     failure.map(|()| taken)
 }
@@ -172,22 +179,21 @@ pub(crate) fn find_all(conn: &Connection, ids: &[JobId]) -> Result<Vec<Job>, Sto
 /// deleted ones.
 pub(crate) fn check(conn: &Connection) -> Result<(LiveSummary, u64, u64), StorageError> {
     let mut live = LiveSummary::default();
-    for_each_job(conn, "select record, crc from live", &[], |job| {
+    for_each_job(conn, "select record, crc from live", |job| {
         live.add(&job);
-        true
     })?;
     let (mut finished, mut digest) = deletion::deleted(conn).map_err(StorageError::sqlite(STATE))?;
-    for_each_job(conn, "select record, crc from finished", &[], |job| {
+    for_each_job(conn, "select record, crc from finished", |job| {
         finished += 1;
         digest = digest.wrapping_add(job.digest());
-        true
     })?;
     Ok((live, finished, digest))
 }
 
 /// The jobs, live or finished, whose record or payload is corrupt.
 pub(crate) fn find_corrupt(conn: &Connection) -> Result<Vec<JobId>, StorageError> {
-    let (error, mut corrupt) = (StorageError::sqlite(STATE), Vec::new());
+    let error = StorageError::sqlite(STATE);
+    let mut corrupt = Vec::new();
     let sql = "select record, crc, id from live union all select record, crc, id from finished";
     let mut statement = conn.prepare(sql).map_err(&error)?;
     let mut rows = statement.query([]).map_err(&error)?;
@@ -203,20 +209,13 @@ pub(crate) fn find_corrupt(conn: &Connection) -> Result<Vec<JobId>, StorageError
     Ok(corrupt)
 }
 
-/// Calls `visit` with each job until it returns false. Jobs are streamed because they may not all fit in memory.
-fn for_each_job(
-    conn: &Connection,
-    sql: &str,
-    values: &[Value],
-    mut visit: impl FnMut(Job) -> bool,
-) -> Result<(), StorageError> {
+/// Calls `visit` with each job. Jobs are streamed because they may not all fit in memory.
+fn for_each_job(conn: &Connection, sql: &str, mut visit: impl FnMut(Job)) -> Result<(), StorageError> {
     let error = StorageError::sqlite(STATE);
     let mut statement = conn.prepare(sql).map_err(&error)?;
-    let mut rows = statement.query(rusqlite::params_from_iter(values)).map_err(&error)?;
+    let mut rows = statement.query([]).map_err(&error)?;
     while let Some(row) = rows.next().map_err(&error)? {
-        if !visit(read_full_job(conn, row)?) {
-            break;
-        }
+        visit(read_full_job(conn, row)?);
     }
     Ok(())
 }

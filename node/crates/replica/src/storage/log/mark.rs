@@ -92,7 +92,7 @@ impl FileMark {
             Err(TryLockError::WouldBlock) => return Err(StorageError::InUse("the data directory")),
             Err(TryLockError::Error(source)) => return Err(error(source)),
         }
-        if let Some(parent) = path.parent().filter(|_| is_new) {
+        if is_new && let Some(parent) = path.parent() {
             file.sync_all().and_then(|()| File::open(parent)?.sync_all()).map_err(&error)?;
         }
         Ok(FileMark(file))
@@ -305,7 +305,8 @@ fn decode(slot: &[u8], group: u64) -> Option<(u64, LogEnd)> {
     let number = |at: usize| body.get(at..at + 8)?.try_into().ok().map(u64::from_le_bytes);
     let chain = Chain(body.get(40..56)?.try_into().ok()?);
     let vote = number(64)?;
-    let (until, damage_term) = (Index(number(72).unwrap_or_default()), Term(number(80).unwrap_or_default()));
+    let until = Index(number(72).unwrap_or_default());
+    let damage_term = Term(number(80).unwrap_or_default());
     let damage = (until > Index(0)).then_some(Damage { until, term: damage_term });
     let hard = HardState { term: Term(number(56)?), voted_for: (vote != 0).then_some(NodeId(vote)), damage };
     let end = LogEnd { last: Index(number(24)?), last_term: Term(number(32)?), chain, hard };

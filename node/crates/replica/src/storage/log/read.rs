@@ -96,7 +96,7 @@ impl Owner {
     }
 }
 
-/// Where a stored log begins.
+/// Where a stored log begins, with the hash chain up to that point.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ChainedStart {
     pub(crate) start: LogStart,
@@ -104,7 +104,7 @@ pub(crate) struct ChainedStart {
 }
 
 impl ChainedStart {
-    /// A log after a snapshot.
+    /// Returns the start of a log that follows a snapshot.
     pub(crate) fn after(start: LogStart) -> ChainedStart {
         let chain =
             if start.index == Index(0) { Chain::default() } else { Chain::after_snapshot(start.index, start.term) };
@@ -289,13 +289,19 @@ fn read_groups(conn: &Connection, first: GroupId, reads: &mut [LogRead]) -> Resu
     // The groups whose entries are still being read.
     let mut open_logs = Vec::new();
     for (group, read) in (first.0..).map(GroupId).zip(reads) {
-        read_hard(conn, group).map(|hard| read.hard = hard).or_else(|error| read.note_damage(error))?;
+        match read_hard(conn, group) {
+            Ok(hard) => read.hard = hard,
+            Err(error) => read.note_damage(error)?,
+        }
         open_logs.push(match read_beginning(conn, group) {
             Ok(beginning) => {
                 read.beginning = beginning.unwrap_or_default();
                 Some(read)
             }
-            Err(error) => read.note_damage(error).map(|()| None)?,
+            Err(error) => {
+                read.note_damage(error)?;
+                None
+            }
         });
     }
     scan(conn, first, open_logs, 0)
@@ -322,8 +328,8 @@ pub(crate) fn read_after(
     Ok(read)
 }
 
-/// Reads entries from the row key `from` on. `open_logs` has a slot for each group from `first` on, which is `None` if we
-/// are not reading that group.
+/// Reads entries from the row key `from` on. `open_logs` has a slot for each group from `first` on, which is `None` if
+/// we are not reading that group.
 fn scan(
     conn: &Connection,
     first: GroupId,
@@ -331,8 +337,10 @@ fn scan(
     mut from: i64,
 ) -> Result<(), StorageError> {
     // The groups' rows are interleaved, and an unreadable page may not affect every group. Skip it and keep scanning.
-    let (mut step, mut corruption) = (1, None);
-    for _ in 0..if has_place_column(conn).unwrap_or(false) { SCANS_MAX } else { 1 } {
+    let mut step = 1;
+    let mut corruption = None;
+    let scans_max = if has_place_column(conn).unwrap_or(false) { SCANS_MAX } else { 1 };
+    for _ in 0..scans_max {
         let began = from;
         match read_entries(conn, first, &mut open_logs, &mut from) {
             Err(error) if error.is_corruption() => corruption = corruption.or(Some(error.to_string())),
@@ -479,7 +487,8 @@ fn read_hard(conn: &Connection, group: GroupId) -> Result<Option<HardState>, Sto
     let select = "select term, voted_for, damage_until, damage_term, crc from hard where grp = ?";
     let row = conn.query_row(select, [signed(group.0)], |r| {
         let number = |column| r.get::<_, i64>(column).map(i64::cast_unsigned);
-        let (vote, until) = (number(1)?, Index(number(2)?));
+        let vote = number(1)?;
+        let until = Index(number(2)?);
         let damage = (until > Index(0)).then_some(Damage { until, term: Term(number(3)?) });
         let voted_for = (vote != 0).then_some(NodeId(vote));
         Ok((HardState { term: Term(number(0)?), voted_for, damage }, r.get::<_, i64>(4)?))
@@ -541,7 +550,8 @@ fn read_entries(
 fn read_entry(row: &Row<'_>, group: GroupId, read: &mut LogRead) -> Result<(), StorageError> {
     let error = StorageError::sqlite(LOG);
     let number = |column| row.get::<_, i64>(column).map(i64::cast_unsigned).map_err(&error);
-    let (index, end) = (Index(number(0)? & ((1 << INDEX_BITS) - 1)), read.end());
+    let index = Index(number(0)? & ((1 << INDEX_BITS) - 1));
+    let end = read.end();
     let payload = row.get::<_, Vec<u8>>(3).map_err(&error)?;
     let entry_row = EntryRow { key: row.get(6).map_err(&error)?, payload_bytes: payload.len() };
     // This entry was compacted, but its row has not been deleted yet. Remember the row, so that it can be deleted

@@ -122,8 +122,8 @@ impl Rows {
     /// Deletes the oldest dead rows once they take half as much space as the logs, or immediately with a single group.
     /// Returns whether the file has shrunk significantly.
     pub(crate) fn sweep(&mut self, tx: &Transaction<'_>) -> rusqlite::Result<bool> {
-        // `dead_bytes_max` is how many dead bytes may remain. With several groups, we aim for 3/8 of the size of the logs,
-        // somewhat below the threshold of one half.
+        // `dead_bytes_max` is how many dead bytes may remain. With several groups, we aim for 3/8 of the size of the
+        // logs, somewhat below the threshold of one half.
         let dead_bytes_max = match self.live.len() {
             1 => self.dead_bytes.saturating_sub(SINGLE_GROUP_SWEPT_BYTES_MAX),
             _ if self.dead_bytes <= self.live_bytes / 2 => return Ok(false),
@@ -138,7 +138,11 @@ impl Rows {
             keys.push(key);
         }
         delete_rows(tx, "entries", keys)?;
-        Ok(swept_bytes > 0 && self.return_pages(tx, 2 * swept_bytes)? > FREE_BYTES_KEPT)
+        if swept_bytes == 0 {
+            return Ok(false);
+        }
+        let freed_bytes = self.return_pages(tx, 2 * swept_bytes)?;
+        Ok(freed_bytes > FREE_BYTES_KEPT)
     }
 
     /// Returns surplus free pages to the file system, and reports how many bytes that freed. A file from release 0.4.0

@@ -1,4 +1,5 @@
-//! Writes the log, term and vote of each group to `log.db`.
+//! Writes the log, term and vote of each group to `log.db`, and keeps the *mark* up to date. The mark is a small file
+//! that records how far the log must reach, so that startup notices lost entries.
 //!
 //! Invariants:
 //! - [`LogStore::append`] returns once everything it was given is on disk. It uses one transaction for any number of
@@ -33,7 +34,6 @@ pub struct Found {
     pub storage_id: String,
     /// Term, vote and damage.
     pub hard: HardState,
-    /// Where the log begins.
     pub start: LogStart,
     /// All entries after the start.
     pub entries: Vec<Entry>,
@@ -200,7 +200,8 @@ impl LogStore {
     fn lower_mark(&self, conn: &Connection, batch: &[(GroupId, impl AsRef<[Write]>)]) -> Result<(), StorageError> {
         let mut lowered = None;
         for (group, writes) in batch {
-            let (stored, writes) = (&self.stored[group.position()], writes.as_ref());
+            let stored = &self.stored[group.position()];
+            let writes = writes.as_ref();
             let lowest = writes.iter().map(|w| w.from).min().expect("an append of no writes");
             if lowest <= stored.end.last {
                 let moves_start = writes.iter().any(|w| w.start.is_some());
@@ -212,7 +213,9 @@ impl LogStore {
                 lowered.get_or_insert_with(|| self.ends())[group.position()] = LogEnd { hard: stored.end.hard, ..kept };
             }
         }
-        lowered.map_or(Ok(()), |ends| self.mark.set(&ends).and_then(|()| self.mark.sync()))
+        let Some(ends) = lowered else { return Ok(()) };
+        self.mark.set(&ends)?;
+        self.mark.sync()
     }
 
     /// Deletes the log of a group whose replica has moved away. The term and vote are kept, and returned.
@@ -344,11 +347,13 @@ fn insert(
 ) -> Result<LogEnd, StorageError> {
     assert_eq!(entry.index, current.last.next(), "a write leaves a gap in the stored log");
     let raw = RawEntry::from(entry);
-    let (chain, packed) = (current.chain.extended(&raw), packed_index(group, raw.index));
+    let chain = current.chain.extended(&raw);
+    let packed = packed_index(group, raw.index);
     // With several groups, SQLite assigns the next key, so that all groups append to the end of the table.
-    let sql = match rows.has_several_groups() {
-        true => "insert into entries (place, term, kind, payload, crc, chain) values (?, ?, ?, ?, ?, ?)",
-        false => "insert into entries (key, term, kind, payload, crc, chain) values (?, ?, ?, ?, ?, ?)",
+    let sql = if rows.has_several_groups() {
+        "insert into entries (place, term, kind, payload, crc, chain) values (?, ?, ?, ?, ?, ?)"
+    } else {
+        "insert into entries (key, term, kind, payload, crc, chain) values (?, ?, ?, ?, ?, ?)"
     };
     let row = params![packed, signed(raw.term.0), raw.kind, &*raw.payload, raw.checksum(group.0), &chain.0[..]];
     let key = tx.with_statement(sql, |insert| insert.insert(row)).map_err(StorageError::sqlite(LOG))?;
@@ -358,7 +363,8 @@ fn insert(
 
 fn write_beginning(tx: &Transaction<'_>, group: GroupId, beginning: &ChainedStart) -> Result<(), StorageError> {
     let ChainedStart { start: LogStart { index, term, membership }, chain } = beginning;
-    let (checksum, membership) = (beginning.checksum(group), membership_bytes(membership));
+    let checksum = beginning.checksum(group);
+    let membership = membership_bytes(membership);
     let row = params![signed(group.0), signed(index.0), signed(term.0), &chain.0[..], membership, checksum];
     tx.execute("insert or replace into starts values (?, ?, ?, ?, ?, ?)", row).map_err(StorageError::sqlite(LOG))
 }

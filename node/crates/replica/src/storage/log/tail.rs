@@ -27,7 +27,8 @@ impl Tail {
 
     /// Returns the log position of a state at `index`, or `None` if the log lacks that entry.
     pub(crate) fn position_at(&self, index: Index) -> Option<LogStart> {
-        let applied = self.entries.get(..usize::try_from(index.0.checked_sub(self.start.index.0)?).ok()?)?;
+        let count = usize::try_from(index.0.checked_sub(self.start.index.0)?).ok()?;
+        let applied = self.entries.get(..count)?;
         let term = applied.last().map_or(self.start.term, |last| last.term);
         Some(LogStart { index, term, membership: newest_membership(&self.start, applied).clone() })
     }

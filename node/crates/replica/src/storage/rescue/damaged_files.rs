@@ -16,8 +16,8 @@ pub(crate) fn set_file_aside(files: &dyn Files, name: &str) -> Result<(), Storag
     if exists(files, name)? { set_aside_as(files, name, name) } else { remove(files, name) }
 }
 
-/// Like [`set_file_aside`], but if the database is empty and `NAME.damaged` already exists, deletes the database instead.
-/// The existing `NAME.damaged` may hold the last copy of the data, so an empty file must not replace it.
+/// Like [`set_file_aside`], but if the database is empty and `NAME.damaged` already exists, deletes the database
+/// instead. The existing `NAME.damaged` may hold the last copy of the data, so an empty file must not replace it.
 pub(crate) fn set_aside_unless_empty(
     files: &dyn Files,
     name: &str,
@@ -31,7 +31,8 @@ pub(crate) fn set_aside_unless_empty(
 /// We copy the write-ahead log before renaming the database. Otherwise a crash could leave a database, under either
 /// name, that lacks its write-ahead log but looks complete.
 pub(crate) fn set_aside_as(files: &dyn Files, file: &str, name: &str) -> Result<(), StorageError> {
-    let (io, kept) = (StorageError::io("data directory"), damaged(name));
+    let io = StorageError::io("data directory");
+    let kept = damaged(name);
     remove(files, &kept)?;
     copy_file(files, &wal(file), (files, &wal(&kept)))?;
     files.rename(file, &kept).map_err(io)?;

@@ -6,7 +6,7 @@
 //! | what is corrupt | the proof |
 //! |---|---|
 //! | the payload of a job | the digest in the job's record |
-//! | the texts of a job that was written without them | the numbers of its events; the error may be that of a later attempt |
+//! | the error and history of a job that was written without them | the numbers of its events; the error may be that of a later attempt |
 //! | the record of a finished job | its digest in the table `finish_order` |
 //! | the record of an unfinished job that was lost in a rewrite | its digest, which the rewrite took from memory |
 //! | any other record | the checksum of the row; or the stored bytes, if the checksum is what has changed |
@@ -138,7 +138,7 @@ fn repair_job(conn: &Connection, id: JobId, copy: Option<&[u8]>) -> Result<Verdi
     };
     let error = StorageError::sqlite(STATE);
     let tx = Transaction::begin(conn).map_err(&error)?;
-    // If our record is intact, take only the payload and texts from the copy. Otherwise take the whole copy.
+    // If our record is intact, take only the payload, error and history from the copy. Otherwise take all of it.
     let verified = match &remains.job {
         Some(job) if job.lacks_notes() && copy.event_count() < job.event_count() => None,
         Some(job) => job.clone().with_notes_of(&copy).with_payload(copy.payload),

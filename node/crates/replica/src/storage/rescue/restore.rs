@@ -55,6 +55,7 @@ pub const SKIPPED: u64 = 1_000_000_000;
 /// How a restored cluster is to start.
 #[derive(Clone, Debug, Default)]
 pub struct Start {
+    /// Whether the cluster starts *on hold*: no job runs or expires until an operator releases the hold.
     pub is_held: bool,
     /// The retention settings and the time for the [`RestoreForecast`].
     pub keep: JobSettings,

@@ -150,7 +150,8 @@ pub fn lacking(header: BackupHeader, losses: &Losses) -> BackupHeader {
     }
 }
 
-/// Makes an empty copy for a group that is completely lost at `at_ms`. `other_group_index` is the highest index of another group.
+/// Makes an empty copy for a group that is completely lost at `at_ms`. `other_group_index` is the highest index of
+/// another group.
 ///
 /// Nobody knows which ids, tokens and revisions the group has issued, so we continue from a number that grows by ten
 /// per millisecond. Earlier restores added the same offset to all groups, and we take it from the lower digits of
@@ -238,7 +239,8 @@ pub fn read(
 ) -> Result<Vec<BackupHeader>, BackupError> {
     let first = read_header(&mut file)?;
     read_database(&mut file, &first, |at, chunk| take(GroupId::FIRST, at, chunk))?;
-    let (groups, mut headers) = (first.groups, vec![first]);
+    let groups = first.groups;
+    let mut headers = vec![first];
     for group in 2..=u64::from(groups) {
         let header = match read_header(&mut file) {
             Err(BackupError::Foreign) => {
@@ -263,7 +265,9 @@ fn read_database(
     mut take: impl FnMut(u64, &[u8]) -> Result<(), StorageError>,
 ) -> Result<(), BackupError> {
     let mut file = file.take(header.bytes);
-    let (mut hasher, mut at, mut chunk) = (blake3::Hasher::new(), 0, Vec::with_capacity(CHUNK_BYTES));
+    let mut hasher = blake3::Hasher::new();
+    let mut at = 0;
+    let mut chunk = Vec::with_capacity(CHUNK_BYTES);
     loop {
         chunk.clear();
         let read = file.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk)?;

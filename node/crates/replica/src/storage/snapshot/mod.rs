@@ -79,8 +79,8 @@ pub(super) fn sweep(files: &dyn Files) -> Result<(), StorageError> {
     [INSTALLING, BACKUP].into_iter().try_for_each(|output| salvage::sweep(files, output))
 }
 
-/// Copies the state database. Runs on the database's thread, so there are no concurrent writes. Calls `serve_reads` every
-/// few milliseconds to serve urgent reads.
+/// Copies the state database. Runs on the database's thread, so there are no concurrent writes. Calls `serve_reads`
+/// every few milliseconds to serve urgent reads.
 ///
 /// # Errors
 /// The copy cannot be made. The state database has not changed.

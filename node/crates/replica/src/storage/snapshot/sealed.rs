@@ -90,7 +90,9 @@ pub fn seal(files: &dyn Files, name: &'static str, chunk_bytes: usize) -> Result
     let mut checksums = Vec::new();
     let (bytes, checksum) = hash(|offset| {
         let chunk = file.read(files, offset)?;
-        checksums.extend((!chunk.is_empty()).then(|| crc32fast::hash(&chunk)));
+        if !chunk.is_empty() {
+            checksums.push(crc32fast::hash(&chunk));
+        }
         Ok(chunk)
     })?;
     Ok(Sealed {

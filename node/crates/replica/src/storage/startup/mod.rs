@@ -309,8 +309,8 @@ fn accept_directory(
         warn!("the data directory with storage id {log_id} is back; the last start used the one with {known_id}");
     } else if !is_successor {
         return Err(StorageError::Replaced(format!(
-            "log.db has the storage id {log_id}, the id file beside the directory has {known_id}; mount the right volume, \
-             or, if this is the node's own directory and no older copy of it, {KEEP_OLD_COPY}"
+            "log.db has the storage id {log_id}, the id file beside the directory has {known_id}; mount the right \
+             volume, or, if this is the node's own directory and no older copy of it, {KEEP_OLD_COPY}"
         )));
     }
     write_id_file(files, log_id)
@@ -331,7 +331,9 @@ fn apply_state_plan(
                 conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
                     .map_err(StorageError::sqlite(STATE))?;
             }
-            if state.map(drop).is_some() {
+            let has_file = state.is_some();
+            drop(state);
+            if has_file {
                 set_state_aside(files)?;
             }
             let mut conn = files.connect(STATE)?;
@@ -488,7 +490,6 @@ fn connect_to_damaged_log(files: &dyn Files) -> Result<Connection, StorageError>
 
 /// Decides how to start, following the table in the module documentation.
 fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
-    // `reaches_mark` is true if the log has every entry that the mark says we acknowledged.
     let reaches_mark = read.reaches_mark(mark);
     let mut plan = Plan {
         beginning: read.beginning.clone(),
@@ -658,7 +659,8 @@ impl Plan {
 
     /// Takes the term and vote from the log or the mark, whichever is newer, and adds newly lost entries to the damage.
     fn decide_hard_state(&mut self, read: &LogRead, mark: &LogEnd, lost: Option<Index>) {
-        let (stored, marked) = (read.hard.unwrap_or_default(), mark.hard);
+        let stored = read.hard.unwrap_or_default();
+        let marked = mark.hard;
         let mut hard = match stored.term.cmp(&marked.term) {
             std::cmp::Ordering::Greater => stored,
             std::cmp::Ordering::Equal => HardState { voted_for: marked.voted_for.or(stored.voted_for), ..stored },
@@ -720,14 +722,15 @@ fn apply_log_plans(
         return Ok((conn, store));
     }
     // We keep the log file, and only write the hard states and starts that the plans have changed.
-    let (mut store, mut hard_state_writes, mut start_writes) = (LogStore::resume(mark, reads), Vec::new(), Vec::new());
+    let mut store = LogStore::resume(mark, reads);
+    let mut hard_state_writes = Vec::new();
+    let mut start_writes = Vec::new();
     for (group, (read, Plan { beginning, entries, hard, .. })) in GroupId::all(plans.len()).zip(reads.iter().zip(plans))
     {
         let write = |start, end: Index| {
-            (
-                group,
-                [Write { seq: WriteSeq(0), hard: *hard, start, from: end.next(), entries: Vec::new(), archived: 0 }],
-            )
+            let write =
+                Write { seq: WriteSeq(0), hard: *hard, start, from: end.next(), entries: Vec::new(), archived: 0 };
+            (group, [write])
         };
         if read.hard.unwrap_or_default() != *hard {
             hard_state_writes.push(write(None, read.end().last));

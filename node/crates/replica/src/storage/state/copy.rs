@@ -86,9 +86,12 @@ impl<'a> Copying<'a> {
 
     /// Creates the original's schema objects of these kinds in the copy.
     fn create_objects(&self, kinds: [&str; 2]) -> rusqlite::Result<()> {
-        kinds
-            .into_iter()
-            .try_for_each(|kind| self.objects(kind)?.iter().try_for_each(|(_, sql)| self.tx.execute_batch(sql)))
+        for kind in kinds {
+            for (_, sql) in self.objects(kind)? {
+                self.tx.execute_batch(&sql)?;
+            }
+        }
+        Ok(())
     }
 
     /// Copies the rows that match `condition`. An error in reading the original does not fail the transaction.

@@ -31,7 +31,6 @@ pub struct Cursor {
     after: Option<RowKey>,
 }
 
-/// What a step has done.
 #[derive(Debug, Default)]
 pub struct Scrubbed {
     /// `None` at the end of a pass.

@@ -181,7 +181,7 @@ fn missing_value() -> StorageError {
     StorageError::Corrupt(format!("{STATE}: the value of a key is missing, or is not the one that was written"))
 }
 
-/// What a check tells about a database.
+/// A summary of a database that has passed [`check`].
 #[derive(Debug, Default)]
 pub(crate) struct Checked {
     pub(crate) applied: Index,
@@ -331,9 +331,9 @@ pub(crate) fn adopt(conn: &Connection, storage_id: &str, start: &LogStart) -> Re
 }
 
 impl StateStore {
-    /// The state database of this directory.
     pub(crate) fn new(storage_id: &str) -> StateStore {
-        let (storage_id, retention) = (storage_id.into(), Arc::default());
+        let storage_id = storage_id.into();
+        let retention = Arc::default();
         StateStore {
             storage_id,
             retention,
@@ -388,7 +388,7 @@ impl StateStore {
     /// # Errors
     /// The disk failed, or the database is damaged. Nothing was written.
     pub fn write(&self, conn: &mut Connection, changes: &Changes, start: &LogStart) -> Result<bool, StorageError> {
-        assert_eq!(start.index, Index(changes.applied), "the state and the start of the log are of different entries");
+        assert_eq!(start.index, Index(changes.applied), "the state and the start of the log are at different indexes");
         let error = StorageError::sqlite(STATE);
         // Set this every time, because installing a snapshot replaces the connection.
         set_cache(conn, self.cache_bytes).map_err(&error)?;
@@ -442,7 +442,7 @@ impl StateStore {
         jobs::store::find_all(conn, ids)
     }
 
-    /// Returns the key changes with these row ids (*places*), skipping any that do not exist.
+    /// Returns the key changes with these row ids, skipping any that do not exist.
     ///
     /// # Errors
     /// As [`StateStore::job`].

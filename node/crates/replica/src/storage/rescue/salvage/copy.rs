@@ -167,9 +167,10 @@ impl Schema {
             })?;
         // Tables created in the same order have the same root pages, so we can find tables whose schema rows are lost.
         let has_same_roots = own.iter().all(|(table, root)| self.roots.get(table).is_none_or(|found| found == root));
-        let with_root = |(table, own_root): (String, u32)| {
-            let root = self.roots.get(&table).copied();
-            (root.is_some() || self.has_gap).then(|| (table, root.or(has_same_roots.then_some(own_root))))
+        let with_root = |(table, own_root): (String, u32)| match self.roots.get(&table).copied() {
+            Some(root) => Some((table, Some(root))),
+            None if self.has_gap => Some((table, has_same_roots.then_some(own_root))),
+            None => None,
         };
         let mut tables = own.into_iter().filter_map(with_root).collect::<BTreeMap<_, _>>();
         if let Some(root) = self.roots.get(expiries::TABLE) {
@@ -186,7 +187,6 @@ struct Column {
     is_key: bool,
 }
 
-/// The state of copying one table.
 struct TableCopy<'a> {
     tx: &'a Transaction<'a>,
     table: &'a str,
@@ -240,7 +240,9 @@ impl<'a> TableCopy<'a> {
             self.open_gap();
             return Ok(());
         }
-        self.gaps.extend(self.open_gap.take().map(|gap| Gap { before: key.clone(), ..gap }));
+        if let Some(gap) = self.open_gap.take() {
+            self.gaps.push(Gap { before: key.clone(), ..gap });
+        }
         self.last_key = key;
         Ok(())
     }

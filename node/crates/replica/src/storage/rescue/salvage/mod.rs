@@ -89,8 +89,11 @@ struct Candidate<'a> {
 /// Removes the scratch files of a salvage, including one that a crash interrupted.
 pub(crate) fn sweep(scratch: &dyn Files, output: &str) -> Result<(), StorageError> {
     let mut names = vec![draft_of(output)];
-    while exists(scratch, &copy_name(output, names.len() - 1))? {
-        names.push(copy_name(output, names.len() - 1));
+    for name in (0..).map(|number| copy_name(output, number)) {
+        if !exists(scratch, &name)? {
+            break;
+        }
+        names.push(name);
     }
     names.iter().rev().try_for_each(|name| remove(scratch, name))
 }
@@ -165,8 +168,11 @@ impl Salvage {
         scope: Scope,
         scratch: &dyn Files,
     ) -> Result<(), StorageError> {
-        let current = (scope == Scope::All).then(|| [STATE, LOG].map(str::to_owned));
-        let names = Vec::from_iter(current.into_iter().chain([[STATE, LOG].map(damaged)]));
+        let set_aside = [STATE, LOG].map(damaged);
+        let names = match scope {
+            Scope::All => vec![[STATE, LOG].map(str::to_owned), set_aside],
+            Scope::SetAside => vec![set_aside],
+        };
         for [state, log] in &names {
             for files in directories {
                 self.add_state((files, state), scratch, &|| ())?;

@@ -92,8 +92,10 @@ impl Rebuild<'_> {
         }
         if !is_verified {
             self.add_lost_live(&mut losses, &possibly_lost_jobs, missing_jobs).map_err(StorageError::sqlite(STATE))?;
-            if written.is_none() || losses.is_empty() {
-                losses.tables.insert(if written.is_none() { "meta" } else { "unknown" }.to_owned());
+            if written.is_none() {
+                losses.tables.insert("meta".to_owned());
+            } else if losses.is_empty() {
+                losses.tables.insert("unknown".to_owned());
             }
         }
         if ["sessions", "skipped_time", "unknown"].iter().any(|table| losses.tables.contains(*table)) {
@@ -252,7 +254,8 @@ impl Rebuild<'_> {
     ) -> rusqlite::Result<()> {
         let mut identified = 0;
         for job in possibly_lost_jobs {
-            if !has_job(&self.conn, *job)? && losses.jobs.insert(*job) {
+            if !has_job(&self.conn, *job)? && !losses.jobs.contains(job) {
+                losses.jobs.insert(*job);
                 identified += 1;
             }
         }
