@@ -41,7 +41,7 @@ use crate::{
             self,
             backup::{self, BackupError},
         },
-        startup::{OpenedGroup, OpenedNode, open_for_restore, open_groups, open_log},
+        startup::{OpenedGroup, OpenedNode, open_for_restore, open_groups, read::open_log},
         state::{
             self,
             offline_copy::{KEEP_ALL, StateCopy},
