@@ -91,7 +91,7 @@ pub(crate) struct MisplacedField;
 
 impl<'a> Field<'a> {
     /// Returns the added fields of an operation, omitting those that have their default value.
-    fn all_of(op: &'a Op) -> Vec<Field<'a>> {
+    fn added_to(op: &'a Op) -> Vec<Field<'a>> {
         match op {
             Op::Trim(trim) if !trim.expiries.is_empty() => vec![Field::TrimExpiries(Borrowed(&trim.expiries))],
             Op::SetLimits(set) => {
@@ -117,9 +117,9 @@ impl<'a> Field<'a> {
                 let Op::SetLimits(set) = op else { return Err(MisplacedField) };
                 set.limits.max_discarded_ppm = Some(ppm);
             }
-            Field::CompressedPayload(place, payload) => {
+            Field::CompressedPayload(position, payload) => {
                 let Op::Submit(submit) = op else { return Err(MisplacedField) };
-                let (job, _) = submit.jobs.get_mut(place).ok_or(MisplacedField)?;
+                let (job, _) = submit.jobs.get_mut(position).ok_or(MisplacedField)?;
                 job.payload = Payload::Compressed(payload);
             }
         }
@@ -183,17 +183,17 @@ impl<'a> Logged<'a> {
             return self;
         };
         let mut fields = Vec::new();
-        for place in 0..jobs.len() {
-            if let Payload::Compressed(payload) = &jobs[place].0.payload {
-                fields.push(Field::CompressedPayload(place, Arc::clone(payload)));
-                jobs.to_mut()[place].0.payload = Payload::default();
+        for position in 0..jobs.len() {
+            if let Payload::Compressed(payload) = &jobs[position].0.payload {
+                fields.push(Field::CompressedPayload(position, Arc::clone(payload)));
+                jobs.to_mut()[position].0.payload = Payload::default();
             }
         }
         self.extended(fields)
     }
 
     fn with_new_fields(self, op: &'a Op) -> Logged<'a> {
-        self.extended(Field::all_of(op))
+        self.extended(Field::added_to(op))
     }
 
     fn extended(self, fields: Vec<Field<'a>>) -> Logged<'a> {
@@ -311,8 +311,10 @@ impl<'a> Logged<'a> {
     /// Returns the oldest log format that supports this variant and everything in it.
     pub fn format(&self) -> LogFormat {
         use Logged::*;
-        let with_options = |own: u32, options: &[JobOption]| options.iter().map(JobOption::format).fold(own, u32::max);
-        let with_jobs = |own, jobs: &NewJobs<'_>| jobs.iter().fold(own, |own, (_, options)| with_options(own, options));
+        let with_options =
+            |base: u32, options: &[JobOption]| options.iter().map(JobOption::format).fold(base, u32::max);
+        let with_jobs =
+            |base, jobs: &NewJobs<'_>| jobs.iter().fold(base, |base, (_, options)| with_options(base, options));
         LogFormat(match self {
             Claim(claim) if claim.takes_any_handler() => 4,
             Submit(_) | Claim(_) | Heartbeat(_) | Ack(_) | Fail(_) | Cancel(_) | Tick | OpenSession | Retry(_)

@@ -18,7 +18,7 @@ use crate::{
     state::{
         Jobs,
         block::Block,
-        withdrawn::{FinishedNumbers, Withdrawn},
+        withdrawn::{FinishedCounters, Withdrawn},
     },
 };
 
@@ -154,7 +154,7 @@ impl Jobs {
             &mut schedules.table,
             &mut schedules.states,
             &mut schedules.fires,
-            &mut withdrawals.numbers,
+            &mut withdrawals.counters,
             &mut uniques.periods,
             &mut blocked.signals,
             &mut limited.table,
@@ -181,17 +181,17 @@ impl Jobs {
         self.statistics.dismiss_all(&which);
         // Cap the time, so that jobs that finish from now on are kept however late storage applies the deletion.
         self.deleted.push(FinishedJobs { before_ms: which.before_ms.min(at.now_ms), ..which });
-        self.note_deletion(at);
+        self.record_deletion(at);
     }
 
     /// Records that finished jobs were deleted on request. This invalidates any record that the leader read earlier.
-    pub(crate) fn note_deletion(&mut self, at: At) {
-        let numbers = self.withdrawals.numbers();
-        self.withdrawals.set_numbers(FinishedNumbers { deleted_at: at.index, ..numbers });
+    pub(crate) fn record_deletion(&mut self, at: At) {
+        let counters = self.withdrawals.counters();
+        self.withdrawals.set_counters(FinishedCounters { deleted_at: at.index, ..counters });
     }
 
     /// Records that storage must write a job.
-    pub(crate) fn note_change(&mut self, job: &Job) {
+    pub(crate) fn mark_changed(&mut self, job: &Job) {
         if !self.changed.insert(job.id) {
             return;
         }
@@ -297,7 +297,7 @@ impl Jobs {
     /// # Errors
     /// The tables do not match each other or the jobs.
     pub fn complete(&mut self, meta: &Meta, live: impl Iterator<Item = Stored>) -> Result<(), RestoreError> {
-        self.take_meta(meta)?;
+        self.restore_meta(meta)?;
         self.keys.restore(&mut self.ledger);
         self.schedules.restore();
         self.uniques.restore();
@@ -329,15 +329,15 @@ impl Jobs {
                 self.live.insert_cold(job, digest);
             }
         }
-        self.reopen_all();
-        self.recount(&found.counts)
+        self.refresh_all();
+        self.check_counts(&found.counts)
     }
 
     /// Adds a block of cold jobs to the indexes and counts, using only the block's summary.
     fn load_block(&mut self, block: Block, found: &mut LiveSummary) {
-        for (place, kind) in block.summary.kinds.iter().enumerate() {
+        for (position, kind) in block.summary.kinds.iter().enumerate() {
             let jobs = block.jobs(kind);
-            if let Some(owner) = block.summary.owners.get(&place) {
+            if let Some(owner) = block.summary.owners.get(&position) {
                 self.ledger.count_jobs(owner, [&kind.handler, &kind.queue], 0, 0, jobs.len() as i64);
             }
             *found.counts.entry(kind.queue.clone()).or_default().get_mut(kind.state) += jobs.len() as u64;
@@ -356,13 +356,13 @@ impl Jobs {
     /// # Errors
     /// The tables do not match each other or the jobs.
     pub fn check_stored(&mut self, meta: &Meta, live: &LiveSummary) -> Result<(), RestoreError> {
-        self.take_meta(meta)?;
+        self.restore_meta(meta)?;
         self.live.set_digest(live.digest);
-        self.recount(&live.counts)
+        self.check_counts(&live.counts)
     }
 
     /// Restores the counters from `meta`, and rebuilds the indexes that depend on them.
-    fn take_meta(&mut self, meta: &Meta) -> Result<(), RestoreError> {
+    fn restore_meta(&mut self, meta: &Meta) -> Result<(), RestoreError> {
         self.next_id = meta.next_id;
         self.finish_seq = meta.finish_seq;
         self.finished_digest = meta.finished_digest;
@@ -371,7 +371,7 @@ impl Jobs {
     }
 
     /// Checks that the stored counts match the live jobs that we found, and the total number of finished jobs.
-    fn recount(&self, found: &BTreeMap<Name, QueueCounts>) -> Result<(), RestoreError> {
+    fn check_counts(&self, found: &BTreeMap<Name, QueueCounts>) -> Result<(), RestoreError> {
         let counted: BTreeMap<&str, &QueueCounts> = self.queues().collect();
         for queue in counted.keys().copied().chain(found.keys().map(Name::as_str)) {
             for state in JobState::ALL.into_iter().filter(|state| !state.is_final()) {
@@ -383,7 +383,7 @@ impl Jobs {
             }
         }
         // A requeued job used up a sequence number, but is no longer counted as finished.
-        let counted = self.counts.total.finished() + self.withdrawals.numbers().requeued;
+        let counted = self.counts.total.finished() + self.withdrawals.counters().requeued;
         if counted != self.finish_seq {
             return Err(RestoreError::Finished { counted, finished: self.finish_seq });
         }

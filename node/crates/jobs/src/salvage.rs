@@ -8,7 +8,7 @@ use crate::{
     index::counts::QueueCounts,
     job::{Job, options::Condition},
     persist::Meta,
-    state::{Jobs, withdrawn::FinishedNumbers},
+    state::{Jobs, withdrawn::FinishedCounters},
 };
 
 /// The pause note for a schedule whose state row was lost.
@@ -39,10 +39,10 @@ impl Jobs {
     /// this before [`Jobs::complete`].
     pub fn count_again(&mut self, meta: &Meta, census: &Census) -> u64 {
         self.recents.fill_gaps(meta.finish_seq, self.bounds.recent_max);
-        let numbers = self.withdrawals.numbers();
-        let requeued = numbers.requeued.min(meta.finish_seq);
-        if requeued != numbers.requeued {
-            self.withdrawals.set_numbers(FinishedNumbers { requeued, ..numbers });
+        let counters = self.withdrawals.counters();
+        let requeued = counters.requeued.min(meta.finish_seq);
+        if requeued != counters.requeued {
+            self.withdrawals.set_counters(FinishedCounters { requeued, ..counters });
         }
         self.counts.set_finished(meta.finish_seq - requeued);
         self.counts.set_live(&census.queues)
@@ -60,7 +60,7 @@ impl Jobs {
                 _ if self.blocked.is_signalled(&condition) => {}
                 Condition::Finished(parent) if self.is_remote(*parent) || self.is_live(*parent) => {}
                 Condition::Finished(parent) => {
-                    self.blocked.signal(&condition, Some(self.end_of(*parent)), self.next_id);
+                    self.blocked.signal(&condition, Some(self.final_state_of(*parent)), self.next_id);
                 }
                 Condition::Batch(name) => self.signal_batch(name.clone()),
                 Condition::Event(_) => {}
@@ -69,7 +69,7 @@ impl Jobs {
         // Do the same for children in other groups, and ask those groups again about our own jobs' parents.
         let watched = self.outbox.watched.iter().map(|(parent, _)| JobId(*parent));
         for parent in Vec::from_iter(watched.filter(|parent| !self.is_live(*parent))) {
-            self.outbox.finished(parent, self.end_of(parent));
+            self.outbox.finished(parent, self.final_state_of(parent));
         }
         self.watch_parents_again();
 
@@ -87,7 +87,7 @@ impl Jobs {
     }
 
     /// Returns a job's final state, or `Cancelled` if unknown. The job may be intact, with only its signal lost.
-    fn end_of(&self, job: JobId) -> JobState {
+    fn final_state_of(&self, job: JobId) -> JobState {
         self.recents.get(job).map_or(JobState::Cancelled, |recent| recent.state)
     }
 }

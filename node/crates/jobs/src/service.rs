@@ -19,7 +19,7 @@ use crate::{
 
 /// The part of a reply that a session stores in order to answer a repeated call.
 #[derive(Serialize, Deserialize)]
-enum Kept {
+enum StoredReply {
     /// For a claim we only store the job ids, because the payloads may be megabytes.
     Claim(Vec<JobId>),
     Whole(Reply),
@@ -31,13 +31,13 @@ impl Jobs {
         self.backpressure.begin_operation();
         // After the operation, we deliver signals to blocked jobs. If older signals are still pending, we only make a
         // few deliveries and leave the backlog to ticks.
-        let maximum = if self.blocked.signals.is_empty() { self.moves_left(0) } else { self.passing_moves() };
+        let maximum = if self.blocked.signals.is_empty() { self.moves_left(0) } else { self.extra_moves() };
         let reply = match user {
             Some(user) if op.new_jobs().next().is_some() => self.apply_for(user, op, at, events),
             _ => op.apply(self, at, events),
         };
         if !self.blocked.signals.is_empty() && !matches!(op, Op::Tick) {
-            self.spread_signals(maximum, at, events);
+            self.deliver_signals(maximum, at, events);
         }
         reply
     }
@@ -46,7 +46,7 @@ impl Jobs {
     fn apply_for(&mut self, user: &str, op: &Op, at: At, events: &mut Vec<JobEvent>) -> Reply {
         // The leader has already checked the user's share, but could not account for submits in flight.
         if matches!(op, Op::Submit(_))
-            && let Some(limit) = self.refusal_for(user, op)
+            && let Some(limit) = self.new_jobs_refusal(user, op)
         {
             events.push(JobEvent::Refused { reason: limit.to_string() });
             return Reply::Submitted(Err(SubmitRefusal::BeyondShare(limit.to_string())));
@@ -72,8 +72,8 @@ impl Jobs {
         in_flight: impl Iterator<Item = &'a Claim>,
     ) -> Vec<(u64, Claim)> {
         // A new job with options other than a key probably cannot start yet, so don't propose claims for it now.
-        let lets_start = |option: &JobOption| matches!(option, JobOption::Key(_) | JobOption::UnknownHandler);
-        let is_plain = |op: &&Op| matches!(op, Op::Submit(submit) if submit.options().all(lets_start));
+        let allows_start = |option: &JobOption| matches!(option, JobOption::Key(_) | JobOption::UnknownHandler);
+        let is_plain = |op: &&Op| matches!(op, Op::Submit(submit) if submit.options().all(allows_start));
         waiting::choose(self, waiting, proposed.filter(is_plain).flat_map(Op::new_jobs), in_flight)
     }
 }
@@ -103,8 +103,8 @@ impl Service for Jobs {
         ];
         // While storage is behind, don't ask for ticks that would change more jobs.
         let job = self.due.first(self.skipped).map(|(due_ms, _)| due_ms);
-        let of_jobs = if self.backpressure.is_behind() { [None, None] } else { [job, signals] };
-        others.into_iter().chain(of_jobs).flatten().min()
+        let job_times = if self.backpressure.is_behind() { [None, None] } else { [job, signals] };
+        others.into_iter().chain(job_times).flatten().min()
     }
 
     /// Encodes what the session must store to answer a repeat of the call. `None` means that a repeat runs again.
@@ -115,8 +115,8 @@ impl Service for Jobs {
             reply if reply.is_outdated() => return None,
             // The client will retry the same call once there may be room.
             Reply::Submitted(Err(SubmitRefusal::QueueFull { .. } | SubmitRefusal::BeyondShare(_))) => return None,
-            Reply::Claimed(jobs) => Kept::Claim(jobs.iter().map(|job| job.id).collect()),
-            reply => Kept::Whole(reply.clone()),
+            Reply::Claimed(jobs) => StoredReply::Claim(jobs.iter().map(|job| job.id).collect()),
+            reply => StoredReply::Whole(reply.clone()),
         };
         Some(encode(&kept, 32))
     }
@@ -125,8 +125,8 @@ impl Service for Jobs {
     /// are omitted, since the token would be refused for them anyway.
     fn repeat_reply(&self, kept: &[u8], index: u64) -> Result<Reply, DecodeError> {
         Ok(match decode(kept)? {
-            Kept::Claim(ids) => Reply::Claimed(self.claimed_before(&ids, self.token_at(index))),
-            Kept::Whole(reply) => reply,
+            StoredReply::Claim(ids) => Reply::Claimed(self.still_leased(&ids, self.token_at(index))),
+            StoredReply::Whole(reply) => reply,
         })
     }
 

@@ -21,46 +21,46 @@ use crate::{
 
 /// The ranges whose values an action may need, across all of its branches.
 #[derive(Default)]
-pub(crate) struct Needs {
+pub(crate) struct NeededRanges {
     /// Whether values that are merely returned are needed too.
-    returns: bool,
+    includes_returned: bool,
     /// The ranges, each with the revision to read it at (0 for the current one).
     spans: Vec<(Span, i64)>,
 }
 
-impl Needs {
+impl NeededRanges {
     /// Adds the ranges that an action may need.
-    pub(crate) fn action(&mut self, action: &Action) {
+    pub(crate) fn add_action(&mut self, action: &Action) {
         match action {
-            Action::Range(range) => self.range(range),
-            Action::Put(put) => self.put(put),
-            Action::Delete(delete) => self.delete(delete),
-            Action::Txn(txn) => self.branches(&txn.compares, txn.actions()),
+            Action::Range(range) => self.add_range(range),
+            Action::Put(put) => self.add_put(put),
+            Action::Delete(delete) => self.add_delete(delete),
+            Action::Txn(txn) => self.add_branches(&txn.compares, txn.actions()),
         }
     }
 
     /// Adds the ranges of a transaction's value comparisons, and those that the actions in its branches may need.
-    pub(crate) fn branches<'a>(&mut self, compares: &[Compare], actions: impl Iterator<Item = &'a Action>) {
-        let of_values = compares.iter().filter(|compare| matches!(compare.target, Target::Value(_)));
-        self.spans.extend(of_values.map(|compare| (compare.span.clone(), 0)));
-        actions.for_each(|action| self.action(action));
+    pub(crate) fn add_branches<'a>(&mut self, compares: &[Compare], actions: impl Iterator<Item = &'a Action>) {
+        let value_compares = compares.iter().filter(|compare| matches!(compare.target, Target::Value(_)));
+        self.spans.extend(value_compares.map(|compare| (compare.span.clone(), 0)));
+        actions.for_each(|action| self.add_action(action));
     }
 
     /// Adds a read's range if the read sorts by value, or if it returns values and returned values are needed.
-    pub(crate) fn range(&mut self, range: &Range) {
-        if !range.count_only && (range.sort_by == SortBy::Value || self.returns && !range.keys_only) {
+    pub(crate) fn add_range(&mut self, range: &Range) {
+        if !range.count_only && (range.sort_by == SortBy::Value || self.includes_returned && !range.keys_only) {
             self.spans.push((range.span.clone(), range.revision));
         }
     }
 
-    pub(crate) fn put(&mut self, put: &Put) {
-        if put.keeps_value || self.returns && put.returns_previous {
+    pub(crate) fn add_put(&mut self, put: &Put) {
+        if put.keeps_value || self.includes_returned && put.returns_previous {
             self.spans.push((Span::one(put.key.clone()), 0));
         }
     }
 
-    pub(crate) fn delete(&mut self, delete: &Delete) {
-        if self.returns && delete.returns_previous {
+    pub(crate) fn add_delete(&mut self, delete: &Delete) {
+        if self.includes_returned && delete.returns_previous {
             self.spans.push((delete.span.clone(), 0));
         }
     }
@@ -68,31 +68,31 @@ impl Needs {
     /// Iterates over the ranges and their revisions, skipping duplicates.
     fn distinct(&self) -> impl Iterator<Item = &(Span, i64)> {
         let mut seen = BTreeSet::new();
-        self.spans.iter().filter(move |(span, named)| seen.insert((&span.key, &span.end, *named)))
+        self.spans.iter().filter(move |(span, own_revision)| seen.insert((&span.key, &span.end, *own_revision)))
     }
 
     /// Returns the places of the absent values in these ranges. A range without a revision of its own is checked at
     /// each of `revisions`. If `piece` is set, we only check as much of each range as that work budget covers.
     pub(crate) fn absent(&self, history: &History, revisions: &[i64], piece: Option<usize>) -> Vec<u64> {
-        let mut places = Vec::new();
+        let mut seqs = Vec::new();
         // If no value is absent, the filter skips all the scans.
-        for (span, named) in self.distinct().filter(|_| history.changes.absent_bytes() > 0) {
-            for revision in if *named > 0 { std::slice::from_ref(named) } else { revisions } {
+        for (span, own_revision) in self.distinct().filter(|_| history.changes.absent_bytes() > 0) {
+            for revision in if *own_revision > 0 { std::slice::from_ref(own_revision) } else { revisions } {
                 let next = piece.map(|mut piece| history.split(span, *revision, &mut piece).0);
-                places.extend(history.absent_in(next.as_ref().unwrap_or(span), *revision));
+                seqs.extend(history.absent_in(next.as_ref().unwrap_or(span), *revision));
             }
         }
-        places.sort_unstable();
-        places.dedup();
-        places
+        seqs.sort_unstable();
+        seqs.dedup();
+        seqs
     }
 }
 
 impl Action {
     /// Returns whether the action may depend on more than one value.
     pub fn needs_many_values(&self) -> bool {
-        let mut needs = Needs::default();
-        needs.action(self);
+        let mut needs = NeededRanges::default();
+        needs.add_action(self);
         needs.spans.len() > 1 || needs.spans.iter().any(|(span, _)| span.single().is_none())
     }
 }
@@ -100,10 +100,10 @@ impl Action {
 impl Keys {
     /// Returns the places of the values to load before applying this operation, whatever else its entry does.
     pub fn absent_for(&self, op: &Op) -> Vec<u64> {
-        let mut needs = self.needs_of_entry();
+        let mut needs = self.empty_entry_needs();
         match op.split().1 {
-            Op::Do(action) => needs.action(action),
-            Op::Large(action) => needs.action(&action.without_returns()),
+            Op::Do(action) => needs.add_action(action),
+            Op::Large(action) => needs.add_action(&action.without_returns()),
             _ => {}
         }
         self.absent_for_entry(&needs)
@@ -115,20 +115,21 @@ impl Keys {
         self.absent_for_entry(&self.needs_in_flight())
     }
 
-    /// Returns an empty `Needs` for a log entry. Before format 4, the entry also needs the values that it returns.
-    fn needs_of_entry(&self) -> Needs {
-        Needs { returns: !self.history.format.has(Feature::ValueRows), spans: Vec::new() }
+    /// Returns an empty `NeededRanges` for a log entry. Before format 4, the entry also needs the values that it
+    /// returns.
+    fn empty_entry_needs(&self) -> NeededRanges {
+        NeededRanges { includes_returned: !self.history.format.has(Feature::ValueRows), spans: Vec::new() }
     }
 
-    fn needs_in_flight(&self) -> Needs {
-        let mut needs = self.needs_of_entry();
+    fn needs_in_flight(&self) -> NeededRanges {
+        let mut needs = self.empty_entry_needs();
         self.pieces.execution().into_iter().for_each(|execution| execution.add_needs(&mut needs));
         needs
     }
 
     /// Returns the places of the absent values that a log entry needs. We check the current revision. If an operation
     /// is in flight, we also check its unfinished changes (as revision `i64::MAX`), because the entry may see them.
-    fn absent_for_entry(&self, needs: &Needs) -> Vec<u64> {
+    fn absent_for_entry(&self, needs: &NeededRanges) -> Vec<u64> {
         let revisions = [self.revision(), i64::MAX];
         needs.absent(&self.history, &revisions[..1 + usize::from(self.in_flight().is_some())], None)
     }
@@ -138,10 +139,12 @@ impl Keys {
     /// # Errors
     /// If some values are evicted, and the write's ranges have too many keys or more than `bytes_max` of values.
     pub fn check_values(&self, action: &Action, bytes_max: u64) -> Result<(), String> {
-        let (mut needs, mut keys, mut bytes) = (Needs::default(), 0, 0);
-        needs.action(action);
+        let (mut needs, mut keys, mut bytes) = (NeededRanges::default(), 0, 0);
+        needs.add_action(action);
         let spans = needs.distinct().filter(|_| self.absent_bytes() > 0);
-        for key in spans.flat_map(|(span, named)| self.history.scan(span, if *named > 0 { *named } else { i64::MAX })) {
+        for key in spans.flat_map(|(span, own_revision)| {
+            self.history.scan(span, if *own_revision > 0 { *own_revision } else { i64::MAX })
+        }) {
             (keys, bytes) = (keys + 1, bytes + key.map_or(0, KeyValue::value_bytes) as u64);
             let limit = match () {
                 () if keys > VISITED_KEYS_MAX => format!("{VISITED_KEYS_MAX} keys"),
@@ -162,9 +165,9 @@ impl Keys {
     /// at most `warm_bytes` of them remain, unless the operation in flight needs values.
     pub fn load_values(&mut self, values: &[(u64, Bytes)], warm_bytes: u64) {
         if self.needs_in_flight().spans.is_empty() {
-            self.history.changes.cool(warm_bytes);
+            self.history.changes.evict_down_to(warm_bytes);
         }
-        values.iter().for_each(|(place, value)| self.history.changes.load_value(*place, value));
+        values.iter().for_each(|(seq, value)| self.history.changes.load_value(*seq, value));
     }
 
     /// Records that all changes handed to storage so far are on disk, so that their values may be evicted.

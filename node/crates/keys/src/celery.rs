@@ -3,7 +3,7 @@
 //! Unread results could fill the store and block every other program's locks, so they are limited to a part of it. The
 //! leader checks the quota before proposing a write. Applying an entry does not check it.
 
-use crate::{Action, KeyValue, Keys, Op, Put, limits::KEPT_VALUE_BYTES_MAX};
+use crate::{Action, KeyValue, Keys, Op, Put, limits::PINNED_VALUE_BYTES_MAX};
 
 const DIRECTORY: &[u8] = b"celery/";
 
@@ -30,23 +30,23 @@ impl CeleryUse {
     /// Returns the part of this quota that results may use.
     #[must_use]
     pub fn for_results(self) -> CeleryUse {
-        let part = |quota: u64| quota - quota / RESERVE_SHARE;
-        CeleryUse { store_bytes: part(self.store_bytes), memory_bytes: part(self.memory_bytes) }
+        let without_reserve = |quota: u64| quota - quota / RESERVE_SHARE;
+        CeleryUse { store_bytes: without_reserve(self.store_bytes), memory_bytes: without_reserve(self.memory_bytes) }
     }
 
     /// Returns the space that one version of a key uses. Deletions and keys outside the quota use none.
-    fn of(change: &KeyValue) -> CeleryUse {
+    fn for_change(change: &KeyValue) -> CeleryUse {
         if change.is_deleted() || !is_counted(&change.key) {
             return CeleryUse::default();
         }
-        let on_disk = change.value_bytes().saturating_sub(KEPT_VALUE_BYTES_MAX) as u64;
+        let on_disk = change.value_bytes().saturating_sub(PINNED_VALUE_BYTES_MAX) as u64;
         CeleryUse { store_bytes: change.bytes(), memory_bytes: change.bytes() - on_disk }
     }
 
     /// Updates the usage when `change` replaces the key's previous version.
     pub(crate) fn replace(&mut self, before: Option<&KeyValue>, change: &KeyValue) {
-        let old = before.map(CeleryUse::of).unwrap_or_default();
-        let new = CeleryUse::of(change);
+        let old = before.map(CeleryUse::for_change).unwrap_or_default();
+        let new = CeleryUse::for_change(change);
         self.store_bytes = self.store_bytes + new.store_bytes - old.store_bytes;
         self.memory_bytes = self.memory_bytes + new.memory_bytes - old.memory_bytes;
     }

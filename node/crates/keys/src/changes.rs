@@ -11,7 +11,7 @@ use raftdeck_state_machine::{
     DecodeError, Key, KeyKind, Persisted, Schema, TableChanges, TableKey as _, decode_record, digest, encode_record,
 };
 
-use crate::{KeyValue, limits::APART_BYTES_MIN};
+use crate::{KeyValue, limits::VALUE_ROW_BYTES_MIN};
 
 /// The table with one row per change. For a long value, the row is only a *head*: the change without its value.
 pub const CHANGE_TABLE: &str = "key_changes";
@@ -20,14 +20,14 @@ pub const CHANGE_TABLE: &str = "key_changes";
 pub const VALUE_TABLE: &str = "key_values";
 
 /// The number of consecutive places in one page.
-const PAGE_PLACES: u64 = 64;
+const PAGE_SLOTS: u64 = 64;
 
 /// How many bytes of evictable values to keep in memory while loading a database.
 const LOADED_WARM_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Changes {
-    /// The changes in order of place, by page number (`place / PAGE_PLACES`).
+    /// The changes in order of place, by page number (`seq / PAGE_SLOTS`).
     pages: BTreeMap<u64, Vec<Slot>>,
     count: usize,
     /// The sum of the digests of all changes.
@@ -47,7 +47,7 @@ pub(crate) struct Changes {
 
 #[derive(Clone, Debug)]
 struct Slot {
-    place: u64,
+    seq: u64,
     digest: u64,
     change: KeyValue,
 }
@@ -86,63 +86,64 @@ impl Changes {
         self.warm_bytes
     }
 
-    pub(crate) fn get(&self, place: u64) -> Option<&KeyValue> {
-        let page = self.pages.get(&(place / PAGE_PLACES))?;
-        Some(&page[position(page, place)?].change)
+    pub(crate) fn get(&self, seq: u64) -> Option<&KeyValue> {
+        let page = self.pages.get(&(seq / PAGE_SLOTS))?;
+        Some(&page[position(page, seq)?].change)
     }
 
-    /// Iterates over the changes after `place`, with their places.
-    pub(crate) fn after(&self, place: u64) -> impl Iterator<Item = (u64, &KeyValue)> {
-        let slots = self.pages.range(place / PAGE_PLACES..).flat_map(|(_, page)| page);
-        slots.skip_while(move |slot| slot.place <= place).map(|slot| (slot.place, &slot.change))
+    /// Iterates over the changes after `seq`, with their places.
+    pub(crate) fn after(&self, seq: u64) -> impl Iterator<Item = (u64, &KeyValue)> {
+        let slots = self.pages.range(seq / PAGE_SLOTS..).flat_map(|(_, page)| page);
+        slots.skip_while(move |slot| slot.seq <= seq).map(|slot| (slot.seq, &slot.change))
     }
 
-    /// Appends a change. If `apart` is given, a long value is stored in that table.
-    pub(crate) fn push(&mut self, place: u64, change: KeyValue, apart: Option<&mut Values>) {
-        let (digest, mut record) = (digest(&(place, &change)), encode_record(&change));
-        if let Some(values) = apart.filter(|_| change.value.len() >= APART_BYTES_MIN && change.may_be_absent()) {
+    /// Appends a change. If `value_table` is given, a long value is stored in that table.
+    pub(crate) fn push(&mut self, seq: u64, change: KeyValue, value_table: Option<&mut Values>) {
+        let (digest, mut record) = (digest(&(seq, &change)), encode_record(&change));
+        if let Some(values) = value_table.filter(|_| change.value.len() >= VALUE_ROW_BYTES_MIN && change.is_evictable())
+        {
             let head = encode_record(&(change.clone().without_value(), digest));
-            values.rows.put.push((place.to_key(), std::mem::replace(&mut record, head)));
+            values.rows.put.push((seq.to_key(), std::mem::replace(&mut record, head)));
         }
-        self.rows.put.push((place.to_key(), record));
-        self.keep(Slot { place, digest, change });
+        self.rows.put.push((seq.to_key(), record));
+        self.insert_slot(Slot { seq, digest, change });
     }
 
     /// Adds a change to memory and updates the totals, without writing a row.
-    fn keep(&mut self, slot: Slot) {
-        (self.last, self.count, self.digest) = (slot.place, self.count + 1, self.digest.wrapping_add(slot.digest));
+    fn insert_slot(&mut self, slot: Slot) {
+        (self.last, self.count, self.digest) = (slot.seq, self.count + 1, self.digest.wrapping_add(slot.digest));
         self.absent_bytes += u64::from(slot.change.absent_bytes);
-        if slot.change.may_be_absent() {
+        if slot.change.is_evictable() {
             self.warm_bytes += slot.change.value.len() as u64;
-            self.warm.push_back(slot.place);
+            self.warm.push_back(slot.seq);
         }
-        self.pages.entry(slot.place / PAGE_PLACES).or_default().push(slot);
+        self.pages.entry(slot.seq / PAGE_SLOTS).or_default().push(slot);
     }
 
     /// Removes a change, and queues the deletion of its rows.
-    pub(crate) fn remove(&mut self, place: u64, values: &mut Values) -> Option<KeyValue> {
-        let page = self.pages.get_mut(&(place / PAGE_PLACES))?;
-        let Slot { digest, change, .. } = page.remove(position(page, place)?);
+    pub(crate) fn remove(&mut self, seq: u64, values: &mut Values) -> Option<KeyValue> {
+        let page = self.pages.get_mut(&(seq / PAGE_SLOTS))?;
+        let Slot { digest, change, .. } = page.remove(position(page, seq)?);
         if page.is_empty() {
-            self.pages.remove(&(place / PAGE_PLACES));
+            self.pages.remove(&(seq / PAGE_SLOTS));
         } else if page.len() < page.capacity() / 2 {
             page.shrink_to_fit();
         }
         (self.count, self.digest) = (self.count - 1, self.digest.wrapping_sub(digest));
         self.absent_bytes -= u64::from(change.absent_bytes);
-        self.warm_bytes -= if change.may_be_absent() { change.value.len() as u64 } else { 0 };
-        self.rows.delete.push(place.to_key());
-        values.rows.delete.extend((change.value_bytes() >= APART_BYTES_MIN).then(|| place.to_key()));
+        self.warm_bytes -= if change.is_evictable() { change.value.len() as u64 } else { 0 };
+        self.rows.delete.push(seq.to_key());
+        values.rows.delete.extend((change.value_bytes() >= VALUE_ROW_BYTES_MIN).then(|| seq.to_key()));
         // Removed changes stay in `warm`. Purge them only when they dominate it, which amortises the cost.
-        if self.warm.len() > 2 * self.count + PAGE_PLACES as usize {
-            self.warm = std::mem::take(&mut self.warm).into_iter().filter(|place| self.get(*place).is_some()).collect();
+        if self.warm.len() > 2 * self.count + PAGE_SLOTS as usize {
+            self.warm = std::mem::take(&mut self.warm).into_iter().filter(|seq| self.get(*seq).is_some()).collect();
         }
         Some(change)
     }
 
-    fn slot_mut(&mut self, place: u64) -> Option<&mut Slot> {
-        let page = self.pages.get_mut(&(place / PAGE_PLACES))?;
-        position(page, place).map(|at| &mut page[at])
+    fn slot_mut(&mut self, seq: u64) -> Option<&mut Slot> {
+        let page = self.pages.get_mut(&(seq / PAGE_SLOTS))?;
+        position(page, seq).map(|at| &mut page[at])
     }
 
     /// Records that everything that storage has taken is now on disk.
@@ -151,24 +152,24 @@ impl Changes {
     }
 
     /// Evicts values that are on disk, until the evictable values left in memory take at most `warm_bytes`.
-    pub(crate) fn cool(&mut self, warm_bytes: u64) {
+    pub(crate) fn evict_down_to(&mut self, warm_bytes: u64) {
         while self.warm_bytes > warm_bytes
-            && let Some(place) = self.warm.pop_front_if(|place| *place <= self.written)
+            && let Some(seq) = self.warm.pop_front_if(|seq| *seq <= self.written)
         {
-            let Some(Slot { change, .. }) = self.slot_mut(place) else { continue };
+            let Some(Slot { change, .. }) = self.slot_mut(seq) else { continue };
             let bytes = change.value.len() as u64;
-            change.leave_value();
+            change.evict_value();
             (self.warm_bytes, self.absent_bytes) = (self.warm_bytes - bytes, self.absent_bytes + bytes);
         }
     }
 
     /// Restores an absent value that was read from the state database. Ignores a value that does not match the digest.
-    pub(crate) fn load_value(&mut self, place: u64, value: &Bytes) {
-        let Some(slot) = self.slot_mut(place).filter(|slot| slot.change.is_absent()) else { return };
-        let whole = KeyValue { value: value.clone(), absent_bytes: 0, ..slot.change.clone() };
-        if digest(&(place, &whole)) == slot.digest {
-            slot.change = whole;
-            self.warm.push_back(place);
+    pub(crate) fn load_value(&mut self, seq: u64, value: &Bytes) {
+        let Some(slot) = self.slot_mut(seq).filter(|slot| slot.change.is_absent()) else { return };
+        let loaded = KeyValue { value: value.clone(), absent_bytes: 0, ..slot.change.clone() };
+        if digest(&(seq, &loaded)) == slot.digest {
+            slot.change = loaded;
+            self.warm.push_back(seq);
             self.warm_bytes += value.len() as u64;
             self.absent_bytes -= value.len() as u64;
         }
@@ -176,11 +177,11 @@ impl Changes {
 }
 
 /// Returns the index of the change with this place within its page.
-fn position(page: &[Slot], place: u64) -> Option<usize> {
+fn position(page: &[Slot], seq: u64) -> Option<usize> {
     // A page has no gaps until it is compacted, so try the direct offset first.
-    let without_gaps = (place % PAGE_PLACES) as usize;
-    let guess = page.get(without_gaps).filter(|slot| slot.place == place).map(|_| without_gaps);
-    guess.or_else(|| page.binary_search_by_key(&place, |slot| slot.place).ok())
+    let without_gaps = (seq % PAGE_SLOTS) as usize;
+    let guess = page.get(without_gaps).filter(|slot| slot.seq == seq).map(|_| without_gaps);
+    guess.or_else(|| page.binary_search_by_key(&seq, |slot| slot.seq).ok())
 }
 
 /// Returns whether a record in [`CHANGE_TABLE`] is a head, whose value is in [`VALUE_TABLE`].
@@ -191,11 +192,11 @@ pub fn is_head(record: &[u8]) -> bool {
 
 /// Decodes a row, which is either a full change or a head.
 fn read_row(key: Key, record: &[u8]) -> Result<Slot, DecodeError> {
-    let place = u64::from_key(key).ok_or_else(|| DecodeError::Malformed("the place of a change".into()))?;
+    let seq = u64::from_key(key).ok_or_else(|| DecodeError::Malformed("the place of a change".into()))?;
     match decode_record::<KeyValue>(record) {
         // A head is followed by the digest of the full change.
-        Err(DecodeError::Trailing(_)) => decode_record(record).map(|(change, digest)| Slot { place, digest, change }),
-        change => change.map(|change| Slot { place, digest: digest(&(place, &change)), change }),
+        Err(DecodeError::Trailing(_)) => decode_record(record).map(|(change, digest)| Slot { seq, digest, change }),
+        change => change.map(|change| Slot { seq, digest: digest(&(seq, &change)), change }),
     }
 }
 
@@ -224,10 +225,10 @@ impl Persisted for Changes {
     fn load(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError> {
         let mut slot = read_row(key, record)?;
         if self.warm_bytes >= LOADED_WARM_BYTES {
-            slot.change.leave_value();
+            slot.change.evict_value();
         }
-        (self.taken, self.written) = (slot.place, slot.place);
-        self.keep(slot);
+        (self.taken, self.written) = (slot.seq, slot.seq);
+        self.insert_slot(slot);
         Ok(())
     }
 

@@ -10,13 +10,13 @@ use crate::{
 };
 
 /// Returns the units of work for a change of this size.
-pub(crate) fn of_change(bytes: usize) -> usize {
+pub(crate) fn change_work(bytes: usize) -> usize {
     CHANGE_WORK + bytes / 1024
 }
 
 /// An action's remaining budget: the keys that it may visit, and the bytes that it may return or compare.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Allowance {
+pub(crate) struct CostBudget {
     keys: usize,
     bytes: usize,
 }
@@ -39,25 +39,28 @@ pub(crate) struct Visit {
 
 /// Returns an action's budget, or `None` if it needs none. A put returns at most one key, a plain delete returns none,
 /// and a single read is bounded by the limits on replies.
-pub(crate) fn allowance(action: &Action) -> Option<Allowance> {
+pub(crate) fn allowance(action: &Action) -> Option<CostBudget> {
     let is_free = matches!(action, Action::Put(_) | Action::Delete(Delete { returns_previous: false, .. }));
     (!is_free && action.sole_range().is_none())
-        .then_some(Allowance { keys: VISITED_KEYS_MAX, bytes: TXN_REPLY_BYTES_MAX })
+        .then_some(CostBudget { keys: VISITED_KEYS_MAX, bytes: TXN_REPLY_BYTES_MAX })
 }
 
-/// Checks an action's cost in a single pass. `now` is the revision before the action.
-pub(crate) fn check(action: &Action, history: &History, now: i64) -> Result<(), Refusal> {
-    allowance(action).map_or(Ok(()), |mut allowance| allowance.spend_all(action, history, now, &mut Vec::new()))
+/// Checks an action's cost in a single pass. `base_revision` is the revision before the action.
+pub(crate) fn check(action: &Action, history: &History, base_revision: i64) -> Result<(), Refusal> {
+    allowance(action)
+        .map_or(Ok(()), |mut allowance| allowance.charge_action(action, history, base_revision, &mut Vec::new()))
 }
 
 impl Visit {
-    /// Returns the ranges that an action reads, excluding its branches. `now` is the revision before the action.
-    pub(crate) fn all_of(action: &Action, now: i64) -> Vec<Visit> {
+    /// Returns the ranges that an action reads, excluding its branches. `base_revision` is the revision before the
+    /// action.
+    pub(crate) fn for_action(action: &Action, base_revision: i64) -> Vec<Visit> {
         let all_if = |is_wanted| if is_wanted { usize::MAX } else { 0 };
-        let of = |span: &Span, returned| Visit { span: span.clone(), revision: now, returned, ..Visit::default() };
+        let of =
+            |span: &Span, returned| Visit { span: span.clone(), revision: base_revision, returned, ..Visit::default() };
         match action {
             Action::Range(range @ Range { keys_only, .. }) => vec![Visit {
-                revision: range.revision_or(now),
+                revision: range.revision_or(base_revision),
                 keys_only: *keys_only,
                 compared: all_if(range.sort_by == SortBy::Value),
                 ..of(&range.span, range.keys_max().min(all_if(!range.count_only)))
@@ -66,7 +69,10 @@ impl Visit {
             Action::Delete(delete) => vec![of(&delete.span, all_if(delete.returns_previous))],
             Action::Txn(Txn { compares, .. }) => {
                 let compared = |target: &Target| if let Target::Value(value) = target { value.len() } else { 0 };
-                compares.iter().map(|one| Visit { compared: compared(&one.target), ..of(&one.span, 0) }).collect()
+                compares
+                    .iter()
+                    .map(|compare| Visit { compared: compared(&compare.target), ..of(&compare.span, 0) })
+                    .collect()
             }
         }
     }
@@ -80,16 +86,16 @@ impl Visit {
     }
 }
 
-impl Allowance {
+impl CostBudget {
     /// Charges for a whole action, including the branch that a transaction would take. `puts` collects the puts so far.
-    fn spend_all<'a>(
+    fn charge_action<'a>(
         &mut self,
         action: &'a Action,
         history: &History,
-        now: i64,
+        base_revision: i64,
         puts: &mut Vec<&'a Put>,
     ) -> Result<(), Refusal> {
-        for visit in Visit::all_of(action, now) {
+        for visit in Visit::for_action(action, base_revision) {
             let mut rest = Some(visit);
             while let Some(visit) = rest {
                 rest = self.spend(visit, history, puts.iter().copied(), &mut { VISITED_KEYS_MAX })?;
@@ -98,48 +104,48 @@ impl Allowance {
         match action {
             Action::Put(put) => puts.push(put),
             Action::Txn(txn) => {
-                let branch = txn.branch(txn.succeeds(history, now));
-                branch.iter().try_for_each(|action| self.spend_all(action, history, now, puts))?;
+                let branch = txn.branch(txn.succeeds(history, base_revision));
+                branch.iter().try_for_each(|action| self.charge_action(action, history, base_revision, puts))?;
             }
             Action::Range(_) | Action::Delete(_) => {}
         }
         Ok(())
     }
 
-    /// Charges for as much of a visit as the work budget `left` covers (a *piece*), and returns the rest of the visit.
-    /// After the last piece, also charges an upper bound on the bytes returned. `puts` are the transaction's earlier
-    /// puts, whose keys the read would see too.
+    /// Charges for as much of a visit as the work budget `budget` covers (a *piece*), and returns the rest of the
+    /// visit. After the last piece, also charges an upper bound on the bytes returned. `puts` are the transaction's
+    /// earlier puts, whose keys the read would see too.
     pub(crate) fn spend<'a>(
         &mut self,
         mut visit: Visit,
         history: &History,
         puts: impl Iterator<Item = &'a Put>,
-        left: &mut usize,
+        budget: &mut usize,
     ) -> Result<Option<Visit>, Refusal> {
-        let (piece, rest) = history.split(&visit.span, visit.revision, left);
+        let (piece, rest) = history.split(&visit.span, visit.revision, budget);
         for found in history.scan(&piece, visit.revision) {
-            take(&mut self.keys, 1)?;
+            deduct(&mut self.keys, 1)?;
             if let Some(found) = found {
-                take(&mut self.bytes, found.value_bytes().min(visit.compared))?;
+                deduct(&mut self.bytes, found.value_bytes().min(visit.compared))?;
                 visit.add(&found.key, found.value_bytes());
             }
         }
         let returns = visit.returned > 0;
         for put in puts.filter(|put| returns && piece.contains(&put.key)) {
-            take(&mut self.keys, 1)?;
+            deduct(&mut self.keys, 1)?;
             visit.add(&put.key, put.value.len());
         }
         // We don't know which keys the reply will have. It can be no larger than all keys together, nor than the
         // maximum number of keys at the largest size.
         match rest {
             Some(span) => Ok(Some(Visit { span, ..visit })),
-            None => take(&mut self.bytes, visit.sum.min(visit.largest.saturating_mul(visit.returned))).map(|()| None),
+            None => deduct(&mut self.bytes, visit.sum.min(visit.largest.saturating_mul(visit.returned))).map(|()| None),
         }
     }
 }
 
 /// Subtracts `amount` from a budget, or refuses the action if the budget is too small.
-fn take(from: &mut usize, amount: usize) -> Result<(), Refusal> {
+fn deduct(from: &mut usize, amount: usize) -> Result<(), Refusal> {
     *from = from.checked_sub(amount).ok_or(Refusal::TooCostly)?;
     Ok(())
 }

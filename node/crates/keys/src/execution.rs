@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Action, Delete, Done, KeyValue, Keys, Put, Range, Refusal, Txn,
-    absent::Needs,
-    cost::{self, Allowance, Visit},
-    gathered::Gathered,
+    absent::NeededRanges,
+    cost::{self, CostBudget, Visit},
     limits::CHANGE_WORK,
+    partial_read::PartialRead,
 };
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ pub(crate) struct Execution {
     /// Why the first failing read fails. We defer this error, because an error from a put takes precedence.
     unreadable: Option<Refusal>,
     /// The remaining cost budget. `None` if the action has no budget.
-    allowance: Option<Allowance>,
+    allowance: Option<CostBudget>,
     /// The remaining work of the first pass, as a stack.
     checks: Vec<Check>,
     /// The remaining work of the second pass, in order.
@@ -53,7 +53,7 @@ enum Check {
 /// A unit of work in the second pass.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Step {
-    Read(Range, Gathered),
+    Read(Range, PartialRead),
     Put(Put),
     Delete {
         delete: Delete,
@@ -87,13 +87,13 @@ impl Execution {
         }
     }
 
-    /// Runs until the work budget `left` is used up or the next step is a write. Returns the result once finished.
-    pub(crate) fn read(&mut self, keys: &Keys, left: &mut usize) -> Result<Option<Done>, Refusal> {
+    /// Runs until the work budget `budget` is used up or the next step is a write. Returns the result once finished.
+    pub(crate) fn read(&mut self, keys: &Keys, budget: &mut usize) -> Result<Option<Done>, Refusal> {
         // First pass: run the checks.
-        while *left > 0
+        while *budget > 0
             && let Some(check) = self.checks.pop()
         {
-            self.check(check, keys, left)?;
+            self.check(check, keys, budget)?;
         }
         // Second pass, once all checks have passed: run the steps that only read.
         while self.checks.is_empty() {
@@ -103,18 +103,18 @@ impl Execution {
                 Some(Step::Close { succeeded, actions }) => {
                     Done::Txn { succeeded: *succeeded, done: self.done.split_off(self.done.len() - *actions) }
                 }
-                Some(Step::Read(range, gathered)) if *left > 0 => {
+                Some(Step::Read(range, partial)) if *budget > 0 => {
                     keys.is_readable(range.revision)?;
                     // A transaction sees its own changes. A read must not see changes made by others between pieces.
                     let revision = range.revision_or(self.before + i64::from(self.writes));
-                    let ((piece, rest), count) = keys.history.split_and_count(&range.span, revision, left);
-                    gathered.add(range, (piece, count), revision, &keys.history);
+                    let ((piece, rest), count) = keys.history.split_and_count(&range.span, revision, budget);
+                    partial.add(range, (piece, count), revision, &keys.history);
                     // Continue with the rest of the range, unless we have reached the limit and need no full count.
-                    if let Some(rest) = rest.filter(|_| !(self.counts_partly && gathered.is_full())) {
+                    if let Some(rest) = rest.filter(|_| !(self.counts_partly && partial.is_full())) {
                         range.span = rest;
                         continue;
                     }
-                    Done::Range(std::mem::take(gathered).finish(range))
+                    Done::Range(std::mem::take(partial).finish(range))
                 }
                 Some(Step::Read(..) | Step::Put(_) | Step::Delete { .. }) => break,
             };
@@ -124,26 +124,26 @@ impl Execution {
     }
 
     /// Like [`Execution::read`], but also runs the steps that write.
-    pub(crate) fn run(&mut self, keys: &mut Keys, left: &mut usize) -> Result<Option<Done>, Refusal> {
+    pub(crate) fn run(&mut self, keys: &mut Keys, budget: &mut usize) -> Result<Option<Done>, Refusal> {
         loop {
-            let ended = self.read(keys, left)?;
-            if ended.is_some() || *left == 0 {
-                return Ok(ended);
+            let result = self.read(keys, budget)?;
+            if result.is_some() || *budget == 0 {
+                return Ok(result);
             }
             let revision = self.before + 1;
             let done = match self.steps.front_mut() {
                 Some(Step::Put(put)) => {
                     let done = Done::Put { previous: keys.put(put, revision) };
-                    *left = left.saturating_sub(cost::of_change(put.key.len() + put.value.len() + done.bytes()));
+                    *budget = budget.saturating_sub(cost::change_work(put.key.len() + put.value.len() + done.bytes()));
                     done
                 }
                 Some(Step::Delete { delete, count, previous }) => {
                     // Deleting a key costs `CHANGE_WORK` times as much as visiting it. Convert the budget to visits for
                     // the split, and convert the used part back.
-                    let maximum = left.div_ceil(CHANGE_WORK);
+                    let maximum = budget.div_ceil(CHANGE_WORK);
                     let mut unused = maximum;
                     let (span, rest) = keys.history.split(&delete.span, revision, &mut unused);
-                    *left = left.saturating_sub((maximum - unused) * CHANGE_WORK);
+                    *budget = budget.saturating_sub((maximum - unused) * CHANGE_WORK);
                     let deleted = keys.delete(&span, revision);
                     *count += length(&deleted);
                     if delete.returns_previous {
@@ -162,40 +162,40 @@ impl Execution {
     }
 
     /// Adds the ranges whose values the remaining work may need.
-    pub(crate) fn add_needs(&self, needs: &mut Needs) {
+    pub(crate) fn add_needs(&self, needs: &mut NeededRanges) {
         let mut steps = Vec::from_iter(&self.steps);
         for check in &self.checks {
             match check {
-                Check::Action(action) => needs.action(action),
-                Check::Decide { txn, .. } => needs.branches(&txn.compares, txn.actions()),
+                Check::Action(action) => needs.add_action(action),
+                Check::Decide { txn, .. } => needs.add_branches(&txn.compares, txn.actions()),
                 Check::Passed(step) => steps.push(step),
                 Check::Visit(_) => {}
             }
         }
         for step in steps {
             match step {
-                Step::Read(range, _) => needs.range(range),
-                Step::Put(put) => needs.put(put),
-                Step::Delete { delete, .. } => needs.delete(delete),
+                Step::Read(range, _) => needs.add_range(range),
+                Step::Put(put) => needs.add_put(put),
+                Step::Delete { delete, .. } => needs.add_delete(delete),
                 Step::Close { .. } => {}
             }
         }
     }
 
     /// Strips evictable values from the results so far, so that they are identical on all replicas.
-    pub(crate) fn leave_values(&mut self) {
+    pub(crate) fn evict_values(&mut self) {
         match self.steps.front_mut() {
-            Some(Step::Read(_, gathered)) => gathered.leave_values(),
-            Some(Step::Delete { previous, .. }) => previous.iter_mut().for_each(KeyValue::leave_value),
+            Some(Step::Read(_, partial)) => partial.evict_values(),
+            Some(Step::Delete { previous, .. }) => previous.iter_mut().for_each(KeyValue::evict_value),
             Some(Step::Put(_) | Step::Close { .. }) | None => {}
         }
-        self.done.iter_mut().for_each(|done| done.for_each_key(&mut KeyValue::leave_value));
+        self.done.iter_mut().for_each(|done| done.for_each_key(&mut KeyValue::evict_value));
     }
 
     /// Returns the number of keys that the reads have found so far.
     pub(crate) fn key_count(&self) -> usize {
-        let under_way = if let Some(Step::Read(_, gathered)) = self.steps.front() { gathered.len() } else { 0 };
-        under_way + self.done.iter().map(Done::key_count).sum::<usize>()
+        let in_progress = if let Some(Step::Read(_, partial)) = self.steps.front() { partial.len() } else { 0 };
+        in_progress + self.done.iter().map(Done::key_count).sum::<usize>()
     }
 
     fn finish_step(&mut self, done: Done) {
@@ -204,14 +204,14 @@ impl Execution {
     }
 
     /// Runs one check of the first pass. Any work that remains is pushed back onto the stack.
-    fn check(&mut self, check: Check, keys: &Keys, left: &mut usize) -> Result<(), Refusal> {
+    fn check(&mut self, check: Check, keys: &Keys, budget: &mut usize) -> Result<(), Refusal> {
         match check {
             Check::Action(action) => self.plan(action, keys)?,
             Check::Visit(visit) => {
                 let Some(allowance) = &mut self.allowance else { return Ok(()) };
                 let puts =
                     self.steps.iter().filter_map(|step| if let Step::Put(put) = step { Some(put) } else { None });
-                self.checks.extend(allowance.spend(visit, &keys.history, puts, left)?.map(Check::Visit));
+                self.checks.extend(allowance.spend(visit, &keys.history, puts, budget)?.map(Check::Visit));
             }
             Check::Decide { mut txn, has_key } => {
                 // If no comparisons are left, they have all held.
@@ -219,7 +219,7 @@ impl Execution {
                     self.branch(txn.success, true);
                     return Ok(());
                 };
-                let (piece, rest) = keys.history.split(&compare.span, self.before, left);
+                let (piece, rest) = keys.history.split(&compare.span, self.before, budget);
                 let mut found = keys.history.read(&piece, self.before).peekable();
                 let has_key = has_key || found.peek().is_some();
                 // The comparison fails if any key fails it. If the whole range turns out to be empty, we compare
@@ -248,12 +248,12 @@ impl Execution {
 
     /// Pushes the checks for an action: first its cost, then its step or its comparisons.
     fn plan(&mut self, action: Action, keys: &Keys) -> Result<(), Refusal> {
-        let visits = Visit::all_of(&action, self.before);
-        let then = match action {
+        let visits = Visit::for_action(&action, self.before);
+        let after_cost = match action {
             Action::Range(range) => {
                 let is_future = range.revision > self.before;
                 match if is_future { Err(Refusal::FutureRevision) } else { keys.is_readable(range.revision) } {
-                    Ok(()) => Check::Passed(Step::Read(range, Gathered::default())),
+                    Ok(()) => Check::Passed(Step::Read(range, PartialRead::default())),
                     Err(refusal) if keys.history.format.has(Feature::EtcdReplies) => {
                         self.unreadable.get_or_insert(refusal);
                         return Ok(());
@@ -268,7 +268,7 @@ impl Execution {
             Action::Delete(delete) => Check::Passed(Step::Delete { delete, count: 0, previous: Vec::new() }),
             Action::Txn(txn) => Check::Decide { txn, has_key: false },
         };
-        self.checks.push(then);
+        self.checks.push(after_cost);
         self.checks.extend(visits.into_iter().map(Check::Visit));
         Ok(())
     }

@@ -26,7 +26,7 @@ impl From<Contents> for Keys {
             let old_lease = keys.history.newest(&change.key).map(|old| old.lease);
             keys.change(change, old_lease);
         }
-        keys.begin_at(revision, compacted, auth);
+        keys.finish_import(revision, compacted, auth);
         keys.leader_changed();
         keys
     }

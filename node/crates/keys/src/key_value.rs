@@ -7,7 +7,7 @@ use raftdeck_state_machine::{Key, KeyKind, TableKey};
 use raftdeck_types::keys::lock_limit;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
-use crate::limits::KEPT_VALUE_BYTES_MAX;
+use crate::limits::PINNED_VALUE_BYTES_MAX;
 
 /// One version of a key: its state after one change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,20 +48,20 @@ impl KeyValue {
     }
 
     /// Returns the value for use in a replicated decision. Panics if it has not been loaded.
-    pub(crate) fn deciding_value(&self) -> &Bytes {
+    pub(crate) fn loaded_value(&self) -> &Bytes {
         assert!(!self.is_absent(), "the value of revision {} was not read before it was needed", self.modified);
         &self.value
     }
 
     /// Returns whether the value may be evicted. Short values always stay in memory. So do the values of a lock with
     /// several holders, because checking a fencing token reads the maximum number of holders from them.
-    pub(crate) fn may_be_absent(&self) -> bool {
-        self.value.len() > KEPT_VALUE_BYTES_MAX && lock_limit(&self.value) == 1
+    pub(crate) fn is_evictable(&self) -> bool {
+        self.value.len() > PINNED_VALUE_BYTES_MAX && lock_limit(&self.value) == 1
     }
 
     /// Evicts the value if it may be evicted, keeping only its size.
-    pub(crate) fn leave_value(&mut self) {
-        if self.may_be_absent() {
+    pub(crate) fn evict_value(&mut self) {
+        if self.is_evictable() {
             self.absent_bytes = u32::try_from(self.value.len()).expect("a value fits into a log entry");
             self.value = Bytes::new();
         }
@@ -69,7 +69,7 @@ impl KeyValue {
 
     /// Returns the key with its value evicted, if it may be evicted.
     pub(crate) fn without_value(mut self) -> Self {
-        self.leave_value();
+        self.evict_value();
         self
     }
 

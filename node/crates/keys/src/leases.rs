@@ -116,7 +116,7 @@ impl Leases {
     }
 
     /// Resets the count of new leaders. Counting only starts once a lease exists.
-    pub(crate) fn count_leaders(&mut self) {
+    pub(crate) fn reset_leader_count(&mut self) {
         let known = self.pauses.get(&ROW).copied();
         if known.map_or(!self.table.is_empty(), |pauses| pauses.new_leaders > 0) {
             self.pauses.insert(ROW, Pauses { new_leaders: 0, ..known.unwrap_or_default() });
@@ -193,18 +193,18 @@ impl Leases {
     }
 
     /// Returns the next expired lease, treating all leases as renewed no earlier than `from_ms`. If a lease only
-    /// survives thanks to `from_ms`, we store that as its renewal time, which costs one unit of the work budget `left`.
-    /// The search stops when `left` is 0.
-    pub(crate) fn next_ended(&mut self, from_ms: u64, now_ms: u64, left: &mut usize) -> Option<LeaseId> {
+    /// survives thanks to `from_ms`, we store that as its renewal time, which costs one unit of the work budget
+    /// `budget`. The search stops when `budget` is 0.
+    pub(crate) fn next_expired(&mut self, from_ms: u64, now_ms: u64, budget: &mut usize) -> Option<LeaseId> {
         let now_ms = self.clock().to_steady(now_ms);
-        while *left > 0
+        while *budget > 0
             && let Some((due_ms, id)) = self.due.first().copied().filter(|(due_ms, _)| *due_ms <= now_ms)
         {
             let lease = self.table.get(&id).copied()?;
             if lease.ends_ms(from_ms) <= now_ms {
                 return Some(id);
             }
-            *left -= 1;
+            *budget -= 1;
             self.due.remove(&(due_ms, id));
             self.set(id, Lease { renewed_ms: from_ms, ..lease });
         }

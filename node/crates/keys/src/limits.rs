@@ -23,7 +23,7 @@ pub(crate) const CHANGE_WORK: usize = 4;
 pub(crate) const AUTH_WORK: usize = 1_000;
 
 /// The number of replies to multi-piece operations that we keep for their callers to fetch.
-pub(crate) const REPLIES_KEPT: usize = 16;
+pub(crate) const REPLIES_MAX: usize = 16;
 
 /// Maximum total size of all users and roles.
 pub(crate) const AUTH_BYTES_MAX: usize = 256 << 10;
@@ -39,7 +39,7 @@ pub(crate) const TXN_REPLY_BYTES_MAX: usize = 5 << 20;
 pub(crate) const ALMOST_FULL_BYTES: u64 = 3 << 28;
 
 /// Values up to this size are never evicted, and are always included in replies.
-pub(crate) const KEPT_VALUE_BYTES_MAX: usize = 64;
+pub(crate) const PINNED_VALUE_BYTES_MAX: usize = 64;
 
 /// Values of at least this size get a separate row in the state database.
-pub(crate) const APART_BYTES_MIN: usize = 512;
+pub(crate) const VALUE_ROW_BYTES_MIN: usize = 512;

@@ -42,7 +42,7 @@ impl Outline {
     /// Returns the reads that the caller must run for [`Outline::complete`].
     pub fn reads(&self) -> Vec<Range> {
         let mut reads = Vec::new();
-        self.walk(&mut |range| {
+        self.replay(&mut |range| {
             reads.push(range);
             Found::default()
         });
@@ -52,18 +52,18 @@ impl Outline {
     /// Builds the full reply. `found` must have the result of each of [`Outline::reads`], in order.
     pub fn complete(&self, found: Vec<Found>) -> Done {
         let mut found = found.into_iter();
-        self.walk(&mut |_| found.next().expect("a result for each read"))
+        self.replay(&mut |_| found.next().expect("a result for each read"))
     }
 
     /// Builds the full reply, calling `read` for each range that it needs from the history.
-    fn walk(&self, read: &mut dyn FnMut(Range) -> Found) -> Done {
+    fn replay(&self, read: &mut dyn FnMut(Range) -> Found) -> Done {
         let (before, after) = (self.revision - i64::from(self.done.has_changed()), self.revision);
-        Walk { read, before, after, put: BTreeSet::new(), deleted: Vec::new() }.complete(&self.action, &self.done)
+        Replay { read, before, after, put: BTreeSet::new(), deleted: Vec::new() }.complete(&self.action, &self.done)
     }
 }
 
 /// Replays the actions that ran, in order, to work out what each one saw.
-struct Walk<'a> {
+struct Replay<'a> {
     read: &'a mut dyn FnMut(Range) -> Found,
     /// The store's revisions before and after the whole action.
     before: i64,
@@ -73,7 +73,7 @@ struct Walk<'a> {
     deleted: Vec<Span>,
 }
 
-impl Walk<'_> {
+impl Replay<'_> {
     /// Returns the full result of one action, given its result without keys (`done`).
     fn complete(&mut self, action: &Action, done: &Done) -> Done {
         match (action, done) {

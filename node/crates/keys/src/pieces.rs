@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     KeyValue, Keys, LeaseId, Op, Outcome, Refusal, Reply, cost,
     execution::Execution,
-    limits::{CHANGE_WORK, PIECE_WORK, REPLIES_KEPT, TICK_LEASES_MAX},
+    limits::{CHANGE_WORK, PIECE_WORK, REPLIES_MAX, TICK_LEASES_MAX},
 };
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub(crate) enum Task {
 
 /// An operation in flight.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct UnderWay {
+pub(crate) struct InFlight {
     /// The index of the entry that started the operation.
     index: u64,
     task: Task,
@@ -39,7 +39,7 @@ pub(crate) struct UnderWay {
 pub(crate) struct PiecesRecord {
     /// The work budget of one log entry.
     piece_work: usize,
-    in_flight: Option<UnderWay>,
+    in_flight: Option<InFlight>,
 }
 
 #[derive(Clone, Debug)]
@@ -75,15 +75,15 @@ pub(crate) struct Pieces {
 }
 
 impl Pieces {
-    pub(crate) fn are_on(&self) -> bool {
+    pub(crate) fn are_enabled(&self) -> bool {
         !self.table.is_empty()
     }
 
-    pub(crate) fn turn_on(&mut self, piece_work: usize) {
+    pub(crate) fn enable(&mut self, piece_work: usize) {
         self.table.insert(ROW, PiecesRecord { piece_work: piece_work.max(1), in_flight: None });
     }
 
-    fn in_flight(&self) -> Option<&UnderWay> {
+    fn in_flight(&self) -> Option<&InFlight> {
         self.table.get(&ROW)?.in_flight.as_ref()
     }
 
@@ -98,7 +98,7 @@ impl Pieces {
 
     /// Returns whether the operation in flight is deleting this lease.
     pub(crate) fn is_ending(&self, lease: LeaseId) -> bool {
-        matches!(self.in_flight(), Some(UnderWay { task: Task::EndLease(ending), .. }) if *ending == lease)
+        matches!(self.in_flight(), Some(InFlight { task: Task::EndLease(ending), .. }) if *ending == lease)
     }
 
     /// Resets the work budget if this is a new log entry. All operations in one entry share a budget.
@@ -136,12 +136,12 @@ impl Keys {
     /// Returns the operation that the leader should propose to turn pieces on, once the store has grown large.
     pub fn wanted_pieces(&self) -> Option<Op> {
         let is_large = self.change_count() + self.lease_count() >= PIECE_WORK / 10;
-        (is_large && !self.pieces.are_on()).then_some(Op::Pieces { work: PIECE_WORK })
+        (is_large && !self.pieces.are_enabled()).then_some(Op::Pieces { work: PIECE_WORK })
     }
 
     /// Returns whether [`Op::Pieces`] has been applied.
     pub fn has_pieces(&self) -> bool {
-        self.pieces.are_on()
+        self.pieces.are_enabled()
     }
 
     /// Returns the index of the entry that started the operation in flight, if any.
@@ -161,47 +161,47 @@ impl Keys {
 
     /// Starts a task, and runs as much of it as this entry's budget allows.
     pub(crate) fn begin(&mut self, task: Task, at: At) -> Result<Outcome, Refusal> {
-        let (revision, places, key_count) = (self.revision(), self.places(), self.len());
-        let in_flight = UnderWay { index: at.index, task, revision, places, key_count };
-        self.work_on(in_flight, self.pieces.left()).unwrap_or(Ok(Outcome::Begun { index: at.index }))
+        let (revision, places, key_count) = (self.revision(), self.last_seq(), self.len());
+        let in_flight = InFlight { index: at.index, task, revision, places, key_count };
+        self.run_piece(in_flight, self.pieces.left()).unwrap_or(Ok(Outcome::Begun { index: at.index }))
     }
 
     /// Continues the operation in flight with a budget of `work`.
     pub(crate) fn resume(&mut self, work: usize) {
         let Some(in_flight) = self.pieces.table.get_mut(&ROW).and_then(|row| row.in_flight.take()) else { return };
         let index = in_flight.index;
-        let Some(mut outcome) = self.work_on(in_flight, work) else { return };
+        let Some(mut outcome) = self.run_piece(in_flight, work) else { return };
         // The operation has finished. Keep its reply for the caller to fetch, and evict the oldest if there are too
         // many.
-        self.leave_values(&mut outcome);
+        self.evict_values(&mut outcome);
         let reply = Reply { revision: self.revision(), outcome };
         let replies = &mut self.pieces.replies;
         replies.insert(index, reply);
         let oldest = replies.iter().next().map(|(index, _)| *index);
-        if let Some(oldest) = oldest.filter(|_| replies.len() > REPLIES_KEPT) {
+        if let Some(oldest) = oldest.filter(|_| replies.len() > REPLIES_MAX) {
             replies.remove(&oldest);
         }
     }
 
     /// Runs one piece. Returns the outcome if the operation finished, and otherwise stores it as in flight.
-    fn work_on(&mut self, mut in_flight: UnderWay, work: usize) -> Option<Result<Outcome, Refusal>> {
-        let mut left = work;
+    fn run_piece(&mut self, mut in_flight: InFlight, work: usize) -> Option<Result<Outcome, Refusal>> {
+        let mut budget = work;
         let outcome = match &mut in_flight.task {
-            Task::Action(execution) => execution.run(self, &mut left).map(|done| done.map(Outcome::Done)).transpose(),
+            Task::Action(execution) => execution.run(self, &mut budget).map(|done| done.map(Outcome::Done)).transpose(),
             Task::EndLease(lease) => {
-                self.end_lease(*lease, in_flight.revision + 1, &mut left).then_some(Ok(Outcome::Revoked))
+                self.end_lease(*lease, in_flight.revision + 1, &mut budget).then_some(Ok(Outcome::Revoked))
             }
         };
-        self.pieces.spend(work - left);
+        self.pieces.spend(work - budget);
         // Each change advances the revision, so set it back until the operation has finished.
-        if self.places() > in_flight.places {
-            self.show_revision(in_flight.revision + i64::from(outcome.is_some()));
+        if self.last_seq() > in_flight.places {
+            self.set_visible_revision(in_flight.revision + i64::from(outcome.is_some()));
         }
         // Save an unfinished operation. It is replicated state, so it must not depend on which values are in memory.
         if outcome.is_none() {
             if let (Task::Action(execution), true) = (&mut in_flight.task, self.history.format.has(Feature::ValueRows))
             {
-                execution.leave_values();
+                execution.evict_values();
             }
             self.pieces.table.get_mut(&ROW).expect("without pieces, every task ends").in_flight = Some(in_flight);
         }
@@ -209,26 +209,26 @@ impl Keys {
     }
 
     /// Deletes a lease's keys within the budget, and finally the lease. Returns whether the lease is gone.
-    fn end_lease(&mut self, lease: LeaseId, revision: i64, left: &mut usize) -> bool {
+    fn end_lease(&mut self, lease: LeaseId, revision: i64, budget: &mut usize) -> bool {
         while let Some(key) = self.leases.keys(lease).first().cloned() {
-            if *left == 0 {
+            if *budget == 0 {
                 return false;
             }
-            *left = left.saturating_sub(cost::of_change(key.len()));
+            *budget = budget.saturating_sub(cost::change_work(key.len()));
             self.change(KeyValue::deletion(key, revision), Some(lease));
         }
-        *left = left.saturating_sub(CHANGE_WORK);
+        *budget = budget.saturating_sub(CHANGE_WORK);
         self.leases.remove(lease);
         true
     }
 
     /// Removes expired leases, as far as this entry's budget allows.
-    pub(crate) fn end_leases(&mut self, from_ms: u64, at: At) {
+    pub(crate) fn expire_leases(&mut self, from_ms: u64, at: At) {
         for count in 0..TICK_LEASES_MAX {
             // Updating a lease costs `CHANGE_WORK`, so convert the budget to a number of leases and back.
             let maximum = self.pieces.left().div_ceil(CHANGE_WORK);
             let mut unused = maximum;
-            let ended = self.leases.next_ended(from_ms, at.now_ms, &mut unused);
+            let ended = self.leases.next_expired(from_ms, at.now_ms, &mut unused);
             self.pieces.spend((maximum - unused) * CHANGE_WORK);
             // A lease that expires over several pieces blocks writers. If this lease's keys do not fit in the remaining
             // budget, we leave it for the next tick. The first lease of a tick always starts.

@@ -93,17 +93,17 @@ impl Range {
             return Found { count: length(all.count()), ..Found::default() };
         }
         let limit = self.keys_max();
-        let is_sorted = self.is_in_key_order();
+        let is_in_key_order = self.is_in_key_order();
         // Without sorting, we only need one key beyond the limit to set `more`. The rest are just counted.
-        let kept_max = if is_sorted { limit.saturating_add(1) } else { usize::MAX };
+        let collected_max = if is_in_key_order { limit.saturating_add(1) } else { usize::MAX };
         let (mut keys, mut count) = (Vec::new(), 0);
         for key in all {
             count += 1;
-            if keys.len() < kept_max && self.modified.contain(key.modified) && self.created.contain(key.created) {
+            if keys.len() < collected_max && self.modified.contain(key.modified) && self.created.contain(key.created) {
                 keys.push(key);
             }
         }
-        if !is_sorted {
+        if !is_in_key_order {
             self.sort(&mut keys, ties_ascend);
         }
         let more = keys.len() > limit;
@@ -122,7 +122,7 @@ impl Range {
             SortBy::Version => keys.sort_by_key(|key| key.version),
             SortBy::Created => keys.sort_by_key(|key| key.created),
             SortBy::Modified => keys.sort_by_key(|key| key.modified),
-            SortBy::Value => keys.sort_by(|a, b| a.deciding_value().cmp(b.deciding_value())),
+            SortBy::Value => keys.sort_by(|a, b| a.loaded_value().cmp(b.loaded_value())),
         }
         if self.descending {
             keys.reverse();

@@ -5,7 +5,7 @@
 
 use std::ops::ControlFlow;
 
-use crate::{Keys, LeaseView, Op, Outcome, Refusal, Reply, Span, absent::Needs, execution::Execution};
+use crate::{Keys, LeaseView, Op, Outcome, Refusal, Reply, Span, absent::NeededRanges, execution::Execution};
 
 /// A read-only operation in progress, with its results so far.
 #[derive(Debug)]
@@ -56,12 +56,12 @@ impl ScanState {
         }
     }
 
-    /// Reads one piece with the work budget `left`. Returns the outcome if that was the last piece.
-    fn advance(&mut self, store: &Keys, mut left: usize) -> Result<Option<Outcome>, Refusal> {
+    /// Reads one piece with the work budget `budget`. Returns the outcome if that was the last piece.
+    fn advance(&mut self, store: &Keys, mut budget: usize) -> Result<Option<Outcome>, Refusal> {
         match self {
-            Self::Action(execution) => Ok(execution.read(store, &mut left)?.map(Outcome::Done)),
+            Self::Action(execution) => Ok(execution.read(store, &mut budget)?.map(Outcome::Done)),
             Self::Lease { revision, view, rest } => {
-                let (piece, after) = store.history.split(rest, *revision, &mut left);
+                let (piece, after) = store.history.split(rest, *revision, &mut budget);
                 let found = store.history.read(&piece, *revision).filter(|kv| kv.lease == view.lease);
                 view.keys.extend(found.map(|kv| kv.key.clone()));
                 let Some(after) = after else {
@@ -95,10 +95,10 @@ impl Scan {
     /// *place*, the sequence number of its change.
     pub fn absent(&self, store: &Keys, piece_keys: usize) -> Vec<u64> {
         let so_far = self.progress.as_ref().filter(|progress| progress.revision() >= store.compacted());
-        let mut needs = Needs::default();
+        let mut needs = NeededRanges::default();
         match (so_far, self.op.split().1) {
             (Some(ScanState::Action(execution)), _) => execution.add_needs(&mut needs),
-            (None, Op::Do(action)) => needs.action(action),
+            (None, Op::Do(action)) => needs.add_action(action),
             _ => {}
         }
         needs.absent(&store.history, &[so_far.map_or(store.revision(), ScanState::revision)], Some(piece_keys))

@@ -26,13 +26,13 @@ pub struct Keys {
     pub(crate) leases: Leases,
     pub(crate) pieces: Pieces,
     pub(crate) fences: Fences,
-    numbers: Tracked<NumbersTable>,
+    counters: Tracked<CounterTable>,
     restrictions: Restrictions,
 }
 
 /// The store's persisted counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Numbers {
+struct Counters {
     /// The revision of the last change. An empty store is at revision 1, as in etcd.
     revision: i64,
     /// The history before this revision is compacted; -1 before the first compaction.
@@ -47,19 +47,19 @@ struct Numbers {
     has_new_leader: bool,
 }
 
-impl Default for Numbers {
+impl Default for Counters {
     fn default() -> Self {
         Self { revision: 1, compacted: -1, places: 0, cleaned: 0, leases_from_ms: 0, has_new_leader: false }
     }
 }
 
 #[derive(Clone, Debug)]
-struct NumbersTable;
+struct CounterTable;
 
-impl Table for NumbersTable {
+impl Table for CounterTable {
     const NAME: &'static str = "key_numbers";
     type Key = u64;
-    type Value = Numbers;
+    type Value = Counters;
 }
 
 /// The only row of the table. A store that was never used has none.
@@ -69,14 +69,14 @@ const ROW: u64 = 1;
 const LOST_LEASE_TTL_S: i64 = 60;
 
 impl Keys {
-    fn numbers(&self) -> Numbers {
-        self.numbers.get(&ROW).copied().unwrap_or_default()
+    fn counters(&self) -> Counters {
+        self.counters.get(&ROW).copied().unwrap_or_default()
     }
 
-    fn change_numbers(&mut self, change: impl FnOnce(&mut Numbers)) {
-        let mut numbers = self.numbers();
-        change(&mut numbers);
-        self.numbers.insert(ROW, numbers);
+    fn update_counters(&mut self, change: impl FnOnce(&mut Counters)) {
+        let mut counters = self.counters();
+        change(&mut counters);
+        self.counters.insert(ROW, counters);
     }
 
     /// Applies an operation.
@@ -86,12 +86,12 @@ impl Keys {
         if let (Sender::Node, Op::Outage { ms }) = (sender, op)
             && self.leases.pause(*ms)
         {
-            self.change_numbers(|numbers| numbers.has_new_leader = false);
+            self.update_counters(|counters| counters.has_new_leader = false);
         }
-        self.begin_leases(at);
+        self.restart_ttls_for_new_leader(at);
         self.pieces.begin_entry(at);
         let mut outcome = self.pieces.admit(op).and_then(|()| self.permits(sender, op)).and_then(|()| match op {
-            Op::Do(action) if self.pieces.are_on() && action.has_range() => {
+            Op::Do(action) if self.pieces.are_enabled() && action.has_range() => {
                 self.begin(Task::Action(Execution::new(action, self.revision())), at)
             }
             Op::Large(action) => {
@@ -99,10 +99,10 @@ impl Keys {
             }
             // Other actions run at once. Check them fully first, so that a refused action changes nothing.
             Op::Do(action) => {
-                let (before, places) = (self.revision(), self.places());
+                let (before, places) = (self.revision(), self.last_seq());
                 cost::check(action, &self.history, before)?;
                 let done = self.check(action, before).map(|()| self.run(action, before))?;
-                let changes = usize::try_from(self.places() - places).unwrap_or(0);
+                let changes = usize::try_from(self.last_seq() - places).unwrap_or(0);
                 self.pieces.spend(changes * CHANGE_WORK + (op.weight_bytes() + done.bytes()) / 1024);
                 Ok(Outcome::Done(done))
             }
@@ -129,20 +129,20 @@ impl Keys {
             }
             Op::From { .. } => Err(Refusal::Denied), // Nested senders are not allowed.
             Op::Pieces { work } => {
-                self.pieces.turn_on(*work);
+                self.pieces.enable(*work);
                 Ok(Outcome::PiecesSet)
             }
             Op::LeaseTime { lease } => Ok(Outcome::Lease(self.lease_time(*lease))),
         });
-        self.leave_values(&mut outcome);
+        self.evict_values(&mut outcome);
         self.end_entry();
         Reply { revision: self.revision(), outcome }
     }
 
     /// Strips evictable values from the reply to a log entry, so that it is identical on all replicas.
-    pub(crate) fn leave_values(&self, outcome: &mut Result<Outcome, Refusal>) {
+    pub(crate) fn evict_values(&self, outcome: &mut Result<Outcome, Refusal>) {
         if let (Ok(Outcome::Done(done)), true) = (outcome, self.history.format.has(Feature::ValueRows)) {
-            done.for_each_key(&mut KeyValue::leave_value);
+            done.for_each_key(&mut KeyValue::evict_value);
         }
     }
 
@@ -150,7 +150,7 @@ impl Keys {
     /// complete.
     fn end_entry(&mut self) {
         if self.history.format.has(Feature::SteadyTime) {
-            self.leases.count_leaders();
+            self.leases.reset_leader_count();
         }
     }
 
@@ -166,39 +166,39 @@ impl Keys {
 
     /// Runs time-driven work. Continues the operation in flight, or else expires leases and removes compacted history.
     pub fn tick(&mut self, at: At) {
-        self.begin_leases(at);
+        self.restart_ttls_for_new_leader(at);
         self.pieces.begin_entry(at);
         if self.in_flight().is_some() {
             self.resume(self.pieces.left());
         } else {
-            self.end_leases(self.numbers().leases_from_ms, at);
-            self.clean();
+            self.expire_leases(self.counters().leases_from_ms, at);
+            self.collect_garbage();
         }
         self.end_entry();
     }
 
     /// Garbage-collects the next batch of compacted history.
-    fn clean(&mut self) {
-        let Numbers { compacted, cleaned, .. } = self.numbers();
-        if self.history.has_unclean(cleaned, compacted) {
+    fn collect_garbage(&mut self) {
+        let Counters { compacted, cleaned, .. } = self.counters();
+        if self.history.has_garbage(cleaned, compacted) {
             let before = self.change_count();
-            let cleaned = self.history.clean(cleaned, compacted, TICK_CHANGES_MAX);
-            self.change_numbers(|numbers| numbers.cleaned = cleaned);
+            let cleaned = self.history.collect_garbage(cleaned, compacted, TICK_CHANGES_MAX);
+            self.update_counters(|counters| counters.cleaned = cleaned);
             self.pieces.spend((before - self.change_count()) * CHANGE_WORK);
         }
     }
 
     /// Returns the earliest time at which [`Keys::tick`] would change something.
     pub fn next_due_ms(&self) -> Option<u64> {
-        let Numbers { compacted, cleaned, has_new_leader, .. } = self.numbers();
-        let is_due = has_new_leader || self.in_flight().is_some() || self.history.has_unclean(cleaned, compacted);
+        let Counters { compacted, cleaned, has_new_leader, .. } = self.counters();
+        let is_due = has_new_leader || self.in_flight().is_some() || self.history.has_garbage(cleaned, compacted);
         if is_due { Some(0) } else { self.leases.due_ms() }
     }
 
     /// Records that a new leader has started. The next operation may tell us how long the outage was.
     pub fn leader_changed(&mut self) {
         if self.leases.due_ms().is_some() {
-            self.change_numbers(|numbers| numbers.has_new_leader = true);
+            self.update_counters(|counters| counters.has_new_leader = true);
             self.leases.leader_changed();
         }
     }
@@ -214,10 +214,10 @@ impl Keys {
     }
 
     /// Restarts the TTLs of all leases, if there is a new leader and we have not extended them by its outage.
-    fn begin_leases(&mut self, at: At) {
-        if self.numbers().has_new_leader {
+    fn restart_ttls_for_new_leader(&mut self, at: At) {
+        if self.counters().has_new_leader {
             let steady_ms = self.leases.clock().to_steady(at.now_ms);
-            self.change_numbers(|numbers| (numbers.has_new_leader, numbers.leases_from_ms) = (false, steady_ms));
+            self.update_counters(|counters| (counters.has_new_leader, counters.leases_from_ms) = (false, steady_ms));
         }
     }
 
@@ -226,7 +226,7 @@ impl Keys {
     /// # Errors
     /// If the range has too many keys.
     pub fn check_delete(&self, span: &Span) -> Result<(), Refusal> {
-        let is_large = !self.pieces.are_on()
+        let is_large = !self.pieces.are_enabled()
             && self.len() > VISITED_KEYS_MAX
             && self.history.read(span, i64::MAX).nth(VISITED_KEYS_MAX).is_some();
         if is_large { Err(Refusal::TooCostly) } else { Ok(()) }
@@ -272,21 +272,23 @@ impl Keys {
 
     /// Checks that a put's lease exists, and that its key exists if the put keeps the key's value or lease.
     pub(crate) fn check_put(&self, put: &Put, is_in_txn: bool) -> Result<(), Refusal> {
-        let lacks_lease = put.lease != LeaseId::NONE && !self.leases.has(put.lease);
-        let lacks_key = (put.keeps_value || put.keeps_lease) && self.history.newest(&put.key).is_none();
+        let is_lease_missing = put.lease != LeaseId::NONE && !self.leases.has(put.lease);
+        let is_key_missing = (put.keeps_value || put.keeps_lease) && self.history.newest(&put.key).is_none();
         // If both are missing, we report the lease. Since `EtcdReplies`, a put in a transaction reports the key.
         match () {
-            () if lacks_key && (!lacks_lease || is_in_txn && self.history.format.has(Feature::EtcdReplies)) => {
+            () if is_key_missing
+                && (!is_lease_missing || is_in_txn && self.history.format.has(Feature::EtcdReplies)) =>
+            {
                 Err(Refusal::NoKey)
             }
-            () if lacks_lease => Err(Refusal::NoLease),
+            () if is_lease_missing => Err(Refusal::NoLease),
             () => Ok(()),
         }
     }
 
     /// Checks that a revision is neither compacted nor in the future. 0 means the current revision.
     pub(crate) fn is_readable(&self, revision: i64) -> Result<(), Refusal> {
-        let Numbers { revision: newest, compacted, .. } = self.numbers();
+        let Counters { revision: newest, compacted, .. } = self.counters();
         match revision {
             0 => Ok(()),
             _ if revision > newest => Err(Refusal::FutureRevision),
@@ -322,7 +324,7 @@ impl Keys {
         let kept = |keeps: bool| old.filter(|_| keeps);
         let change = KeyValue {
             key: put.key.clone(),
-            value: kept(put.keeps_value).map_or(&put.value, KeyValue::deciding_value).clone(),
+            value: kept(put.keeps_value).map_or(&put.value, KeyValue::loaded_value).clone(),
             absent_bytes: 0,
             created: old.map_or(revision, |old| old.created),
             modified: revision,
@@ -348,29 +350,29 @@ impl Keys {
             self.leases.detach(old_lease.unwrap_or_default(), &change.key);
             self.leases.attach(change.lease, change.key.clone());
         }
-        self.change_numbers(|numbers| (numbers.revision, numbers.places) = (change.modified, numbers.places + 1));
-        self.history.add(self.numbers().places, change);
+        self.update_counters(|counters| (counters.revision, counters.places) = (change.modified, counters.places + 1));
+        self.history.add(self.counters().places, change);
     }
 
     /// Returns the place of the last change.
-    pub(crate) fn places(&self) -> u64 {
-        self.numbers().places
+    pub(crate) fn last_seq(&self) -> u64 {
+        self.counters().places
     }
 
     /// Sets the newest revision that readers see.
-    pub(crate) fn show_revision(&mut self, revision: i64) {
-        self.change_numbers(|numbers| numbers.revision = revision);
+    pub(crate) fn set_visible_revision(&mut self, revision: i64) {
+        self.update_counters(|counters| counters.revision = revision);
     }
 
     /// Finishes an import, after the other store's changes have been added.
-    pub(crate) fn begin_at(&mut self, revision: i64, compacted: i64, auth: Auth) {
-        self.change_numbers(|numbers| (numbers.revision, numbers.compacted) = (revision, compacted));
+    pub(crate) fn finish_import(&mut self, revision: i64, compacted: i64, auth: Auth) {
+        self.update_counters(|counters| (counters.revision, counters.compacted) = (revision, compacted));
         self.restrictions.set_auth(auth);
     }
 
     /// Marks the history before `revision` as compacted. Later ticks remove it.
     fn compact(&mut self, revision: i64) -> Result<Outcome, Refusal> {
-        let Numbers { revision: newest, compacted, .. } = self.numbers();
+        let Counters { revision: newest, compacted, .. } = self.counters();
         if revision <= compacted {
             return Err(Refusal::Compacted);
         }
@@ -380,7 +382,7 @@ impl Keys {
         // Values replaced by the newest revision are kept for watchers until the next revision. A full store may never
         // get another revision, so we skip one to free them.
         let revision = revision + i64::from(revision == newest && self.history.bytes >= ALMOST_FULL_BYTES);
-        self.change_numbers(|numbers| (numbers.compacted, numbers.revision) = (revision, newest.max(revision)));
+        self.update_counters(|counters| (counters.compacted, counters.revision) = (revision, newest.max(revision)));
         Ok(Outcome::Compacted)
     }
 
@@ -392,7 +394,7 @@ impl Keys {
         }
         let outcome = match op {
             Op::Do(action) => match self.check(action, now) {
-                Ok(()) => Ok(Outcome::Done(self.look(action, now)?)),
+                Ok(()) => Ok(Outcome::Done(self.run_read_only(action, now)?)),
                 Err(refusal) => Err(refusal),
             },
             Op::Lease { lease } if self.in_flight().is_some() && self.leases.has(*lease) => Err(Refusal::Busy),
@@ -405,14 +407,14 @@ impl Keys {
     }
 
     /// Runs an action without changing the store. Returns `None` if it reaches a put or a delete.
-    fn look(&self, action: &Action, now: i64) -> Option<Done> {
+    fn run_read_only(&self, action: &Action, now: i64) -> Option<Done> {
         match action {
             Action::Range(range) => {
                 Some(Done::Range(Range { revision: range.revision_or(now), ..range.clone() }.read(&self.history)))
             }
             Action::Txn(txn) => {
                 let succeeded = txn.succeeds(&self.history, now);
-                let done = txn.branch(succeeded).iter().map(|action| self.look(action, now));
+                let done = txn.branch(succeeded).iter().map(|action| self.run_read_only(action, now));
                 Some(Done::Txn { succeeded, done: done.collect::<Option<_>>()? })
             }
             Action::Put(_) | Action::Delete(_) => None,
@@ -447,22 +449,19 @@ impl Keys {
     /// # Errors
     /// If `from` has been compacted, returns the revision of the compaction.
     pub fn events(&self, span: &Span, from: i64, limit: usize) -> Result<Events, i64> {
-        let Numbers { revision, compacted, places, .. } = self.numbers();
+        let Counters { revision, compacted, places, .. } = self.counters();
         if from < compacted {
             return Err(compacted);
         }
         // Find the first change beyond the maximum of `2 * limit`. We stop before its revision, so that no revision is
         // split, and also before the hidden revision of an operation in flight.
-        let first = self.history.place_before(from, places);
-        let last = self
-            .history
-            .after(first)
-            .next()
-            .map(|(place, _)| (place - 1).saturating_add((limit as u64).saturating_mul(2)));
+        let first = self.history.seq_before(from, places);
+        let last =
+            self.history.after(first).next().map(|(seq, _)| (seq - 1).saturating_add((limit as u64).saturating_mul(2)));
         let beyond = last.and_then(|last| self.history.after(last).next());
         let end = beyond.map_or(i64::MAX, |(_, change)| change.modified).min(revision + 1);
         let changes = self.history.after(first).take_while(|(_, change)| change.modified < end);
-        let changes = changes.map(|(place, change)| (change, move || self.history.event(place, change)));
+        let changes = changes.map(|(seq, change)| (change, move || self.history.event(seq, change)));
         Ok(Events::collect(changes, span, limit, from.max(end)))
     }
 
@@ -496,12 +495,12 @@ impl Keys {
 
     /// Returns the current revision.
     pub fn revision(&self) -> i64 {
-        self.numbers().revision
+        self.counters().revision
     }
 
     /// Returns the revision of the last compaction, or a number below 1 if there was none.
     pub fn compacted(&self) -> i64 {
-        self.numbers().compacted
+        self.counters().compacted
     }
 
     /// Returns the number of keys.
@@ -520,13 +519,13 @@ impl Keys {
 
     /// Returns the oldest revision among the last `changes` changes, or `None` if there have been fewer.
     pub fn revision_before(&self, changes: u64) -> Option<i64> {
-        let place = self.numbers().places.checked_sub(changes)?;
-        self.history.changes.after(place).next().map(|(_, change)| change.modified)
+        let seq = self.counters().places.checked_sub(changes)?;
+        self.history.changes.after(seq).next().map(|(_, change)| change.modified)
     }
 
     /// Returns whether the history is fully compacted, but still has deleted values that the next revision will free.
     pub fn awaits_next_revision(&self) -> bool {
-        let Numbers { revision, compacted, places, .. } = self.numbers();
+        let Counters { revision, compacted, places, .. } = self.counters();
         compacted == revision && self.history.changes.get(places).is_some_and(KeyValue::is_deleted)
     }
 
@@ -543,14 +542,15 @@ impl Keys {
     /// Returns the memory that the first `keys_max` keys in `spans` need after eviction, excluding their history.
     pub fn memory_of(&self, spans: &[Span], keys_max: usize) -> u64 {
         let keys = spans.iter().flat_map(|span| self.history.read(span, self.revision())).take(keys_max);
-        keys.map(|key| key.bytes() - key.value_bytes().saturating_sub(crate::limits::KEPT_VALUE_BYTES_MAX) as u64).sum()
+        keys.map(|key| key.bytes() - key.value_bytes().saturating_sub(crate::limits::PINNED_VALUE_BYTES_MAX) as u64)
+            .sum()
     }
 
     /// Returns the memory used by the tables other than keys and leases.
     pub fn overhead_bytes(&self) -> u64 {
-        let Self { history: _, leases: _, pieces, fences: _, numbers, restrictions } = self;
-        let of_pieces = pieces.table.heap_bytes() + pieces.replies.heap_bytes();
-        of_pieces + numbers.heap_bytes() + restrictions.table.heap_bytes()
+        let Self { history: _, leases: _, pieces, fences: _, counters, restrictions } = self;
+        let piece_bytes = pieces.table.heap_bytes() + pieces.replies.heap_bytes();
+        piece_bytes + counters.heap_bytes() + restrictions.table.heap_bytes()
     }
 
     /// Returns the part of [`Keys::bytes`] that is only on disk.
@@ -570,7 +570,7 @@ impl Keys {
 
     /// Returns a lease without its keys.
     pub fn lease_time(&self, lease: LeaseId) -> Option<LeaseView> {
-        self.leases.view(lease, self.numbers().leases_from_ms)
+        self.leases.view(lease, self.counters().leases_from_ms)
     }
 
     pub fn leases(&self) -> impl Iterator<Item = LeaseId> {
@@ -578,7 +578,7 @@ impl Keys {
     }
 
     pub fn lease_refs(&self) -> impl Iterator<Item = LeaseRef<'_>> {
-        self.leases.all(self.numbers().leases_from_ms)
+        self.leases.all(self.counters().leases_from_ms)
     }
 
     pub fn lease_count(&self) -> usize {
@@ -591,11 +591,11 @@ impl Keys {
 
     /// Returns all tables. The schema, writes, snapshots and restores are all driven by this list.
     pub fn tables(&mut self) -> [&mut dyn Persisted; 8] {
-        let Self { history, leases, pieces, numbers, restrictions, .. } = self;
+        let Self { history, leases, pieces, counters, restrictions, .. } = self;
         [
             &mut history.changes,
             &mut leases.table,
-            numbers,
+            counters,
             &mut restrictions.table,
             &mut pieces.table,
             &mut pieces.replies,
@@ -614,13 +614,13 @@ impl Keys {
     /// Like [`Keys::restore`], for tables that have lost rows. `lost_values` are the sorted places of the lost values.
     pub fn restore_without(&mut self, lost_values: &[u64], now_ms: u64) {
         // If the history has changes beyond the last recorded place, the counters are stale. Advance them.
-        let last = self.history.after(self.places()).last().map(|(place, change)| (place, change.modified));
-        if let Some((place, revision)) = last {
-            self.change_numbers(|numbers| {
-                *numbers = Numbers { revision, compacted: revision, places: place, ..*numbers }
+        let last = self.history.after(self.last_seq()).last().map(|(seq, change)| (seq, change.modified));
+        if let Some((seq, revision)) = last {
+            self.update_counters(|counters| {
+                *counters = Counters { revision, compacted: revision, places: seq, ..*counters }
             });
         }
-        self.history.forget(lost_values);
+        self.history.remove_lost(lost_values);
         self.restore();
         let leases = self.history.read(&Span::prefix(""), i64::MAX).map(|key| key.lease);
         for lease in Vec::from_iter(leases.filter(|lease| *lease != LeaseId::NONE && !self.pieces.is_ending(*lease))) {
@@ -634,7 +634,7 @@ impl Keys {
         let tables = [
             self.history.changes.digest(&self.history.values),
             self.leases.table.digest(),
-            self.numbers.digest(),
+            self.counters.digest(),
             self.restrictions.table.digest(),
             self.pieces.table.digest(),
             self.pieces.replies.digest(),
@@ -648,10 +648,10 @@ impl Keys {
     /// alone unless `may_have_lost` is set.
     pub fn skip_revisions(&mut self, count: u64, may_have_lost: bool) {
         self.resume(usize::MAX); // Finish the operation in flight, whose revision belongs to the old cluster.
-        if may_have_lost || self.numbers.get(&ROW).is_some() {
-            self.change_numbers(|numbers| {
-                numbers.revision = numbers.revision.saturating_add_unsigned(count);
-                numbers.compacted = numbers.revision;
+        if may_have_lost || self.counters.get(&ROW).is_some() {
+            self.update_counters(|counters| {
+                counters.revision = counters.revision.saturating_add_unsigned(count);
+                counters.compacted = counters.revision;
             });
         }
     }

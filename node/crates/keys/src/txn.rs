@@ -86,7 +86,7 @@ impl Compare {
             Target::Created(revision) => key.created.cmp(revision),
             Target::Modified(revision) => key.modified.cmp(revision),
             Target::Lease(lease) => key.lease.0.cmp(lease),
-            Target::Value(value) => key.deciding_value().cmp(value),
+            Target::Value(value) => key.loaded_value().cmp(value),
         };
         match self.relation {
             Relation::Equal => found == Ordering::Equal,

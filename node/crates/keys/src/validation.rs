@@ -13,7 +13,7 @@ impl Op {
         match self {
             Self::Do(action) | Self::Large(action) => {
                 action.validate(actions_max)?;
-                if let Action::Txn(txn) = action { txn.touches_once() } else { Ok(()) }
+                if let Action::Txn(txn) = action { txn.check_duplicate_keys() } else { Ok(()) }
             }
             Self::Grant { ttl_s, .. } if *ttl_s > TTL_MAX_S => Err(Refusal::LeaseTooLong),
             _ => Ok(()),
@@ -68,9 +68,9 @@ impl Txn {
     }
 
     /// Checks that no key is put twice, or both put and deleted. A put after an open-ended range delete is allowed.
-    fn touches_once(&self) -> Result<(), Refusal> {
-        Touched::by(&self.success)?;
-        Touched::by(&self.failure).map(drop)
+    fn check_duplicate_keys(&self) -> Result<(), Refusal> {
+        Touched::collect_from(&self.success)?;
+        Touched::collect_from(&self.failure).map(drop)
     }
 }
 
@@ -84,7 +84,7 @@ struct Touched<'a> {
 
 impl<'a> Touched<'a> {
     /// Collects the keys that these actions may change. Fails if two of the actions conflict.
-    fn by(actions: &'a [Action]) -> Result<Touched<'a>, Refusal> {
+    fn collect_from(actions: &'a [Action]) -> Result<Touched<'a>, Refusal> {
         let mut all = Touched::default();
         for action in actions {
             all.add(match action {
@@ -96,7 +96,8 @@ impl<'a> Touched<'a> {
                 Action::Delete(delete) => Touched { put: BTreeMap::new(), deleted: vec![&delete.span] },
                 Action::Txn(txn) => {
                     // Only one of the branches runs, so both may touch the same key.
-                    let [mut success, failure] = [Touched::by(&txn.success)?, Touched::by(&txn.failure)?];
+                    let [mut success, failure] =
+                        [Touched::collect_from(&txn.success)?, Touched::collect_from(&txn.failure)?];
                     failure
                         .put
                         .into_iter()
@@ -123,11 +124,11 @@ impl<'a> Touched<'a> {
         // A put conflicts with an earlier delete of its key, unless the deleted range is open-ended (its end is `\0`)
         // and the put does not need the key to exist.
         let is_put_again = |span: &&Span| other.put_in(span).any(|must_exist| must_exist || span.end != b"\0"[..]);
-        let is_twice = other.put.keys().any(|key| self.put.contains_key(key))
+        let has_conflict = other.put.keys().any(|key| self.put.contains_key(key))
             || !other.put.is_empty() && self.deleted.iter().any(is_put_again)
             || other.deleted.iter().any(|span| self.put_in(span).next().is_some());
         self.put.extend(other.put);
         self.deleted.extend(other.deleted);
-        if is_twice { Err(Refusal::DuplicateKey) } else { Ok(()) }
+        if has_conflict { Err(Refusal::DuplicateKey) } else { Ok(()) }
     }
 }

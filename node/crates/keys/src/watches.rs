@@ -47,9 +47,9 @@ pub struct Watches<W> {
     last_id: u64,
     watches: BTreeMap<WatchId, Watch<W>>,
     /// The watches on single keys, by key.
-    of_key: BTreeMap<Bytes, BTreeSet<WatchId>>,
+    key_watches: BTreeMap<Bytes, BTreeSet<WatchId>>,
     /// The watches on ranges of keys.
-    of_range: BTreeSet<WatchId>,
+    range_watches: BTreeSet<WatchId>,
 }
 
 #[derive(Debug)]
@@ -68,8 +68,8 @@ struct Watch<W> {
 impl<W> Watches<W> {
     /// Creates an empty set of watches, with a buffer of at most `bytes_max`.
     pub fn new(bytes_max: u64) -> Self {
-        let (buffer, watches, of_key, of_range) = Default::default();
-        Self { buffer, start: 0, next: 0, bytes: 0, bytes_max, last_id: 0, watches, of_key, of_range }
+        let (buffer, watches, key_watches, range_watches) = Default::default();
+        Self { buffer, start: 0, next: 0, bytes: 0, bytes_max, last_id: 0, watches, key_watches, range_watches }
     }
 
     /// Iterates over the watched ranges.
@@ -82,8 +82,8 @@ impl<W> Watches<W> {
         self.last_id += 1;
         let id = WatchId(self.last_id);
         match interest.span.single() {
-            Some(key) => self.of_key.entry(key.clone()).or_default().insert(id),
-            None => self.of_range.insert(id),
+            Some(key) => self.key_watches.entry(key.clone()).or_default().insert(id),
+            None => self.range_watches.insert(id),
         };
         self.watches.insert(
             id,
@@ -94,13 +94,13 @@ impl<W> Watches<W> {
 
     pub fn remove(&mut self, id: WatchId) {
         let Some(watch) = self.watches.remove(&id) else { return };
-        self.of_range.remove(&id);
+        self.range_watches.remove(&id);
         if let Some(key) = watch.interest.span.single()
-            && let Some(ids) = self.of_key.get_mut(key)
+            && let Some(ids) = self.key_watches.get_mut(key)
         {
             ids.remove(&id);
             if ids.is_empty() {
-                self.of_key.remove(key);
+                self.key_watches.remove(key);
             }
         }
     }
@@ -117,7 +117,7 @@ impl<W> Watches<W> {
                 self.restart_at(next + 1, wake);
             }
             Some(Ok(Events { events, next })) => {
-                self.wake_concerned(&events, next, &mut wake);
+                self.wake_affected(&events, next, &mut wake);
                 events.into_iter().for_each(|event| self.push(event));
                 self.next = next;
             }
@@ -138,15 +138,15 @@ impl<W> Watches<W> {
     }
 
     /// Wakes the watches affected by new events. This costs one lookup per watch, however many events there are.
-    fn wake_concerned(&mut self, events: &[Event], end: i64, wake: &mut impl FnMut(&W)) {
+    fn wake_affected(&mut self, events: &[Event], end: i64, wake: &mut impl FnMut(&W)) {
         let keys: BTreeSet<&[u8]> = events.iter().map(|event| &event.change.key[..]).collect();
-        let of_range = self.of_range.iter().take_while(|_| !keys.is_empty());
-        for id in keys.iter().filter_map(|key| self.of_key.get(*key)).flatten().chain(of_range) {
+        let range_watches = self.range_watches.iter().take_while(|_| !keys.is_empty());
+        for id in keys.iter().filter_map(|key| self.key_watches.get(*key)).flatten().chain(range_watches) {
             let Some(watch) = self.watches.get_mut(id) else { continue };
             let span = &watch.interest.span;
             // The watch is affected if the first changed key at or after its range's start lies within the range.
-            let is_concerned = keys.range::<&[u8], _>(&span.key[..]..).next().is_some_and(|key| span.contains(key));
-            if is_concerned && !watch.is_behind && watch.next < end {
+            let is_affected = keys.range::<&[u8], _>(&span.key[..]..).next().is_some_and(|key| span.contains(key));
+            if is_affected && !watch.is_behind && watch.next < end {
                 // The watch was up to date, so it can skip straight to the new events.
                 (watch.is_behind, watch.next) = (true, watch.next.max(self.next));
                 wake(&watch.waker);
@@ -188,7 +188,7 @@ impl<W> Watches<W> {
         let events = keys.events(&watch.interest.span, watch.next, limit)?;
         // If we made no progress although the revision exists, it is too large to read at once.
         if events.next == watch.next && watch.next <= keys.revision() {
-            return Ok(watch.gather(keys, limit, self.next));
+            return Ok(watch.read_piece(keys, limit, self.next));
         }
         Ok(watch.deliver(events, self.next))
     }
@@ -209,13 +209,13 @@ impl<W> Watch<W> {
     }
 
     /// Reads the next piece of a large revision.
-    fn gather(&mut self, keys: &Keys, limit: usize, buffer_end: i64) -> Events {
+    fn read_piece(&mut self, keys: &Keys, limit: usize, buffer_end: i64) -> Events {
         let from = (self.next, self.gathered.0);
-        let (mut piece, rest) = keys.history.piece_of_revision(&self.interest.span, from, keys.places(), limit);
+        let (mut piece, rest) = keys.history.piece_of_revision(&self.interest.span, from, keys.last_seq(), limit);
         self.select(&mut piece);
         self.gathered.1.append(&mut piece);
-        if let Some(place) = rest {
-            self.gathered.0 = place;
+        if let Some(seq) = rest {
+            self.gathered.0 = seq;
             return Events { events: Vec::new(), next: self.next };
         }
         let events = std::mem::take(&mut self.gathered.1);

@@ -55,8 +55,8 @@ impl Flavor for Buffer<'_> {
         if bytes.len() <= 10 {
             return bytes.iter().try_for_each(|byte| self.try_push(*byte));
         }
-        let place = self.bytes.get_mut(self.length..self.length + bytes.len());
-        place.ok_or(postcard::Error::SerializeBufferFull)?.copy_from_slice(bytes);
+        let target = self.bytes.get_mut(self.length..self.length + bytes.len());
+        target.ok_or(postcard::Error::SerializeBufferFull)?.copy_from_slice(bytes);
         self.length += bytes.len();
         Ok(())
     }

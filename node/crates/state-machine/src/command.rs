@@ -19,10 +19,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::{DecodeError, LogFormat, SessionCall, SessionId, SessionOwner, codec};
 
 // The format versions of a command. See the module comment.
-const ALONE: u8 = 1;
-const IN_SESSION: u8 = 2;
-const TOGETHER: u8 = 3;
-const WITH_ELAPSED: u8 = 4;
+const SINGLE_CALL: u8 = 1;
+const SINGLE_SESSION_CALL: u8 = 2;
+const BATCH: u8 = 3;
+const BATCH_WITH_ELAPSED: u8 = 4;
 
 /// An operation of a service, as it is written to the log.
 pub trait Operation: Clone + PartialEq + fmt::Debug + Send + 'static {
@@ -176,12 +176,14 @@ impl<O: Operation> Command<O> {
     pub fn encode(&self) -> Bytes {
         let stamp_ms = self.stamp_ms;
         let bytes = match (&self.calls[..], self.elapsed_ms) {
-            ([call @ Call { session: None, .. }], None) => codec::encode_as(ALONE, &(stamp_ms, WithoutSession(call))),
-            ([call @ Call { session: Some(session), .. }], None) => {
-                codec::encode_as(IN_SESSION, &(stamp_ms, WithoutSession(call), session))
+            ([call @ Call { session: None, .. }], None) => {
+                codec::encode_as(SINGLE_CALL, &(stamp_ms, WithoutSession(call)))
             }
-            (calls, None) => codec::encode_as(TOGETHER, &(stamp_ms, calls)),
-            (calls, Some(elapsed_ms)) => codec::encode_as(WITH_ELAPSED, &(stamp_ms, elapsed_ms, calls)),
+            ([call @ Call { session: Some(session), .. }], None) => {
+                codec::encode_as(SINGLE_SESSION_CALL, &(stamp_ms, WithoutSession(call), session))
+            }
+            (calls, None) => codec::encode_as(BATCH, &(stamp_ms, calls)),
+            (calls, Some(elapsed_ms)) => codec::encode_as(BATCH_WITH_ELAPSED, &(stamp_ms, elapsed_ms, calls)),
         };
         bytes.into()
     }
@@ -190,23 +192,23 @@ impl<O: Operation> Command<O> {
     pub fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
         let (version, body) = codec::version(bytes)?;
         match version {
-            ALONE => {
+            SINGLE_CALL => {
                 let (stamp_ms, WithoutSession(call)) = codec::decode_body(body)?;
                 Ok(Self::of_call(stamp_ms, call))
             }
-            IN_SESSION => {
+            SINGLE_SESSION_CALL => {
                 let (stamp_ms, WithoutSession(call), session) = codec::decode_body(body)?;
                 Ok(Self::of_call(stamp_ms, Call::in_session(call, Some(session))))
             }
-            TOGETHER => {
+            BATCH => {
                 let (stamp_ms, calls) = codec::decode_body(body)?;
                 Ok(Self { stamp_ms, elapsed_ms: None, calls })
             }
-            WITH_ELAPSED => {
+            BATCH_WITH_ELAPSED => {
                 let (stamp_ms, elapsed_ms, calls) = codec::decode_body(body)?;
                 Ok(Self { stamp_ms, elapsed_ms: Some(elapsed_ms), calls })
             }
-            found => Err(DecodeError::UnknownVersion { found, known: WITH_ELAPSED }),
+            found => Err(DecodeError::UnknownVersion { found, known: BATCH_WITH_ELAPSED }),
         }
     }
 }

@@ -212,36 +212,38 @@ impl<S: Service> Machine<S> {
         events: &mut Vec<S::Event>,
     ) -> Answer<S::Reply> {
         let (request_digest, steady_ms) = (request.op.request_digest(), self.steady_ms());
-        let (answer, ran) = match self.sessions.check(call, request_digest, steady_ms) {
+        let (answer, new_call) = match self.sessions.check(call, request_digest, steady_ms) {
             Err(refusal) => {
                 events.push(refusal.into());
                 return Answer { index: at.index, reply: SessionReply::Refused(refusal).into() };
             }
-            Ok(CallState::Done(last)) => (Self::repeat(&self.service, last), None),
+            Ok(CallState::Done(last)) => (Self::stored_answer(&self.service, last), None),
             Ok(CallState::New) => {
                 let reply = self.run(request, at, events);
-                let ran = S::keep_reply(&reply).map(|kept| LastCall {
+                let new_call = S::keep_reply(&reply).map(|kept| LastCall {
                     seq: call.seq,
                     request_digest,
                     index: at.index,
                     reply: kept.into(),
                 });
-                (Answer { index: at.index, reply }, ran)
+                (Answer { index: at.index, reply }, new_call)
             }
         };
-        // Mark the session as used. `ran` is the call to store for retries, if it was new and its reply must be kept.
-        self.sessions.touch(call.session, steady_ms, ran);
+        // Mark the session as used. `new_call` is the call to store for retries, if it was new and its reply must be
+        // kept.
+        self.sessions.touch(call.session, steady_ms, new_call);
         answer
     }
 
     /// Returns the answer to a call that has already run, if its session still has it.
     pub fn kept_answer(&self, call: SessionCall, op: &S::Op) -> Option<Answer<S::Reply>> {
         let last = self.sessions.table.get(&call.session)?.last.as_ref()?;
-        (last.seq == call.seq && last.request_digest == op.request_digest()).then(|| Self::repeat(&self.service, last))
+        (last.seq == call.seq && last.request_digest == op.request_digest())
+            .then(|| Self::stored_answer(&self.service, last))
     }
 
     /// Rebuilds the answer to a session's last call from its stored reply.
-    fn repeat(service: &S, last: &LastCall) -> Answer<S::Reply> {
+    fn stored_answer(service: &S, last: &LastCall) -> Answer<S::Reply> {
         let reply = service.repeat_reply(&last.reply, last.index);
         Answer { index: last.index, reply: reply.expect("written by this machine, or checked when it was restored") }
     }
@@ -321,8 +323,9 @@ impl<S: Service> Machine<S> {
 
     /// Returns a hash of all state that replicas must agree on.
     pub fn state_hash(&self) -> u64 {
-        let own = self.sessions.table.digest().wrapping_add(self.skipped.digest()).wrapping_add(self.epoch.digest());
-        self.service.state_hash(self.now_ms, own)
+        let machine_digest =
+            self.sessions.table.digest().wrapping_add(self.skipped.digest()).wrapping_add(self.epoch.digest());
+        self.service.state_hash(self.now_ms, machine_digest)
     }
 
     /// Takes the changes since the last call, to be written to the state database.
@@ -400,7 +403,7 @@ impl<S: Service> Machine<S> {
         }
         complete(&mut self.service).map_err(RestoreError::Service)?;
         self.sessions.restore();
-        // Check that the stored replies decode, because `repeat` panics if one does not.
+        // Check that the stored replies decode, because `stored_answer` panics if one does not.
         for (&session, entry) in self.sessions.table.iter() {
             if let Some(last) = &entry.last {
                 let reply = self.service.repeat_reply(&last.reply, last.index);

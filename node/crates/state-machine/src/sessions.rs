@@ -159,11 +159,11 @@ pub(crate) struct Sessions {
     by_age: BTreeSet<(u64, SessionId)>,
     /// The total size of all stored answers.
     reply_bytes: usize,
-    reply_bytes_of: BTreeMap<SessionOwner, usize>,
-    count_of: BTreeMap<SessionOwner, usize>,
+    reply_bytes_by_owner: BTreeMap<SessionOwner, usize>,
+    count_by_owner: BTreeMap<SessionOwner, usize>,
 }
 
-footprint!(Sessions { table, by_age, reply_bytes_of, count_of }, fixed { limits, reply_bytes });
+footprint!(Sessions { table, by_age, reply_bytes_by_owner, count_by_owner }, fixed { limits, reply_bytes });
 
 /// Whether a call is new or has already run.
 pub(crate) enum CallState<'a> {
@@ -180,21 +180,21 @@ impl Sessions {
     pub(crate) fn restore(&mut self) {
         self.by_age = self.table.iter().map(|(id, entry)| (entry.active_ms, *id)).collect();
         for (session, entry) in self.table.iter() {
-            *self.reply_bytes_of.entry(session.owner()).or_default() += entry.reply_bytes();
-            *self.count_of.entry(session.owner()).or_default() += 1;
+            *self.reply_bytes_by_owner.entry(session.owner()).or_default() += entry.reply_bytes();
+            *self.count_by_owner.entry(session.owner()).or_default() += 1;
         }
-        self.reply_bytes = self.reply_bytes_of.values().sum();
+        self.reply_bytes = self.reply_bytes_by_owner.values().sum();
     }
 
     pub(crate) fn open(&mut self, session: SessionId, now_ms: u64) {
         self.expire_idle(now_ms);
         if session.owner() != SessionOwner::NONE {
-            self.make_room_for(session.owner());
+            self.enforce_owner_limit(session.owner());
         }
         self.by_age.insert((now_ms, session));
-        *self.count_of.entry(session.owner()).or_default() += 1;
+        *self.count_by_owner.entry(session.owner()).or_default() += 1;
         self.table.insert(session, SessionEntry { active_ms: now_ms, last: None });
-        self.expire_surplus();
+        self.enforce_limits();
     }
 
     /// Decides whether a call should run, repeat its stored answer, or be refused.
@@ -226,19 +226,19 @@ impl Sessions {
     }
 
     /// Marks a session as used. If a call ran, stores it in place of the previous one.
-    pub(crate) fn touch(&mut self, session: SessionId, now_ms: u64, ran: Option<LastCall>) {
+    pub(crate) fn touch(&mut self, session: SessionId, now_ms: u64, new_call: Option<LastCall>) {
         let Some(entry) = self.table.get_mut(&session) else { return };
         if entry.active_ms != now_ms {
             self.by_age.remove(&(entry.active_ms, session));
             self.by_age.insert((now_ms, session));
             entry.active_ms = now_ms;
         }
-        if let Some(ran) = ran {
-            let (before, now) = (entry.reply_bytes(), ran.reply.len());
-            entry.last = Some(ran);
-            self.count_reply(session, before, now);
+        if let Some(new_call) = new_call {
+            let (old_bytes, new_bytes) = (entry.reply_bytes(), new_call.reply.len());
+            entry.last = Some(new_call);
+            self.resize_reply(session, old_bytes, new_bytes);
         }
-        self.expire_surplus();
+        self.enforce_limits();
     }
 
     fn expire_idle(&mut self, now_ms: u64) {
@@ -251,25 +251,25 @@ impl Sessions {
 
     /// If the owner has reached its share of the sessions, expires its least recently used session. This keeps one
     /// owner from pushing out the sessions of others.
-    fn make_room_for(&mut self, owner: SessionOwner) {
+    fn enforce_owner_limit(&mut self, owner: SessionOwner) {
         // An owner's sessions form two ranges of ids, one with the `SHARED` bit and one without.
         let from = |first: SessionId| {
             let is_own = move |id: &SessionId| id.0 >> INDEX_BITS == first.0 >> INDEX_BITS;
             self.table.after(&first).take_while(move |(id, _)| is_own(id))
         };
-        let own = || from(SessionId::new(owner, 0)).chain(from(SessionId::shared(owner, 0)));
+        let owned_sessions = || from(SessionId::new(owner, 0)).chain(from(SessionId::shared(owner, 0)));
         let share = self.limits.sessions_max.div_ceil(OWNER_SHARE);
         // Check the cached count first, so that we only scan the ranges when the owner may be at its limit.
-        if self.count_of.get(&owner).is_some_and(|count| *count >= share)
-            && own().count() >= share
-            && let Some((active_ms, session)) = own().map(|(id, entry)| (entry.active_ms, *id)).min()
+        if self.count_by_owner.get(&owner).is_some_and(|count| *count >= share)
+            && owned_sessions().count() >= share
+            && let Some((active_ms, session)) = owned_sessions().map(|(id, entry)| (entry.active_ms, *id)).min()
         {
             self.remove(active_ms, session);
         }
     }
 
     /// Expires sessions until both their number and the size of their stored answers are within the limits.
-    fn expire_surplus(&mut self) {
+    fn enforce_limits(&mut self) {
         while self.table.len() > self.limits.sessions_max
             && let Some(&(active_ms, session)) = self.by_age.first()
         {
@@ -277,7 +277,7 @@ impl Sessions {
         }
         // If the answers are too large, evict from the owner that uses the most space.
         while self.reply_bytes > self.limits.bytes_max
-            && let Some((&owner, _)) = self.reply_bytes_of.iter().max_by_key(|(_, bytes)| **bytes)
+            && let Some((&owner, _)) = self.reply_bytes_by_owner.iter().max_by_key(|(_, bytes)| **bytes)
             && let Some(&(active_ms, session)) = self.by_age.iter().find(|(_, id)| id.owner() == owner)
         {
             self.remove(active_ms, session);
@@ -287,14 +287,14 @@ impl Sessions {
     fn remove(&mut self, active_ms: u64, session: SessionId) {
         self.by_age.remove(&(active_ms, session));
         let bytes = self.table.remove(&session).map_or(0, |entry| entry.reply_bytes());
-        self.count_of.entry(session.owner()).and_modify(|count| *count -= 1);
-        self.count_reply(session, bytes, 0);
+        self.count_by_owner.entry(session.owner()).and_modify(|count| *count -= 1);
+        self.resize_reply(session, bytes, 0);
     }
 
     /// Updates the totals after a session's stored answer has changed size.
-    fn count_reply(&mut self, session: SessionId, before: usize, now: usize) {
-        for sum in [&mut self.reply_bytes, self.reply_bytes_of.entry(session.owner()).or_default()] {
-            *sum = *sum - before + now;
+    fn resize_reply(&mut self, session: SessionId, old_bytes: usize, new_bytes: usize) {
+        for sum in [&mut self.reply_bytes, self.reply_bytes_by_owner.entry(session.owner()).or_default()] {
+            *sum = *sum - old_bytes + new_bytes;
         }
     }
 }

@@ -119,10 +119,10 @@ pub struct Tracked<T: Table> {
     digest: u64,
     /// Keys of rows that changed or were removed since the last [`Persisted::take_changes`].
     changed: BTreeSet<T::Key>,
-    /// The heap usage of all keys and values, except the value of the `lent` row.
+    /// The heap usage of all keys and values, except the value of the `borrowed` row.
     owned_bytes: u64,
     /// The row last returned by [`Tracked::get_mut`]. Its size may have changed, so the next mutation recounts it.
-    lent: Option<T::Key>,
+    borrowed: Option<T::Key>,
 }
 
 #[derive(Clone, Debug)]
@@ -134,7 +134,7 @@ struct TrackedValue<V> {
 
 impl<T: Table> Default for Tracked<T> {
     fn default() -> Self {
-        Self { rows: BTreeMap::new(), digest: 0, changed: BTreeSet::new(), owned_bytes: 0, lent: None }
+        Self { rows: BTreeMap::new(), digest: 0, changed: BTreeSet::new(), owned_bytes: 0, borrowed: None }
     }
 }
 
@@ -142,24 +142,24 @@ impl<T: Table> Footprint for Tracked<T> {
     fn heap_bytes(&self) -> u64 {
         let trees =
             tree_bytes::<(T::Key, TrackedValue<T::Value>)>(self.rows.len()) + tree_bytes::<T::Key>(self.changed.len());
-        trees + self.owned_bytes + self.lent_bytes()
+        trees + self.owned_bytes + self.borrowed_bytes()
     }
 }
 
 impl<T: Table> Tracked<T> {
-    fn lent_bytes(&self) -> u64 {
-        self.lent.as_ref().and_then(|key| self.get(key)).map_or(0, T::heap_bytes)
+    fn borrowed_bytes(&self) -> u64 {
+        self.borrowed.as_ref().and_then(|key| self.get(key)).map_or(0, T::heap_bytes)
     }
 
-    /// Counts the `lent` row's current size in `owned_bytes` again, now that the caller has finished modifying it.
-    fn end_loan(&mut self) {
-        self.owned_bytes += self.lent_bytes();
-        self.lent = None;
+    /// Counts the `borrowed` row's current size in `owned_bytes` again, now that the caller has finished modifying it.
+    fn recount_borrowed(&mut self) {
+        self.owned_bytes += self.borrowed_bytes();
+        self.borrowed = None;
     }
 
     /// Adds or replaces a row, and updates the heap usage.
     fn put(&mut self, key: T::Key, row: TrackedValue<T::Value>) -> Option<TrackedValue<T::Value>> {
-        self.end_loan();
+        self.recount_borrowed();
         let key_bytes = key.owned_bytes();
         self.owned_bytes += key_bytes + T::heap_bytes(&row.value);
         let replaced = self.rows.insert(key, row)?;
@@ -209,12 +209,13 @@ impl<T: Table> Tracked<T> {
             self.digest = self.digest.wrapping_sub(digest);
             self.changed.extend(self.rows.get_key_value(key).map(|(key, _)| key.clone()));
         }
-        // The caller may resize a value that owns heap memory, so leave its size out of the total until `end_loan`.
+        // The caller may resize a value that owns heap memory, so leave its size out of the total until
+        // `recount_borrowed`.
         if std::mem::needs_drop::<T::Value>() {
-            self.end_loan();
+            self.recount_borrowed();
             let (key, row) = self.rows.get_key_value(key)?;
             self.owned_bytes -= T::heap_bytes(&row.value);
-            self.lent = Some(key.clone());
+            self.borrowed = Some(key.clone());
         }
         self.rows.get_mut(key).map(|row| &mut row.value)
     }
@@ -233,7 +234,7 @@ impl<T: Table> Tracked<T> {
     where
         T::Key: Borrow<Q>,
     {
-        self.end_loan();
+        self.recount_borrowed();
         let (key, TrackedValue { value, digest }) = self.rows.remove_entry(key)?;
         self.owned_bytes -= key.owned_bytes() + T::heap_bytes(&value);
         // A row without a digest is already in `changed`, and already excluded from the sum.

@@ -129,7 +129,7 @@ impl AuditLog {
         let trail = &mut self.trails[note.trail as usize];
         trail.entries.insert(position, Entry { at_ms: at.now_ms, request: note.request.clone(), outcome });
         trail.first = next.saturating_sub(TRAIL_BYTES_MAX);
-        trail.forget_before(trail.first);
+        trail.evict_before(trail.first);
     }
 
     /// Iterates over the in-memory entries before a position, newest first. Older entries are in the state database.
@@ -144,7 +144,7 @@ impl AuditLog {
 
     /// Drops the entries that storage has taken from memory, now that they are durable.
     pub fn persisted(&mut self) {
-        self.trails.iter_mut().for_each(|trail| trail.forget_before(trail.taken));
+        self.trails.iter_mut().for_each(|trail| trail.evict_before(trail.taken));
     }
 
     /// Returns the audit log's contribution to the state hash, which is 0 if it is empty.
@@ -159,7 +159,7 @@ impl AuditLog {
 }
 
 impl Unwritten {
-    fn forget_before(&mut self, position: u64) {
+    fn evict_before(&mut self, position: u64) {
         while let Some(oldest) = self.entries.first_entry().filter(|oldest| *oldest.key() < position) {
             oldest.remove();
         }

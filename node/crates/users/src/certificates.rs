@@ -105,7 +105,8 @@ impl Certificates {
 
     /// Returns the certificates that have not expired, by name.
     pub fn unexpired(&self, now_ms: u64) -> impl Iterator<Item = (&CompactString, Certificate)> {
-        let all = self.table.iter().flat_map(|(name, own)| own.iter().map(move |certificate| (name, *certificate)));
+        let all =
+            self.table.iter().flat_map(|(name, records)| records.iter().map(move |certificate| (name, *certificate)));
         all.filter(move |(_, certificate)| certificate.expires_ms > now_ms)
     }
 
@@ -117,26 +118,27 @@ impl Certificates {
         if let Some(expired) = self.find_room(name, new.kind, now_ms)? {
             self.table.remove(&expired);
         }
-        let mut own = self.table.get(name).cloned().unwrap_or_default();
+        let mut records = self.table.get(name).cloned().unwrap_or_default();
         // Drop the name's expired records, and the record that the new one replaces.
-        own.retain(|old| old.expires_ms > now_ms && old.kind != new.kind);
+        records.retain(|old| old.expires_ms > now_ms && old.kind != new.kind);
 
         // Only evict a record with the same role, so that every role stays listed.
         let has_same_role = |old: &Certificate| old.kind.role() == new.kind.role();
-        if own.iter().copied().filter(has_same_role).count() >= ISSUERS_MAX
-            && let Some(oldest) = own.iter().position(has_same_role)
+        if records.iter().copied().filter(has_same_role).count() >= ISSUERS_MAX
+            && let Some(oldest) = records.iter().position(has_same_role)
         {
-            own.remove(oldest);
+            records.remove(oldest);
         }
-        own.push(new);
-        own.shrink_to_fit();
-        self.table.insert(name.clone(), own);
+        records.push(new);
+        records.shrink_to_fit();
+        self.table.insert(name.clone(), records);
         Ok(())
     }
 
     /// Returns a name whose certificates have all expired, if there is one.
     fn expired_name(&self, now_ms: u64) -> Option<&CompactString> {
-        let (name, _) = self.table.iter().find(|(_, own)| own.iter().all(|one| one.expires_ms <= now_ms))?;
+        let (name, _) =
+            self.table.iter().find(|(_, records)| records.iter().all(|record| record.expires_ms <= now_ms))?;
         Some(name)
     }
 }

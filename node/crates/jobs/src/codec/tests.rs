@@ -28,7 +28,7 @@ fn a_new_field_needs_the_new_format_only_when_it_is_set() {
     let logged = Logged::of(&op, None);
     assert_eq!(read(&encode_record(&logged)).op, op);
     assert_eq!(logged.format(), LogFormat(6));
-    assert!(Logged::Extended(Box::new(Logged::Tick), Field::all_of(&op)).into_call().is_err());
+    assert!(Logged::Extended(Box::new(Logged::Tick), Field::added_to(&op)).into_call().is_err());
 }
 
 #[test]

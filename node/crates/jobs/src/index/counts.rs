@@ -16,7 +16,7 @@ use crate::{job::Job, limits::Bounds};
 const FORGOTTEN: &str = "";
 
 /// Maximum number of queues to forget when a job finishes. It is more than one so that the table can shrink.
-const FORGOTTEN_AT_ONCE: usize = 2;
+const FORGET_PER_JOB_MAX: usize = 2;
 
 /// The number of a queue's jobs in each state. The counts of finished states are cumulative.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -125,26 +125,26 @@ impl Counts {
     }
 
     pub(crate) fn add(&mut self, job: &Job) {
-        *self.of(&job.queue).get_mut(job.state) += 1;
+        *self.counts_mut(&job.queue).get_mut(job.state) += 1;
         *self.total.get_mut(job.state) += 1;
     }
 
     pub(crate) fn remove(&mut self, job: &Job) {
-        *self.of(&job.queue).get_mut(job.state) -= 1;
+        *self.counts_mut(&job.queue).get_mut(job.state) -= 1;
         *self.total.get_mut(job.state) -= 1;
     }
 
     /// Uncounts a finished job that is being requeued. If its queue was forgotten, the count is in the `FORGOTTEN` row.
     pub(crate) fn requeued(&mut self, job: &Job) {
         let is_counted = self.queues.get(&job.queue).is_some_and(|counts| counts.get(job.state) > 0);
-        let count = self.of(if is_counted { &job.queue } else { FORGOTTEN }).get_mut(job.state);
+        let count = self.counts_mut(if is_counted { &job.queue } else { FORGOTTEN }).get_mut(job.state);
         *count = count.saturating_sub(1);
         let total = self.total.get_mut(job.state);
         *total = total.saturating_sub(1);
     }
 
     /// Returns a queue's counts for updating, and creates its row if necessary.
-    fn of(&mut self, queue: &str) -> &mut QueueCounts {
+    fn counts_mut(&mut self, queue: &str) -> &mut QueueCounts {
         if self.queues.get(queue).is_none() {
             self.queues.insert(queue.into(), QueueCounts::default());
         }
@@ -163,7 +163,7 @@ impl Counts {
         if self.queues.get(queue).is_some_and(|counts| counts.live() == 0) {
             self.set_idle(queue, now_ms);
         }
-        for _ in 0..FORGOTTEN_AT_ONCE {
+        for _ in 0..FORGET_PER_JOB_MAX {
             let Some((since_ms, _)) = self.idle_by_age.first() else { return };
             let is_kept = since_ms.saturating_add(bounds.idle_queue_ttl_ms) > now_ms;
             if is_kept && self.idle.len() <= bounds.idle_queues_max {
@@ -183,7 +183,7 @@ impl Counts {
         let Some((_, queue)) = self.idle_by_age.pop_first() else { return };
         self.idle.remove(&queue);
         let Some(counts) = self.queues.remove(&queue) else { return };
-        let sum = self.of(FORGOTTEN);
+        let sum = self.counts_mut(FORGOTTEN);
         for state in JobState::ALL {
             *sum.get_mut(state) += counts.get(state);
         }
@@ -206,7 +206,7 @@ impl Counts {
         let queues = Vec::from_iter(self.queues.iter().map(|(queue, _)| queue).chain(found.keys()).cloned());
         for queue in queues {
             let live = found.get(&queue).copied().unwrap_or_default();
-            let counts = self.of(&queue);
+            let counts = self.counts_mut(&queue);
             for state in JobState::ALL.into_iter().filter(|state| !state.is_final()) {
                 *counts.get_mut(state) = live.get(state);
             }
@@ -220,16 +220,16 @@ impl Counts {
     /// Adjusts the finished counts so that they add up to `finished`. Jobs that no queue accounts for count as
     /// completed. Call this before [`Counts::restore`].
     pub(crate) fn set_finished(&mut self, finished: u64) {
-        let mut left = finished;
+        let mut remaining = finished;
         for queue in Vec::from_iter(self.queues.iter().map(|(queue, _)| queue.clone())) {
-            let counts = self.of(&queue);
+            let counts = self.counts_mut(&queue);
             for state in JobState::ALL.into_iter().filter(|state| state.is_final()) {
-                *counts.get_mut(state) = counts.get(state).min(left);
-                left -= counts.get(state);
+                *counts.get_mut(state) = counts.get(state).min(remaining);
+                remaining -= counts.get(state);
             }
         }
-        if left > 0 {
-            *self.of(FORGOTTEN).get_mut(JobState::Completed) += left;
+        if remaining > 0 {
+            *self.counts_mut(FORGOTTEN).get_mut(JobState::Completed) += remaining;
         }
     }
 

@@ -71,7 +71,7 @@ impl Line {
     }
 
     /// Returns the set that a job in this state belongs in, if any. Available jobs start out in `waiting`.
-    fn set_of(&mut self, job: &Job) -> Option<&mut BTreeSet<JobId>> {
+    fn set_for_state(&mut self, job: &Job) -> Option<&mut BTreeSet<JobId>> {
         let was_snoozed = || job.history.iter().any(|event| event.what == HistoryKind::Snoozed);
         match job.state {
             JobState::Available => Some(&mut self.waiting),
@@ -87,59 +87,59 @@ impl Lines {
     /// Adds a job. Returns true if it enters the claim order immediately, because it is available and alone in its
     /// line. The caller must then call [`Lines::refresh`], which may open other jobs, or close this one again because
     /// of a rate limit.
-    pub(crate) fn insert(&mut self, scope: Name, job: &Job) -> bool {
-        let mut line = self.lines.or_insert_with(scope, || self.spare.0.pop().unwrap_or_default());
+    pub(crate) fn insert(&mut self, name: Name, job: &Job) -> bool {
+        let mut line = self.lines.or_insert_with(name, || self.spare.0.pop().unwrap_or_default());
         if job.state == JobState::Available && line.is_empty() {
             return line.open.insert(job.id);
         }
-        if let Some(jobs) = line.set_of(job) {
+        if let Some(jobs) = line.set_for_state(job) {
             jobs.insert(job.id);
         }
         drop(line);
         if job.state == JobState::Available {
-            self.hide(&job.queue, 0, 1);
+            self.adjust_hidden(&job.queue, 0, 1);
         }
         false
     }
 
     /// Removes a job. Returns whether it was in the claim order.
-    pub(crate) fn remove(&mut self, scope: &Name, job: &Job) -> bool {
-        let Some(mut line) = self.lines.get_mut(scope) else { return false };
-        if let Some(jobs) = line.set_of(job) {
+    pub(crate) fn remove(&mut self, name: &Name, job: &Job) -> bool {
+        let Some(mut line) = self.lines.get_mut(name) else { return false };
+        if let Some(jobs) = line.set_for_state(job) {
             jobs.remove(&job.id);
         }
         let was_open = line.open.remove(&job.id);
         drop(line);
         if job.state == JobState::Available && !was_open {
-            self.hide(&job.queue, 1, 0);
+            self.adjust_hidden(&job.queue, 1, 0);
         }
         was_open
     }
 
-    /// Opens as many jobs at the head of a line as may start now. That is `at_a_time` minus the running jobs, but at
-    /// most `starts`. Calls `set_open` for each job that enters or leaves the claim order.
+    /// Opens as many jobs at the head of a line as may start now. That is `running_max` minus the running jobs, but at
+    /// most `starts_left`. Calls `set_open` for each job that enters or leaves the claim order.
     pub(crate) fn refresh(
         &mut self,
         queue: &Name,
-        scope: &Name,
-        at_a_time: u32,
-        starts: u32,
+        name: &Name,
+        running_max: u32,
+        starts_left: u32,
         mut set_open: impl FnMut(JobId, bool),
     ) {
-        let Some(mut line) = self.lines.get_mut(scope) else { return };
+        let Some(mut line) = self.lines.get_mut(name) else { return };
         let Line { open, waiting, running, failed } = &mut **line;
         // In a line that runs one job at a time, a failed job counts as running, so that no job overtakes it.
-        let busy = running.len() + if at_a_time == 1 { failed.len() } else { 0 };
-        let room = (at_a_time as usize).saturating_sub(busy).min(starts as usize);
+        let busy = running.len() + if running_max == 1 { failed.len() } else { 0 };
+        let open_max = (running_max as usize).saturating_sub(busy).min(starts_left as usize);
         let hidden_before = waiting.len() as u64;
         // Open waiting jobs while there is room, and any that are older than an open job. Then close the newest open
         // jobs until the rest fit.
-        while let Some(&first) = waiting.first().filter(|first| open.len() < room || Some(*first) < open.last()) {
+        while let Some(&first) = waiting.first().filter(|first| open.len() < open_max || Some(*first) < open.last()) {
             waiting.remove(&first);
             open.insert(first);
             set_open(first, true);
         }
-        while open.len() > room
+        while open.len() > open_max
             && let Some(last) = open.pop_last()
         {
             waiting.insert(last);
@@ -149,14 +149,14 @@ impl Lines {
         let is_empty = line.is_empty();
         drop(line);
         if is_empty {
-            self.spare.0.extend(self.lines.remove(scope));
+            self.spare.0.extend(self.lines.remove(name));
             self.spare.0.truncate(SPARE_MAX);
         }
-        self.hide(queue, hidden_before, hidden);
+        self.adjust_hidden(queue, hidden_before, hidden);
     }
 
-    pub(crate) fn get(&self, scope: &Name) -> Option<&Line> {
-        self.lines.get(scope).map(|line| &**line)
+    pub(crate) fn get(&self, name: &Name) -> Option<&Line> {
+        self.lines.get(name).map(|line| &**line)
     }
 
     /// Returns the available job just ahead of this one in its line.
@@ -168,18 +168,18 @@ impl Lines {
     /// Returns every line with its queue and key, in name order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str, &Line)> {
         // A line's name is its queue and its key, separated by a space.
-        self.lines.iter().filter_map(|(scope, line)| scope.split_once(' ').map(|(queue, key)| (queue, key, &**line)))
+        self.lines.iter().filter_map(|(name, line)| name.split_once(' ').map(|(queue, key)| (queue, key, &**line)))
     }
 
     pub(crate) fn of_queue(&self, queue: &str) -> impl Iterator<Item = &Line> {
         let prefix = scoped(queue, "");
         let lines = self.lines.range::<Name, _>((Bound::Included(&prefix), Bound::Unbounded));
-        lines.take_while(move |(scope, _)| scope.starts_with(prefix.as_str())).map(|(_, line)| &**line)
+        lines.take_while(move |(name, _)| name.starts_with(prefix.as_str())).map(|(_, line)| &**line)
     }
 
-    /// Returns the names of the lines that sort after `scope`.
-    pub(crate) fn after(&self, scope: &Name) -> impl Iterator<Item = &Name> {
-        self.lines.range::<Name, _>((Bound::Excluded(scope), Bound::Unbounded)).map(|(scope, _)| scope)
+    /// Returns the names of the lines that sort after `name`.
+    pub(crate) fn after(&self, name: &Name) -> impl Iterator<Item = &Name> {
+        self.lines.range::<Name, _>((Bound::Excluded(name), Bound::Unbounded)).map(|(name, _)| name)
     }
 
     /// Returns the number of a queue's available jobs that are not in the claim order.
@@ -191,13 +191,13 @@ impl Lines {
         self.hidden.iter().map(|(queue, jobs)| (queue, *jobs))
     }
 
-    /// Updates the count of a queue's hidden jobs, by subtracting `fewer` and adding `more`.
-    fn hide(&mut self, queue: &Name, fewer: u64, more: u64) {
-        if fewer == more {
+    /// Updates the count of a queue's hidden jobs, by subtracting `removed` and adding `added`.
+    fn adjust_hidden(&mut self, queue: &Name, removed: u64, added: u64) {
+        if removed == added {
             return;
         }
-        let hidden = self.hidden(queue) + more - fewer;
-        self.hidden_total = self.hidden_total + more - fewer;
+        let hidden = self.hidden(queue) + added - removed;
+        self.hidden_total = self.hidden_total + added - removed;
         if hidden == 0 {
             self.hidden.remove(queue);
         } else {

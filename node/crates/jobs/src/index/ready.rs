@@ -31,21 +31,21 @@ const RELEASED_VISITED_MAX: usize = 100;
 /// A job's position in the claim order. Packed, because it is a significant part of a waiting job's memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(C, packed)]
-pub(crate) struct Place {
+pub(crate) struct ClaimRank {
     pub(crate) priority: u8,
     pub(crate) turn: u64,
     pub(crate) run_at_ms: u64,
     pub(crate) id: JobId,
 }
 
-pub(crate) type Lane = Sorted<Place>;
+pub(crate) type Lane = Sorted<ClaimRank>;
 
-footprint!(flat: Place);
+footprint!(flat: ClaimRank);
 
-impl Place {
+impl ClaimRank {
     /// Returns the position to use when comparing with other queues, which ignores the turn.
-    pub(crate) fn across_queues(self) -> Place {
-        Place { turn: 0, ..self }
+    pub(crate) fn across_queues(self) -> ClaimRank {
+        ClaimRank { turn: 0, ..self }
     }
 }
 
@@ -56,14 +56,14 @@ pub(crate) struct Route {
     pub(crate) lanes: Map<Name, Lane>,
     /// The open and lingering queues, sorted by name (`open`) and by their first job (`heads`).
     pub(crate) open: Set<Name>,
-    pub(crate) heads: Map<Place, Name>,
+    pub(crate) heads: Map<ClaimRank, Name>,
 }
 
 footprint!(Route { lanes, open, heads });
 
 impl Route {
     /// Updates `open` and `heads` after a queue's first job has changed.
-    fn move_head(&mut self, queue: &Name, old: Option<Place>, new: Option<Place>) {
+    fn move_head(&mut self, queue: &Name, old: Option<ClaimRank>, new: Option<ClaimRank>) {
         if old == new {
             return;
         }
@@ -96,7 +96,7 @@ footprint!(Ready { routes, by_queue, closed, lingering, released });
 
 impl Ready {
     pub(crate) fn insert(&mut self, job: &Job) {
-        self.edit(&route(job), &job.queue, |lane| lane.insert(place(job)));
+        self.edit(&route(job), &job.queue, |lane| lane.insert(rank(job)));
         if let Some(at_ms) = job.released_at_ms() {
             self.released.insert(job.id, at_ms);
         }
@@ -110,12 +110,12 @@ impl Ready {
         jobs: impl Iterator<Item = (u64, JobId)>,
     ) {
         self.edit(handler, queue, |lane| {
-            jobs.for_each(|(run_at_ms, id)| lane.insert(Place { priority, turn: 0, run_at_ms, id }));
+            jobs.for_each(|(run_at_ms, id)| lane.insert(ClaimRank { priority, turn: 0, run_at_ms, id }));
         });
     }
 
     pub(crate) fn remove(&mut self, job: &Job) {
-        self.edit(&route(job), &job.queue, |lane| lane.remove(place(job)));
+        self.edit(&route(job), &job.queue, |lane| lane.remove(rank(job)));
         self.released.remove(&job.id);
     }
 
@@ -195,7 +195,7 @@ impl Ready {
 
     pub(crate) fn routes_of_queue_from(&self, queue: &str, first: &str) -> impl Iterator<Item = &Name> {
         let lanes = self.by_queue.range((Name::from(queue), Name::from(first))..);
-        lanes.take_while(move |(own, _)| own == queue).map(|(_, route)| route)
+        lanes.take_while(move |(lane_queue, _)| lane_queue == queue).map(|(_, route)| route)
     }
 
     /// Returns the route `start` and all routes that extend it with more labels. They are adjacent in the map, because
@@ -216,11 +216,11 @@ impl Ready {
     /// job only counts as waiting since its release, so we also check the jobs behind it.
     pub(crate) fn oldest_ms(&self, lane: &Lane) -> Option<u64> {
         // Seeking past the highest possible turn skips to the first job of the next priority.
-        let firsts = successors(lane.first(), |first| lane.after(Place { turn: u64::MAX, ..*first }));
+        let firsts = successors(lane.first(), |first| lane.after(ClaimRank { turn: u64::MAX, ..*first }));
         // Continue to the next job only while the current job is a released one.
-        let next = |place: &Place| self.released.get(&{ place.id }).and_then(|_| lane.after(*place));
-        let places = firsts.flat_map(|first| successors(Some(first), next).take(RELEASED_VISITED_MAX));
-        places.map(|place| self.released.get(&{ place.id }).copied().unwrap_or(place.run_at_ms)).min()
+        let next = |rank: &ClaimRank| self.released.get(&{ rank.id }).and_then(|_| lane.after(*rank));
+        let ranks = firsts.flat_map(|first| successors(Some(first), next).take(RELEASED_VISITED_MAX));
+        ranks.map(|rank| self.released.get(&{ rank.id }).copied().unwrap_or(rank.run_at_ms)).min()
     }
 }
 
@@ -229,6 +229,6 @@ pub(crate) fn route(job: &Job) -> Name {
     job.options.needs().fold(job.handler.clone(), |route, label| route + " " + label)
 }
 
-pub(crate) fn place(job: &Job) -> Place {
-    Place { priority: job.priority, turn: job.turn(), run_at_ms: job.run_at_ms, id: job.id }
+pub(crate) fn rank(job: &Job) -> ClaimRank {
+    ClaimRank { priority: job.priority, turn: job.turn(), run_at_ms: job.run_at_ms, id: job.id }
 }

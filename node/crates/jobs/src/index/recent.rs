@@ -89,8 +89,8 @@ impl Recents {
     /// Returns the latest row for a job.
     pub(crate) fn get(&self, job: JobId) -> Option<&Recent> {
         // The rows have consecutive sequence numbers, so the distance from the first row is the position.
-        let place = self.by_job.get(&job)? - self.rows.front()?.finish_seq;
-        self.rows.get(usize::try_from(place).ok()?)
+        let position = self.by_job.get(&job)? - self.rows.front()?.finish_seq;
+        self.rows.get(usize::try_from(position).ok()?)
     }
 
     /// Records a finished job, and evicts the oldest rows beyond `recent_max`.

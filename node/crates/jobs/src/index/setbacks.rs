@@ -43,7 +43,7 @@ impl Setback {
 }
 
 /// Returns whether an event gives the job a fresh start, so that its earlier setbacks no longer count.
-fn is_new_start(what: HistoryKind) -> bool {
+fn is_fresh_start(what: HistoryKind) -> bool {
     matches!(what, HistoryKind::Retried | HistoryKind::Unsuspended | HistoryKind::Replaced | HistoryKind::Released)
 }
 
@@ -58,7 +58,7 @@ impl Job {
             return None;
         }
         for event in self.history.iter().rev() {
-            if is_new_start(event.what) {
+            if is_fresh_start(event.what) {
                 return None;
             }
             if let Some(setback) = Setback::of(event.what) {
@@ -82,8 +82,8 @@ impl Job {
 
     /// Estimates when the job's setbacks began: at the first setback since its last fresh start. We move that time
     /// forward by any time that the job has since spent waiting for a worker, because such waits do not count.
-    fn set_back_since_ms(&self) -> u64 {
-        let start = self.history.iter().rposition(|event| is_new_start(event.what)).unwrap_or(0);
+    fn estimate_setback_start_ms(&self) -> u64 {
+        let start = self.history.iter().rposition(|event| is_fresh_start(event.what)).unwrap_or(0);
         let events = &self.history[start..];
         let Some(first) = events.iter().position(|event| Setback::of(event.what).is_some()) else {
             return self.submitted_at_ms;
@@ -134,7 +134,7 @@ impl Setbacks {
         if job.setback().is_none() {
             return;
         }
-        let since_ms = due_since_ms.unwrap_or_else(|| job.set_back_since_ms());
+        let since_ms = due_since_ms.unwrap_or_else(|| job.estimate_setback_start_ms());
         self.by_job.insert((job.id, since_ms));
         let mut flow = self.flows.or_default(job.flow());
         flow.by_age.insert((since_ms, job.id));
@@ -159,7 +159,7 @@ impl Setbacks {
     /// the first setback counts too, unless a rate limit explains it.
     pub(crate) fn due_since_ms(&self, job: &Job, limits: &Limited, now_ms: u64) -> u64 {
         let Some(since_ms) = self.find(job.id) else { return now_ms };
-        let has_rate = limits.of(&job.queue).is_some_and(|limits| limits.has_rate());
+        let has_rate = limits.get(&job.queue).is_some_and(|limits| limits.has_rate());
         match &job.lease {
             Some(lease) if has_rate => since_ms + lease.claimed_at_ms.saturating_sub(job.available_since_ms()),
             _ => since_ms,

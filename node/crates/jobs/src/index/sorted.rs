@@ -11,7 +11,7 @@ use raftdeck_state_machine::Footprint;
 const RUN_MAX: usize = 256;
 
 /// Runs with at most this capacity are never shrunk.
-const ROOM_MIN: usize = 8;
+const UNSHRUNK_CAPACITY: usize = 8;
 
 pub(crate) type Iter<'a, T> = std::iter::Flatten<std::collections::vec_deque::Iter<'a, VecDeque<T>>>;
 
@@ -31,8 +31,8 @@ impl<T> Default for Sorted<T> {
 impl<T> Footprint for Sorted<T> {
     fn heap_bytes(&self) -> u64 {
         // A small set has a single run that grows by doubling. For larger sets, we assume that the runs are full.
-        let places = if (1..RUN_MAX).contains(&self.len) { self.len.next_power_of_two() } else { self.len };
-        (self.runs.len() * size_of::<VecDeque<T>>() + places * size_of::<T>()) as u64
+        let capacity = if (1..RUN_MAX).contains(&self.len) { self.len.next_power_of_two() } else { self.len };
+        (self.runs.len() * size_of::<VecDeque<T>>() + capacity * size_of::<T>()) as u64
     }
 }
 
@@ -52,7 +52,7 @@ impl<T: Ord + Copy> Sorted<T> {
     /// Returns the smallest value that is greater than `value`.
     pub(crate) fn after(&self, value: T) -> Option<T> {
         let run = self.runs.get(self.runs.partition_point(|run| run.back() <= Some(&value)))?;
-        run.get(run.partition_point(|own| *own <= value)).copied()
+        run.get(run.partition_point(|other| *other <= value)).copied()
     }
 
     /// Returns the index of the run that a value belongs in, and its position in that run. As with `binary_search`, the
@@ -64,46 +64,46 @@ impl<T: Ord + Copy> Sorted<T> {
             Some(last) if last.back() < Some(&value) => (self.runs.len() - 1, Err(last.len())),
             Some(_) if self.first() == Some(value) => (0, Ok(0)),
             Some(_) => {
-                let number = self.runs.partition_point(|run| run.back() < Some(&value));
-                (number, self.runs[number].binary_search(&value))
+                let run_index = self.runs.partition_point(|run| run.back() < Some(&value));
+                (run_index, self.runs[run_index].binary_search(&value))
             }
         }
     }
 
     pub(crate) fn insert(&mut self, value: T) {
-        let (mut number, Err(mut place)) = self.find(value) else { return };
+        let (mut run_index, Err(mut position)) = self.find(value) else { return };
         if self.runs.is_empty() {
             // Allocate sparingly. With one queue per customer, most sets only have a single value.
             self.runs.reserve_exact(1);
             self.runs.push_back(VecDeque::new());
-        } else if self.runs[number].len() == RUN_MAX {
+        } else if self.runs[run_index].len() == RUN_MAX {
             // The run is full, so split it in half. When appending, leave it full and start a new run instead.
-            let kept = if place == RUN_MAX { RUN_MAX } else { RUN_MAX / 2 };
-            let rest = self.runs[number].split_off(kept);
-            self.runs[number].shrink_to_fit();
-            self.runs.insert(number + 1, rest);
-            if place >= kept {
-                (number, place) = (number + 1, place - kept);
+            let split_at = if position == RUN_MAX { RUN_MAX } else { RUN_MAX / 2 };
+            let rest = self.runs[run_index].split_off(split_at);
+            self.runs[run_index].shrink_to_fit();
+            self.runs.insert(run_index + 1, rest);
+            if position >= split_at {
+                (run_index, position) = (run_index + 1, position - split_at);
             }
         }
-        let run = &mut self.runs[number];
+        let run = &mut self.runs[run_index];
         if run.len() == run.capacity() {
             // Double the capacity when appending, since the run will probably fill up. Otherwise grow it only a little.
-            let more = if place == run.len() { run.len() } else { run.len() / 8 };
+            let more = if position == run.len() { run.len() } else { run.len() / 8 };
             run.reserve_exact(more.max(1).min(RUN_MAX - run.len()));
         }
-        run.insert(place, value);
+        run.insert(position, value);
         self.len += 1;
     }
 
     pub(crate) fn remove(&mut self, value: T) {
-        let (number, Ok(place)) = self.find(value) else { return };
-        let run = &mut self.runs[number];
-        run.remove(place);
+        let (run_index, Ok(position)) = self.find(value) else { return };
+        let run = &mut self.runs[run_index];
+        run.remove(position);
         self.len -= 1;
         if run.is_empty() {
-            self.runs.remove(number);
-        } else if run.capacity() > ROOM_MIN && run.len() < run.capacity() / 4 {
+            self.runs.remove(run_index);
+        } else if run.capacity() > UNSHRUNK_CAPACITY && run.len() < run.capacity() / 4 {
             run.shrink_to_fit();
         }
     }

@@ -289,7 +289,7 @@ impl Job {
     }
 
     /// Evicts the payload from memory, and only keeps its size.
-    pub(crate) fn leave_payload(&mut self) {
+    pub(crate) fn evict_payload(&mut self) {
         self.absent_bytes = u32::try_from(self.payload_bytes()).expect("a payload fits into a log entry");
         self.payload = Payload::default();
     }
@@ -304,7 +304,7 @@ impl Job {
     /// Encodes the record without its payload, for a job whose payload is stored in a separate row.
     pub fn encode_head(&self) -> Vec<u8> {
         let mut head = self.clone();
-        head.leave_payload();
+        head.evict_payload();
         head.pack()
     }
 
@@ -354,7 +354,7 @@ impl Job {
             return self.digest_of_fields();
         }
         let mut bare = self.clone();
-        bare.leave_notes();
+        bare.evict_notes();
         bare.digest_of_fields()
     }
 

@@ -67,8 +67,8 @@ impl Job {
     /// Returns the events in this record, with their numbers. The submit is event 0.
     pub fn numbered_events(&self) -> impl Iterator<Item = (u64, &HistoryEvent)> {
         let evicted = self.evicted();
-        let places = (0..HISTORY_MAX as u64).filter(move |place| evicted & (1 << place) == 0);
-        places.map(|place| u64::from(self.history_dropped) + place).zip(&self.history)
+        let bits = (0..HISTORY_MAX as u64).filter(move |bit| evicted & (1 << bit) == 0);
+        bits.map(|bit| u64::from(self.history_dropped) + bit).zip(&self.history)
     }
 
     /// Returns true if the job existed at log entry `index` and we are sure that no later event has been dropped. The
@@ -91,7 +91,7 @@ impl Job {
     /// Returns whether an operation or query may still read the event at this position in `history`. That is the case
     /// if it is the last of its kind, ends the last attempt, or counts towards [`Job::lost_attempts`]. Once false, the
     /// result stays false as events are added, so replicas can safely evict at different times.
-    fn is_read(&self, position: usize) -> bool {
+    fn is_needed(&self, position: usize) -> bool {
         use HistoryKind::{CancelRequested, Claimed, Failed, LeaseExpired, TimedOut};
         let what = self.history[position].what;
         let follows = |kind| self.history[position + 1..].iter().any(|event| event.what == kind);
@@ -116,13 +116,13 @@ impl Job {
     }
 
     /// Marks the notes of a waiting job as evictable ("detached"), if they are long.
-    pub(crate) fn detach_long_notes(&mut self) {
+    pub(crate) fn make_long_notes_evictable(&mut self) {
         if self.state.is_final() || self.lease.is_some() || self.notes().is_some() {
             return;
         }
-        let of_events: usize = self.history.iter().map(|event| event.note.len()).sum();
-        let others: usize = self.end.error.iter().chain(self.log()).map(String::len).sum();
-        if of_events + others >= LONG_BYTES || self.history.len() >= LONG_EVENTS {
+        let event_bytes: usize = self.history.iter().map(|event| event.note.len()).sum();
+        let other_bytes: usize = self.end.error.iter().chain(self.log()).map(String::len).sum();
+        if event_bytes + other_bytes >= LONG_BYTES || self.history.len() >= LONG_EVENTS {
             self.options.set(JobOption::Notes(Notes::default()));
         }
     }
@@ -138,15 +138,15 @@ impl Job {
     }
 
     /// Evicts the notes if they are detached. The resulting record is the same on all replicas.
-    pub(crate) fn leave_notes(&mut self) {
+    pub(crate) fn evict_notes(&mut self) {
         let Some(Notes { lines_dropped, .. }) = self.notes() else { return };
         // Keep only the milestones and the events that may still be read, and strip their notes.
-        let read = self
+        let needed = self
             .numbered_events()
             .enumerate()
-            .filter(|(position, (number, _))| number.is_multiple_of(MILESTONE_EVERY) || self.is_read(*position));
-        let bare = read.map(|(_, (number, event))| (number, HistoryEvent { note: Name::default(), ..*event }));
-        self.keep_events(bare.collect());
+            .filter(|(position, (number, _))| number.is_multiple_of(MILESTONE_EVERY) || self.is_needed(*position));
+        let stripped = needed.map(|(_, (number, event))| (number, HistoryEvent { note: Name::default(), ..*event }));
+        self.keep_events(stripped.collect());
         // Blank the log lines and the error, but leave them in place. Then record which texts are now absent.
         self.options.log_mut().fill(String::new());
         let is_error_absent = self.end.error.is_some();
@@ -178,7 +178,7 @@ impl Job {
         self.keep_events(events);
         let first_stored_line = stored.notes().unwrap_or_default().lines_dropped;
         for (number, line) in (notes.lines_dropped..notes.absent_lines).zip(self.options.log_mut()) {
-            *line = numbered(stored.log(), first_stored_line, number).cloned().unwrap_or_default();
+            *line = item_numbered(stored.log(), first_stored_line, number).cloned().unwrap_or_default();
         }
         if notes.is_error_absent {
             self.end.error = Some(stored.end.error.clone().unwrap_or_default());
@@ -191,6 +191,6 @@ impl Job {
 }
 
 /// Returns the item with the given number, from a slice whose first item has the number `first`.
-fn numbered<T>(items: &[T], first: u64, number: u64) -> Option<&T> {
+fn item_numbered<T>(items: &[T], first: u64, number: u64) -> Option<&T> {
     items.get(usize::try_from(number.checked_sub(first)?).ok()?)
 }

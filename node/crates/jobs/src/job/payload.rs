@@ -47,7 +47,9 @@ impl Payload {
     pub fn to_bytes(&self) -> Bytes {
         match self {
             Payload::Plain(bytes) => bytes.clone(),
-            Payload::Compressed(own) => compression::decompress(&own.block).expect("a node has compressed it").into(),
+            Payload::Compressed(compressed) => {
+                compression::decompress(&compressed.block).expect("a node has compressed it").into()
+            }
         }
     }
 
@@ -55,7 +57,7 @@ impl Payload {
     pub fn stored(&self) -> &[u8] {
         match self {
             Payload::Plain(bytes) => bytes,
-            Payload::Compressed(own) => &own.block,
+            Payload::Compressed(compressed) => &compressed.block,
         }
     }
 
@@ -63,7 +65,9 @@ impl Payload {
     pub fn len(&self) -> usize {
         match self {
             Payload::Plain(bytes) => bytes.len(),
-            Payload::Compressed(own) => compression::original_bytes(&own.block).expect("a node has compressed it"),
+            Payload::Compressed(compressed) => {
+                compression::original_bytes(&compressed.block).expect("a node has compressed it")
+            }
         }
     }
 
@@ -74,7 +78,7 @@ impl Payload {
     pub fn digest(&self) -> u64 {
         match self {
             Payload::Plain(bytes) => xxh3_64(bytes),
-            Payload::Compressed(own) => own.digest,
+            Payload::Compressed(compressed) => compressed.digest,
         }
     }
 }

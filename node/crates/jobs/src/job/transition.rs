@@ -62,7 +62,8 @@ impl Job {
     /// Applies a met condition. `state` is the parent's final state, or `None` for an event or an unknown parent.
     pub(crate) fn meet(&mut self, condition: &Condition, state: Option<JobState>, format: LogFormat, at: At) {
         // `if_failed` returns an option's policy, if the option waits for this condition.
-        let if_failed = |option: &JobOption| Some(option.condition(&self.queue).filter(|(own, _)| own == condition)?.1);
+        let if_failed =
+            |option: &JobOption| Some(option.condition(&self.queue).filter(|(awaited, _)| awaited == condition)?.1);
         let forbids = |state: &JobState| self.options.iter().filter_map(if_failed).any(|policy| !policy.allows(*state));
         // Cancel the job if its policy does not allow running after this outcome.
         if let Some(state) = state.filter(forbids) {
@@ -82,12 +83,12 @@ impl Job {
             return;
         }
         // Replace the condition with a record of its outcome. Older log formats just remove it.
-        let left = self.options.iter().filter_map(|option| match if_failed(option) {
+        let options = self.options.iter().filter_map(|option| match if_failed(option) {
             Some(_) if format.has(Feature::ParentResults) => option.met(state),
             Some(_) => None,
             None => Some(option.clone()),
         });
-        self.options = JobOptions::new(left.collect());
+        self.options = JobOptions::new(options.collect());
         if self.conditions().next().is_none() {
             self.enqueue(self.run_at_ms, at);
             self.note(at, HistoryKind::Unblocked, &condition.key());
@@ -137,12 +138,12 @@ impl Job {
         });
         // An expiry counts from the original submit, so add the job's age to make the new expiry count from now.
         let age_ms = at.now_ms.saturating_sub(self.submitted_at_ms);
-        let taken = options.iter().filter_map(|option| match option {
+        let new_options = options.iter().filter_map(|option| match option {
             JobOption::Needs(_) => Some(option.clone()),
             JobOption::Expires { after_ms } => Some(JobOption::Expires { after_ms: after_ms.saturating_add(age_ms) }),
             _ => None,
         });
-        self.options = JobOptions::new(self.options.iter().cloned().chain(taken).collect());
+        self.options = JobOptions::new(self.options.iter().cloned().chain(new_options).collect());
         self.note(at, HistoryKind::Replaced, "");
     }
 

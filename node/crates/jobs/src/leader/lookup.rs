@@ -22,13 +22,13 @@ pub struct Lookup {
     id: JobId,
     record: Option<Arc<Job>>,
     /// Whether we still have to read the state database, for the whole record or for its payload or notes.
-    is_stored: bool,
+    needs_database: bool,
     /// Whether the caller only needs the job's state and result.
     is_parent: bool,
     /// Sets of finished jobs that were deleted, but may still be in the state database.
     deleted: Vec<FinishedJobs>,
     /// The job's final state, if it is among the recently finished jobs.
-    remembered: Option<JobState>,
+    recent_state: Option<JobState>,
     /// The job's result, if we keep a copy of it for the jobs that depend on it.
     result: Option<Bytes>,
     /// Whether a job with this id was ever created.
@@ -47,13 +47,13 @@ impl Jobs {
             id,
             // A job in memory needs the database if parts of it were evicted. Any other job needs it unless the job
             // never existed, or its stored record is about to be removed ("withdrawn").
-            is_stored: record
+            needs_database: record
                 .as_ref()
                 .map_or(was_made && !self.withdrawn().contains(&id), |job| job.absent_bytes > 0 || job.lacks_notes()),
             record,
             is_parent: false,
             deleted: self.deleted.clone(),
-            remembered: self.recents.get(id).map(|recent| recent.state),
+            recent_state: self.recents.get(id).map(|recent| recent.state),
             result: self.results.get(id).cloned(),
             was_made,
             read: self.read_at(applied),
@@ -64,42 +64,47 @@ impl Jobs {
     pub fn look_up_parent(&self, id: JobId, applied: u64) -> Lookup {
         let lookup = self.look_up(id, applied);
         // The final state is all we need, except that for a completed parent we also need its result.
-        let is_known = lookup.remembered.is_some_and(|state| state != JobState::Completed || lookup.result.is_some());
-        Lookup { is_stored: lookup.is_stored && lookup.record.is_none() && !is_known, is_parent: true, ..lookup }
+        let is_known = lookup.recent_state.is_some_and(|state| state != JobState::Completed || lookup.result.is_some());
+        Lookup {
+            needs_database: lookup.needs_database && lookup.record.is_none() && !is_known,
+            is_parent: true,
+            ..lookup
+        }
     }
 }
 
 /// Fills in an in-memory job's absent payload and notes from its stored record. Returns `None` if the stored record is
 /// newer and no longer matches.
-fn completed(own: &Job, stored: &Job) -> Option<Job> {
-    if own.lacks_notes() && stored.event_count() > own.event_count() {
+fn merge_stored(in_memory: &Job, stored: &Job) -> Option<Job> {
+    if in_memory.lacks_notes() && stored.event_count() > in_memory.event_count() {
         return None;
     }
-    let own = if own.absent_bytes > 0 { own.with_payload_of(stored)? } else { own.clone() };
-    Some(own.with_notes_of(stored))
+    let in_memory = if in_memory.absent_bytes > 0 { in_memory.with_payload_of(stored)? } else { in_memory.clone() };
+    Some(in_memory.with_notes_of(stored))
 }
 
 impl Lookup {
     /// Reads the record from the state database, if necessary.
     pub fn complete<E>(&mut self, read: impl FnOnce(JobId) -> Result<Option<Job>, E>) -> Result<(), E> {
-        if self.is_stored {
+        if self.needs_database {
             match read(self.id)? {
                 Some(job) if self.is_parent => {
-                    (self.remembered, self.result) = (Some(job.state), Some(job.end.result.clone()));
+                    (self.recent_state, self.result) = (Some(job.state), Some(job.end.result.clone()));
                 }
                 Some(job) => {
-                    self.record =
-                        Some(Arc::new(self.record.as_ref().and_then(|own| completed(own, &job)).unwrap_or(job)));
+                    self.record = Some(Arc::new(
+                        self.record.as_ref().and_then(|in_memory| merge_stored(in_memory, &job)).unwrap_or(job),
+                    ));
                 }
                 None => self.record = None,
             }
-            self.is_stored = false;
+            self.needs_database = false;
         }
         Ok(())
     }
 
     pub fn is_complete(&self) -> bool {
-        !self.is_stored
+        !self.needs_database
     }
 
     pub fn id(&self) -> JobId {
@@ -140,7 +145,7 @@ impl Lookup {
 
     /// Returns the job's status as a parent, i.e. as a job that other jobs wait for.
     pub fn parent(&self) -> Parent {
-        match self.job().map(|job| job.state).or(self.remembered) {
+        match self.job().map(|job| job.state).or(self.recent_state) {
             Some(state) if state.is_final() => Parent::Finished(state),
             Some(_) => Parent::Live,
             None if self.was_made => Parent::Deleted,

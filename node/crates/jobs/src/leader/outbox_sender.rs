@@ -178,7 +178,7 @@ impl Arrival {
             results.extend(Parents::from_iter(&self.lookups).results);
         }
         // Fill in the state of each watched parent. There is one lookup per watch, in the same order.
-        let (mut lookups, mut messages, mut again) = (self.lookups.iter(), Vec::new(), Vec::new());
+        let (mut lookups, mut messages, mut repeats) = (self.lookups.iter(), Vec::new(), Vec::new());
         for mut message in sent {
             if let Some(lookup) = (message.kind == MessageKind::Watch).then(|| lookups.next()).flatten() {
                 match lookup.parent() {
@@ -187,11 +187,11 @@ impl Arrival {
                         && lookup.result().is_some()
                         && !results.contains_key(&message.parent) =>
                     {
-                        again.push(message);
+                        repeats.push(message);
                         continue;
                     }
                     Parent::Finished(state) => message.state = Some(state),
-                    Parent::Live if self.format.has(Feature::ParentResults) => again.push(message),
+                    Parent::Live if self.format.has(Feature::ParentResults) => repeats.push(message),
                     _ => {}
                 }
             }
@@ -202,6 +202,6 @@ impl Arrival {
             (false, true) => Some(Op::Deliver(Deliver(messages))),
             (false, false) => Some(Op::DeliverResults(DeliverResults(Deliver(messages), results))),
         };
-        (op, (!again.is_empty()).then_some(OutboxBatch::Reminders(again)))
+        (op, (!repeats.is_empty()).then_some(OutboxBatch::Reminders(repeats)))
     }
 }

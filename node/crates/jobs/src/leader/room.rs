@@ -14,10 +14,10 @@ impl Jobs {
     /// Returns the first limit that the user's operation would exceed, in a group with `memory_bytes` of memory.
     pub fn limit_reached(&self, op: &Op, user: Option<&str>, memory_bytes: u64) -> Option<Limit> {
         // Check the user's quota ("share") first, and then the limits of the group as a whole.
-        let of_default_share = user.and_then(|user| self.default_share_refusal(user, op, memory_bytes));
-        of_default_share.or_else(|| self.share_refusal(op, user)).or_else(|| match op {
-            Op::Submit(submit) => self.limit_of_live_jobs().or_else(|| self.limit_of_submit(submit)),
-            Op::Retry(Retry { record: Some(_), .. }) => self.limit_of_live_jobs(),
+        let default_share = user.and_then(|user| self.default_share_refusal(user, op, memory_bytes));
+        default_share.or_else(|| self.share_refusal(op, user)).or_else(|| match op {
+            Op::Submit(submit) => self.live_jobs_limit().or_else(|| self.submit_limit(submit)),
+            Op::Retry(Retry { record: Some(_), .. }) => self.live_jobs_limit(),
             Op::Relay(Relay::Keep { .. }) => {
                 let kept = self.outbox.events.len();
                 (kept >= LATE_EVENTS_MAX).then_some(Limit::LateEvents { kept, limit: LATE_EVENTS_MAX })
@@ -26,15 +26,15 @@ impl Jobs {
         })
     }
 
-    fn limit_of_live_jobs(&self) -> Option<Limit> {
+    fn live_jobs_limit(&self) -> Option<Limit> {
         let live = self.live_count();
         let limit = if self.format.has(Feature::LargeBacklog) { LIVE_JOBS_MAX } else { MANY_JOBS };
         (live >= limit).then_some(Limit::LiveJobs { live, limit })
     }
 
     /// Returns the first limit that a submit would exceed: a queue's waiting jobs, or the number of idempotency keys.
-    fn limit_of_submit(&self, submit: &Submit) -> Option<Limit> {
-        submit.each().find_map(|(job, _)| match self.refuse_beyond_limit(&job.queue, &mut BTreeMap::new()) {
+    fn submit_limit(&self, submit: &Submit) -> Option<Limit> {
+        submit.each().find_map(|(job, _)| match self.check_waiting_limit(&job.queue, &mut BTreeMap::new()) {
             Err(SubmitRefusal::QueueFull { queue, waiting, limit }) => {
                 Some(Limit::WaitingJobs { queue, waiting, limit })
             }

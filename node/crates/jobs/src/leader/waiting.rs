@@ -62,10 +62,10 @@ impl WaitingClaims {
         }
         let handlers = digest(&handlers);
         for queue in queues {
-            if let Entry::Occupied(mut of_queue) = self.by_queue.entry(queue) {
-                remove(of_queue.get_mut(), &handlers, number);
-                if of_queue.get().is_empty() {
-                    of_queue.remove();
+            if let Entry::Occupied(mut by_digest) = self.by_queue.entry(queue) {
+                remove(by_digest.get_mut(), &handlers, number);
+                if by_digest.get().is_empty() {
+                    by_digest.remove();
                 }
             }
         }
@@ -86,23 +86,24 @@ impl WaitingClaims {
         if jobs.ready.routes.len() <= self.by_handler.len() + self.by_queue.len() {
             return jobs.ready.routes.iter().map(|(route, _)| route.as_str()).collect();
         }
-        let of_handlers = self.by_handler.keys().flat_map(|handler| jobs.ready.routes_from(handler));
+        let handler_routes = self.by_handler.keys().flat_map(|handler| jobs.ready.routes_from(handler));
         let maximum = self.by_handler.len() + self.claims.len();
-        let mut of_handlers = Vec::from_iter(of_handlers.take(maximum + 1));
-        if of_handlers.len() > maximum {
+        let mut handler_routes = Vec::from_iter(handler_routes.take(maximum + 1));
+        if handler_routes.len() > maximum {
             // There are more label sets than claims, so it is cheaper to start from the claims.
             let claims = self.claims.values().filter(|(claim, _)| claim.queues.is_empty());
-            of_handlers =
+            handler_routes =
                 claims.flat_map(|(claim, _)| jobs.routes_of_handlers(claim)).map(|(route, _)| route).collect();
         }
-        let of_queues = self.by_queue.keys().flat_map(|queue| jobs.ready.routes_of_queue(queue));
-        of_queues.chain(of_handlers).collect::<BTreeSet<_>>().into_iter().map(Name::as_str).collect()
+        let queue_routes = self.by_queue.keys().flat_map(|queue| jobs.ready.routes_of_queue(queue));
+        queue_routes.chain(handler_routes).collect::<BTreeSet<_>>().into_iter().map(Name::as_str).collect()
     }
 
     /// Returns the claims that accept this handler and queue, oldest first.
-    fn of(&self, handler: &str, queue: &str) -> impl Iterator<Item = u64> + use<'_> {
+    fn accepting(&self, handler: &str, queue: &str) -> impl Iterator<Item = u64> + use<'_> {
         // All claims in a set have the same handlers, so we only need to check the first claim.
-        let fits = |numbers: &&BTreeSet<u64>| numbers.first().is_some_and(|n| names(&self.claims[n].0, handler, queue));
+        let fits =
+            |numbers: &&BTreeSet<u64>| numbers.first().is_some_and(|n| accepts(&self.claims[n].0, handler, queue));
         let named = self.by_queue.get(queue).into_iter().flat_map(BTreeMap::values).filter(fits);
         let mut sets: Vec<_> = named.chain(self.by_handler.get(handler)).map(|set| set.iter().peekable()).collect();
         // Merge the sorted sets, by always taking the lowest number at the front of any set.
@@ -114,7 +115,7 @@ impl WaitingClaims {
 }
 
 /// Returns whether a claim accepts jobs with this handler and queue.
-fn names(claim: &Claim, handler: &str, queue: &str) -> bool {
+fn accepts(claim: &Claim, handler: &str, queue: &str) -> bool {
     let has = |names: &[Name], wanted| names.iter().any(|name| name == wanted);
     (has(&claim.handlers, handler) || claim.takes_any_handler())
         && (claim.queues.is_empty() || has(&claim.queues, queue))
@@ -143,8 +144,8 @@ pub(crate) fn choose<'a>(
         *new.entry((&job.handler, &job.queue)).or_default() += 1;
     }
     let in_flight: Vec<_> = in_flight.map(|claim| (claim, u64::from(claim.max_jobs))).collect();
-    let left = unclaimed(jobs, in_flight.iter().map(|(claim, _)| *claim)) + new.values().sum::<u64>();
-    let mut choice = Choice { jobs, waiting, in_flight, left, chosen: BTreeSet::new() };
+    let unassigned = unclaimed(jobs, in_flight.iter().map(|(claim, _)| *claim)) + new.values().sum::<u64>();
+    let mut choice = Choice { jobs, waiting, in_flight, unassigned, chosen: BTreeSet::new() };
     for route in waiting.routes(jobs) {
         let Some(Route { lanes, open, .. }) = jobs.ready.routes.get(route) else { continue };
         if choice.is_complete() {
@@ -152,9 +153,9 @@ pub(crate) fn choose<'a>(
         }
         // Offers a lane's existing and new jobs to the claims, up to the number that the queue's limits allow.
         let mut offer = |queue, count: usize| {
-            let room = if jobs.is_open(queue) { jobs.limited.room(queue).unwrap_or(u64::MAX) } else { 0 };
+            let capacity = if jobs.is_open(queue) { jobs.limited.capacity(queue).unwrap_or(u64::MAX) } else { 0 };
             let count = count as u64 + new.remove(&(route, queue)).unwrap_or(0);
-            choice.offer(route, queue, count.min(room))
+            choice.offer(route, queue, count.min(capacity))
         };
         // If some claims accept any queue, offer them one lane after another until we run out of claims.
         let mut rest = Bound::Unbounded;
@@ -179,7 +180,7 @@ pub(crate) fn choose<'a>(
     for ((handler, queue), count) in new {
         choice.offer(handler, queue, count);
     }
-    choice.shares()
+    choice.divide_jobs()
 }
 
 fn handler_of(route: &str) -> &str {
@@ -193,13 +194,13 @@ struct Choice<'a> {
     /// The claims in flight, each with the number of jobs that it may still take.
     in_flight: Vec<(&'a Claim, u64)>,
     /// The number of jobs, across all lanes, that no claim has been chosen for yet.
-    left: u64,
+    unassigned: u64,
     chosen: BTreeSet<u64>,
 }
 
 impl Choice<'_> {
     fn is_complete(&self) -> bool {
-        self.left == 0 || self.chosen.len() >= CHOSEN_MAX.min(self.waiting.claims.len())
+        self.unassigned == 0 || self.chosen.len() >= CHOSEN_MAX.min(self.waiting.claims.len())
     }
 
     /// Chooses claims for `count` jobs of a lane. Returns whether there were enough claims for all of them.
@@ -207,8 +208,8 @@ impl Choice<'_> {
         let (Self { jobs, waiting, .. }, handler) = (&*self, handler_of(route));
         let (workers, waiting) = (&jobs.workers, *waiting);
         let can_run = |worker: &str| workers.can_run(worker, route.split(' ').skip(1));
-        let fits = |claim: &Claim| names(claim, handler, queue) && can_run(&claim.worker);
-        let mut candidates = waiting.of(handler, queue).peekable();
+        let fits = |claim: &Claim| accepts(claim, handler, queue) && can_run(&claim.worker);
+        let mut candidates = waiting.accepting(handler, queue).peekable();
         if count == 0 || candidates.peek().is_none() || self.is_complete() {
             return count == 0;
         }
@@ -219,8 +220,8 @@ impl Choice<'_> {
         }
         // If the jobs need labels, only registered workers qualify. Start from those if they are fewer than the claims.
         let by_workers = (route != handler && workers.table.len() < waiting.claims.len()).then(|| {
-            let able = workers.table.iter().filter(|(name, worker)| !worker.labels.is_empty() && can_run(name));
-            able.filter_map(|(name, _)| waiting.by_worker.get(name)).flatten().copied().collect::<BTreeSet<_>>()
+            let qualified = workers.table.iter().filter(|(name, worker)| !worker.labels.is_empty() && can_run(name));
+            qualified.filter_map(|(name, _)| waiting.by_worker.get(name)).flatten().copied().collect::<BTreeSet<_>>()
         });
         let candidates = by_workers.is_none().then_some(candidates).into_iter().flatten();
         for number in candidates.chain(by_workers.into_iter().flatten()) {
@@ -231,24 +232,24 @@ impl Choice<'_> {
             if fits(claim) && self.chosen.insert(number) {
                 // A claim with a session cannot be reduced, so it takes all it can. Others reserve one job for now.
                 let takes = if *has_session { u64::from(claim.max_jobs).clamp(1, count) } else { 1 };
-                (count, self.left) = (count - takes, self.left.saturating_sub(takes));
+                (count, self.unassigned) = (count - takes, self.unassigned.saturating_sub(takes));
             }
         }
         count == 0
     }
 
     /// Divides the remaining jobs evenly among the chosen claims without a session, which already have one job each.
-    fn shares(mut self) -> Vec<(u64, Claim)> {
+    fn divide_jobs(mut self) -> Vec<(u64, Claim)> {
         let claims = &self.waiting.claims;
         let mut chosen: Vec<_> = self.chosen.iter().map(|number| (*number, claims[number].0.clone())).collect();
         let mut sharing: Vec<_> = chosen.iter_mut().filter(|(number, _)| !claims[number].1).collect();
         // Serve the smallest claims first, so that the larger ones can take whatever those leave.
         sharing.sort_by_key(|(_, claim)| claim.max_jobs);
-        for (others, (_, claim)) in (1..=sharing.len() as u64).rev().zip(sharing) {
-            // `others` counts the claims that are still to be served, including this one.
-            let part = self.left.div_ceil(others).min(u64::from(claim.max_jobs).saturating_sub(1));
-            self.left -= part;
-            claim.max_jobs = u32::try_from(part).unwrap_or(u32::MAX).saturating_add(1);
+        for (unserved, (_, claim)) in (1..=sharing.len() as u64).rev().zip(sharing) {
+            // `unserved` counts the claims that are still to be served, including this one.
+            let extra_jobs = self.unassigned.div_ceil(unserved).min(u64::from(claim.max_jobs).saturating_sub(1));
+            self.unassigned -= extra_jobs;
+            claim.max_jobs = u32::try_from(extra_jobs).unwrap_or(u32::MAX).saturating_add(1);
         }
         chosen
     }

@@ -120,7 +120,7 @@ impl Jobs {
 
     /// Returns whether the change was already applied after the selection, e.g. by an earlier attempt at this step.
     fn was_changed(&self, id: JobId, change: Option<JobChange>, read: ReadAt) -> bool {
-        let sign = match change {
+        let expected_event = match change {
             None => HistoryKind::CancelRequested,
             Some(JobChange::Terminate) => HistoryKind::Cancelled,
             Some(JobChange::Suspend) => HistoryKind::Suspended,
@@ -128,7 +128,7 @@ impl Jobs {
         };
         let ends_job = matches!(change, None | Some(JobChange::Terminate));
         match self.live.get(&id) {
-            Some(job) => job.history.iter().any(|event| event.index > read.index && event.what == sign),
+            Some(job) => job.history.iter().any(|event| event.index > read.index && event.what == expected_event),
             None => ends_job && self.recents.get(id).is_some_and(|recent| recent.state == JobState::Cancelled),
         }
     }
@@ -143,9 +143,10 @@ impl Jobs {
             return Err(OutdatedSelection);
         }
         // A job that was retried and has finished again since the selection may no longer match, so we keep it.
-        let has_ended_again =
+        let has_finished_again =
             |id: &JobId| self.recents.get(*id).is_some_and(|recent| recent.finish_seq > selection.read.finished);
-        let delete = Delete { jobs: selection.jobs.iter().rev().copied().filter(|id| !has_ended_again(id)).collect() };
+        let delete =
+            Delete { jobs: selection.jobs.iter().rev().copied().filter(|id| !has_finished_again(id)).collect() };
         let unfinished = delete.apply(self, at, events);
         self.changed_bytes = self.changed_bytes.saturating_add(selection.bytes);
         Ok((delete.jobs.len() - unfinished.len()) as u64)

@@ -77,7 +77,7 @@ impl Jobs {
         at: At,
         events: &mut Vec<JobEvent>,
     ) -> Result<ScheduleOutcome, ScheduleRefusal> {
-        let known = self.schedules.states.get(name).ok_or_else(|| ScheduleRefusal::Unknown { name: name.clone() })?;
+        let state = self.schedules.states.get(name).ok_or_else(|| ScheduleRefusal::Unknown { name: name.clone() })?;
         let paused = match change {
             ScheduleChange::Pause { note } => Some(note.clone()),
             ScheduleChange::Resume => None,
@@ -91,7 +91,7 @@ impl Jobs {
                 return self.backfill(name, *from_ms, *until_ms, at, events);
             }
         };
-        let changed = known.paused != paused;
+        let changed = state.paused != paused;
         if changed {
             self.schedules.pause(name, paused, at.now_ms);
         }
@@ -112,8 +112,8 @@ impl Jobs {
         let until_ms = until_ms.min(at.now_ms).min(due_ms - 1);
         let has_run = |time_ms: &u64| matches!(self.schedules.fire_at(name, *time_ms), Some(Fire::Submitted(_)));
         // Bound the search, but leave room for as many times that have already run as times that we may submit.
-        let looked_at = self.schedules.times(name, from_ms, until_ms).take(2 * BACKFILL_MAX + 1);
-        let times: Vec<u64> = looked_at.filter(|time_ms| !has_run(time_ms)).collect();
+        let candidates = self.schedules.times(name, from_ms, until_ms).take(2 * BACKFILL_MAX + 1);
+        let times: Vec<u64> = candidates.filter(|time_ms| !has_run(time_ms)).collect();
         if times.len() > BACKFILL_MAX {
             return Err(ScheduleRefusal::TooManyTimes { limit: BACKFILL_MAX as u64 });
         }

@@ -138,17 +138,16 @@ impl Jobs {
     /// Leases jobs in claim order, until we reach `max_jobs` or the size limit for a reply.
     fn claim(&mut self, claim: &Claim, at: At) -> Vec<ClaimedJob> {
         let (mut claimed, mut bytes) = (Vec::new(), 0);
-        let rotation = claim.round_robin.then(|| self.rotation_of(claim));
+        let rotation = claim.round_robin.then(|| self.rotation_key(claim));
         loop {
-            let room = claim.max_jobs as usize - claimed.len();
+            let jobs_left = claim.max_jobs as usize - claimed.len();
             let (ids, fills_label) = match rotation {
-                Some(rotation) => {
-                    self.choose(claim, self.offer(claim).in_turn(&self.rotations.last(rotation)).take(room))
-                }
-                None => self.choose(claim, self.offer(claim).by_urgency().take(room)),
+                Some(rotation) => self
+                    .choose(claim, self.candidates(claim).round_robin(&self.rotations.last(rotation)).take(jobs_left)),
+                None => self.choose(claim, self.candidates(claim).in_claim_order().take(jobs_left)),
             };
             for id in ids {
-                let job = self.live.of(id);
+                let job = self.live.expect(id);
                 if job.has_expired(at.now_ms) {
                     // A tick is overdue, e.g. after an outage. That tick will discard any other expired jobs.
                     self.change(id, at, |job| job.come_due(at));
@@ -181,7 +180,7 @@ impl Jobs {
     }
 
     /// Returns the key of the claim's round-robin position. Claims with the same queues, handlers and labels share it.
-    fn rotation_of(&self, claim: &Claim) -> u64 {
+    fn rotation_key(&self, claim: &Claim) -> u64 {
         let labels =
             self.workers.table.get(&claim.worker).map(|worker| &worker.labels).filter(|labels| !labels.is_empty());
         digest(&(BTreeSet::from_iter(&claim.queues), BTreeSet::from_iter(&claim.handlers), labels))
@@ -193,7 +192,7 @@ impl Jobs {
         let (mut chosen, mut free) = (Vec::new(), BTreeMap::new());
         for id in order {
             chosen.push(id);
-            for label in self.live.of(id).options.needs() {
+            for label in self.live.expect(id).options.needs() {
                 let free = free.entry(label.clone()).or_insert_with(|| self.workers.free(&claim.worker, label));
                 *free -= 1;
                 if *free == 0 {
@@ -214,7 +213,7 @@ impl Jobs {
     }
 
     /// Returns the jobs of an earlier claim that are still leased under its token.
-    pub(crate) fn claimed_before(&self, ids: &[JobId], token: LeaseToken) -> Vec<ClaimedJob> {
+    pub(crate) fn still_leased(&self, ids: &[JobId], token: LeaseToken) -> Vec<ClaimedJob> {
         ids.iter().filter_map(|id| claimed(self, self.live.unpacked(*id)?, token)).collect()
     }
 
@@ -223,7 +222,7 @@ impl Jobs {
     pub fn next_absent(&self, like: &ClaimedJob, maximum: usize) -> impl Iterator<Item = (JobId, usize)> {
         let route = like.needs.iter().fold(like.handler.clone(), |route, label| route + " " + label);
         let lane = self.ready.lane(&route, &like.queue);
-        let jobs = lane.into_iter().flat_map(|lane| lane.iter()).take(maximum).map(|place| self.live.of(place.id));
+        let jobs = lane.into_iter().flat_map(|lane| lane.iter()).take(maximum).map(|rank| self.live.expect(rank.id));
         jobs.filter(|job| job.absent_bytes > 0).map(|job| (job.id, job.payload_bytes()))
     }
 }

@@ -15,7 +15,7 @@ use raftdeck_types::{JobId, Name};
 use super::claim::Claim;
 use crate::{
     index::{
-        ready::{Lane, Place, Route},
+        ready::{ClaimRank, Lane, Route},
         sorted,
     },
     state::Jobs,
@@ -24,16 +24,16 @@ use crate::{
 impl Jobs {
     /// Returns whether there is at least one job that the claim could take.
     pub fn claimable(&self, claim: &Claim) -> bool {
-        let offer = self.offer(claim);
+        let candidates = self.candidates(claim);
         if claim.queues.is_empty() {
-            offer.routes.iter().any(|route| route.open.iter().any(|queue| self.is_open(queue)))
+            candidates.routes.iter().any(|route| route.open.iter().any(|queue| self.is_open(queue)))
         } else {
-            claim.queues.iter().any(|queue| self.is_open(queue) && offer.lanes(queue).next().is_some())
+            claim.queues.iter().any(|queue| self.is_open(queue) && candidates.lanes(queue).next().is_some())
         }
     }
 
     /// Collects the routes that a claim may take jobs from.
-    pub(super) fn offer<'a>(&'a self, claim: &'a Claim) -> Offer<'a> {
+    pub(super) fn candidates<'a>(&'a self, claim: &'a Claim) -> Candidates<'a> {
         let routes = if !claim.takes_any_handler() {
             self.routes_of_handlers(claim).into_iter().map(|(_, route)| route).collect()
         } else {
@@ -44,7 +44,7 @@ impl Jobs {
                 names.into_iter().filter(|name| self.workers.can_run(&claim.worker, name.split(' ').skip(1)));
             runnable.filter_map(|name| self.ready.routes.get(name)).collect()
         };
-        Offer { jobs: self, queues: &claim.queues, routes }
+        Candidates { jobs: self, queues: &claim.queues, routes }
     }
 
     /// Returns the routes that the claim's worker can serve. We build them by extending each handler with the worker's
@@ -56,30 +56,30 @@ impl Jobs {
         let labels = self.workers.table.get(&claim.worker).into_iter().flat_map(|worker| worker.labels.keys());
         let labels = Vec::from_iter(labels.filter(|label| self.workers.free(&claim.worker, label) > 0));
         let is_used = |start: &Name| self.ready.routes_from(start).next().is_some();
-        let mut starts = Vec::from_iter(distinct(&claim.handlers).filter(|handler| is_used(handler)).cloned());
+        let mut prefixes = Vec::from_iter(distinct(&claim.handlers).filter(|handler| is_used(handler)).cloned());
         // Search depth first. We only extend a name by a label if some route starts with the result.
         let mut routes = Vec::new();
-        while let Some(start) = starts.pop() {
+        while let Some(start) = prefixes.pop() {
             routes.extend(self.ready.routes.get_key_value(&start));
-            starts.extend(labels.iter().map(|label| start.clone() + " " + label).filter(is_used));
+            prefixes.extend(labels.iter().map(|label| start.clone() + " " + label).filter(is_used));
         }
         routes
     }
 }
 
 /// The jobs that a claim may take, capped for each queue by the queue's limits.
-pub(super) struct Offer<'a> {
+pub(super) struct Candidates<'a> {
     jobs: &'a Jobs,
     /// The queues that the claim names. Empty means all queues.
     queues: &'a [Name],
     routes: Vec<&'a Route>,
 }
 
-impl<'a> Offer<'a> {
+impl<'a> Candidates<'a> {
     /// Returns the jobs in claim order: by priority, run-at time and id.
-    pub(super) fn by_urgency(&self) -> impl Iterator<Item = JobId> {
+    pub(super) fn in_claim_order(&self) -> impl Iterator<Item = JobId> {
         // `opened` has a cursor for each queue that we are reading, keyed by the queue's next job.
-        let mut opened: BTreeMap<Place, Cursor<'a>> =
+        let mut opened: BTreeMap<ClaimRank, Cursor<'a>> =
             distinct(self.queues).filter_map(|queue| self.open(queue)).collect();
         let mut unopened = self.heads().peekable();
         let mut seen = BTreeSet::new();
@@ -93,14 +93,14 @@ impl<'a> Offer<'a> {
                     opened.extend(self.open(queue));
                 }
             }
-            let (place, cursor) = opened.pop_first()?;
+            let (rank, cursor) = opened.pop_first()?;
             opened.extend(cursor.advance());
-            Some(place.id)
+            Some(rank.id)
         })
     }
 
     /// Returns one job from each queue in turn. Queues are visited in name order, starting after `last`.
-    pub(super) fn in_turn(&self, last: &'a Name) -> impl Iterator<Item = JobId> {
+    pub(super) fn round_robin(&self, last: &'a Name) -> impl Iterator<Item = JobId> {
         let from =
             move |start: &Name| std::iter::successors(self.queue_after(start), move |queue| self.queue_after(queue));
         // Visit the queues after `last`, then wrap around. Queues with more jobs line up for later rounds.
@@ -108,9 +108,9 @@ impl<'a> Offer<'a> {
         let mut first_round = queues.filter_map(|queue| self.open(queue)).fuse();
         let mut later_rounds = VecDeque::new();
         std::iter::from_fn(move || {
-            let (place, cursor) = first_round.next().or_else(|| later_rounds.pop_front())?;
+            let (rank, cursor) = first_round.next().or_else(|| later_rounds.pop_front())?;
             later_rounds.extend(cursor.advance());
-            Some(place.id)
+            Some(rank.id)
         })
     }
 
@@ -124,13 +124,13 @@ impl<'a> Offer<'a> {
     }
 
     /// Returns the heads of all lanes in order, each with its queue. Returns nothing if the claim names its queues.
-    fn heads(&self) -> impl Iterator<Item = (Place, &'a Name)> {
+    fn heads(&self) -> impl Iterator<Item = (ClaimRank, &'a Name)> {
         let routes = self.routes.iter().filter(|_| self.queues.is_empty());
         let mut routes = Vec::from_iter(routes.map(|route| route.heads.iter().peekable()));
         std::iter::from_fn(move || {
             let firsts = routes.iter_mut().filter_map(|heads| Some((*heads.peek()?.0, heads)));
-            let (place, heads) = firsts.min_by_key(|(place, _)| *place)?;
-            Some((place, heads.next()?.1))
+            let (rank, heads) = firsts.min_by_key(|(rank, _)| *rank)?;
+            Some((rank, heads.next()?.1))
         })
     }
 
@@ -139,30 +139,30 @@ impl<'a> Offer<'a> {
     }
 
     /// Returns a queue's first job, and a cursor for the rest.
-    fn open(&self, queue: &Name) -> Option<(Place, Cursor<'a>)> {
+    fn open(&self, queue: &Name) -> Option<(ClaimRank, Cursor<'a>)> {
         if !self.jobs.is_open(queue) {
             return None;
         }
         let lanes = self.lanes(queue).map(|lane| lane.iter().peekable()).collect();
-        Cursor { lanes, room: self.jobs.limited.room(queue).unwrap_or(u64::MAX) }.advance()
+        Cursor { lanes, capacity: self.jobs.limited.capacity(queue).unwrap_or(u64::MAX) }.advance()
     }
 }
 
 /// A cursor over the jobs that a claim may still take from one queue.
 struct Cursor<'a> {
-    lanes: Vec<Peekable<sorted::Iter<'a, Place>>>,
+    lanes: Vec<Peekable<sorted::Iter<'a, ClaimRank>>>,
     /// How many more jobs the queue's limits allow.
-    room: u64,
+    capacity: u64,
 }
 
 impl Cursor<'_> {
     /// Takes the queue's next job, and returns its position for comparison with other queues.
-    fn advance(mut self) -> Option<(Place, Self)> {
-        self.room = self.room.checked_sub(1)?;
+    fn advance(mut self) -> Option<(ClaimRank, Self)> {
+        self.capacity = self.capacity.checked_sub(1)?;
         let heads = self.lanes.iter_mut().filter_map(|lane| Some((**lane.peek()?, lane)));
-        let (place, lane) = heads.min_by_key(|(place, _)| *place)?;
+        let (rank, lane) = heads.min_by_key(|(rank, _)| *rank)?;
         lane.next();
-        Some((place.across_queues(), self))
+        Some((rank.across_queues(), self))
     }
 }
 

@@ -48,7 +48,7 @@ impl JobOp for Delete {
             }
         }
         jobs.statistics.dismiss(&deleted);
-        jobs.note_deletion(at);
+        jobs.record_deletion(at);
         events.extend(JobSpan::of(finished).map(|jobs| JobEvent::Deleted { jobs }));
         live
     }

@@ -32,6 +32,6 @@ impl JobOp for SendEvent {
     }
 
     fn apply(&self, jobs: &mut Jobs, _: At, _: &mut Vec<JobEvent>) -> Self::Reply {
-        jobs.happen(&self.event) as u64
+        jobs.signal_event(&self.event) as u64
     }
 }

@@ -49,13 +49,13 @@ impl JobOp for Free {
         match &self.from {
             FreeCursor::IdempotencyKeys => {
                 self.forget_idle_handlers(jobs, at);
-                let keys = jobs.keys.drop_of(&self.user, maximum, &mut jobs.ledger);
+                let keys = jobs.keys.drop_for_user(&self.user, maximum, &mut jobs.ledger);
                 // A full step may have left more keys, so repeat this phase. Otherwise move on to the unique keys.
                 let next =
                     if keys == maximum { self.from.clone() } else { FreeCursor::UniqueKeysAfter(Name::default()) };
                 Freed { keys: keys as u64, jobs: 0, next: Some(next) }
             }
-            FreeCursor::UniqueKeysAfter(after) => self.free_periods(jobs, after, maximum),
+            FreeCursor::UniqueKeysAfter(after) => self.free_unique_keys(jobs, after, maximum),
             FreeCursor::JobsBefore(before) if self.terminates_jobs => {
                 self.terminate(jobs, *before, maximum, at, events)
             }
@@ -82,17 +82,17 @@ impl Free {
     }
 
     /// Scans up to `maximum` time-limited unique keys after `after`, and frees those that are charged to the user.
-    fn free_periods(&self, jobs: &mut Jobs, after: &Name, maximum: usize) -> Freed {
-        let mut seen = Vec::from_iter(jobs.uniques.periods.after(after).take(maximum).map(|(key, _)| key.clone()));
+    fn free_unique_keys(&self, jobs: &mut Jobs, after: &Name, maximum: usize) -> Freed {
+        let mut scanned = Vec::from_iter(jobs.uniques.periods.after(after).take(maximum).map(|(key, _)| key.clone()));
         let mut keys = 0;
-        for key in &seen {
+        for key in &scanned {
             if jobs.ledger.payer(Holding::UniqueKeys, key) == Some(&self.user) {
                 jobs.uniques.forget(key, &mut jobs.ledger);
                 keys += 1;
             }
         }
         // Move on to the jobs once the scan is complete, or the user has no unique keys left.
-        let next = match seen.pop().filter(|_| self.holds(jobs, Holding::UniqueKeys)) {
+        let next = match scanned.pop().filter(|_| self.holds(jobs, Holding::UniqueKeys)) {
             Some(last) => Some(FreeCursor::UniqueKeysAfter(last)),
             None => self.terminates_jobs.then_some(FreeCursor::JobsBefore(jobs.next_id)),
         };
@@ -101,20 +101,20 @@ impl Free {
 
     /// Scans up to `maximum` live jobs with ids below `before`, newest first, and terminates those that the user owns.
     fn terminate(&self, jobs: &mut Jobs, before: JobId, maximum: usize, at: At, events: &mut Vec<JobEvent>) -> Freed {
-        let mut own = Vec::new();
+        let mut owned = Vec::new();
         let mut last = None;
         for job in jobs.live.before(before).take(maximum) {
             last = Some(job.id);
             if job.options.owner() == Some(&self.user) {
-                own.push(job.id);
+                owned.push(job.id);
             }
         }
-        own.reverse();
-        for id in &own {
+        owned.reverse();
+        for id in &owned {
             jobs.change(*id, at, |job| job.terminate(at));
         }
-        let count = own.len() as u64;
-        events.extend(JobSpan::of(own).map(|jobs| JobEvent::ChangedTogether { jobs, change: JobChange::Terminate }));
+        let count = owned.len() as u64;
+        events.extend(JobSpan::of(owned).map(|jobs| JobEvent::ChangedTogether { jobs, change: JobChange::Terminate }));
         Freed {
             keys: 0,
             jobs: count,

@@ -61,7 +61,7 @@ impl Jobs {
             return Err(PauseRefusal::TooMany { limit: limit as u64 });
         }
         let changed = self.paused.set(queue, paused);
-        self.refresh_room(queue);
+        self.refresh_queue(queue);
         Ok(PauseOutcome { changed })
     }
 }

@@ -65,7 +65,7 @@ impl JobOp for Relay {
                     jobs.outbox.events.insert(late.key(), late);
                 }
             }
-            Relay::Receive(events) => events.iter().for_each(|late| jobs.happen_late(late)),
+            Relay::Receive(events) => events.iter().for_each(|late| jobs.signal_late_event(late)),
             Relay::Confirm(events) => {
                 for late in events {
                     // If the event has happened again since it was sent, its row has a newer time and must stay.
@@ -87,11 +87,11 @@ impl Jobs {
     }
 
     /// Unblocks the jobs that wait for a late event, if they were submitted no later than the event.
-    fn happen_late(&mut self, late: &LateEvent) {
+    fn signal_late_event(&mut self, late: &LateEvent) {
         let event = Condition::Event(late.event.clone());
         // Ids increase with submit time, so we only need to find the last job that was submitted before the event.
-        let was_there = |id: &JobId| self.job(*id).is_some_and(|job| job.submitted_at_ms <= late.at_ms);
-        let last = self.blocked.waiting_for(&event, self.next_id).rfind(was_there);
+        let existed = |id: &JobId| self.job(*id).is_some_and(|job| job.submitted_at_ms <= late.at_ms);
+        let last = self.blocked.waiting_for(&event, self.next_id).rfind(existed);
         if let Some(last) = last {
             self.blocked.signal(&event, None, JobId(last.0 + 1));
         }

@@ -56,7 +56,7 @@ impl JobOp for Report {
 
     fn apply(&self, jobs: &mut Jobs, at: At, _: &mut Vec<JobEvent>) -> Self::Reply {
         let Check::Live = jobs.check(self.lease)? else { return Err(jobs.stale(self.lease).into()) };
-        let mut progress = jobs.live.of(self.lease.job).options.progress().cloned().unwrap_or_default();
+        let mut progress = jobs.live.expect(self.lease.job).options.progress().cloned().unwrap_or_default();
         progress.add((*self.progress).clone());
         let (steps, bytes) = (progress.steps.len(), progress.step_bytes());
         if steps > STEPS_MAX || bytes > STEP_BYTES_MAX {

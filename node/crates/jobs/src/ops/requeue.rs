@@ -49,13 +49,13 @@ impl Jobs {
         if self.live.contains_key(&record.id) || !self.was_made(record.id) {
             return self.retry(record.id, at);
         }
-        self.check_failed(record, read)?;
-        self.put_back(record, record.options.iter().filter(|option| !option.is_condition()).cloned().collect(), at);
+        self.check_requeueable(record, read)?;
+        self.make_live(record, record.options.iter().filter(|option| !option.is_condition()).cloned().collect(), at);
         Ok(RetryOutcome::Available)
     }
 
     /// Refuses a record that is outdated, or whose job has completed.
-    pub(super) fn check_failed(&self, record: &Job, read: ReadAt) -> Result<(), RetryRefusal> {
+    pub(super) fn check_requeueable(&self, record: &Job, read: ReadAt) -> Result<(), RetryRefusal> {
         if !self.is_current(record, read) {
             return Err(RetryRefusal::Outdated { job: record.id });
         }
@@ -66,15 +66,15 @@ impl Jobs {
     }
 
     /// Makes a finished job live again with the given options, and returns its new state.
-    pub(super) fn put_back(&mut self, record: &Job, options: Vec<JobOption>, at: At) -> JobState {
+    pub(super) fn make_live(&mut self, record: &Job, options: Vec<JobOption>, at: At) -> JobState {
         // Remove the finished record, and count the job as live again in its queue and batch.
         self.withdraw(record.id);
         self.counts.requeued(record);
         self.counts.wake(&record.queue);
         self.batches.join(record);
-        let mut numbers = self.withdrawals.numbers();
-        numbers.requeued += 1;
-        self.withdrawals.set_numbers(numbers);
+        let mut counters = self.withdrawals.counters();
+        counters.requeued += 1;
+        self.withdrawals.set_counters(counters);
         let mut job = record.clone();
         job.requeue(options, at);
         self.put(job.into(), at).state
@@ -89,7 +89,7 @@ impl Jobs {
     fn is_current(&self, record: &Job, read: ReadAt) -> bool {
         // `is_last`: the job has not finished again. `is_kept`: no jobs were deleted on request since the read.
         let is_last = self.recents.get(record.id).is_none_or(|last| Some(last.finish_seq) == record.end.finish_seq);
-        let is_kept = self.withdrawals.numbers().deleted_at <= read.index;
+        let is_kept = self.withdrawals.counters().deleted_at <= read.index;
         record.state.is_final() && self.remembers_ends_since(read) && is_last && is_kept
     }
 }

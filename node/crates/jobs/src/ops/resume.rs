@@ -38,7 +38,7 @@ impl Jobs {
             Some(JobState::Blocked) if !force => return Ok(RetryOutcome::Blocked),
             Some(_) => return self.retry(id, at),
             None if !self.was_made(id) => return self.retry(id, at),
-            None => self.check_failed(record, requeue.read)?,
+            None => self.check_requeueable(record, requeue.read)?,
         }
         if self.outdated_parent(parents).is_some() {
             return Err(RetryRefusal::Outdated { job: id });
@@ -50,16 +50,16 @@ impl Jobs {
         // Re-evaluate each dependency. With `force`, drop those that would block or refuse the job.
         let (mut options, mut overrode) = (Vec::new(), false);
         for option in record.options.iter() {
-            match self.renewed(record, option, parents) {
+            match self.reevaluate(record, option, parents) {
                 Ok(option) if !force || !option.is_condition() => options.push(option),
                 Err(refusal) if !force || matches!(refusal, RetryRefusal::Outdated { .. }) => return Err(refusal),
                 _ => overrode = true,
             }
         }
-        let state = self.put_back(record, options, at);
+        let state = self.make_live(record, options, at);
         // Start waiting afresh, and keep the parents' results for the job's next attempt.
-        self.outbox.take_back(id);
-        self.begin_to_wait(id);
+        self.outbox.withdraw_answers(id);
+        self.start_waiting(id);
         parents.results.iter().for_each(|(parent, result)| self.keep_result(*parent, result));
         Ok(match state {
             JobState::Blocked => RetryOutcome::Blocked,
@@ -69,7 +69,7 @@ impl Jobs {
     }
 
     /// Re-evaluates one option of a finished job against the current state of its parent or batch.
-    fn renewed(&self, record: &Job, option: &JobOption, read: &Parents) -> Result<JobOption, RetryRefusal> {
+    fn reevaluate(&self, record: &Job, option: &JobOption, read: &Parents) -> Result<JobOption, RetryRefusal> {
         let (job, unmet) = (record.id, option.unmet());
         let Some((condition, if_failed)) = unmet.condition(&record.queue) else { return Ok(unmet) };
         let (parent, refusal) = match &condition {

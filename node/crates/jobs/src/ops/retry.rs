@@ -97,8 +97,8 @@ impl JobOp for Retry {
     }
 
     fn weight_bytes(&self) -> usize {
-        let of_record = |Requeue { job, .. }: &Requeue| 512 + job.payload_bytes() + job.end.result.len();
-        self.record.as_ref().map_or(0, of_record)
+        let record_bytes = |Requeue { job, .. }: &Requeue| 512 + job.payload_bytes() + job.end.result.len();
+        self.record.as_ref().map_or(0, record_bytes)
             + self.resume.as_ref().map_or(0, |resume| resume.parents.weight_bytes())
     }
 

@@ -117,7 +117,7 @@ impl Jobs {
     pub(crate) fn check_run(&self, schedule: &Schedule, plan: RunPlan, at: At) -> Result<(), RunRefusal> {
         let cancelled = match plan {
             RunPlan::Full => return Err(RunRefusal::Full),
-            RunPlan::Overlapped(job) => return Err(RunRefusal::Overlapped { job, state: self.live.of(job).state }),
+            RunPlan::Overlapped(job) => return Err(RunRefusal::Overlapped { job, state: self.live.expect(job).state }),
             RunPlan::CancelAndSubmit(job) | RunPlan::Supersede(job) => self.live.get(&job),
             RunPlan::Submit | RunPlan::SubmitAfter(_) => None,
         };
@@ -137,6 +137,6 @@ impl Jobs {
                 return Err(RunRefusal::Duplicate);
             }
         }
-        self.refuse_unknown_batches(queue, options, &mut Vec::new()).map_err(RunRefusal::Submit)
+        self.check_awaited_batches(queue, options, &mut Vec::new()).map_err(RunRefusal::Submit)
     }
 }

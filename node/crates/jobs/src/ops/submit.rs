@@ -72,9 +72,9 @@ impl JobOp for Submit {
     }
 
     fn weight_bytes(&self) -> usize {
-        let of_jobs: usize = self.jobs.iter().map(|(job, _)| job.weight_bytes()).sum();
-        let of_options: usize = self.options().map(JobOption::weight_bytes).sum();
-        of_jobs + of_options + self.read.as_ref().map_or(0, |read| read.parents.weight_bytes())
+        let job_bytes: usize = self.jobs.iter().map(|(job, _)| job.weight_bytes()).sum();
+        let option_bytes: usize = self.options().map(JobOption::weight_bytes).sum();
+        job_bytes + option_bytes + self.read.as_ref().map_or(0, |read| read.parents.weight_bytes())
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
@@ -104,25 +104,25 @@ impl Jobs {
         at: At,
         events: &mut Vec<JobEvent>,
     ) -> Result<Vec<Submitted>, SubmitRefusal> {
-        self.keys.drop_expired(self.skipped.to_steady(at.now_ms), self.passing_moves(), &self.bounds, &mut self.ledger);
-        if let Err(refusal) = self.refuse_conflicts(jobs.clone(), read, at) {
+        self.keys.drop_expired(self.skipped.to_steady(at.now_ms), self.extra_moves(), &self.bounds, &mut self.ledger);
+        if let Err(refusal) = self.check_bulk(jobs.clone(), read, at) {
             events.push(JobEvent::Refused { reason: refusal.to_string() });
             return Err(refusal);
         }
         let submitted: Vec<_> = jobs.map(|(new, options)| self.submit_one(new, options, read, at)).collect();
-        let made = submitted.iter().filter(|job| !job.duplicate).map(|job| job.id);
-        events.extend(JobSpan::of(made).map(|jobs| JobEvent::Submitted { jobs }));
+        let created = submitted.iter().filter(|job| !job.duplicate).map(|job| job.id);
+        events.extend(JobSpan::of(created).map(|jobs| JobEvent::Submitted { jobs }));
         Ok(submitted)
     }
 
     /// Returns why a submit would be refused if it were applied now, as far as this group can tell.
     pub fn conflict(&self, submit: &Submit, at: At) -> Option<SubmitRefusal> {
-        self.refuse_conflicts(submit.each(), submit.read.as_ref().map(|read| &read.parents.states), at).err()
+        self.check_bulk(submit.each(), submit.read.as_ref().map(|read| &read.parents.states), at).err()
     }
 
     /// Checks a whole bulk before any job is created. Refuses it if an idempotency key was used for a different request
     /// (earlier or in the same bulk), or if a job's options cannot be met.
-    fn refuse_conflicts<'a>(
+    fn check_bulk<'a>(
         &self,
         jobs: impl Iterator<Item = (&'a NewJob, &'a [JobOption])>,
         read: ParentsRead<'_>,
@@ -153,15 +153,15 @@ impl Jobs {
             }
             // Nor is a job created if another job holds its unique key. Otherwise it must fit into its queue.
             let mut checked =
-                options.iter().map(|option| self.refuse_option(new, option, &mut unique_in_bulk, next_id, read, at));
+                options.iter().map(|option| self.check_option(new, option, &mut unique_in_bulk, next_id, read, at));
             if let Some(holder) = checked.find_map(Result::transpose).transpose()? {
                 // The idempotency key will refer to the job that holds the unique key, instead of a new job.
                 if let Some((_, job)) = new.idempotency_key.as_deref().and_then(|key| in_bulk.get_mut(key)) {
                     *job = holder;
                 }
             } else {
-                self.refuse_unknown_batches(&new.queue, options, &mut new_batches)?;
-                self.refuse_beyond_limit(&new.queue, &mut by_queue)?;
+                self.check_awaited_batches(&new.queue, options, &mut new_batches)?;
+                self.check_waiting_limit(&new.queue, &mut by_queue)?;
                 next_id.0 += 1;
             }
         }
@@ -169,12 +169,12 @@ impl Jobs {
     }
 
     /// Refuses a job if its queue has reached the limit of waiting jobs. `new` counts this bulk's jobs by queue.
-    pub(crate) fn refuse_beyond_limit<'a>(
+    pub(crate) fn check_waiting_limit<'a>(
         &self,
         queue: &'a Name,
         new: &mut BTreeMap<&'a str, u64>,
     ) -> Result<(), SubmitRefusal> {
-        let Some(limit) = self.limited.of(queue).and_then(|limits| limits.waiting).map(u64::from) else {
+        let Some(limit) = self.limited.get(queue).and_then(|limits| limits.waiting).map(u64::from) else {
             return Ok(());
         };
         let counts = self.queue_counts(queue);
@@ -196,7 +196,7 @@ impl Jobs {
         let submitted = if options.is_empty() {
             self.add(new, JobOptions::default(), at)
         } else {
-            self.add_or_join(new, options, read, at)
+            self.add_unless_duplicate(new, options, read, at)
         };
         if let Some(key) = &new.idempotency_key {
             let (request_digest, Submitted { id, state, index, .. }) = (new.digest(options), submitted);
@@ -234,11 +234,11 @@ pub fn validate_bulk<'a>(
     at_least_one(Subject::Bulk, count)?;
     at_most(Subject::Bulk, count, BULK_JOBS_MAX, " jobs")?;
     let mut payload_bytes = 0;
-    for (place, job) in jobs.enumerate() {
+    for (position, job) in jobs.enumerate() {
         payload_bytes += job.payload.len();
         job.validate().map_err(|mut invalid| {
             if count > 1 {
-                invalid.value += &format!(" (job {} of {count})", place + 1);
+                invalid.value += &format!(" (job {} of {count})", position + 1);
             }
             invalid
         })?;

@@ -46,7 +46,7 @@ impl Readings {
         if let Some((reading, (lock, token))) = self.lock.zip(submit.fences().pop_first())
             && !submit.is_repeat(jobs, at.now_ms)
         {
-            jobs.pass_fence(lock, token, reading, at)?;
+            jobs.check_fence(lock, token, reading, at)?;
         }
         let submitted = jobs.submit(submit.each(), Some(&self.parents.states), at, events);
         self.parents.results.iter().for_each(|(parent, result)| jobs.keep_result(*parent, result));
@@ -56,10 +56,10 @@ impl Readings {
 
 impl Jobs {
     /// Refuses a token that is known to have lost the lock. Otherwise records the reading for later submits.
-    fn pass_fence(&mut self, lock: &Name, token: i64, reading: LockReading, at: At) -> Result<(), SubmitRefusal> {
+    fn check_fence(&mut self, lock: &Name, token: i64, reading: LockReading, at: At) -> Result<(), SubmitRefusal> {
         // If another reading was applied after ours was taken, it may show that our token has lost the lock.
-        let since = self.locks.get(lock).filter(|other| other.index > reading.index);
-        let oldest = since.map_or(reading.oldest, |other| other.oldest.max(reading.oldest));
+        let newer = self.locks.get(lock).filter(|other| other.index > reading.index);
+        let oldest = newer.map_or(reading.oldest, |other| other.oldest.max(reading.oldest));
         if token < oldest {
             return Err(SubmitRefusal::Fenced { lock: lock.clone(), token });
         }

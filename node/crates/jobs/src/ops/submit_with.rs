@@ -70,7 +70,7 @@ impl Jobs {
     /// Checks one option of a new job. If another job holds the unique key, returns that job, and no new job will be
     /// created. `next_id` is the id that the new job would get. `in_bulk` has the unique keys of earlier jobs in this
     /// request.
-    pub(super) fn refuse_option<'a>(
+    pub(super) fn check_option<'a>(
         &self,
         new: &'a NewJob,
         option: &'a JobOption,
@@ -127,7 +127,7 @@ impl Jobs {
     }
 
     /// Refuses a job that waits for an unknown batch. `in_bulk` has the batches of earlier jobs in this request.
-    pub(crate) fn refuse_unknown_batches(
+    pub(crate) fn check_awaited_batches(
         &self,
         queue: &Name,
         options: &[JobOption],
@@ -148,7 +148,7 @@ impl Jobs {
     }
 
     /// Submits a job, unless another job holds its unique key. The job does not wait for parents that have finished.
-    pub(crate) fn add_or_join(
+    pub(crate) fn add_unless_duplicate(
         &mut self,
         new: &NewJob,
         options: &[JobOption],
@@ -157,11 +157,11 @@ impl Jobs {
     ) -> Submitted {
         let unique =
             options.iter().find_map(|option| if let JobOption::Unique(unique) = option { Some(unique) } else { None });
-        self.uniques.drop_ended(at.now_ms, self.passing_moves(), &mut self.ledger);
+        self.uniques.drop_ended(at.now_ms, self.extra_moves(), &mut self.ledger);
         if let Some(unique) = unique
             && let Some(holder) = self.holder(&new.queue, unique, at.now_ms)
         {
-            return self.join(holder, new, options, unique.if_exists, at);
+            return self.submit_duplicate(holder, new, options, unique.if_exists, at);
         }
         // Keep waiting for live parents. For the others, record the outcome instead, if the log format allows.
         let kept = options.iter().filter_map(|option| match option {
@@ -174,17 +174,17 @@ impl Jobs {
             _ => Some(option.clone()),
         });
         let submitted = self.add(new, JobOptions::new(kept.collect()), at);
-        self.begin_to_wait(submitted.id);
+        self.start_waiting(submitted.id);
         if let Some(unique) = unique {
-            self.uniques.keep(&new.queue, unique, submitted, at.now_ms, &mut self.ledger);
+            self.uniques.start_period(&new.queue, unique, submitted, at.now_ms, &mut self.ledger);
         }
         submitted
     }
 
     /// Starts a blocked job's wait. Asks other groups to report when the job's parents there finish, and signals any of
     /// the job's awaited batches that have already finished.
-    pub(super) fn begin_to_wait(&mut self, id: JobId) {
-        for condition in Vec::from_iter(self.live.of(id).conditions()) {
+    pub(super) fn start_waiting(&mut self, id: JobId) {
+        for condition in Vec::from_iter(self.live.expect(id).conditions()) {
             match condition {
                 Condition::Batch(name) => self.signal_batch(name),
                 Condition::Finished(parent) if self.is_remote(parent) => self.outbox.watch(parent, id),
@@ -322,18 +322,18 @@ mod tests {
     #[test]
     fn an_event_reaches_the_jobs_that_wait_for_it_now() {
         let mut log = TestLog::new();
-        let happen = |log: &mut TestLog| log.apply(Op::SendEvent(SendEvent { event: "e".into() }));
+        let signal_event = |log: &mut TestLog| log.apply(Op::SendEvent(SendEvent { event: "e".into() }));
         let submit = |log: &mut TestLog, delay_ms| {
             log.submit_with(NewJob { delay_ms, ..job() }, vec![JobOption::Event("e".into())]).unwrap().id
         };
-        assert_eq!(happen(&mut log), Reply::EventSent { waiting: 0 });
+        assert_eq!(signal_event(&mut log), Reply::EventSent { waiting: 0 });
         let (now, later, retried) = (submit(&mut log, 0), submit(&mut log, 50), submit(&mut log, 50));
         assert_eq!(log.retry(retried), Ok(RetryOutcome::Available), "an operator need not wait");
-        assert_eq!(happen(log.wait(10)), Reply::EventSent { waiting: 2 });
+        assert_eq!(signal_event(log.wait(10)), Reply::EventSent { waiting: 2 });
         assert_eq!((log.state(now), log.state(later)), (JobState::Available, JobState::Scheduled));
         let next = submit(&mut log, 0);
         assert_eq!(log.state(next), JobState::Blocked, "it waits for the next event");
         log.cancel(next).unwrap();
-        assert_eq!(happen(&mut log), Reply::EventSent { waiting: 0 });
+        assert_eq!(signal_event(&mut log), Reply::EventSent { waiting: 0 });
     }
 }

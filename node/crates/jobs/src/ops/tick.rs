@@ -30,18 +30,18 @@ impl JobOp for Tick {
             jobs.uniques.drop_ended(at.now_ms, jobs.moves_left(0), &mut jobs.ledger);
             jobs.continue_sweeps();
         }
-        jobs.workers.drop_silent(steady_ms, &mut jobs.ledger, &mut jobs.statistics);
+        jobs.workers.drop_expired(steady_ms, &mut jobs.ledger, &mut jobs.statistics);
         // Move the due jobs, and then fire the due schedules.
-        let moved = if jobs.format.has(Feature::FairSteps) { jobs.tick_in_turn(at) } else { jobs.tick(at) };
+        let moved = if jobs.format.has(Feature::FairSteps) { jobs.tick_round_robin(at) } else { jobs.tick(at) };
         if moved > 0 {
             events.push(JobEvent::TimePassed { moved });
         }
         let mut submitted = Vec::new();
-        let moved = moved + jobs.fire_all(moved, at, &mut submitted);
+        let moved = moved + jobs.fire_due_schedules(moved, at, &mut submitted);
         events.extend(JobSpan::of(submitted).map(|jobs| JobEvent::Submitted { jobs }));
         // Finally, unblock jobs whose conditions were met, and let rate-limited queues start more jobs.
-        let moved = moved + jobs.spread_signals(jobs.moves_left(moved), at, events);
-        moved + jobs.reopen(jobs.moves_left(moved), at.now_ms)
+        let moved = moved + jobs.deliver_signals(jobs.moves_left(moved), at, events);
+        moved + jobs.expire_rate_windows(jobs.moves_left(moved), at.now_ms)
     }
 }
 
@@ -50,7 +50,7 @@ impl Jobs {
     fn tick(&mut self, at: At) -> u32 {
         let mut moved = 0;
         while moved < self.bounds.tick_moves_max
-            && self.tick_has_room()
+            && self.tick_has_budget()
             && let Some((_, id)) = self.due.first(self.skipped).filter(|(due_ms, _)| *due_ms <= at.now_ms)
         {
             self.change_in_tick(id, at, |job| job.come_due(at));
@@ -60,16 +60,16 @@ impl Jobs {
     }
 
     /// Like [`Jobs::tick`], but the queues take turns, so that a burst in one queue does not delay the others.
-    fn tick_in_turn(&mut self, at: At) -> u32 {
+    fn tick_round_robin(&mut self, at: At) -> u32 {
         let mut moved = 0;
         loop {
-            let room = (self.moves_left(0) - moved) as usize;
-            let round = Vec::from_iter(self.due.round(self.skipped, at.now_ms).take(room));
+            let budget = (self.moves_left(0) - moved) as usize;
+            let round = Vec::from_iter(self.due.round(self.skipped, at.now_ms).take(budget));
             if round.is_empty() {
                 return moved;
             }
             for id in round {
-                if !self.tick_has_room() {
+                if !self.tick_has_budget() {
                     return moved;
                 }
                 self.change_in_tick(id, at, |job| job.come_due(at));
@@ -79,7 +79,7 @@ impl Jobs {
     }
 
     /// Fires the schedules that are due, up to the tick's remaining budget after `moved` other changes.
-    fn fire_all(&mut self, moved: u32, at: At, submitted: &mut Vec<JobId>) -> u32 {
+    fn fire_due_schedules(&mut self, moved: u32, at: At, submitted: &mut Vec<JobId>) -> u32 {
         (0..self.moves_left(moved)).take_while(|_| self.fire_due(at, submitted)).count() as u32
     }
 }

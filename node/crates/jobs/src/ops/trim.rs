@@ -97,14 +97,14 @@ impl Trim {
         groups.iter().map(|group| group.jobs).sum::<u64>().saturating_sub(keep).min(TRIM_MAX)
     }
 
-    /// Chooses a cutoff time that deletes no more than the surplus. Each group has sampled its oldest `asked` jobs.
-    pub fn choose(groups: &[Kept], keep: u64, asked: u64) -> Option<Trim> {
-        let surplus = Some(Trim::surplus(groups, keep).min(asked)).filter(|surplus| *surplus > 0)?;
+    /// Chooses a cutoff time that deletes no more than the surplus. Each group has sampled its oldest `sampled` jobs.
+    pub fn choose(groups: &[Kept], keep: u64, sampled: u64) -> Option<Trim> {
+        let surplus = Some(Trim::surplus(groups, keep).min(sampled)).filter(|surplus| *surplus > 0)?;
         let mut times = Vec::from_iter(groups.iter().flat_map(|group| &group.oldest_ms).copied());
         times.sort_unstable();
         // Each sample stands for one stride of jobs, so this is the first sampled job to keep. If the samples do not
         // reach that far, delete up to and including the last one.
-        let first_kept = times.get((surplus / Trim::stride(asked)) as usize).copied();
+        let first_kept = times.get((surplus / Trim::stride(sampled)) as usize).copied();
         Some(Trim::before(first_kept.or(times.last().map(|last| last + 1))?))
     }
 }

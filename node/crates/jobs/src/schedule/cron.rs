@@ -70,7 +70,7 @@ impl Cron {
     /// # Errors
     /// A field is malformed.
     pub fn parse(expression: &str) -> Result<Self, Invalid> {
-        let whole = match expression.trim() {
+        let expanded = match expression.trim() {
             "@yearly" | "@annually" => "0 0 1 1 *",
             "@monthly" => "0 0 1 * *",
             "@weekly" => "0 0 * * 0",
@@ -78,7 +78,7 @@ impl Cron {
             "@hourly" => "0 * * * *",
             fields => fields,
         };
-        let fields: Vec<&str> = whole.split_whitespace().collect();
+        let fields: Vec<&str> = expanded.split_whitespace().collect();
         let refuse = |limit: &str| Invalid {
             what: Subject::CronExpression,
             value: format!("{expression:?}"),
@@ -200,12 +200,12 @@ impl Field {
                     let (min, max) = (self.min + u32::from(self.what == WEEKDAY.what), self.max);
                     let numbers =
                         (from..=max).chain(min..=to).step_by(stride as usize).map(|number| number.to_string());
-                    let same = if stride == 1 {
+                    let equivalent = if stride == 1 {
                         format!("{from}-{max},{}-{to}", self.min)
                     } else {
                         Vec::from_iter(numbers).join(",")
                     };
-                    return Err(self.refuse(item, format!("expected a range that rises: write {same}")));
+                    return Err(self.refuse(item, format!("expected a range that rises: write {equivalent}")));
                 }
                 range => range,
             },
@@ -228,7 +228,7 @@ impl Field {
     fn number(&self, text: &str, item: &str) -> Result<u32, Invalid> {
         let word = self.words.iter().position(|word| text.len() >= 3 && word.starts_with(&text.to_ascii_lowercase()));
         let number = match word {
-            Some(place) => u32::try_from(place).ok().map(|place| place + self.min),
+            Some(position) => u32::try_from(position).ok().map(|position| position + self.min),
             None => text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit())),
         };
         number.filter(|number| (self.min..=self.max).contains(number)).ok_or_else(|| self.invalid(item))

@@ -282,7 +282,7 @@ impl Schedules {
 
     /// Creates a paused state for a schedule whose state was lost, keeping its history.
     pub(crate) fn add_paused_state(&mut self, name: &Name, note: &str) {
-        let fires = self.fires_of(name).count() as u32;
+        let fires = self.history_of(name).count() as u32;
         self.states
             .insert(name.clone(), ScheduleState { paused: Some(note.to_owned()), fires, ..ScheduleState::new() });
     }
@@ -300,7 +300,7 @@ impl Schedules {
         self.table.remove(name);
         self.states.remove(name);
         self.zones.remove(name);
-        let fires: Vec<Name> = self.fires_of(name).map(|(key, _)| key.clone()).collect();
+        let fires: Vec<Name> = self.history_of(name).map(|(key, _)| key.clone()).collect();
         for key in &fires {
             self.fires.remove(key);
         }
@@ -314,7 +314,7 @@ impl Schedules {
     }
 
     /// Returns a schedule's history, oldest first.
-    pub(crate) fn fires_of(&self, name: &str) -> impl Iterator<Item = (&Name, &Fire)> {
+    pub(crate) fn history_of(&self, name: &str) -> impl Iterator<Item = (&Name, &Fire)> {
         let start = format!("{name} ");
         let of_schedule = start.clone();
         self.fires.after(start.as_str()).take_while(move |(key, _)| key.starts_with(&of_schedule))

@@ -66,8 +66,8 @@ impl Zone {
 ///
 /// We search one interval between clock changes at a time. Within an interval, local time has a fixed offset from UTC.
 pub(super) fn next(cron: &Cron, zone: &TimeZone, change: ClockChange, after_s: i64) -> Option<i64> {
-    let moment = |seconds: i64| Timestamp::from_second(seconds).ok();
-    let offset_at = |seconds: i64| Some(i64::from(zone.to_offset(moment(seconds)?).seconds()));
+    let timestamp = |seconds: i64| Timestamp::from_second(seconds).ok();
+    let offset_at = |seconds: i64| Some(i64::from(zone.to_offset(timestamp(seconds)?).seconds()));
     let mut from = after_s.checked_add(1)?;
     let end = from.checked_add(HORIZON_S)?;
     while from < end {
@@ -75,18 +75,19 @@ pub(super) fn next(cron: &Cron, zone: &TimeZone, change: ClockChange, after_s: i
         let mut local = from + offset;
         if !cron.is_hourly() && change != ClockChange::Twice {
             // If the clock was just set back, skip the local times that have already occurred.
-            let began = zone.preceding(moment(from + 1)?).next().map(|change| change.timestamp().as_second());
+            let began = zone.preceding(timestamp(from + 1)?).next().map(|change| change.timestamp().as_second());
             local = began.and_then(|began| Some(began + offset_at(began - 1)?)).map_or(local, |seen| local.max(seen));
         }
-        let until = zone.following(moment(from)?).next().map_or(end, |change| change.timestamp().as_second().min(end));
+        let until =
+            zone.following(timestamp(from)?).next().map_or(end, |change| change.timestamp().as_second().min(end));
         // Search this interval in local time, and convert a match back to UTC.
         if let Some(found) = cron.first_in(local, until + offset) {
             return Some(found - offset);
         }
         // If the clock jumps forward at the end of the interval, check for a match among the skipped times.
-        let left_out = until + offset..until + offset_at(until)?;
+        let skipped = until + offset..until + offset_at(until)?;
         let runs_late = !cron.is_hourly() && change != ClockChange::Skip && until < end;
-        if runs_late && cron.first_in(left_out.start, left_out.end).is_some() {
+        if runs_late && cron.first_in(skipped.start, skipped.end).is_some() {
             return Some(until);
         }
         from = until;

@@ -15,10 +15,10 @@ use crate::{
 };
 
 /// The number of attempts in the [`Outcomes`] window.
-const OUTCOMES_KEPT: u32 = 20;
+const OUTCOME_WINDOW: u32 = 20;
 
 /// A job that starts within this time has barely waited, so its worker must have been idle.
-pub(super) const NEW_MS: u64 = 2_000;
+pub(super) const SHORT_WAIT_MS: u64 = 2_000;
 
 /// Recent activity of one flow (queue and handler).
 #[derive(Clone, Debug, Default)]
@@ -62,8 +62,8 @@ pub struct Outcomes {
 impl Outcomes {
     pub fn push(&mut self, has_failed: bool) {
         // Shift in the new outcome, and drop any that has left the window.
-        self.bits = (self.bits << 1 | u32::from(has_failed)) % (1 << OUTCOMES_KEPT);
-        self.attempts = OUTCOMES_KEPT.min(self.attempts + 1);
+        self.bits = (self.bits << 1 | u32::from(has_failed)) % (1 << OUTCOME_WINDOW);
+        self.attempts = OUTCOME_WINDOW.min(self.attempts + 1);
     }
 
     pub fn attempts(self) -> u32 {

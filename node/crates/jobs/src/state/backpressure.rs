@@ -15,7 +15,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Backpressure {
     /// Payload bytes of the jobs that came due or got a signal in the current operation. The same on all replicas.
-    of_operation: u64,
+    operation_bytes: u64,
     /// Bytes of cold jobs changed by ticks, which storage has not taken yet (`untaken`) or is writing (`unwritten`).
     untaken: u64,
     unwritten: u64,
@@ -23,7 +23,7 @@ pub(crate) struct Backpressure {
 
 impl Backpressure {
     pub(crate) fn begin_operation(&mut self) {
-        self.of_operation = 0;
+        self.operation_bytes = 0;
     }
 
     /// Called when storage takes the pending changes and starts to write them.
@@ -44,7 +44,7 @@ impl Backpressure {
 
 impl Jobs {
     /// Returns how many pending changes an operation may make on top of its own work.
-    pub(crate) fn passing_moves(&self) -> u32 {
+    pub(crate) fn extra_moves(&self) -> u32 {
         if self.format.has(Feature::FairSteps) { PASSING_MOVES_MAX } else { self.bounds.tick_moves_max }
     }
 
@@ -59,15 +59,15 @@ impl Jobs {
     }
 
     /// Returns whether the current operation may change another job that is due or signalled.
-    pub(crate) fn tick_has_room(&self) -> bool {
-        !self.format.has(Feature::LargeBacklog) || self.backpressure.of_operation < TICK_BYTES_MAX
+    pub(crate) fn tick_has_budget(&self) -> bool {
+        !self.format.has(Feature::LargeBacklog) || self.backpressure.operation_bytes < TICK_BYTES_MAX
     }
 
     /// Changes a job that is due or signalled, and counts the bytes that this costs.
     pub(crate) fn change_in_tick(&mut self, id: JobId, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {
         let is_cold = self.live.unpacked(id).is_none_or(|job| job.absent_bytes > 0 || job.lacks_notes());
         let job = self.change(id, at, edit);
-        self.backpressure.of_operation += job.payload_bytes() as u64;
+        self.backpressure.operation_bytes += job.payload_bytes() as u64;
         self.backpressure.untaken +=
             if is_cold { JOB_BYTES.max(job.head_bytes() as u64) + job.payload_bytes() as u64 } else { 0 };
         job

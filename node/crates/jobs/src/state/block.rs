@@ -17,7 +17,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{
     ledger::FREE_EVENTS,
-    page::{PLACES, Page},
+    page::{PAGE_SLOTS, Page},
 };
 use crate::job::Job;
 
@@ -68,20 +68,20 @@ impl Summary {
         self.digest = self.digest.wrapping_add(digest);
         self.payload_bytes += job.payload_bytes() as u64;
         let Job { queue, handler, priority, state, .. } = job;
-        let own = ((job.id.0 % PLACES) as u8, job.run_at_ms);
+        let entry = ((job.id.0 % PAGE_SLOTS) as u8, job.run_at_ms);
         // Add the job to the kind with the same owner, priority, state, queue and handler, or start a new kind.
-        let is_like = |(place, kind): &(usize, &mut Kind)| {
-            self.owners.get(place) == job.options.owner()
+        let matches_job = |(index, kind): &(usize, &mut Kind)| {
+            self.owners.get(index) == job.options.owner()
                 && (kind.priority, kind.state) == (*priority, *state)
                 && kind.queue == *queue
                 && kind.handler == *handler
         };
-        match self.kinds.iter_mut().enumerate().find(is_like) {
-            Some((_, kind)) => kind.jobs.push(own),
+        match self.kinds.iter_mut().enumerate().find(matches_job) {
+            Some((_, kind)) => kind.jobs.push(entry),
             None => {
                 let (queue, handler) = (queue.clone(), handler.clone());
                 self.owners.extend(job.options.owner().map(|owner| (self.kinds.len(), owner.clone())));
-                self.kinds.push(Kind { queue, handler, priority: *priority, state: *state, jobs: vec![own] });
+                self.kinds.push(Kind { queue, handler, priority: *priority, state: *state, jobs: vec![entry] });
             }
         }
     }
@@ -100,11 +100,11 @@ impl Block {
 
     /// Returns the id range of the block that would contain this job.
     pub fn ids_around(id: JobId) -> Range<u64> {
-        id.0 / PLACES * PLACES..(id.0 / PLACES + 1) * PLACES
+        id.0 / PAGE_SLOTS * PAGE_SLOTS..(id.0 / PAGE_SLOTS + 1) * PAGE_SLOTS
     }
 
     pub fn ids(&self) -> Range<u64> {
-        Block::ids_around(JobId(self.number * PLACES))
+        Block::ids_around(JobId(self.number * PAGE_SLOTS))
     }
 
     /// Returns the sum of the digests of the block's jobs.
@@ -114,12 +114,12 @@ impl Block {
 
     /// Returns the `run_at_ms` and id of each job of a kind.
     pub(crate) fn jobs(&self, kind: &Kind) -> impl ExactSizeIterator<Item = (u64, JobId)> {
-        kind.jobs.iter().map(|(place, run_at_ms)| (*run_at_ms, JobId(self.number * PLACES + u64::from(*place))))
+        kind.jobs.iter().map(|(slot, run_at_ms)| (*run_at_ms, JobId(self.number * PAGE_SLOTS + u64::from(*slot))))
     }
 
     /// Returns the block's jobs, without their payloads.
     pub fn heads(&self) -> impl Iterator<Item = Job> {
-        (0..PLACES).filter_map(|place| Job::decode_head(&self.page.get(place)?).ok())
+        (0..PAGE_SLOTS).filter_map(|slot| Job::decode_head(&self.page.get(slot)?).ok())
     }
 
     pub fn encode(&self) -> Vec<u8> {

@@ -131,26 +131,26 @@ impl Jobs {
     /// to `limit` that were waiting for it when a parent cancelled them.
     pub fn held_dependents(&self, condition: &Condition, after: JobId, limit: usize) -> Vec<JobId> {
         let later = (Excluded((condition.clone(), after)), Unbounded);
-        let of = |index: &Set<(Condition, JobId)>| {
-            let own = index.range(later.clone()).take_while(|(awaited, _)| awaited == condition);
-            Vec::from_iter(own.take(limit).map(|(_, job)| *job))
+        let jobs_in = |index: &Set<(Condition, JobId)>| {
+            let entries = index.range(later.clone()).take_while(|(awaited, _)| awaited == condition);
+            Vec::from_iter(entries.take(limit).map(|(_, job)| *job))
         };
-        [of(&self.blocked.waiting), of(&self.blocked.cancelled)].concat()
+        [jobs_in(&self.blocked.waiting), jobs_in(&self.blocked.cancelled)].concat()
     }
 
     /// Signals an event, and returns the number of jobs that were waiting for it.
-    pub(crate) fn happen(&mut self, event: &Name) -> usize {
+    pub(crate) fn signal_event(&mut self, event: &Name) -> usize {
         let event = Condition::Event(event.clone());
         self.blocked.signal(&event, None, self.next_id);
         self.blocked.waiting_for(&event, self.next_id).count()
     }
 
     /// Delivers pending signals to at most `maximum` jobs, and returns the number of deliveries.
-    pub(crate) fn spread_signals(&mut self, maximum: u32, at: At, events: &mut Vec<JobEvent>) -> u32 {
+    pub(crate) fn deliver_signals(&mut self, maximum: u32, at: At, events: &mut Vec<JobEvent>) -> u32 {
         let (mut moved, mut unblocked, mut cancelled) = (0, Vec::new(), Vec::new());
         let mut last = Name::default();
         while moved < maximum
-            && self.tick_has_room()
+            && self.tick_has_budget()
             && let Some((key, signal)) = self.blocked.next_signal(&last)
         {
             let condition = Condition::from_key(&key);

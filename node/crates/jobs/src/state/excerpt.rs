@@ -13,8 +13,8 @@ use raftdeck_types::{JobId, JobState};
 
 use super::{
     Jobs, has_begun,
-    live::packed,
-    page::{PLACES, Page},
+    live::unpack_from,
+    page::{PAGE_SLOTS, Page},
 };
 use crate::job::{FinishedJobs, Job};
 
@@ -44,9 +44,9 @@ impl Jobs {
         // which is cheaper if we need no other live jobs.
         if wants(|state| !state.is_final() && !has_begun(state)) {
             live.extend(self.live.warm_before(before).take(JOBS_MAX));
-            pages.extend(self.live.pages_before(before).take(JOBS_MAX / PLACES as usize));
+            pages.extend(self.live.pages_before(before).take(JOBS_MAX / PAGE_SLOTS as usize));
         } else if wants(has_begun) {
-            live.extend(self.begun.range(..before).rev().take(JOBS_MAX).map(|id| self.live.of(*id)));
+            live.extend(self.begun.range(..before).rev().take(JOBS_MAX).map(|id| self.live.expect(*id)));
         }
         let mut finished = Vec::new();
         let mut withdrawn = Vec::new();
@@ -55,16 +55,16 @@ impl Jobs {
             withdrawn.extend(self.withdrawn().range(..before).rev().take(JOBS_MAX));
         }
         // If we truncated any table, the excerpt is only complete down to the highest id at which that happened.
-        let cuts = [
+        let truncated_at = [
             live.get(JOBS_MAX - 1).map(|job| job.id),
-            pages.get(JOBS_MAX / PLACES as usize - 1).map(|(number, _)| JobId(number * PLACES)),
+            pages.get(JOBS_MAX / PAGE_SLOTS as usize - 1).map(|(number, _)| JobId(number * PAGE_SLOTS)),
             finished.get(JOBS_MAX - 1).map(|job| job.id),
             withdrawn.get(JOBS_MAX - 1).copied(),
         ];
         // Convert the leases of running jobs to log time, which is what clients see.
         let shown = |job: Arc<Job>| (job.id, if job.lease.is_some() { Arc::new(self.shown(&job)) } else { job });
         Excerpt {
-            ids: cuts.into_iter().flatten().max().unwrap_or(JobId(0))..before,
+            ids: truncated_at.into_iter().flatten().max().unwrap_or(JobId(0))..before,
             deleted: self.deleted.clone(),
             withdrawn: withdrawn.into_iter().collect(),
             warm: live.into_iter().chain(finished).map(shown).collect(),
@@ -77,7 +77,7 @@ impl Excerpt {
     /// Returns the ids of the excerpt's jobs, oldest first.
     pub fn job_ids(&self) -> Vec<JobId> {
         let cold = self.pages.iter().flat_map(|(number, page)| {
-            (0..PLACES).filter(|place| page.has(*place)).map(move |place| JobId(number * PLACES + place))
+            (0..PAGE_SLOTS).filter(|slot| page.has(*slot)).map(move |slot| JobId(number * PAGE_SLOTS + slot))
         });
         let mut ids = Vec::from_iter(self.warm.keys().copied().chain(cold).filter(|id| self.ids.contains(id)));
         ids.sort();
@@ -86,7 +86,7 @@ impl Excerpt {
 
     /// Returns a job from the excerpt. Its payload may be absent.
     pub fn job(&self, id: JobId) -> Option<Arc<Job>> {
-        self.warm.get(&id).cloned().or_else(|| packed(self.pages.get(&(id.0 / PLACES))?, id))
+        self.warm.get(&id).cloned().or_else(|| unpack_from(self.pages.get(&(id.0 / PAGE_SLOTS))?, id))
     }
 
     /// Returns whether a job of the excerpt is cold, which means that its record in the state database is current.

@@ -50,7 +50,7 @@ impl Jobs {
         if job.state == JobState::Available {
             // The new turn is one stride after the key's previous job, or after the latest started turn if that is
             // later.
-            let before = self.lines.before(job).map(|id| self.live.of(id));
+            let before = self.lines.before(job).map(|id| self.live.expect(id));
             let before = before.filter(|before| before.priority == job.priority).map_or(0, |before| before.turn());
             let turn = started.max(before) + STRIDE / u64::from(weight.max(1));
             Arc::make_mut(job).options.set(JobOption::Weight { weight, turn });

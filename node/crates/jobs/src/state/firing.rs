@@ -53,7 +53,7 @@ impl Jobs {
         };
         let from_ms = self.schedules.runs_from_ms(&name, due_ms, at.now_ms);
         if due_ms < from_ms {
-            self.note_fire(&name, due_ms, Fire::Missed);
+            self.record_fire(&name, due_ms, Fire::Missed);
             self.schedules.plan(&name, from_ms - 1);
         } else {
             submitted.extend(self.fire(&name, due_ms, Trigger::Clock, at));
@@ -94,8 +94,8 @@ impl Jobs {
             trigger != Trigger::Backfill && self.check_run(schedule, RunPlan::Supersede(*job), at).is_ok()
         });
         // Cancelling the superseded job frees room in the owner's share for its successor.
-        let makes_room = superseded.and_then(|id| self.live.get(&id)).is_some_and(|job| job.options.owner() == owner);
-        if is_full || owner.is_some_and(|owner| self.ledger.refusal(owner, (!makes_room).into()).is_some()) {
+        let frees_share = superseded.and_then(|id| self.live.get(&id)).is_some_and(|job| job.options.owner() == owner);
+        if is_full || owner.is_some_and(|owner| self.ledger.refusal(owner, (!frees_share).into()).is_some()) {
             return Some(RunPlan::Full);
         }
         if let Some(superseded) = superseded {
@@ -105,18 +105,18 @@ impl Jobs {
         let last = last.as_deref().filter(|_| trigger != Trigger::Backfill && schedule.overlap != Overlap::Allow);
         // While we catch up, runs queue behind each other instead of counting as overlaps. We are catching up if this
         // run is late, or if the last job was itself a late run or had to wait for one.
-        let is_made_up = |last: &Job| {
+        let is_catching_up = |last: &Job| {
             let was_late =
                 last.options.scheduled().is_some_and(|(_, at_ms)| at_ms + LATE_MS_MAX < last.submitted_at_ms);
             let has_waited = last.options.parents().next().is_some();
             time_ms + LATE_MS_MAX < at.now_ms || time_ms <= last.submitted_at_ms || was_late || has_waited
         };
-        let in_turn = self.format.has(Feature::ScheduleTimes)
+        let queues_behind_last = self.format.has(Feature::ScheduleTimes)
             && schedule.catch_up == CatchUp::All
-            && last.is_some_and(is_made_up);
+            && last.is_some_and(is_catching_up);
         Some(match last {
             None => RunPlan::Submit,
-            Some(last) if in_turn => RunPlan::SubmitAfter(last.id),
+            Some(last) if queues_behind_last => RunPlan::SubmitAfter(last.id),
             Some(last) if schedule.overlap == Overlap::Skip => RunPlan::Overlapped(last.id),
             Some(last) => RunPlan::CancelAndSubmit(last.id),
         })
@@ -130,7 +130,7 @@ impl Jobs {
         let job = if trigger == Trigger::Manual {
             NewJob { delay_ms: 0, ..schedule.job.clone() }
         } else {
-            let run_at_ms = time_ms.saturating_add(part(name, time_ms, schedule.jitter_ms));
+            let run_at_ms = time_ms.saturating_add(run_jitter_ms(name, time_ms, schedule.jitter_ms));
             NewJob { run_at_ms: Some(run_at_ms), ..schedule.job.clone() }
         };
         let owner = self.ledger.payer(Holding::Schedules, name).cloned();
@@ -158,7 +158,7 @@ impl Jobs {
             }
         };
         self.ledger.caller = caller;
-        self.note_fire(name, time_ms, fire);
+        self.record_fire(name, time_ms, fire);
         let Fire::Submitted(id) = fire else { return None };
         let state = self.schedules.states.get_mut(name)?;
         state.last_job = Some(id);
@@ -174,12 +174,12 @@ impl Jobs {
         mut options: Vec<JobOption>,
         at: At,
     ) -> Fire {
-        if self.refuse_unknown_batches(&job.queue, &options, &mut Vec::new()).is_err() {
+        if self.check_awaited_batches(&job.queue, &options, &mut Vec::new()).is_err() {
             return Fire::Refused;
         }
         let submitted = if self.format.has(Feature::ScheduleTimes) {
             options.push(JobOption::Scheduled { schedule: name.clone(), at_ms: time_ms });
-            self.add_or_join(job, &options, None, at)
+            self.add_unless_duplicate(job, &options, None, at)
         } else {
             self.add(job, JobOptions::default(), at)
         };
@@ -191,7 +191,7 @@ impl Jobs {
     }
 
     /// Adds an entry to a schedule's history, and drops the oldest entries if the history exceeds a limit.
-    fn note_fire(&mut self, name: &Name, time_ms: u64, fire: Fire) {
+    fn record_fire(&mut self, name: &Name, time_ms: u64, fire: Fire) {
         let Schedules { states, fires, .. } = &mut self.schedules;
         let Some(state) = states.get_mut(name) else { return };
         let key = fire_key(name, time_ms);
@@ -206,7 +206,7 @@ impl Jobs {
         let data_bytes = state.fires as usize * (FIRE_BYTES + name.len());
         self.ledger.charge(payer.as_ref(), Holding::ScheduleHistories, name, data_bytes);
         let dropped: Vec<Name> =
-            self.schedules.fires_of(name).take(dropped as usize).map(|(key, _)| key.clone()).collect();
+            self.schedules.history_of(name).take(dropped as usize).map(|(key, _)| key.clone()).collect();
         for key in &dropped {
             self.schedules.fires.remove(key);
         }
@@ -247,6 +247,6 @@ impl Schedules {
 }
 
 /// Returns the jitter for one run. It is a hash of the schedule's name and time, so every replica gets the same value.
-fn part(name: &str, time_ms: u64, jitter_ms: u64) -> u64 {
+fn run_jitter_ms(name: &str, time_ms: u64, jitter_ms: u64) -> u64 {
     xxh3_64(fire_key(name, time_ms).as_bytes()) % jitter_ms.saturating_add(1)
 }

@@ -22,7 +22,7 @@ use crate::limits::Bounds;
 /// submit.
 const MANY_KEYS: usize = 500;
 /// How long a tick waits after a key has expired, unless the table is full. This lets one tick drop many keys.
-const DROP_TIMEOUT_MS: u64 = 60_000;
+const DROP_DELAY_MS: u64 = 60_000;
 
 /// The digest of the request that was submitted with a key, and its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,7 +152,7 @@ impl IdempotencyKeys {
         // Only ask for a tick if expired keys could cause a refusal, by filling the table, a quota or the memory.
         let may_refuse = is_full || may_fill_quota || self.table.len() >= MANY_KEYS || !ledger.shares.is_empty();
         let (_, _, oldest) = self.by_age.first().filter(|_| may_refuse)?;
-        self.table.get(oldest).map(|entry| entry.expires_at_ms(bounds) + if is_full { 0 } else { DROP_TIMEOUT_MS })
+        self.table.get(oldest).map(|entry| entry.expires_at_ms(bounds) + if is_full { 0 } else { DROP_DELAY_MS })
     }
 
     /// Drops up to `maximum` expired keys, oldest first. We need a limit because millions may expire at once.
@@ -167,7 +167,7 @@ impl IdempotencyKeys {
     }
 
     /// Drops up to `maximum` of a user's keys, even if they have not expired. Returns the number dropped.
-    pub(crate) fn drop_of(&mut self, user: &str, maximum: usize, ledger: &mut Ledger) -> usize {
+    pub(crate) fn drop_for_user(&mut self, user: &str, maximum: usize, ledger: &mut Ledger) -> usize {
         let keys = self.table.after(of_user(user, "").as_str()).map(|(key, _)| key);
         let keys = Vec::from_iter(keys.take_while(|key| user_of(key) == Some(user)).take(maximum).cloned());
         keys.iter().for_each(|key| self.forget(key, ledger));

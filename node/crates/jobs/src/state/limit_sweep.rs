@@ -34,9 +34,9 @@ fn earlier_limits(ranges: &[(Name, QueueLimits)], line: &Name) -> Option<QueueLi
 
 impl Limited {
     /// Returns the limits that currently apply to one line of a queue.
-    pub(super) fn of_line(&self, queue: &Name, line: &Name) -> QueueLimits {
+    pub(super) fn line_limits(&self, queue: &Name, line: &Name) -> QueueLimits {
         let earlier = self.sweeps.get(queue).and_then(|ranges| earlier_limits(ranges, line));
-        earlier.or_else(|| self.of(queue)).unwrap_or_default()
+        earlier.or_else(|| self.get(queue)).unwrap_or_default()
     }
 }
 
@@ -61,10 +61,10 @@ impl Jobs {
         let maximum = self.moves_left(0) as usize;
         let sweeps = self.limited.sweeps.iter().take(maximum);
         let sweeps = Vec::from_iter(sweeps.map(|(queue, ranges)| (queue.clone(), ranges.clone())));
-        let each = maximum / sweeps.len().max(1);
+        let lines_per_sweep = maximum / sweeps.len().max(1);
         for (queue, ranges) in sweeps {
-            self.sweep(&queue, ranges, each);
-            self.refresh_room(&queue);
+            self.sweep(&queue, ranges, lines_per_sweep);
+            self.refresh_queue(&queue);
         }
     }
 
@@ -97,9 +97,9 @@ impl Jobs {
     /// Returns the queue's next lines that have jobs or recent starts.
     fn lines_to_sweep(&self, queue: &Name, after: &Name, maximum: usize) -> Vec<Name> {
         let prefix = scoped(queue, "");
-        let is_own = |line: &&Name| line.starts_with(prefix.as_str());
-        let with_jobs = self.lines.after(after).take_while(is_own).take(maximum);
-        let with_starts = self.limited.starts.after(after).map(|(line, _)| line).take_while(is_own).take(maximum);
+        let is_in_queue = |line: &&Name| line.starts_with(prefix.as_str());
+        let with_jobs = self.lines.after(after).take_while(is_in_queue).take(maximum);
+        let with_starts = self.limited.starts.after(after).map(|(line, _)| line).take_while(is_in_queue).take(maximum);
         with_jobs.chain(with_starts).collect::<BTreeSet<_>>().into_iter().take(maximum).cloned().collect()
     }
 }

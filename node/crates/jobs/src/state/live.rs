@@ -12,7 +12,7 @@ use raftdeck_types::JobId;
 
 use super::{
     block::{Block, Summary},
-    page::{PLACES, Page},
+    page::{PAGE_SLOTS, Page},
 };
 use crate::job::Job;
 
@@ -52,8 +52,8 @@ struct Unpacked {
 }
 
 /// Unpacks a job from its page, if the page has it.
-pub(super) fn packed(page: &Page, id: JobId) -> Option<Arc<Job>> {
-    page.get(id.0 % PLACES).map(|record| Arc::new(Job::unpack(&record)))
+pub(super) fn unpack_from(page: &Page, id: JobId) -> Option<Arc<Job>> {
+    page.get(id.0 % PAGE_SLOTS).map(|record| Arc::new(Job::unpack(&record)))
 }
 
 impl Footprint for Live {
@@ -70,42 +70,43 @@ impl Live {
     }
 
     pub(crate) fn contains_key(&self, id: &JobId) -> bool {
-        self.unpacked.contains_key(id) || self.pages.get(&(id.0 / PLACES)).is_some_and(|page| page.has(id.0 % PLACES))
+        self.unpacked.contains_key(id)
+            || self.pages.get(&(id.0 / PAGE_SLOTS)).is_some_and(|page| page.has(id.0 % PAGE_SLOTS))
     }
 
     pub(crate) fn get(&self, id: &JobId) -> Option<Arc<Job>> {
-        let unpacked = self.unpacked.get(id).map(|own| Arc::clone(&own.job));
-        unpacked.or_else(|| packed(self.pages.get(&(id.0 / PLACES))?, *id))
+        let unpacked = self.unpacked.get(id).map(|entry| Arc::clone(&entry.job));
+        unpacked.or_else(|| unpack_from(self.pages.get(&(id.0 / PAGE_SLOTS))?, *id))
     }
 
     /// Returns a job, and panics if it is not live.
-    pub(crate) fn of(&self, id: JobId) -> Arc<Job> {
+    pub(crate) fn expect(&self, id: JobId) -> Arc<Job> {
         self.get(&id).unwrap_or_else(|| panic!("job {id} must be live"))
     }
 
     /// Returns a job if it is not packed. Running jobs are never packed.
     pub(crate) fn unpacked(&self, id: JobId) -> Option<&Job> {
-        self.unpacked.get(&id).map(|own| &*own.job)
+        self.unpacked.get(&id).map(|entry| &*entry.job)
     }
 
     /// Returns the jobs with an id below `id`, newest first.
     pub(crate) fn before(&self, id: JobId) -> impl Iterator<Item = Arc<Job>> {
-        let pages = self.pages.range(..=id.0 / PLACES).rev();
+        let pages = self.pages.range(..=id.0 / PAGE_SLOTS).rev();
         let cold = pages.flat_map(move |(number, page)| {
-            let ids = (0..PLACES).rev().map(move |place| JobId(number * PLACES + place));
-            ids.filter(move |own| *own < id).filter_map(|own| packed(page, own))
+            let ids = (0..PAGE_SLOTS).rev().map(move |slot| JobId(number * PAGE_SLOTS + slot));
+            ids.filter(move |other| *other < id).filter_map(|other| unpack_from(page, other))
         });
         newest_first(self.warm_before(id), cold)
     }
 
     /// Like [`Live::before`], but only returns unpacked jobs.
     pub(super) fn warm_before(&self, id: JobId) -> impl Iterator<Item = Arc<Job>> {
-        self.unpacked.range(..id).rev().map(|(_, own)| Arc::clone(&own.job))
+        self.unpacked.range(..id).rev().map(|(_, entry)| Arc::clone(&entry.job))
     }
 
     /// Returns numbered copies of the pages that may contain jobs with an id below `id`, newest first.
     pub(super) fn pages_before(&self, id: JobId) -> impl Iterator<Item = (u64, Page)> {
-        self.pages.range(..id.0.div_ceil(PLACES)).rev().map(|(number, page)| (*number, page.clone()))
+        self.pages.range(..id.0.div_ceil(PAGE_SLOTS)).rev().map(|(number, page)| (*number, page.clone()))
     }
 
     /// Adds a job. `digest` is 0 if the job has changed since storage last took it.
@@ -118,18 +119,18 @@ impl Live {
 
     /// Adds a job that is already in the state database, and evicts its payload.
     pub(crate) fn insert_cold(&mut self, mut job: Job, digest: u64) {
-        job.leave_payload();
+        job.evict_payload();
         // Keep the notes of a running job, because the diagnosis reads the note of the current attempt.
         if job.lease.is_none() {
-            job.leave_notes();
+            job.evict_notes();
         }
         let record = job.pack();
         if job.lease.is_some() || record.len() > PACKED_BYTES_MAX {
             return self.insert(Arc::new(job), digest);
         }
-        let page = self.pages.entry(job.id.0 / PLACES).or_default();
+        let page = self.pages.entry(job.id.0 / PAGE_SLOTS).or_default();
         self.cold_bytes -= page.memory_bytes();
-        page.insert(job.id.0 % PLACES, &record);
+        page.insert(job.id.0 % PAGE_SLOTS, &record);
         self.cold_bytes += page.memory_bytes();
         self.packed_count += 1;
         self.digest = self.digest.wrapping_add(digest);
@@ -138,9 +139,9 @@ impl Live {
 
     pub(crate) fn remove(&mut self, id: JobId) -> Option<Arc<Job>> {
         let Unpacked { job, digest } = match self.unpacked.remove(&id) {
-            Some(own) => {
-                self.warm_bytes -= own.job.heap_bytes();
-                own
+            Some(entry) => {
+                self.warm_bytes -= entry.job.heap_bytes();
+                entry
             }
             None => self.remove_packed(id)?,
         };
@@ -150,14 +151,14 @@ impl Live {
     }
 
     fn remove_packed(&mut self, id: JobId) -> Option<Unpacked> {
-        let page = self.pages.get_mut(&(id.0 / PLACES))?;
-        let job = packed(page, id)?;
-        self.drafts.remove(&(id.0 / PLACES));
+        let page = self.pages.get_mut(&(id.0 / PAGE_SLOTS))?;
+        let job = unpack_from(page, id)?;
+        self.drafts.remove(&(id.0 / PAGE_SLOTS));
         self.cold_bytes -= page.memory_bytes();
-        page.remove(id.0 % PLACES);
+        page.remove(id.0 % PAGE_SLOTS);
         self.cold_bytes += page.memory_bytes();
         if page.is_empty() {
-            self.pages.remove(&(id.0 / PLACES));
+            self.pages.remove(&(id.0 / PAGE_SLOTS));
         }
         self.packed_count -= 1;
         Some(Unpacked { digest: job.digest(), job })
@@ -165,37 +166,39 @@ impl Live {
 
     /// Hashes a changed job, and returns it with its digest for storage to write. Returns `None` if it is not live.
     pub(crate) fn take_changed(&mut self, id: JobId) -> Option<(Arc<Job>, u64)> {
-        let own = self.unpacked.get_mut(&id)?;
-        own.digest = own.job.digest();
-        self.digest = self.digest.wrapping_add(own.digest);
-        Some((Arc::clone(&own.job), own.digest))
+        let entry = self.unpacked.get_mut(&id)?;
+        entry.digest = entry.job.digest();
+        self.digest = self.digest.wrapping_add(entry.digest);
+        Some((Arc::clone(&entry.job), entry.digest))
     }
 
     /// Makes a job cold, unless it has changed since it was written.
     pub(crate) fn cool(&mut self, written: &Arc<Job>) {
         // A changed job is a different allocation, or has no digest yet.
-        let own = self.unpacked.get(&written.id).filter(|own| own.digest != 0 && Arc::ptr_eq(&own.job, written));
-        if let Some(digest) = own.map(|own| own.digest) {
+        let entry =
+            self.unpacked.get(&written.id).filter(|entry| entry.digest != 0 && Arc::ptr_eq(&entry.job, written));
+        if let Some(digest) = entry.map(|entry| entry.digest) {
             self.remove(written.id);
             self.insert_cold(Job::clone(written), digest);
             // If the job was packed, add it to the summary for its page's block.
             if !self.unpacked.contains_key(&written.id) {
-                self.drafts.entry(written.id.0 / PLACES).or_default().0.add(written, digest);
+                self.drafts.entry(written.id.0 / PAGE_SLOTS).or_default().0.add(written, digest);
             }
         }
     }
 
     /// Returns new blocks to write. A page qualifies once all its ids are assigned and all its live jobs are cold.
     pub(crate) fn take_blocks(&mut self, next_id: JobId) -> Vec<Block> {
-        let is_settled =
-            |number: u64| self.unpacked.range(JobId(number * PLACES)..JobId((number + 1) * PLACES)).next().is_none();
+        let is_all_packed = |number: u64| {
+            self.unpacked.range(JobId(number * PAGE_SLOTS)..JobId((number + 1) * PAGE_SLOTS)).next().is_none()
+        };
         // Take the drafts that are ready, and drop those that have waited too long.
-        let ended = self.drafts.extract_if(..next_id.0 / PLACES, |number, (_, writes)| {
+        let ended = self.drafts.extract_if(..next_id.0 / PAGE_SLOTS, |number, (_, writes)| {
             *writes += 1;
-            *writes > DRAFT_WRITES_MAX || is_settled(*number)
+            *writes > DRAFT_WRITES_MAX || is_all_packed(*number)
         });
-        let settled = ended.filter(|(number, _)| is_settled(*number));
-        settled.filter_map(|(number, (summary, _))| Block::of(number, self.pages.get(&number)?, summary)).collect()
+        let ready = ended.filter(|(number, _)| is_all_packed(*number));
+        ready.filter_map(|(number, (summary, _))| Block::of(number, self.pages.get(&number)?, summary)).collect()
     }
 
     pub(crate) fn insert_block(&mut self, Block { number, page, summary }: Block) {

@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// The fraction of jobs that handlers may discard on purpose, unless the queue sets its own tolerance.
-const ON_PURPOSE_PPM: u32 = 100_000;
+const DELIBERATE_DISCARDS_PPM: u32 = 100_000;
 
 /// The threshold at which discards exceed a queue's tolerance, as a log-likelihood ratio. It corresponds to five
 /// discards in a row at a tolerance of 10 %.
@@ -20,10 +20,10 @@ const LOG_ODDS_MAX: f64 = 11.5;
 const EXCESS_MAX: f64 = 20.0;
 
 /// Workers that are lost further apart than this are considered unrelated.
-const LOST_WORKERS_APART_MS: u64 = 300_000;
+const LOST_WORKER_GAP_MS: u64 = 300_000;
 
 /// The number of events from which we trust a series' mean interval.
-const PACED_FROM: u64 = 5;
+const RELIABLE_COUNT: u64 = 5;
 
 /// A series ends after a pause of this many mean intervals, clamped to the bounds below.
 const PAUSE_INTERVALS: u64 = 10;
@@ -65,7 +65,7 @@ impl Series {
 
     /// Returns whether the series has been quiet for long enough. Without a reliable pace, we wait the maximum.
     pub fn has_ended(&self, now_ms: u64) -> bool {
-        let pause_ms = if self.count < PACED_FROM {
+        let pause_ms = if self.count < RELIABLE_COUNT {
             PAUSE_MS_MAX
         } else {
             self.mean_interval_ms().saturating_mul(PAUSE_INTERVALS).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX)
@@ -77,8 +77,8 @@ impl Series {
     /// enough to show that. `completed` is the flow's current count of completed jobs.
     pub fn is_over(&self, completed: u64, now_ms: u64) -> bool {
         let completed_since = completed - self.completed[1];
-        let was_outage = self.count >= PACED_FROM && self.completed_meanwhile() == 0;
-        let is_fixed = was_outage && completed_since >= PACED_FROM && now_ms >= self.last_ms + PAUSE_MS_MIN;
+        let was_outage = self.count >= RELIABLE_COUNT && self.completed_meanwhile() == 0;
+        let is_fixed = was_outage && completed_since >= RELIABLE_COUNT && now_ms >= self.last_ms + PAUSE_MS_MIN;
         is_fixed || (completed_since > 0 && self.has_ended(now_ms))
     }
 
@@ -140,7 +140,7 @@ pub struct Losses {
     pub workers: Option<Series>,
     discards: Option<Discards>,
     /// Deliberate (non-retryable) discards. They are tracked separately if the queue sets no tolerance.
-    on_purpose: Option<Discards>,
+    deliberate: Option<Discards>,
     /// For each worker, its failed attempts since its last completed job.
     suspects: [Option<Series>; SUSPECTS_MAX],
 }
@@ -156,17 +156,17 @@ impl Losses {
     }
 
     pub(super) fn discards(&self) -> impl Iterator<Item = &Discards> {
-        self.discards.iter().chain(&self.on_purpose)
+        self.discards.iter().chain(&self.deliberate)
     }
 
     pub(super) fn forget_discards(&mut self) {
         self.discards = None;
-        self.on_purpose = None;
+        self.deliberate = None;
     }
 
     /// Marks jobs as handled because they were deleted or have completed. Forgets discards that are fully handled.
     pub(super) fn dismiss(&mut self, is_handled: impl Fn(JobId) -> bool) {
-        for slot in [&mut self.discards, &mut self.on_purpose] {
+        for slot in [&mut self.discards, &mut self.deliberate] {
             let Some(discards) = slot else { continue };
             discards.unhandled = discards.unhandled.map(|job| job.filter(|job| !is_handled(*job)));
             if discards.unhandled == [None; 2] {
@@ -178,7 +178,7 @@ impl Losses {
     /// Forgets a schedule's discards, which ended with `last_lost`, after a successful run. This also works if the
     /// schedule has since moved to another handler or queue.
     pub(super) fn schedule_recovered(&mut self, last_lost: JobId) {
-        for slot in [&mut self.discards, &mut self.on_purpose] {
+        for slot in [&mut self.discards, &mut self.deliberate] {
             slot.take_if(|discards| discards.are_scheduled && discards.series.last_job == last_lost);
         }
     }
@@ -188,7 +188,7 @@ impl Losses {
         let reason = job.discard_reason();
         let are_scheduled = job.options.scheduled().is_some() && tolerated_ppm.unwrap_or(0) == 0;
         let (slot, tolerated_ppm) = match tolerated_ppm {
-            None if reason == DiscardReason::NonRetryable => (&mut self.on_purpose, ON_PURPOSE_PPM),
+            None if reason == DiscardReason::NonRetryable => (&mut self.deliberate, DELIBERATE_DISCARDS_PPM),
             setting => (&mut self.discards, setting.unwrap_or(0)),
         };
         // If an earlier period of excessive discards is over, start a new one.
@@ -213,7 +213,7 @@ impl Losses {
 
     pub(super) fn lost_worker(&mut self, event: Series) {
         match &mut self.workers {
-            Some(series) if event.last_ms.saturating_sub(series.last_ms) < LOST_WORKERS_APART_MS => series.add(event),
+            Some(series) if event.last_ms.saturating_sub(series.last_ms) < LOST_WORKER_GAP_MS => series.add(event),
             _ => self.workers = Some(event),
         }
     }
@@ -233,7 +233,7 @@ impl Losses {
     /// Records a completed job. This makes up for some of the discards, and clears the worker's failures.
     pub(super) fn completed(&mut self, job: &Job, worker: &Name) {
         self.dismiss(|lost| lost == job.id);
-        for slot in [&mut self.discards, &mut self.on_purpose] {
+        for slot in [&mut self.discards, &mut self.deliberate] {
             let Some(discards) = slot else { continue };
             discards.in_a_row = 0;
             discards.excess -= discards.tolerated_share;

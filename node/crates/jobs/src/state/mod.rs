@@ -188,7 +188,7 @@ impl Jobs {
         let record = Arc::make_mut(&mut job);
         edit(record);
         if self.format.has(Feature::NotesOnDisk) {
-            record.detach_long_notes();
+            record.make_long_notes_evictable();
         }
         self.setbacks.insert(&job, if job.lease.is_some() { while_running_ms } else { Some(due_since_ms) });
         self.statistics.changed(&job, attempt.as_ref(), &self.limited, at);
@@ -231,7 +231,7 @@ impl Jobs {
     /// Adds a new or changed job to the indexes that its state belongs to.
     pub(crate) fn put(&mut self, mut job: Arc<Job>, at: At) -> Arc<Job> {
         self.counts.add(&job);
-        self.note_change(&job);
+        self.mark_changed(&job);
         self.update_turn(&mut job);
         if job.state.is_final() {
             // The job has finished. Assign its sequence number, and notify everything that waits for it.
@@ -298,7 +298,7 @@ impl Jobs {
         if let Some(line) = job.line() {
             self.refresh_line(&job.queue, &line);
         }
-        self.refresh_room(&job.queue);
+        self.refresh_queue(&job.queue);
     }
 
     /// Returns whether jobs can currently be claimed from a queue.
@@ -338,7 +338,7 @@ impl Jobs {
         let wants = |is: fn(JobState) -> bool| states.is_empty() || states.iter().any(|state| is(*state));
         let all = wants(|state| !state.is_final() && !has_begun(state)).then(|| self.live.before(id));
         let begun = (all.is_none() && wants(has_begun)).then(|| self.begun.range(..id).rev());
-        let begun = begun.into_iter().flatten().map(|id| self.live.of(*id));
+        let begun = begun.into_iter().flatten().map(|id| self.live.expect(*id));
         newest_first(
             all.into_iter().flatten().chain(begun),
             self.finished.range(..id).rev().map(|(_, job)| Arc::clone(job)),
@@ -409,12 +409,12 @@ impl Jobs {
 
     /// Returns a schedule's history, oldest first.
     pub fn schedule_history(&self, name: &str) -> impl Iterator<Item = (u64, Fire)> {
-        self.schedules.fires_of(name).map(|(key, fire)| (schedule::time_of(key), *fire))
+        self.schedules.history_of(name).map(|(key, fire)| (schedule::time_of(key), *fire))
     }
 
     /// Returns a queue's limits, or the default if it has none.
     pub fn queue_limits(&self, queue: &str) -> QueueLimits {
-        self.limited.of(queue).unwrap_or_default()
+        self.limited.get(queue).unwrap_or_default()
     }
 
     /// Returns the queues that have limits, in name order.

@@ -113,7 +113,7 @@ impl Outbox {
     }
 
     /// Turns the unconfirmed answers about a retried job back into watches.
-    pub(crate) fn take_back(&mut self, parent: JobId) {
+    pub(crate) fn withdraw_answers(&mut self, parent: JobId) {
         for answer in Vec::from_iter(self.answers(parent)) {
             self.messages.remove(&answer.key());
             self.add_watcher(parent, answer.child);
@@ -216,7 +216,7 @@ impl Jobs {
         match kind {
             MessageKind::Watch if self.live.contains_key(&parent) => self.outbox.add_watcher(parent, child),
             // The parent completed after the lookup. The leader will read its result and propose the watch again.
-            MessageKind::Watch if state != Some(JobState::Completed) && self.lacks_result(parent) => {}
+            MessageKind::Watch if state != Some(JobState::Completed) && self.is_result_missing(parent) => {}
             MessageKind::Watch => {
                 let state = self.recents.get(parent).map(|recent| recent.state).or(state);
                 self.outbox.send(Message { kind: MessageKind::Finished, state, ..message });

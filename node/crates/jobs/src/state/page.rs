@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// The number of slots ("places") in a page.
-pub(super) const PLACES: u64 = u64::BITS as u64;
+pub(super) const PAGE_SLOTS: u64 = u64::BITS as u64;
 
 /// The memory overhead of a page, excluding its bytes.
 const EMPTY_BYTES: u64 = 96;
@@ -48,8 +48,8 @@ impl Page {
         self.present == 0
     }
 
-    pub(super) fn has(&self, place: u64) -> bool {
-        self.present & 1 << place != 0
+    pub(super) fn has(&self, slot: u64) -> bool {
+        self.present & 1 << slot != 0
     }
 
     pub(super) fn memory_bytes(&self) -> u64 {
@@ -63,29 +63,29 @@ impl Page {
 
     /// Returns the byte range of a slot's part, including its length prefix. For a free slot, this is the empty range
     /// where the part would go.
-    fn part(&self, place: u64) -> Range<usize> {
+    fn part(&self, slot: u64) -> Range<usize> {
         // Walk past the model, and past one part for each occupied slot before this one.
-        let start = (0..=(self.present & ((1 << place) - 1)).count_ones()).fold(0, |start, _| self.end(start));
-        start..if self.has(place) { self.end(start) } else { start }
+        let start = (0..=(self.present & ((1 << slot) - 1)).count_ones()).fold(0, |start, _| self.end(start));
+        start..if self.has(slot) { self.end(start) } else { start }
     }
 
     fn model(&self) -> &[u8] {
         &self.bytes[2..self.end(0)]
     }
 
-    pub(super) fn get(&self, place: u64) -> Option<Vec<u8>> {
-        self.has(place).then(|| restore(&self.bytes[self.part(place)][2..], self.model()))
+    pub(super) fn get(&self, slot: u64) -> Option<Vec<u8>> {
+        self.has(slot).then(|| restore(&self.bytes[self.part(slot)][2..], self.model()))
     }
 
     /// Inserts a record of 1 to 50,000 bytes into a free slot.
-    pub(super) fn insert(&mut self, place: u64, record: &[u8]) {
+    pub(super) fn insert(&mut self, slot: u64, record: &[u8]) {
         // The first record becomes the model.
         if self.is_empty() {
             self.bytes = [&(record.len() as u16).to_le_bytes(), record].concat();
         }
         let (part, end) = (difference(record, self.model()), self.bytes.len());
         // If no later slot is occupied, the part goes at the end and we need not search.
-        let (at, bytes) = (if self.present < 1 << place { end } else { self.part(place).start }, 2 + part.len());
+        let (at, bytes) = (if self.present < 1 << slot { end } else { self.part(slot).start }, 2 + part.len());
         if end + bytes > self.bytes.capacity() {
             // Reserve room for up to sixteen records, because neighbours usually arrive together.
             let records = self.present.count_ones().clamp(1, 16).min(self.present.count_zeros());
@@ -95,12 +95,12 @@ impl Page {
         self.bytes.extend((part.len() as u16).to_le_bytes());
         self.bytes.extend_from_slice(&part);
         self.bytes[at..].rotate_right(bytes);
-        self.present |= 1 << place;
+        self.present |= 1 << slot;
     }
 
-    pub(super) fn remove(&mut self, place: u64) {
-        self.bytes.drain(self.part(place));
-        self.present &= !(1 << place);
+    pub(super) fn remove(&mut self, slot: u64) {
+        self.bytes.drain(self.part(slot));
+        self.present &= !(1 << slot);
         if self.bytes.len() < self.bytes.capacity() / 2 {
             self.bytes.shrink_to_fit();
         }
@@ -112,12 +112,12 @@ impl Page {
 fn difference(record: &[u8], model: &[u8]) -> Vec<u8> {
     let mut part = Vec::with_capacity(record.len() + record.len() / GROUP + 2);
     for (number, group) in record.chunks(GROUP).enumerate() {
-        let (mask, like) = (part.len(), model.get(number * GROUP..).unwrap_or_default());
+        let (mask, model_bytes) = (part.len(), model.get(number * GROUP..).unwrap_or_default());
         part.push(0);
-        if like.first_chunk::<GROUP>().is_some_and(|like| group.first_chunk() == Some(like)) {
+        if model_bytes.first_chunk::<GROUP>().is_some_and(|model_bytes| group.first_chunk() == Some(model_bytes)) {
             continue;
         }
-        for (bit, byte) in group.iter().enumerate().filter(|(bit, byte)| like.get(*bit).unwrap_or(&0) != *byte) {
+        for (bit, byte) in group.iter().enumerate().filter(|(bit, byte)| model_bytes.get(*bit).unwrap_or(&0) != *byte) {
             part[mask] |= 1 << bit;
             part.push(*byte);
         }
@@ -130,7 +130,7 @@ fn difference(record: &[u8], model: &[u8]) -> Vec<u8> {
 fn restore(part: &[u8], model: &[u8]) -> Vec<u8> {
     let mut record = Vec::with_capacity(model.len() + 2 * GROUP);
     record.extend_from_slice(model);
-    let (lacking, groups) = part.split_last().expect("a difference is not empty");
+    let (padding, groups) = part.split_last().expect("a difference is not empty");
     let (mut bytes, mut start) = (groups.iter(), 0);
     while let Some(&(mut mask)) = bytes.next() {
         record.resize(record.len().max(start + GROUP), 0);
@@ -141,7 +141,7 @@ fn restore(part: &[u8], model: &[u8]) -> Vec<u8> {
         }
         start += GROUP;
     }
-    record.truncate(start - usize::from(*lacking));
+    record.truncate(start - usize::from(*padding));
     record
 }
 
@@ -159,7 +159,7 @@ mod tests {
         for step in 0..5_000_u64 {
             let draw = |stream: u64| digest(&(step, stream));
             // Using few slots often empties the page, which then takes a new model.
-            let place = PLACES - 1 - draw(0) % if step < 2_500 { 2 } else { PLACES };
+            let place = PAGE_SLOTS - 1 - draw(0) % if step < 2_500 { 2 } else { PAGE_SLOTS };
             if records.remove(&place).is_some() {
                 page.remove(place);
             } else {
@@ -167,7 +167,7 @@ mod tests {
                 page.insert(place, &record);
                 records.insert(place, record);
             }
-            for place in [place, draw(99) % PLACES] {
+            for place in [place, draw(99) % PAGE_SLOTS] {
                 assert_eq!(page.get(place).as_ref(), records.get(&place), "step {step}");
             }
         }

@@ -19,7 +19,7 @@ use crate::limits::{MANY_JOBS, RATE_JOBS_MAX, RATE_MS_MAX, RATE_MS_MIN, WHOLE_PP
 
 /// A rate's period is divided into this many buckets, and a tick expires one bucket at a time. A start counts until the
 /// end of its bucket has left the period. The limit thus holds for any window, and at least 95 % of it can be used.
-const PARTS: u64 = 20;
+const BUCKETS: u64 = 20;
 
 /// The limits of a queue. `None` means unlimited, unless noted otherwise.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,13 +141,13 @@ pub(crate) struct Limited {
     /// When the oldest bucket of each scope expires.
     due: Set<(u64, Name)>,
     /// How many more jobs each limited queue may start now.
-    rooms: Map<Name, u64>,
+    capacities: Map<Name, u64>,
     /// The number of available jobs that each queue's limits hold back.
     withheld: Map<Name, u64>,
     pub(crate) withheld_total: u64,
 }
 
-footprint!(Limited { table, starts, sweeps, due, rooms, withheld }, fixed { withheld_total });
+footprint!(Limited { table, starts, sweeps, due, capacities, withheld }, fixed { withheld_total });
 
 impl QueueLimits {
     pub fn has_rate(&self) -> bool {
@@ -180,9 +180,9 @@ impl Starts {
     }
 
     fn add(&mut self, rate: Rate, now_ms: u64) {
-        let part_ms = rate.period_ms.div_ceil(PARTS);
+        let bucket_ms = rate.period_ms.div_ceil(BUCKETS);
         // Round the expiry up to the end of a bucket, so that nearby starts share an entry.
-        let until_ms = (now_ms.saturating_add(rate.period_ms)).div_ceil(part_ms).saturating_mul(part_ms);
+        let until_ms = (now_ms.saturating_add(rate.period_ms)).div_ceil(bucket_ms).saturating_mul(bucket_ms);
         match self.parts.last_mut() {
             Some((last_ms, count)) if *last_ms == until_ms => *count += 1,
             Some(_) | None => self.parts.push((until_ms, 1)),
@@ -196,18 +196,18 @@ impl Limited {
         self.due = self.starts.iter().filter_map(|(scope, starts)| Some((starts.due_ms()?, scope.clone()))).collect();
     }
 
-    pub(crate) fn of(&self, queue: &str) -> Option<QueueLimits> {
+    pub(crate) fn get(&self, queue: &str) -> Option<QueueLimits> {
         if self.table.is_empty() { None } else { self.table.get(queue).map(StoredLimits::limits) }
     }
 
     /// Returns how many more jobs a queue may start now, or `None` if unlimited.
-    pub(crate) fn room(&self, queue: &str) -> Option<u64> {
-        self.rooms.get(queue).copied()
+    pub(crate) fn capacity(&self, queue: &str) -> Option<u64> {
+        self.capacities.get(queue).copied()
     }
 
     /// Returns whether a queue's limits currently prevent any job from starting.
     pub(crate) fn is_full(&self, queue: &str) -> bool {
-        !self.rooms.is_empty() && self.rooms.get(queue) == Some(&0)
+        !self.capacities.is_empty() && self.capacities.get(queue) == Some(&0)
     }
 
     /// Returns how many more starts the rate allows now for a queue or key.
@@ -241,7 +241,7 @@ impl Limited {
     }
 
     /// Removes the expired starts of the next scope that is due, and returns that scope.
-    fn forget_starts(&mut self, now_ms: u64) -> Option<Name> {
+    fn expire_starts(&mut self, now_ms: u64) -> Option<Name> {
         let (_, scope) = self.due.first().filter(|(due_ms, _)| *due_ms <= now_ms)?.clone();
         let mut starts = self.starts.get(&scope).cloned().unwrap_or_default();
         starts.parts.retain(|(until_ms, _)| *until_ms > now_ms);
@@ -253,19 +253,19 @@ impl Limited {
     pub(crate) fn set(&mut self, queue: &Name, limits: QueueLimits) {
         if limits == QueueLimits::default() {
             self.table.remove(queue);
-            self.set_room(queue, 0, None);
+            self.set_capacity(queue, 0, None);
         } else {
             self.table.insert(queue.clone(), StoredLimits::of(limits));
         }
     }
 
     /// Records how many jobs a queue may start now (`None` if unlimited), and how many `available` jobs must wait.
-    fn set_room(&mut self, queue: &Name, available: u64, room: Option<u64>) {
-        match room {
-            Some(room) => drop(self.rooms.insert(queue.clone(), room)),
-            None => drop(self.rooms.remove(queue)),
+    fn set_capacity(&mut self, queue: &Name, available: u64, capacity: Option<u64>) {
+        match capacity {
+            Some(capacity) => drop(self.capacities.insert(queue.clone(), capacity)),
+            None => drop(self.capacities.remove(queue)),
         }
-        let withheld = room.map_or(0, |room| available.saturating_sub(room));
+        let withheld = capacity.map_or(0, |capacity| available.saturating_sub(capacity));
         let before = match withheld {
             0 => self.withheld.remove(queue),
             _ => self.withheld.insert(queue.clone(), withheld),
@@ -276,35 +276,35 @@ impl Limited {
 
 impl Jobs {
     /// Computes how many more jobs a queue may start now, or `None` if unlimited.
-    fn room(&self, queue: &Name) -> Option<u64> {
-        let limits = self.limited.of(queue)?;
+    fn compute_capacity(&self, queue: &Name) -> Option<u64> {
+        let limits = self.limited.get(queue)?;
         let running = self.queue_counts(queue).get(JobState::Running);
-        let by_number = limits.running.map(|limit| u64::from(limit).saturating_sub(running));
+        let by_running = limits.running.map(|limit| u64::from(limit).saturating_sub(running));
         let by_rate = limits.rate.map(|rate| u64::from(self.limited.rate_left(queue, Some(rate))));
-        by_number.into_iter().chain(by_rate).min()
+        by_running.into_iter().chain(by_rate).min()
     }
 
     /// Counts the start of a job against the rates of its queue and its key.
     pub(crate) fn count_start(&mut self, job: JobId, now_ms: u64) {
-        let Some(live) = (!self.limited.table.is_empty()).then(|| self.live.of(job)) else { return };
-        let Some(limits) = self.limited.of(&live.queue) else { return };
+        let Some(record) = (!self.limited.table.is_empty()).then(|| self.live.expect(job)) else { return };
+        let Some(limits) = self.limited.get(&record.queue) else { return };
         if let Some(rate) = limits.rate {
-            self.limited.started(live.queue.clone(), rate, now_ms);
+            self.limited.started(record.queue.clone(), rate, now_ms);
         }
-        if let Some(line) = live.line()
-            && let Some(rate) = self.limited.of_line(&live.queue, &line).rate_per_key
+        if let Some(line) = record.line()
+            && let Some(rate) = self.limited.line_limits(&record.queue, &line).rate_per_key
         {
-            self.ledger.charge(live.options.owner(), Holding::Rates, &line, line.len());
+            self.ledger.charge(record.options.owner(), Holding::Rates, &line, line.len());
             self.limited.started(line, rate, now_ms);
         }
     }
 
     /// Expires old starts, so that rate-limited queues and keys can start more jobs. Handles at most `maximum` scopes,
     /// and returns how many it handled.
-    pub(crate) fn reopen(&mut self, maximum: u32, now_ms: u64) -> u32 {
+    pub(crate) fn expire_rate_windows(&mut self, maximum: u32, now_ms: u64) -> u32 {
         let mut moved = 0;
         while moved < maximum
-            && let Some(scope) = self.limited.forget_starts(now_ms)
+            && let Some(scope) = self.limited.expire_starts(now_ms)
         {
             // A scope is a queue's name, followed by a space and a key if the limit is per key.
             let queue = scope.split(' ').next().unwrap_or_default().into();
@@ -314,20 +314,20 @@ impl Jobs {
                 }
                 self.refresh_line(&queue, &scope);
             }
-            self.refresh_room(&queue);
+            self.refresh_queue(&queue);
             moved += 1;
         }
         moved
     }
 
     /// Recomputes which lines and queues are open, after a restart.
-    pub(crate) fn reopen_all(&mut self) {
+    pub(crate) fn refresh_all(&mut self) {
         let limited: Vec<Name> =
             self.limited_queues().map(|(queue, _)| queue).chain(self.paused_queues()).map(Name::from).collect();
         let lines: Vec<(Name, Name)> =
             self.lines.iter().map(|(queue, key, _)| (queue.into(), scoped(queue, key))).collect();
         lines.iter().for_each(|(queue, line)| self.refresh_line(queue, line));
-        limited.iter().for_each(|queue| self.refresh_room(queue));
+        limited.iter().for_each(|queue| self.refresh_queue(queue));
     }
 
     /// Sets a queue's limits. The default value removes them.
@@ -341,7 +341,7 @@ impl Jobs {
             self.statistics.dismiss_queue(queue);
         }
         self.begin_sweep(queue, before);
-        self.refresh_room(queue);
+        self.refresh_queue(queue);
     }
 
     /// Returns whether a change of limits resets the starts counted against a rate. In older log formats it always
@@ -351,24 +351,24 @@ impl Jobs {
     }
 
     /// Recomputes how many of a queue's jobs can start, after something in the queue has changed.
-    pub(crate) fn refresh_room(&mut self, queue: &Name) {
+    pub(crate) fn refresh_queue(&mut self, queue: &Name) {
         let is_paused = self.is_paused(queue);
-        let is_limited = self.limited.of(queue).is_some();
+        let is_limited = self.limited.get(queue).is_some();
         if is_paused || is_limited {
             let available = self.queue_counts(queue).get(JobState::Available) - self.lines.hidden(queue);
             self.paused.set_held(queue, if is_paused { available } else { 0 });
             // A paused queue's jobs are already counted as held, so don't also count them as withheld.
-            self.limited.set_room(queue, available, self.room(queue).filter(|_| !is_paused));
+            self.limited.set_capacity(queue, available, self.compute_capacity(queue).filter(|_| !is_paused));
         }
         self.ready.set_open(queue, self.is_open(queue));
     }
 
     /// Makes as many jobs of a *line* (the jobs with one ordering key) claimable as its limits allow.
     pub(crate) fn refresh_line(&mut self, queue: &Name, scope: &Name) {
-        let limits = self.limited.of_line(queue, scope);
+        let limits = self.limited.line_limits(queue, scope);
         let starts = self.limited.rate_left(scope, limits.rate_per_key);
         self.lines.refresh(queue, scope, limits.running_per_key.unwrap_or(1), starts, |id, is_open| {
-            let job = &self.live.of(id);
+            let job = &self.live.expect(id);
             if is_open { self.ready.insert(job) } else { self.ready.remove(job) }
         });
     }

@@ -97,11 +97,11 @@ impl Results {
 
     /// Returns the parents of a job that is being claimed.
     pub(crate) fn parents_of(&self, child: &Job) -> Vec<FinishedParent> {
-        let mut room = PARENT_RESULTS_BYTES_MAX;
+        let mut bytes_left = PARENT_RESULTS_BYTES_MAX;
         let parent = |(id, state)| {
             let is_withheld = child.options.iter().any(|option| *option == JobOption::WithoutResult(id));
-            let result = self.get(id).filter(|result| result.len() <= room && !is_withheld).cloned();
-            room -= result.as_ref().map_or(0, Bytes::len);
+            let result = self.get(id).filter(|result| result.len() <= bytes_left && !is_withheld).cloned();
+            bytes_left -= result.as_ref().map_or(0, Bytes::len);
             FinishedParent { id, state, result }
         };
         // A schedule's job only has a parent in order to wait for the previous run, so don't report that parent.
@@ -144,11 +144,11 @@ impl Jobs {
     /// Finds a parent in this group that completed after the leader looked it up. The leader must then read its result.
     pub(crate) fn outdated_parent(&self, read: &Parents) -> Option<JobId> {
         let unfinished = read.states.iter().filter(|(_, read)| **read != Parent::Finished(JobState::Completed));
-        unfinished.map(|(job, _)| *job).find(|job| self.lacks_result(*job))
+        unfinished.map(|(job, _)| *job).find(|job| self.is_result_missing(*job))
     }
 
     /// Returns whether a job has recently completed and its result is not kept here.
-    pub(super) fn lacks_result(&self, job: JobId) -> bool {
+    pub(super) fn is_result_missing(&self, job: JobId) -> bool {
         let has_completed = self.recents.get(job).is_some_and(|recent| recent.state == JobState::Completed);
         self.format.has(Feature::ParentResults) && has_completed && self.results.get(job).is_none()
     }

@@ -24,11 +24,11 @@ use crate::{ChangeSchedule, JobOption, NewJob, Op, Retry, ScheduleChange, Unique
 /// Leases, registrations and steps may each exceed a share by 1/`ALLOWANCE` of the share.
 const ALLOWANCE: u64 = 4;
 
-/// A user's schedule histories may use 1/`HISTORIES_PART` of the user's share.
-const HISTORIES_PART: u64 = 4;
+/// A user's schedule histories may use 1/`HISTORY_DIVISOR` of the user's share.
+const HISTORY_DIVISOR: u64 = 4;
 
 /// Maximum number of resource kinds that a refusal lists.
-const NAMED_MAX: usize = 3;
+const LISTED_KINDS_MAX: usize = 3;
 
 /// What a user may hold. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,7 +52,8 @@ impl Usage {
     pub(super) fn describe(&self, user: &str) -> String {
         let mut held = Vec::from_iter(Holding::ALL.into_iter().filter(|holding| self.of(*holding).count > 0));
         held.sort_by_key(|holding| Reverse(self.of(*holding).bytes));
-        let parts = held.into_iter().take(NAMED_MAX).map(|kind| format!("{}: {}", kind.as_str(), self.of(kind).count));
+        let parts =
+            held.into_iter().take(LISTED_KINDS_MAX).map(|kind| format!("{}: {}", kind.as_str(), self.of(kind).count));
         format!("user {user} holds {} of memory ({})", size::format(self.bytes()), Vec::from_iter(parts).join(", "))
     }
 }
@@ -71,7 +72,7 @@ impl Ledger {
     /// Returns whether a user's schedule histories must be trimmed to leave room for the user's jobs.
     pub(super) fn has_long_histories(&self, user: &str) -> bool {
         let share = self.shares.get(user).and_then(|share| share.memory_bytes);
-        share.is_some_and(|share| self.usage(user).of(Holding::ScheduleHistories).bytes > share / HISTORIES_PART)
+        share.is_some_and(|share| self.usage(user).of(Holding::ScheduleHistories).bytes > share / HISTORY_DIVISOR)
     }
 
     /// Returns a refusal if a user has reached their memory share and has also used up any extra allowance. `is_spent`
@@ -108,7 +109,7 @@ impl Jobs {
             return Some(refusal);
         }
         match op {
-            Op::Submit(_) | Op::SetSchedule(_) => self.refusal_for(user?, op),
+            Op::Submit(_) | Op::SetSchedule(_) => self.new_jobs_refusal(user?, op),
             Op::Retry(Retry { record: Some(requeue), .. }) => self.ledger.refusal(requeue.job.options.owner()?, 1),
             Op::ChangeSchedule(ChangeSchedule { name, change: ScheduleChange::Backfill { .. } }) => {
                 self.ledger.refusal(self.ledger.payer(Holding::Schedules, name)?, 1)
@@ -137,7 +138,7 @@ impl Jobs {
     }
 
     /// Returns the limit that a submit or schedule would exceed in a user's share. Repeated submits are always allowed.
-    pub(crate) fn refusal_for(&self, user: &str, op: &Op) -> Option<Limit> {
+    pub(crate) fn new_jobs_refusal(&self, user: &str, op: &Op) -> Option<Limit> {
         self.ledger.shares.get(user)?;
         if let Op::SetSchedule(set) = op {
             return self.ledger.refusal(user, 0).filter(|_| set.grows(self, user));

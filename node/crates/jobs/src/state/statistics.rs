@@ -57,7 +57,7 @@ pub(crate) struct Statistics {
     flows: BTreeMap<Name, BTreeMap<Name, Box<Flow>>>,
     count: usize,
     /// The minute in which we last evicted inactive flows.
-    swept: u64,
+    last_eviction_minute: u64,
     /// When the first job was measured.
     begun_ms: Option<u64>,
     /// Excluded from the memory footprint, because it has a small fixed bound.
@@ -70,8 +70,8 @@ pub(crate) struct Statistics {
 struct Flow {
     /// The current minute, counted from the Unix epoch.
     minute: u64,
-    present: Minute,
-    before: Minute,
+    current: Minute,
+    previous: Minute,
     /// The totals of completed and failed attempts before the current minute.
     earlier: [u64; 2],
     activity: Activity,
@@ -93,19 +93,19 @@ fn percentiles([one, other]: [&Durations; 2]) -> [u64; 2] {
 
 impl Flow {
     /// Returns the counters of the current minute, after rolling over if a new minute has begun.
-    fn at(&mut self, now_ms: u64) -> &mut Minute {
+    fn current_minute(&mut self, now_ms: u64) -> &mut Minute {
         let minute = now_ms / MINUTE_MS;
         if minute > self.minute {
             self.earlier = self.ever();
-            let last = std::mem::take(&mut self.present);
-            self.before = if minute == self.minute + 1 { last } else { Minute::default() };
+            let last = std::mem::take(&mut self.current);
+            self.previous = if minute == self.minute + 1 { last } else { Minute::default() };
             self.minute = minute;
         }
-        &mut self.present
+        &mut self.current
     }
 
     fn ever(&self) -> [u64; 2] {
-        [self.earlier[0] + self.present.completed, self.earlier[1] + self.present.failed]
+        [self.earlier[0] + self.current.completed, self.earlier[1] + self.current.failed]
     }
 
     /// Returns whether the flow has had no activity in the current or the previous minute.
@@ -116,7 +116,7 @@ impl Flow {
 
 impl Footprint for Statistics {
     fn heap_bytes(&self) -> u64 {
-        let Self { flows, count, swept: _, begun_ms: _, dismissals: _, overall } = self;
+        let Self { flows, count, last_eviction_minute: _, begun_ms: _, dismissals: _, overall } = self;
         let trees = tree_bytes::<(Name, BTreeMap<Name, Box<Flow>>)>(flows.len())
             + flows.len() as u64 * tree_bytes::<(Name, Box<Flow>)>(count / flows.len().max(1));
         trees + (count * size_of::<Flow>()) as u64 + overall.heap_bytes()
@@ -143,8 +143,8 @@ impl Statistics {
         if job.state == JobState::Discarded
             && let Some(flow) = self.flow(job, at)
         {
-            let tolerated_ppm = limits.of(&job.queue).and_then(|limits| limits.max_discarded_ppm);
-            flow.at(at.now_ms);
+            let tolerated_ppm = limits.get(&job.queue).and_then(|limits| limits.max_discarded_ppm);
+            flow.current_minute(at.now_ms);
             flow.activity.discarded(job, tolerated_ppm, at.now_ms);
         }
     }
@@ -152,7 +152,7 @@ impl Statistics {
     fn started(&mut self, job: &Job, worker: &Name, at: At) {
         self.overall.started(worker, job, at.now_ms);
         let Some(flow) = self.flow(job, at) else { return };
-        flow.at(at.now_ms).wait.add(at.now_ms.saturating_sub(job.available_since_ms()));
+        flow.current_minute(at.now_ms).wait.add(at.now_ms.saturating_sub(job.available_since_ms()));
         flow.activity.started(job, worker, at.now_ms);
     }
 
@@ -184,7 +184,7 @@ impl Statistics {
             _ => activity.failed(job, attempt, at.now_ms),
         }
         let run_ms = at.now_ms.saturating_sub(attempt.at_ms);
-        let minute = flow.at(at.now_ms);
+        let minute = flow.current_minute(at.now_ms);
         minute.run.add(run_ms);
         if is_done { minute.completed += 1 } else { minute.failed += 1 }
     }
@@ -225,7 +225,7 @@ impl Statistics {
         let is_known = self.flows.get(&job.queue).is_some_and(|handlers| handlers.contains_key(&job.handler));
         if !is_known {
             self.begun_ms.get_or_insert(at.now_ms);
-            self.make_room(at.now_ms);
+            self.evict_inactive(at.now_ms);
             if self.count >= FLOWS_MAX {
                 return None;
             }
@@ -236,12 +236,12 @@ impl Statistics {
     }
 
     /// Evicts inactive flows if the table is full. Runs at most once a minute.
-    fn make_room(&mut self, now_ms: u64) {
+    fn evict_inactive(&mut self, now_ms: u64) {
         let minute = now_ms / MINUTE_MS;
-        if self.count < FLOWS_MAX || self.swept == minute {
+        if self.count < FLOWS_MAX || self.last_eviction_minute == minute {
             return;
         }
-        self.swept = minute;
+        self.last_eviction_minute = minute;
         self.flows.retain(|_, handlers| {
             handlers.retain(|_, flow| !flow.has_ended(now_ms));
             !handlers.is_empty()
@@ -294,9 +294,9 @@ impl Jobs {
         let flows = self.statistics.flows.get(queue).into_iter().flatten();
         for (handler, flow) in flows.filter(|(_, flow)| !flow.has_ended(now_ms)).take(limit) {
             let empty = Minute::default();
-            // If the flow has not rolled over yet, its `present` is really the previous minute.
+            // If the flow has not rolled over yet, its `current` is really the previous minute.
             let minutes =
-                if flow.minute >= now_minute { [&flow.before, &flow.present] } else { [&flow.present, &empty] };
+                if flow.minute >= now_minute { [&flow.previous, &flow.current] } else { [&flow.current, &empty] };
             let statistics = HandlerStatistics {
                 handler: handler.clone(),
                 since_ms: begun_ms.max(now_minute.saturating_sub(1) * MINUTE_MS),

@@ -39,13 +39,13 @@ impl Jobs {
     /// Returns a refusal if a user with a share may not add `new` rows to a table that has `free` rows left.
     fn rows_refusal(&self, user: &str, holding: Holding, new: usize, free: usize) -> Option<Limit> {
         self.ledger.shares.get(user)?;
-        let own = self.usage(user).of(holding).count as usize;
-        // Other users have left `own + free` rows, and this user may have half of them.
-        let limit = own.midpoint(free).max(ROWS_MIN);
-        (new > 0 && own + new > limit).then(|| Limit::ShareOfRows {
+        let user_rows = self.usage(user).of(holding).count as usize;
+        // Other users have left `user_rows + free` rows, and this user may have half of them.
+        let limit = user_rows.midpoint(free).max(ROWS_MIN);
+        (new > 0 && user_rows + new > limit).then(|| Limit::ShareOfRows {
             user: user.into(),
             holding,
-            rows: own + new,
+            rows: user_rows + new,
             share: limit,
         })
     }

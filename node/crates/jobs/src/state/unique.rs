@@ -21,7 +21,7 @@ use crate::job::{
 };
 
 /// How long a tick waits after a period has ended, see [`Uniques::due_ms`].
-const DROP_TIMEOUT_MS: u64 = 5_000;
+const DROP_DELAY_MS: u64 = 5_000;
 
 /// A unique key that is held for a fixed period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,12 +61,12 @@ impl Job {
     /// Returns the key that the job holds because of its state, as opposed to a period.
     fn unique_key(&self) -> Option<Name> {
         let unique = self.options.unique()?;
-        let has = match unique.until {
+        let holds_key = match unique.until {
             Until::Finished => !self.state.is_final(),
             Until::Started => self.waits_for_start(),
             Until::Time { .. } => false,
         };
-        has.then(|| scoped(&self.queue, &unique.key))
+        holds_key.then(|| scoped(&self.queue, &unique.key))
     }
 
     /// Returns whether the job has yet to start, so that its work can still be replaced.
@@ -108,11 +108,18 @@ impl Uniques {
 
     /// Returns when a tick should drop ended periods. We wait a little, so that one tick can drop many.
     pub(crate) fn due_ms(&self) -> Option<u64> {
-        self.ends.first().map(|(until_ms, _)| until_ms.saturating_add(DROP_TIMEOUT_MS))
+        self.ends.first().map(|(until_ms, _)| until_ms.saturating_add(DROP_DELAY_MS))
     }
 
     /// Records a new job's key, if the job holds it for a fixed period.
-    pub(crate) fn keep(&mut self, queue: &Name, unique: &Unique, first: Submitted, now_ms: u64, ledger: &mut Ledger) {
+    pub(crate) fn start_period(
+        &mut self,
+        queue: &Name,
+        unique: &Unique,
+        first: Submitted,
+        now_ms: u64,
+        ledger: &mut Ledger,
+    ) {
         if let Until::Time { period_ms } = unique.until {
             let (key, until_ms) = (scoped(queue, &unique.key), now_ms.saturating_add(period_ms));
             if let Some(before) = self.periods.get(&key) {
@@ -157,7 +164,7 @@ impl Jobs {
     }
 
     /// Handles a submit whose key is held by another job. Replaces that job's work if `if_exists` asks for it.
-    pub(crate) fn join(
+    pub(crate) fn submit_duplicate(
         &mut self,
         holder: Submitted,
         new: &NewJob,

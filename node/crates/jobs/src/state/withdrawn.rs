@@ -29,7 +29,7 @@ footprint!(Withdrawn { jobs }, fixed { unwritten, unwritten_digest });
 
 /// Counters for finished jobs. They are not in [`Meta`](crate::persist::Meta), because its format cannot be extended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct FinishedNumbers {
+pub(crate) struct FinishedCounters {
     /// How often a finished job went back to its queue.
     pub(crate) requeued: u64,
     /// The last log entry that deleted finished jobs on request.
@@ -37,15 +37,15 @@ pub(crate) struct FinishedNumbers {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct FinishedNumbersTable;
+pub(crate) struct FinishedCounterTable;
 
-impl Table for FinishedNumbersTable {
+impl Table for FinishedCounterTable {
     const NAME: &'static str = "finished_numbers";
     type Key = u64;
-    type Value = FinishedNumbers;
+    type Value = FinishedCounters;
 
     /// Excluded from the state hash, so that the hash matches releases without this table.
-    fn digest(_: &u64, _: &FinishedNumbers) -> u64 {
+    fn digest(_: &u64, _: &FinishedCounters) -> u64 {
         0
     }
 }
@@ -55,22 +55,22 @@ const ROW: u64 = 1;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Withdrawals {
-    pub(crate) numbers: Tracked<FinishedNumbersTable>,
+    pub(crate) counters: Tracked<FinishedCounterTable>,
     /// Changes that have not been passed to storage yet.
     new: Withdrawn,
     /// Jobs whose old record the state database may still have.
     hidden: BTreeSet<JobId>,
 }
 
-footprint!(Withdrawals { numbers, new, hidden });
+footprint!(Withdrawals { counters, new, hidden });
 
 impl Withdrawals {
-    pub(crate) fn numbers(&self) -> FinishedNumbers {
-        self.numbers.get(&ROW).copied().unwrap_or_default()
+    pub(crate) fn counters(&self) -> FinishedCounters {
+        self.counters.get(&ROW).copied().unwrap_or_default()
     }
 
-    pub(crate) fn set_numbers(&mut self, numbers: FinishedNumbers) {
-        self.numbers.insert(ROW, numbers);
+    pub(crate) fn set_counters(&mut self, counters: FinishedCounters) {
+        self.counters.insert(ROW, counters);
     }
 
     pub(crate) fn take(&mut self) -> Withdrawn {

@@ -12,7 +12,7 @@ use raftdeck_state_machine::{Footprint as _, Map, Set, Table, Tracked, footprint
 use raftdeck_types::{Name, scoped};
 use serde::{Deserialize, Serialize};
 
-use super::activity::{LastStart, NEW_MS, Presence};
+use super::activity::{LastStart, Presence, SHORT_WAIT_MS};
 use super::statistics::Statistics;
 use super::{
     Jobs,
@@ -137,7 +137,7 @@ impl Workers {
     }
 
     /// Removes the workers whose registration has expired. The statistics remember whether each had announced its stop.
-    pub(crate) fn drop_silent(&mut self, now_ms: u64, ledger: &mut Ledger, statistics: &mut Statistics) {
+    pub(crate) fn drop_expired(&mut self, now_ms: u64, ledger: &mut Ledger, statistics: &mut Statistics) {
         while self.due_ms().is_some_and(|due_ms| due_ms <= now_ms)
             && let Some((_, name)) = self.by_age.pop_first()
         {
@@ -169,7 +169,9 @@ impl Jobs {
     /// an older job of this priority first, had any of its queues contained one.
     pub fn has_kept_up_since(&self, worker: &str, priority: u8, since_ms: u64) -> bool {
         let start = self.statistics.overall.starts.get(worker);
-        start.is_some_and(|start| start.at_ms > since_ms && start.waited_ms < NEW_MS && start.priority >= priority)
+        start.is_some_and(|start| {
+            start.at_ms > since_ms && start.waited_ms < SHORT_WAIT_MS && start.priority >= priority
+        })
     }
 
     pub fn last_start_of(&self, worker: &str) -> Option<&LastStart> {

@@ -79,7 +79,7 @@ impl Model {
         Ok(LimitsOutcome { changed: true })
     }
 
-    pub(super) fn refuse_beyond_limit(&self, queue: &Name) -> Result<(), SubmitRefusal> {
+    pub(super) fn check_waiting_limit(&self, queue: &Name) -> Result<(), SubmitRefusal> {
         let waits =
             |row: &&ModelJob| row.new.queue == *queue && !row.state.is_final() && row.state != JobState::Running;
         let waiting = self.jobs.iter().filter(waits).count() as u64;
@@ -137,7 +137,7 @@ impl Model {
         }
     }
 
-    pub(super) fn forget_starts(&mut self) -> bool {
+    pub(super) fn expire_starts(&mut self) -> bool {
         let now_ms = self.now_ms;
         let starts = &mut self.limits_set.starts;
         let due = starts.iter().filter_map(|(scope, until)| Some((*until.iter().min()?, scope.clone()))).min();

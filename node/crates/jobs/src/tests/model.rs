@@ -206,7 +206,7 @@ impl Model {
     fn execute(&mut self, index: u64, op: &Op) -> Reply {
         let reply = self.run(index, op);
         if !matches!(op, Op::Tick | Op::OpenSession(_)) {
-            self.spread_signals(self.bounds.tick_moves_max);
+            self.deliver_signals(self.bounds.tick_moves_max);
         }
         reply
     }
@@ -215,7 +215,7 @@ impl Model {
         match op {
             Op::Submit(Submit { jobs, .. }) => Reply::Submitted(self.submit(index, jobs)),
             Op::SetLimits(SetLimits { queue, limits }) => Reply::LimitsSet(self.set_limits(queue, *limits)),
-            Op::SendEvent(SendEvent { event }) => Reply::EventSent { waiting: self.happen(event) },
+            Op::SendEvent(SendEvent { event }) => Reply::EventSent { waiting: self.signal_event(event) },
             Op::Claim(claim) => Reply::Claimed(self.claim(index, claim)),
             Op::Heartbeat(Heartbeat { leases, lease_ms }) => {
                 let renewed = leases.iter().map(|&lease| self.heartbeat(lease, *lease_ms)).collect();
@@ -367,7 +367,7 @@ impl Model {
             Some(other) => other,
             None => {
                 let options = self.open_options(&new.queue, options)?;
-                self.refuse_beyond_limit(&new.queue)?;
+                self.check_waiting_limit(&new.queue)?;
                 let (id, state) = self.add(new, options);
                 let answer = Submitted { id, state, index, duplicate: false };
                 self.keep_unique(&new.queue, &request.1, answer);
@@ -567,8 +567,8 @@ impl Model {
         while moved < self.bounds.tick_moves_max && self.fire_due() {
             moved += 1;
         }
-        moved += self.spread_signals(self.bounds.tick_moves_max - moved);
-        while moved < self.bounds.tick_moves_max && self.forget_starts() {
+        moved += self.deliver_signals(self.bounds.tick_moves_max - moved);
+        while moved < self.bounds.tick_moves_max && self.expire_starts() {
             moved += 1;
         }
         moved

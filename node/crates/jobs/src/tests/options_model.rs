@@ -149,7 +149,7 @@ impl Model {
         }
     }
 
-    pub(super) fn happen(&mut self, event: &Name) -> u64 {
+    pub(super) fn signal_event(&mut self, event: &Name) -> u64 {
         let what = format!("event {event}");
         let waiting = self.jobs.iter().filter(|row| row.waits_for(&what)).count() as u64;
         self.signal(what, None);
@@ -187,7 +187,7 @@ impl Model {
         }
     }
 
-    pub(super) fn spread_signals(&mut self, maximum: u32) -> u32 {
+    pub(super) fn deliver_signals(&mut self, maximum: u32) -> u32 {
         let (mut moved, now_ms) = (0, self.now_ms);
         while moved < maximum
             && let Some((what, (state, before))) = self.options.signals.first_key_value()

@@ -133,7 +133,7 @@ impl Model {
         let Some((due_ms, place)) = next.filter(|(due_ms, _)| *due_ms <= now_ms) else { return false };
         let from_ms = self.schedules[place].runs_from_ms(due_ms, now_ms);
         if due_ms < from_ms {
-            self.note_fire(place, due_ms, Fire::Missed);
+            self.record_fire(place, due_ms, Fire::Missed);
             self.schedules[place].plan(from_ms - 1);
         } else {
             self.fire(place, due_ms, false);
@@ -149,17 +149,17 @@ impl Model {
         let is_live = |id: &JobId| self.jobs.iter().any(|row| row.id == *id && !row.state.is_final());
         if let Some(last) = last_job.filter(|last| !may_overlap && is_live(last)) {
             match overlap {
-                Overlap::Skip => return self.note_fire(place, time_ms, Fire::Overlapped),
+                Overlap::Skip => return self.record_fire(place, time_ms, Fire::Overlapped),
                 Overlap::Cancel => drop(self.cancel(last)),
                 Overlap::Allow => {}
             }
         }
         let (id, _) = self.add(&job, Vec::new());
         self.schedules[place].last_job = Some(id);
-        self.note_fire(place, time_ms, Fire::Submitted(id));
+        self.record_fire(place, time_ms, Fire::Submitted(id));
     }
 
-    fn note_fire(&mut self, place: usize, time_ms: u64, fire: Fire) {
+    fn record_fire(&mut self, place: usize, time_ms: u64, fire: Fire) {
         self.schedules[place].fires.insert(time_ms, fire);
         let all: usize = self.schedules.iter().map(|known| known.fires.len()).sum();
         let fires = &mut self.schedules[place].fires;

@@ -119,12 +119,12 @@ fn evicted_events_change_nothing_that_operations_read() {
             let what = if (80..160).contains(&index) { kinds[3 + random % 3] } else { kinds[random % kinds.len()] };
             for job in [&mut whole, &mut cold] {
                 job.note(raftdeck_state_machine::At { index, now_ms: index }, what, "w");
-                job.detach_long_notes();
+                job.make_long_notes_evictable();
             }
             if (random >> 8).is_multiple_of(5) {
                 stored = cold.clone().with_notes_of(&stored);
                 assert_eq!(stored, whole, "seed {seed}");
-                cold.leave_notes();
+                cold.evict_notes();
             }
             let read = |job: &Job| {
                 let last = kinds.map(|kind| Some(job.history.iter().rfind(|event| event.what == kind)?.index));

@@ -50,7 +50,7 @@ proptest! {
                 }
                 _ => None,
             };
-            cold.cool();
+            cold.evict_down_to();
             if let Some(op) = op {
                 prop_assert_eq!(warm.apply(&op), cold.apply(&op));
             } else {
@@ -72,7 +72,7 @@ fn a_value_leaves_memory_only_when_storage_has_it() {
     store.apply(&put("a", "v".repeat(10_000)));
     store.keys.load_values(&[], 0);
     assert!(store.keys.memory_bytes() > 10_000);
-    store.cool();
+    store.evict_down_to();
     assert_eq!((store.keys.memory_bytes(), store.keys.bytes()), (301, 10_301));
     store.keys.load_values(&[(1, "w".repeat(10_000).into())], 0);
     assert_eq!(store.keys.absent_bytes(), 10_000, "another value is not taken");
@@ -87,7 +87,7 @@ fn a_write_that_would_read_too_many_values_is_refused_before_it_is_proposed() {
     let compare = Compare { span: Span::prefix(""), relation: Relation::Less, target: Target::Value("w".into()) };
     let action = Action::Txn(Txn { compares: vec![compare; 128], ..Txn::default() });
     assert_eq!(store.keys.check_values(&action, 200_000), Ok(()), "all values are in memory");
-    store.cool();
+    store.evict_down_to();
     assert_eq!(store.keys.check_values(&action, 300_000), Ok(()));
     assert!(store.keys.check_values(&action, 200_000).unwrap_err().contains("limit of 0.2 MB"));
 }
@@ -128,6 +128,6 @@ fn the_holders_of_a_lock_with_long_names_pass_its_fence() {
         let value = crate::lock_value(&"c".repeat(600), 2).into();
         store.apply(&Op::Do(Action::Put(Put { key: key.into(), value, lease: LeaseId(1), ..Put::default() })));
     }
-    store.cool();
+    store.evict_down_to();
     assert_eq!([2, 3, 4].map(|token| store.keys.holds_lock("lock", token)), [true, true, false]);
 }

@@ -18,7 +18,7 @@ fn only_the_present_values_of_results_count_also_after_a_restart() {
     store.apply(&result);
     let used = store.keys.celery_use();
     assert!(used.store_bytes > 5000 && used.memory_bytes < 500, "{used:?}");
-    store.cool();
+    store.evict_down_to();
     store.apply(&result);
     assert_eq!(store.keys.celery_use(), used);
     store.restart();

@@ -63,7 +63,7 @@ impl Store {
     }
 
     /// Writes the changes, and evicts all evictable values.
-    fn cool(&mut self) {
+    fn evict_down_to(&mut self) {
         self.write();
         self.keys.load_values(&[], 0);
     }

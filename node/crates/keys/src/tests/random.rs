@@ -144,7 +144,7 @@ proptest! {
                     model.pass(store.now_ms);
                 }
                 Step::Restart => store.restart(),
-                Step::Cool => store.cool(),
+                Step::Cool => store.evict_down_to(),
                 Step::Pieces(work) => drop(store.apply(&Op::Pieces { work })),
                 // The model does not extend leases for a new leader, so only change the leader when there are none.
                 Step::NewLeader if store.keys.leases().next().is_none() => store.keys.leader_changed(),

@@ -15,7 +15,7 @@ use crate::{Found, KeyValue, Range, SortBy, Span, history::History};
 type SortKey = (i64, Bytes, Bytes, Reverse<Bytes>);
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Gathered {
+pub(crate) struct PartialRead {
     /// The result so far. A read in key order needs no sorting, and collects its keys here.
     found: Found,
     /// The results of a read that needs sorting, largest first. They mostly arrive in ascending order, so reversing the
@@ -23,7 +23,7 @@ pub(crate) struct Gathered {
     sorted: BTreeMap<Reverse<SortKey>, KeyValue>,
 }
 
-impl Gathered {
+impl PartialRead {
     /// Reads a piece of `count` keys, and drops any keys beyond the read's limit.
     pub(crate) fn add(&mut self, range: &Range, (span, count): (Span, i64), revision: i64, history: &History) {
         self.found.count += count;
@@ -48,8 +48,8 @@ impl Gathered {
     }
 
     /// Evicts the large values of the collected keys from memory, keeping only their lengths.
-    pub(crate) fn leave_values(&mut self) {
-        self.found.keys.iter_mut().chain(self.sorted.values_mut()).for_each(KeyValue::leave_value);
+    pub(crate) fn evict_values(&mut self) {
+        self.found.keys.iter_mut().chain(self.sorted.values_mut()).for_each(KeyValue::evict_value);
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -78,7 +78,7 @@ fn sort_key(range: &Range, kv: &KeyValue, ties_ascend: bool) -> SortKey {
         SortBy::Version => (kv.version, Bytes::new()),
         SortBy::Created => (kv.created, Bytes::new()),
         SortBy::Modified => (kv.modified, Bytes::new()),
-        SortBy::Value => (0, kv.deciding_value().clone()),
+        SortBy::Value => (0, kv.loaded_value().clone()),
     };
     // A descending read returns its results in reverse sort order. To keep ties in ascending key order even then, we
     // reverse the key here. Log formats before `EtcdReplies` do not do this.
