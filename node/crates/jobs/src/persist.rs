@@ -125,53 +125,33 @@ impl Job {
 impl Jobs {
     /// Returns all small tables. The schema, writes, snapshots and restores are all driven by this list.
     pub(crate) fn tables(&mut self) -> Vec<&mut dyn Persisted> {
-        let Self {
-            counts,
-            keys,
-            paused,
-            recents,
-            schedules,
-            withdrawals,
-            uniques,
-            blocked,
-            limited,
-            batches,
-            turns,
-            workers,
-            outbox,
-            locks,
-            results,
-            rotations,
-            ledger,
-            ..
-        } = self;
         vec![
-            &mut counts.queues,
-            &mut counts.idle,
-            &mut keys.table,
-            &mut paused.queues,
-            recents,
-            &mut schedules.table,
-            &mut schedules.states,
-            &mut schedules.fires,
-            &mut withdrawals.counters,
-            &mut uniques.periods,
-            &mut blocked.signals,
-            &mut limited.table,
-            &mut limited.starts,
-            &mut batches.table,
-            turns,
-            &mut workers.table,
-            &mut workers.handlers,
-            &mut outbox.messages,
-            &mut outbox.watched,
-            &mut outbox.events,
-            locks,
-            &mut results.table,
-            &mut limited.sweeps,
-            &mut rotations.table,
-            &mut ledger.shares,
-            &mut ledger.charges,
+            &mut self.counts.queues,
+            &mut self.counts.idle,
+            &mut self.keys.table,
+            &mut self.paused.queues,
+            &mut self.recents,
+            &mut self.schedules.table,
+            &mut self.schedules.states,
+            &mut self.schedules.fires,
+            &mut self.withdrawals.counters,
+            &mut self.uniques.periods,
+            &mut self.blocked.signals,
+            &mut self.limited.table,
+            &mut self.limited.starts,
+            &mut self.batches.table,
+            &mut self.turns,
+            &mut self.workers.table,
+            &mut self.workers.handlers,
+            &mut self.outbox.messages,
+            &mut self.outbox.watched,
+            &mut self.outbox.events,
+            &mut self.locks,
+            &mut self.results.table,
+            &mut self.limited.sweeps,
+            &mut self.rotations.table,
+            &mut self.ledger.shares,
+            &mut self.ledger.charges,
         ]
     }
 
@@ -216,10 +196,13 @@ impl Jobs {
             })
         };
         let (jobs, digests) = changed.into_iter().map(take).unzip();
-        let (deleted, withdrawn) = (self.deleted.clone(), self.withdrawals.take());
+        let deleted = self.deleted.clone();
+        let withdrawn = self.withdrawals.take();
         let mut blocks = self.live.take_blocks(self.next_id);
         // Only write blocks once all members support them. An older release would change jobs but keep their blocks.
-        blocks.retain(|_| self.format.has(Feature::PayloadRows));
+        if !self.format.has(Feature::PayloadRows) {
+            blocks.clear();
+        }
         let expiries = std::mem::take(&mut self.expiries);
         JobRecords { jobs, digests, blocks, format: self.format, deleted, expiries, withdrawn }
     }
@@ -236,7 +219,8 @@ impl Jobs {
     /// available the limit is half of that, which reserves room for the jobs that workers will need first.
     pub(crate) fn cool(&mut self, written: &JobRecords, warm_bytes: u64) {
         for job in written.jobs.iter().rev().filter(|job| !job.state.is_final() && job.lease.is_none()) {
-            if self.live.warm_bytes() > warm_bytes / if job.state == JobState::Available { 1 } else { 2 } {
+            let limit = if job.state == JobState::Available { warm_bytes } else { warm_bytes / 2 };
+            if self.live.warm_bytes() > limit {
                 self.live.cool(job);
             }
         }

@@ -1,5 +1,5 @@
 //! Makes the results of operations independent of which values are in memory. An evicted value is called *absent*. We
-//! identify a value by its *place*, the sequence number of the change that wrote it (see `history`).
+//! identify a value by the sequence number of the change that wrote it (see `history`).
 //!
 //! - An operation that *depends* on values (it compares, sorts or keeps them) runs only once they are in memory. The
 //!   replica, or the caller of a [`Scan`](crate::Scan), asks which values are absent, reads them from disk, and
@@ -48,13 +48,14 @@ impl NeededRanges {
 
     /// Adds a read's range if the read sorts by value, or if it returns values and returned values are needed.
     pub(crate) fn add_range(&mut self, range: &Range) {
-        if !range.count_only && (range.sort_by == SortBy::Value || self.includes_returned && !range.keys_only) {
+        let needs_returned = self.includes_returned && !range.keys_only;
+        if !range.count_only && (range.sort_by == SortBy::Value || needs_returned) {
             self.spans.push((range.span.clone(), range.revision));
         }
     }
 
     pub(crate) fn add_put(&mut self, put: &Put) {
-        if put.keeps_value || self.includes_returned && put.returns_previous {
+        if put.keeps_value || (self.includes_returned && put.returns_previous) {
             self.spans.push((Span::one(put.key.clone()), 0));
         }
     }
@@ -71,15 +72,18 @@ impl NeededRanges {
         self.spans.iter().filter(move |(span, own_revision)| seen.insert((&span.key, &span.end, *own_revision)))
     }
 
-    /// Returns the places of the absent values in these ranges. A range without a revision of its own is checked at
-    /// each of `revisions`. If `piece` is set, we only check as much of each range as that work budget covers.
-    pub(crate) fn absent(&self, history: &History, revisions: &[i64], piece: Option<usize>) -> Vec<u64> {
+    /// Returns the sequence numbers of the absent values in these ranges. A range without a revision of its own is
+    /// checked at each of `revisions`. With a work `budget`, we only check as much of each range as the budget covers.
+    pub(crate) fn absent(&self, history: &History, revisions: &[i64], budget: Option<usize>) -> Vec<u64> {
         let mut seqs = Vec::new();
-        // If no value is absent, the filter skips all the scans.
-        for (span, own_revision) in self.distinct().filter(|_| history.changes.absent_bytes() > 0) {
-            for revision in if *own_revision > 0 { std::slice::from_ref(own_revision) } else { revisions } {
-                let next = piece.map(|mut piece| history.split(span, *revision, &mut piece).0);
-                seqs.extend(history.absent_in(next.as_ref().unwrap_or(span), *revision));
+        if history.changes.absent_bytes() == 0 {
+            return seqs;
+        }
+        for (span, own_revision) in self.distinct() {
+            let revisions = if *own_revision > 0 { std::slice::from_ref(own_revision) } else { revisions };
+            for revision in revisions {
+                let piece = budget.map(|mut budget| history.split(span, *revision, &mut budget).0);
+                seqs.extend(history.absent_in(piece.as_ref().unwrap_or(span), *revision));
             }
         }
         seqs.sort_unstable();
@@ -98,7 +102,7 @@ impl Action {
 }
 
 impl Keys {
-    /// Returns the places of the values to load before applying this operation, whatever else its entry does.
+    /// Returns the sequence numbers of the values to load before applying this operation, whatever else its entry does.
     pub fn absent_for(&self, op: &Op) -> Vec<u64> {
         let mut needs = self.empty_entry_needs();
         match op.split().1 {
@@ -123,15 +127,19 @@ impl Keys {
 
     fn needs_in_flight(&self) -> NeededRanges {
         let mut needs = self.empty_entry_needs();
-        self.pieces.execution().into_iter().for_each(|execution| execution.add_needs(&mut needs));
+        if let Some(execution) = self.pieces.execution() {
+            execution.add_needs(&mut needs);
+        }
         needs
     }
 
-    /// Returns the places of the absent values that a log entry needs. We check the current revision. If an operation
-    /// is in flight, we also check its unfinished changes (as revision `i64::MAX`), because the entry may see them.
+    /// Returns the sequence numbers of the absent values that a log entry needs. We check the current revision. If an
+    /// operation is in flight, we also check its unfinished changes (as revision `i64::MAX`), because the entry may see
+    /// them.
     fn absent_for_entry(&self, needs: &NeededRanges) -> Vec<u64> {
-        let revisions = [self.revision(), i64::MAX];
-        needs.absent(&self.history, &revisions[..1 + usize::from(self.in_flight().is_some())], None)
+        let revisions: &[i64] =
+            if self.in_flight().is_some() { &[self.revision(), i64::MAX] } else { &[self.revision()] };
+        needs.absent(&self.history, revisions, None)
     }
 
     /// Limits the values that a write depends on, since every replica loads them all at once. Call before proposing.
@@ -139,30 +147,40 @@ impl Keys {
     /// # Errors
     /// If some values are evicted, and the write's ranges have too many keys or more than `bytes_max` of values.
     pub fn check_values(&self, action: &Action, bytes_max: u64) -> Result<(), String> {
-        let (mut needs, mut keys, mut bytes) = (NeededRanges::default(), 0, 0);
+        if self.absent_bytes() == 0 {
+            return Ok(());
+        }
+        let exceeds =
+            |limit| Err(format!("the write compares, sorts or keeps the values of more than the limit of {limit}"));
+        let mut needs = NeededRanges::default();
         needs.add_action(action);
-        let spans = needs.distinct().filter(|_| self.absent_bytes() > 0);
-        for key in spans.flat_map(|(span, own_revision)| {
-            self.history.scan(span, if *own_revision > 0 { *own_revision } else { i64::MAX })
-        }) {
-            (keys, bytes) = (keys + 1, bytes + key.map_or(0, KeyValue::value_bytes) as u64);
-            let limit = match () {
-                () if keys > VISITED_KEYS_MAX => format!("{VISITED_KEYS_MAX} keys"),
-                () if bytes > bytes_max => format!("{:.1} MB, by the memory budget", bytes_max as f64 / 1e6),
-                () => continue,
-            };
-            return Err(format!("the write compares, sorts or keeps the values of more than the limit of {limit}"));
+
+        let mut keys = 0;
+        let mut bytes = 0;
+        for (span, own_revision) in needs.distinct() {
+            let revision = if *own_revision > 0 { *own_revision } else { i64::MAX };
+            for key in self.history.scan(span, revision) {
+                keys += 1;
+                bytes += key.map_or(0, KeyValue::value_bytes) as u64;
+                if keys > VISITED_KEYS_MAX {
+                    return exceeds(format!("{VISITED_KEYS_MAX} keys"));
+                }
+                if bytes > bytes_max {
+                    return exceeds(format!("{:.1} MB, by the memory budget", bytes_max as f64 / 1e6));
+                }
+            }
         }
         Ok(())
     }
 
-    /// Looks up the stored change for a key in a reply or event, with its place. `None` if it has been compacted.
+    /// Looks up the stored change for a key in a reply or event, with its sequence number. `None` if it has been
+    /// compacted.
     pub fn stored_as(&self, key: &KeyValue) -> Option<(u64, &KeyValue)> {
         self.history.put_at(&key.key, key.modified)
     }
 
-    /// Loads values that were read from the state database, each given with its place. First evicts other values until
-    /// at most `warm_bytes` of them remain, unless the operation in flight needs values.
+    /// Loads values that were read from the state database, each given with its sequence number. First evicts other
+    /// values until at most `warm_bytes` of them remain, unless the operation in flight needs values.
     pub fn load_values(&mut self, values: &[(u64, Bytes)], warm_bytes: u64) {
         if self.needs_in_flight().spans.is_empty() {
             self.history.changes.evict_down_to(warm_bytes);

@@ -1,4 +1,4 @@
-//! Stores the changes to keys, indexed by *place* (their sequence number), and evicts their values from memory.
+//! Stores the changes to keys, indexed by sequence number, and evicts their values from memory.
 //!
 //! Most long values are *absent*: only the state database has them. A value that could be evicted but is still in
 //! memory is *warm*. Values are evicted oldest first, and only once they are on disk. Each replica evicts on its own,
@@ -19,7 +19,7 @@ pub const CHANGE_TABLE: &str = "key_changes";
 /// The table with the full changes for the heads in [`CHANGE_TABLE`]. It is not read at startup.
 pub const VALUE_TABLE: &str = "key_values";
 
-/// The number of consecutive places in one page.
+/// The number of consecutive sequence numbers in one page.
 const PAGE_SLOTS: u64 = 64;
 
 /// How many bytes of evictable values to keep in memory while loading a database.
@@ -27,16 +27,17 @@ const LOADED_WARM_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Changes {
-    /// The changes in order of place, by page number (`seq / PAGE_SLOTS`).
+    /// The changes in order of sequence number, by page number (`seq / PAGE_SLOTS`).
     pages: BTreeMap<u64, Vec<Slot>>,
     count: usize,
     /// The sum of the digests of all changes.
     digest: u64,
-    /// The places of the evictable values in memory, oldest first. May include changes that have since been removed.
+    /// The sequence numbers of the evictable values in memory, oldest first. May include changes that have since been
+    /// removed.
     warm: VecDeque<u64>,
     warm_bytes: u64,
     absent_bytes: u64,
-    /// The places of the last change that was added, that was handed to storage, and that is on disk, respectively.
+    /// The sequence numbers of the last change that was added, that storage has taken, and that is on disk.
     last: u64,
     taken: u64,
     written: u64,
@@ -91,7 +92,7 @@ impl Changes {
         Some(&page[position(page, seq)?].change)
     }
 
-    /// Iterates over the changes after `seq`, with their places.
+    /// Iterates over the changes after `seq`, with their sequence numbers.
     pub(crate) fn after(&self, seq: u64) -> impl Iterator<Item = (u64, &KeyValue)> {
         let slots = self.pages.range(seq / PAGE_SLOTS..).flat_map(|(_, page)| page);
         slots.skip_while(move |slot| slot.seq <= seq).map(|slot| (slot.seq, &slot.change))
@@ -99,8 +100,11 @@ impl Changes {
 
     /// Appends a change. If `value_table` is given, a long value is stored in that table.
     pub(crate) fn push(&mut self, seq: u64, change: KeyValue, value_table: Option<&mut Values>) {
-        let (digest, mut record) = (digest(&(seq, &change)), encode_record(&change));
-        if let Some(values) = value_table.filter(|_| change.value.len() >= VALUE_ROW_BYTES_MIN && change.is_evictable())
+        let digest = digest(&(seq, &change));
+        let mut record = encode_record(&change);
+        if let Some(values) = value_table
+            && change.value.len() >= VALUE_ROW_BYTES_MIN
+            && change.is_evictable()
         {
             let head = encode_record(&(change.clone().without_value(), digest));
             values.rows.put.push((seq.to_key(), std::mem::replace(&mut record, head)));
@@ -111,7 +115,9 @@ impl Changes {
 
     /// Adds a change to memory and updates the totals, without writing a row.
     fn insert_slot(&mut self, slot: Slot) {
-        (self.last, self.count, self.digest) = (slot.seq, self.count + 1, self.digest.wrapping_add(slot.digest));
+        self.last = slot.seq;
+        self.count += 1;
+        self.digest = self.digest.wrapping_add(slot.digest);
         self.absent_bytes += u64::from(slot.change.absent_bytes);
         if slot.change.is_evictable() {
             self.warm_bytes += slot.change.value.len() as u64;
@@ -129,11 +135,14 @@ impl Changes {
         } else if page.len() < page.capacity() / 2 {
             page.shrink_to_fit();
         }
-        (self.count, self.digest) = (self.count - 1, self.digest.wrapping_sub(digest));
+        self.count -= 1;
+        self.digest = self.digest.wrapping_sub(digest);
         self.absent_bytes -= u64::from(change.absent_bytes);
         self.warm_bytes -= if change.is_evictable() { change.value.len() as u64 } else { 0 };
         self.rows.delete.push(seq.to_key());
-        values.rows.delete.extend((change.value_bytes() >= VALUE_ROW_BYTES_MIN).then(|| seq.to_key()));
+        if change.value_bytes() >= VALUE_ROW_BYTES_MIN {
+            values.rows.delete.push(seq.to_key());
+        }
         // Removed changes stay in `warm`. Purge them only when they dominate it, which amortises the cost.
         if self.warm.len() > 2 * self.count + PAGE_SLOTS as usize {
             self.warm = std::mem::take(&mut self.warm).into_iter().filter(|seq| self.get(*seq).is_some()).collect();
@@ -159,7 +168,8 @@ impl Changes {
             let Some(Slot { change, .. }) = self.slot_mut(seq) else { continue };
             let bytes = change.value.len() as u64;
             change.evict_value();
-            (self.warm_bytes, self.absent_bytes) = (self.warm_bytes - bytes, self.absent_bytes + bytes);
+            self.warm_bytes -= bytes;
+            self.absent_bytes += bytes;
         }
     }
 
@@ -176,12 +186,14 @@ impl Changes {
     }
 }
 
-/// Returns the index of the change with this place within its page.
+/// Returns the index of the change with this sequence number within its page.
 fn position(page: &[Slot], seq: u64) -> Option<usize> {
     // A page has no gaps until it is compacted, so try the direct offset first.
     let without_gaps = (seq % PAGE_SLOTS) as usize;
-    let guess = page.get(without_gaps).filter(|slot| slot.seq == seq).map(|_| without_gaps);
-    guess.or_else(|| page.binary_search_by_key(&seq, |slot| slot.seq).ok())
+    if page.get(without_gaps).is_some_and(|slot| slot.seq == seq) {
+        return Some(without_gaps);
+    }
+    page.binary_search_by_key(&seq, |slot| slot.seq).ok()
 }
 
 /// Returns whether a record in [`CHANGE_TABLE`] is a head, whose value is in [`VALUE_TABLE`].
@@ -221,13 +233,14 @@ impl Persisted for Changes {
         self.rows.take(schema(CHANGE_TABLE))
     }
 
-    /// The rows must be loaded in order of place.
+    /// The rows must be loaded in order of sequence number.
     fn load(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError> {
         let mut slot = read_row(key, record)?;
         if self.warm_bytes >= LOADED_WARM_BYTES {
             slot.change.evict_value();
         }
-        (self.taken, self.written) = (slot.seq, slot.seq);
+        self.taken = slot.seq;
+        self.written = slot.seq;
         self.insert_slot(slot);
         Ok(())
     }

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Action, Delete, Put, Range, Refusal, SortBy, Span, Target, Txn,
+    Action, Delete, Put, Refusal, SortBy, Span, Target, Txn,
     history::History,
     limits::{CHANGE_WORK, TXN_REPLY_BYTES_MAX, VISITED_KEYS_MAX},
 };
@@ -41,37 +41,42 @@ pub(crate) struct Visit {
 /// and a single read is bounded by the limits on replies.
 pub(crate) fn allowance(action: &Action) -> Option<CostBudget> {
     let is_free = matches!(action, Action::Put(_) | Action::Delete(Delete { returns_previous: false, .. }));
-    (!is_free && action.sole_range().is_none())
-        .then_some(CostBudget { keys: VISITED_KEYS_MAX, bytes: TXN_REPLY_BYTES_MAX })
+    if is_free || action.sole_range().is_some() {
+        return None;
+    }
+    Some(CostBudget { keys: VISITED_KEYS_MAX, bytes: TXN_REPLY_BYTES_MAX })
 }
 
-/// Checks an action's cost in a single pass. `base_revision` is the revision before the action.
+/// Checks an action's cost in a single pass, on top of `base_revision`.
 pub(crate) fn check(action: &Action, history: &History, base_revision: i64) -> Result<(), Refusal> {
     allowance(action)
         .map_or(Ok(()), |mut allowance| allowance.charge_action(action, history, base_revision, &mut Vec::new()))
 }
 
 impl Visit {
-    /// Returns the ranges that an action reads, excluding its branches. `base_revision` is the revision before the
-    /// action.
+    /// Returns one visit for each range that an action reads, excluding its branches.
     pub(crate) fn for_action(action: &Action, base_revision: i64) -> Vec<Visit> {
-        let all_if = |is_wanted| if is_wanted { usize::MAX } else { 0 };
-        let of =
-            |span: &Span, returned| Visit { span: span.clone(), revision: base_revision, returned, ..Visit::default() };
+        let visit = |span: &Span| Visit { span: span.clone(), revision: base_revision, ..Visit::default() };
+        let unlimited_if = |is_wanted| if is_wanted { usize::MAX } else { 0 };
         match action {
-            Action::Range(range @ Range { keys_only, .. }) => vec![Visit {
+            Action::Range(range) => vec![Visit {
                 revision: range.revision_or(base_revision),
-                keys_only: *keys_only,
-                compared: all_if(range.sort_by == SortBy::Value),
-                ..of(&range.span, range.keys_max().min(all_if(!range.count_only)))
+                returned: if range.count_only { 0 } else { range.keys_max() },
+                keys_only: range.keys_only,
+                compared: unlimited_if(range.sort_by == SortBy::Value),
+                ..visit(&range.span)
             }],
-            Action::Put(put) => vec![of(&Span::one(put.key.clone()), all_if(put.returns_previous))],
-            Action::Delete(delete) => vec![of(&delete.span, all_if(delete.returns_previous))],
+            Action::Put(put) => {
+                vec![Visit { returned: unlimited_if(put.returns_previous), ..visit(&Span::one(put.key.clone())) }]
+            }
+            Action::Delete(delete) => {
+                vec![Visit { returned: unlimited_if(delete.returns_previous), ..visit(&delete.span) }]
+            }
             Action::Txn(Txn { compares, .. }) => {
-                let compared = |target: &Target| if let Target::Value(value) = target { value.len() } else { 0 };
+                let compared_bytes = |target: &Target| if let Target::Value(value) = target { value.len() } else { 0 };
                 compares
                     .iter()
-                    .map(|compare| Visit { compared: compared(&compare.target), ..of(&compare.span, 0) })
+                    .map(|compare| Visit { compared: compared_bytes(&compare.target), ..visit(&compare.span) })
                     .collect()
             }
         }
@@ -82,7 +87,8 @@ impl Visit {
         /// The size of the numeric fields that accompany a key.
         const OVERHEAD: usize = 32;
         let bytes = OVERHEAD + key.len() + if self.keys_only { 0 } else { value_bytes };
-        (self.sum, self.largest) = (self.sum + bytes, self.largest.max(bytes));
+        self.sum += bytes;
+        self.largest = self.largest.max(bytes);
     }
 }
 
@@ -98,7 +104,8 @@ impl CostBudget {
         for visit in Visit::for_action(action, base_revision) {
             let mut rest = Some(visit);
             while let Some(visit) = rest {
-                rest = self.spend(visit, history, puts.iter().copied(), &mut { VISITED_KEYS_MAX })?;
+                let mut work_budget = VISITED_KEYS_MAX;
+                rest = self.spend(visit, history, puts.iter().copied(), &mut work_budget)?;
             }
         }
         match action {
@@ -112,7 +119,7 @@ impl CostBudget {
         Ok(())
     }
 
-    /// Charges for as much of a visit as the work budget `budget` covers (a *piece*), and returns the rest of the
+    /// Charges for as much of a visit as the work `budget` covers (a *piece*), and returns the rest of the
     /// visit. After the last piece, also charges an upper bound on the bytes returned. `puts` are the transaction's
     /// earlier puts, whose keys the read would see too.
     pub(crate) fn spend<'a>(
@@ -135,12 +142,14 @@ impl CostBudget {
             deduct(&mut self.keys, 1)?;
             visit.add(&put.key, put.value.len());
         }
+        if let Some(span) = rest {
+            return Ok(Some(Visit { span, ..visit }));
+        }
         // We don't know which keys the reply will have. It can be no larger than all keys together, nor than the
         // maximum number of keys at the largest size.
-        match rest {
-            Some(span) => Ok(Some(Visit { span, ..visit })),
-            None => deduct(&mut self.bytes, visit.sum.min(visit.largest.saturating_mul(visit.returned))).map(|()| None),
-        }
+        let reply_bytes_max = visit.sum.min(visit.largest.saturating_mul(visit.returned));
+        deduct(&mut self.bytes, reply_bytes_max)?;
+        Ok(None)
     }
 }
 

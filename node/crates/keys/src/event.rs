@@ -40,7 +40,9 @@ impl Events {
         limit: usize,
         end: i64,
     ) -> Events {
-        let (mut events, mut bytes, mut revision) = (Vec::new(), 0, 0);
+        let mut events = Vec::new();
+        let mut bytes = 0;
+        let mut revision = 0;
         for (seen, (change, make_event)) in changes.enumerate() {
             if (seen >= limit || bytes >= BATCH_BYTES) && change.modified != revision {
                 return Events { events, next: change.modified };

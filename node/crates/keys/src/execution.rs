@@ -87,7 +87,7 @@ impl Execution {
         }
     }
 
-    /// Runs until the work budget `budget` is used up or the next step is a write. Returns the result once finished.
+    /// Runs until the work `budget` is used up or the next step is a write. Returns the result once finished.
     pub(crate) fn read(&mut self, keys: &Keys, budget: &mut usize) -> Result<Option<Done>, Refusal> {
         // First pass: run the checks.
         while *budget > 0
@@ -97,7 +97,9 @@ impl Execution {
         }
         // Second pass, once all checks have passed: run the steps that only read.
         while self.checks.is_empty() {
-            self.unreadable.map_or(Ok(()), Err)?;
+            if let Some(refusal) = self.unreadable {
+                return Err(refusal);
+            }
             let done = match self.steps.front_mut() {
                 None => return Ok(self.done.pop()),
                 Some(Step::Close { succeeded, actions }) => {
@@ -110,7 +112,10 @@ impl Execution {
                     let ((piece, rest), count) = keys.history.split_and_count(&range.span, revision, budget);
                     partial.add(range, (piece, count), revision, &keys.history);
                     // Continue with the rest of the range, unless we have reached the limit and need no full count.
-                    if let Some(rest) = rest.filter(|_| !(self.counts_partly && partial.is_full())) {
+                    let stops_early = self.counts_partly && partial.is_full();
+                    if let Some(rest) = rest
+                        && !stops_early
+                    {
                         range.span = rest;
                         continue;
                     }
@@ -224,8 +229,10 @@ impl Execution {
                 let has_key = has_key || found.peek().is_some();
                 // The comparison fails if any key fails it. If the whole range turns out to be empty, we compare
                 // against a missing key instead.
-                if !found.all(|key| compare.accepts(key)) || (rest.is_none() && !has_key && !compare.accepts_missing())
-                {
+                let is_range_empty = rest.is_none() && !has_key;
+                let holds =
+                    if is_range_empty { compare.accepts_missing() } else { found.all(|key| compare.accepts(key)) };
+                if !holds {
                     self.branch(txn.failure, false);
                 } else if let Some(rest) = rest {
                     compare.span = rest;
@@ -252,8 +259,10 @@ impl Execution {
         let after_cost = match action {
             Action::Range(range) => {
                 let is_future = range.revision > self.before;
-                match if is_future { Err(Refusal::FutureRevision) } else { keys.is_readable(range.revision) } {
+                let readable = if is_future { Err(Refusal::FutureRevision) } else { keys.is_readable(range.revision) };
+                match readable {
                     Ok(()) => Check::Passed(Step::Read(range, PartialRead::default())),
+                    // Like etcd, defer a read's error in case a later put fails too.
                     Err(refusal) if keys.history.format.has(Feature::EtcdReplies) => {
                         self.unreadable.get_or_insert(refusal);
                         return Ok(());

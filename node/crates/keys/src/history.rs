@@ -1,8 +1,8 @@
 //! The history of all keys since the last compaction.
 //!
-//! Each change has a *place*, a sequence number that starts at 1 and follows the order of the log. The changes of one
-//! revision have consecutive places. A key's current state is simply its newest change, so there is no separate table
-//! of keys.
+//! Each change has a sequence number that starts at 1 and follows the order of the log. The changes of one
+//! revision have consecutive sequence numbers. A key's current state is simply its newest change, so there is no
+//! separate table of keys.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,7 +18,7 @@ use crate::{
 pub(crate) struct History {
     pub(crate) changes: Changes,
     pub(crate) values: Values,
-    /// The places of each key's changes, oldest first.
+    /// The sequence numbers of each key's changes, oldest first.
     seqs_by_key: BTreeMap<Bytes, VecDeque<u64>>,
     /// The number of keys that currently exist.
     pub(crate) key_count: usize,
@@ -52,7 +52,7 @@ impl History {
         }
     }
 
-    /// Appends a change at a new place.
+    /// Appends a change at a new sequence number.
     pub(crate) fn add(&mut self, seq: u64, change: KeyValue) {
         let seqs = self.seqs_by_key.entry(change.key.clone()).or_insert_with(|| VecDeque::with_capacity(1));
         let newest = seqs.back().and_then(|seq| self.changes.get(*seq));
@@ -61,12 +61,13 @@ impl History {
         self.key_count += usize::from(!change.is_deleted());
         self.bytes += change.bytes();
         seqs.push_back(seq);
-        // Use heads only if the log format allows it, because older releases cannot read a snapshot that has them.
-        self.changes.push(seq, change, self.format.has(Feature::ValueRows).then_some(&mut self.values));
+        // Older releases cannot read a snapshot that stores values in a separate table.
+        let value_table = if self.format.has(Feature::ValueRows) { Some(&mut self.values) } else { None };
+        self.changes.push(seq, change, value_table);
     }
 
     fn change(&self, seq: u64) -> &KeyValue {
-        self.changes.get(seq).expect("the places are those of changes")
+        self.changes.get(seq).expect("the index only lists stored changes")
     }
 
     /// Returns the current version of a key, if it exists.
@@ -106,7 +107,7 @@ impl History {
         changes.filter(move |change| change.modified == revision && change.is_deleted())
     }
 
-    /// Splits a range into a *piece* (as many keys as the work budget `budget` covers) and the rest, if any. Subtracts
+    /// Splits a range into a *piece* (as many keys as the work `budget` covers) and the rest, if any. Subtracts
     /// the piece's cost from `budget`, which must not be 0. See [`crate::Keys::split_span`].
     pub(crate) fn split(&self, span: &Span, revision: i64, budget: &mut usize) -> (Span, Option<Span>) {
         self.split_and_count(span, revision, budget).0
@@ -133,14 +134,14 @@ impl History {
         ((span.clone(), None), count)
     }
 
-    /// Iterates over the keys in `span` that have a history, with the places of their changes.
+    /// Iterates over the keys in `span` that have a history, with the sequence numbers of their changes.
     fn keys_in<'a>(&'a self, span: &Span) -> impl Iterator<Item = (&'a Bytes, &'a VecDeque<u64>)> + use<'a> {
         span.bounds().map(|bounds| self.seqs_by_key.range::<[u8], _>(bounds)).into_iter().flatten()
     }
 
-    /// Returns the next piece of one revision's events in `span`, and the place to continue from if there may be more.
-    /// Looks at `limit` changes after the place `after`, which is 0 for the first piece. `last_seq` is the store's
-    /// newest change.
+    /// Returns the next piece of one revision's events in `span`, and the sequence number to continue from if there may
+    /// be more. Looks at `limit` changes after sequence number `after`, which is 0 for the first piece. `last_seq` is
+    /// the store's newest change.
     pub(crate) fn piece_of_revision(
         &self,
         span: &Span,
@@ -160,49 +161,54 @@ impl History {
             // Otherwise, scan the revision's changes in order. If we reach the limit, there may be more.
             let after = if after == 0 { self.seq_before(revision, last_seq) } else { after };
             let changes: Vec<_> = self.after(after).take(limit).take_while(is_of_revision).collect();
-            let next = changes.last().map(|(seq, _)| *seq).filter(|_| changes.len() == limit);
+            let next = if changes.len() == limit { changes.last().map(|(seq, _)| *seq) } else { None };
             (changes, next)
         };
         let wanted = changes.into_iter().filter(|(_, change)| span.contains(&change.key));
         (wanted.map(|(seq, change)| self.event(seq, change)).collect(), next)
     }
 
-    /// Given the places of a key's changes, returns the key as of `revision`, if it existed.
+    /// Given the sequence numbers of a key's changes, returns the key as of `revision`, if it existed.
     fn existing(&self, seqs: &VecDeque<u64>, revision: i64) -> Option<&KeyValue> {
         self.as_of(seqs, revision).map(|(_, change)| change).filter(|change| !change.is_deleted())
     }
 
     /// Returns the last of these changes at or before `revision`.
     fn as_of(&self, seqs: &VecDeque<u64>, revision: i64) -> Option<(u64, &KeyValue)> {
-        let at = |seq: &u64| (*seq, self.change(*seq));
         // Most reads want the newest change, so try that before searching.
-        seqs.back().map(at).filter(|(_, newest)| newest.modified <= revision).or_else(|| {
-            let count = seqs.partition_point(|seq| self.change(*seq).modified <= revision);
-            Some(at(&seqs[count.checked_sub(1)?]))
-        })
+        let newest_seq = *seqs.back()?;
+        let newest = self.change(newest_seq);
+        if newest.modified <= revision {
+            return Some((newest_seq, newest));
+        }
+        let count = seqs.partition_point(|seq| self.change(*seq).modified <= revision);
+        let seq = seqs[count.checked_sub(1)?];
+        Some((seq, self.change(seq)))
     }
 
-    /// Iterates over the places of the absent values in `span` as of `revision`.
+    /// Iterates over the sequence numbers of the absent values in `span` as of `revision`.
     pub(crate) fn absent_in<'a>(&'a self, span: &Span, revision: i64) -> impl Iterator<Item = u64> + use<'a> {
         let changes = self.keys_in(span).filter_map(move |(_, seqs)| self.as_of(seqs, revision));
         changes.filter(|(_, change)| change.is_absent()).map(|(seq, _)| seq)
     }
 
-    /// Returns the change with which `revision` put `key`, and its place.
+    /// Returns the change with which `revision` put `key`, and its sequence number.
     pub(crate) fn put_at(&self, key: &[u8], revision: i64) -> Option<(u64, &KeyValue)> {
         let found = self.as_of(self.seqs_by_key.get(key)?, revision);
         found.filter(|(_, change)| change.modified == revision && !change.is_deleted())
     }
 
-    /// Iterates over the changes after `seq`, with their places.
+    /// Iterates over the changes after `seq`, with their sequence numbers.
     pub(crate) fn after(&self, seq: u64) -> impl Iterator<Item = (u64, &KeyValue)> {
         self.changes.after(seq)
     }
 
-    /// Returns the place just before the first change at or after `revision`. `last_seq` is the store's newest change.
+    /// Returns the sequence number just before the first change at or after `revision`. `last_seq` is the store's
+    /// newest change.
     pub(crate) fn seq_before(&self, revision: i64, last_seq: u64) -> u64 {
         // Binary search. Changes up to `older` are before the revision, and changes from `newer` on are not.
-        let (mut older, mut newer) = (0, last_seq + 1);
+        let mut older = 0;
+        let mut newer = last_seq + 1;
         while older + 1 < newer {
             let middle = older + (newer - older) / 2;
             match self.changes.after(middle - 1).next() {
@@ -221,14 +227,15 @@ impl History {
         Event { change: change.clone(), previous: previous.cloned() }
     }
 
-    /// Returns whether [`History::collect_garbage`] has any work to do: whether the change after the place `after` is
-    /// older than `revision`.
+    /// Returns whether [`History::collect_garbage`] has any work to do: whether the change after sequence number
+    /// `after` is older than `revision`.
     pub(crate) fn has_garbage(&self, after: u64, revision: i64) -> bool {
         self.changes.after(after).next().is_some_and(|(_, change)| change.modified < revision)
     }
 
-    /// Garbage-collects after a compaction. Visits up to `limit` changes after the place `after` that are older than
-    /// `revision`, and removes the versions that they replaced, as well as deletions. Returns the last place visited.
+    /// Garbage-collects after a compaction. Visits up to `limit` changes after sequence number `after` that are older
+    /// than `revision`, and removes the versions that they replaced, as well as deletions. Returns the last sequence
+    /// number visited.
     pub(crate) fn collect_garbage(&mut self, after: u64, revision: i64, limit: usize) -> u64 {
         let next = self.changes.after(after).take(limit).take_while(|(_, change)| change.modified < revision);
         let next: Vec<_> = next.map(|(seq, change)| (seq, change.key.clone(), change.is_deleted())).collect();

@@ -47,8 +47,10 @@ impl Keys {
         let queue = self.page(&Span::prefix(format!("{lock}/")), self.revision(), QUEUE_MAX + 1).unwrap_or_default();
         // The client holds the lock if its key has a lease, and fewer clients are ahead of it than the lock admits.
         let ahead = queue.iter().filter(|key| key.created < token).count();
-        let own = queue.iter().find(|key| key.created == token && key.lease != LeaseId::NONE);
-        let holds = queue.len() <= QUEUE_MAX && own.is_some_and(|own| ahead < lock_limit(&own.value));
-        queue.iter().map(|key| key.created).min().filter(|_| holds)
+        let own = queue.iter().find(|key| key.created == token && key.lease != LeaseId::NONE)?;
+        if queue.len() > QUEUE_MAX || ahead >= lock_limit(&own.value) {
+            return None;
+        }
+        queue.iter().map(|key| key.created).min()
     }
 }

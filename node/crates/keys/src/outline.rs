@@ -57,7 +57,8 @@ impl Outline {
 
     /// Builds the full reply, calling `read` for each range that it needs from the history.
     fn replay(&self, read: &mut dyn FnMut(Range) -> Found) -> Done {
-        let (before, after) = (self.revision - i64::from(self.done.has_changed()), self.revision);
+        let after = self.revision;
+        let before = if self.done.has_changed() { after - 1 } else { after };
         Replay { read, before, after, put: BTreeSet::new(), deleted: Vec::new() }.complete(&self.action, &self.done)
     }
 }
@@ -83,12 +84,12 @@ impl Replay<'_> {
             }
             // A read of a past revision, or one that precedes all changes, can come straight from the history. Any
             // other read must see the transaction's changes so far.
-            (Action::Range(range), _) if range.revision > 0 || self.put.is_empty() && self.deleted.is_empty() => {
+            (Action::Range(range), _) if range.revision > 0 || (self.put.is_empty() && self.deleted.is_empty()) => {
                 Done::Range((self.read)(Range { revision: range.revision_or(self.before), ..range.clone() }))
             }
             (Action::Range(range), _) => Done::Range(range.select(self.keys(&range.span).iter(), true)),
             (Action::Put(put), _) => {
-                let previous = put.returns_previous.then(|| self.keys(&Span::one(put.key.clone())).pop()).flatten();
+                let previous = if put.returns_previous { self.keys(&Span::one(put.key.clone())).pop() } else { None };
                 self.put.insert(put.key.clone());
                 Done::Put { previous }
             }

@@ -36,9 +36,8 @@ impl PartialRead {
         if range.is_in_key_order() {
             self.found.keys.extend(keys.map(|kv| range.apply_keys_only(kv)));
         } else {
-            self.sorted.extend(keys.map(|kv| {
-                (Reverse(sort_key(range, &kv, history.format.has(Feature::EtcdReplies))), range.apply_keys_only(kv))
-            }));
+            let ties_ascend = history.format.has(Feature::EtcdReplies);
+            self.sorted.extend(keys.map(|kv| (Reverse(sort_key(range, &kv, ties_ascend)), range.apply_keys_only(kv))));
         }
         self.found.more |= piece.more || self.len() > range.keys_max();
         self.found.keys.truncate(range.keys_max());
@@ -82,8 +81,9 @@ fn sort_key(range: &Range, kv: &KeyValue, ties_ascend: bool) -> SortKey {
     };
     // A descending read returns its results in reverse sort order. To keep ties in ascending key order even then, we
     // reverse the key here. Log formats before `EtcdReplies` do not do this.
-    match range.descending && ties_ascend && range.sort_by != SortBy::Key {
-        true => (number, value, Bytes::new(), Reverse(kv.key.clone())),
-        false => (number, value, kv.key.clone(), Reverse::default()),
+    if range.descending && ties_ascend && range.sort_by != SortBy::Key {
+        (number, value, Bytes::new(), Reverse(kv.key.clone()))
+    } else {
+        (number, value, kv.key.clone(), Reverse::default())
     }
 }

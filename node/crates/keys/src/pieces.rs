@@ -69,9 +69,11 @@ pub(crate) struct Pieces {
     pub(crate) table: Tracked<PieceTable>,
     pub(crate) replies: Tracked<ReplyTable>,
     /// The current entry's index and the work that it has done. Not persisted, since we only save between entries.
-    entry: (u64, usize),
+    entry_index: u64,
+    entry_work: usize,
     /// The work done by this process, as whole pieces and a remainder.
-    done: (u64, usize),
+    pieces_done: u64,
+    remainder_work: usize,
 }
 
 impl Pieces {
@@ -103,22 +105,24 @@ impl Pieces {
 
     /// Resets the work budget if this is a new log entry. All operations in one entry share a budget.
     pub(crate) fn begin_entry(&mut self, at: At) {
-        if self.entry.0 != at.index {
-            self.entry = (at.index, 0);
+        if self.entry_index != at.index {
+            self.entry_index = at.index;
+            self.entry_work = 0;
         }
     }
 
     /// Returns the work budget left for the current entry.
     pub(crate) fn left(&self) -> usize {
-        self.table.get(&ROW).map_or(usize::MAX, |row| row.piece_work.saturating_sub(self.entry.1))
+        self.table.get(&ROW).map_or(usize::MAX, |row| row.piece_work.saturating_sub(self.entry_work))
     }
 
     /// Charges work to the current entry's budget, and adds it to this process's total.
     pub(crate) fn spend(&mut self, work: usize) {
-        self.entry.1 += work;
-        let piece = self.table.get(&ROW).map_or(PIECE_WORK, |row| row.piece_work);
-        let (pieces, rest) = (self.done.0, self.done.1 + work);
-        self.done = (pieces + (rest / piece) as u64, rest % piece);
+        self.entry_work += work;
+        let piece_work = self.table.get(&ROW).map_or(PIECE_WORK, |row| row.piece_work);
+        let uncounted = self.remainder_work + work;
+        self.pieces_done += (uncounted / piece_work) as u64;
+        self.remainder_work = uncounted % piece_work;
     }
 
     /// Refuses an operation if another is in flight or this entry's budget is used up. Some lease operations are exempt
@@ -156,13 +160,18 @@ impl Keys {
 
     /// Returns the work that this process has done so far, measured in pieces.
     pub fn pieces_done(&self) -> u64 {
-        self.pieces.done.0
+        self.pieces.pieces_done
     }
 
     /// Starts a task, and runs as much of it as this entry's budget allows.
     pub(crate) fn begin(&mut self, task: Task, at: At) -> Result<Outcome, Refusal> {
-        let (revision, places, key_count) = (self.revision(), self.last_seq(), self.len());
-        let in_flight = InFlight { index: at.index, task, revision, places, key_count };
+        let in_flight = InFlight {
+            index: at.index,
+            task,
+            revision: self.revision(),
+            places: self.last_seq(),
+            key_count: self.len(),
+        };
         self.run_piece(in_flight, self.pieces.left()).unwrap_or(Ok(Outcome::Begun { index: at.index }))
     }
 
@@ -171,14 +180,15 @@ impl Keys {
         let Some(in_flight) = self.pieces.table.get_mut(&ROW).and_then(|row| row.in_flight.take()) else { return };
         let index = in_flight.index;
         let Some(mut outcome) = self.run_piece(in_flight, work) else { return };
-        // The operation has finished. Keep its reply for the caller to fetch, and evict the oldest if there are too
-        // many.
+        // The operation has finished. Keep its reply for the caller to fetch.
         self.evict_values(&mut outcome);
         let reply = Reply { revision: self.revision(), outcome };
         let replies = &mut self.pieces.replies;
         replies.insert(index, reply);
         let oldest = replies.iter().next().map(|(index, _)| *index);
-        if let Some(oldest) = oldest.filter(|_| replies.len() > REPLIES_MAX) {
+        if let Some(oldest) = oldest
+            && replies.len() > REPLIES_MAX
+        {
             replies.remove(&oldest);
         }
     }
@@ -199,7 +209,8 @@ impl Keys {
         }
         // Save an unfinished operation. It is replicated state, so it must not depend on which values are in memory.
         if outcome.is_none() {
-            if let (Task::Action(execution), true) = (&mut in_flight.task, self.history.format.has(Feature::ValueRows))
+            if let Task::Action(execution) = &mut in_flight.task
+                && self.history.format.has(Feature::ValueRows)
             {
                 execution.evict_values();
             }

@@ -132,7 +132,8 @@ impl Range {
     /// Removes the value if the client asks only for keys.
     pub(crate) fn apply_keys_only(&self, mut key: KeyValue) -> KeyValue {
         if self.keys_only {
-            (key.value, key.absent_bytes) = Default::default();
+            key.value = bytes::Bytes::new();
+            key.absent_bytes = 0;
         }
         key
     }

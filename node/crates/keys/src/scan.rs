@@ -56,7 +56,7 @@ impl ScanState {
         }
     }
 
-    /// Reads one piece with the work budget `budget`. Returns the outcome if that was the last piece.
+    /// Reads one piece with the work `budget`. Returns the outcome if that was the last piece.
     fn advance(&mut self, store: &Keys, mut budget: usize) -> Result<Option<Outcome>, Refusal> {
         match self {
             Self::Action(execution) => Ok(execution.read(store, &mut budget)?.map(Outcome::Done)),
@@ -91,8 +91,8 @@ impl Scan {
         if let Some(ScanState::Action(execution)) = &self.progress { execution.key_count() } else { 0 }
     }
 
-    /// Returns the evicted values that the caller must load before the next [`Scan::step`]. Each is identified by its
-    /// *place*, the sequence number of its change.
+    /// Returns the evicted values that the caller must load before the next [`Scan::step`]. Each is identified by the
+    /// sequence number of its change.
     pub fn absent(&self, store: &Keys, piece_keys: usize) -> Vec<u64> {
         let so_far = self.progress.as_ref().filter(|progress| progress.revision() >= store.compacted());
         let mut needs = NeededRanges::default();

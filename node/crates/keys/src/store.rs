@@ -1,6 +1,6 @@
 //! The store itself, which applies operations to the keys' history and to the leases.
 //!
-//! A change's *place* is its sequence number (see `history`). A large operation runs in *pieces* over several log
+//! Every change has a sequence number (see `history`). A large operation runs in *pieces* over several log
 //! entries, and is *in flight* until the last one (see `pieces`). An *absent* value has been evicted from memory (see
 //! `absent`).
 
@@ -37,9 +37,9 @@ struct Counters {
     revision: i64,
     /// The history before this revision is compacted; -1 before the first compaction.
     compacted: i64,
-    /// The place of the last change.
+    /// The sequence number of the last change.
     places: u64,
-    /// The history has been garbage-collected up to this place.
+    /// The history has been garbage-collected up to this sequence number.
     cleaned: u64,
     /// All leases count as renewed no earlier than this steady time.
     leases_from_ms: u64,
@@ -99,10 +99,12 @@ impl Keys {
             }
             // Other actions run at once. Check them fully first, so that a refused action changes nothing.
             Op::Do(action) => {
-                let (before, places) = (self.revision(), self.last_seq());
+                let before = self.revision();
+                let seq_before = self.last_seq();
                 cost::check(action, &self.history, before)?;
-                let done = self.check(action, before).map(|()| self.run(action, before))?;
-                let changes = usize::try_from(self.last_seq() - places).unwrap_or(0);
+                self.check(action, before)?;
+                let done = self.run(action, before);
+                let changes = usize::try_from(self.last_seq() - seq_before).unwrap_or(0);
                 self.pieces.spend(changes * CHANGE_WORK + (op.weight_bytes() + done.bytes()) / 1024);
                 Ok(Outcome::Done(done))
             }
@@ -141,7 +143,9 @@ impl Keys {
 
     /// Strips evictable values from the reply to a log entry, so that it is identical on all replicas.
     pub(crate) fn evict_values(&self, outcome: &mut Result<Outcome, Refusal>) {
-        if let (Ok(Outcome::Done(done)), true) = (outcome, self.history.format.has(Feature::ValueRows)) {
+        if let Ok(Outcome::Done(done)) = outcome
+            && self.history.format.has(Feature::ValueRows)
+        {
             done.for_each_key(&mut KeyValue::evict_value);
         }
     }
@@ -217,7 +221,10 @@ impl Keys {
     fn restart_ttls_for_new_leader(&mut self, at: At) {
         if self.counters().has_new_leader {
             let steady_ms = self.leases.clock().to_steady(at.now_ms);
-            self.update_counters(|counters| (counters.has_new_leader, counters.leases_from_ms) = (false, steady_ms));
+            self.update_counters(|counters| {
+                counters.has_new_leader = false;
+                counters.leases_from_ms = steady_ms;
+            });
         }
     }
 
@@ -234,12 +241,14 @@ impl Keys {
 
     /// Returns an error message if the store has reached `bytes_max` and must refuse more keys.
     pub fn full(&self, bytes_max: u64) -> Option<String> {
-        let [has, limit] = [self.bytes(), bytes_max].map(|bytes| bytes / 1_000_000);
-        (self.bytes() >= bytes_max && !self.awaits_next_revision()).then(|| {
-            format!(
-                "keys and their history take {has} MB, the limit is {limit} MB (store_mb); delete keys, then compact"
-            )
-        })
+        if self.bytes() < bytes_max || self.awaits_next_revision() {
+            return None;
+        }
+        let used = self.bytes() / 1_000_000;
+        let limit = bytes_max / 1_000_000;
+        Some(format!(
+            "keys and their history take {used} MB, the limit is {limit} MB (store_mb); delete keys, then compact"
+        ))
     }
 
     /// Checks an action for errors other than its cost, before any of it runs. `now` is the current revision.
@@ -275,14 +284,12 @@ impl Keys {
         let is_lease_missing = put.lease != LeaseId::NONE && !self.leases.has(put.lease);
         let is_key_missing = (put.keeps_value || put.keeps_lease) && self.history.newest(&put.key).is_none();
         // If both are missing, we report the lease. Since `EtcdReplies`, a put in a transaction reports the key.
-        match () {
-            () if is_key_missing
-                && (!is_lease_missing || is_in_txn && self.history.format.has(Feature::EtcdReplies)) =>
-            {
-                Err(Refusal::NoKey)
-            }
-            () if is_lease_missing => Err(Refusal::NoLease),
-            () => Ok(()),
+        let prefers_key_error = is_in_txn && self.history.format.has(Feature::EtcdReplies);
+        match (is_key_missing, is_lease_missing) {
+            (true, true) if prefers_key_error => Err(Refusal::NoKey),
+            (_, true) => Err(Refusal::NoLease),
+            (true, false) => Err(Refusal::NoKey),
+            (false, false) => Ok(()),
         }
     }
 
@@ -321,18 +328,25 @@ impl Keys {
     pub(crate) fn put(&mut self, put: &Put, revision: i64) -> Option<KeyValue> {
         let previous = self.history.newest(&put.key).cloned();
         let old = previous.as_ref();
-        let kept = |keeps: bool| old.filter(|_| keeps);
+        let value = match old {
+            Some(old) if put.keeps_value => old.loaded_value(),
+            _ => &put.value,
+        };
+        let lease = match old {
+            Some(old) if put.keeps_lease => old.lease,
+            _ => put.lease,
+        };
         let change = KeyValue {
             key: put.key.clone(),
-            value: kept(put.keeps_value).map_or(&put.value, KeyValue::loaded_value).clone(),
+            value: value.clone(),
             absent_bytes: 0,
             created: old.map_or(revision, |old| old.created),
             modified: revision,
             version: old.map_or(1, |old| old.version + 1),
-            lease: kept(put.keeps_lease).map_or(put.lease, |old| old.lease),
+            lease,
         };
         self.change(change, old.map(|old| old.lease));
-        previous.filter(|_| put.returns_previous)
+        if put.returns_previous { previous } else { None }
     }
 
     /// Deletes the keys of a range, and returns them.
@@ -350,11 +364,13 @@ impl Keys {
             self.leases.detach(old_lease.unwrap_or_default(), &change.key);
             self.leases.attach(change.lease, change.key.clone());
         }
-        self.update_counters(|counters| (counters.revision, counters.places) = (change.modified, counters.places + 1));
-        self.history.add(self.counters().places, change);
+        self.update_counters(|counters| {
+            counters.revision = change.modified;
+            counters.places += 1;
+        });
+        self.history.add(self.last_seq(), change);
     }
 
-    /// Returns the place of the last change.
     pub(crate) fn last_seq(&self) -> u64 {
         self.counters().places
     }
@@ -366,7 +382,7 @@ impl Keys {
 
     /// Finishes an import, after the other store's changes have been added.
     pub(crate) fn finish_import(&mut self, revision: i64, compacted: i64, auth: Auth) {
-        self.update_counters(|counters| (counters.revision, counters.compacted) = (revision, compacted));
+        self.update_counters(|counters| *counters = Counters { revision, compacted, ..*counters });
         self.restrictions.set_auth(auth);
     }
 
@@ -381,14 +397,18 @@ impl Keys {
         }
         // Values replaced by the newest revision are kept for watchers until the next revision. A full store may never
         // get another revision, so we skip one to free them.
-        let revision = revision + i64::from(revision == newest && self.history.bytes >= ALMOST_FULL_BYTES);
-        self.update_counters(|counters| (counters.compacted, counters.revision) = (revision, newest.max(revision)));
+        let skips_revision = revision == newest && self.history.bytes >= ALMOST_FULL_BYTES;
+        let compacted = if skips_revision { revision + 1 } else { revision };
+        self.update_counters(|counters| {
+            *counters = Counters { revision: newest.max(compacted), compacted, ..*counters }
+        });
         Ok(Outcome::Compacted)
     }
 
     /// Runs a read-only operation. Returns `None` if the operation would change something.
     pub fn read(&self, op: &Op) -> Option<Reply> {
-        let (now, (sender, op)) = (self.revision(), op.split());
+        let now = self.revision();
+        let (sender, op) = op.split();
         if let Err(refusal) = self.permits(sender, op) {
             return Some(Reply { revision: now, outcome: Err(refusal) });
         }
@@ -449,15 +469,15 @@ impl Keys {
     /// # Errors
     /// If `from` has been compacted, returns the revision of the compaction.
     pub fn events(&self, span: &Span, from: i64, limit: usize) -> Result<Events, i64> {
-        let Counters { revision, compacted, places, .. } = self.counters();
+        let Counters { revision, compacted, .. } = self.counters();
         if from < compacted {
             return Err(compacted);
         }
         // Find the first change beyond the maximum of `2 * limit`. We stop before its revision, so that no revision is
         // split, and also before the hidden revision of an operation in flight.
-        let first = self.history.seq_before(from, places);
-        let last =
-            self.history.after(first).next().map(|(seq, _)| (seq - 1).saturating_add((limit as u64).saturating_mul(2)));
+        let first = self.history.seq_before(from, self.last_seq());
+        let changes_max = (limit as u64).saturating_mul(2);
+        let last = self.history.after(first).next().map(|(seq, _)| (seq - 1).saturating_add(changes_max));
         let beyond = last.and_then(|last| self.history.after(last).next());
         let end = beyond.map_or(i64::MAX, |(_, change)| change.modified).min(revision + 1);
         let changes = self.history.after(first).take_while(|(_, change)| change.modified < end);
@@ -493,7 +513,6 @@ impl Keys {
         self.leases.table.iter().map(|(id, lease)| (*id, lease.ttl_s)).collect()
     }
 
-    /// Returns the current revision.
     pub fn revision(&self) -> i64 {
         self.counters().revision
     }
@@ -519,14 +538,14 @@ impl Keys {
 
     /// Returns the oldest revision among the last `changes` changes, or `None` if there have been fewer.
     pub fn revision_before(&self, changes: u64) -> Option<i64> {
-        let seq = self.counters().places.checked_sub(changes)?;
+        let seq = self.last_seq().checked_sub(changes)?;
         self.history.changes.after(seq).next().map(|(_, change)| change.modified)
     }
 
     /// Returns whether the history is fully compacted, but still has deleted values that the next revision will free.
     pub fn awaits_next_revision(&self) -> bool {
-        let Counters { revision, compacted, places, .. } = self.counters();
-        compacted == revision && self.history.changes.get(places).is_some_and(KeyValue::is_deleted)
+        self.compacted() == self.revision()
+            && self.history.changes.get(self.last_seq()).is_some_and(KeyValue::is_deleted)
     }
 
     /// Returns the approximate memory used by keys, their history and leases.
@@ -611,9 +630,10 @@ impl Keys {
         self.leases.restore(keys.filter(|key| key.lease != LeaseId::NONE).map(|key| (key.lease, key.key.clone())));
     }
 
-    /// Like [`Keys::restore`], for tables that have lost rows. `lost_values` are the sorted places of the lost values.
+    /// Like [`Keys::restore`], for tables that have lost rows. `lost_values` are the sorted sequence numbers of the
+    /// lost values.
     pub fn restore_without(&mut self, lost_values: &[u64], now_ms: u64) {
-        // If the history has changes beyond the last recorded place, the counters are stale. Advance them.
+        // If the history has changes beyond the last recorded sequence number, the counters are stale. Advance them.
         let last = self.history.after(self.last_seq()).last().map(|(seq, change)| (seq, change.modified));
         if let Some((seq, revision)) = last {
             self.update_counters(|counters| {

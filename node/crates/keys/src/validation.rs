@@ -96,12 +96,11 @@ impl<'a> Touched<'a> {
                 Action::Delete(delete) => Touched { put: BTreeMap::new(), deleted: vec![&delete.span] },
                 Action::Txn(txn) => {
                     // Only one of the branches runs, so both may touch the same key.
-                    let [mut success, failure] =
-                        [Touched::collect_from(&txn.success)?, Touched::collect_from(&txn.failure)?];
-                    failure
-                        .put
-                        .into_iter()
-                        .for_each(|(key, must_exist)| *success.put.entry(key).or_default() |= must_exist);
+                    let mut success = Touched::collect_from(&txn.success)?;
+                    let failure = Touched::collect_from(&txn.failure)?;
+                    for (key, must_exist) in failure.put {
+                        *success.put.entry(key).or_default() |= must_exist;
+                    }
                     success.deleted.extend(failure.deleted);
                     success
                 }
@@ -112,11 +111,8 @@ impl<'a> Touched<'a> {
 
     /// For each key in `span` that is put, yields whether the key must already exist.
     fn put_in(&self, span: &Span) -> impl Iterator<Item = bool> {
-        span.bounds()
-            .map(|bounds| self.put.range::<[u8], _>(bounds))
-            .into_iter()
-            .flatten()
-            .map(|(_, must_exist)| *must_exist)
+        let puts = span.bounds().into_iter().flat_map(|bounds| self.put.range::<[u8], _>(bounds));
+        puts.map(|(_, must_exist)| *must_exist)
     }
 
     /// Adds the keys of a later action. Fails if that action conflicts with the earlier ones.
@@ -125,7 +121,7 @@ impl<'a> Touched<'a> {
         // and the put does not need the key to exist.
         let is_put_again = |span: &&Span| other.put_in(span).any(|must_exist| must_exist || span.end != b"\0"[..]);
         let has_conflict = other.put.keys().any(|key| self.put.contains_key(key))
-            || !other.put.is_empty() && self.deleted.iter().any(is_put_again)
+            || (!other.put.is_empty() && self.deleted.iter().any(is_put_again))
             || other.deleted.iter().any(|span| self.put_in(span).next().is_some());
         self.put.extend(other.put);
         self.deleted.extend(other.deleted);

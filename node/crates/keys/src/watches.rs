@@ -46,9 +46,7 @@ pub struct Watches<W> {
     bytes_max: u64,
     last_id: u64,
     watches: BTreeMap<WatchId, Watch<W>>,
-    /// The watches on single keys, by key.
     key_watches: BTreeMap<Bytes, BTreeSet<WatchId>>,
-    /// The watches on ranges of keys.
     range_watches: BTreeSet<WatchId>,
 }
 
@@ -59,10 +57,16 @@ struct Watch<W> {
     next: i64,
     /// Whether the watch may have events to take.
     is_behind: bool,
-    /// A revision with too many changes is read over several calls (*pieces*). While we read the revision `next` that
-    /// way, this holds the sequence number of the last change read, and the events so far.
-    gathered: (u64, Vec<Event>),
+    partial: PartialRevision,
     waker: W,
+}
+
+/// The progress through a revision that has too many changes to read in one call.
+#[derive(Debug, Default)]
+struct PartialRevision {
+    /// The sequence number of the last change read, or 0 before the first call.
+    last_seq: u64,
+    events: Vec<Event>,
 }
 
 impl<W> Watches<W> {
@@ -87,7 +91,7 @@ impl<W> Watches<W> {
         };
         self.watches.insert(
             id,
-            Watch { interest, next: start, is_behind: start < self.next, gathered: Default::default(), waker },
+            Watch { interest, next: start, is_behind: start < self.next, partial: Default::default(), waker },
         );
         id
     }
@@ -130,7 +134,9 @@ impl<W> Watches<W> {
     /// Empties the buffer. Watches that need the skipped changes fall back to the history, which reports compactions.
     fn restart_at(&mut self, revision: i64, mut wake: impl FnMut(&W)) {
         self.buffer.clear();
-        (self.start, self.next, self.bytes) = (revision, revision, 0);
+        self.start = revision;
+        self.next = revision;
+        self.bytes = 0;
         for watch in self.watches.values_mut().filter(|watch| watch.next < revision) {
             watch.is_behind = true;
             wake(&watch.waker);
@@ -139,9 +145,11 @@ impl<W> Watches<W> {
 
     /// Wakes the watches affected by new events. This costs one lookup per watch, however many events there are.
     fn wake_affected(&mut self, events: &[Event], end: i64, wake: &mut impl FnMut(&W)) {
+        if events.is_empty() {
+            return;
+        }
         let keys: BTreeSet<&[u8]> = events.iter().map(|event| &event.change.key[..]).collect();
-        let range_watches = self.range_watches.iter().take_while(|_| !keys.is_empty());
-        for id in keys.iter().filter_map(|key| self.key_watches.get(*key)).flatten().chain(range_watches) {
+        for id in keys.iter().filter_map(|key| self.key_watches.get(*key)).flatten().chain(&self.range_watches) {
             let Some(watch) = self.watches.get_mut(id) else { continue };
             let span = &watch.interest.span;
             // The watch is affected if the first changed key at or after its range's start lies within the range.
@@ -210,21 +218,23 @@ impl<W> Watch<W> {
 
     /// Reads the next piece of a large revision.
     fn read_piece(&mut self, keys: &Keys, limit: usize, buffer_end: i64) -> Events {
-        let from = (self.next, self.gathered.0);
+        let from = (self.next, self.partial.last_seq);
         let (mut piece, rest) = keys.history.piece_of_revision(&self.interest.span, from, keys.last_seq(), limit);
         self.select(&mut piece);
-        self.gathered.1.append(&mut piece);
+        self.partial.events.append(&mut piece);
         if let Some(seq) = rest {
-            self.gathered.0 = seq;
+            self.partial.last_seq = seq;
             return Events { events: Vec::new(), next: self.next };
         }
-        let events = std::mem::take(&mut self.gathered.1);
+        let events = std::mem::take(&mut self.partial.events);
         self.move_to(self.next + 1, buffer_end);
         Events { events, next: self.next }
     }
 
     fn move_to(&mut self, next: i64, buffer_end: i64) {
-        (self.next, self.is_behind, self.gathered) = (next, next < buffer_end, Default::default());
+        self.next = next;
+        self.is_behind = next < buffer_end;
+        self.partial = PartialRevision::default();
     }
 
     /// Drops the events and previous versions that the client did not ask for.

@@ -211,7 +211,8 @@ impl<S: Service> Machine<S> {
         at: At,
         events: &mut Vec<S::Event>,
     ) -> Answer<S::Reply> {
-        let (request_digest, steady_ms) = (request.op.request_digest(), self.steady_ms());
+        let request_digest = request.op.request_digest();
+        let steady_ms = self.steady_ms();
         let (answer, new_call) = match self.sessions.check(call, request_digest, steady_ms) {
             Err(refusal) => {
                 events.push(refusal.into());
@@ -229,8 +230,6 @@ impl<S: Service> Machine<S> {
                 (Answer { index: at.index, reply }, new_call)
             }
         };
-        // Mark the session as used. `new_call` is the call to store for retries, if it was new and its reply must be
-        // kept.
         self.sessions.touch(call.session, steady_ms, new_call);
         answer
     }
@@ -248,7 +247,6 @@ impl<S: Service> Machine<S> {
         Answer { index: last.index, reply: reply.expect("written by this machine, or checked when it was restored") }
     }
 
-    /// Returns the service.
     pub fn service(&self) -> &S {
         &self.service
     }
@@ -309,11 +307,8 @@ impl<S: Service> Machine<S> {
 
     /// Returns whether this is the most recent call that its session has run.
     pub fn has_run(&self, call: SessionCall) -> bool {
-        self.sessions
-            .table
-            .get(&call.session)
-            .and_then(|entry| entry.last.as_ref())
-            .is_some_and(|last| last.seq == call.seq)
+        let last = self.sessions.table.get(&call.session).and_then(|entry| entry.last.as_ref());
+        last.is_some_and(|last| last.seq == call.seq)
     }
 
     /// Returns how long a session had been idle as of the last entry.
@@ -435,7 +430,8 @@ impl<S: Service> Machine<S> {
     }
 
     fn compare_hash(&self, meta: &S::Meta) -> Result<(), RestoreError<S::RestoreError>> {
-        let (written, found) = (meta.state_hash(), self.state_hash());
+        let written = meta.state_hash();
+        let found = self.state_hash();
         if found == written { Ok(()) } else { Err(RestoreError::Hash { written, found }) }
     }
 }

@@ -150,7 +150,6 @@ impl Table for SessionTable {
     }
 }
 
-/// The open sessions.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sessions {
     pub(crate) table: Tracked<SessionTable>,
@@ -234,7 +233,8 @@ impl Sessions {
             entry.active_ms = now_ms;
         }
         if let Some(new_call) = new_call {
-            let (old_bytes, new_bytes) = (entry.reply_bytes(), new_call.reply.len());
+            let old_bytes = entry.reply_bytes();
+            let new_bytes = new_call.reply.len();
             entry.last = Some(new_call);
             self.resize_reply(session, old_bytes, new_bytes);
         }

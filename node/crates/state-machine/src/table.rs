@@ -222,9 +222,8 @@ impl<T: Table> Tracked<T> {
 
     pub fn insert(&mut self, key: T::Key, value: T::Value) {
         // Store the cloned key in the row, because a clone has no spare capacity.
-        if let Some(TrackedValue { digest: Some(digest), .. }) =
-            self.put(key.clone(), TrackedValue { value, digest: None })
-        {
+        let replaced = self.put(key.clone(), TrackedValue { value, digest: None });
+        if let Some(digest) = replaced.and_then(|row| row.digest) {
             self.digest = self.digest.wrapping_sub(digest);
         }
         self.changed.insert(key);
@@ -262,7 +261,8 @@ impl<T: Table> Persisted for Tracked<T> {
     }
 
     fn take_changes(&mut self) -> TableChanges {
-        let (mut put, mut delete) = (Vec::with_capacity(self.changed.len()), Vec::new());
+        let mut put = Vec::with_capacity(self.changed.len());
+        let mut delete = Vec::new();
         for key in std::mem::take(&mut self.changed) {
             match self.rows.get_mut(&key) {
                 Some(row) => {

@@ -164,7 +164,9 @@ impl Users {
         match change {
             Change::Set { role, queues } => {
                 let user = self.get_or_add(name)?;
-                (user.role, user.queues, user.is_disabled) = (*role, queues.clone(), false);
+                user.role = *role;
+                user.queues = queues.clone();
+                user.is_disabled = false;
                 self.grants.remove(name);
             }
             Change::Grant(grant) => {
@@ -221,12 +223,8 @@ impl Users {
     /// [`User`].
     pub fn grant(&self, name: &str) -> Option<Grant> {
         let user = self.get(name)?;
-        Some(
-            self.grants
-                .get(name)
-                .cloned()
-                .unwrap_or_else(|| Grant { queues: user.queues.clone(), ..Grant::of(user.role) }),
-        )
+        let simple_grant = || Grant { queues: user.queues.clone(), ..Grant::of(user.role) };
+        Some(self.grants.get(name).cloned().unwrap_or_else(simple_grant))
     }
 
     /// Returns whether [`Users::grant`] would return `grant`, without cloning it.

@@ -134,7 +134,9 @@ impl Lines {
         let hidden_before = waiting.len() as u64;
         // Open waiting jobs while there is room, and any that are older than an open job. Then close the newest open
         // jobs until the rest fit.
-        while let Some(&first) = waiting.first().filter(|first| open.len() < open_max || Some(*first) < open.last()) {
+        while let Some(&first) = waiting.first()
+            && (open.len() < open_max || open.last().is_some_and(|last| first < *last))
+        {
             waiting.remove(&first);
             open.insert(first);
             set_open(first, true);
@@ -191,7 +193,6 @@ impl Lines {
         self.hidden.iter().map(|(queue, jobs)| (queue, *jobs))
     }
 
-    /// Updates the count of a queue's hidden jobs, by subtracting `removed` and adding `added`.
     fn adjust_hidden(&mut self, queue: &Name, removed: u64, added: u64) {
         if removed == added {
             return;

@@ -34,9 +34,9 @@ impl Rotations {
     pub(crate) fn served(&mut self, rotation: u64, queue: &Name) {
         self.table.insert(rotation, queue.clone());
         // If the table is full, evict the next digest, which is effectively random. That rotation just starts over.
-        let next = || self.table.after(&rotation).chain(self.table.iter()).next().map(|(next, _)| *next);
+        let next_key = || self.table.after(&rotation).chain(self.table.iter()).next().map(|(next, _)| *next);
         if self.table.len() > WORKERS_MAX
-            && let Some(next) = next()
+            && let Some(next) = next_key()
         {
             self.table.remove(&next);
         }

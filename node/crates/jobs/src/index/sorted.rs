@@ -83,7 +83,8 @@ impl<T: Ord + Copy> Sorted<T> {
             self.runs[run_index].shrink_to_fit();
             self.runs.insert(run_index + 1, rest);
             if position >= split_at {
-                (run_index, position) = (run_index + 1, position - split_at);
+                run_index += 1;
+                position -= split_at;
             }
         }
         let run = &mut self.runs[run_index];

@@ -202,10 +202,8 @@ impl Job {
     /// Returns why a job was discarded. Call this right after the discard, since it reads the last event's note.
     pub(crate) fn discard_reason(&self) -> DiscardReason {
         let is_noted = |reason: &DiscardReason| self.history.last().is_some_and(|last| last.note == reason.as_str());
-        [DiscardReason::NonRetryable, DiscardReason::Expired]
-            .into_iter()
-            .find(is_noted)
-            .unwrap_or(DiscardReason::Exhausted)
+        let noted = [DiscardReason::NonRetryable, DiscardReason::Expired].into_iter().find(is_noted);
+        noted.unwrap_or(DiscardReason::Exhausted)
     }
 
     /// Returns the start time of the last attempt, and its end time if it has ended.
@@ -259,7 +257,7 @@ impl Job {
         self.conditions().find(|condition| {
             // The note has the form "<condition> is <state>". If it was truncated, compare the part that is left.
             let name = condition.key();
-            name == cause || is_cut && (name + " is ").starts_with(&*last.note)
+            name == cause || (is_cut && (name + " is ").starts_with(&*last.note))
         })
     }
 

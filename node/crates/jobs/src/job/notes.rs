@@ -115,7 +115,7 @@ impl Job {
         self.options.progress().map_or(&[], |progress| &progress.log)
     }
 
-    /// Marks the notes of a waiting job as evictable ("detached"), if they are long.
+    /// Adds the [`Notes`] option to a waiting job whose texts or history have grown long.
     pub(crate) fn make_long_notes_evictable(&mut self) {
         if self.state.is_final() || self.lease.is_some() || self.notes().is_some() {
             return;
@@ -137,7 +137,7 @@ impl Job {
         self.edit_notes(|notes| notes.lines_dropped += lines as u64);
     }
 
-    /// Evicts the notes if they are detached. The resulting record is the same on all replicas.
+    /// Evicts the notes if the job has the [`Notes`] option. The resulting record is the same on all replicas.
     pub(crate) fn evict_notes(&mut self) {
         let Some(Notes { lines_dropped, .. }) = self.notes() else { return };
         // Keep only the milestones and the events that may still be read, and strip their notes.

@@ -100,8 +100,11 @@ choice! {
 impl IfFailed {
     /// Returns whether a job may run after its parent has finished in the given state.
     pub(crate) fn allows(self, state: JobState) -> bool {
-        // `Run` allows any outcome. `Cancel` requires the parent to complete, and `Only` requires that it does not.
-        self == Self::Run || (self == Self::Cancel) == (state == JobState::Completed)
+        match self {
+            Self::Run => true,
+            Self::Cancel => state == JobState::Completed,
+            Self::Only => state != JobState::Completed,
+        }
     }
 }
 
@@ -343,10 +346,11 @@ impl JobOptions {
     }
 
     pub(crate) fn remove(&mut self, is_removed: impl Fn(&JobOption) -> bool) {
-        self.0.take_if(|options| {
-            options.retain(|option| !is_removed(option));
-            options.is_empty()
-        });
+        let Some(options) = &mut self.0 else { return };
+        options.retain(|option| !is_removed(option));
+        if options.is_empty() {
+            self.0 = None;
+        }
     }
 
     pub fn owner(&self) -> Option<&Name> {

@@ -20,11 +20,14 @@ impl Job {
     pub(crate) fn submit(id: JobId, new: &NewJob, mut options: JobOptions, at: At) -> Self {
         // Clamp a run-at time in the past to now, so that it cannot be used to overtake earlier jobs.
         let run_at_ms = new.run_at_ms.unwrap_or(at.now_ms).max(at.now_ms).saturating_add(new.delay_ms);
-        let state = match run_at_ms > at.now_ms {
-            _ if options.iter().any(JobOption::is_condition) => JobState::Blocked,
-            _ if options.iter().any(|option| *option == JobOption::Suspended) => JobState::Suspended,
-            true => JobState::Scheduled,
-            false => JobState::Available,
+        let state = if options.iter().any(JobOption::is_condition) {
+            JobState::Blocked
+        } else if options.iter().any(|option| *option == JobOption::Suspended) {
+            JobState::Suspended
+        } else if run_at_ms > at.now_ms {
+            JobState::Scheduled
+        } else {
+            JobState::Available
         };
         // These options only apply to the request, and are not kept in the record.
         options.remove(|option| {
@@ -115,16 +118,23 @@ impl Job {
 
     /// any live state -> cancelled
     pub(crate) fn terminate(&mut self, at: At) {
-        (self.state, self.lease, self.cancel_requested) = (JobState::Cancelled, None, false);
+        self.state = JobState::Cancelled;
+        self.lease = None;
+        self.cancel_requested = false;
         self.note(at, HistoryKind::Cancelled, "terminated");
     }
 
     /// Replaces an unstarted job's work with that of another submit. With `restart`, also replaces its run-at time.
     pub(crate) fn replace(&mut self, new: &NewJob, options: &[JobOption], restart: bool, at: At) {
         let other = Self::submit(self.id, new, JobOptions::default(), at);
-        let Self { handler, priority, payload, payload_digest, max_attempts, timeout_ms, backoff, .. } = other;
-        (self.handler, self.priority, self.payload, self.payload_digest) = (handler, priority, payload, payload_digest);
-        (self.absent_bytes, self.max_attempts, self.timeout_ms, self.backoff) = (0, max_attempts, timeout_ms, backoff);
+        self.handler = other.handler;
+        self.priority = other.priority;
+        self.payload = other.payload;
+        self.payload_digest = other.payload_digest;
+        self.absent_bytes = 0;
+        self.max_attempts = other.max_attempts;
+        self.timeout_ms = other.timeout_ms;
+        self.backoff = other.backoff;
         if restart {
             self.run_at_ms = other.run_at_ms;
             if !matches!(self.state, JobState::Blocked | JobState::Suspended) {
@@ -194,8 +204,12 @@ impl Job {
         self.note(at, HistoryKind::Failed, &failure.error);
         self.set_error(Some(failure.error.clone()));
         self.end_attempt(failure.retry_after_ms, failure.non_retryable, at);
-        let (token, digest) = (failure.token, failure.digest());
-        self.end.settled = Some(Settlement { token, outcome: Outcome::Fail, digest, state: self.state });
+        self.end.settled = Some(Settlement {
+            token: failure.token,
+            outcome: Outcome::Fail,
+            digest: failure.digest(),
+            state: self.state,
+        });
     }
 
     /// running -> available | scheduled | cancelled
@@ -264,9 +278,11 @@ impl Job {
         if self.conditions().next().is_some() {
             self.state = JobState::Blocked;
         } else {
-            (self.state, self.run_at_ms) = (JobState::Available, at.now_ms);
+            self.state = JobState::Available;
+            self.run_at_ms = at.now_ms;
         }
-        (self.end.finished_at_ms, self.end.finish_seq) = (None, None);
+        self.end.finished_at_ms = None;
+        self.end.finish_seq = None;
         // Grant one more attempt if none are left.
         self.max_attempts = self.max_attempts.max(self.attempt.saturating_add(1));
         self.note(at, HistoryKind::Retried, "");

@@ -42,14 +42,17 @@ impl Jobs {
     pub fn look_up(&self, id: JobId, applied: u64) -> Lookup {
         // Convert the lease of a running job from steady time to log time, which is what clients see.
         let shown = |job: Arc<Job>| if job.lease.is_some() { Arc::new(self.shown(&job)) } else { job };
-        let (record, was_made) = (self.job(id).map(shown), self.was_made(id));
+        let record = self.job(id).map(shown);
+        let was_made = self.was_made(id);
+        let needs_database = match &record {
+            // Parts of an in-memory job may have been evicted.
+            Some(job) => job.absent_bytes > 0 || job.lacks_notes(),
+            // The stored record of a withdrawn job is obsolete, and about to be removed.
+            None => was_made && !self.withdrawn().contains(&id),
+        };
         Lookup {
             id,
-            // A job in memory needs the database if parts of it were evicted. Any other job needs it unless the job
-            // never existed, or its stored record is about to be removed ("withdrawn").
-            needs_database: record
-                .as_ref()
-                .map_or(was_made && !self.withdrawn().contains(&id), |job| job.absent_bytes > 0 || job.lacks_notes()),
+            needs_database,
             record,
             is_parent: false,
             deleted: self.deleted.clone(),
@@ -89,7 +92,8 @@ impl Lookup {
         if self.needs_database {
             match read(self.id)? {
                 Some(job) if self.is_parent => {
-                    (self.recent_state, self.result) = (Some(job.state), Some(job.end.result.clone()));
+                    self.recent_state = Some(job.state);
+                    self.result = Some(job.end.result.clone());
                 }
                 Some(job) => {
                     self.record = Some(Arc::new(
@@ -139,8 +143,10 @@ impl Lookup {
 
     /// Returns the result, if the job has completed and was not deleted.
     pub(super) fn result(&self) -> Option<&Bytes> {
-        let result = self.record.as_ref().map(|job| &job.end.result).or(self.result.as_ref());
-        result.filter(|_| self.parent() == Parent::Finished(JobState::Completed))
+        if self.parent() != Parent::Finished(JobState::Completed) {
+            return None;
+        }
+        self.record.as_ref().map(|job| &job.end.result).or(self.result.as_ref())
     }
 
     /// Returns the job's status as a parent, i.e. as a job that other jobs wait for.

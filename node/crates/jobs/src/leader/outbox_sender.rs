@@ -58,7 +58,8 @@ impl OutboxBatch {
         };
         // The batch must be non-empty and within the size limit, and all of its items must have the same receiver.
         let to = *receivers.first()?;
-        to.filter(|_| receivers.len() <= MESSAGES_MAX && receivers.iter().all(|other| *other == to))
+        let is_valid = receivers.len() <= MESSAGES_MAX && receivers.iter().all(|other| *other == to);
+        if is_valid { to } else { None }
     }
 
     /// Returns the operation that removes the batch from the sender's outbox.
@@ -85,10 +86,16 @@ pub struct OutboxSender {
 impl OutboxSender {
     /// Returns the batches to send now, each with its receiver. `now_ms` can come from any monotonic clock.
     pub fn take(&mut self, jobs: &Jobs, groups: u64, now_ms: u64) -> Vec<(u64, OutboxBatch)> {
-        let receivers =
-            Vec::from_iter((2..=groups).filter(|to| *to != jobs.next_id.group() && !self.busy.contains(to)));
-        let batches = Vec::from_iter(receivers.into_iter().filter_map(|to| Some((to, self.next(jobs, to, now_ms)?))));
-        self.busy.extend(batches.iter().map(|(to, _)| *to));
+        let mut batches = Vec::new();
+        for to in 2..=groups {
+            if to == jobs.next_id.group() || self.busy.contains(&to) {
+                continue;
+            }
+            if let Some(batch) = self.next(jobs, to, now_ms) {
+                self.busy.insert(to);
+                batches.push((to, batch));
+            }
+        }
         batches
     }
 
@@ -117,9 +124,13 @@ impl OutboxSender {
             return Some(OutboxBatch::Events(events));
         }
         // Attach the results of finished parents to their messages, as long as they fit into one log entry.
-        let (mut messages, mut results, mut bytes) = (Vec::new(), BTreeMap::new(), 0);
+        let mut messages = Vec::new();
+        let mut results = BTreeMap::new();
+        let mut bytes = 0;
         for message in jobs.outbox(to).take(MESSAGES_MAX) {
-            if let Some(result) = jobs.results.get(message.parent).filter(|_| message.kind == MessageKind::Finished) {
+            if message.kind == MessageKind::Finished
+                && let Some(result) = jobs.results.get(message.parent)
+            {
                 bytes += result.len();
                 if bytes > PARENT_RESULTS_BYTES_MAX {
                     break;
@@ -174,24 +185,26 @@ impl Arrival {
             OutboxBatch::Commands(messages) | OutboxBatch::Reminders(messages) => (messages, BTreeMap::new()),
             OutboxBatch::Results(messages, results) => (messages, results),
         };
-        if self.format.has(Feature::ParentResults) {
+        let sends_results = self.format.has(Feature::ParentResults);
+        if sends_results {
             results.extend(Parents::from_iter(&self.lookups).results);
         }
         // Fill in the state of each watched parent. There is one lookup per watch, in the same order.
-        let (mut lookups, mut messages, mut repeats) = (self.lookups.iter(), Vec::new(), Vec::new());
+        let mut lookups = self.lookups.iter();
+        let mut messages = Vec::new();
+        let mut repeats = Vec::new();
         for mut message in sent {
-            if let Some(lookup) = (message.kind == MessageKind::Watch).then(|| lookups.next()).flatten() {
+            if message.kind == MessageKind::Watch
+                && let Some(lookup) = lookups.next()
+            {
+                // If the parent has a result that did not fit, leave this watch for the next operation.
+                if sends_results && lookup.result().is_some() && !results.contains_key(&message.parent) {
+                    repeats.push(message);
+                    continue;
+                }
                 match lookup.parent() {
-                    // The parent has a result that did not fit, so leave this watch for the next operation.
-                    _ if self.format.has(Feature::ParentResults)
-                        && lookup.result().is_some()
-                        && !results.contains_key(&message.parent) =>
-                    {
-                        repeats.push(message);
-                        continue;
-                    }
                     Parent::Finished(state) => message.state = Some(state),
-                    Parent::Live if self.format.has(Feature::ParentResults) => repeats.push(message),
+                    Parent::Live if sends_results => repeats.push(message),
                     _ => {}
                 }
             }

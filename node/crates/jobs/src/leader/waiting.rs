@@ -44,8 +44,10 @@ pub struct WaitingClaims {
 impl WaitingClaims {
     pub fn insert(&mut self, number: u64, op: &Op, has_session: bool) {
         let Some(claim) = op.as_claim() else { return };
-        for handler in claim.handlers.iter().filter(|_| claim.queues.is_empty()) {
-            self.by_handler.entry(handler.clone()).or_default().insert(number);
+        if claim.queues.is_empty() {
+            for handler in &claim.handlers {
+                self.by_handler.entry(handler.clone()).or_default().insert(number);
+            }
         }
         let handlers = digest(&claim.handlers);
         for queue in &claim.queues {
@@ -57,8 +59,10 @@ impl WaitingClaims {
 
     pub fn remove(&mut self, number: u64) {
         let Some((Claim { worker, queues, handlers, .. }, _)) = self.claims.remove(&number) else { return };
-        for handler in handlers.iter().filter(|_| queues.is_empty()) {
-            remove(&mut self.by_handler, handler, number);
+        if queues.is_empty() {
+            for handler in &handlers {
+                remove(&mut self.by_handler, handler, number);
+            }
         }
         let handlers = digest(&handlers);
         for queue in queues {
@@ -75,7 +79,9 @@ impl WaitingClaims {
 
 /// Removes a claim's number from an index, and removes the key once it has no claims left.
 fn remove<K: Ord>(index: &mut Index<K>, key: &K, number: u64) {
-    if index.get_mut(key).is_some_and(|numbers| numbers.remove(&number) && numbers.is_empty()) {
+    let Some(numbers) = index.get_mut(key) else { return };
+    numbers.remove(&number);
+    if numbers.is_empty() {
         index.remove(key);
     }
 }
@@ -205,8 +211,9 @@ impl Choice<'_> {
 
     /// Chooses claims for `count` jobs of a lane. Returns whether there were enough claims for all of them.
     fn offer(&mut self, route: &str, queue: &str, mut count: u64) -> bool {
-        let (Self { jobs, waiting, .. }, handler) = (&*self, handler_of(route));
-        let (workers, waiting) = (&jobs.workers, *waiting);
+        let handler = handler_of(route);
+        let workers = &self.jobs.workers;
+        let waiting = self.waiting;
         let can_run = |worker: &str| workers.can_run(worker, route.split(' ').skip(1));
         let fits = |claim: &Claim| accepts(claim, handler, queue) && can_run(&claim.worker);
         let mut candidates = waiting.accepting(handler, queue).peekable();
@@ -216,7 +223,8 @@ impl Choice<'_> {
         // Claims in flight are ahead of ours in the log, so they take their jobs first.
         for (_, takes) in self.in_flight.iter_mut().filter(|(claim, takes)| *takes > 0 && fits(claim)) {
             let taken = count.min(*takes);
-            (count, *takes) = (count - taken, *takes - taken);
+            count -= taken;
+            *takes -= taken;
         }
         // If the jobs need labels, only registered workers qualify. Start from those if they are fewer than the claims.
         let by_workers = (route != handler && workers.table.len() < waiting.claims.len()).then(|| {
@@ -232,7 +240,8 @@ impl Choice<'_> {
             if fits(claim) && self.chosen.insert(number) {
                 // A claim with a session cannot be reduced, so it takes all it can. Others reserve one job for now.
                 let takes = if *has_session { u64::from(claim.max_jobs).clamp(1, count) } else { 1 };
-                (count, self.unassigned) = (count - takes, self.unassigned.saturating_sub(takes));
+                count -= takes;
+                self.unassigned = self.unassigned.saturating_sub(takes);
             }
         }
         count == 0
@@ -246,7 +255,6 @@ impl Choice<'_> {
         // Serve the smallest claims first, so that the larger ones can take whatever those leave.
         sharing.sort_by_key(|(_, claim)| claim.max_jobs);
         for (unserved, (_, claim)) in (1..=sharing.len() as u64).rev().zip(sharing) {
-            // `unserved` counts the claims that are still to be served, including this one.
             let extra_jobs = self.unassigned.div_ceil(unserved).min(u64::from(claim.max_jobs).saturating_sub(1));
             self.unassigned -= extra_jobs;
             claim.max_jobs = u32::try_from(extra_jobs).unwrap_or(u32::MAX).saturating_add(1);

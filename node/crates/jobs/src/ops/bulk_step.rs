@@ -104,11 +104,14 @@ impl Jobs {
             match change {
                 // Fast path for the usual case, which avoids unpacking a cold job an extra time.
                 None if state != JobState::Running => changed.push(self.change(id, at, |job| job.cancel(at)).id),
-                None if self.cancel(id, at) == Ok(CancelOutcome::Requested) => {
-                    events.push(JobEvent::CancelRequested { job: id });
-                }
-                Some(change) if ChangeJob { job: id, change }.apply(self, at, &mut Vec::new()).is_err() => continue,
-                _ => changed.push(id),
+                None => match self.cancel(id, at) {
+                    Ok(CancelOutcome::Requested) => events.push(JobEvent::CancelRequested { job: id }),
+                    _ => changed.push(id),
+                },
+                Some(change) => match (ChangeJob { job: id, change }).apply(self, at, &mut Vec::new()) {
+                    Ok(_) => changed.push(id),
+                    Err(_) => continue,
+                },
             }
             done += 1;
         }

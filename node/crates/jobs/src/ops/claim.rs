@@ -137,7 +137,8 @@ impl Claim {
 impl Jobs {
     /// Leases jobs in claim order, until we reach `max_jobs` or the size limit for a reply.
     fn claim(&mut self, claim: &Claim, at: At) -> Vec<ClaimedJob> {
-        let (mut claimed, mut bytes) = (Vec::new(), 0);
+        let mut claimed = Vec::new();
+        let mut bytes = 0;
         let rotation = claim.round_robin.then(|| self.rotation_key(claim));
         loop {
             let jobs_left = claim.max_jobs as usize - claimed.len();
@@ -155,13 +156,8 @@ impl Jobs {
                 }
                 // Add up what the reply carries for this job: its payload, its finished steps and its parents' results.
                 bytes += job.payload_bytes() + job.options.progress().map_or(0, Progress::step_bytes);
-                bytes += self
-                    .results
-                    .parents_of(&job)
-                    .iter()
-                    .flat_map(|parent| &parent.result)
-                    .map(Bytes::len)
-                    .sum::<usize>();
+                let parents = self.results.parents_of(&job);
+                bytes += parents.iter().flat_map(|parent| &parent.result).map(Bytes::len).sum::<usize>();
                 drop(job); // Otherwise changing the job would have to clone it.
                 if bytes > self.bounds.claim_bytes_max && !claimed.is_empty() {
                     return claimed;
@@ -189,7 +185,8 @@ impl Jobs {
     /// Chooses the next jobs for a claim. If a job uses up the worker's capacity for a label, we stop after that job
     /// and return true, because the claim can no longer take from the same lanes.
     fn choose(&self, claim: &Claim, order: impl Iterator<Item = JobId>) -> (Vec<JobId>, bool) {
-        let (mut chosen, mut free) = (Vec::new(), BTreeMap::new());
+        let mut chosen = Vec::new();
+        let mut free = BTreeMap::new();
         for id in order {
             chosen.push(id);
             for label in self.live.expect(id).options.needs() {

@@ -125,8 +125,8 @@ impl<'a> Candidates<'a> {
 
     /// Returns the heads of all lanes in order, each with its queue. Returns nothing if the claim names its queues.
     fn heads(&self) -> impl Iterator<Item = (ClaimRank, &'a Name)> {
-        let routes = self.routes.iter().filter(|_| self.queues.is_empty());
-        let mut routes = Vec::from_iter(routes.map(|route| route.heads.iter().peekable()));
+        let routes = if self.queues.is_empty() { &self.routes[..] } else { &[] };
+        let mut routes = Vec::from_iter(routes.iter().map(|route| route.heads.iter().peekable()));
         std::iter::from_fn(move || {
             let firsts = routes.iter_mut().filter_map(|heads| Some((*heads.peek()?.0, heads)));
             let (rank, heads) = firsts.min_by_key(|(rank, _)| *rank)?;

@@ -92,9 +92,10 @@ impl Free {
             }
         }
         // Move on to the jobs once the scan is complete, or the user has no unique keys left.
-        let next = match scanned.pop().filter(|_| self.holds(jobs, Holding::UniqueKeys)) {
-            Some(last) => Some(FreeCursor::UniqueKeysAfter(last)),
-            None => self.terminates_jobs.then_some(FreeCursor::JobsBefore(jobs.next_id)),
+        let next = match scanned.pop() {
+            Some(last) if self.holds(jobs, Holding::UniqueKeys) => Some(FreeCursor::UniqueKeysAfter(last)),
+            _ if self.terminates_jobs => Some(FreeCursor::JobsBefore(jobs.next_id)),
+            _ => None,
         };
         Freed { keys, jobs: 0, next }
     }
@@ -115,11 +116,8 @@ impl Free {
         }
         let count = owned.len() as u64;
         events.extend(JobSpan::of(owned).map(|jobs| JobEvent::ChangedTogether { jobs, change: JobChange::Terminate }));
-        Freed {
-            keys: 0,
-            jobs: count,
-            next: last.filter(|_| self.holds(jobs, Holding::Jobs)).map(FreeCursor::JobsBefore),
-        }
+        let next = if self.holds(jobs, Holding::Jobs) { last.map(FreeCursor::JobsBefore) } else { None };
+        Freed { keys: 0, jobs: count, next }
     }
 
     /// Returns whether the user is still charged for anything of this kind.

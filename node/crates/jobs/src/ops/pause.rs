@@ -43,7 +43,8 @@ impl JobOp for PauseQueue {
     }
 
     fn apply(&self, jobs: &mut Jobs, _: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        let (outcome, queue) = (jobs.pause(&self.queue, self.paused), self.queue.clone());
+        let outcome = jobs.pause(&self.queue, self.paused);
+        let queue = self.queue.clone();
         match outcome {
             Ok(PauseOutcome { changed: true }) if self.paused => events.push(JobEvent::QueuePaused { queue }),
             Ok(PauseOutcome { changed: true }) => events.push(JobEvent::QueueResumed { queue }),

@@ -34,8 +34,8 @@ impl JobOp for Quiet {
     fn apply(&self, jobs: &mut Jobs, _: At, _: &mut Vec<JobEvent>) -> Self::Reply {
         // A worker that is shutting down counts as unknown.
         let unknown = || WorkerRefusal::Unknown(self.worker.clone());
-        jobs.workers.table.get_mut(&self.worker).filter(|worker| !worker.stopping).ok_or_else(unknown)?.quiet =
-            self.quiet;
+        let worker = jobs.workers.table.get_mut(&self.worker).filter(|worker| !worker.stopping).ok_or_else(unknown)?;
+        worker.quiet = self.quiet;
         Ok(self.quiet)
     }
 }

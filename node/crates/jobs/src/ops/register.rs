@@ -81,9 +81,8 @@ impl JobOp for Register {
 impl Register {
     /// Returns whether this registration needs more memory than the one that it replaces.
     pub(crate) fn grows(&self, jobs: &Jobs) -> bool {
-        let before = jobs.workers.table.get(&self.worker).map(|before| list_bytes(&before.handlers, &before.labels));
-        // `None` sorts before any `Some`, so a first registration always counts as growth.
-        Some(list_bytes(&self.handlers, &self.labels)) > before
+        let Some(before) = jobs.workers.table.get(&self.worker) else { return true };
+        list_bytes(&self.handlers, &self.labels) > list_bytes(&before.handlers, &before.labels)
     }
 }
 

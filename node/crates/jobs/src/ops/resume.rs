@@ -32,7 +32,8 @@ impl Jobs {
         Resume { parents, force }: &Resume,
         at: At,
     ) -> Result<RetryOutcome, RetryRefusal> {
-        let (record, id) = (&*requeue.job, requeue.job.id);
+        let record = &*requeue.job;
+        let id = record.id;
         match self.live.get(&id).map(|job| job.state) {
             // Another retry got there first. Don't override the conditions that the job now waits for.
             Some(JobState::Blocked) if !force => return Ok(RetryOutcome::Blocked),
@@ -48,7 +49,8 @@ impl Jobs {
             return Err(RetryRefusal::NotUnique { job: id, holder: holder.id });
         }
         // Re-evaluate each dependency. With `force`, drop those that would block or refuse the job.
-        let (mut options, mut overrode) = (Vec::new(), false);
+        let mut options = Vec::new();
+        let mut overrode = false;
         for option in record.options.iter() {
             match self.reevaluate(record, option, parents) {
                 Ok(option) if !force || !option.is_condition() => options.push(option),
@@ -70,7 +72,8 @@ impl Jobs {
 
     /// Re-evaluates one option of a finished job against the current state of its parent or batch.
     fn reevaluate(&self, record: &Job, option: &JobOption, read: &Parents) -> Result<JobOption, RetryRefusal> {
-        let (job, unmet) = (record.id, option.unmet());
+        let job = record.id;
+        let unmet = option.unmet();
         let Some((condition, if_failed)) = unmet.condition(&record.queue) else { return Ok(unmet) };
         let (parent, refusal) = match &condition {
             Condition::Event(_) => return Ok(unmet),
@@ -93,11 +96,12 @@ impl Jobs {
         };
         match parent {
             Parent::Live => Ok(unmet),
-            Parent::Finished(state) => unmet.met(Some(state)).filter(|_| if_failed.allows(state)).ok_or(refusal),
+            Parent::Finished(state) if if_failed.allows(state) => unmet.met(Some(state)).ok_or(refusal),
             // The parent is gone. If the job has already recorded its outcome, keep that. Otherwise the job may only
             // run if its policy accepts any outcome.
             Parent::Deleted | Parent::Unknown if *option != unmet => Ok(option.clone()),
-            Parent::Deleted | Parent::Unknown => unmet.met(None).filter(|_| if_failed == IfFailed::Run).ok_or(refusal),
+            Parent::Deleted | Parent::Unknown if if_failed == IfFailed::Run => unmet.met(None).ok_or(refusal),
+            Parent::Finished(_) | Parent::Deleted | Parent::Unknown => Err(refusal),
         }
     }
 }

@@ -47,7 +47,8 @@ impl JobOp for SetLimits {
     }
 
     fn apply(&self, jobs: &mut Jobs, _: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        let (known, limit) = (jobs.queue_limits(&self.queue), jobs.bounds.limited_max);
+        let known = jobs.queue_limits(&self.queue);
+        let limit = jobs.bounds.limited_max;
         if known == self.limits {
             return Ok(LimitsOutcome { changed: false });
         }

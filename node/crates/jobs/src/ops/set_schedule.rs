@@ -78,13 +78,15 @@ impl JobOp for SetSchedule {
 impl SetSchedule {
     /// Returns the number of bytes that the schedule's user is charged for.
     fn data_bytes(&self) -> usize {
+        // The parsed time zone takes about three times the size of its rules.
         self.weight_bytes() + 3 * self.schedule.zone.rules.len()
     }
 
     /// Returns whether the request changes the schedule and needs more bytes than this user is already charged for it.
     pub(crate) fn grows(&self, jobs: &Jobs, user: &str) -> bool {
-        jobs.schedules.get(&self.name) != Some(&*self.schedule)
-            && Some(self.data_bytes()) > jobs.ledger.paid_bytes(user, Holding::Schedules, &self.name)
+        let is_changed = jobs.schedules.get(&self.name) != Some(&*self.schedule);
+        is_changed
+            && jobs.ledger.paid_bytes(user, Holding::Schedules, &self.name).is_none_or(|paid| self.data_bytes() > paid)
     }
 }
 

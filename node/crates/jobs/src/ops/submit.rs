@@ -152,9 +152,14 @@ impl Jobs {
                 }
             }
             // Nor is a job created if another job holds its unique key. Otherwise it must fit into its queue.
-            let mut checked =
-                options.iter().map(|option| self.check_option(new, option, &mut unique_in_bulk, next_id, read, at));
-            if let Some(holder) = checked.find_map(Result::transpose).transpose()? {
+            let mut holder = None;
+            for option in options {
+                holder = self.check_option(new, option, &mut unique_in_bulk, next_id, read, at)?;
+                if holder.is_some() {
+                    break;
+                }
+            }
+            if let Some(holder) = holder {
                 // The idempotency key will refer to the job that holds the unique key, instead of a new job.
                 if let Some((_, job)) = new.idempotency_key.as_deref().and_then(|key| in_bulk.get_mut(key)) {
                     *job = holder;
@@ -177,14 +182,10 @@ impl Jobs {
         let Some(limit) = self.limited.get(queue).and_then(|limits| limits.waiting).map(u64::from) else {
             return Ok(());
         };
-        let counts = self.queue_counts(queue);
-        let waiting = counts.live() - counts.get(JobState::Running);
         let new = new.entry(queue).or_default();
+        let waiting = self.queue_counts(queue).waiting() + *new;
         *new += 1;
-        match waiting + *new > limit {
-            true => Err(SubmitRefusal::QueueFull { queue: queue.clone(), waiting: waiting + *new - 1, limit }),
-            false => Ok(()),
-        }
+        if waiting >= limit { Err(SubmitRefusal::QueueFull { queue: queue.clone(), waiting, limit }) } else { Ok(()) }
     }
 
     /// Submits one job that has passed the checks. A known idempotency key gets the reply of its first submit.
@@ -199,12 +200,10 @@ impl Jobs {
             self.add_unless_duplicate(new, options, read, at)
         };
         if let Some(key) = &new.idempotency_key {
-            let (request_digest, Submitted { id, state, index, .. }) = (new.digest(options), submitted);
-            self.keys.insert(
-                key,
-                IdempotencyEntry { request_digest, job: id, state, index, at_ms: self.skipped.to_steady(at.now_ms) },
-                &mut self.ledger,
-            );
+            let Submitted { id, state, index, .. } = submitted;
+            let at_ms = self.skipped.to_steady(at.now_ms);
+            let entry = IdempotencyEntry { request_digest: new.digest(options), job: id, state, index, at_ms };
+            self.keys.insert(key, entry, &mut self.ledger);
         }
         submitted
     }

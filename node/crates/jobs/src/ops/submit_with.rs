@@ -30,9 +30,7 @@ impl Submit {
 
     /// Returns the parents of all jobs in the submit.
     pub fn parents(&self) -> BTreeSet<JobId> {
-        self.options()
-            .filter_map(|option| if let JobOption::After { job, .. } = option { Some(*job) } else { None })
-            .collect()
+        self.options().filter_map(JobOption::awaited_parent).collect()
     }
 
     /// Prevents the submitted jobs from receiving the results of these parents.
@@ -167,9 +165,8 @@ impl Jobs {
         let kept = options.iter().filter_map(|option| match option {
             JobOption::After { job, .. } => match self.parent(*job, read) {
                 Some(Parent::Live) => Some(option.clone()),
-                parent => {
-                    option.met(parent.and_then(Parent::state)).filter(|_| self.format.has(Feature::ParentResults))
-                }
+                parent if self.format.has(Feature::ParentResults) => option.met(parent.and_then(Parent::state)),
+                _ => None,
             },
             _ => Some(option.clone()),
         });

@@ -80,7 +80,13 @@ impl Jobs {
 
     /// Fires the schedules that are due, up to the tick's remaining budget after `moved` other changes.
     fn fire_due_schedules(&mut self, moved: u32, at: At, submitted: &mut Vec<JobId>) -> u32 {
-        (0..self.moves_left(moved)).take_while(|_| self.fire_due(at, submitted)).count() as u32
+        let budget = self.moves_left(moved);
+        for fired in 0..budget {
+            if !self.fire_due(at, submitted) {
+                return fired;
+            }
+        }
+        budget
     }
 }
 

@@ -99,7 +99,10 @@ impl Trim {
 
     /// Chooses a cutoff time that deletes no more than the surplus. Each group has sampled its oldest `sampled` jobs.
     pub fn choose(groups: &[Kept], keep: u64, sampled: u64) -> Option<Trim> {
-        let surplus = Some(Trim::surplus(groups, keep).min(sampled)).filter(|surplus| *surplus > 0)?;
+        let surplus = Trim::surplus(groups, keep).min(sampled);
+        if surplus == 0 {
+            return None;
+        }
         let mut times = Vec::from_iter(groups.iter().flat_map(|group| &group.oldest_ms).copied());
         times.sort_unstable();
         // Each sample stands for one stride of jobs, so this is the first sampled job to keep. If the samples do not

@@ -139,7 +139,9 @@ impl Cron {
             {
                 return Some(midnight + found).filter(|found| *found < until);
             }
-            (midnight, date, time) = (midnight + DAY_S, date.tomorrow().ok()?, 0);
+            midnight += DAY_S;
+            date = date.tomorrow().ok()?;
+            time = 0;
         }
         None
     }
@@ -147,27 +149,30 @@ impl Cron {
     /// Returns whether the day, weekday and month fields match a date.
     fn has_day(&self, date: Date) -> bool {
         let is_last = date.day() == date.days_in_month();
-        let by_day = self.days & 1 << date.day() != 0 || is_last && self.days & 1 != 0;
-        let by_weekday = self.weekdays & 1 << date.weekday().to_sunday_zero_offset() != 0;
+        let by_day = has_bit(self.days, date.day()) || (is_last && has_bit(self.days, 0));
+        let by_weekday = has_bit(self.weekdays, date.weekday().to_sunday_zero_offset());
         let is_day = if self.either_day { by_day || by_weekday } else { by_day && by_weekday };
-        is_day && self.months & 1 << date.month() != 0
+        is_day && has_bit(self.months, date.month())
     }
 
     /// Returns the first matching second of the day, starting at `from`.
     fn first_of_day(&self, from: i64) -> Option<i64> {
-        let has = |set: u64, number: i64| set & 1 << number != 0;
-        for hour in (from / 3600..24).filter(|hour| has(self.hours.into(), *hour)) {
+        for hour in (from / 3600..24).filter(|hour| has_bit(self.hours, *hour)) {
             // Skip the minutes and seconds before `from`. In later hours and minutes, the offset is clamped to 0.
             let in_hour = (from - hour * 3600).max(0);
-            for minute in (in_hour / 60..60).filter(|minute| has(self.minutes, *minute)) {
+            for minute in (in_hour / 60..60).filter(|minute| has_bit(self.minutes, *minute)) {
                 let in_minute = (in_hour - minute * 60).max(0);
-                if let Some(second) = (in_minute..60).find(|second| has(self.seconds, *second)) {
+                if let Some(second) = (in_minute..60).find(|second| has_bit(self.seconds, *second)) {
                     return Some(hour * 3600 + minute * 60 + second);
                 }
             }
         }
         None
     }
+}
+
+fn has_bit(set: impl Into<u64>, bit: impl Into<i64>) -> bool {
+    set.into() & (1 << bit.into()) != 0
 }
 
 fn may_be_year(field: &str) -> bool {
@@ -197,7 +202,8 @@ impl Field {
                 // We refuse a range that wraps around, and suggest a list with the same values.
                 (from, to) if from > to => {
                     // Sunday is at both ends of the week, but must only count once.
-                    let (min, max) = (self.min + u32::from(self.what == WEEKDAY.what), self.max);
+                    let min = self.min + u32::from(self.what == WEEKDAY.what);
+                    let max = self.max;
                     let numbers =
                         (from..=max).chain(min..=to).step_by(stride as usize).map(|number| number.to_string());
                     let equivalent = if stride == 1 {
@@ -229,7 +235,8 @@ impl Field {
         let word = self.words.iter().position(|word| text.len() >= 3 && word.starts_with(&text.to_ascii_lowercase()));
         let number = match word {
             Some(position) => u32::try_from(position).ok().map(|position| position + self.min),
-            None => text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit())),
+            None if text.bytes().all(|byte| byte.is_ascii_digit()) => text.parse().ok(),
+            None => None,
         };
         number.filter(|number| (self.min..=self.max).contains(number)).ok_or_else(|| self.invalid(item))
     }

@@ -55,10 +55,10 @@ impl Zone {
 
     /// Parses the rules for [`next`]. Unreadable rules fall back to UTC, consistently on all replicas of this release.
     pub(super) fn load(&self) -> TimeZone {
-        match self.rules.is_empty() {
-            true => TimeZone::UTC,
-            false => TimeZone::tzif(&self.name, &self.rules).unwrap_or(TimeZone::UTC),
+        if self.rules.is_empty() {
+            return TimeZone::UTC;
         }
+        TimeZone::tzif(&self.name, &self.rules).unwrap_or(TimeZone::UTC)
     }
 }
 
@@ -76,7 +76,8 @@ pub(super) fn next(cron: &Cron, zone: &TimeZone, change: ClockChange, after_s: i
         if !cron.is_hourly() && change != ClockChange::Twice {
             // If the clock was just set back, skip the local times that have already occurred.
             let began = zone.preceding(timestamp(from + 1)?).next().map(|change| change.timestamp().as_second());
-            local = began.and_then(|began| Some(began + offset_at(began - 1)?)).map_or(local, |seen| local.max(seen));
+            let repeated_until = began.and_then(|began| Some(began + offset_at(began - 1)?));
+            local = local.max(repeated_until.unwrap_or(local));
         }
         let until =
             zone.following(timestamp(from)?).next().map_or(end, |change| change.timestamp().as_second().min(end));

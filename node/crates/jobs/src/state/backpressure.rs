@@ -68,8 +68,9 @@ impl Jobs {
         let is_cold = self.live.unpacked(id).is_none_or(|job| job.absent_bytes > 0 || job.lacks_notes());
         let job = self.change(id, at, edit);
         self.backpressure.operation_bytes += job.payload_bytes() as u64;
-        self.backpressure.untaken +=
-            if is_cold { JOB_BYTES.max(job.head_bytes() as u64) + job.payload_bytes() as u64 } else { 0 };
+        if is_cold {
+            self.backpressure.untaken += JOB_BYTES.max(job.head_bytes() as u64) + job.payload_bytes() as u64;
+        }
         job
     }
 }

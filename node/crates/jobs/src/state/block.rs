@@ -60,7 +60,7 @@ impl Summary {
     /// Adds a job to the summary. A job that needs other indexes is skipped, so its page gets no block.
     pub(super) fn add(&mut self, job: &Job, digest: u64) {
         // When a block is loaded, the ledger charges its jobs as new jobs, so they must not have a longer history.
-        let is_plain = job.options.is_empty() || job.options.is_plain() && job.history_len() <= FREE_EVENTS;
+        let is_plain = job.options.is_empty() || (job.options.is_plain() && job.history_len() <= FREE_EVENTS);
         let has_run = job.setback().is_some() || job.released_at_ms().is_some();
         if !is_plain || has_run || !matches!(job.state, JobState::Available | JobState::Scheduled) {
             return;
@@ -79,9 +79,14 @@ impl Summary {
         match self.kinds.iter_mut().enumerate().find(matches_job) {
             Some((_, kind)) => kind.jobs.push(entry),
             None => {
-                let (queue, handler) = (queue.clone(), handler.clone());
                 self.owners.extend(job.options.owner().map(|owner| (self.kinds.len(), owner.clone())));
-                self.kinds.push(Kind { queue, handler, priority: *priority, state: *state, jobs: vec![entry] });
+                self.kinds.push(Kind {
+                    queue: queue.clone(),
+                    handler: handler.clone(),
+                    priority: *priority,
+                    state: *state,
+                    jobs: vec![entry],
+                });
             }
         }
     }
@@ -100,7 +105,8 @@ impl Block {
 
     /// Returns the id range of the block that would contain this job.
     pub fn ids_around(id: JobId) -> Range<u64> {
-        id.0 / PAGE_SLOTS * PAGE_SLOTS..(id.0 / PAGE_SLOTS + 1) * PAGE_SLOTS
+        let first = id.0 / PAGE_SLOTS * PAGE_SLOTS;
+        first..first + PAGE_SLOTS
     }
 
     pub fn ids(&self) -> Range<u64> {

@@ -147,7 +147,9 @@ impl Jobs {
 
     /// Delivers pending signals to at most `maximum` jobs, and returns the number of deliveries.
     pub(crate) fn deliver_signals(&mut self, maximum: u32, at: At, events: &mut Vec<JobEvent>) -> u32 {
-        let (mut moved, mut unblocked, mut cancelled) = (0, Vec::new(), Vec::new());
+        let mut moved = 0;
+        let mut unblocked = Vec::new();
+        let mut cancelled = Vec::new();
         let mut last = Name::default();
         while moved < maximum
             && self.tick_has_budget()

@@ -10,7 +10,6 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{Jobs, ledger::Holding};
 use crate::{
     job::{
-        Job,
         new_job::NewJob,
         options::{IfFailed, JobOption, JobOptions},
     },
@@ -95,31 +94,31 @@ impl Jobs {
         });
         // Cancelling the superseded job frees room in the owner's share for its successor.
         let frees_share = superseded.and_then(|id| self.live.get(&id)).is_some_and(|job| job.options.owner() == owner);
-        if is_full || owner.is_some_and(|owner| self.ledger.refusal(owner, (!frees_share).into()).is_some()) {
+        let new_jobs = if frees_share { 0 } else { 1 };
+        if is_full || owner.is_some_and(|owner| self.ledger.refusal(owner, new_jobs).is_some()) {
             return Some(RunPlan::Full);
         }
         if let Some(superseded) = superseded {
             return Some(RunPlan::Supersede(superseded));
         }
-        let last = state.last_job.and_then(|last| self.live.get(&last));
-        let last = last.as_deref().filter(|_| trigger != Trigger::Backfill && schedule.overlap != Overlap::Allow);
-        // While we catch up, runs queue behind each other instead of counting as overlaps. We are catching up if this
-        // run is late, or if the last job was itself a late run or had to wait for one.
-        let is_catching_up = |last: &Job| {
-            let was_late =
-                last.options.scheduled().is_some_and(|(_, at_ms)| at_ms + LATE_MS_MAX < last.submitted_at_ms);
-            let has_waited = last.options.parents().next().is_some();
-            time_ms + LATE_MS_MAX < at.now_ms || time_ms <= last.submitted_at_ms || was_late || has_waited
+        let may_overlap = trigger == Trigger::Backfill || schedule.overlap == Overlap::Allow;
+        let last = match state.last_job.and_then(|last| self.live.get(&last)) {
+            Some(last) if !may_overlap => last,
+            _ => return Some(RunPlan::Submit),
         };
-        let queues_behind_last = self.format.has(Feature::ScheduleTimes)
-            && schedule.catch_up == CatchUp::All
-            && last.is_some_and(is_catching_up);
-        Some(match last {
-            None => RunPlan::Submit,
-            Some(last) if queues_behind_last => RunPlan::SubmitAfter(last.id),
-            Some(last) if schedule.overlap == Overlap::Skip => RunPlan::Overlapped(last.id),
-            Some(last) => RunPlan::CancelAndSubmit(last.id),
-        })
+
+        // While we catch up, runs queue behind each other instead of counting as overlaps.
+        if self.format.has(Feature::ScheduleTimes) && schedule.catch_up == CatchUp::All {
+            let is_late = time_ms + LATE_MS_MAX < at.now_ms || time_ms <= last.submitted_at_ms;
+            let last_was_late =
+                last.options.scheduled().is_some_and(|(_, at_ms)| at_ms + LATE_MS_MAX < last.submitted_at_ms);
+            let last_was_queued = last.options.parents().next().is_some();
+            if is_late || last_was_late || last_was_queued {
+                return Some(RunPlan::SubmitAfter(last.id));
+            }
+        }
+        let skips = schedule.overlap == Overlap::Skip;
+        Some(if skips { RunPlan::Overlapped(last.id) } else { RunPlan::CancelAndSubmit(last.id) })
     }
 
     /// Runs a schedule for one of its times, and records the outcome in the history. Returns the new job, if any.
@@ -142,8 +141,9 @@ impl Jobs {
             RunPlan::Submit => self.submit_scheduled(name, time_ms, &job, options, at),
             RunPlan::SubmitAfter(last) => {
                 // A suspended job waits for an operator instead of for the last job.
-                let waits = !options.contains(&JobOption::Suspended);
-                options.extend(waits.then_some(JobOption::After { job: last, if_failed: IfFailed::Run }));
+                if !options.contains(&JobOption::Suspended) {
+                    options.push(JobOption::After { job: last, if_failed: IfFailed::Run });
+                }
                 self.submit_scheduled(name, time_ms, &job, options, at)
             }
             RunPlan::Supersede(last) => {
@@ -197,7 +197,7 @@ impl Jobs {
         let key = fire_key(name, time_ms);
         state.fires += u32::from(fires.get(&key).is_none());
         fires.insert(key, fire);
-        let is_full = state.fires > self.bounds.fires_kept || fires.len() > self.bounds.fires_max && state.fires > 1;
+        let is_full = state.fires > self.bounds.fires_kept || (fires.len() > self.bounds.fires_max && state.fires > 1);
         let payer = self.ledger.payer(Holding::Schedules, name).cloned();
         let is_beyond_share = payer.as_ref().is_some_and(|payer| self.ledger.has_long_histories(payer));
         // Drop up to two entries, so that a table over its limit shrinks.
@@ -218,7 +218,10 @@ impl Schedules {
     /// were due before that time.
     fn runs_from_ms(&self, name: &Name, due_ms: u64, now_ms: u64) -> u64 {
         let on_time_ms = now_ms.saturating_sub(LATE_MS_MAX);
-        let Some(schedule) = self.get(name).filter(|_| due_ms < on_time_ms) else { return due_ms };
+        let Some(schedule) = self.get(name) else { return due_ms };
+        if due_ms >= on_time_ms {
+            return due_ms;
+        }
         let not_before_ms = now_ms.saturating_sub(schedule.catch_up_ms).min(on_time_ms);
         match schedule.catch_up {
             CatchUp::None => on_time_ms,
@@ -234,7 +237,8 @@ impl Schedules {
     /// Returns a schedule's last time before `before_ms`. `first_ms` must be one of its times. There may be millions of
     /// times in between, so we use a binary search.
     fn last_before(&self, name: &Name, first_ms: u64, before_ms: u64) -> u64 {
-        let (mut last_s, mut end_s) = (first_ms / 1000, before_ms.div_ceil(1000));
+        let mut last_s = first_ms / 1000;
+        let mut end_s = before_ms.div_ceil(1000);
         while last_s + 1 < end_s {
             let middle_s = last_s.midpoint(end_s);
             match self.next_after(name, middle_s * 1000 - 1).filter(|next_ms| *next_ms < end_s * 1000) {

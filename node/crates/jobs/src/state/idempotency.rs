@@ -151,7 +151,10 @@ impl IdempotencyKeys {
         let may_fill_quota = !ledger.accounts.is_empty() && self.table.len() >= user_max(bounds);
         // Only ask for a tick if expired keys could cause a refusal, by filling the table, a quota or the memory.
         let may_refuse = is_full || may_fill_quota || self.table.len() >= MANY_KEYS || !ledger.shares.is_empty();
-        let (_, _, oldest) = self.by_age.first().filter(|_| may_refuse)?;
+        if !may_refuse {
+            return None;
+        }
+        let (_, _, oldest) = self.by_age.first()?;
         self.table.get(oldest).map(|entry| entry.expires_at_ms(bounds) + if is_full { 0 } else { DROP_DELAY_MS })
     }
 

@@ -75,14 +75,14 @@ impl Jobs {
         let earlier_rate = |line| earlier_limits(&ranges, line).and_then(|limits| limits.rate_per_key);
         let restarts = Vec::from_iter(lines.iter().map(|line| self.restarts_rate(earlier_rate(line), rate)));
         // A full step means that more lines may follow, so remember where to resume. Otherwise the sweep is done.
-        match lines.last().filter(|_| lines.len() == maximum) {
-            Some(last) => {
+        match lines.last() {
+            Some(last) if lines.len() == maximum => {
                 // Drop the ranges that we have finished, and let the current range start after the last line.
                 ranges.drain(..ranges.partition_point(|(after, _)| after <= last) - 1);
                 ranges[0].0 = last.clone();
                 self.limited.sweeps.insert(queue.clone(), ranges);
             }
-            None => _ = self.limited.sweeps.remove(queue),
+            Some(_) | None => drop(self.limited.sweeps.remove(queue)),
         }
         // If a line's rate has changed, its earlier starts no longer count.
         for (line, restarts_rate) in lines.into_iter().zip(restarts) {

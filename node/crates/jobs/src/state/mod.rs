@@ -177,6 +177,7 @@ impl Jobs {
     /// Edits a live job. The job is removed from all indexes before the edit, and added back afterwards.
     pub(crate) fn change(&mut self, id: JobId, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {
         let mut job = self.take(id);
+        // `setbacks` tracks since when a job has been failing or snoozing. That time only changes once an attempt ends.
         let while_running_ms = self.setbacks.find(id);
         let due_since_ms = self.setbacks.due_since_ms(&job, &self.limited, at.now_ms);
         self.setbacks.remove(&job);
@@ -279,7 +280,11 @@ impl Jobs {
         self.uniques.insert(job);
         self.blocked.insert(job);
         self.results.add_reader(job);
-        if job.line().map_or(job.state == JobState::Available, |line| self.lines.insert(line, job)) {
+        let is_claimable = match job.line() {
+            Some(line) => self.lines.insert(line, job),
+            None => job.state == JobState::Available,
+        };
+        if is_claimable {
             self.ready.insert(job);
         }
     }
@@ -288,12 +293,17 @@ impl Jobs {
         self.uniques.remove(job);
         self.blocked.remove(job);
         self.results.remove_reader(job);
-        if job.line().map_or(job.state == JobState::Available, |line| self.lines.remove(&line, job)) {
+        let was_claimable = match job.line() {
+            Some(line) => self.lines.remove(&line, job),
+            None => job.state == JobState::Available,
+        };
+        if was_claimable {
             self.ready.remove(job);
         }
     }
 
-    /// Recomputes which jobs can start in a job's line and queue, after the job has changed.
+    /// Recomputes which jobs can start in a job's queue and *line* (the jobs with its ordering key), after the job has
+    /// changed.
     pub(crate) fn refresh(&mut self, job: &Job) {
         if let Some(line) = job.line() {
             self.refresh_line(&job.queue, &line);

@@ -182,12 +182,8 @@ impl Jobs {
     /// Builds the watches for all awaited parents in a group, starting after the parent `after`.
     pub(crate) fn watches(&self, group: u64, after: JobId) -> impl Iterator<Item = Message> {
         // Seek past all children of one parent to find the next parent, and stop at the end of the group's ids.
-        let next = move |after: JobId| match self
-            .blocked
-            .waiting
-            .range((Condition::Finished(after), JobId(u64::MAX))..)
-            .next()
-        {
+        let next_awaited = |after| self.blocked.waiting.range((Condition::Finished(after), JobId(u64::MAX))..).next();
+        let next = move |after: JobId| match next_awaited(after) {
             Some((Condition::Finished(parent), _)) if parent.group() == group => self.watch(*parent),
             _ => None,
         };

@@ -9,7 +9,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The number of slots ("places") in a page.
+/// The number of slots in a page.
 pub(super) const PAGE_SLOTS: u64 = u64::BITS as u64;
 
 /// The memory overhead of a page, excluding its bytes.
@@ -49,7 +49,7 @@ impl Page {
     }
 
     pub(super) fn has(&self, slot: u64) -> bool {
-        self.present & 1 << slot != 0
+        self.present & (1 << slot) != 0
     }
 
     pub(super) fn memory_bytes(&self) -> u64 {
@@ -65,7 +65,8 @@ impl Page {
     /// where the part would go.
     fn part(&self, slot: u64) -> Range<usize> {
         // Walk past the model, and past one part for each occupied slot before this one.
-        let start = (0..=(self.present & ((1 << slot) - 1)).count_ones()).fold(0, |start, _| self.end(start));
+        let occupied_before = (self.present & ((1 << slot) - 1)).count_ones();
+        let start = (0..=occupied_before).fold(0, |start, _| self.end(start));
         start..if self.has(slot) { self.end(start) } else { start }
     }
 
@@ -83,9 +84,11 @@ impl Page {
         if self.is_empty() {
             self.bytes = [&(record.len() as u16).to_le_bytes(), record].concat();
         }
-        let (part, end) = (difference(record, self.model()), self.bytes.len());
+        let part = difference(record, self.model());
+        let bytes = 2 + part.len();
+        let end = self.bytes.len();
         // If no later slot is occupied, the part goes at the end and we need not search.
-        let (at, bytes) = (if self.present < 1 << slot { end } else { self.part(slot).start }, 2 + part.len());
+        let at = if self.present < (1 << slot) { end } else { self.part(slot).start };
         if end + bytes > self.bytes.capacity() {
             // Reserve room for up to sixteen records, because neighbours usually arrive together.
             let records = self.present.count_ones().clamp(1, 16).min(self.present.count_zeros());
@@ -112,13 +115,14 @@ impl Page {
 fn difference(record: &[u8], model: &[u8]) -> Vec<u8> {
     let mut part = Vec::with_capacity(record.len() + record.len() / GROUP + 2);
     for (number, group) in record.chunks(GROUP).enumerate() {
-        let (mask, model_bytes) = (part.len(), model.get(number * GROUP..).unwrap_or_default());
+        let model_bytes = model.get(number * GROUP..).unwrap_or_default();
+        let mask_at = part.len();
         part.push(0);
         if model_bytes.first_chunk::<GROUP>().is_some_and(|model_bytes| group.first_chunk() == Some(model_bytes)) {
             continue;
         }
         for (bit, byte) in group.iter().enumerate().filter(|(bit, byte)| model_bytes.get(*bit).unwrap_or(&0) != *byte) {
-            part[mask] |= 1 << bit;
+            part[mask_at] |= 1 << bit;
             part.push(*byte);
         }
     }
@@ -131,7 +135,8 @@ fn restore(part: &[u8], model: &[u8]) -> Vec<u8> {
     let mut record = Vec::with_capacity(model.len() + 2 * GROUP);
     record.extend_from_slice(model);
     let (padding, groups) = part.split_last().expect("a difference is not empty");
-    let (mut bytes, mut start) = (groups.iter(), 0);
+    let mut bytes = groups.iter();
+    let mut start = 0;
     while let Some(&(mut mask)) = bytes.next() {
         record.resize(record.len().max(start + GROUP), 0);
         while mask != 0 {

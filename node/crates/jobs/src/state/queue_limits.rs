@@ -286,7 +286,10 @@ impl Jobs {
 
     /// Counts the start of a job against the rates of its queue and its key.
     pub(crate) fn count_start(&mut self, job: JobId, now_ms: u64) {
-        let Some(record) = (!self.limited.table.is_empty()).then(|| self.live.expect(job)) else { return };
+        if self.limited.table.is_empty() {
+            return;
+        }
+        let record = self.live.expect(job);
         let Some(limits) = self.limited.get(&record.queue) else { return };
         if let Some(rate) = limits.rate {
             self.limited.started(record.queue.clone(), rate, now_ms);
@@ -358,7 +361,8 @@ impl Jobs {
             let available = self.queue_counts(queue).get(JobState::Available) - self.lines.hidden(queue);
             self.paused.set_held(queue, if is_paused { available } else { 0 });
             // A paused queue's jobs are already counted as held, so don't also count them as withheld.
-            self.limited.set_capacity(queue, available, self.compute_capacity(queue).filter(|_| !is_paused));
+            let capacity = if is_paused { None } else { self.compute_capacity(queue) };
+            self.limited.set_capacity(queue, available, capacity);
         }
         self.ready.set_open(queue, self.is_open(queue));
     }

@@ -97,6 +97,10 @@ impl Results {
 
     /// Returns the parents of a job that is being claimed.
     pub(crate) fn parents_of(&self, child: &Job) -> Vec<FinishedParent> {
+        // A schedule's job only has a parent in order to wait for the previous run, so don't report that parent.
+        if child.options.scheduled().is_some() {
+            return Vec::new();
+        }
         let mut bytes_left = PARENT_RESULTS_BYTES_MAX;
         let parent = |(id, state)| {
             let is_withheld = child.options.iter().any(|option| *option == JobOption::WithoutResult(id));
@@ -104,8 +108,7 @@ impl Results {
             bytes_left -= result.as_ref().map_or(0, Bytes::len);
             FinishedParent { id, state, result }
         };
-        // A schedule's job only has a parent in order to wait for the previous run, so don't report that parent.
-        child.options.finished_parents().filter(|_| child.options.scheduled().is_none()).map(parent).collect()
+        child.options.finished_parents().map(parent).collect()
     }
 }
 

@@ -141,10 +141,12 @@ impl Jobs {
     pub(crate) fn new_jobs_refusal(&self, user: &str, op: &Op) -> Option<Limit> {
         self.ledger.shares.get(user)?;
         if let Op::SetSchedule(set) = op {
-            return self.ledger.refusal(user, 0).filter(|_| set.grows(self, user));
+            let refusal = self.ledger.refusal(user, 0)?;
+            return set.grows(self, user).then_some(refusal);
         }
         let new_jobs = op.new_jobs().filter(|job| !self.is_repeated(job)).count() as u64;
-        self.ledger.refusal(user, new_jobs).filter(|_| new_jobs > 0).or_else(|| self.results_refusal(user, op))
+        let refusal = if new_jobs > 0 { self.ledger.refusal(user, new_jobs) } else { None };
+        refusal.or_else(|| self.results_refusal(user, op))
     }
 
     /// Checks that the space reserved for parent results fits into the share. Unlike other data, it must not overshoot,

@@ -257,10 +257,8 @@ impl Jobs {
 
     /// Returns whether this replica has seen any job of a queue start.
     pub fn has_activity(&self, queue: &str) -> bool {
-        self.statistics
-            .flows
-            .get(queue)
-            .is_some_and(|flows| flows.values().any(|flow| flow.activity.last_start.is_some()))
+        let flows = self.statistics.flows.get(queue);
+        flows.is_some_and(|flows| flows.values().any(|flow| flow.activity.last_start.is_some()))
     }
 
     /// Returns whether a job lost at `lost_ms` was recently deleted, or its queue's tolerance has changed.

@@ -42,11 +42,7 @@ impl Jobs {
         let user_rows = self.usage(user).of(holding).count as usize;
         // Other users have left `user_rows + free` rows, and this user may have half of them.
         let limit = user_rows.midpoint(free).max(ROWS_MIN);
-        (new > 0 && user_rows + new > limit).then(|| Limit::ShareOfRows {
-            user: user.into(),
-            holding,
-            rows: user_rows + new,
-            share: limit,
-        })
+        let rows = user_rows + new;
+        (new > 0 && rows > limit).then(|| Limit::ShareOfRows { user: user.into(), holding, rows, share: limit })
     }
 }

@@ -121,7 +121,8 @@ impl Uniques {
         ledger: &mut Ledger,
     ) {
         if let Until::Time { period_ms } = unique.until {
-            let (key, until_ms) = (scoped(queue, &unique.key), now_ms.saturating_add(period_ms));
+            let key = scoped(queue, &unique.key);
+            let until_ms = now_ms.saturating_add(period_ms);
             if let Some(before) = self.periods.get(&key) {
                 self.ends.remove(&(before.until_ms, key.clone()));
             }
@@ -141,10 +142,7 @@ impl Jobs {
         let period = self.uniques.periods.get(&key).filter(|period| period.until_ms > now_ms);
         let job = held.map(|(_, job)| *job).or_else(|| Some(period?.first.id))?;
         match self.live.get(&job) {
-            Some(live) => {
-                let (state, index) = (live.state, live.submit_index);
-                Some(Submitted { id: job, state, index, duplicate: true })
-            }
+            Some(live) => Some(Submitted { id: job, state: live.state, index: live.submit_index, duplicate: true }),
             None => period.map(|period| Submitted { duplicate: true, ..period.first }),
         }
     }
