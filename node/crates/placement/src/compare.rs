@@ -16,7 +16,7 @@ const MAX_NODES: usize = 50;
 pub struct Load(pub Vec<usize>);
 
 impl Load {
-    fn of(table: &Table, placement: &Layout) -> Load {
+    fn measure(table: &Table, placement: &Layout) -> Load {
         let active = table.nodes().iter().filter(|(_, node)| node.state == State::Active);
         Load(active.map(|(id, _)| placement.values().filter(|nodes| nodes.contains(id)).count()).collect())
     }
@@ -59,15 +59,15 @@ pub fn compare(nodes: usize, groups: usize, replicas: usize, zones: usize) -> Re
     measure(&table, zone(last + 1), replicas)
 }
 
-/// Measures each scheme for a running cluster. `now` is its current placement. The table starts from that placement if
+/// Measures each scheme for a running cluster. `current` is its current placement. The table starts from that placement if
 /// all groups have the same number of replicas, and all of those are on `nodes`.
-pub fn compare_running(nodes: &BTreeMap<NodeId, Zone>, now: &Layout) -> Result<[Comparison; 3], Refusal> {
+pub fn compare_running(nodes: &BTreeMap<NodeId, Zone>, current: &Layout) -> Result<[Comparison; 3], Refusal> {
     check_range("nodes", nodes.len(), MAX_NODES)?;
-    let replicas = now.values().map(|group| group.len()).max().unwrap_or(0);
-    let mut table = Table::new(nodes, now.len(), replicas)?;
-    if now.values().all(|group| group.len() == replicas && group.iter().all(|node| nodes.contains_key(node))) {
-        for (group, now) in table.groups.values_mut().zip(now.values()) {
-            (group.replicas, group.leader) = (now.clone(), *now.first().unwrap_or(&group.leader));
+    let replicas = current.values().map(|group| group.len()).max().unwrap_or(0);
+    let mut table = Table::new(nodes, current.len(), replicas)?;
+    if current.values().all(|group| group.len() == replicas && group.iter().all(|node| nodes.contains_key(node))) {
+        for (group, current) in table.groups.values_mut().zip(current.values()) {
+            (group.replicas, group.leader) = (current.clone(), *current.first().unwrap_or(&group.leader));
         }
         table = settle(&table);
     }
@@ -82,13 +82,13 @@ fn measure(table: &Table, zone: Zone, replicas: usize) -> Result<[Comparison; 3]
     let (mut joined, mut left) = (table.clone(), table.clone());
     joined.add(NodeId(last.saturating_add(1)), zone)?;
     left.drain(NodeId(last))?;
-    let measure = |scheme, place: fn(&Table) -> Layout| {
-        let before = place(table);
-        let load = Load::of(table, &before);
+    let measure = |scheme, layout_of: fn(&Table) -> Layout| {
+        let before = layout_of(table);
+        let load = Load::measure(table, &before);
         let change = |table| {
-            let after = place(table);
+            let after = layout_of(table);
             let moves = after.iter().map(|(id, nodes)| nodes.difference(&before[id]).count()).sum();
-            let new = Load::of(table, &after);
+            let new = Load::measure(table, &after);
             // A node that has just joined is last in the list, and had no replicas before.
             let gains = new.0.iter().zip(load.0.iter().chain(&[0])).map(|(new, old)| new.saturating_sub(*old));
             Change { moves, minimum: gains.sum(), load: new }

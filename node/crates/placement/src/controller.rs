@@ -49,7 +49,7 @@ pub fn plan(table: &Table, observed: &Observed, term: Term, dead_after_ms: u64) 
 fn end_moves(table: &mut Table, observed: &Observed) {
     for (id, group) in &mut table.groups {
         let Some(moving) = group.moving else { continue };
-        let has_target = observed.answers(moving.to) && table.nodes[&moving.to].state == State::Active;
+        let has_target = observed.is_responsive(moving.to) && table.nodes[&moving.to].state == State::Active;
         // A report only counts if it is about the group's current row. An abandoned move ends once the group confirms
         // that it has seen this row. A running move is abandoned if its target or the group's quorum is lost.
         match observed.reports.get(id).filter(|report| report.epoch == group.epoch) {
@@ -65,7 +65,7 @@ fn end_moves(table: &mut Table, observed: &Observed) {
 fn begin_moves(table: &mut Table, observed: &Observed) {
     let goal = goal::replicas(table, observed);
     let reason = |from: NodeId| match table.nodes[&from].state {
-        _ if !observed.answers(from) => Reason::Repair,
+        _ if !observed.is_responsive(from) => Reason::Repair,
         State::Draining | State::Leaving => Reason::Drain,
         _ => Reason::Balance,
     };
@@ -105,9 +105,9 @@ fn balance_leaders(table: &mut Table, observed: &Observed) {
 
 /// Adds both nodes of a move to `busy`. Returns false, and adds neither, if one is at its limit.
 fn reserve(busy: &mut Vec<NodeId>, nodes: [NodeId; 2]) -> bool {
-    let has_room = nodes.iter().all(|node| busy.iter().filter(|other| *other == node).count() < MOVES_PER_NODE);
-    if has_room {
+    let is_below_limit = nodes.iter().all(|node| busy.iter().filter(|other| *other == node).count() < MOVES_PER_NODE);
+    if is_below_limit {
         busy.extend(nodes);
     }
-    has_room
+    is_below_limit
 }

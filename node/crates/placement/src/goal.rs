@@ -46,11 +46,11 @@ pub(crate) fn replicas(table: &Table, observed: &Observed) -> Layout {
         let (group, state) = (&groups[&id], table.nodes[&node].state);
         // A new replica needs an active, responsive node, and a group that can commit the membership change.
         if !group.replicas.contains(&node) {
-            return (state == State::Active && observed.answers(node) && observed.has_quorum(id, group))
+            return (state == State::Active && observed.is_responsive(node) && observed.has_quorum(id, group))
                 .then_some(COPY);
         }
         // The node already has a replica. A negative cost is a reward for leaving the replica where it is.
-        Some(match (state, observed.answers(node)) {
+        Some(match (state, observed.is_responsive(node)) {
             (State::Active, true) if group.is_pinned => -PINNED,
             (State::Active, true) if node == group.leader => -TRANSFER,
             (State::Active, true) => 0,
@@ -66,7 +66,7 @@ pub(crate) fn replicas(table: &Table, observed: &Observed) -> Layout {
 pub(crate) fn leaders(table: &Table, observed: &Observed) -> BTreeMap<GroupId, NodeId> {
     let leaders = assign(table, table.groups.keys().map(|id| (*id, 1)), |id, node| {
         let group = &table.groups[&id];
-        let cost = match (table.nodes[&node].state, observed.answers(node)) {
+        let cost = match (table.nodes[&node].state, observed.is_responsive(node)) {
             (State::Active, true) => 0,
             (_, true) => UNWANTED,
             (_, false) => 2 * UNWANTED,

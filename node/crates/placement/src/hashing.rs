@@ -39,8 +39,8 @@ fn place(table: &Table, rank: impl Fn(GroupId, NodeId) -> u64) -> Layout {
         nodes.sort_by_cached_key(|(id, _)| rank(group, **id));
         // A node's `turn` is the number of better-ranked nodes in its zone. A stable sort by turn puts the best node of
         // every zone first, then the second best of every zone, and so on.
-        let mut seen = BTreeMap::new();
-        let mut turn = |zone| *seen.entry(zone).and_modify(|count| *count += 1).or_insert(0);
+        let mut zone_counts = BTreeMap::new();
+        let mut turn = |zone| *zone_counts.entry(zone).and_modify(|count| *count += 1).or_insert(0);
         let mut turns: Vec<_> = nodes.into_iter().map(|(id, node)| (turn(node.zone), *id)).collect();
         turns.sort_by_key(|(turn, _)| *turn);
         turns.into_iter().take(count).map(|(_, id)| id).collect()

@@ -96,14 +96,15 @@ impl Table {
                 (silent.contains(id), !row.replicas.contains(id), in_zone, load)
             };
             let may_hold = |id: &NodeId| row.replicas.contains(id) || self.nodes[id].state == State::Active;
-            let free = self.nodes.keys().copied().filter(|id| !replicas.contains(id) && may_hold(id));
-            let next = free.min_by_key(rank).expect("the old replicas are enough");
+            let candidates = self.nodes.keys().copied().filter(|id| !replicas.contains(id) && may_hold(id));
+            let next = candidates.min_by_key(rank).expect("the old replicas are enough");
             replicas.insert(next);
         }
         // If group 1 itself is recovered, the table may have lost recent changes. We then skip to the new generation's
         // range of epochs and stamp every row with it, so that all groups accept these rows as the newest.
-        let first = if *group == GroupId::FIRST { u64::from(recovery.generation) * EPOCHS_PER_GENERATION } else { 0 };
-        self.epoch.0 = self.epoch.0.max(first) + 1;
+        let first_epoch =
+            if *group == GroupId::FIRST { u64::from(recovery.generation) * EPOCHS_PER_GENERATION } else { 0 };
+        self.epoch.0 = self.epoch.0.max(first_epoch) + 1;
         for (id, row) in &mut self.groups {
             if id == group {
                 (row.replicas, row.leader, row.moving) = (replicas.clone(), *node, None);

@@ -29,15 +29,15 @@ pub struct Observed {
 }
 
 impl Observed {
-    pub(crate) fn answers(&self, node: NodeId) -> bool {
+    pub(crate) fn is_responsive(&self, node: NodeId) -> bool {
         !self.silent_ms.contains_key(&node)
     }
 
     pub(crate) fn has_quorum(&self, id: GroupId, group: &Group) -> bool {
-        self.led.contains(&id) || self.hears_majority(group)
+        self.led.contains(&id) || self.has_responsive_majority(group)
     }
 
-    pub(crate) fn hears_majority(&self, group: &Group) -> bool {
-        group.replicas.iter().filter(|node| self.answers(**node)).count() > group.replicas.len() / 2
+    pub(crate) fn has_responsive_majority(&self, group: &Group) -> bool {
+        group.replicas.iter().filter(|node| self.is_responsive(**node)).count() > group.replicas.len() / 2
     }
 }

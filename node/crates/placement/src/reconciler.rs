@@ -13,7 +13,7 @@ use raftdeck_raft::{GroupId, Index, Learner, Membership, NodeId, Raft, RoleKind,
 use crate::{Epoch, Group, Move, Placement, Report};
 
 /// How long a new leader waits before a transfer. The preferred leader may have just handed over in order to stop.
-const LEADS_AT_LEAST_MS: u64 = 2_000;
+const MIN_LEADERSHIP_MS: u64 = 2_000;
 
 /// The minimum time between transfers. A transfer blocks writes, and may keep failing if its target cannot lead.
 const TRANSFER_EVERY_MS: u64 = 5_000;
@@ -39,9 +39,9 @@ pub struct Reconciler {
     /// The earliest time at which we may start a leadership transfer.
     transfer_after_ms: u64,
     /// The epoch of the row that the group was following when this term began.
-    inherited: Option<Epoch>,
+    inherited_epoch: Option<Epoch>,
     /// The followers that are resyncing from a snapshot. They stay here until they are ready or go silent.
-    resynced: BTreeSet<NodeId>,
+    resyncing: BTreeSet<NodeId>,
     /// The commit index at the previous step. A follower that has reached it counts as caught up.
     commit: Index,
 }
@@ -53,8 +53,8 @@ impl Reconciler {
             silent_ticks,
             term: Term(0),
             transfer_after_ms: 0,
-            inherited: None,
-            resynced: BTreeSet::new(),
+            inherited_epoch: None,
+            resyncing: BTreeSet::new(),
             commit: Index(0),
         }
     }
@@ -78,8 +78,8 @@ impl Reconciler {
         // On the first step of a new term, delay transfers and remember which row we took over from the previous
         // leader.
         if std::mem::replace(&mut self.term, raft.term()) != raft.term() {
-            self.transfer_after_ms = self.transfer_after_ms.max(now_ms + LEADS_AT_LEAST_MS);
-            self.inherited = own.followed().map(|followed| followed.epoch);
+            self.transfer_after_ms = self.transfer_after_ms.max(now_ms + MIN_LEADERSHIP_MS);
+            self.inherited_epoch = own.followed().map(|followed| followed.epoch);
         }
         // Act only on a row that is in the group's own log, so that no later leader can go back to an older one.
         let Some(row) = own.followed().filter(|followed| followed.epoch >= row.epoch) else {
@@ -87,10 +87,10 @@ impl Reconciler {
         };
         // A follower is ready if it is responsive, undamaged and caught up.
         let silent_ticks = self.silent_ticks;
-        let heard = || {
+        let responsive = || {
             raft.followers().filter(|(_, view)| view.last_contact_ticks_ago.is_some_and(|ticks| ticks <= silent_ticks))
         };
-        let ready = heard().filter(|(_, view)| {
+        let ready = responsive().filter(|(_, view)| {
             !view.damaged && !view.needs_snapshot && view.matched >= previous_commit.max(raft.log().membership_index())
         });
         let ready: BTreeSet<NodeId> = ready.map(|(node, _)| node).chain([raft.id()]).collect();
@@ -100,16 +100,17 @@ impl Reconciler {
         // Choose a node to transfer leadership to. The first choice is the preferred leader. If we are about to lose
         // our vote, any wanted voter will do: handing over first means that our clients still get their answers.
         let others = wanted.iter().filter(|_| !next.voters.contains(&raft.id()));
-        let is_able = |node: &&NodeId| wanted.contains(node) && ready.contains(node) && raft.may_lead(**node);
-        let successor = [&row.leader].into_iter().chain(others).find(is_able).filter(|node| **node != raft.id());
+        let can_take_over = |node: &&NodeId| wanted.contains(node) && ready.contains(node) && raft.may_lead(**node);
+        let successor = [&row.leader].into_iter().chain(others).find(can_take_over).filter(|node| **node != raft.id());
         // Do not interrupt a resync unless the row has changed: the preferred leader may have handed over because it
         // cannot take a snapshot.
-        let resynced = heard()
-            .filter(|(node, view)| view.needs_snapshot || (self.resynced.contains(node) && !ready.contains(node)));
-        self.resynced = resynced.map(|(node, _)| node).collect();
-        let stays = !self.resynced.is_empty() && self.inherited == Some(row.epoch) && next.voters.contains(&raft.id());
+        let resyncing = responsive()
+            .filter(|(node, view)| view.needs_snapshot || (self.resyncing.contains(node) && !ready.contains(node)));
+        self.resyncing = resyncing.map(|(node, _)| node).collect();
+        let must_keep_leading =
+            !self.resyncing.is_empty() && self.inherited_epoch == Some(row.epoch) && next.voters.contains(&raft.id());
         match successor {
-            Some(&node) if now_ms >= self.transfer_after_ms && !stays => {
+            Some(&node) if now_ms >= self.transfer_after_ms && !must_keep_leading => {
                 self.transfer_after_ms = now_ms + TRANSFER_EVERY_MS;
                 Some(Step::Transfer(node))
             }

@@ -95,15 +95,15 @@ impl Readiness {
     }
 }
 
-/// Returns the next step of a rolling restart. `left` has the nodes still to restart, `restarted` those that are done,
+/// Returns the next step of a rolling restart. `remaining` has the nodes still to restart, `restarted` those that are done,
 /// and `down` those that are not running.
 pub fn next_restart(
-    left: &BTreeSet<NodeId>,
+    remaining: &BTreeSet<NodeId>,
     restarted: &BTreeSet<NodeId>,
     down: &BTreeSet<NodeId>,
     groups: &[Readiness],
 ) -> RestartStep {
-    if let Some(node) = left.intersection(down).next() {
+    if let Some(node) = remaining.intersection(down).next() {
         return RestartStep::Restart(*node);
     }
     for group in groups {
@@ -112,20 +112,20 @@ pub fn next_restart(
             return RestartStep::Wait(group.obstacle(*node, kind));
         }
     }
-    // Pick the first node that has no temporary (`passing`) obstacle. Waiting cannot cure a group with too few voters,
-    // so that obstacle is `lasting`. If every node has a temporary obstacle, we wait and report the first.
-    let mut first = None;
-    for node in left {
+    // Pick the first node that has no temporary (`temporary`) obstacle. Waiting cannot cure a group with too few voters,
+    // so that obstacle is `permanent`. If every node has a temporary obstacle, we wait and report the first.
+    let mut first_obstacle = None;
+    for node in remaining {
         let obstacles = groups.iter().filter_map(|group| group.needs(*node));
-        let (lasting, passing): (Vec<_>, Vec<_>) =
+        let (permanent, temporary): (Vec<_>, Vec<_>) =
             obstacles.partition(|obstacle| matches!(obstacle.kind, ObstacleKind::TooFew { .. }));
-        match (passing.first(), lasting.first()) {
-            (Some(obstacle), _) => first = first.or(Some(*obstacle)),
+        match (temporary.first(), permanent.first()) {
+            (Some(obstacle), _) => first_obstacle = first_obstacle.or(Some(*obstacle)),
             (None, Some(too_few)) => return RestartStep::Interrupt(*too_few),
             (None, None) => return RestartStep::Restart(*node),
         }
     }
-    first.map_or(RestartStep::Done, RestartStep::Wait)
+    first_obstacle.map_or(RestartStep::Done, RestartStep::Wait)
 }
 
 #[cfg(test)]
@@ -151,8 +151,8 @@ mod tests {
         }
     }
 
-    fn next(left: &[u64], restarted: &[u64], down: &[u64], group: Readiness) -> RestartStep {
-        next_restart(&nodes(left), &nodes(restarted), &nodes(down), &[group])
+    fn next(remaining: &[u64], restarted: &[u64], down: &[u64], group: Readiness) -> RestartStep {
+        next_restart(&nodes(remaining), &nodes(restarted), &nodes(down), &[group])
     }
 
     fn obstacle(node: u64, kind: ObstacleKind) -> Obstacle {
@@ -204,10 +204,10 @@ mod tests {
         fn a_stop_leaves_both_majorities(
             sets in prop::array::uniform5(prop::collection::btree_set((1..7u64).prop_map(NodeId), 0..7)),
         ) {
-            let [voters, outgoing, wanted, ready, left] = sets;
+            let [voters, outgoing, wanted, ready, remaining] = sets;
             let group = Readiness { voters, outgoing, wanted, ready, ..group(&[], &[]) };
             let none = BTreeSet::new();
-            if let RestartStep::Restart(node) = next_restart(&left, &none, &none, std::slice::from_ref(&group)) {
+            if let RestartStep::Restart(node) = next_restart(&remaining, &none, &none, std::slice::from_ref(&group)) {
                 for set in [&group.voters, &group.outgoing].into_iter().filter(|set| set.contains(&node)) {
                     let rest = set.iter().filter(|other| **other != node && group.ready.contains(other));
                     prop_assert!(2 * rest.count() > set.len());

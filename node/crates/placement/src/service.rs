@@ -171,7 +171,7 @@ impl Placement {
             // This fails if the node is not in the cluster file. We ignore that, because the node is added later.
             let _ = table.recover(&Recovery { group, node, generation, silent });
         }
-        if self.was_placed() {
+        if self.has_had_table() {
             return Some(Op::Create(table));
         }
         // For a new cluster, record each member's data directory as the *charter* (see `Lineage`). If any directory is
@@ -183,7 +183,7 @@ impl Placement {
     }
 
     /// Returns whether the groups have been placed before. This includes a restored or recovered cluster.
-    fn was_placed(&self) -> bool {
+    fn has_had_table(&self) -> bool {
         !self.stored.is_empty() || self.origin().generation > 0
     }
 
@@ -201,8 +201,8 @@ impl Placement {
             Op::Leave(node) => table?.set_state(node, State::Leaving)?,
             Op::Drain(node) => table?.drain(node)?,
             Op::Undrain(node) => table?.set_state(node, State::Active)?,
-            Op::MoveReplica { group, from, to } => table?.move_by_hand(group, Some(from), to)?,
-            Op::MoveLeader { group, to } => table?.move_by_hand(group, None, to)?,
+            Op::MoveReplica { group, from, to } => table?.move_manually(group, Some(from), to)?,
+            Op::MoveLeader { group, to } => table?.move_manually(group, None, to)?,
             Op::Clear => {
                 stored = Stored::default();
                 if let Some(origins) = self.origins.get_mut(&KEY) {
@@ -244,7 +244,7 @@ impl Placement {
                 return Ok(());
             }
             Op::CreateFor(new, charter) => {
-                if !self.was_placed() {
+                if !self.has_had_table() {
                     self.origins_mut().lineage.charter = charter;
                 }
                 stored.table = stored.table.or(Some(new));

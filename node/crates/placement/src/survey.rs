@@ -62,10 +62,11 @@ impl Survey {
     /// Returns the nodes to query: new ones, and possible leaders of groups that are moving or seem to lack a quorum.
     pub fn to_ask(&self) -> Vec<NodeId> {
         // A group is "open" if we need a report from its leader, which could be any node that the group uses.
-        let is_open = |group: &Group| group.moving.is_some() || !self.observed.hears_majority(group);
-        let moves = |node| self.table.groups.values().any(|group| is_open(group) && group.uses(node));
-        let is_needed =
-            |node: &NodeId| self.observed.answers(*node) && (moves(*node) || !self.table.nodes.contains_key(node));
+        let needs_report = |group: &Group| group.moving.is_some() || !self.observed.has_responsive_majority(group);
+        let may_have_report = |node| self.table.groups.values().any(|group| needs_report(group) && group.uses(node));
+        let is_needed = |node: &NodeId| {
+            self.observed.is_responsive(*node) && (may_have_report(*node) || !self.table.nodes.contains_key(node))
+        };
         self.members.iter().copied().filter(is_needed).collect()
     }
 

@@ -195,7 +195,7 @@ impl Table {
 
     /// Carries out an operator's request to move the group's replica from `from` to `to`. If `from` is `None`, moves
     /// the leadership instead. Either way, the group becomes pinned.
-    pub(crate) fn move_by_hand(&mut self, id: GroupId, from: Option<NodeId>, to: NodeId) -> Result<(), Refusal> {
+    pub(crate) fn move_manually(&mut self, id: GroupId, from: Option<NodeId>, to: NodeId) -> Result<(), Refusal> {
         let group = self.groups.get_mut(&id).ok_or(Refusal::NoGroup(id))?;
         // `holder` must already have a replica: it is the source of a replica move, or the target of a leadership move.
         let (state, holder) = (self.nodes.get(&to).ok_or(Refusal::NoNode(to))?.state, from.unwrap_or(to));
@@ -240,6 +240,6 @@ mod tests {
         table.set_state(new, State::Leaving).unwrap();
         table.drain(new).unwrap();
         assert_eq!(table.set_state(new, State::Active), Err(Refusal::Leaving(new)));
-        assert_eq!(table.move_by_hand(GroupId(2), Some(old), new), Err(Refusal::NotActive(new)));
+        assert_eq!(table.move_manually(GroupId(2), Some(old), new), Err(Refusal::NotActive(new)));
     }
 }

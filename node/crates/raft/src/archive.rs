@@ -93,9 +93,9 @@ impl Archive {
 
     /// Returns the entries after `prev` that fit both limits (at least one), or `None` if the first is not archived.
     pub(crate) fn batch(&self, prev: Index, entries_max: usize, bytes_max: usize) -> Option<Batch> {
-        let place = usize::try_from(prev.0.checked_sub(self.after.0)?).ok()?;
-        let mut batch = Batch { prev_term: self.entries.get(place)?.previous_term, last: prev, bytes: 0 };
-        for entry in self.entries.range(place..).take(entries_max) {
+        let position = usize::try_from(prev.0.checked_sub(self.after.0)?).ok()?;
+        let mut batch = Batch { prev_term: self.entries.get(position)?.previous_term, last: prev, bytes: 0 };
+        for entry in self.entries.range(position..).take(entries_max) {
             if batch.bytes > 0 && batch.bytes + entry.bytes > bytes_max {
                 break;
             }

@@ -42,7 +42,7 @@ impl Node {
     }
 
     /// Returns the nodes to ask before the group's first election. Empty once the log has entries.
-    fn asked_first(&self) -> BTreeSet<NodeId> {
+    fn bootstrap_nodes(&self) -> BTreeSet<NodeId> {
         if self.log.last().0 > Index(0) {
             return BTreeSet::new();
         }
@@ -60,7 +60,7 @@ impl Node {
         // We always wait for members and for nodes known to have a log. Other bootstrap peers only get a limited time.
         let awaits_all = self.now < BOOTSTRAP_WAIT_TIMEOUTS * u64::from(self.config.election_ticks_max);
         let is_needed = |node| awaits_all || self.membership().contains(node) || self.peers_with_log.contains(&node);
-        self.asked_first().into_iter().find(|node| is_needed(*node) && votes.get(node) != Some(&true))
+        self.bootstrap_nodes().into_iter().find(|node| is_needed(*node) && votes.get(node) != Some(&true))
     }
 
     /// Records that a non-member has a log. From now on, the first election waits for its pre-vote indefinitely.
@@ -119,11 +119,11 @@ impl Raft {
         self.node.restart_election_timer();
         self.node.observe(Observation::Became { role: RoleKind::PreCandidate, cause });
         let (term, last) = (self.term().next(), self.node.log.last());
-        let mut asked = self.node.asked_first();
+        let mut asked = self.node.bootstrap_nodes();
         asked.extend(self.node.other_voters());
         asked.remove(&self.id());
         for peer in asked {
-            self.node.ask_about_term(peer, term, Body::RequestVote { pre: true, transfer: false, last });
+            self.node.send_in_future_term(peer, term, Body::RequestVote { pre: true, transfer: false, last });
         }
         // If we are the only voter, our own pre-vote may already decide the round.
         self.count_votes();
@@ -165,7 +165,7 @@ impl Raft {
     /// Grants or refuses a candidate's request for a vote or pre-vote.
     pub(crate) fn handle_request_vote(&mut self, request: VoteRequest, message: u64) {
         let VoteRequest { candidate, term: asked, pre, .. } = request;
-        let refused = self.refusal(request);
+        let refused = self.vote_refusal(request);
         if refused.is_none() && !pre {
             self.node.vote_for(candidate);
             self.node.restart_election_timer();
@@ -177,7 +177,7 @@ impl Raft {
 
     /// Returns the reason to refuse the vote, or `None` to grant it. We vote even if our own log says that we are a
     /// learner, because our promotion may be in entries that we have not received yet (etcd 10998).
-    fn refusal(&self, request: VoteRequest) -> Option<VoteRefusal> {
+    fn vote_refusal(&self, request: VoteRequest) -> Option<VoteRefusal> {
         let VoteRequest { candidate, term, pre, transfer, last: (index, last_term) } = request;
         if self.node.damage().is_some() || self.node.is_installing() {
             return Some(VoteRefusal::Damaged);
@@ -226,7 +226,7 @@ impl Raft {
         // Before the first election we also ask non-voters. We take a refusal from one of them to mean that it has a
         // log.
         let is_bootstrap_peer =
-            pre && !self.node.membership().is_voter(voter) && self.node.asked_first().contains(&voter);
+            pre && !self.node.membership().is_voter(voter) && self.node.bootstrap_nodes().contains(&voter);
         if is_bootstrap_peer && refused.is_some() {
             self.node.note_peer_with_log(voter);
         }

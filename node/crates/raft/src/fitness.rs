@@ -41,10 +41,10 @@ impl Leader {
     /// Returns whether we may transfer leadership to `peer`. It must be a fit voter that has lost neither log entries
     /// nor its state machine, and has not asked for a snapshot.
     pub(crate) fn may_hand_over(&self, node: &Node, peer: NodeId) -> bool {
-        let is_whole = self
+        let is_intact = self
             .followers
             .get(&peer)
             .is_some_and(|progress| !progress.is_damaged() && progress.wanted_snapshot().is_none());
-        is_whole && node.membership().voters.contains(&peer) && !node.unfit.contains(&peer)
+        is_intact && node.membership().voters.contains(&peer) && !node.unfit.contains(&peer)
     }
 }

@@ -16,7 +16,7 @@ use crate::{
     Entry, NodeId,
     node::Node,
     progress::Progress,
-    role::{Leader, OwnDisk, Reads, Thrift, Unhurried},
+    role::{DeferredCommits, Leader, OwnDisk, Reads, Thrift},
 };
 
 impl Leader {
@@ -32,7 +32,7 @@ impl Leader {
             grace_until: now,
             own_disk: OwnDisk { durable: node.log.durable(), since: now },
             thrift: Thrift { due: last, is_busy: false },
-            unhurried: Unhurried::default(),
+            deferred_commits: DeferredCommits::default(),
             reads: Reads::default(),
             new_directories: BTreeMap::new(),
         }
@@ -87,7 +87,7 @@ impl Leader {
         let timeout = u64::from(node.config.election_ticks_max);
         let is_in_contact = |progress: &Progress| progress.last_contact_at().is_some_and(|at| tick <= at + timeout);
         node.membership()
-            .majority_of(|voter| voter == node.id() || self.counted(node, voter).is_some_and(is_in_contact))
+            .majority_of(|voter| voter == node.id() || self.progress_if_counted(node, voter).is_some_and(is_in_contact))
     }
 
     /// Returns the highest value that a majority of voters has reached. `own` is this leader's value.
@@ -96,13 +96,17 @@ impl Leader {
         T: Ord + Copy + Default,
     {
         node.membership().reached(|voter| {
-            if voter == node.id() { own } else { self.counted(node, voter).map_or_else(T::default, &value_of) }
+            if voter == node.id() {
+                own
+            } else {
+                self.progress_if_counted(node, voter).map_or_else(T::default, &value_of)
+            }
         })
     }
 
     /// Returns a follower's progress if the follower counts towards a majority: it must be undamaged, and use the data
     /// directory that it is bound to.
-    pub(crate) fn counted(&self, node: &Node, voter: NodeId) -> Option<&Progress> {
+    pub(crate) fn progress_if_counted(&self, node: &Node, voter: NodeId) -> Option<&Progress> {
         let progress = self.followers.get(&voter).filter(|progress| !progress.is_damaged())?;
         let is_bound = progress.storage().is_none_or(|storage| node.membership().counts(voter, storage));
         is_bound.then_some(progress)
@@ -117,13 +121,13 @@ impl Leader {
         } else if now - self.own_disk.since >= u64::from(node.config.election_ticks_max) {
             // Restart the clock so that a failed transfer is not retried at once, since transfers block proposals.
             self.own_disk.since = now;
-            let is_able = |peer: &NodeId, progress: &Progress| {
+            let is_eligible = |peer: &NodeId, progress: &Progress| {
                 let is_in_contact = progress.last_contact_at().is_some_and(|at| node.is_recent(at));
                 self.may_hand_over(node, *peer) && is_in_contact
             };
-            let able = self.followers.iter().filter(|(peer, progress)| is_able(peer, progress));
+            let eligible = self.followers.iter().filter(|(peer, progress)| is_eligible(peer, progress));
             // Pick the follower with the most entries, breaking ties by the lowest id.
-            let best = able.max_by_key(|(peer, progress)| (progress.matched(), Reverse(**peer)));
+            let best = eligible.max_by_key(|(peer, progress)| (progress.matched(), Reverse(**peer)));
             if let Some(target) = best.map(|(peer, _)| *peer) {
                 node.begin_transfer(target, false);
             }
@@ -134,12 +138,12 @@ impl Leader {
 #[cfg(test)]
 impl Leader {
     /// Resets all timestamps, for the model checker.
-    pub(crate) fn forget_age(&mut self, node: &Node) {
+    pub(crate) fn reset_times(&mut self, node: &Node) {
         (self.elected_at, self.heartbeat_at, self.grace_until) = (0, 0, 0);
         self.own_disk = OwnDisk { durable: node.log.durable(), since: 0 };
         self.thrift = Thrift { due: node.log.last().0, is_busy: false };
         self.reads.waiting.iter_mut().for_each(|read| read.asked_at = 0);
         let removed_until = 2 * u64::from(node.config.election_ticks_max);
-        self.followers.values_mut().for_each(|progress| progress.forget_age(removed_until));
+        self.followers.values_mut().for_each(|progress| progress.reset_times(removed_until));
     }
 }

@@ -66,7 +66,7 @@ pub struct LogStart {
 
 /// A write that is in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct UnderWay {
+struct WriteInFlight {
     seq: WriteSeq,
     /// When the write completes, the log is durable up to this index.
     covers: Index,
@@ -83,7 +83,7 @@ pub struct Log {
     /// The membership entries, in log order.
     memberships: Vec<(Index, Membership)>,
     durable: Index,
-    in_flight: VecDeque<UnderWay>,
+    in_flight: VecDeque<WriteInFlight>,
     /// The first index that has not been handed to the driver for writing.
     unwritten: Index,
     /// Whether the start has changed since the last write.
@@ -197,7 +197,7 @@ impl Log {
     }
 
     /// Returns the number of entries up to `index`, which may lie outside the log.
-    fn count_to(&self, index: Index) -> usize {
+    fn count_up_to(&self, index: Index) -> usize {
         usize::try_from(index.0.saturating_sub(self.start.index.0)).unwrap_or(usize::MAX).min(self.entries.len())
     }
 
@@ -219,7 +219,7 @@ impl Log {
     pub fn batch(&self, first: Index, entries_max: usize, bytes_max: usize) -> Vec<Entry> {
         assert!(first > self.start.index, "entry {first} was compacted");
         let mut bytes = 0;
-        let tail = &self.entries[self.count_to(first.prev())..];
+        let tail = &self.entries[self.count_up_to(first.prev())..];
         let fits = |entry: &&Entry| {
             bytes += entry.weight_bytes();
             // The second condition is only true for the first entry, which we include whatever its size.
@@ -231,8 +231,8 @@ impl Log {
     /// Returns the entries in `first..=last` that the log has.
     #[must_use]
     pub fn range(&self, first: Index, last: Index) -> &[Entry] {
-        let end = self.count_to(last);
-        let start = self.count_to(first.prev()).min(end);
+        let end = self.count_up_to(last);
+        let start = self.count_up_to(first.prev()).min(end);
         &self.entries[start..end]
     }
 
@@ -240,11 +240,11 @@ impl Log {
     /// this is the last point at which the two logs can match. We know nothing about entries before the start, so in
     /// that case the arguments are returned unchanged.
     #[must_use]
-    pub fn agreement_possible_at(&self, index: Index, term: Term) -> (Index, Term) {
+    pub fn last_possible_match(&self, index: Index, term: Term) -> (Index, Term) {
         if index < self.start.index {
             return (index, term);
         }
-        let count = self.entries[..self.count_to(index)].partition_point(|e| e.term <= term);
+        let count = self.entries[..self.count_up_to(index)].partition_point(|e| e.term <= term);
         let last = count.checked_sub(1).map(|position| &self.entries[position]);
         last.map_or((self.start.index, self.start.term), |e| (e.index, e.term))
     }
@@ -265,7 +265,7 @@ impl Log {
     pub(crate) fn truncate(&mut self, from: Index) {
         assert!(from > self.start.index, "entry {from} is in a snapshot and would be truncated");
         let keep = from.prev();
-        let removed = self.entries.drain(self.count_to(keep)..);
+        let removed = self.entries.drain(self.count_up_to(keep)..);
         self.bytes -= removed.map(|e| e.weight_bytes()).sum::<usize>();
         self.memberships.retain(|(at, _)| *at <= keep);
         // The removed entries no longer count as durable, even once the writes in flight complete (see the module
@@ -281,7 +281,7 @@ impl Log {
     pub(crate) fn compact(&mut self, index: Index) {
         assert!(index <= self.durable, "entry {index} is not on disk and would be compacted");
         let start = self.start_at(index).expect("a compacted entry is in the log");
-        let count = self.count_to(index);
+        let count = self.count_up_to(index);
         self.archive.add(self.start.term, &self.entries[..count]);
         self.move_start(start);
     }
@@ -329,7 +329,7 @@ impl Log {
         let from = self.unwritten;
         let last = self.last().0;
         let entries = self.range(from, last).to_vec();
-        self.in_flight.push_back(UnderWay { seq, covers: last });
+        self.in_flight.push_back(WriteInFlight { seq, covers: last });
         self.unwritten = last.next();
         let start = std::mem::take(&mut self.start_unwritten).then(|| self.start.clone());
         (start, from, entries)
@@ -347,7 +347,7 @@ impl Log {
 #[cfg(test)]
 impl Log {
     /// Renumbers the writes in flight relative to the last completed write, for the model checker.
-    pub(crate) fn forget_age(&mut self, completed: u64) {
+    pub(crate) fn reset_times(&mut self, completed: u64) {
         self.in_flight.iter_mut().for_each(|write| write.seq.0 -= completed);
     }
 }
@@ -425,9 +425,9 @@ mod tests {
     fn the_last_matching_entry_is_searched_one_term_at_a_time() {
         let log =
             Log::restore(LogStart::default(), vec![entry(1, 1), entry(2, 1), entry(3, 4), entry(4, 4), entry(5, 5)]);
-        assert_eq!(log.agreement_possible_at(Index(5), Term(3)), (Index(2), Term(1)));
-        assert_eq!(log.agreement_possible_at(Index(4), Term(4)), (Index(4), Term(4)));
-        assert_eq!(log.agreement_possible_at(Index(9), Term(9)), (Index(5), Term(5)));
-        assert_eq!(log.agreement_possible_at(Index(9), Term(0)), (Index(0), Term(0)));
+        assert_eq!(log.last_possible_match(Index(5), Term(3)), (Index(2), Term(1)));
+        assert_eq!(log.last_possible_match(Index(4), Term(4)), (Index(4), Term(4)));
+        assert_eq!(log.last_possible_match(Index(9), Term(9)), (Index(5), Term(5)));
+        assert_eq!(log.last_possible_match(Index(9), Term(0)), (Index(0), Term(0)));
     }
 }

@@ -55,7 +55,7 @@ impl Leader {
     }
 
     /// Sends a heartbeat to each new directory that we have not tried to verify yet.
-    pub(crate) fn ask_new_directories(&mut self, node: &mut Node) {
+    pub(crate) fn verify_new_directories(&mut self, node: &mut Node) {
         // Use a new heartbeat round, so that a delayed reply to an earlier heartbeat cannot pass as the answer.
         let round = ReadRound(self.reads.round.0 + 1);
         for (peer, directory) in &mut self.new_directories {

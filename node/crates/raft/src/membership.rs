@@ -131,19 +131,19 @@ impl Membership {
 
     /// Returns the membership to append in order to move to `next`. If the voters change, this is a joint membership,
     /// which the leader leaves once it is committed. Otherwise it is `next` itself.
-    pub(crate) fn towards(&self, next: Membership) -> Membership {
+    pub(crate) fn transition_to(&self, next: Membership) -> Membership {
         assert!(!self.is_joint() && !next.is_joint(), "a change begins and ends outside a joint membership");
         let outgoing = if self.voters == next.voters { BTreeSet::new() } else { self.voters.clone() };
-        Membership { outgoing, ..next }.completed_from(self)
+        Membership { outgoing, ..next }.inherit_bindings(self)
     }
 
     /// Returns the membership that follows this joint one, with only the new voters.
     pub(crate) fn after_joint(&self) -> Membership {
-        Membership { outgoing: BTreeSet::new(), ..self.clone() }.completed_from(self)
+        Membership { outgoing: BTreeSet::new(), ..self.clone() }.inherit_bindings(self)
     }
 
     /// Carries over the directories and addresses from `before`, and drops those that are no longer needed.
-    fn completed_from(mut self, before: &Membership) -> Membership {
+    fn inherit_bindings(mut self, before: &Membership) -> Membership {
         for (node, storage) in &before.storages {
             self.storages.entry(*node).or_insert(*storage);
         }
@@ -162,7 +162,7 @@ mod tests {
     use proptest::{collection::btree_set, prelude::*};
 
     use super::*;
-    use crate::{Index, model::always_meet};
+    use crate::{Index, model::majorities_overlap};
 
     const NODES: u64 = 5;
 
@@ -229,10 +229,10 @@ mod tests {
         fn memberships_that_follow_each_other_share_a_node(first in any_target(), then in prop::collection::vec(any_target(), 1..6)) {
             let mut now = first;
             for next in then {
-                let towards = now.towards(next.clone());
-                prop_assert!(always_meet(&now, &towards), "{:?} and {:?}", now, towards);
+                let towards = now.transition_to(next.clone());
+                prop_assert!(majorities_overlap(&now, &towards), "{:?} and {:?}", now, towards);
                 let arrived = if towards.is_joint() { towards.after_joint() } else { towards.clone() };
-                prop_assert!(always_meet(&towards, &arrived), "{:?} and {:?}", towards, arrived);
+                prop_assert!(majorities_overlap(&towards, &arrived), "{:?} and {:?}", towards, arrived);
                 prop_assert_eq!((&arrived.voters, &arrived.learners), (&next.voters, &next.learners));
                 prop_assert!(!arrived.is_joint());
                 for (node, storage) in now.storages.iter().filter(|(n, _)| next.voters.contains(n)) {

@@ -10,7 +10,7 @@
 //!
 //! - *Time.* Ticks do not pass by themselves. Instead, a timer expiring is an action, and so is a vote request reaching
 //!   a node that has not heard from its leader recently. This covers every order of timeouts, even those that no real
-//!   clock would produce. After each step, `Raft::forget_age` resets all times and counters, so that states that differ
+//!   clock would produce. After each step, `Raft::reset_times` resets all times and counters, so that states that differ
 //!   only in age compare equal.
 //! - *Randomness.* The election timeout is fixed.
 //! - *Loss.* A message that is never delivered is in effect lost. Links preserve order, as TCP does. Dropping a message
@@ -30,13 +30,13 @@ mod world;
 
 use stateright::{Checker, Expectation, HasDiscoveries, Model};
 
-use self::bounds::{Bounds, Prelude, Reached, Times};
+use self::bounds::{Bounds, EventCounts, Prelude, Reached};
 use crate::{Learner, Membership, NodeId};
 
-pub(crate) use self::invariants::always_meet;
+pub(crate) use self::invariants::majorities_overlap;
 
 fn explore(bounds: Bounds) {
-    let what = format!("{}: timeouts {:?}, {:?}", bounds.name, bounds.timeouts, bounds.at_most);
+    let what = format!("{}: timeouts {:?}, {:?}", bounds.name, bounds.timeouts, bounds.limits);
     let began = std::time::Instant::now();
     let checker = bounds.checker().threads(2).finish_when(HasDiscoveries::AnyFailures);
     let checker = checker.spawn_bfs().join();
@@ -74,7 +74,7 @@ fn group(voters: u64) -> Bounds {
         timeouts: Vec::new(),
         may_crash: all,
         changes: Vec::new(),
-        at_most: Times::default(),
+        limits: EventCounts::default(),
         batch_entries_max: 8,
         reached: vec![Reached::Leader],
     }
@@ -97,32 +97,32 @@ fn with_leader() -> Bounds {
 
 #[test]
 fn elections() {
-    let at_most = Times { losses: 1, ..Times::default() };
+    let limits = EventCounts { losses: 1, ..EventCounts::default() };
     let timeouts = vec![nodes([1]), nodes([1, 2])];
-    explore(Bounds { name: "elections", at_most, timeouts, reached: vec![Reached::SecondLeader], ..group(3) });
+    explore(Bounds { name: "elections", limits, timeouts, reached: vec![Reached::SecondLeader], ..group(3) });
 }
 
 #[test]
 fn elections_on_slow_disks_with_a_crash() {
-    let at_most = Times { crashes: 1, ..Times::default() };
+    let limits = EventCounts { crashes: 1, ..EventCounts::default() };
     let (timeouts, may_crash) = (vec![nodes([1]); 2], nodes([1]));
-    explore(Bounds { name: "slow disks", at_most, slow_disk: true, timeouts, may_crash, ..group(3) });
+    explore(Bounds { name: "slow disks", limits, slow_disk: true, timeouts, may_crash, ..group(3) });
 }
 
 #[test]
 fn a_leader_is_replaced_with_entries_in_flight() {
-    let at_most = Times { proposals: 2, ..Times::default() };
+    let limits = EventCounts { proposals: 2, ..EventCounts::default() };
     let reached = vec![Reached::SecondLeader, Reached::Command];
     let timeouts = vec![nodes([2])];
-    explore(Bounds { name: "replaced", at_most, timeouts, reached, ..with_leader() });
+    explore(Bounds { name: "replaced", limits, timeouts, reached, ..with_leader() });
 }
 
 #[test]
 fn writes_of_a_leader_and_its_successor_cross() {
-    let at_most = Times { proposals: 1, crashes: 1, ..Times::default() };
+    let limits = EventCounts { proposals: 1, crashes: 1, ..EventCounts::default() };
     let reached = vec![Reached::SecondLeader, Reached::Command];
     let (timeouts, may_crash) = (vec![nodes([2])], nodes([1, 3]));
-    explore(Bounds { name: "writes", at_most, slow_disk: true, timeouts, may_crash, reached, ..with_leader() });
+    explore(Bounds { name: "writes", limits, slow_disk: true, timeouts, may_crash, reached, ..with_leader() });
 }
 
 #[test]
@@ -134,41 +134,41 @@ fn figure_8() {
 
 #[test]
 fn a_link_breaks_while_logs_differ() {
-    let at_most = Times { broken_links: 2, heartbeats: 1, ..Times::default() };
+    let limits = EventCounts { broken_links: 2, heartbeats: 1, ..EventCounts::default() };
     let prelude = Prelude::Divided;
     let reached = vec![Reached::SecondLeader];
-    explore(Bounds { name: "broken link", prelude, at_most, batch_entries_max: 1, reached, ..with_leader() });
+    explore(Bounds { name: "broken link", prelude, limits, batch_entries_max: 1, reached, ..with_leader() });
 }
 
 #[test]
 #[ignore = "takes seconds; the smaller models change members too"]
 fn the_leader_is_removed() {
-    let at_most = Times { changes: 1, losses: 1, crashes: 1, ..Times::default() };
+    let limits = EventCounts { changes: 1, losses: 1, crashes: 1, ..EventCounts::default() };
     let changes = vec![bound(nodes([2, 3]).into_iter())];
     let reached = vec![Reached::Change, Reached::SecondLeader];
-    explore(Bounds { name: "removed", at_most, changes, timeouts: vec![nodes([2])], reached, ..with_leader() });
+    explore(Bounds { name: "removed", limits, changes, timeouts: vec![nodes([2])], reached, ..with_leader() });
 }
 
 #[test]
 fn a_voter_is_replaced() {
-    let at_most = Times { changes: 1, losses: 1, ..Times::default() };
+    let limits = EventCounts { changes: 1, losses: 1, ..EventCounts::default() };
     let changes = vec![bound(nodes([1, 3]).into_iter())];
     let reached = vec![Reached::Change, Reached::SecondLeader];
     let two = Bounds { nodes: 3, bootstrap: bound(nodes([1, 2]).into_iter()), ..with_leader() };
-    explore(Bounds { name: "replace", at_most, changes, timeouts: vec![nodes([1]), nodes([2, 3])], reached, ..two });
+    explore(Bounds { name: "replace", limits, changes, timeouts: vec![nodes([1]), nodes([2, 3])], reached, ..two });
 }
 
 /// Goes from three voters to two, with only one in common. Without joint consensus, each set could decide alone.
 #[test]
 #[ignore = "takes minutes"]
 fn a_majority_of_voters_is_replaced() {
-    let at_most = Times { changes: 1, proposals: 1, ..Times::default() };
+    let limits = EventCounts { changes: 1, proposals: 1, ..EventCounts::default() };
     let changes = vec![bound(nodes([1, 4]).into_iter())];
     let reached = vec![Reached::SecondLeader, Reached::Command];
     explore(Bounds {
         name: "most replaced",
         nodes: 4,
-        at_most,
+        limits,
         changes,
         timeouts: vec![nodes([2])],
         reached,
@@ -179,76 +179,82 @@ fn a_majority_of_voters_is_replaced() {
 #[test]
 #[ignore = "takes seconds; the smaller models change members too"]
 fn a_learner_is_promoted() {
-    let at_most = Times { heartbeats: 2, changes: 1, losses: 1, ..Times::default() };
+    let limits = EventCounts { heartbeats: 2, changes: 1, losses: 1, ..EventCounts::default() };
     let mut next = bound(nodes([1, 2]).into_iter());
     next.learners.insert(NodeId(3), Learner { promote: true, storage: None });
     let reached = vec![Reached::Change, Reached::Promotion];
     let two = Bounds { nodes: 3, bootstrap: bound(nodes([1, 2]).into_iter()), ..with_leader() };
-    explore(Bounds { name: "learner", at_most, changes: vec![next], timeouts: vec![nodes([2, 3])], reached, ..two });
+    explore(Bounds { name: "learner", limits, changes: vec![next], timeouts: vec![nodes([2, 3])], reached, ..two });
 }
 
 #[test]
 fn a_disk_is_damaged() {
-    let at_most = Times { damages: 1, proposals: 1, ..Times::default() };
+    let limits = EventCounts { damages: 1, proposals: 1, ..EventCounts::default() };
     let reached = vec![Reached::SecondLeader, Reached::Command, Reached::Resync];
     let (timeouts, may_crash) = (vec![nodes([2])], nodes([3]));
-    explore(Bounds { name: "damage", at_most, timeouts, may_crash, batch_entries_max: 1, reached, ..with_leader() });
+    explore(Bounds { name: "damage", limits, timeouts, may_crash, batch_entries_max: 1, reached, ..with_leader() });
 }
 
 #[test]
 fn a_node_that_has_lost_its_state_votes() {
-    let at_most = Times { state_losses: 1, proposals: 1, ..Times::default() };
+    let limits = EventCounts { state_losses: 1, proposals: 1, ..EventCounts::default() };
     let reached = vec![Reached::SecondLeader, Reached::Command, Reached::Resync];
     let (timeouts, may_crash) = (vec![nodes([2, 3])], nodes([1, 3]));
-    explore(Bounds { name: "lost state", at_most, timeouts, may_crash, reached, ..with_leader() });
+    explore(Bounds { name: "lost state", limits, timeouts, may_crash, reached, ..with_leader() });
 }
 
 #[test]
 fn a_node_drops_its_state_for_a_snapshot_that_was_committed_without_it() {
-    let at_most =
-        Times { allowed_drops: 2, proposals: 1, compactions: 1, losses: 1, broken_links: 1, ..Times::default() };
+    let limits = EventCounts {
+        allowed_drops: 2,
+        proposals: 1,
+        compactions: 1,
+        losses: 1,
+        broken_links: 1,
+        ..EventCounts::default()
+    };
     let reached = vec![Reached::Drop, Reached::Resync];
-    explore(Bounds { name: "dropped state", at_most, reached, ..with_leader() });
+    explore(Bounds { name: "dropped state", limits, reached, ..with_leader() });
 }
 
 /// Shows why a node may not resync without the leader's consent: only one copy of a committed entry would remain.
 #[test]
 #[should_panic(expected = "not always: committed entries stay on a majority")]
 fn a_current_node_cannot_drop_its_state_on_its_own() {
-    let at_most = Times { free_drops: 1, proposals: 1, heartbeats: 1, ..Times::default() };
-    explore(Bounds { name: "free drop", at_most, may_crash: nodes([3]), reached: Vec::new(), ..with_leader() });
+    let limits = EventCounts { free_drops: 1, proposals: 1, heartbeats: 1, ..EventCounts::default() };
+    explore(Bounds { name: "free drop", limits, may_crash: nodes([3]), reached: Vec::new(), ..with_leader() });
 }
 
 #[test]
 fn a_disk_is_lost() {
-    let at_most = Times { wipes: 1, proposals: 1, ..Times::default() };
+    let limits = EventCounts { wipes: 1, proposals: 1, ..EventCounts::default() };
     let reached = vec![Reached::SecondLeader, Reached::Command];
     let (timeouts, may_crash) = (vec![nodes([2])], nodes([3]));
-    explore(Bounds { name: "wiped", at_most, timeouts, may_crash, reached, ..with_leader() });
+    explore(Bounds { name: "wiped", limits, timeouts, may_crash, reached, ..with_leader() });
 }
 
 #[test]
 fn leadership_is_handed_over_while_reads_wait() {
-    let at_most = Times { transfers: 1, reads: 1, ..Times::default() };
+    let limits = EventCounts { transfers: 1, reads: 1, ..EventCounts::default() };
     let reached = vec![Reached::Transfer, Reached::Read];
-    explore(Bounds { name: "transfer", at_most, reached, ..with_leader() });
+    explore(Bounds { name: "transfer", limits, reached, ..with_leader() });
 }
 
 #[test]
 fn a_deposed_leader_is_asked_for_a_read() {
-    let at_most = Times { proposals: 1, reads: 1, ..Times::default() };
+    let limits = EventCounts { proposals: 1, reads: 1, ..EventCounts::default() };
     let reached = vec![Reached::Read, Reached::Command];
-    explore(Bounds { name: "read", at_most, timeouts: vec![nodes([2])], reached, ..with_leader() });
+    explore(Bounds { name: "read", limits, timeouts: vec![nodes([2])], reached, ..with_leader() });
 }
 
 #[test]
 fn two_changes_follow_each_other() {
-    let at_most = Times { changes: 2, proposals: 1, ..Times::default() };
+    let limits = EventCounts { changes: 2, proposals: 1, ..EventCounts::default() };
     // The second change replaces two voters with a single new one.
     let changes = vec![bound(nodes([3]).into_iter()), bound(nodes([2, 3]).into_iter())];
     let reached = vec![Reached::Change, Reached::SecondLeader];
     let two = Bounds { nodes: 3, bootstrap: bound(nodes([1, 2]).into_iter()), ..with_leader() };
-    explore(Bounds { name: "two changes", at_most, changes, timeouts: vec![nodes([2, 3])], reached, ..two });
+    explore(Bounds { name: "two changes", limits, changes, timeouts: vec![nodes([2, 3])], reached, ..two });
 }
 
 /// Takes minutes, like the other ignored tests:
@@ -256,25 +262,17 @@ fn two_changes_follow_each_other() {
 #[test]
 #[ignore = "takes minutes"]
 fn far_with_slow_disks() {
-    let at_most = Times { proposals: 2, crashes: 1, ..Times::default() };
+    let limits = EventCounts { proposals: 2, crashes: 1, ..EventCounts::default() };
     let (timeouts, may_crash) = (vec![nodes([2])], nodes([1, 2, 3]));
     let reached = vec![Reached::SecondLeader, Reached::Command];
-    explore(Bounds {
-        name: "far: slow disks",
-        slow_disk: true,
-        at_most,
-        timeouts,
-        may_crash,
-        reached,
-        ..with_leader()
-    });
+    explore(Bounds { name: "far: slow disks", slow_disk: true, limits, timeouts, may_crash, reached, ..with_leader() });
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn far_with_damage() {
-    let at_most = Times { proposals: 1, damages: 1, crashes: 1, ..Times::default() };
+    let limits = EventCounts { proposals: 1, damages: 1, crashes: 1, ..EventCounts::default() };
     let (timeouts, may_crash) = (vec![nodes([2]), nodes([1])], nodes([3]));
     let reached = vec![Reached::SecondLeader, Reached::Command, Reached::Resync];
-    explore(Bounds { name: "far: damage", at_most, timeouts, may_crash, reached, ..with_leader() });
+    explore(Bounds { name: "far: damage", limits, timeouts, may_crash, reached, ..with_leader() });
 }

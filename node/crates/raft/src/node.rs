@@ -27,7 +27,7 @@ pub(crate) struct Node {
     /// The nodes that should not lead. See `fitness`.
     pub(crate) unfit: BTreeSet<NodeId>,
     /// Our log is known to match the current leader's up to this index.
-    pub(crate) agreed: Index,
+    pub(crate) matched_index: Index,
     pub(crate) election_timer: ElectionTimer,
     /// When we last heard from the current leader. `None` if we have not, or can no longer assume that it is alive.
     pub(crate) last_leader_contact_at: Option<u64>,
@@ -42,7 +42,7 @@ pub(crate) struct Node {
     pub(crate) snapshot: Option<SnapshotMeta>,
     /// Whether we are waiting for the driver to take a snapshot.
     pub(crate) snapshot_requested: bool,
-    pub(crate) receiving: Option<Receiving>,
+    pub(crate) receiving: Option<IncomingSnapshot>,
     /// Entries up to this index have been handed to the driver to apply.
     pub(crate) delivered: Index,
     pub(crate) output: Output,
@@ -78,7 +78,7 @@ pub(crate) struct Transfer {
 
 /// A snapshot that this node is receiving.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Receiving {
+pub(crate) struct IncomingSnapshot {
     pub(crate) meta: SnapshotMeta,
     /// The number of bytes stored so far. `None` while the driver is storing a chunk.
     pub(crate) stored: Option<u64>,
@@ -114,7 +114,7 @@ impl Node {
             commit,
             lacks_state,
             unfit: BTreeSet::new(),
-            agreed: Index(0),
+            matched_index: Index(0),
             election_timer: ElectionTimer::new(config.seed),
             last_leader_contact_at: None,
             leader_seen_at: 0,
@@ -172,7 +172,7 @@ impl Node {
     pub(crate) fn enter_term(&mut self, term: Term, vote: Option<NodeId>, cause: Cause) {
         assert!(term > self.hard.term, "the term would fall from {} to {term}", self.hard.term);
         (self.hard.term, self.hard.voted_for) = (term, vote);
-        self.agreed = Index(0);
+        self.matched_index = Index(0);
         self.last_leader_contact_at = None;
         self.observe(Observation::TermRaised { cause });
     }
@@ -193,7 +193,7 @@ impl Node {
         if self.config.spreads_timeouts {
             let voters = &self.membership().voters;
             if let Some(position) = voters.iter().position(|voter| *voter == self.id()) {
-                range = crate::timer::own_part(range, position as u64, voters.len() as u64, self.hard.term.0);
+                range = crate::timer::timeout_slice(range, position as u64, voters.len() as u64, self.hard.term.0);
             }
         }
         self.election_timer.restart(self.now, range);
@@ -238,7 +238,7 @@ impl Node {
     }
 
     /// Sends a message about a term that we have not entered. It makes no promise about our disk, so it need not wait.
-    pub(crate) fn ask_about_term(&mut self, to: NodeId, term: Term, body: Body) {
+    pub(crate) fn send_in_future_term(&mut self, to: NodeId, term: Term, body: Body) {
         let envelope = self.envelope(to, term, body);
         self.output.send_now.push(envelope);
     }
@@ -287,16 +287,16 @@ impl Node {
 #[cfg(test)]
 impl Node {
     /// Resets all times and counters, for the model checker. Returns the number of completed writes.
-    pub(crate) fn forget_age(&mut self, is_following: bool) -> u64 {
+    pub(crate) fn reset_times(&mut self, is_following: bool) -> u64 {
         assert_eq!(self.output, Output::default(), "an output was not taken");
         let completed = self.persisted.0;
         self.persisted = WriteSeq(0);
         self.last_write.0 -= completed;
         self.written.1.0 = self.written.1.0.saturating_sub(completed);
-        self.log.forget_age(completed);
+        self.log.reset_times(completed);
         self.messages_sent = 0;
         (self.now, self.leader_seen_at) = (0, 0);
-        self.election_timer.forget_age(self.config.seed);
+        self.election_timer.reset_times(self.config.seed);
         self.last_leader_contact_at = self.last_leader_contact_at.filter(|_| is_following).map(|_| 0);
         if let Some(transfer) = &mut self.transfer {
             transfer.since = 0;

@@ -133,10 +133,10 @@ impl Raft {
     }
 
     /// Checks a message's origin, and returns whether the message should be processed.
-    pub(crate) fn screen(&mut self, envelope: &Envelope) -> bool {
-        let (own, said) = (self.node.origin, envelope.origin);
+    pub(crate) fn check_origin(&mut self, envelope: &Envelope) -> bool {
+        let (ours, theirs) = (self.node.origin, envelope.origin);
         // Responses are treated leniently, because a replica responds with its old origin until it has the snapshot.
-        let is_answer = matches!(
+        let is_response = matches!(
             envelope.body,
             Body::Vote { .. }
                 | Body::Appended { .. }
@@ -144,18 +144,18 @@ impl Raft {
                 | Body::HeartbeatReply { .. }
                 | Body::SnapshotWanted { .. }
         );
-        if own.conflicts_with(said) {
+        if ours.conflicts_with(theirs) {
             self.refuse(envelope.from, envelope.id, MessageRefusal::OtherOrigin);
             // The earlier of two bootstraps wins, but the later of two recoveries.
-            let yields = if own.generation == 0 { said.id < own.id } else { said.id > own.id };
-            if yields && !is_answer {
+            let must_halt = if ours.generation == 0 { theirs.id < ours.id } else { theirs.id > ours.id };
+            if must_halt && !is_response {
                 self.halt_as_second_copy();
             }
             return false;
         }
-        self.learn_generation(said.generation);
+        self.learn_generation(theirs.generation);
         // Drop a request from an outdated generation, and tell its sender about the newest one.
-        if !is_answer && said.generation < self.node.newest_generation {
+        if !is_response && theirs.generation < self.node.newest_generation {
             self.tell_generation(envelope.from);
             return false;
         }

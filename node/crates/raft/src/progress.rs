@@ -47,7 +47,7 @@ struct Batch {
 enum Mode {
     Probing {
         /// When the probe in flight was sent.
-        asked_at: Option<u64>,
+        sent_at: Option<u64>,
     },
     Replicating {
         window: VecDeque<Batch>,
@@ -55,11 +55,11 @@ enum Mode {
     },
     Snapshot {
         /// When the offer or chunk in flight was sent.
-        asked_at: Option<u64>,
+        sent_at: Option<u64>,
         /// The number of bytes that the follower has stored, which is where the chunk in flight starts.
         offset: u64,
         /// Whether the offer or chunk in flight is a retry.
-        is_repeated: bool,
+        is_retry: bool,
         /// The adaptive timeout for a chunk. It only applies if it exceeds the normal response timeout.
         timeout_ticks: u64,
     },
@@ -77,7 +77,7 @@ pub(crate) struct Window {
 
 /// A learner's catch-up round. Its goal is the leader's last index at the time the round began (thesis 4.2.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Round {
+struct CatchUpRound {
     goal: Index,
     since: u64,
 }
@@ -102,7 +102,7 @@ pub(crate) struct Progress {
     /// The highest commit index that was sent to the follower.
     commit_sent: Index,
     /// The current catch-up round, if the follower is a learner.
-    round: Option<Round>,
+    round: Option<CatchUpRound>,
     caught_up: bool,
     /// Set for a removed member. We keep sending to it until this tick, so that it learns of its removal.
     removed_until: Option<u64>,
@@ -125,7 +125,7 @@ impl Progress {
             round: None,
             caught_up: false,
             removed_until: None,
-            mode: Mode::Probing { asked_at: None },
+            mode: Mode::Probing { sent_at: None },
         }
     }
 
@@ -240,7 +240,7 @@ impl Progress {
     /// Returns the number of batches in flight.
     pub(crate) fn in_flight(&self) -> usize {
         match &self.mode {
-            Mode::Probing { asked_at } | Mode::Snapshot { asked_at, .. } => usize::from(asked_at.is_some()),
+            Mode::Probing { sent_at } | Mode::Snapshot { sent_at, .. } => usize::from(sent_at.is_some()),
             Mode::Replicating { window, .. } => window.len(),
         }
     }
@@ -249,7 +249,7 @@ impl Progress {
     /// snapshot offer counts as a batch.
     pub(crate) fn may_send(&self, last: Index, limit: Window) -> bool {
         match &self.mode {
-            Mode::Probing { asked_at } | Mode::Snapshot { asked_at, .. } => asked_at.is_none(),
+            Mode::Probing { sent_at } | Mode::Snapshot { sent_at, .. } => sent_at.is_none(),
             Mode::Replicating { window, bytes } => {
                 self.next <= last && window.len() < limit.batches && *bytes < limit.bytes
             }
@@ -259,26 +259,26 @@ impl Progress {
     /// Records that we sent a batch ending at `last`. An empty probe ends at `next - 1`.
     pub(crate) fn sent(&mut self, last: Index, bytes: usize, now: u64) {
         match &mut self.mode {
-            Mode::Probing { asked_at } => *asked_at = Some(now),
+            Mode::Probing { sent_at } => *sent_at = Some(now),
             Mode::Replicating { window, bytes: total } => {
                 window.push_back(Batch { last, bytes, sent_at: now });
                 *total += bytes;
                 self.next = last.next();
             }
-            Mode::Snapshot { .. } => self.mode = Mode::Probing { asked_at: Some(now) },
+            Mode::Snapshot { .. } => self.mode = Mode::Probing { sent_at: Some(now) },
         }
     }
 
     /// Records that we offered a snapshot. Returns whether this was the first offer.
     pub(crate) fn offered_snapshot(&mut self, now: u64) -> bool {
         match &mut self.mode {
-            Mode::Snapshot { asked_at, is_repeated, .. } => {
-                *asked_at = Some(now);
-                *is_repeated = true;
+            Mode::Snapshot { sent_at, is_retry, .. } => {
+                *sent_at = Some(now);
+                *is_retry = true;
                 false
             }
             Mode::Probing { .. } | Mode::Replicating { .. } => {
-                self.mode = Mode::Snapshot { asked_at: Some(now), offset: 0, is_repeated: false, timeout_ticks: 0 };
+                self.mode = Mode::Snapshot { sent_at: Some(now), offset: 0, is_retry: false, timeout_ticks: 0 };
                 true
             }
         }
@@ -286,23 +286,23 @@ impl Progress {
 
     /// Records that we are sending the chunk at offset `at`, and updates the timeout from the previous round trip.
     pub(crate) fn sent_chunk(&mut self, at: u64, now: u64) {
-        if let Mode::Snapshot { asked_at, offset, is_repeated, timeout_ticks } = &mut self.mode {
+        if let Mode::Snapshot { sent_at, offset, is_retry, timeout_ticks } = &mut self.mode {
             // A request for a later offset acknowledges the previous chunk. Measure its round trip, unless it was
             // resent.
-            if let Some(since) = asked_at.filter(|_| at > *offset && !*is_repeated) {
+            if let Some(since) = sent_at.filter(|_| at > *offset && !*is_retry) {
                 *timeout_ticks = 2 * (now - since);
             }
             // The retry flag only carries over if the follower asks for the same chunk again.
-            *is_repeated &= at == *offset;
-            *asked_at = Some(now);
+            *is_retry &= at == *offset;
+            *sent_at = Some(now);
             *offset = at;
         }
     }
 
     /// Allows a new offer, because the snapshot that the follower was receiving no longer exists.
     pub(crate) fn offer_again(&mut self) {
-        if let Mode::Snapshot { asked_at, .. } = &mut self.mode {
-            *asked_at = None;
+        if let Mode::Snapshot { sent_at, .. } = &mut self.mode {
+            *sent_at = None;
         }
     }
 
@@ -342,7 +342,7 @@ impl Progress {
         }
         // Probe at the hint, but always before the rejected index and never before the match index.
         self.next = at.min(prev.prev()).max(self.matched).next();
-        self.mode = Mode::Probing { asked_at: None };
+        self.mode = Mode::Probing { sent_at: None };
         true
     }
 
@@ -350,10 +350,10 @@ impl Progress {
     /// probing, we repeat the same probe: a new leader's match index is 0, and starting there could force a snapshot.
     pub(crate) fn probe_again(&mut self) {
         match &mut self.mode {
-            Mode::Probing { asked_at } | Mode::Snapshot { asked_at, .. } => *asked_at = None,
+            Mode::Probing { sent_at } | Mode::Snapshot { sent_at, .. } => *sent_at = None,
             Mode::Replicating { .. } => {
                 self.next = self.matched.next();
-                self.mode = Mode::Probing { asked_at: None };
+                self.mode = Mode::Probing { sent_at: None };
             }
         }
     }
@@ -374,7 +374,7 @@ impl Progress {
     /// Returns when the oldest batch in flight was sent.
     pub(crate) fn unanswered_since(&self) -> Option<u64> {
         match &self.mode {
-            Mode::Probing { asked_at } | Mode::Snapshot { asked_at, .. } => *asked_at,
+            Mode::Probing { sent_at } | Mode::Snapshot { sent_at, .. } => *sent_at,
             Mode::Replicating { window, .. } => window.front().map(|b| b.sent_at),
         }
     }
@@ -382,11 +382,11 @@ impl Progress {
     /// Updates whether a learner has caught up. In each *round*, the learner must reach the index that was our last
     /// when the round began. It has caught up if its latest round took less than `timeout` ticks and it has all
     /// committed entries.
-    pub(crate) fn measure(&mut self, last: Index, commit: Index, now: u64, timeout: u64) {
-        let round = *self.round.get_or_insert(Round { goal: last, since: now });
+    pub(crate) fn update_catch_up(&mut self, last: Index, commit: Index, now: u64, timeout: u64) {
+        let round = *self.round.get_or_insert(CatchUpRound { goal: last, since: now });
         if self.matched >= round.goal {
             self.caught_up = now - round.since < timeout && self.matched >= commit;
-            self.round = Some(Round { goal: last, since: now });
+            self.round = Some(CatchUpRound { goal: last, since: now });
         } else if now - round.since >= timeout {
             self.caught_up = false;
         }
@@ -401,15 +401,15 @@ impl Progress {
 #[cfg(test)]
 impl Progress {
     /// Resets all timestamps, for the model checker.
-    pub(crate) fn forget_age(&mut self, removed_until: u64) {
+    pub(crate) fn reset_times(&mut self, removed_until: u64) {
         self.last_contact_at = self.last_contact_at.map(|_| 0);
         self.removed_until = self.removed_until.map(|_| removed_until);
         if let Some(round) = &mut self.round {
             round.since = 0;
         }
         match &mut self.mode {
-            Mode::Probing { asked_at } => *asked_at = asked_at.map(|_| 0),
-            Mode::Snapshot { asked_at, timeout_ticks, .. } => (*asked_at, *timeout_ticks) = (asked_at.map(|_| 0), 0),
+            Mode::Probing { sent_at } => *sent_at = sent_at.map(|_| 0),
+            Mode::Snapshot { sent_at, timeout_ticks, .. } => (*sent_at, *timeout_ticks) = (sent_at.map(|_| 0), 0),
             Mode::Replicating { window, .. } => window.iter_mut().for_each(|batch| batch.sent_at = 0),
         }
     }

@@ -91,7 +91,7 @@ impl Raft {
     pub fn receive(&mut self, envelope: Envelope) {
         assert_eq!(envelope.to, self.node.id(), "a message for another node was delivered here");
         // Drop messages from another process that uses our id, and from logs with a different origin.
-        if envelope.from == envelope.to || !self.screen(&envelope) {
+        if envelope.from == envelope.to || !self.check_origin(&envelope) {
             return;
         }
         let refusal = self.message_refusal(&envelope);
@@ -127,12 +127,12 @@ impl Raft {
             {
                 self.node.reply_to_heartbeat(from, ReadRound(0));
             }
-            (Body::Append(append), _) => self.hear_leader(from, message).handle_append(from, message, append),
+            (Body::Append(append), _) => self.follow_leader(from, message).handle_append(from, message, append),
             (Body::Heartbeat { commit, read, .. }, _) => {
-                self.hear_leader(from, message).handle_heartbeat(from, commit, read);
+                self.follow_leader(from, message).handle_heartbeat(from, commit, read);
             }
-            (Body::SnapshotOffer(meta), _) => self.hear_leader(from, message).handle_snapshot_offer(from, *meta),
-            (Body::SnapshotChunk(chunk), _) => self.hear_leader(from, message).handle_snapshot_chunk(chunk),
+            (Body::SnapshotOffer(meta), _) => self.follow_leader(from, message).handle_snapshot_offer(from, *meta),
+            (Body::SnapshotChunk(chunk), _) => self.follow_leader(from, message).handle_snapshot_chunk(chunk),
             (Body::Repair(_), _) => {}
             (Body::TimeoutNow, _) if is_outdated => {}
             (Body::TimeoutNow, _) => self.handle_timeout_now(from, message),
@@ -249,12 +249,12 @@ impl Raft {
     /// Marks a committed entry as one that no follower is waiting to apply. The leader then skips the extra message
     /// that would announce the commit, and followers learn of it from the next append or heartbeat.
     pub fn commit_can_wait(&mut self, index: Index) {
-        let Role::Leader(Leader { unhurried, .. }) = &mut self.role else { return };
+        let Role::Leader(Leader { deferred_commits, .. }) = &mut self.role else { return };
         // Extend the current run of such entries if this one follows it directly. Otherwise start a new run.
-        if unhurried.last.next() != index {
-            unhurried.after = index.prev();
+        if deferred_commits.last.next() != index {
+            deferred_commits.after = index.prev();
         }
-        unhurried.last = index;
+        deferred_commits.last = index;
     }
 
     /// Sets the state machine hash to include in heartbeats and their replies.
@@ -302,7 +302,7 @@ impl Raft {
     }
 
     /// Follows `leader` after a message that only this term's leader can send. Returns the node to handle the message.
-    fn hear_leader(&mut self, leader: NodeId, message: u64) -> &mut Node {
+    fn follow_leader(&mut self, leader: NodeId, message: u64) -> &mut Node {
         if self.leader() != Some(leader) {
             assert_eq!(self.leader(), None, "two leaders in {}: {leader} is the second", self.term());
             self.become_follower(Some(leader), Cause::OtherLeads { leader, message });
@@ -330,15 +330,15 @@ impl Raft {
 #[cfg(test)]
 impl Raft {
     /// Resets all times and counters, so that the model checker can merge nodes that differ only in age.
-    pub(crate) fn forget_age(&mut self) {
+    pub(crate) fn reset_times(&mut self) {
         let is_following = matches!(self.role, Role::Follower { leader: Some(_) });
-        let completed = self.node.forget_age(is_following);
+        let completed = self.node.reset_times(is_following);
         match &mut self.role {
             Role::Follower { .. } | Role::PreCandidate { .. } => {}
             Role::Candidate { own_vote, .. } => {
                 *own_vote = own_vote.map(|own| WriteSeq(own.0.saturating_sub(completed)));
             }
-            Role::Leader(leader) => leader.forget_age(&self.node),
+            Role::Leader(leader) => leader.reset_times(&self.node),
         }
     }
 }

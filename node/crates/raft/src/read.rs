@@ -63,7 +63,7 @@ impl Leader {
         }
         // One of these reads may have been requested by a follower, which must apply this index before it can answer.
         // So we announce the commit index promptly, even if it was marked with `commit_can_wait`.
-        self.unhurried.after = node.commit;
+        self.deferred_commits.after = node.commit;
         // A leader that is the only voter confirms the round by itself.
         self.confirm_reads(node);
         true

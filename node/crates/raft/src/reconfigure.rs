@@ -47,9 +47,9 @@ impl Raft {
     /// # Errors
     /// If the change is refused, in which case nothing is appended.
     pub fn change_membership(&mut self, next: Membership) -> Result<(Term, Index), ChangeError> {
-        let towards = self.plan_membership(next)?;
+        let transition = self.plan_membership(next)?;
         let Raft { node, role: Role::Leader(leader) } = self else { unreachable!("only a leader plans a change") };
-        leader.append_membership(node, towards);
+        leader.append_membership(node, transition);
         Ok((node.term(), node.log.last().0))
     }
 
@@ -68,11 +68,11 @@ impl Raft {
         if let Some(node) = next.voters.iter().find(|voter| next.learners.contains_key(voter)) {
             return Err(ChangeError::Twice { node: *node });
         }
-        let towards = node.membership().towards(next);
-        if towards == *node.membership() {
+        let transition = node.membership().transition_to(next);
+        if transition == *node.membership() {
             return Err(ChangeError::NothingToDo);
         }
-        Ok(towards)
+        Ok(transition)
     }
 
     /// Steps down if our removal as a voter has been committed, and asks the most up-to-date follower to campaign.
@@ -83,8 +83,8 @@ impl Raft {
         if is_voter || node.log.membership_index() > node.commit || !node.own_term_committed() {
             return;
         }
-        let able = membership.voters.iter().filter(|voter| leader.may_hand_over(node, **voter));
-        let successor = able.max_by_key(|voter| leader.followers[voter].matched()).copied();
+        let eligible = membership.voters.iter().filter(|voter| leader.may_hand_over(node, **voter));
+        let successor = eligible.max_by_key(|voter| leader.followers[voter].matched()).copied();
         self.become_follower(None, Cause::Removed);
         if let Some(successor) = successor {
             self.node.send_now(successor, Body::TimeoutNow);
@@ -137,7 +137,7 @@ impl Leader {
     pub(crate) fn maintain_members(&mut self, node: &mut Node) {
         self.followers.retain(|_, progress| progress.removed_until().is_none_or(|until| node.now < until));
         self.measure_learners(node);
-        self.ask_new_directories(node);
+        self.verify_new_directories(node);
         if node.check_change().is_err() || node.transfer.is_some() {
             return;
         }
@@ -146,8 +146,8 @@ impl Leader {
             .or_else(|| self.with_replaced_disk(node))
             .or_else(|| self.with_promotions(node));
         if let Some(next) = next {
-            let towards = node.membership().towards(next);
-            self.append_membership(node, towards);
+            let transition = node.membership().transition_to(next);
+            self.append_membership(node, transition);
         }
     }
 
@@ -169,15 +169,15 @@ impl Leader {
         let voters = membership.voters.iter().filter(|voter| !membership.storages.contains_key(voter));
         let learners = membership.learners.iter().filter(|(_, learner)| learner.storage.is_none()).map(|(id, _)| id);
         let unbound: Vec<NodeId> = voters.chain(learners).copied().collect();
-        let found: BTreeMap<NodeId, StorageId> =
+        let storages_seen: BTreeMap<NodeId, StorageId> =
             unbound.iter().filter_map(|member| Some((*member, storage_of(*member)?))).collect();
         // Just after the election, wait to hear from all members, so that a single entry can bind them all.
         let may_wait = node.now - self.elected_at < u64::from(node.config.election_ticks_max);
-        if found.is_empty() || (may_wait && found.len() < unbound.len()) {
+        if storages_seen.is_empty() || (may_wait && storages_seen.len() < unbound.len()) {
             return None;
         }
         let mut next = membership.clone();
-        for (member, storage) in found {
+        for (member, storage) in storages_seen {
             match next.learners.get_mut(&member) {
                 Some(learner) => learner.storage = Some(storage),
                 None => {
@@ -219,7 +219,7 @@ impl Leader {
         let timeout = u64::from(node.config.election_ticks_min);
         for learner in node.membership().learners.keys() {
             if let Some(progress) = self.followers.get_mut(learner) {
-                progress.measure(node.log.last().0, node.commit, node.now, timeout);
+                progress.update_catch_up(node.log.last().0, node.commit, node.now, timeout);
             }
         }
     }

@@ -16,7 +16,7 @@ use crate::{
     Append, Body, Cause, Entry, EntryKind, Index, NodeId, Observation, ReadRound, Rejection, Sending,
     node::Node,
     progress::Progress,
-    role::{Leader, Unhurried},
+    role::{DeferredCommits, Leader},
 };
 
 /// The leader's side.
@@ -66,7 +66,7 @@ impl Leader {
     /// Returns the last committed entry that a follower may be waiting to apply. If the committed entries end with a
     /// run that was marked with `commit_can_wait`, this is the entry before that run.
     fn awaited_commit(&self, node: &Node) -> Index {
-        let Unhurried { after, last } = self.unhurried;
+        let DeferredCommits { after, last } = self.deferred_commits;
         if last == node.commit { after } else { node.commit }
     }
 
@@ -86,7 +86,7 @@ impl Leader {
     /// Handles a rejected append by probing further back, or by noting that the follower wants a snapshot.
     pub(crate) fn handle_rejected(&mut self, node: &mut Node, peer: NodeId, message: u64, rejection: Rejection) {
         let (hint, hint_term) = rejection.hint;
-        let (at, _) = node.log.agreement_possible_at(hint, hint_term);
+        let (at, _) = node.log.last_possible_match(hint, hint_term);
         let progress = self.progress_of(peer);
         let before = progress.sending();
         if let Some(at_least) = rejection.wants_snapshot {
@@ -228,14 +228,14 @@ impl Node {
         }
         // If we lack the preceding entry, tell the leader where to probe next.
         if self.log.term_at(prev) != Some(prev_term) {
-            let hint = self.log.agreement_possible_at(prev, prev_term);
+            let hint = self.log.last_possible_match(prev, prev_term);
             self.send_now(leader, Body::Rejected(Rejection { prev, hint, damaged, wants_snapshot: None }));
             return;
         }
         // The logs match up to `last`. Any later entries of ours are unverified, so do not commit them.
         let last = Index(prev.0 + entries.len() as u64);
         self.store_entries(entries, message);
-        self.agreed = self.agreed.max(last);
+        self.matched_index = self.matched_index.max(last);
         self.commit_up_to(commit.min(last));
         self.check_damage();
         let damaged = self.damage().is_some();
@@ -266,9 +266,9 @@ impl Node {
             // Only this leader creates entries in this term, so if we have one, the logs match up to it (log matching).
             // After a restart in an idle group, no append may arrive to tell us that.
             if !self.lacks_state && self.log.term_at(commit) == Some(self.term()) {
-                self.agreed = self.agreed.max(commit);
+                self.matched_index = self.matched_index.max(commit);
             }
-            self.commit_up_to(commit.min(self.agreed));
+            self.commit_up_to(commit.min(self.matched_index));
             self.check_damage();
             if self.lacks_state {
                 self.ask_for_snapshot(leader, self.commit, self.commit);

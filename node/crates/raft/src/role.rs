@@ -72,7 +72,7 @@ pub(crate) struct Leader {
     pub(crate) grace_until: u64,
     pub(crate) own_disk: OwnDisk,
     pub(crate) thrift: Thrift,
-    pub(crate) unhurried: Unhurried,
+    pub(crate) deferred_commits: DeferredCommits,
     pub(crate) reads: Reads,
     /// Members that have sent messages from a data directory other than the one they are bound to.
     pub(crate) new_directories: BTreeMap<NodeId, NewDirectory>,
@@ -123,7 +123,7 @@ pub(crate) struct Thrift {
 /// The latest run of consecutive entries that no follower is waiting to apply, so that we need no extra message to
 /// announce their commit. See [`Raft::commit_can_wait`](crate::Raft::commit_can_wait).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Unhurried {
+pub(crate) struct DeferredCommits {
     /// The index just before the run.
     pub(crate) after: Index,
     pub(crate) last: Index,

@@ -26,7 +26,7 @@ mod tests;
 
 use crate::{
     Body, Cause, Chunk, NodeId, Observation, Raft, Sending, SnapshotId, SnapshotMeta, SnapshotTask,
-    node::{Node, Receiving},
+    node::{IncomingSnapshot, Node},
     progress::Progress,
     role::{Leader, Role},
 };
@@ -119,7 +119,7 @@ impl Node {
             Some(receiving) if receiving.installing => {}
             Some(receiving) if receiving.meta == meta => self.ask_for_chunk(leader),
             Some(_) | None => {
-                self.receiving = Some(Receiving { meta: meta.clone(), stored: None, installing: false });
+                self.receiving = Some(IncomingSnapshot { meta: meta.clone(), stored: None, installing: false });
                 self.output.snapshots.push(SnapshotTask::Begin(meta));
             }
         }
@@ -191,7 +191,7 @@ impl Raft {
         node.delivered = index;
         // Our log now matches the leader's at least up to the snapshot, but installing it may have discarded later
         // entries.
-        node.agreed = node.agreed.max(index).min(node.log.last().0);
+        node.matched_index = node.matched_index.max(index).min(node.log.last().0);
         node.observe(Observation::SnapshotInstalled { index });
         node.check_damage();
         if let Some(leader) = self.leader() {

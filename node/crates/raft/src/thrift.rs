@@ -35,7 +35,7 @@ impl Leader {
             return Vec::new();
         }
         let replicating =
-            |voter| self.counted(node, voter).filter(|progress| progress.sending() == Sending::Replicating);
+            |voter| self.progress_if_counted(node, voter).filter(|progress| progress.sending() == Sending::Replicating);
         let stored = |voter| -> Option<Index> {
             if voter == node.id() { Some(node.log.durable()) } else { Some(replicating(voter)?.matched()) }
         };

@@ -52,19 +52,19 @@ impl ElectionTimer {
 
 /// Returns the slice of the timeout range that belongs to the voter at `position`. Giving each voter its own slice
 /// avoids split votes in slow motion (see `Config::spreads_timeouts`). The order of the voters rotates each term.
-pub(crate) fn own_part((min, max): (u32, u32), position: u64, voters: u64, term: u64) -> (u32, u32) {
+pub(crate) fn timeout_slice((min, max): (u32, u32), position: u64, voters: u64, term: u64) -> (u32, u32) {
     /// The first voter's head start, in percent of the range. In slow motion, this is long enough for the voter to win
     /// its pre-vote and request votes before the next timer expires.
     const HEAD_START: u64 = 47;
     /// Each slice is one percent wide, so the last slice begins here.
-    const LAST_PART: u64 = 99;
+    const LAST_SLICE: u64 = 99;
 
     // Start the rotation near the end, so that the first election does not suggest that the lowest id always wins.
     let first = (term % voters + voters.saturating_sub(2)) % voters;
-    // The first voter's slice is at 0%. The others are spread evenly from `HEAD_START` to `LAST_PART`.
+    // The first voter's slice is at 0%. The others are spread evenly from `HEAD_START` to `LAST_SLICE`.
     let percent = match (position + voters - first) % voters {
         0 => 0,
-        rank => HEAD_START + (LAST_PART - HEAD_START) * (rank - 1) / (voters - 2).max(1),
+        rank => HEAD_START + (LAST_SLICE - HEAD_START) * (rank - 1) / (voters - 2).max(1),
     };
     let ticks = |percent: u64| u32::try_from(u64::from(min) + u64::from(max - min) * percent / 100).unwrap_or(max);
     (ticks(percent), ticks(percent + 1))
@@ -73,7 +73,7 @@ pub(crate) fn own_part((min, max): (u32, u32), position: u64, voters: u64, term:
 #[cfg(test)]
 impl ElectionTimer {
     /// Resets the start time and the random number generator, for the model checker.
-    pub(crate) fn forget_age(&mut self, seed: u64) {
+    pub(crate) fn reset_times(&mut self, seed: u64) {
         self.started_at = 0;
         self.random = Random::new(seed);
     }

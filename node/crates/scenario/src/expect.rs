@@ -15,14 +15,14 @@ use crate::{
 
 /// Returns the leader with the highest term among the nodes that are up.
 pub(crate) fn leader(nodes: &Nodes) -> Option<NodeId> {
-    up(nodes).filter(|(_, status)| leads(status)).max_by_key(|(_, status)| status.term).map(|(id, _)| id)
+    running_nodes(nodes).filter(|(_, status)| is_leader(status)).max_by_key(|(_, status)| status.term).map(|(id, _)| id)
 }
 
-fn up(nodes: &Nodes) -> impl Iterator<Item = (NodeId, &wire::NodeStatus)> {
+fn running_nodes(nodes: &Nodes) -> impl Iterator<Item = (NodeId, &wire::NodeStatus)> {
     nodes.iter().filter_map(|(id, status)| Some((*id, status.as_ref()?)))
 }
 
-fn leads(status: &wire::NodeStatus) -> bool {
+fn is_leader(status: &wire::NodeStatus) -> bool {
     status.role() == wire::Role::Leader
 }
 
@@ -32,30 +32,30 @@ pub(crate) fn check(world: &mut impl World, programs: &Programs, expect: &Expect
     match expect {
         Expect::Client(client, state) => {
             let found = world.answer(*client).map_or(RequestState::Waiting, |answer| answer.state);
-            return holds(found == *state, || format!("it is {}", format!("{found:?}").to_lowercase()));
+            return ensure(found == *state, || format!("it is {}", format!("{found:?}").to_lowercase()));
         }
         Expect::SameAnswer(client, other) => {
             let [one, two] = [client, other].map(|client| world.answer(*client));
-            return holds(one.is_some() && one == two, || "they have different answers".into());
+            return ensure(one.is_some() && one == two, || "they have different answers".into());
         }
         Expect::Holders(recipe, names) => {
             let found = programs.holders(*recipe);
-            return holds(found == *names, || match found.is_empty() {
+            return ensure(found == *names, || match found.is_empty() {
                 true => "there is no holder".into(),
                 false => format!("it is held by {}", found.join(" and ")),
             });
         }
         Expect::Figure(figure, name, count) => {
             let found = programs.figure(*figure, name)?;
-            return holds(count.admits(found), || format!("it is {found}"));
+            return ensure(count.admits(found), || format!("it is {found}"));
         }
         Expect::LeaderOf(group, node) => {
             let found = group_rows::leader(&world.groups(), *group)?;
-            return holds(found == *node, || format!("{found} leads"));
+            return ensure(found == *node, || format!("{found} leads"));
         }
         Expect::Groups(filter, count) => {
             let found = filter.count(&world.groups());
-            return holds(count.admits(found), || format!("there are {found}"));
+            return ensure(count.admits(found), || format!("there are {found}"));
         }
         _ => {}
     }
@@ -63,54 +63,59 @@ pub(crate) fn check(world: &mut impl World, programs: &Programs, expect: &Expect
     let leader = leader(nodes);
     let found_leader = || leader.map_or("there is no leader".to_owned(), |node| format!("{node} leads"));
     match expect {
-        Expect::Leader(node) => holds(leader == Some(*node), found_leader),
-        Expect::LeaderOtherThan(node) => holds(leader.is_some_and(|leader| leader != *node), found_leader),
-        Expect::ALeader => holds(leader.is_some(), found_leader),
-        Expect::NoLeader => holds(leader.is_none(), found_leader),
+        Expect::Leader(node) => ensure(leader == Some(*node), found_leader),
+        Expect::LeaderOtherThan(node) => ensure(leader.is_some_and(|leader| leader != *node), found_leader),
+        Expect::ALeader => ensure(leader.is_some(), found_leader),
+        Expect::NoLeader => ensure(leader.is_none(), found_leader),
         Expect::Leaders(count) => {
-            let leaders: Vec<String> = up(nodes).filter(|(_, s)| leads(s)).map(|(id, _)| id.to_string()).collect();
-            holds(count.admits(leaders.len() as u64), || match leaders.len() {
+            let leaders: Vec<String> =
+                running_nodes(nodes).filter(|(_, s)| is_leader(s)).map(|(id, _)| id.to_string()).collect();
+            ensure(count.admits(leaders.len() as u64), || match leaders.len() {
                 0 => "there is no leader".into(),
                 _ => format!("those that lead are {}", leaders.join(" ")),
             })
         }
         Expect::Role(node, role) => {
             let found = status(nodes, *node)?.role();
-            holds(found == *role, || format!("it is a {}", describe::role(found)))
+            ensure(found == *role, || format!("it is a {}", describe::role(found)))
         }
         Expect::Up(node, is_up) => {
             let found = status(nodes, *node).is_ok();
-            holds(found == *is_up, || if found { "it is up".into() } else { "it is down".into() })
+            ensure(found == *is_up, || if found { "it is up".into() } else { "it is down".into() })
         }
-        Expect::Jobs(_) | Expect::Equal(_) if up(nodes).next().is_none() => Err("no node is up".into()),
-        Expect::Equal(wanted) => equal(nodes, wanted),
-        Expect::Jobs(count) => match up(nodes).find(|(_, status)| !count.admits(status.live_jobs)) {
+        Expect::Jobs(_) | Expect::Equal(_) if running_nodes(nodes).next().is_none() => Err("no node is up".into()),
+        Expect::Equal(wanted) => check_equal(nodes, wanted),
+        Expect::Jobs(count) => match running_nodes(nodes).find(|(_, status)| !count.admits(status.live_jobs)) {
             Some((id, status)) => Err(format!("{id} has {}", status.live_jobs)),
             None => Ok(()),
         },
         Expect::Term(node, count) => {
             let found = status(nodes, *node)?.term;
-            holds(count.admits(found), || format!("it is in T{found}"))
+            ensure(count.admits(found), || format!("it is in T{found}"))
         }
         Expect::Repaired(node, count) => {
             let found = status(nodes, *node)?.repaired_records;
-            holds(count.admits(found), || format!("it has repaired {found}"))
+            ensure(count.admits(found), || format!("it has repaired {found}"))
         }
-        Expect::LogIndex(place, node, count) => {
-            let found = place.of(status(nodes, *node)?);
-            holds(count.admits(found), || format!("it is {found}"))
+        Expect::LogIndex(log_index, node, count) => {
+            let found = log_index.read_from(status(nodes, *node)?);
+            ensure(count.admits(found), || format!("it is {found}"))
         }
         Expect::Members(node, voters) => {
             let found = membership(nodes, *node)?;
-            holds(found.outgoing.is_empty() && are(found.voters.iter().copied(), voters), || words(&found))
+            ensure(found.outgoing.is_empty() && same_nodes(found.voters.iter().copied(), voters), || {
+                describe_membership(&found)
+            })
         }
         Expect::Learners(node, learners) => {
             let found = membership(nodes, *node)?;
-            holds(are(found.learners.iter().map(|learner| learner.node), learners), || words(&found))
+            ensure(same_nodes(found.learners.iter().map(|learner| learner.node), learners), || {
+                describe_membership(&found)
+            })
         }
         Expect::Joint(node) => {
             let found = membership(nodes, *node)?;
-            holds(!found.outgoing.is_empty(), || words(&found))
+            ensure(!found.outgoing.is_empty(), || describe_membership(&found))
         }
         Expect::Client(..)
         | Expect::SameAnswer(..)
@@ -121,9 +126,9 @@ pub(crate) fn check(world: &mut impl World, programs: &Programs, expect: &Expect
     }
 }
 
-/// Succeeds if `is_so`. Otherwise fails with the description from `found`.
-fn holds(is_so: bool, found: impl FnOnce() -> String) -> Result<(), String> {
-    if is_so { Ok(()) } else { Err(found()) }
+/// Succeeds if `condition`. Otherwise fails with the description from `found`.
+fn ensure(condition: bool, found: impl FnOnce() -> String) -> Result<(), String> {
+    if condition { Ok(()) } else { Err(found()) }
 }
 
 fn status(nodes: &Nodes, node: NodeId) -> Result<&wire::NodeStatus, String> {
@@ -134,19 +139,19 @@ fn membership(nodes: &Nodes, node: NodeId) -> Result<wire::Membership, String> {
     Ok(status(nodes, node)?.membership.clone().unwrap_or_default())
 }
 
-fn words(membership: &wire::Membership) -> String {
+fn describe_membership(membership: &wire::Membership) -> String {
     describe::membership(membership, &|node| node.to_string())
 }
 
 /// Returns whether `found` and `wanted` are the same set of nodes.
-fn are(found: impl Iterator<Item = u64>, wanted: &[NodeId]) -> bool {
+fn same_nodes(found: impl Iterator<Item = u64>, wanted: &[NodeId]) -> bool {
     found.collect::<BTreeSet<_>>() == wanted.iter().map(|node| node.0).collect()
 }
 
 /// Checks that the nodes have the same log, commit index and state. An empty `wanted` means all nodes that are up.
-fn equal(nodes: &Nodes, wanted: &[NodeId]) -> Result<(), String> {
+fn check_equal(nodes: &Nodes, wanted: &[NodeId]) -> Result<(), String> {
     let all = match wanted {
-        [] => up(nodes).collect(),
+        [] => running_nodes(nodes).collect(),
         wanted => wanted.iter().map(|id| Ok((*id, status(nodes, *id)?))).collect::<Result<Vec<_>, String>>()?,
     };
     for pair in all.windows(2) {

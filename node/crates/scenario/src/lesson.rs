@@ -37,7 +37,7 @@ impl Scenario {
                 Some(_) => Some(false),
             };
             if after_text.is_some() && is_text != after_text {
-                let us = if is_text == Some(true) { SEEN_AFTER_US } else { READ_AFTER_US };
+                let us = if is_text == Some(true) { PAUSE_BEFORE_TEXT_US } else { PAUSE_AFTER_TEXT_US };
                 lines.push(Line { number: line.number, text: String::new(), command: Some(Statement::Run(us)) });
             }
             after_text = is_text;
@@ -48,8 +48,8 @@ impl Scenario {
 }
 
 /// The pause between a command and a text about it, and between a text and the next command.
-const SEEN_AFTER_US: u64 = 200_000;
-const READ_AFTER_US: u64 = 2_000;
+const PAUSE_BEFORE_TEXT_US: u64 = 200_000;
+const PAUSE_AFTER_TEXT_US: u64 = 2_000;
 
 /// A scenario with a title, divided into steps.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ pub struct Step {
 }
 
 /// The assumed reading speed, including time to look at what the words describe.
-const WORDS_A_MINUTE: usize = 60;
+const WORDS_PER_MINUTE: usize = 60;
 
 impl Lesson {
     /// Parses a lesson.
@@ -91,30 +91,30 @@ impl Lesson {
         let (mut setup, mut steps) = (Vec::new(), Vec::<Step>::new());
         let mut question = Question::default();
         for line in scenario.lines {
-            let wrong = |message: &str| ParseError { line: line.number, message: message.into() };
+            let error_at_line = |message: &str| ParseError { line: line.number, message: message.into() };
             let part = match &line.command {
                 Some(Statement::Lesson(part)) => Some(part.clone()),
                 _ => None,
             };
             if let Some(part) = &part {
-                question.check(part).map_err(|message| wrong(&message))?;
+                question.check(part).map_err(|message| error_at_line(&message))?;
             }
             match (part, steps.last_mut()) {
-                (Some(Part::Title(_)), _) if title.is_some() => return Err(wrong("a lesson has one title")),
+                (Some(Part::Title(_)), _) if title.is_some() => return Err(error_at_line("a lesson has one title")),
                 (Some(Part::Title(text)), _) => title = Some(text),
                 (Some(Part::Simulated(why)), _) => simulated = Some(why),
                 (Some(Part::Step(name)), _) => steps.push(Step { name, lines: Vec::new() }),
-                (Some(_), None) => return Err(wrong("expected a step first, such as: step The leader dies")),
+                (Some(_), None) => return Err(error_at_line("expected a step first, such as: step The leader dies")),
                 (None, None) => setup.push(line),
                 (_, Some(step)) => step.lines.push(line),
             }
         }
-        let missing = |message: &str| ParseError { line: last, message: message.into() };
+        let error_at_end = |message: &str| ParseError { line: last, message: message.into() };
         // Check that the last question has an answer, by pretending that another step follows.
-        question.check(&Part::Step(String::new())).map_err(|message| missing(&message))?;
-        let title = title.ok_or_else(|| missing("expected a title, such as: title The leader dies"))?;
+        question.check(&Part::Step(String::new())).map_err(|message| error_at_end(&message))?;
+        let title = title.ok_or_else(|| error_at_end("expected a title, such as: title The leader dies"))?;
         if steps.is_empty() {
-            return Err(missing("expected a step, such as: step The leader dies"));
+            return Err(error_at_end("expected a step, such as: step The leader dies"));
         }
         Ok(Lesson { title, simulated, setup, steps })
     }
@@ -131,7 +131,7 @@ impl Lesson {
     pub fn minutes(&self) -> usize {
         let lines = self.steps.iter().flat_map(|step| &step.lines);
         let words: usize = lines.filter(|line| is_text(line)).map(|line| line.text.split_whitespace().count()).sum();
-        words.div_ceil(WORDS_A_MINUTE).max(1)
+        words.div_ceil(WORDS_PER_MINUTE).max(1)
     }
 }
 

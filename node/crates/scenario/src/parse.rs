@@ -21,7 +21,7 @@ use crate::{
         ClockSetting, Condition, Count, Expect, Line, LogIndex, NodeAction, ParseError, Request, RequestState,
         Scenario, Statement, View,
     },
-    value::{self, Samples},
+    value::{self, Placeholders},
     words::{group, node, number},
 };
 
@@ -46,14 +46,14 @@ impl Scenario {
     /// # Errors
     /// Returns the first line that is not a valid command.
     pub fn parse(text: &str) -> Result<Scenario, ParseError> {
-        let (mut lines, mut samples) = (Vec::new(), Samples::default());
+        let (mut lines, mut placeholders) = (Vec::new(), Placeholders::default());
         let mut has_cluster = false;
         // `kill leader` kills the leading node, unless a program is named `leader`.
         let mut has_program_leader = false;
-        // Values in braces are not known until the scenario runs, so we parse with placeholders (`samples`).
+        // Values in braces are not known until the scenario runs, so we parse with placeholders (`placeholders`).
         for (number, text) in (1..).zip(text.lines()).filter(|(_, text)| !text.starts_with("  ")) {
-            let wrong = |message: String| ParseError { line: number, message };
-            let mut command = with_values(text, |words| samples.value(words)).map_err(wrong)?;
+            let error_at_line = |message: String| ParseError { line: number, message };
+            let mut command = parse_with_values(text, |words| placeholders.value(words)).map_err(error_at_line)?;
             match &command {
                 Some(Statement::Spawn(programs)) if has_cluster => {
                     has_program_leader |= programs.iter().any(|program| program.name == "leader");
@@ -61,17 +61,17 @@ impl Scenario {
                 Some(Statement::End { names, revoke: false })
                     if has_cluster && names == &["leader"] && !has_program_leader =>
                 {
-                    command = Some(Statement::Shell(ShellLine::parse(code(text)).map_err(wrong)?));
+                    command = Some(Statement::Shell(ShellLine::parse(strip_comment(text)).map_err(error_at_line)?));
                 }
                 Some(Statement::Cluster { .. }) => has_cluster = true,
-                Some(Statement::Let(name, value)) => samples.name(name, value),
+                Some(Statement::Let(name, value)) => placeholders.name(name, value),
                 None | Some(Statement::Lesson(Part::Title(_) | Part::Simulated(_))) => {}
-                Some(_) if !has_cluster => return Err(wrong(FIRST.into())),
+                Some(_) if !has_cluster => return Err(error_at_line(EXPECTED_CLUSTER.into())),
                 Some(_) => {}
             }
             lines.push(Line { number, text: text.trim_end().to_owned(), command });
         }
-        if has_cluster { Ok(Scenario { lines }) } else { Err(ParseError { line: 1, message: FIRST.into() }) }
+        if has_cluster { Ok(Scenario { lines }) } else { Err(ParseError { line: 1, message: EXPECTED_CLUSTER.into() }) }
     }
 
     /// Returns a warning for each line that looks like a statement but is skipped because it is indented.
@@ -79,10 +79,10 @@ impl Scenario {
     pub fn warnings(text: &str) -> Vec<ParseError> {
         // A skipped line's values may be undefined, so substitute any value that parses.
         let is_statement = |line: &str| {
-            let mut samples = Samples::default();
-            let mut reads_with =
-                |guess: &str| with_values(line, |words| samples.value(words).or_else(|_| Ok(guess.into())));
-            ["n1", "1"].into_iter().any(|guess| matches!(reads_with(guess), Ok(Some(_))))
+            let mut placeholders = Placeholders::default();
+            let mut parse_with =
+                |guess: &str| parse_with_values(line, |words| placeholders.value(words).or_else(|_| Ok(guess.into())));
+            ["n1", "1"].into_iter().any(|guess| matches!(parse_with(guess), Ok(Some(_))))
         };
         let skipped = (1..).zip(text.lines()).filter(|(_, line)| line.starts_with("  ") && is_statement(line));
         let message = |text: &str| format!("{:?} is not run, because it is indented", text.trim());
@@ -96,44 +96,47 @@ impl Line {
     /// # Errors
     /// A value is unknown, or makes the command invalid.
     pub fn fill(&self, value: impl FnMut(&[&str]) -> Result<String, String>) -> Result<Line, String> {
-        let code = code(&self.text);
+        let code = strip_comment(&self.text);
         if !code.contains('{') || shell::is_quoted(code) {
             return Ok(self.clone());
         }
         let text = value::fill(code, value)?;
-        Ok(Line { number: self.number, command: line(&text)?, text: text.trim_end().to_owned() })
+        Ok(Line { number: self.number, command: parse_line(&text)?, text: text.trim_end().to_owned() })
     }
 }
 
-const FIRST: &str = "expected a cluster as the first command, such as: cluster 3";
+const EXPECTED_CLUSTER: &str = "expected a cluster as the first command, such as: cluster 3";
 
 /// Strips the comment from a line.
-fn code(text: &str) -> &str {
+fn strip_comment(text: &str) -> &str {
     text.split('#').next().unwrap_or_default()
 }
 
 /// Parses a whole line. `value` is called with the words between each pair of braces.
-fn with_values(text: &str, value: impl FnMut(&[&str]) -> Result<String, String>) -> Result<Option<Statement>, String> {
-    if shell::is_quoted(code(text)) {
+fn parse_with_values(
+    text: &str,
+    value: impl FnMut(&[&str]) -> Result<String, String>,
+) -> Result<Option<Statement>, String> {
+    if shell::is_quoted(strip_comment(text)) {
         return Ok(Some(Statement::Shell(ShellLine::parse(text)?)));
     }
-    line(&value::fill(code(text), value)?)
+    parse_line(&value::fill(strip_comment(text), value)?)
 }
 
 /// Parses a line without its comment; `None` if it has no command.
-fn line(code: &str) -> Result<Option<Statement>, String> {
+fn parse_line(code: &str) -> Result<Option<Statement>, String> {
     let words: Vec<&str> = code.split_whitespace().collect();
     if words.is_empty() {
         return Ok(None);
     }
-    match command(&words) {
-        Err(_) if shell::is_meant(&words) => Ok(Some(Statement::Shell(ShellLine::parse(code)?))),
+    match parse_statement(&words) {
+        Err(_) if shell::looks_like_shell(&words) => Ok(Some(Statement::Shell(ShellLine::parse(code)?))),
         statement => statement.map(Some),
     }
 }
 
 /// Parses the words of one line.
-fn command(words: &[&str]) -> Result<Statement, String> {
+fn parse_statement(words: &[&str]) -> Result<Statement, String> {
     Ok(match words {
         ["cluster", nodes, speed @ ..] if let Some(timing) = timing(speed) => {
             Statement::Cluster { nodes: cluster_size(nodes)?, batch: None, timing, groups: None }
@@ -151,7 +154,7 @@ fn command(words: &[&str]) -> Result<Statement, String> {
         ["until", expected @ .., "within", time] => Statement::Until(expect(expected)?, duration_us(time)?),
         ["until", expected @ ..] => Statement::Until(expect(expected)?, UNTIL_US),
         ["lead", name] => Statement::Lead(node(name)?),
-        ["transfer", of, "to", name] => Statement::MoveLeader(group(of)?, node(name)?),
+        ["transfer", arg, "to", name] => Statement::MoveLeader(group(arg)?, node(name)?),
         ["load", jobs] => match number(jobs)? {
             jobs @ 0..=LOAD_MAX => Statement::Load(jobs),
             _ => return Err(format!("expected 0 to {LOAD_MAX} jobs a second, got {jobs}")),
@@ -171,14 +174,16 @@ fn command(words: &[&str]) -> Result<Statement, String> {
             _ => return Err(format!("expected 1 to {SUBMIT_MAX} jobs, got {count}")),
         },
         ["read", name] => Statement::Ask(node(name)?, Request::Read),
-        ["session", name, who] => Statement::Ask(node(name)?, Request::Session(client_name(who)?)),
-        ["call", name, who, "submit"] => Statement::Ask(node(name)?, Request::Call(client_name(who)?)),
-        ["again", name, who] => Statement::Ask(node(name)?, Request::Again(client_name(who)?, None)),
-        ["again", name, who, seq] => Statement::Ask(node(name)?, Request::Again(client_name(who)?, Some(number(seq)?))),
-        ["claim", name, who, lease] => {
-            Statement::Ask(node(name)?, Request::Claim(client_name(who)?, duration_us(lease)? / 1000))
+        ["session", name, client] => Statement::Ask(node(name)?, Request::Session(client_name(client)?)),
+        ["call", name, client, "submit"] => Statement::Ask(node(name)?, Request::Call(client_name(client)?)),
+        ["again", name, client] => Statement::Ask(node(name)?, Request::Again(client_name(client)?, None)),
+        ["again", name, client, seq] => {
+            Statement::Ask(node(name)?, Request::Again(client_name(client)?, Some(number(seq)?)))
         }
-        ["ack", name, who] => Statement::Ask(node(name)?, Request::Ack(client_name(who)?)),
+        ["claim", name, client, lease] => {
+            Statement::Ask(node(name)?, Request::Claim(client_name(client)?, duration_us(lease)? / 1000))
+        }
+        ["ack", name, client] => Statement::Ask(node(name)?, Request::Ack(client_name(client)?)),
         ["transfer", from, "->", to] => Statement::Ask(node(from)?, Request::Transfer(node(to)?)),
         ["add", name, new] => Statement::Ask(node(name)?, Request::Add { node: node(new)?, learner: false }),
         ["add", name, new, "learner"] => Statement::Ask(node(name)?, Request::Add { node: node(new)?, learner: true }),
@@ -194,27 +199,27 @@ fn command(words: &[&str]) -> Result<Statement, String> {
         ["unclog", from, "->", to, "backwards"] => Statement::Unclog(node(from)?, node(to)?, Arrival::Backwards),
         ["unclog", from, "->", to, "lost"] => Statement::Unclog(node(from)?, node(to)?, Arrival::Never),
         ["forge", from, "->", to, kind] => Statement::Forge(node(from)?, node(to)?, forgery(kind)?),
-        ["loss", part] => Statement::Network(Condition::Loss(percent(part)?)),
-        ["duplicate", part] => Statement::Network(Condition::Duplicate(percent(part)?)),
-        ["replay", part] => Statement::Network(Condition::Replay(percent(part)?)),
+        ["loss", rate] => Statement::Network(Condition::Loss(percent(rate)?)),
+        ["duplicate", rate] => Statement::Network(Condition::Duplicate(percent(rate)?)),
+        ["replay", rate] => Statement::Network(Condition::Replay(percent(rate)?)),
         ["delay", time] => delay(time)?,
-        ["timeout", names @ ..] => act(NodeAction::Timeout, names)?,
-        ["crash", names @ ..] => act(NodeAction::Crash, names)?,
-        ["reset", names @ ..] => act(NodeAction::Reset, names)?,
-        ["start", names @ ..] => act(NodeAction::Start, names)?,
-        ["pause", names @ ..] => act(NodeAction::Pause, names)?,
-        ["resume", names @ ..] => act(NodeAction::Resume, names)?,
-        ["hold", names @ ..] => act(NodeAction::Hold, names)?,
-        ["release", names @ ..] => act(NodeAction::Release, names)?,
-        ["fill", names @ ..] => act(NodeAction::Fill, names)?,
-        ["free", names @ ..] => act(NodeAction::Free, names)?,
-        ["fail", names @ ..] => act(NodeAction::Fail, names)?,
-        ["tear", names @ ..] => act(NodeAction::Tear, names)?,
-        ["corrupt", names @ ..] => act(NodeAction::Corrupt, names)?,
-        ["flip", names @ ..] => act(NodeAction::Flip, names)?,
-        ["wipe", names @ ..] => act(NodeAction::Wipe, names)?,
-        ["lose", names @ ..] => act(NodeAction::Lose, names)?,
-        ["join", names @ ..] => act(NodeAction::Join, names)?,
+        ["timeout", names @ ..] => node_action(NodeAction::Timeout, names)?,
+        ["crash", names @ ..] => node_action(NodeAction::Crash, names)?,
+        ["reset", names @ ..] => node_action(NodeAction::Reset, names)?,
+        ["start", names @ ..] => node_action(NodeAction::Start, names)?,
+        ["pause", names @ ..] => node_action(NodeAction::Pause, names)?,
+        ["resume", names @ ..] => node_action(NodeAction::Resume, names)?,
+        ["hold", names @ ..] => node_action(NodeAction::Hold, names)?,
+        ["release", names @ ..] => node_action(NodeAction::Release, names)?,
+        ["fill", names @ ..] => node_action(NodeAction::Fill, names)?,
+        ["free", names @ ..] => node_action(NodeAction::Free, names)?,
+        ["fail", names @ ..] => node_action(NodeAction::Fail, names)?,
+        ["tear", names @ ..] => node_action(NodeAction::Tear, names)?,
+        ["corrupt", names @ ..] => node_action(NodeAction::Corrupt, names)?,
+        ["flip", names @ ..] => node_action(NodeAction::Flip, names)?,
+        ["wipe", names @ ..] => node_action(NodeAction::Wipe, names)?,
+        ["lose", names @ ..] => node_action(NodeAction::Lose, names)?,
+        ["join", names @ ..] => node_action(NodeAction::Join, names)?,
         ["disk", name, time] => Statement::Disk(node(name)?, duration_us(time)?),
         ["age", name, index] => Statement::Age(node(name)?, number(index)?),
         ["clock", name, "rate", rate] => match rate.strip_suffix('%').and_then(|n| n.parse().ok()) {
@@ -227,14 +232,14 @@ fn command(words: &[&str]) -> Result<Statement, String> {
         ["members"] => Statement::Show(View::Members),
         ["followers", name] => Statement::Show(View::Followers(node(name)?)),
         ["expect", what @ ..] => Statement::Expect(expect(what)?),
-        _ => match part::part(words) {
+        _ => match part::parse_part(words) {
             Some(part) => Statement::Lesson(part?),
             None => return Err(format!("unknown command {:?}", words.join(" "))),
         },
     })
 }
 
-fn act(action: NodeAction, names: &[&str]) -> Result<Statement, String> {
+fn node_action(action: NodeAction, names: &[&str]) -> Result<Statement, String> {
     if names.is_empty() { Err("expected a node such as n1".into()) } else { Ok(Statement::Do(action, nodes(names)?)) }
 }
 
@@ -255,7 +260,7 @@ fn expect(words: &[&str]) -> Result<Expect, String> {
     Ok(match words {
         ["leader", name] => Expect::Leader(node(name)?),
         ["leader", "not", name] => Expect::LeaderOtherThan(node(name)?),
-        ["leader", of, name] => Expect::LeaderOf(group(of)?, node(name)?),
+        ["leader", arg, name] => Expect::LeaderOf(group(arg)?, node(name)?),
         ["groups", words @ ..] => {
             let (filter, found) = GroupFilter::parse(words)?;
             Expect::Groups(filter, count(found)?)
@@ -263,29 +268,29 @@ fn expect(words: &[&str]) -> Result<Expect, String> {
         ["leaders", found @ ..] => Expect::Leaders(count(found)?),
         ["a", "leader"] => Expect::ALeader,
         ["no", "leader"] => Expect::NoLeader,
-        ["equal", of @ ..] => Expect::Equal(nodes(of)?),
+        ["equal", arg @ ..] => Expect::Equal(nodes(arg)?),
         ["role", name, found] => Expect::Role(node(name)?, role(found)?),
         ["up", name] => Expect::Up(node(name)?, true),
         ["down", name] => Expect::Up(node(name)?, false),
         ["jobs", found @ ..] => Expect::Jobs(count(found)?),
         ["repaired", name, found @ ..] => Expect::Repaired(node(name)?, count(found)?),
         ["term", name, found @ ..] => Expect::Term(node(name)?, count(found)?),
-        ["members", name, of @ ..] => Expect::Members(node_and_colon(name)?, nodes(of)?),
-        ["learners", name, of @ ..] => Expect::Learners(node_and_colon(name)?, nodes(of)?),
+        ["members", name, arg @ ..] => Expect::Members(node_and_colon(name)?, nodes(arg)?),
+        ["learners", name, arg @ ..] => Expect::Learners(node_and_colon(name)?, nodes(arg)?),
         ["joint", name] => Expect::Joint(node(name)?),
         ["client", client, "as", other] => Expect::SameAnswer(number(client)?, number(other)?),
-        ["client", client, fate] => Expect::Client(
+        ["client", client, state] => Expect::Client(
             number(client)?,
-            match *fate {
+            match *state {
                 "done" => RequestState::Done,
                 "refused" => RequestState::Refused,
                 "unknown" => RequestState::Unknown,
                 "waiting" => RequestState::Waiting,
-                _ => return Err(format!("expected done, refused, unknown or waiting, got {fate:?}")),
+                _ => return Err(format!("expected done, refused, unknown or waiting, got {state:?}")),
             },
         ),
-        [place @ ("last" | "durable" | "commit" | "applied"), name, found @ ..] => {
-            Expect::LogIndex(LogIndex::parse(place)?, node(name)?, count(found)?)
+        [log_index @ ("last" | "durable" | "commit" | "applied"), name, found @ ..] => {
+            Expect::LogIndex(LogIndex::parse(log_index)?, node(name)?, count(found)?)
         }
         ["holders", recipe, names @ ..] => {
             let mut names = client_names(names)?;

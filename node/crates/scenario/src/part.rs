@@ -41,7 +41,7 @@ impl Part {
     /// Parses a line of a scenario; `None` if it is not a valid part of a lesson.
     #[must_use]
     pub fn parse(line: &str) -> Option<Part> {
-        part(&line.split_whitespace().collect::<Vec<_>>())?.ok()
+        parse_part(&line.split_whitespace().collect::<Vec<_>>())?.ok()
     }
 }
 
@@ -51,28 +51,27 @@ const TEXT_MAX: usize = 300;
 const CHOICE_MAX: usize = 70;
 
 /// Parses the words of a line. Returns `None` if the line is not a lesson part.
-pub(crate) fn part(words: &[&str]) -> Option<Result<Part, String>> {
-    let text = |words: &[&str], max| text(words, max);
+pub(crate) fn parse_part(words: &[&str]) -> Option<Result<Part, String>> {
     Some(match words {
-        ["title", title @ ..] => text(title, TITLE_MAX).map(Part::Title),
-        ["simulated", why @ ..] => text(why, TEXT_MAX).map(Part::Simulated),
-        ["step", name @ ..] => text(name, TITLE_MAX).map(Part::Step),
-        ["say", say @ ..] => text(say, TEXT_MAX).map(Part::Say),
-        ["ask", question @ ..] => text(question, TEXT_MAX).map(Part::Ask),
+        ["title", title @ ..] => join_text(title, TITLE_MAX).map(Part::Title),
+        ["simulated", why @ ..] => join_text(why, TEXT_MAX).map(Part::Simulated),
+        ["step", name @ ..] => join_text(name, TITLE_MAX).map(Part::Step),
+        ["say", say @ ..] => join_text(say, TEXT_MAX).map(Part::Say),
+        ["ask", question @ ..] => join_text(question, TEXT_MAX).map(Part::Ask),
         ["answer", letter, why @ ..] => {
-            letter_of(letter).and_then(|letter| Ok(Part::Answer(letter, text(why, TEXT_MAX)?)))
+            parse_letter(letter).and_then(|letter| Ok(Part::Answer(letter, join_text(why, TEXT_MAX)?)))
         }
-        ["look", view, place @ ..] => look(view, place),
+        ["look", view, args @ ..] => parse_look(view, args),
         ["replay"] => Ok(Part::Replay),
-        ["try", what @ ..] => text(what, TEXT_MAX).map(Part::Try),
+        ["try", what @ ..] => join_text(what, TEXT_MAX).map(Part::Try),
         [letter, choice @ ..] if letter.len() == 2 && letter.ends_with(')') => {
-            letter_of(&letter[..1]).and_then(|letter| Ok(Part::Choice(letter, text(choice, CHOICE_MAX)?)))
+            parse_letter(&letter[..1]).and_then(|letter| Ok(Part::Choice(letter, join_text(choice, CHOICE_MAX)?)))
         }
         _ => return None,
     })
 }
 
-fn text(words: &[&str], max: usize) -> Result<String, String> {
+fn join_text(words: &[&str], max: usize) -> Result<String, String> {
     let text = words.join(" ");
     match text.chars().count() {
         0 => Err("expected a text".into()),
@@ -81,17 +80,17 @@ fn text(words: &[&str], max: usize) -> Result<String, String> {
     }
 }
 
-fn letter_of(word: &str) -> Result<char, String> {
+fn parse_letter(word: &str) -> Result<char, String> {
     let letter = word.chars().next().filter(|letter| word.len() == 1 && letter.is_ascii_lowercase());
     letter.ok_or_else(|| format!("expected a letter such as a, got {word:?}"))
 }
 
 /// Parses the arguments of `look`: a view, optionally followed by nodes. The cluster view may have a pane first.
-fn look(view: &str, place: &[&str]) -> Result<Part, String> {
+fn parse_look(view: &str, args: &[&str]) -> Result<Part, String> {
     if !VIEWS.contains(&view) {
         return Err(format!("expected a view ({}), got {view:?}", VIEWS.join(", ")));
     }
-    let (pane, nodes) = match place {
+    let (pane, nodes) = match args {
         [pane, nodes @ ..] if view == VIEWS[0] && PANES.contains(pane) => (Some((*pane).to_owned()), nodes),
         nodes => (None, nodes),
     };

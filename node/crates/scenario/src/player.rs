@@ -7,7 +7,7 @@ use crate::{
     expect,
     programs::{Host as _, Program, Programs},
     statement::{Expect, Line, NodeAction, Request, Statement, View},
-    value::{Facts, Names},
+    value::{Names, ValueContext},
     world::{Stop, World},
 };
 
@@ -28,7 +28,7 @@ pub struct Player<W> {
     /// The number of requests sent so far. Each request comes from a new client.
     clients: u64,
     /// When the last action started, and how long after that the last `until` was satisfied.
-    acted_us: u64,
+    last_action_us: u64,
     waited_us: u64,
 }
 
@@ -43,7 +43,14 @@ pub struct Checkpoint {
 impl<W: World> Player<W> {
     #[must_use]
     pub fn new(world: W) -> Player<W> {
-        Player { world, programs: Programs::default(), names: Names::new(), clients: 0, acted_us: 0, waited_us: 0 }
+        Player {
+            world,
+            programs: Programs::default(),
+            names: Names::new(),
+            clients: 0,
+            last_action_us: 0,
+            waited_us: 0,
+        }
     }
 
     #[must_use]
@@ -58,7 +65,7 @@ impl<W: World> Player<W> {
     pub fn go_back(&mut self, mark: &Checkpoint) -> Result<(), Stop> {
         self.names.clone_from(&mark.names);
         self.clients = mark.clients;
-        self.programs.all().iter().try_for_each(|program| self.end(&program.name, true))?;
+        self.programs.all().iter().try_for_each(|program| self.stop_program(&program.name, true))?;
         self.spawn(&mark.programs).map(drop)
     }
 
@@ -70,8 +77,10 @@ impl<W: World> Player<W> {
         let (nodes, groups) =
             &if line.text.contains('{') { (self.world.nodes(), self.world.groups()) } else { Default::default() };
         let (names, client, waited_us) = (&self.names, self.clients, self.waited_us);
-        line.fill(|words| Facts { nodes, groups, names, programs: &self.programs, client, waited_us }.value(words))
-            .map_err(Stop::Unexpected)
+        line.fill(|words| {
+            ValueContext { nodes, groups, names, programs: &self.programs, client, waited_us }.value(words)
+        })
+        .map_err(Stop::Unexpected)
     }
 
     /// Runs a command. Returns what it prints, and the events that it caused.
@@ -79,7 +88,7 @@ impl<W: World> Player<W> {
     /// # Errors
     /// A condition does not hold, or the command cannot be executed.
     pub fn run(&mut self, command: &Statement) -> Result<Vec<String>, Stop> {
-        let named = named(command);
+        let named = referenced_nodes(command);
         if !named.is_empty() {
             let nodes = self.world.nodes();
             if let Some(unknown) = named.iter().find(|node| !nodes.contains_key(node)) {
@@ -101,20 +110,22 @@ impl<W: World> Player<W> {
                     Expect::Client(client, _) => self.world.answered_us(*client),
                     _ => None,
                 };
-                self.waited_us = answered_us.unwrap_or(self.world.now_us()).saturating_sub(self.acted_us);
+                self.waited_us = answered_us.unwrap_or(self.world.now_us()).saturating_sub(self.last_action_us);
                 found.map(|()| lines).map_err(Stop::Unexpected)
             }
             Statement::Run(_) => {
                 let lines = self.world.act(command)?;
-                self.acted_us = self.world.now_us();
+                self.last_action_us = self.world.now_us();
                 Ok(lines)
             }
             _ => {
-                self.acted_us = self.world.now_us();
+                self.last_action_us = self.world.now_us();
                 match command {
                     Statement::Lead(node) => return self.lead(*node),
                     Statement::Spawn(programs) => return self.spawn(programs),
-                    Statement::End { names, revoke } => names.iter().try_for_each(|name| self.end(name, *revoke))?,
+                    Statement::End { names, revoke } => {
+                        names.iter().try_for_each(|name| self.stop_program(name, *revoke))?
+                    }
                     Statement::Ask(_, Request::Submit(count)) => self.clients += count,
                     Statement::Ask(..) => self.clients += 1,
                     Statement::Shell(line) if line.is_submit() => self.clients += 1,
@@ -154,7 +165,7 @@ impl<W: World> Player<W> {
     }
 
     /// Stops a background program. With `revoke`, also revokes its lease instead of leaving it to expire.
-    fn end(&mut self, name: &str, revoke: bool) -> Result<(), Stop> {
+    fn stop_program(&mut self, name: &str, revoke: bool) -> Result<(), Stop> {
         let (node, lease) = self.programs.kill(name).map_err(Stop::Unexpected)?;
         if let Some(lease) = lease.filter(|_| revoke) {
             let host = self.world.host(node)?;
@@ -224,10 +235,10 @@ impl Statement {
 }
 
 /// Returns the nodes named in a command that must already exist.
-fn named(command: &Statement) -> Vec<NodeId> {
+fn referenced_nodes(command: &Statement) -> Vec<NodeId> {
     match command {
         Statement::Ask(node, Request::Transfer(other)) => vec![*node, *other],
-        Statement::Expect(expect) | Statement::Until(expect, _) => named_in(expect),
+        Statement::Expect(expect) | Statement::Until(expect, _) => nodes_in_expectation(expect),
         Statement::Do(NodeAction::Join, _) => Vec::new(),
         Statement::Spawn(programs) => programs.iter().map(|program| program.node).collect(),
         Statement::Do(_, nodes) => nodes.clone(),
@@ -256,7 +267,7 @@ fn named(command: &Statement) -> Vec<NodeId> {
 }
 
 /// Returns the nodes named in an expectation.
-fn named_in(expect: &Expect) -> Vec<NodeId> {
+fn nodes_in_expectation(expect: &Expect) -> Vec<NodeId> {
     match expect {
         Expect::Leader(node)
         | Expect::LeaderOtherThan(node)

@@ -72,21 +72,21 @@ impl ShellLine {
 
 /// Returns whether a line that is not a valid statement was meant as command-line syntax. Some verbs exist in both
 /// syntaxes, and a mistyped statement should get the statement parser's error.
-pub(crate) fn is_meant(words: &[&str]) -> bool {
-    let has_form_of_shell = |word: &&str| word.starts_with("--") || word.contains(',') || *word == "leader";
+pub(crate) fn looks_like_shell(words: &[&str]) -> bool {
+    let is_shell_syntax = |word: &&str| word.starts_with("--") || word.contains(',') || *word == "leader";
     match words {
         [BINARY | "kill" | "restart" | "link" | "freeze" | "heal", ..] => true,
         ["submit", first, ..] => words::node(first).is_err(),
         // A `cut` statement has at most one slash, as a word of its own. Any other slash means command-line syntax.
         ["cut", sides @ ..] if sides.concat().matches('/').count() > usize::from(sides.contains(&"/")) => true,
-        ["cut" | "disk" | "clock" | "timeout", rest @ ..] => rest.iter().any(has_form_of_shell),
+        ["cut" | "disk" | "clock" | "timeout", rest @ ..] => rest.iter().any(is_shell_syntax),
         _ => false,
     }
 }
 
 /// Returns whether a line has shell quotes before its first `#`. If so, its braces and `#` may be part of a payload.
 pub(crate) fn is_quoted(code: &str) -> bool {
-    code.contains(['"', '\'']) && is_meant(&Vec::from_iter(code.split_whitespace()))
+    code.contains(['"', '\'']) && looks_like_shell(&Vec::from_iter(code.split_whitespace()))
 }
 
 #[cfg(test)]

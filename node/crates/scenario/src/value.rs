@@ -30,7 +30,7 @@ pub(crate) fn fill(text: &str, mut value: impl FnMut(&[&str]) -> Result<String, 
 pub(crate) type Names = BTreeMap<String, String>;
 
 /// The state from which values are computed.
-pub(crate) struct Facts<'a> {
+pub(crate) struct ValueContext<'a> {
     pub(crate) nodes: &'a Nodes,
     pub(crate) groups: &'a GroupRows,
     pub(crate) names: &'a Names,
@@ -41,14 +41,14 @@ pub(crate) struct Facts<'a> {
     pub(crate) waited_us: u64,
 }
 
-impl Facts<'_> {
+impl ValueContext<'_> {
     /// Returns the value for the words between a pair of braces.
     pub(crate) fn value(&self, words: &[&str]) -> Result<String, String> {
         let known = |word: &str| self.names.get(word).cloned();
         match words {
             [name] if self.names.contains_key(*name) => Ok(known(name).unwrap_or_default()),
             ["client"] => Ok(self.client.to_string()),
-            ["waited"] => Ok(seconds(self.waited_us)),
+            ["waited"] => Ok(format_duration(self.waited_us)),
             ["leader"] => self.leader().map(|node| node.to_string()),
             ["follower"] => self.follower(1),
             ["leader", group] => Ok(group_rows::leader(self.groups, words::group(group)?)?.to_string()),
@@ -60,9 +60,9 @@ impl Facts<'_> {
             [figure, name] if let Some(figure) = Figure::parse(figure) => {
                 Ok(self.programs.figure(figure, name)?.to_string())
             }
-            [what] => self.number(what, self.leader()?),
-            [what, node] => self.number(what, words::node(&known(node).unwrap_or_else(|| (*node).to_owned()))?),
-            _ => Err(unknown(words)),
+            [field] => self.number(field, self.leader()?),
+            [field, node] => self.number(field, words::node(&known(node).unwrap_or_else(|| (*node).to_owned()))?),
+            _ => Err(unknown_value(words)),
         }
     }
 
@@ -79,12 +79,12 @@ impl Facts<'_> {
     }
 
     /// Returns a number from a node's status: its term, its job count or one of its log indexes.
-    fn number(&self, what: &str, node: NodeId) -> Result<String, String> {
+    fn number(&self, field: &str, node: NodeId) -> Result<String, String> {
         let status = self.nodes.get(&node).and_then(Option::as_ref).ok_or_else(|| format!("{node} is down"))?;
-        let number = match what {
+        let number = match field {
             "term" => status.term,
             "jobs" => status.live_jobs,
-            _ => LogIndex::parse(what)?.of(status),
+            _ => LogIndex::parse(field)?.read_from(status),
         };
         Ok(number.to_string())
     }
@@ -97,11 +97,11 @@ impl LogIndex {
             "durable" => LogIndex::Durable,
             "commit" => LogIndex::Commit,
             "applied" => LogIndex::Applied,
-            _ => return Err(unknown(&[word])),
+            _ => return Err(unknown_value(&[word])),
         })
     }
 
-    pub(crate) fn of(self, status: &wire::NodeStatus) -> u64 {
+    pub(crate) fn read_from(self, status: &wire::NodeStatus) -> u64 {
         match self {
             LogIndex::Last => status.last,
             LogIndex::Durable => status.durable,
@@ -114,15 +114,15 @@ impl LogIndex {
 fn group_filter(words: &[&str], names: &Names) -> Result<GroupFilter, String> {
     let filled: Vec<&str> = words.iter().map(|word| names.get(*word).map_or(*word, String::as_str)).collect();
     let (filter, rest) = GroupFilter::parse(&filled)?;
-    if rest.is_empty() { Ok(filter) } else { Err(unknown(words)) }
+    if rest.is_empty() { Ok(filter) } else { Err(unknown_value(words)) }
 }
 
-fn unknown(words: &[&str]) -> String {
+fn unknown_value(words: &[&str]) -> String {
     format!("unknown value {{{}}}", words.join(" "))
 }
 
 /// Formats a time for people: `4.4 s`, `80 ms`.
-fn seconds(us: u64) -> String {
+fn format_duration(us: u64) -> String {
     match Duration::from_micros(us) {
         time if time >= Duration::from_secs(1) => format!("{:.1} s", time.as_secs_f64()),
         time => format!("{} ms", time.as_millis()),
@@ -131,12 +131,12 @@ fn seconds(us: u64) -> String {
 
 /// Placeholder values for checking a file's lines before anything runs. Different nodes get different placeholders.
 #[derive(Debug, Default)]
-pub(crate) struct Samples(Names);
+pub(crate) struct Placeholders(Names);
 
 /// The first node number used for placeholders.
-const SAMPLE_FIRST: usize = 51;
+const FIRST_PLACEHOLDER_NODE: usize = 51;
 
-impl Samples {
+impl Placeholders {
     pub(crate) fn value(&mut self, words: &[&str]) -> Result<String, String> {
         match words {
             [name] if self.0.contains_key(*name) => Ok(self.0[*name].clone()),
@@ -150,12 +150,12 @@ impl Samples {
             }
             ["client" | "waited"] => Ok("1".into()),
             [figure, _] if Figure::parse(figure).is_some() => Ok("1".into()),
-            [what] if is_number(what) => Ok("1".into()),
-            [what, node] if is_number(what) => match self.0.contains_key(*node) {
+            [field] if is_number(field) => Ok("1".into()),
+            [field, node] if is_number(field) => match self.0.contains_key(*node) {
                 true => Ok("1".into()),
                 false => words::node(node).map(|_| "1".into()),
             },
-            _ => Err(unknown(words)),
+            _ => Err(unknown_value(words)),
         }
     }
 
@@ -170,14 +170,14 @@ impl Samples {
 
     /// Returns the placeholder node for `key`, assigning an unused one the first time.
     fn node(&mut self, key: &str) -> String {
-        let next = format!("n{}", SAMPLE_FIRST + self.0.len());
+        let next = format!("n{}", FIRST_PLACEHOLDER_NODE + self.0.len());
         self.0.entry(key.to_owned()).or_insert(next).clone()
     }
 }
 
 /// Returns whether a word names a number in a node's status.
-fn is_number(what: &str) -> bool {
-    matches!(what, "term" | "jobs") || LogIndex::parse(what).is_ok()
+fn is_number(field: &str) -> bool {
+    matches!(field, "term" | "jobs") || LogIndex::parse(field).is_ok()
 }
 
 /// Returns whether a word has a built-in meaning between braces.

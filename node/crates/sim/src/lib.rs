@@ -26,7 +26,7 @@ mod show;
 mod violation;
 
 pub use self::{
-    cluster::{Cluster, Options, Steer, event::ClusterEvent, network::NetworkConditions, placed::Work},
+    cluster::{Cluster, Control, Options, event::ClusterEvent, network::NetworkConditions, placed::Work},
     outcome::{ANY_GROUPS, Counts, Outcome, SwarmOptions},
     scenarios::play::{PlayError, play, rewrite},
     seeds::{parallel::run_seeds, shrink::shrink, swarm::run_seed},

@@ -15,7 +15,7 @@ use raftdeck_scenario::{
 use crate::{
     cluster::observer::ObserverLeft,
     outcome::SwarmOptions,
-    scenarios::play::{PlayError, perform},
+    scenarios::play::{PlayError, play_observed},
     seeds::swarm::run_watched,
     violation::Violation,
 };
@@ -23,7 +23,7 @@ use crate::{
 /// Runs a scenario for an observer. Returns `None` if the observer left before the end.
 #[must_use]
 pub fn show_scenario(scenario: &Scenario, seed: u64, observer: &Observer) -> Option<Ending> {
-    let run = || perform(scenario, seed, Some(observer), |_, _, _| {});
+    let run = || play_observed(scenario, seed, Some(observer), |_, _, _| {});
     Some(match catch_unwind(AssertUnwindSafe(run)) {
         Ok(Ok(())) => {
             Ending { ok: true, message: format!("the scenario is over: {}", invariants_and_expectations(scenario)) }
@@ -32,7 +32,7 @@ pub fn show_scenario(scenario: &Scenario, seed: u64, observer: &Observer) -> Opt
             Ending { ok: false, message: error.to_string() }
         }
         Err(panic) if panic.is::<ObserverLeft>() => return None,
-        Err(panic) => Ending { ok: false, message: Violation::of_panic(&*panic).to_string() },
+        Err(panic) => Ending { ok: false, message: Violation::from_panic(&*panic).to_string() },
     })
 }
 
@@ -52,7 +52,7 @@ pub fn show_seed(seed: u64, options: &SwarmOptions, observer: &Observer) -> Opti
             Some(violation) => Ending { ok: false, message: violation.to_string() },
         },
         Err(panic) if panic.is::<ObserverLeft>() => return None,
-        Err(panic) => Ending { ok: false, message: Violation::of_panic(&*panic).to_string() },
+        Err(panic) => Ending { ok: false, message: Violation::from_panic(&*panic).to_string() },
     })
 }
 

@@ -158,7 +158,7 @@ pub enum Violation {
 
 impl Violation {
     /// Converts a panic in the simulated code into a violation.
-    pub(crate) fn of_panic(panic: &(dyn Any + Send)) -> Violation {
+    pub(crate) fn from_panic(panic: &(dyn Any + Send)) -> Violation {
         let words = panic.downcast_ref::<String>().cloned();
         let words = words.or_else(|| panic.downcast_ref::<&str>().map(|s| (*s).to_owned())).unwrap_or_default();
         Violation::Assertion { words }

@@ -7,7 +7,7 @@ use raftdeck_replica::{
     status::{BusiestQueues, replica_status},
 };
 use raftdeck_scenario::messages::Traffic;
-use raftdeck_sim::{Cluster, ClusterEvent, Options, Steer};
+use raftdeck_sim::{Cluster, ClusterEvent, Control, Options};
 
 const READS_MAX: usize = 3;
 
@@ -100,7 +100,7 @@ fn a_follower_reports_the_time_since_the_last_sign_of_its_leader() {
 
 /// Replaces a leader just after it has accepted a submit. Returns the answer, and how many milliseconds it took.
 fn answer_of_replaced_leader(replace: impl FnOnce(&mut Cluster, NodeId)) -> (Result<(), Refused>, u64) {
-    let mut cluster = Cluster::new(Options::calm(3, 5)).unwrap();
+    let mut cluster = Cluster::new(Options::fault_free(3, 5)).unwrap();
     cluster.run_for(1_000_000).unwrap();
     let leader = cluster.leader().unwrap();
     replace(&mut cluster, leader);
@@ -140,7 +140,7 @@ fn a_leader_that_hands_over_waits_for_a_slow_successor() {
         cluster.slow_disk(leader, 150_000);
         cluster.slow_disk(other, 100_000);
         submit(cluster, leader);
-        cluster.steer(leader, Steer::Transfer(successor)).unwrap();
+        cluster.control(leader, Control::Transfer(successor)).unwrap();
     });
     assert!(answer == Ok(()) && after_ms > 100, "{answer:?} after {after_ms} ms");
 }

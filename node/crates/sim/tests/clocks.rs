@@ -6,7 +6,7 @@ use raftdeck_jobs::{Claim, JobId, JobState, NewJob, Op, Register, SessionCall, S
 use raftdeck_keys::LeaseId;
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::{Machine, Refused};
-use raftdeck_sim::{Cluster, ClusterEvent, Options, Steer};
+use raftdeck_sim::{Cluster, ClusterEvent, Control, Options};
 
 const DAYS_MS: i64 = 2 * 86_400_000;
 const LASTS_MS: u64 = 10_000;
@@ -24,7 +24,7 @@ struct Busy {
 
 impl Busy {
     fn new() -> Busy {
-        let mut cluster = Cluster::new(Options::calm(3, 5)).unwrap();
+        let mut cluster = Cluster::new(Options::fault_free(3, 5)).unwrap();
         cluster.run_for(1_000_000).unwrap();
         let (leader, began_us) = (cluster.leader().unwrap(), cluster.now_us());
         let session = SessionId(cluster.committed().0 + 1);
@@ -50,7 +50,7 @@ impl Busy {
     }
 
     fn step_clocks(&mut self, ahead_ms: i64) {
-        self.cluster.set_clocks_right();
+        self.cluster.correct_clocks();
         self.cluster.step_clocks(ahead_ms);
     }
 
@@ -119,7 +119,7 @@ fn a_step_during_a_change_of_the_leader_ends_only_delays() {
         if crashes {
             busy.cluster.crash(leader);
         } else {
-            busy.cluster.steer(leader, Steer::Transfer(NodeId(leader.0 % 3 + 1))).unwrap();
+            busy.cluster.control(leader, Control::Transfer(NodeId(leader.0 % 3 + 1))).unwrap();
         }
         busy.check();
     }
@@ -153,7 +153,7 @@ fn the_clock_of_a_dead_node_does_not_count() {
 
 #[test]
 fn nothing_enters_the_log_that_a_member_cannot_read() {
-    let mut cluster = Cluster::new(Options::calm(3, 5)).unwrap();
+    let mut cluster = Cluster::new(Options::fault_free(3, 5)).unwrap();
     cluster.run_for(1_000_000).unwrap();
     let leader = cluster.leader().unwrap();
     let older = NodeId(leader.0 % 3 + 1);

@@ -431,7 +431,7 @@ fn a_truncated_or_deleted_log_is_detected() {
 
 #[test]
 fn a_node_starts_from_the_files_on_its_drive() {
-    let mut cluster = Cluster::new(Options::calm(3, 12)).unwrap();
+    let mut cluster = Cluster::new(Options::fault_free(3, 12)).unwrap();
     cluster.run_for(1_000_000).unwrap();
     let node = NodeId(2);
     cluster.crash(node);

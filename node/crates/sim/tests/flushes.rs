@@ -115,7 +115,7 @@ fn answered(cluster: &mut Cluster) -> Vec<Index> {
 fn an_acknowledged_job_is_on_the_disks_of_a_majority() {
     let mut kept_by = BTreeMap::<usize, usize>::new();
     for seed in 1..=6 {
-        let options = Options { disk_us: 50..=8_000, ..Options::calm(3, seed) };
+        let options = Options { disk_us: 50..=8_000, ..Options::fault_free(3, seed) };
         let mut cluster = Cluster::new(options).unwrap();
         cluster.run_for(2_000_000).unwrap();
         let leader = cluster.leader().unwrap();
@@ -149,7 +149,7 @@ fn add_flushes(all: &mut BTreeMap<NodeId, usize>, cluster: &Cluster, when: &str)
 
 #[test]
 fn simultaneous_calls_share_their_flushes() {
-    let mut cluster = Cluster::new(Options::calm(3, 7)).unwrap();
+    let mut cluster = Cluster::new(Options::fault_free(3, 7)).unwrap();
     cluster.run_for(2_000_000).unwrap();
     let leader = cluster.leader().unwrap();
     // The leader writes the first call immediately, and the rest in one batch. A follower may get that batch in two

@@ -35,7 +35,7 @@ struct Bench {
 impl Bench {
     fn new(seed: u64) -> Bench {
         let conditions = NetworkConditions { delay_us: 500..=8_000, loss: 0.02, duplicate: 0.02, replay: 0.0 };
-        let options = Options { conditions, disk_us: 100..=4_000, ..Options::calm(3, seed) };
+        let options = Options { conditions, disk_us: 100..=4_000, ..Options::fault_free(3, seed) };
         Bench {
             cluster: Cluster::new(options).unwrap(),
             rng: StdRng::seed_from_u64(seed),
@@ -159,7 +159,7 @@ fn repeat_calls(seeds: u64) {
             bench.cluster.start(id).unwrap();
         }
         // Repeat the last calls until they are answered.
-        bench.cluster.set_conditions(NetworkConditions::calm());
+        bench.cluster.set_conditions(NetworkConditions::fault_free());
         let open: Vec<_> = bench.clients.iter().map(|client| client.call.expect("a session is open")).collect();
         while open.iter().any(|call| !bench.answers.contains_key(&(call.session.0, call.seq))) {
             bench.run(10, false);
@@ -227,7 +227,7 @@ fn answer(cluster: &mut Cluster, ticket: Ticket, timeout_us: u64) -> Applied {
         ClusterEvent::Answered(of, answer) if of == ticket => answer,
         ClusterEvent::Answered(..)
         | ClusterEvent::Observed(..)
-        | ClusterEvent::Steered(..)
+        | ClusterEvent::ControlAnswered(..)
         | ClusterEvent::DiskFailed(..) => None,
     });
     answers.last().expect("the request was answered").expect("the request was accepted")
@@ -248,7 +248,7 @@ fn run_until(cluster: &mut Cluster, done: impl Fn(&Cluster) -> bool) {
 #[test]
 fn a_repeated_claim_waits_for_the_one_in_the_log_of_a_new_leader() {
     let [n1, n2, n3] = [1, 2, 3].map(NodeId);
-    let mut cluster = Cluster::new(Options::calm(3, 1)).unwrap();
+    let mut cluster = Cluster::new(Options::fault_free(3, 1)).unwrap();
     cluster.time_out(n1).unwrap();
     cluster.run_for(20_000).unwrap();
     let ticket = cluster.request(n1, Op::OPEN_SESSION).unwrap();
@@ -296,7 +296,7 @@ fn a_repeated_claim_waits_for_the_one_in_the_log_of_a_new_leader() {
 fn a_repeated_call_enters_the_log_once() {
     const PAYLOAD_BYTES: usize = 10_000;
     let [n1, n2, n3] = [1, 2, 3].map(NodeId);
-    let mut cluster = Cluster::new(Options::calm(3, 1)).unwrap();
+    let mut cluster = Cluster::new(Options::fault_free(3, 1)).unwrap();
     cluster.time_out(n1).unwrap();
     cluster.run_for(20_000).unwrap();
     let ticket = cluster.request(n1, Op::OPEN_SESSION).unwrap();

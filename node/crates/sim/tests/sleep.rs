@@ -15,7 +15,7 @@ fn rare_heartbeats() -> Timing {
 }
 
 fn cluster(timing: Timing) -> (Cluster, NodeId) {
-    let mut cluster = Cluster::new(Options { timing, ..Options::calm(3, 7) }).unwrap();
+    let mut cluster = Cluster::new(Options { timing, ..Options::fault_free(3, 7) }).unwrap();
     cluster.run_for(10_000_000).unwrap();
     cluster.take_events();
     let leader = cluster.leader().unwrap();
@@ -106,7 +106,7 @@ fn a_demonstration_gets_every_tick_so_that_its_timers_run_down() {
 
 #[test]
 fn followers_learn_of_keys_at_the_next_tick_and_of_jobs_at_the_next_heartbeat() {
-    let options = Options { timing: rare_heartbeats(), pacing: Pacing::DEFAULT, ..Options::calm(3, 7) };
+    let options = Options { timing: rare_heartbeats(), pacing: Pacing::DEFAULT, ..Options::fault_free(3, 7) };
     let mut cluster = Cluster::new(options).unwrap();
     cluster.run_for(10_000_000).unwrap();
     let leader = cluster.leader().unwrap();

@@ -5,13 +5,13 @@ use raftdeck_jobs::{NewJob, Op, Submit};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::Change;
 use raftdeck_scenario::messages::{Arrival, Traffic};
-use raftdeck_sim::{Cluster, Options, Steer};
+use raftdeck_sim::{Cluster, Control, Options};
 
 /// A slow link delivers at this interval, which is below the shortest election timeout.
 const STEP_US: u64 = 250_000;
 
 fn elect(nodes: u64) -> (Cluster, NodeId) {
-    let mut cluster = Cluster::new(Options::calm(nodes, 1)).unwrap();
+    let mut cluster = Cluster::new(Options::fault_free(nodes, 1)).unwrap();
     cluster.run_for(1_000_000).unwrap();
     let leader = cluster.leader().unwrap();
     (cluster, leader)
@@ -118,7 +118,7 @@ fn a_leader_stays_while_it_measures_a_voter_that_its_majority_now_needs() {
     load(&mut cluster, &[], 16);
     let node = NodeId(4);
     cluster.join(node).unwrap();
-    cluster.steer(leader, Steer::Change(Change::Add { node, address: Bytes::new(), promote: true })).unwrap();
+    cluster.control(leader, Control::Change(Change::Add { node, address: Bytes::new(), promote: true })).unwrap();
     load(&mut cluster, &[], 20);
     assert!(cluster.replica(leader).unwrap().raft().membership().is_voter(node));
     assert_eq!(cluster.leader(), Some(leader));

@@ -12,7 +12,8 @@ const STEP_US: u64 = 25_000;
 fn a_follower_gets_no_leadership_until_it_has_applied_its_backlog() {
     let mut compaction = LogCompaction::default();
     compaction.behind_bytes = 8 << 10;
-    let mut cluster = Cluster::new(Options { compaction, is_state_instant: false, ..Options::calm(3, 1) }).unwrap();
+    let mut cluster =
+        Cluster::new(Options { compaction, is_state_instant: false, ..Options::fault_free(3, 1) }).unwrap();
     cluster.run_for(1_000_000).unwrap();
     let leader = cluster.leader().unwrap();
     let [slow, fast] = [0, 1].map(|after| NodeId((leader.0 + after) % 3 + 1));

@@ -3,13 +3,13 @@
 use raftdeck_jobs::{NewJob, Op, Submit};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::storage::STATE;
-use raftdeck_sim::{Cluster, Options, Steer};
+use raftdeck_sim::{Cluster, Control, Options};
 
 const FOLLOWER: NodeId = NodeId(3);
 
 /// A cluster in which a follower was down for so long that it needs a snapshot of several chunks.
 fn with_lagging_follower(corrupt_snapshots: f64, seed: u64) -> (Cluster, NodeId) {
-    let mut cluster = Cluster::new(Options { corrupt_snapshots, ..Options::calm(3, seed) }).unwrap();
+    let mut cluster = Cluster::new(Options { corrupt_snapshots, ..Options::fault_free(3, seed) }).unwrap();
     cluster.time_out(NodeId(1)).unwrap();
     cluster.run_for(50_000).unwrap();
     let leader = cluster.leader().unwrap();
@@ -19,7 +19,7 @@ fn with_lagging_follower(corrupt_snapshots: f64, seed: u64) -> (Cluster, NodeId)
         cluster.request(leader, Op::Submit(Submit::of(jobs.collect()))).unwrap();
     }
     cluster.run_for(500_000).unwrap();
-    cluster.steer(leader, Steer::Compact).unwrap();
+    cluster.control(leader, Control::Compact).unwrap();
     cluster.run_for(10_000).unwrap();
     cluster.start(FOLLOWER).unwrap();
     (cluster, leader)
@@ -87,7 +87,7 @@ fn a_follower_without_room_for_two_states_gives_up_the_old_one() {
     cluster.crash(FOLLOWER);
     cluster.request(leader, Op::OPEN_SESSION).unwrap();
     cluster.run_for(500_000).unwrap();
-    cluster.steer(leader, Steer::Compact).unwrap();
+    cluster.control(leader, Control::Compact).unwrap();
     cluster.start(FOLLOWER).unwrap();
     let drive = cluster.drive(FOLLOWER).unwrap();
     drive.limit(Some(drive.used_bytes() + 1_000_000));
@@ -115,13 +115,13 @@ fn a_follower_whose_disk_hangs_is_reported_and_catches_up_afterwards() {
 #[test]
 fn a_corrupt_follower_keeps_its_state_while_it_has_the_only_good_copy_of_a_job() {
     // The leader's scrubbing would only find its own corruption in the next pass, ten seconds later.
-    let mut cluster = Cluster::new(Options::calm(3, 1)).unwrap();
+    let mut cluster = Cluster::new(Options::fault_free(3, 1)).unwrap();
     cluster.time_out(NodeId(1)).unwrap();
     cluster.run_for(50_000).unwrap();
     let job = NewJob { handler: "h".into(), payload: vec![7; 600].into(), ..NewJob::default() };
     cluster.request(NodeId(1), Op::Submit(Submit::of(vec![job]))).unwrap();
     cluster.run_for(2_000_000).unwrap();
-    cluster.steer(FOLLOWER, Steer::Compact).unwrap();
+    cluster.control(FOLLOWER, Control::Compact).unwrap();
     cluster.run_for(100_000).unwrap();
     let job = *cluster.acknowledged().first().unwrap();
     assert!(cluster.flip_job(NodeId(1), job) && cluster.flip_job(NodeId(2), job));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftdeck_jobs::Logged;
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::{Change, ChangeMode};
-use raftdeck_sim::{ANY_GROUPS, Cluster, Options, Steer, SwarmOptions, run_seed};
+use raftdeck_sim::{ANY_GROUPS, Cluster, Control, Options, SwarmOptions, run_seed};
 use serde::{
     Deserialize as _,
     de::{IntoDeserializer as _, value::Error},
@@ -159,18 +159,18 @@ fn a_learner_that_has_just_died_gets_no_vote_that_the_quorum_would_need() {
     let leader = NodeId(1);
     let learner = NodeId(2);
     let add = |promote| {
-        Steer::GuardedChange(Change::Add { node: learner, address: Vec::new().into(), promote }, ChangeMode::Apply)
+        Control::GuardedChange(Change::Add { node: learner, address: Vec::new().into(), promote }, ChangeMode::Apply)
     };
     let has_vote = |cluster: &Cluster| cluster.replica(leader).unwrap().raft().membership().is_voter(learner);
     // The slow disk makes the leader check the learner's progress between the request and its commit.
-    let mut cluster = Cluster::new(Options { disk_us: 30_000..=30_000, ..Options::calm(1, 1) }).unwrap();
+    let mut cluster = Cluster::new(Options { disk_us: 30_000..=30_000, ..Options::fault_free(1, 1) }).unwrap();
     cluster.join(learner).unwrap();
     cluster.run_for(2_000_000).unwrap();
-    cluster.steer(leader, add(false)).unwrap();
+    cluster.control(leader, add(false)).unwrap();
     cluster.run_for(2_000_000).unwrap();
 
     cluster.crash(learner);
-    cluster.steer(leader, add(true)).unwrap();
+    cluster.control(leader, add(true)).unwrap();
     cluster.run_for(2_000_000).unwrap();
     assert!(!has_vote(&cluster));
 
@@ -241,11 +241,11 @@ fn seeds_draw_every_operation_on_jobs() {
 /// The next leader may need every old voter to end the change.
 #[test]
 fn no_disk_is_damaged_while_a_change_of_the_members_is_half_done() {
-    let mut cluster = Cluster::new(Options::calm(4, 1)).unwrap();
+    let mut cluster = Cluster::new(Options::fault_free(4, 1)).unwrap();
     cluster.run_for(1_000_000).unwrap();
     let leader = cluster.leader().unwrap();
     assert!(cluster.may_damage(leader));
-    cluster.steer(leader, Steer::Change(Change::Remove { node: NodeId(leader.0 % 4 + 1) })).unwrap();
+    cluster.control(leader, Control::Change(Change::Remove { node: NodeId(leader.0 % 4 + 1) })).unwrap();
     assert!(!cluster.may_damage(leader));
 }
 

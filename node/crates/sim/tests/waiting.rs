@@ -12,7 +12,7 @@ use raftdeck_sim::{Cluster, ClusterEvent, Options};
 const LONG: u64 = 500;
 
 fn cluster() -> (Cluster, NodeId) {
-    let mut cluster = Cluster::new(Options::calm(3, 21)).unwrap();
+    let mut cluster = Cluster::new(Options::fault_free(3, 21)).unwrap();
     cluster.run_for(2_000_000).unwrap();
     let leader = cluster.leader().unwrap();
     cluster.take_events();

@@ -4,7 +4,7 @@ use crate::{Config, Membership, NodeId, StorageId};
 
 /// A count for each kind of event: the limit in [`Bounds`], or the count so far in a [`World`](super::world::World).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Times {
+pub(super) struct EventCounts {
     /// Expired election timers, limited by [`Bounds::timeouts`].
     pub(super) timeouts: u8,
     pub(super) heartbeats: u8,
@@ -42,7 +42,7 @@ pub(super) struct Bounds {
     pub(super) may_crash: Vec<NodeId>,
     /// The memberships to change to, in order.
     pub(super) changes: Vec<Membership>,
-    pub(super) at_most: Times,
+    pub(super) limits: EventCounts,
     /// Maximum number of entries in one append.
     pub(super) batch_entries_max: usize,
     /// What the exploration must reach.

@@ -20,7 +20,7 @@ pub(super) struct Disk {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) enum State {
     #[default]
-    Whole,
+    Intact,
     /// Lost through a disk failure.
     Lost,
     /// Discarded by the node on purpose.
@@ -34,7 +34,7 @@ impl Disk {
 
     /// Whether the disk has this entry, or had it before it was compacted.
     pub(super) fn holds(&self, entry: &Entry) -> bool {
-        (entry.index <= self.start.index && self.state == State::Whole)
+        (entry.index <= self.start.index && self.state == State::Intact)
             || self.entries.iter().any(|e| (e.index, e.term) == (entry.index, entry.term))
     }
 
@@ -43,7 +43,7 @@ impl Disk {
         self.hard = hard;
         if let Some(start) = start {
             self.start = start;
-            self.state = State::Whole;
+            self.state = State::Intact;
         }
         let after = self.start.index;
         self.entries.retain(|e| e.index > after && e.index < from);
@@ -59,7 +59,7 @@ impl Disk {
     }
 
     /// Whether this disk has the state that a message confirms.
-    fn supports(&self, envelope: &Envelope) -> bool {
+    fn has_confirmed_state(&self, envelope: &Envelope) -> bool {
         match &envelope.body {
             Body::RequestVote { pre: true, .. } => true,
             Body::RequestVote { pre: false, last, .. } => {
@@ -98,7 +98,7 @@ pub(super) struct Effects {
     /// A message was refused.
     pub(super) refused: bool,
     /// A message was sent that confirms something that is not on disk.
-    pub(super) unsupported: bool,
+    pub(super) sent_too_early: bool,
 }
 
 /// A node with its disk.
@@ -116,7 +116,7 @@ impl Host {
     /// Starts a node on a disk. The state machine is empty, so every committed entry is applied again.
     pub(super) fn start(config: Config, disk: Disk) -> Host {
         let Disk { hard, start, entries, state } = disk.clone();
-        let applied = if state == State::Whole { start.index } else { Index(0) };
+        let applied = if state == State::Intact { start.index } else { Index(0) };
         let found = Restart { hard, applied, start, entries };
         Host { raft: Raft::new(config, found), disk, writes: VecDeque::new(), held: VecDeque::new() }
     }
@@ -147,9 +147,9 @@ impl Host {
                 send_archived,
             } = output;
             assert!(send_archived.is_empty(), "nothing is archived in this model");
-            let mut has_news = false;
+            let mut has_more_work = false;
             for task in snapshots {
-                has_news |= self.perform(task);
+                has_more_work |= self.perform(task);
             }
             effects.committed.extend(committed);
             effects.reads.extend(reads);
@@ -167,7 +167,7 @@ impl Host {
             while let Some((_, envelope)) = self.held.pop_front_if(|(after, _)| *after < in_flight) {
                 self.send(envelope, &mut effects);
             }
-            if has_news {
+            if has_more_work {
                 continue;
             }
             if slow_disk || self.writes.is_empty() {
@@ -175,7 +175,7 @@ impl Host {
             }
             self.complete_write();
         }
-        self.forget_age();
+        self.reset_times();
         effects
     }
 
@@ -211,13 +211,13 @@ impl Host {
     }
 
     fn send(&self, envelope: Envelope, effects: &mut Effects) {
-        effects.unsupported |= !self.disk.supports(&envelope);
+        effects.sent_too_early |= !self.disk.has_confirmed_state(&envelope);
         effects.sent.push(Envelope { id: 0, ..envelope });
     }
 
     /// Resets times and counters, so that states which differ only in age are equal.
-    fn forget_age(&mut self) {
-        self.raft.forget_age();
+    fn reset_times(&mut self) {
+        self.raft.reset_times();
         if let Some(first) = self.writes.front().map(|w| w.seq.0 - 1) {
             self.writes.iter_mut().for_each(|w| w.seq.0 -= first);
             self.held.iter_mut().for_each(|(after, _)| after.0 = after.0.saturating_sub(first));

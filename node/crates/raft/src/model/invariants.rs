@@ -51,17 +51,17 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn of(bootstrap: Membership) -> History {
+    pub(super) fn new(bootstrap: Membership) -> History {
         History { bootstrap, ..History::default() }
     }
 
     /// Records that a client has asked `node` for a read.
-    pub(super) fn asked(&mut self, node: NodeId, token: u64) {
+    pub(super) fn record_read(&mut self, node: NodeId, token: u64) {
         self.reads.insert((node, token), Index(self.committed.len() as u64));
     }
 
     /// Forgets the pending reads of a crashed node.
-    pub(super) fn crashed(&mut self, node: NodeId) {
+    pub(super) fn forget_reads(&mut self, node: NodeId) {
         self.reads.retain(|(at, _), _| *at != node);
     }
 
@@ -70,18 +70,18 @@ impl History {
         let id = host.raft.id();
         self.transferred |= effects.transferred;
         self.resynced |= effects.resynced;
-        if effects.unsupported {
+        if effects.sent_too_early {
             return Some(Invariant::Durable);
         }
         if effects.refused {
             return Some(Invariant::Refused);
         }
-        if effects.sent.iter().any(|envelope| !self.is_only_vote(envelope)) {
+        if effects.sent.iter().any(|envelope| !self.record_vote(envelope)) {
             return Some(Invariant::VoteOnce);
         }
         for entry in &effects.committed {
-            let place = usize::try_from(entry.index.0 - 1).expect("a small index");
-            match self.committed.get(place) {
+            let position = usize::try_from(entry.index.0 - 1).expect("a small index");
+            match self.committed.get(position) {
                 Some((_, known)) if known == entry => {}
                 Some(_) => return Some(Invariant::StateMachine),
                 None => self.committed.push((host.raft.term(), entry.clone())),
@@ -103,7 +103,7 @@ impl History {
         None
     }
 
-    fn is_only_vote(&mut self, envelope: &Envelope) -> bool {
+    fn record_vote(&mut self, envelope: &Envelope) -> bool {
         let (term, candidate) = match envelope.body {
             Body::Vote { pre: false, asked, refused: None } => (asked, envelope.to),
             Body::RequestVote { pre: false, .. } => (envelope.term, envelope.from),
@@ -119,16 +119,16 @@ impl History {
         hosts: &(impl Iterator<Item = &'a Host> + Clone),
     ) -> Option<Invariant> {
         let log = changed.raft.log();
-        if hosts.clone().any(|other| !match_up(log, other.raft.log())) {
+        if hosts.clone().any(|other| !logs_match(log, other.raft.log())) {
             return Some(Invariant::LogMatching);
         }
         for leader in hosts.clone().filter(|h| h.raft.role() == RoleKind::Leader) {
             let mut before = self.committed.iter().filter(|(term, _)| *term < leader.raft.term());
-            if !before.all(|(_, entry)| has(leader.raft.log(), entry)) {
+            if !before.all(|(_, entry)| contains_entry(leader.raft.log(), entry)) {
                 return Some(Invariant::LeaderCompleteness);
             }
         }
-        if !shared_majorities(log) {
+        if !memberships_overlap(log) {
             return Some(Invariant::Majorities);
         }
         let voters = self.voters();
@@ -174,11 +174,11 @@ impl History {
     }
 }
 
-fn has(log: &Log, entry: &Entry) -> bool {
+fn contains_entry(log: &Log, entry: &Entry) -> bool {
     entry.index < log.start().index || log.term_at(entry.index) == Some(entry.term)
 }
 
-fn match_up(one: &Log, other: &Log) -> bool {
+fn logs_match(one: &Log, other: &Log) -> bool {
     let first = one.start().index.max(other.start().index).0;
     let last = one.last().0.min(other.last().0).0;
     let agree = |index: u64| one.term_at(Index(index)) == other.term_at(Index(index));
@@ -186,12 +186,12 @@ fn match_up(one: &Log, other: &Log) -> bool {
     (first + 1..=common).all(|index| one.get(Index(index)) == other.get(Index(index)))
 }
 
-fn shared_majorities(log: &Log) -> bool {
+fn memberships_overlap(log: &Log) -> bool {
     let mut before = log.membership_at(log.start().index);
     for entry in log.range(log.start().index.next(), log.last().0) {
         if let EntryKind::Membership(after) = &entry.kind {
             let same = (&before.voters, &before.outgoing) == (&after.voters, &after.outgoing);
-            if !same && !always_meet(before, after) {
+            if !same && !majorities_overlap(before, after) {
                 return false;
             }
             before = after;
@@ -202,15 +202,16 @@ fn shared_majorities(log: &Log) -> bool {
 
 /// Returns whether every majority of `one` overlaps every majority of `other`. Checks by brute force that no split of
 /// the nodes gives both memberships a majority.
-pub(crate) fn always_meet(one: &Membership, other: &Membership) -> bool {
+pub(crate) fn majorities_overlap(one: &Membership, other: &Membership) -> bool {
     let all: Vec<NodeId> = one.members().union(&other.members()).copied().collect();
     (0u32..1 << all.len()).all(|subset| {
-        let inside = |node: NodeId| all.iter().position(|n| *n == node).is_some_and(|place| subset >> place & 1 == 1);
-        !(agrees(one, &inside) && agrees(other, &|node| !inside(node)))
+        let inside =
+            |node: NodeId| all.iter().position(|n| *n == node).is_some_and(|position| subset >> position & 1 == 1);
+        !(has_majority(one, &inside) && has_majority(other, &|node| !inside(node)))
     })
 }
 
-fn agrees(membership: &Membership, granted: &dyn Fn(NodeId) -> bool) -> bool {
-    let half = |set: &BTreeSet<NodeId>| set.iter().filter(|n| granted(**n)).count() * 2 > set.len();
-    half(&membership.voters) && (membership.outgoing.is_empty() || half(&membership.outgoing))
+fn has_majority(membership: &Membership, granted: &dyn Fn(NodeId) -> bool) -> bool {
+    let has_majority_in = |set: &BTreeSet<NodeId>| set.iter().filter(|n| granted(**n)).count() * 2 > set.len();
+    has_majority_in(&membership.voters) && (membership.outgoing.is_empty() || has_majority_in(&membership.outgoing))
 }

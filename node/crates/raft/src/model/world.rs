@@ -12,7 +12,7 @@ use bytes::Bytes;
 use stateright::{Model, Property};
 
 use super::{
-    bounds::{Bounds, Prelude, Reached, Times, storage},
+    bounds::{Bounds, EventCounts, Prelude, Reached, storage},
     host::{Disk, Host, State},
     invariants::{History, Invariant},
 };
@@ -104,7 +104,7 @@ pub(super) struct World {
     /// The messages in flight, sorted by link and then by the order of sending.
     network: Vec<Shared<Envelope>>,
     /// How many events of each kind have happened so far.
-    times: Times,
+    counts: EventCounts,
     history: Shared<History>,
     /// The invariant that this state violates, if any. The exploration does not continue from such a state.
     pub(super) broken: Option<Invariant>,
@@ -112,7 +112,7 @@ pub(super) struct World {
 
 impl World {
     fn host(&self, node: NodeId) -> &Host {
-        &self.hosts[place(node)]
+        &self.hosts[position_of(node)]
     }
 
     fn ids(&self) -> impl Iterator<Item = NodeId> {
@@ -138,7 +138,7 @@ impl World {
     }
 
     /// Adds messages to the network. An immediate duplicate is dropped, because it would have no effect.
-    fn post(&mut self, sent: Vec<Envelope>) {
+    fn send(&mut self, sent: Vec<Envelope>) {
         for envelope in sent {
             let envelope = Shared::new(envelope);
             let end = self.network.partition_point(|e| (e.from, e.to) <= (envelope.from, envelope.to));
@@ -152,7 +152,7 @@ impl World {
     fn forget_stale(&mut self) {
         let hosts = &self.hosts;
         self.network.retain(|envelope| {
-            let Some(host) = hosts.get(place(envelope.to)) else { return false };
+            let Some(host) = hosts.get(position_of(envelope.to)) else { return false };
             let known = host.disk.hard.term;
             match envelope.body {
                 Body::Vote { pre: true, asked, .. } => asked > known || envelope.term > known,
@@ -173,21 +173,21 @@ impl World {
     }
 }
 
-fn place(node: NodeId) -> usize {
+fn position_of(node: NodeId) -> usize {
     usize::try_from(node.0 - 1).expect("node ids are small")
 }
 
 impl Bounds {
     /// Builds the initial state, by starting the nodes and playing the prelude.
-    fn first(&self) -> World {
+    fn initial_world(&self) -> World {
         let hosts = (1..=self.nodes).map(|n| Host::start(self.config(NodeId(n), storage(NodeId(n))), Disk::default()));
         let hosts = hosts.map(|mut host| {
             host.execute(false);
             Shared::new(host)
         });
         let hosts = hosts.collect();
-        let history = Shared::new(History::of(self.bootstrap.clone()));
-        let mut world = World { hosts, network: Vec::new(), times: Times::default(), history, broken: None };
+        let history = Shared::new(History::new(self.bootstrap.clone()));
+        let mut world = World { hosts, network: Vec::new(), counts: EventCounts::default(), history, broken: None };
         match self.prelude {
             Prelude::Nothing => {}
             Prelude::WithLeader => world = self.with_leader(&world),
@@ -201,7 +201,7 @@ impl Bounds {
                 assert_eq!(world.host(NodeId(2)).raft.role(), RoleKind::Leader, "there is a second leader");
             }
         }
-        World { network: Vec::new(), times: Times::default(), ..world }
+        World { network: Vec::new(), counts: EventCounts::default(), ..world }
     }
 
     /// Returns a world in which node 1 leads, and its first entry is committed everywhere.
@@ -235,7 +235,12 @@ impl Bounds {
 
     /// Runs `act` on one node, executes the node's output and checks the invariants. Returns `None` if `act` returns
     /// false, which means that the action is not possible. A panic counts as a broken invariant.
-    fn with(&self, world: &World, node: NodeId, act: impl FnOnce(&mut Host, &mut History) -> bool) -> Option<World> {
+    fn update_node(
+        &self,
+        world: &World,
+        node: NodeId,
+        act: impl FnOnce(&mut Host, &mut History) -> bool,
+    ) -> Option<World> {
         let mut host = world.host(node).clone();
         let mut history = History::clone(&world.history);
         let outcome =
@@ -251,9 +256,9 @@ impl Bounds {
         }
         let changed = host != *world.host(node);
         if changed {
-            next.hosts[place(node)] = Shared::new(host);
+            next.hosts[position_of(node)] = Shared::new(host);
         }
-        next.post(effects.sent);
+        next.send(effects.sent);
         next.forget_stale();
         let compare = || next.history.compare(next.host(node), &next.hosts.iter().map(|h| &**h));
         next.broken = broken.or_else(compare);
@@ -264,124 +269,124 @@ impl Bounds {
     fn step(&self, world: &World, action: &Action) -> Option<World> {
         let next = match action {
             Action::Deliver { envelope, copy: false } => {
-                self.with(&world.without(envelope), envelope.to, |host, _| {
+                self.update_node(&world.without(envelope), envelope.to, |host, _| {
                     host.raft.receive(Envelope::clone(envelope));
                     true
                 })?
             }
             Action::Deliver { envelope, copy: true } => {
-                let mut next = self.with(world, envelope.to, |host, _| {
+                let mut next = self.update_node(world, envelope.to, |host, _| {
                     host.raft.receive(Envelope::clone(envelope));
                     true
                 })?;
                 if next.hosts == world.hosts && next.network == world.network {
                     return None;
                 }
-                next.times.copies += 1;
+                next.counts.copies += 1;
                 next
             }
             Action::Lose(envelope) => {
                 let mut next = world.without(envelope);
-                next.times.losses += 1;
+                next.counts.losses += 1;
                 next
             }
-            Action::DeliverLate(envelope) => self.with(&world.without(envelope), envelope.to, |host, _| {
+            Action::DeliverLate(envelope) => self.update_node(&world.without(envelope), envelope.to, |host, _| {
                 host.raft.slept();
                 host.raft.receive(Envelope::clone(envelope));
                 true
             })?,
-            Action::Complete(node) => self.with(world, *node, |host, _| {
+            Action::Complete(node) => self.update_node(world, *node, |host, _| {
                 host.complete_write();
                 true
             })?,
             Action::TimeOut(node) => {
-                let mut next = self.with(world, *node, |host, _| {
+                let mut next = self.update_node(world, *node, |host, _| {
                     let ticks = host.raft.election_clock().map_or(3, |(left, _)| left);
                     (0..ticks).for_each(|_| host.raft.tick());
                     true
                 })?;
-                next.times.timeouts += 1;
+                next.counts.timeouts += 1;
                 next
             }
             Action::Heartbeat(node) => {
-                let mut next = self.with(world, *node, |host, _| {
+                let mut next = self.update_node(world, *node, |host, _| {
                     host.raft.tick();
                     true
                 })?;
-                next.times.heartbeats += 1;
+                next.counts.heartbeats += 1;
                 next
             }
             Action::Crash(node) => {
                 let mut next = self.restart(world, *node, world.host(*node).disk.clone(), storage(*node))?;
-                next.times.crashes += 1;
+                next.counts.crashes += 1;
                 next
             }
             Action::Damage(node, keep) => {
                 let mut disk = world.host(*node).disk.clone();
                 disk.lose_after(*keep);
                 let mut next = self.restart(world, *node, disk, storage(*node))?;
-                next.times.damages += 1;
+                next.counts.damages += 1;
                 next
             }
             Action::Wipe(node) => {
                 let mut next = self.restart(world, *node, Disk::default(), StorageId(u128::from(node.0 + 100)))?;
-                next.times.wipes += 1;
+                next.counts.wipes += 1;
                 next
             }
             Action::LoseState(node) => {
                 let mut next =
                     self.restart(world, *node, world.host(*node).disk_without_state(State::Lost), storage(*node))?;
-                next.times.state_losses += 1;
+                next.counts.state_losses += 1;
                 next
             }
             Action::DropState(node) => {
                 let mut next =
                     self.restart(world, *node, world.host(*node).disk_without_state(State::Dropped), storage(*node))?;
-                next.times.allowed_drops += 1;
-                next.times.free_drops += 1;
+                next.counts.allowed_drops += 1;
+                next.counts.free_drops += 1;
                 next
             }
             Action::Compact(node) => {
-                let mut next = self.with(world, *node, |host, _| {
+                let mut next = self.update_node(world, *node, |host, _| {
                     host.raft.compact(host.raft.commit());
                     true
                 })?;
-                next.times.compactions += 1;
+                next.counts.compactions += 1;
                 next
             }
-            Action::ReceiveSnapshot(node) => self.with(world, *node, |host, _| host.receive_snapshot())?,
+            Action::ReceiveSnapshot(node) => self.update_node(world, *node, |host, _| host.receive_snapshot())?,
             Action::BreakLink(node, peer) => {
-                let mut next = self.with(world, *node, |host, _| {
+                let mut next = self.update_node(world, *node, |host, _| {
                     host.raft.link_lost(*peer);
                     true
                 })?;
-                next.times.broken_links += 1;
+                next.counts.broken_links += 1;
                 next
             }
             Action::Propose(node) => {
-                let mut next = self.with(world, *node, |host, _| {
-                    host.raft.propose(vec![Bytes::copy_from_slice(&[world.times.proposals])]).is_ok()
+                let mut next = self.update_node(world, *node, |host, _| {
+                    host.raft.propose(vec![Bytes::copy_from_slice(&[world.counts.proposals])]).is_ok()
                 })?;
-                next.times.proposals += 1;
+                next.counts.proposals += 1;
                 next
             }
             Action::Change(node) => {
-                let to = self.changes[usize::from(world.times.changes)].clone();
-                let mut next = self.with(world, *node, |host, _| host.raft.change_membership(to).is_ok())?;
-                next.times.changes += 1;
+                let to = self.changes[usize::from(world.counts.changes)].clone();
+                let mut next = self.update_node(world, *node, |host, _| host.raft.change_membership(to).is_ok())?;
+                next.counts.changes += 1;
                 next
             }
             Action::Transfer(node, target) => {
-                let mut next = self.with(world, *node, |host, _| host.raft.transfer(*target).is_ok())?;
-                next.times.transfers += 1;
+                let mut next = self.update_node(world, *node, |host, _| host.raft.transfer(*target).is_ok())?;
+                next.counts.transfers += 1;
                 next
             }
             Action::Read(node) => {
-                let mut next = self.with(world, *node, |host, history| {
+                let mut next = self.update_node(world, *node, |host, history| {
                     let token = host.raft.read();
-                    token.inspect(|token| history.asked(*node, token.0)).is_ok()
+                    token.inspect(|token| history.record_read(*node, token.0)).is_ok()
                 })?;
-                next.times.reads += 1;
+                next.counts.reads += 1;
                 next
             }
         };
@@ -389,8 +394,8 @@ impl Bounds {
     }
 
     fn restart(&self, world: &World, node: NodeId, disk: Disk, storage: StorageId) -> Option<World> {
-        self.with(world, node, |host, history| {
-            history.crashed(node);
+        self.update_node(world, node, |host, history| {
+            history.forget_reads(node);
             *host = Host::start(self.config(node, storage), disk);
             true
         })
@@ -402,22 +407,22 @@ impl Model for Bounds {
     type Action = Action;
 
     fn init_states(&self) -> Vec<World> {
-        vec![self.first()]
+        vec![self.initial_world()]
     }
 
     fn actions(&self, world: &World, actions: &mut Vec<Action>) {
         if world.broken.is_some() {
             return;
         }
-        let (times, limit) = (&world.times, &self.at_most);
-        let timeouts = self.timeouts.get(usize::from(times.timeouts)).map_or(&[][..], |nodes| nodes);
-        if times.copies < limit.copies {
+        let (counts, limit) = (&world.counts, &self.limits);
+        let timeouts = self.timeouts.get(usize::from(counts.timeouts)).map_or(&[][..], |nodes| nodes);
+        if counts.copies < limit.copies {
             let copies = world.network.iter().map(|e| Action::Deliver { envelope: e.clone(), copy: true });
             actions.extend(copies);
         }
         for envelope in world.heads() {
             actions.push(Action::Deliver { envelope: envelope.clone(), copy: false });
-            if times.losses < limit.losses {
+            if counts.losses < limit.losses {
                 actions.push(Action::Lose(envelope.clone()));
             }
             let asks = matches!(envelope.body, Body::RequestVote { .. });
@@ -437,46 +442,46 @@ impl Model for Bounds {
                 actions.push(Action::ReceiveSnapshot(node));
             }
             if self.may_crash.contains(&node) {
-                if times.state_losses < limit.state_losses {
+                if counts.state_losses < limit.state_losses {
                     actions.push(Action::LoseState(node));
                 }
-                if times.free_drops < limit.free_drops
-                    || (times.allowed_drops < limit.allowed_drops && host.raft.may_drop_state())
+                if counts.free_drops < limit.free_drops
+                    || (counts.allowed_drops < limit.allowed_drops && host.raft.may_drop_state())
                 {
                     actions.push(Action::DropState(node));
                 }
-                if times.crashes < limit.crashes {
+                if counts.crashes < limit.crashes {
                     actions.push(Action::Crash(node));
                 }
-                if times.damages < limit.damages {
+                if counts.damages < limit.damages {
                     actions.extend(host.disk.entries.iter().map(|e| Action::Damage(node, e.index.prev())));
                 }
-                if times.wipes < limit.wipes {
+                if counts.wipes < limit.wipes {
                     actions.push(Action::Wipe(node));
                 }
             }
         }
         for node in world.leaders() {
-            if times.heartbeats < limit.heartbeats {
+            if counts.heartbeats < limit.heartbeats {
                 actions.push(Action::Heartbeat(node));
             }
-            if times.compactions < limit.compactions {
+            if counts.compactions < limit.compactions {
                 actions.push(Action::Compact(node));
             }
-            if times.proposals < limit.proposals {
+            if counts.proposals < limit.proposals {
                 actions.push(Action::Propose(node));
             }
-            if times.changes < limit.changes {
+            if counts.changes < limit.changes {
                 actions.push(Action::Change(node));
             }
-            if times.reads < limit.reads {
+            if counts.reads < limit.reads {
                 actions.push(Action::Read(node));
             }
             for peer in world.ids().filter(|peer| *peer != node) {
-                if times.transfers < limit.transfers {
+                if counts.transfers < limit.transfers {
                     actions.push(Action::Transfer(node, peer));
                 }
-                if times.broken_links < limit.broken_links {
+                if counts.broken_links < limit.broken_links {
                     actions.push(Action::BreakLink(node, peer));
                 }
             }
@@ -512,7 +517,7 @@ impl Model for Bounds {
             Reached::Promotion => Property::<Bounds>::sometimes("a learner votes", |_, w| w.history.has_promoted()),
             Reached::Transfer => Property::<Bounds>::sometimes("a transfer is done", |_, w| w.history.transferred),
             Reached::Read => Property::<Bounds>::sometimes("a read is confirmed", |_, w| w.history.read),
-            Reached::Drop => Property::<Bounds>::sometimes("a state is dropped", |_, w| w.times.allowed_drops > 0),
+            Reached::Drop => Property::<Bounds>::sometimes("a state is dropped", |_, w| w.counts.allowed_drops > 0),
             Reached::Resync => Property::<Bounds>::sometimes("a disk is refilled", |_, w| w.history.resynced),
         }));
         properties

@@ -9,7 +9,7 @@ fn leader(generation: u32, bootstrapped_ms: u64) -> Raft {
 }
 
 /// Delivers a heartbeat from node 2 in a later term. Returns whether `raft` now follows node 2.
-fn hear_leader(raft: &mut Raft, origin: Origin) -> bool {
+fn follow_leader(raft: &mut Raft, origin: Origin) -> bool {
     receive(raft, origin, Body::Heartbeat { commit: Index(0), read: ReadRound(0), state: None });
     raft.leader() == Some(NodeId(2))
 }
@@ -44,7 +44,7 @@ fn campaigns(raft: &mut Raft) -> bool {
 #[test]
 fn a_leader_of_a_younger_log_is_ignored() {
     let mut raft = leader(0, 100);
-    assert!(!hear_leader(&mut raft, Origin::new(0, 200, NodeId(2))));
+    assert!(!follow_leader(&mut raft, Origin::new(0, 200, NodeId(2))));
     assert_eq!((raft.role(), raft.term(), raft.is_second_copy()), (RoleKind::Leader, Term(1), false));
 }
 
@@ -52,15 +52,15 @@ fn a_leader_of_a_younger_log_is_ignored() {
 fn the_younger_of_two_logs_halts_with_its_entries() {
     let mut raft = leader(0, 200);
     let (own, last) = (raft.origin(), raft.log().last());
-    assert!(!hear_leader(&mut raft, Origin::new(0, 100, NodeId(2))));
-    assert!(raft.is_second_copy() && !campaigns(&mut raft) && !hear_leader(&mut raft, own));
+    assert!(!follow_leader(&mut raft, Origin::new(0, 100, NodeId(2))));
+    assert!(raft.is_second_copy() && !campaigns(&mut raft) && !follow_leader(&mut raft, own));
     assert_eq!(raft.log().last(), last);
 }
 
 #[test]
 fn a_leader_that_has_not_applied_the_origin_yet_is_followed() {
     let mut raft = leader(0, 100);
-    assert!(hear_leader(&mut raft, Origin::default()));
+    assert!(follow_leader(&mut raft, Origin::default()));
     assert_eq!(raft.leader(), Some(NodeId(2)));
 }
 
@@ -69,11 +69,11 @@ fn only_the_newest_generation_is_followed() {
     let mut raft = leader(0, 100);
     let own = raft.origin();
     raft.learn_generation(1);
-    assert!(raft.is_superseded() && !campaigns(&mut raft) && !hear_leader(&mut raft, own));
-    assert!(hear_leader(&mut raft, Origin::new(1, 300, NodeId(2))));
+    assert!(raft.is_superseded() && !campaigns(&mut raft) && !follow_leader(&mut raft, own));
+    assert!(follow_leader(&mut raft, Origin::new(1, 300, NodeId(2))));
 
     let mut raft = leader(1, 300);
-    assert!(!hear_leader(&mut raft, own) && !hear_leader(&mut raft, Origin::default()));
+    assert!(!follow_leader(&mut raft, own) && !follow_leader(&mut raft, Origin::default()));
     assert_eq!(raft.role(), RoleKind::Leader);
 }
 
@@ -99,7 +99,7 @@ fn a_request_from_before_a_recovery_gets_an_answer_that_halts_its_sender() {
 fn of_two_recoveries_the_later_one_stands() {
     for (other_ms, halts) in [(100, false), (300, true)] {
         let mut raft = leader(1, 200);
-        assert!(!hear_leader(&mut raft, Origin::new(1, other_ms, NodeId(2))));
+        assert!(!follow_leader(&mut raft, Origin::new(1, other_ms, NodeId(2))));
         assert_eq!(raft.is_second_copy(), halts);
     }
 }

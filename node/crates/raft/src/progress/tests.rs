@@ -58,15 +58,15 @@ fn a_damaged_follower_may_have_less_than_it_acknowledged() {
 #[test]
 fn a_learner_is_measured_in_rounds() {
     let mut p = Progress::new(Index(0), 0);
-    p.measure(Index(100), Index(90), 0, 30);
+    p.update_catch_up(Index(100), Index(90), 0, 30);
     p.acknowledged(Index(100));
-    p.measure(Index(200), Index(190), 40, 30);
+    p.update_catch_up(Index(200), Index(190), 40, 30);
     assert!(!p.is_caught_up(), "the round took 40 ticks");
     p.acknowledged(Index(200));
-    p.measure(Index(210), Index(201), 60, 30);
+    p.update_catch_up(Index(210), Index(201), 60, 30);
     assert!(!p.is_caught_up(), "201 is committed");
     p.acknowledged(Index(210));
-    p.measure(Index(210), Index(210), 61, 30);
+    p.update_catch_up(Index(210), Index(210), 61, 30);
     assert!(p.is_caught_up());
 }
 

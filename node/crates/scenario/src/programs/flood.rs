@@ -19,9 +19,9 @@ impl<H: Host> Process<H> {
             let mut reached = self.host.neighbours().await;
             reached.push(self.program.node);
             let highest = {
-                let running = &locked(&self.board).running;
+                let running = &locked(&self.state).running;
                 let heard = running.iter().filter(|other| reached.contains(&other.program.node));
-                let heard = heard.filter_map(|other| other.belief.flooded.clone());
+                let heard = heard.filter_map(|other| other.belief.highest_id.clone());
                 // An id that has crossed as many links as there are programs is only circling: its owner is gone.
                 let alive = heard.filter(|(_, links)| links.0 < running.len());
                 alive
@@ -29,7 +29,9 @@ impl<H: Host> Process<H> {
                     .fold((self.program.name.clone(), Reverse(0)), Ord::max)
             };
             let leads = highest.0 == self.program.name;
-            self.believe(|belief| (belief.is_ready, belief.holds, belief.flooded) = (true, leads, Some(highest)));
+            self.update_belief(|belief| {
+                (belief.is_ready, belief.holds, belief.highest_id) = (true, leads, Some(highest))
+            });
             self.sleep(ROUND_US).await;
         }
     }

@@ -21,7 +21,7 @@ impl<H: Host> Process<H> {
                 continue;
             };
             let (holds, token) = (ahead < limit, queue[ahead].created.unsigned_abs());
-            self.believe(|belief| (belief.is_ready, belief.holds, belief.token) = (true, holds, token));
+            self.update_belief(|belief| (belief.is_ready, belief.holds, belief.token) = (true, holds, token));
             if holds {
                 return queue.swap_remove(ahead);
             }

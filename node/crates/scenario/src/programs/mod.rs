@@ -96,7 +96,7 @@ struct Belief {
     token: u64,
     wakeups: u64,
     tasks: u64,
-    flooded: Option<flood::Highest>,
+    highest_id: Option<flood::Highest>,
 }
 
 #[derive(Debug)]
@@ -107,7 +107,7 @@ struct Running {
 
 /// The state that the programs share with their scenario.
 #[derive(Debug, Default)]
-struct Board {
+struct SharedState {
     /// In the order in which they were started.
     running: Vec<Running>,
     /// The number of lease ids used so far.
@@ -121,8 +121,8 @@ pub fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
 /// The programs of a scenario. Dropping this value stops them.
 #[derive(Debug, Default)]
 pub(crate) struct Programs {
-    board: Arc<Mutex<Board>>,
-    /// The handles that stop the programs, in the same order as `Board::running`.
+    state: Arc<Mutex<SharedState>>,
+    /// The handles that stop the programs, in the same order as `SharedState::running`.
     tasks: Vec<AbortHandle>,
 }
 
@@ -131,8 +131,8 @@ impl Programs {
         if self.all().iter().any(|other| other.name == program.name) {
             return Err(format!("{} runs already", program.name));
         }
-        locked(&self.board).running.push(Running { program: program.clone(), belief: Belief::default() });
-        let process = Process { host: host.clone(), program: program.clone(), board: Arc::clone(&self.board) };
+        locked(&self.state).running.push(Running { program: program.clone(), belief: Belief::default() });
+        let process = Process { host: host.clone(), program: program.clone(), state: Arc::clone(&self.state) };
         let (task, handle) = abortable(process.run());
         self.tasks.push(handle);
         host.spawn(task.map(drop));
@@ -141,39 +141,41 @@ impl Programs {
 
     /// Ends a program. Returns its node, and the lease that it leaves behind.
     pub(crate) fn kill(&mut self, name: &str) -> Result<(NodeId, Option<LeaseId>), String> {
-        let running = &mut locked(&self.board).running;
-        let at = running.iter().position(|one| one.program.name == name).ok_or_else(|| unknown(name))?;
+        let running = &mut locked(&self.state).running;
+        let at = running.iter().position(|entry| entry.program.name == name).ok_or_else(|| unknown(name))?;
         self.tasks.remove(at).abort();
-        running.iter_mut().for_each(|one| one.belief.wakeups = 0);
+        running.iter_mut().for_each(|entry| entry.belief.wakeups = 0);
         let Running { program, belief } = running.remove(at);
         Ok((program.node, belief.lease))
     }
 
     pub(crate) fn all(&self) -> Vec<Program> {
-        locked(&self.board).running.iter().map(|one| one.program.clone()).collect()
+        locked(&self.state).running.iter().map(|entry| entry.program.clone()).collect()
     }
 
     pub(crate) fn is_ready(&self, name: &str) -> bool {
-        locked(&self.board).running.iter().any(|one| one.program.name == name && one.belief.is_ready)
+        locked(&self.state).running.iter().any(|entry| entry.program.name == name && entry.belief.is_ready)
     }
 
     /// Returns the sorted names of a recipe's programs that believe they hold its lock, or lead.
     pub(crate) fn holders(&self, recipe: Recipe) -> Vec<String> {
-        let board = locked(&self.board);
-        let holders = board.running.iter().filter(|one| one.program.recipe.name() == recipe.name() && one.belief.holds);
-        let mut names: Vec<String> = holders.map(|one| one.program.name.clone()).collect();
+        let state = locked(&self.state);
+        let holders =
+            state.running.iter().filter(|entry| entry.program.recipe.name() == recipe.name() && entry.belief.holds);
+        let mut names: Vec<String> = holders.map(|entry| entry.program.name.clone()).collect();
         names.sort();
         names
     }
 
     /// Returns a program's figure or, if `name` is a recipe, the sum over its programs.
     pub(crate) fn figure(&self, figure: Figure, name: &str) -> Result<u64, String> {
-        let board = locked(&self.board);
-        let named = board.running.iter().filter(|one| one.program.name == name || one.program.recipe.name() == name);
-        let figures = named.map(|one| match figure {
-            Figure::Wakeups => one.belief.wakeups,
-            Figure::Token => one.belief.token,
-            Figure::Tasks => one.belief.tasks,
+        let state = locked(&self.state);
+        let named =
+            state.running.iter().filter(|entry| entry.program.name == name || entry.program.recipe.name() == name);
+        let figures = named.map(|entry| match figure {
+            Figure::Wakeups => entry.belief.wakeups,
+            Figure::Token => entry.belief.token,
+            Figure::Tasks => entry.belief.tasks,
         });
         figures.reduce(u64::saturating_add).ok_or_else(|| unknown(name))
     }

@@ -10,7 +10,7 @@ use std::{
 use futures_util::future::{Either, select, select_all};
 use raftdeck_keys::{KeyValue, LeaseId, Span};
 
-use super::{Belief, Board, Changes, Host, Program, Recipe, locked};
+use super::{Belief, Changes, Host, Program, Recipe, SharedState, locked};
 
 const TTL_S: i64 = 3;
 const TTL_US: u64 = TTL_S.unsigned_abs() * 1_000_000;
@@ -19,12 +19,12 @@ const TTL_US: u64 = TTL_S.unsigned_abs() * 1_000_000;
 const RETRY_US: u64 = 100_000;
 
 /// Lease ids are a1, a2 and so on in hex, which is short and easy to tell from tokens.
-const LEASES_AFTER: i64 = 0xa0;
+const LEASE_ID_BASE: i64 = 0xa0;
 
 pub(super) struct Process<H> {
     pub(super) host: H,
     pub(super) program: Program,
-    pub(super) board: Arc<Mutex<Board>>,
+    pub(super) state: Arc<Mutex<SharedState>>,
 }
 
 impl<H: Host> Process<H> {
@@ -48,9 +48,9 @@ impl<H: Host> Process<H> {
     async fn with_leases<F: Future<Output = ()>>(&self, work: impl Fn(LeaseId) -> F) {
         loop {
             let (lease, granted_us) = self.retry(|| self.grant()).await;
-            self.believe(|belief| belief.lease = Some(lease));
+            self.update_belief(|belief| belief.lease = Some(lease));
             select(pin!(self.keep_alive(lease, granted_us)), pin!(work(lease))).await;
-            self.believe(|belief| *belief = Belief::default());
+            self.update_belief(|belief| *belief = Belief::default());
         }
     }
 
@@ -58,12 +58,12 @@ impl<H: Host> Process<H> {
     /// client may have taken the last one.
     async fn grant(&self) -> Option<(LeaseId, u64)> {
         let lease = {
-            let mut board = locked(&self.board);
-            board.leases += 1;
-            LeaseId(LEASES_AFTER + board.leases)
+            let mut state = locked(&self.state);
+            state.leases += 1;
+            LeaseId(LEASE_ID_BASE + state.leases)
         };
-        let asked_us = self.host.now_us();
-        self.host.grant(lease, TTL_S).await.map(|()| (lease, asked_us))
+        let sent_us = self.host.now_us();
+        self.host.grant(lease, TTL_S).await.map(|()| (lease, sent_us))
     }
 
     /// Keeps renewing a lease, and returns once it may have expired. We count from when the request was sent, so that
@@ -72,12 +72,12 @@ impl<H: Host> Process<H> {
         loop {
             self.host.sleep_until(renewed_us + TTL_US / 6).await;
             let renewal = self.retry(|| async {
-                let asked_us = self.host.now_us();
-                self.host.renew(lease).await.map(|()| asked_us)
+                let sent_us = self.host.now_us();
+                self.host.renew(lease).await.map(|()| sent_us)
             });
             match select(pin!(self.host.sleep_until(renewed_us + TTL_US)), pin!(renewal)).await {
                 Either::Left(_) => return,
-                Either::Right((asked_us, _)) => renewed_us = asked_us,
+                Either::Right((sent_us, _)) => renewed_us = sent_us,
             }
         }
     }
@@ -103,14 +103,14 @@ impl<H: Host> Process<H> {
     pub(super) async fn wait(&self, spans: Vec<Span>, after: i64, changes: Changes) {
         let watches = select_all(spans.into_iter().map(|span| Box::pin(self.host.watch(span, after, changes))));
         match watches.await.0 {
-            Some(()) => self.believe(|belief| belief.wakeups += 1),
+            Some(()) => self.update_belief(|belief| belief.wakeups += 1),
             None => self.sleep(RETRY_US).await,
         }
     }
 
     /// Updates what this program believes about itself, which is what the scenario's expectations check.
-    pub(super) fn believe(&self, change: impl FnOnce(&mut Belief)) {
-        if let Some(own) = locked(&self.board).running.iter_mut().find(|one| one.program == self.program) {
+    pub(super) fn update_belief(&self, change: impl FnOnce(&mut Belief)) {
+        if let Some(own) = locked(&self.state).running.iter_mut().find(|entry| entry.program == self.program) {
             change(&mut own.belief);
         }
     }

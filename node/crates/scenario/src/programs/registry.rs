@@ -33,7 +33,7 @@ impl<H: Host> Process<H> {
         loop {
             let (revision, tasks) = self.list(&Span::prefix(TASKS)).await;
             let own = tasks.iter().filter(|task| task.value == self.program.name).count();
-            self.believe(|belief| (belief.is_ready, belief.tasks) = (true, own as u64));
+            self.update_belief(|belief| (belief.is_ready, belief.tasks) = (true, own as u64));
             self.wait(vec![Span::prefix(TASKS)], revision, Changes::All).await;
         }
     }

@@ -15,16 +15,16 @@ use raftdeck_replica::{
 use raftdeck_shared::query::Query;
 use tokio_rusqlite::rusqlite::Connection;
 
-use super::{Cluster, Node, Steer, event::ClusterEvent};
+use super::{Cluster, Control, Node, event::ClusterEvent};
 use crate::violation::Violation;
 
 /// Tickets for the simulator's internal ("unnumbered") requests start here. They have a separate range, so that the
 /// requests of a scenario's own clients get consecutive tickets.
-pub(super) const UNNUMBERED: u64 = 1 << 32;
+pub(super) const FIRST_INTERNAL_TICKET: u64 = 1 << 32;
 
 /// Whether the ticket belongs to one of the scenario's own clients.
-pub(crate) fn is_numbered(ticket: Ticket) -> bool {
-    ticket.0 < UNNUMBERED
+pub(crate) fn is_client_ticket(ticket: Ticket) -> bool {
+    ticket.0 < FIRST_INTERNAL_TICKET
 }
 
 /// Handlers whose names have this prefix are treated as not declared in the cluster file.
@@ -37,10 +37,10 @@ impl Cluster {
     }
 
     /// Runs `send` with internal tickets, so that its requests do not use up the scenario's client numbers.
-    pub(crate) fn unnumbered<T>(&mut self, send: impl FnOnce(&mut Cluster) -> T) -> T {
-        std::mem::swap(&mut self.last_ticket, &mut self.last_unnumbered);
+    pub(crate) fn with_internal_tickets<T>(&mut self, send: impl FnOnce(&mut Cluster) -> T) -> T {
+        std::mem::swap(&mut self.last_ticket, &mut self.last_internal_ticket);
         let sent = send(self);
-        std::mem::swap(&mut self.last_ticket, &mut self.last_unnumbered);
+        std::mem::swap(&mut self.last_ticket, &mut self.last_internal_ticket);
         sent
     }
 
@@ -62,7 +62,7 @@ impl Cluster {
     /// # Errors
     /// If an invariant is broken.
     pub fn call(&mut self, node: NodeId, op: Op, call: Option<SessionCall>) -> Result<Ticket, Violation> {
-        self.ask(node, op.into(), None, call, None)
+        self.send_op(node, op.into(), None, call, None)
     }
 
     /// Like [`Cluster::call`], but a claim waits up to `ticks` ticks for a job.
@@ -70,7 +70,7 @@ impl Cluster {
     /// # Errors
     /// If an invariant is broken.
     pub fn wait(&mut self, node: NodeId, op: Op, call: Option<SessionCall>, ticks: u64) -> Result<Ticket, Violation> {
-        self.ask(node, op.into(), None, call, Some(ticks))
+        self.send_op(node, op.into(), None, call, Some(ticks))
     }
 
     /// Sends an operation to the key-value store.
@@ -78,16 +78,16 @@ impl Cluster {
     /// # Errors
     /// If an invariant is broken.
     pub fn request_keys(&mut self, node: NodeId, op: raftdeck_keys::Op) -> Result<Ticket, Violation> {
-        self.ask(node, op.into(), None, None, None)
+        self.send_op(node, op.into(), None, None, None)
     }
 
     /// Sends an operation on behalf of a user, as if authenticated by TLS.
     pub(crate) fn request_as(&mut self, node: NodeId, user: &str, mut op: Op) -> Result<Ticket, Violation> {
         op.assign_to(user);
-        self.ask(node, op.into(), Some(user), None, None)
+        self.send_op(node, op.into(), Some(user), None, None)
     }
 
-    fn ask(
+    fn send_op(
         &mut self,
         node: NodeId,
         op: group::Op,
@@ -97,7 +97,7 @@ impl Cluster {
     ) -> Result<Ticket, Violation> {
         let ticket = self.next_ticket();
         let Some(up) = self.nodes.get_mut(&node).and_then(|n| n.up.as_mut()) else {
-            self.happened(ClusterEvent::Answered(ticket, None));
+            self.record_event(ClusterEvent::Answered(ticket, None));
             return Ok(ticket);
         };
         up.tickets.insert(ticket);
@@ -126,7 +126,7 @@ impl Cluster {
 
     /// Sends an operation on behalf of simulated code that polls for its own reply with `take_outcome`. The reply does
     /// not appear in [`Cluster::take_events`].
-    pub(super) fn ask_for_program(&mut self, node: NodeId, op: group::Op) -> Result<Ticket, Violation> {
+    pub(super) fn request_for_program(&mut self, node: NodeId, op: group::Op) -> Result<Ticket, Violation> {
         self.propose_for_program(node, Proposal::of(op))
     }
 
@@ -135,8 +135,8 @@ impl Cluster {
         node: NodeId,
         proposal: Proposal<group::Op>,
     ) -> Result<Ticket, Violation> {
-        let ticket = self.unnumbered(Cluster::next_ticket);
-        self.passed_on.insert(ticket, None);
+        let ticket = self.with_internal_tickets(Cluster::next_ticket);
+        self.program_replies.insert(ticket, None);
         self.enqueue(node, ticket, Request::Op(proposal))?;
         self.handle(node, Vec::new()).map(|()| ticket)
     }
@@ -184,8 +184,8 @@ impl Cluster {
 
     /// Takes the reply to a program's request, if it has arrived.
     pub(crate) fn take_outcome(&mut self, ticket: Ticket) -> Option<group::Outcome<group::Reply>> {
-        let outcome = self.passed_on.get_mut(&ticket)?.take()?;
-        self.passed_on.remove(&ticket);
+        let outcome = self.program_replies.get_mut(&ticket)?.take()?;
+        self.program_replies.remove(&ticket);
         Some(outcome)
     }
 
@@ -199,17 +199,17 @@ impl Cluster {
     ///
     /// # Errors
     /// If an invariant is broken.
-    pub fn steer(&mut self, node: NodeId, steer: Steer) -> Result<Ticket, Violation> {
+    pub fn control(&mut self, node: NodeId, control: Control) -> Result<Ticket, Violation> {
         let ticket = self.next_ticket();
-        if matches!(steer, Steer::Read) {
+        if matches!(control, Control::Read) {
             self.checks.read_begins(ticket);
         }
         match self.nodes.get_mut(&node).and_then(|n| n.up.as_mut()) {
-            None => self.happened(ClusterEvent::Steered(ticket, None)),
+            None => self.record_event(ClusterEvent::ControlAnswered(ticket, None)),
             Some(up) => {
-                up.steering.insert(ticket);
-                up.is_asked_to_change |= matches!(steer, Steer::Change(_));
-                self.enqueue(node, ticket, Request::Control(steer))?;
+                up.control_tickets.insert(ticket);
+                up.has_requested_change |= matches!(control, Control::Change(_));
+                self.enqueue(node, ticket, Request::Control(control))?;
                 self.handle(node, Vec::new())?;
             }
         }
@@ -223,7 +223,7 @@ impl Cluster {
     pub fn all_answered(&self) -> Result<(), Violation> {
         let unanswered = |(node, n): (&NodeId, &Node)| {
             let up = n.up.as_ref()?;
-            let count = up.scheduler.replica().unanswered() + up.tickets.len() + up.steering.len();
+            let count = up.scheduler.replica().unanswered() + up.tickets.len() + up.control_tickets.len();
             (count > 0).then_some(Violation::Unanswered { node: *node, count })
         };
         self.nodes.iter().find_map(unanswered).map_or(Ok(()), Err)

@@ -56,10 +56,10 @@ impl Cluster {
     /// Records the clock readings among the inputs that a node is about to handle.
     pub(super) fn note_readings(&mut self, id: NodeId) {
         for input in self.nodes[&id].up.iter().flat_map(|up| up.scheduler.inputs()) {
-            if let Input::Clock(of, unix_ms) = input
+            if let Input::Clock(owner, unix_ms) = input
                 && let ahead_ms @ 1.. = self.ahead_ms(*unix_ms)
             {
-                self.readings.ahead.entry(id).or_default().insert((*of, ahead_ms), self.now_us);
+                self.readings.ahead.entry(id).or_default().insert((*owner, ahead_ms), self.now_us);
             }
         }
         self.allow_log_time(id);
@@ -67,16 +67,17 @@ impl Cluster {
 
     /// Raises the allowed lead of log time to what a majority of voters has recently reported to this node.
     fn allow_log_time(&mut self, id: NodeId) {
-        let (Some(heard), Some(node)) = (self.readings.ahead.get_mut(&id), self.nodes.get(&id)) else { return };
+        let (Some(readings), Some(node)) = (self.readings.ahead.get_mut(&id), self.nodes.get(&id)) else { return };
         // Readings stay relevant for an election timeout on a slow clock, plus a short pause of the process.
         // The factor of 25 converts milliseconds and a percentage to microseconds (10), and allows 2.5 timeouts.
-        let lately_us = self.options.timing.election_max_ms * 25 * node.clock.tick_percent.max(100);
-        heard.retain(|_, at_us| self.now_us - *at_us <= lately_us);
+        let max_age_us = self.options.timing.election_max_ms * 25 * node.clock.tick_percent.max(100);
+        readings.retain(|_, at_us| self.now_us - *at_us <= max_age_us);
         let membership = node.up.as_ref().map(|up| up.scheduler.replica().raft().membership());
         if let Some(membership) = membership.filter(|membership| !membership.voters.is_empty()) {
             // Take each voter's largest lead, and find the lead that a majority of the voters has reached.
-            let maximum = |voter| heard.range((voter, 0)..=(voter, i64::MAX)).next_back().map_or(0, |((_, ms), _)| *ms);
-            self.readings.allowed_ms = self.readings.allowed_ms.max(membership.reached(maximum));
+            let largest_lead =
+                |voter| readings.range((voter, 0)..=(voter, i64::MAX)).next_back().map_or(0, |((_, ms), _)| *ms);
+            self.readings.allowed_ms = self.readings.allowed_ms.max(membership.reached(largest_lead));
         }
     }
 

@@ -18,7 +18,7 @@ pub enum ClusterEvent {
     /// The answer to a state machine operation, or `None` if the node crashed.
     Answered(Ticket, Option<Result<Applied, Refused>>),
     /// The answer to a control request, or `None` if the node crashed.
-    Steered(Ticket, Option<Result<Index, Refused>>),
+    ControlAnswered(Ticket, Option<Result<Index, Refused>>),
     /// A node's process ended because its disk failed.
     DiskFailed(NodeId, String),
 }

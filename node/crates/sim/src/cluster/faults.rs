@@ -26,7 +26,7 @@ impl Cluster {
     }
 
     /// Stops crashing nodes in the middle of log truncations.
-    pub fn spare_truncations(&mut self) {
+    pub fn stop_truncation_crashes(&mut self) {
         self.options.crash_truncating = 0.0;
     }
 
@@ -77,18 +77,18 @@ impl Cluster {
 
     /// Unclogs a link, and delivers the held messages as `arrival` specifies. Returns them in the order they were sent.
     pub fn unclog(&mut self, from: NodeId, to: NodeId, arrival: Arrival) -> Vec<Envelope> {
-        let waited = self.network.unclog(from, to);
+        let queued = self.network.unclog(from, to);
         let arriving: Vec<&Envelope> = match arrival {
-            Arrival::Once => waited.iter().collect(),
-            Arrival::Twice => waited.iter().chain(&waited).collect(),
-            Arrival::Backwards => waited.iter().rev().collect(),
+            Arrival::Once => queued.iter().collect(),
+            Arrival::Twice => queued.iter().chain(&queued).collect(),
+            Arrival::Backwards => queued.iter().rev().collect(),
             Arrival::Never => Vec::new(),
         };
         for envelope in arriving {
             let delay_us = self.rng.random_range(self.network.conditions.delay_us.clone());
             self.schedule(delay_us, to, Scheduled::Arrive(Box::new(envelope.clone())));
         }
-        waited
+        queued
     }
 
     /// Returns the current network conditions.
@@ -112,11 +112,11 @@ impl Cluster {
     /// Makes a node announce that it only reads log entries up to this format, as an older release would.
     pub fn set_format(&mut self, id: NodeId, format: u32) {
         self.formats.insert(id, format);
-        self.tell_formats(id);
+        self.exchange_formats(id);
     }
 
     /// Simulates the handshake between a node and its peers, in which both sides announce the log format they read.
-    pub(super) fn tell_formats(&mut self, id: NodeId) {
+    pub(super) fn exchange_formats(&mut self, id: NodeId) {
         let state_bytes = self.budget().state_bytes;
         for (from, to) in self.ids().into_iter().filter(|peer| *peer != id).flat_map(|peer| [(id, peer), (peer, id)]) {
             let format = self.formats.get(&from).copied().map_or(LogFormat::NEWEST, LogFormat);
@@ -134,7 +134,7 @@ impl Cluster {
     }
 
     /// Resets all wall clocks to virtual time, without changing their speed.
-    pub fn set_clocks_right(&mut self) {
+    pub fn correct_clocks(&mut self) {
         self.nodes.values_mut().for_each(|node| node.clock.ahead_ms = 0);
         self.queue.retain(|_, (_, event)| !matches!(event, Scheduled::FlashEnds { .. }));
     }
@@ -155,12 +155,12 @@ impl Cluster {
     pub fn resume(&mut self, id: NodeId) -> Result<(), Violation> {
         let now = self.now_us;
         let Some(up) = self.nodes.get_mut(&id).and_then(|n| n.up.as_mut()) else { return Ok(()) };
-        let Some(waited) = up.paused.take() else { return Ok(()) };
+        let Some(queued) = up.paused.take() else { return Ok(()) };
         let shortest_us = 1000 * self.options.timing.election_min_ms;
         // If the pause lasted at least an election timeout, first tell the node that it has been asleep.
         let slept = (now - up.paused_at >= shortest_us).then_some(Input::Slept);
         self.release_tasks(id);
-        self.handle(id, slept.into_iter().chain(waited).collect())
+        self.handle(id, slept.into_iter().chain(queued).collect())
     }
 
     /// Whether the group could recover from damage to this node's disk. That requires all of the following:
@@ -173,15 +173,15 @@ impl Cluster {
         let Some(leader) = self.leader().and_then(|leader| self.replica(leader)) else { return false };
         let membership = leader.raft().membership();
         let is_settled = !membership.is_joint() && leader.raft().log().membership_index() <= leader.raft().commit();
-        let is_whole = |(node, up): (&NodeId, &Node)| {
-            let Some(replica) = up.up.as_ref().map(|up| up.scheduler.replica()) else { return false };
+        let is_healthy = |(id, node): (&NodeId, &Node)| {
+            let Some(replica) = node.up.as_ref().map(|up| up.scheduler.replica()) else { return false };
             let raft = replica.raft();
             let is_bound = |m: &Membership| m.voters.iter().all(|n| m.storages.contains_key(n));
-            let is_member = !membership.contains(*node) || membership.admits(*node, raft.storage());
+            let is_member = !membership.contains(*id) || membership.admits(*id, raft.storage());
             raft.is_whole() && is_member && is_bound(raft.membership())
         };
         let caught_up = |id: &NodeId| self.replica(*id).is_some_and(|r| r.raft().commit() >= self.damaged_at);
-        self.nodes.iter().all(is_whole)
+        self.nodes.iter().all(is_healthy)
             && membership.voters.len() >= 3
             && is_settled
             && self.damaged.iter().all(caught_up)
@@ -277,8 +277,8 @@ impl Cluster {
 
     /// Restores an old entry on the disk of a node that is down, as if the write that replaced it had been lost.
     /// Returns whether the entry was ever replaced.
-    pub fn age(&mut self, id: NodeId, index: Index) -> bool {
-        self.nodes.get(&id).is_some_and(|node| node.up.is_none() && node.disk.age(index))
+    pub fn restore_replaced_entry(&mut self, id: NodeId, index: Index) -> bool {
+        self.nodes.get(&id).is_some_and(|node| node.up.is_none() && node.disk.restore_replaced_entry(index))
     }
 
     /// Sets whether a node is low on disk space.

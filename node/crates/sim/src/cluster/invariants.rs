@@ -28,12 +28,12 @@ pub(crate) struct Checks {
     /// For each committed entry, the term of the first node that committed it.
     committed_in: Vec<Term>,
     /// For each entry, a hash of the log up to and including that entry.
-    chains: BTreeMap<(Index, Term), u64>,
+    prefix_hashes: BTreeMap<(Index, Term), u64>,
     /// For each applied index, the first node that reached it and the hash of that node's state.
     states: BTreeMap<u64, (NodeId, u64)>,
     audited: super::audit::Expected,
     configured: super::config::Expected,
-    seen: BTreeMap<NodeId, Seen>,
+    nodes: BTreeMap<NodeId, NodeHistory>,
     /// The candidate that each node voted for, keyed by the voter, its data directory and the term.
     votes: BTreeMap<(NodeId, StorageId, Term), NodeId>,
     /// Nodes whose disks were damaged at any time.
@@ -56,46 +56,57 @@ pub(crate) struct Checks {
 
 /// The state of a node after its last event.
 #[derive(Clone, Copy, Debug, Default)]
-struct Seen {
+struct NodeHistory {
     term: Term,
     commit: Index,
     now_ms: u64,
     /// The applied index at which the node's state was last compared with the others.
     compared: Option<u64>,
     /// While the node is the leader: its term, and the index and term of its last entry.
-    led: Option<(Term, Index, Term)>,
+    leader_log_end: Option<(Term, Index, Term)>,
     /// The node's data directory, and the highest term that it has ever sent to a peer from that directory.
-    shown: (StorageId, Term),
+    sent_term: (StorageId, Term),
 }
 
 impl Checks {
     /// Checks a node that has just started. Unless its disk was replaced, the node must remember any term and vote that
     /// it has sent to a peer. Crashes and failed writes alone must never make it report a damaged disk.
-    pub(crate) fn started(&mut self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
-        let seen = self.seen.entry(node).or_default();
+    pub(crate) fn check_start(&mut self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
+        let history = self.nodes.entry(node).or_default();
         let (storage, term) = (replica.raft().storage(), replica.raft().term());
-        let shown = if seen.shown.0 == storage { seen.shown.1 } else { Term(0) };
-        *seen = Seen { term, commit: Index(0), now_ms: 0, compared: None, led: None, shown: (storage, shown) };
+        let sent_term = if history.sent_term.0 == storage { history.sent_term.1 } else { Term(0) };
+        *history = NodeHistory {
+            term,
+            commit: Index(0),
+            now_ms: 0,
+            compared: None,
+            leader_log_end: None,
+            sent_term: (storage, sent_term),
+        };
         if !replica.raft().is_damaged() {
             self.superseded.remove(&node);
         } else if !self.damaged.contains(&node) && !self.superseded.contains_key(&node) {
             return Err(Violation::DamagedWithoutCause { node });
         }
         // A damaged disk may have lost the vote. That is safe, because a node that knows of damage does not vote.
-        let shown_vote = self.votes.get(&(node, storage, term)).filter(|_| !replica.raft().is_damaged());
-        if let Some(candidate) = shown_vote.copied().filter(|c| replica.raft().voted_for() != Some(*c)) {
+        let sent_vote = self.votes.get(&(node, storage, term)).filter(|_| !replica.raft().is_damaged());
+        if let Some(candidate) = sent_vote.copied().filter(|c| replica.raft().voted_for() != Some(*c)) {
             return Err(Violation::VoteForgotten { node, term, candidate });
         }
-        if shown <= term { Ok(()) } else { Err(Violation::Fell { node, what: "term", from: shown.0, to: term.0 }) }
+        if sent_term <= term {
+            Ok(())
+        } else {
+            Err(Violation::Fell { node, what: "term", from: sent_term.0, to: term.0 })
+        }
     }
 
     /// Restarts the history at `start`, far beyond the end of the old log. Used after a recovery or a restore.
     pub(crate) fn begin_at(&mut self, start: LogStart) {
         self.audited = Default::default();
         self.configured = Default::default();
-        self.chains.insert((start.index, start.term), 0);
+        self.prefix_hashes.insert((start.index, start.term), 0);
         (self.committed, self.committed_in, self.base) = (Vec::new(), Vec::new(), start);
-        self.seen.values_mut().for_each(|seen| seen.now_ms = 0);
+        self.nodes.values_mut().for_each(|history| history.now_ms = 0);
     }
 
     pub(crate) fn base(&self) -> &LogStart {
@@ -103,17 +114,17 @@ impl Checks {
     }
 
     /// Returns the position of a log index in `committed`.
-    fn place(&self, index: Index) -> usize {
+    fn position_of(&self, index: Index) -> usize {
         usize::try_from(index.0 - self.base.index.0 - 1).expect("a simulated log is short")
     }
 
     /// Records an outgoing message, and checks that its sender votes at most once per term.
-    pub(crate) fn sent(&mut self, envelope: &Envelope) -> Result<(), Violation> {
+    pub(crate) fn check_sent(&mut self, envelope: &Envelope) -> Result<(), Violation> {
         let (node, term) = (envelope.from, envelope.term);
         // A pre-vote request carries a term that the sender has not entered yet.
         if !matches!(envelope.body, Body::RequestVote { pre: true, .. }) {
-            let seen = self.seen.entry(node).or_default();
-            seen.shown.1 = seen.shown.1.max(term);
+            let history = self.nodes.entry(node).or_default();
+            history.sent_term.1 = history.sent_term.1.max(term);
         }
         if let Body::Vote { pre: true, asked, refused: None } = envelope.body {
             self.pre_votes.entry((envelope.to, asked)).or_default().insert(node);
@@ -142,7 +153,7 @@ impl Checks {
     }
 
     /// Updates the node's entry in `superseded`.
-    fn follow_superseded(&mut self, node: NodeId, raft: &Raft) {
+    fn update_superseded(&mut self, node: NodeId, raft: &Raft) {
         if raft.is_superseded() {
             self.superseded.insert(node, None);
         } else if raft.origin().generation > 0
@@ -155,16 +166,16 @@ impl Checks {
     }
 
     /// Checks a node after an event.
-    pub(crate) fn look(&mut self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
+    pub(crate) fn check_node(&mut self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
         let raft = replica.raft();
-        self.follow_superseded(node, raft);
+        self.update_superseded(node, raft);
         let (last, last_term) = raft.log().last();
-        let seen = self.seen.entry(node).or_default();
+        let history = self.nodes.entry(node).or_default();
         let now_ms = if raft.commit() < self.base.index { 0 } else { replica.machine().now_ms() };
         for (what, from, to) in [
-            ("term", seen.term.0, raft.term().0),
-            ("commit index", seen.commit.0, raft.commit().0),
-            ("machine's time", seen.now_ms, now_ms),
+            ("term", history.term.0, raft.term().0),
+            ("commit index", history.commit.0, raft.commit().0),
+            ("machine's time", history.now_ms, now_ms),
         ] {
             if to < from {
                 return Err(Violation::Fell { node, what, from, to });
@@ -172,7 +183,7 @@ impl Checks {
         }
         // A leader only appends to its log.
         let leads = raft.role() == RoleKind::Leader;
-        if let (true, Some((term, index, index_term))) = (leads, seen.led)
+        if let (true, Some((term, index, index_term))) = (leads, history.leader_log_end)
             && term == raft.term()
             && (last < index || raft.log().term_at(index).is_some_and(|t| t != index_term))
         {
@@ -183,18 +194,18 @@ impl Checks {
             return Err(Violation::Unbounded { node, what: "unanswered appends", found: view.in_flight, limit });
         }
         let applied = replica.machine().applied();
-        let has_new_state = seen.compared.replace(applied) != Some(applied);
-        // `news` is the first index that this node may have committed since we last checked it.
-        let news = seen.commit.max(self.base.index).next();
-        let led = leads.then_some((raft.term(), last, last_term));
-        *seen = Seen { term: raft.term(), commit: raft.commit(), now_ms, led, ..*seen };
+        let has_new_state = history.compared.replace(applied) != Some(applied);
+        // `first_unchecked` is the first index that this node may have committed since we last checked it.
+        let first_unchecked = history.commit.max(self.base.index).next();
+        let leader_log_end = leads.then_some((raft.term(), last, last_term));
+        *history = NodeHistory { term: raft.term(), commit: raft.commit(), now_ms, leader_log_end, ..*history };
         // Match indexes must not decrease, and newly committed entries must equal those committed by other nodes.
-        self.matched_grows(node, replica)?;
-        for entry in raft.log().range(news, raft.commit()) {
-            match self.committed.get(self.place(entry.index)) {
+        self.check_match_indexes(node, replica)?;
+        for entry in raft.log().range(first_unchecked, raft.commit()) {
+            match self.committed.get(self.position_of(entry.index)) {
                 Some(known) if known == entry => {}
                 Some(_) => return Err(Violation::CommittedChanged { node, index: entry.index }),
-                None if self.place(entry.index) == self.committed.len() => {
+                None if self.position_of(entry.index) == self.committed.len() => {
                     self.committed.push(entry.clone());
                     self.audited.committed(entry);
                     self.configured.committed(entry);
@@ -215,14 +226,19 @@ impl Checks {
     }
 
     /// Checks the invariants that apply to an observation from the Raft core.
-    pub(crate) fn observed(&mut self, node: NodeId, replica: &Replica, observed: &Observed) -> Result<(), Violation> {
+    pub(crate) fn check_observation(
+        &mut self,
+        node: NodeId,
+        replica: &Replica,
+        observed: &Observed,
+    ) -> Result<(), Violation> {
         match &observed.what {
-            Observation::Appended { first, last, .. } => self.appended(node, replica, *first, *last),
-            Observation::MembershipChanged { index, .. } => membership_follows(node, replica, *index),
-            Observation::Committed { index } => commits_own_term(node, replica, observed.term, *index),
-            Observation::Became { role: RoleKind::Leader, .. } => self.leads(node, replica, observed.term),
+            Observation::Appended { first, last, .. } => self.check_appended(node, replica, *first, *last),
+            Observation::MembershipChanged { index, .. } => check_membership_overlap(node, replica, *index),
+            Observation::Committed { index } => check_commit_term(node, replica, observed.term, *index),
+            Observation::Became { role: RoleKind::Leader, .. } => self.check_new_leader(node, replica, observed.term),
             Observation::Became { role: RoleKind::Candidate, cause } => {
-                self.campaigns(node, replica, observed.term, *cause)
+                self.check_campaign(node, replica, observed.term, *cause)
             }
             Observation::Became { .. }
             | Observation::TermRaised { .. }
@@ -247,7 +263,7 @@ impl Checks {
     }
 
     /// Checks log matching for newly appended entries, and the rules for appending membership changes.
-    fn appended(&mut self, node: NodeId, replica: &Replica, first: Index, last: Index) -> Result<(), Violation> {
+    fn check_appended(&mut self, node: NodeId, replica: &Replica, first: Index, last: Index) -> Result<(), Violation> {
         let log = replica.raft().log();
         for entry in log.range(first, last) {
             let (index, term) = (entry.index, entry.term);
@@ -255,13 +271,13 @@ impl Checks {
             // Extend the hash of the log before this entry. Logs that share the entry must arrive at the same hash.
             let before = match (index.prev(), log.term_at(index.prev())) {
                 (Index(0), _) => 0,
-                (prev, Some(prev_term)) => *self.chains.get(&(prev, prev_term)).ok_or(differs.clone())?,
+                (prev, Some(prev_term)) => *self.prefix_hashes.get(&(prev, prev_term)).ok_or(differs.clone())?,
                 (_, None) => continue, // Compacted by now.
             };
             let mut hasher = DefaultHasher::new();
             (before, entry).hash(&mut hasher);
-            let chain = hasher.finish();
-            if *self.chains.entry((index, term)).or_insert(chain) != chain {
+            let prefix_hash = hasher.finish();
+            if *self.prefix_hashes.entry((index, term)).or_insert(prefix_hash) != prefix_hash {
                 return Err(differs);
             }
         }
@@ -280,12 +296,12 @@ impl Checks {
     /// Checks that a node may campaign, so that it does not disrupt a cluster that has a leader (thesis 9.6, 3.10). It
     /// needs either a transfer request from the previous term's leader, or pre-votes from a majority. If its log is
     /// empty, it needs pre-votes from all voters.
-    fn campaigns(&self, node: NodeId, replica: &Replica, term: Term, cause: Cause) -> Result<(), Violation> {
+    fn check_campaign(&self, node: NodeId, replica: &Replica, term: Term, cause: Cause) -> Result<(), Violation> {
         let raft = replica.raft();
         if raft.term() != term || raft.role() == RoleKind::Follower {
             return Ok(()); // The campaign ended in the same round.
         }
-        let is_asked = match cause {
+        let is_allowed = match cause {
             Cause::TransferAsked { .. } => self.campaign_requests.contains(&(node, Term(term.0 - 1))),
             _ => {
                 let granted = self.pre_votes.get(&(node, term));
@@ -295,7 +311,7 @@ impl Checks {
                     && (!is_first || raft.membership().voters.iter().all(|n| has_granted(*n)))
             }
         };
-        if is_asked { Ok(()) } else { Err(Violation::CampaignWithoutPreVotes { node, term }) }
+        if is_allowed { Ok(()) } else { Err(Violation::CampaignWithoutPreVotes { node, term }) }
     }
 
     /// Records that the simulator has damaged a node's disk.
@@ -306,7 +322,7 @@ impl Checks {
     /// Checks that a follower's match index never decreases, for example due to a late message. It may decrease if the
     /// follower's disk was damaged, or if the follower is not yet bound to a data directory and may return with
     /// another.
-    fn matched_grows(&mut self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
+    fn check_match_indexes(&mut self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
         let (raft, term) = (replica.raft(), replica.raft().term());
         for (peer, view) in raft.followers() {
             let known = self.matched.entry((node, term, peer)).or_default();
@@ -325,7 +341,7 @@ impl Checks {
 
     /// Checks an automatic promotion: each promoted learner must at least have the entry that made it a learner. `has`
     /// returns whether a node has an entry on disk, and is true for nodes that are down or damaged.
-    pub(crate) fn promoted(
+    pub(crate) fn check_promotions(
         &self,
         leader: NodeId,
         replica: &Replica,
@@ -357,7 +373,7 @@ impl Checks {
     }
 
     /// Checks a new leader: it must be the only one in its term, be a voter, and have all committed entries.
-    fn leads(&mut self, node: NodeId, replica: &Replica, term: Term) -> Result<(), Violation> {
+    fn check_new_leader(&mut self, node: NodeId, replica: &Replica, term: Term) -> Result<(), Violation> {
         let raft = replica.raft();
         let one = *self.leaders.entry(term).or_insert(node);
         if one != node {
@@ -378,8 +394,8 @@ impl Checks {
                 || log.term_at(e.index) == Some(e.term) && log.get(e.index).is_none_or(|l| l == e)
         };
         // Votes can arrive so late that later terms have already committed entries. This leader need not have those.
-        let lacks = self.committed.iter().zip(&self.committed_in).find(|(e, at)| **at <= term && !has(e));
-        lacks.map_or(Ok(()), |(e, _)| Err(Violation::LeaderLacksEntry { leader: node, term, index: e.index }))
+        let missing = self.committed.iter().zip(&self.committed_in).find(|(e, at)| **at <= term && !has(e));
+        missing.map_or(Ok(()), |(e, _)| Err(Violation::LeaderLacksEntry { leader: node, term, index: e.index }))
     }
 
     /// Checks that an entry was durable before a client got its answer. `durable` returns the nodes that have an entry
@@ -387,7 +403,7 @@ impl Checks {
     ///
     /// A retried call gets the answer of the first call. A membership change may have begun in the meantime, and the
     /// new members may lack the entry. For such an answer, a majority of a committed membership is enough.
-    pub(crate) fn acknowledged(
+    pub(crate) fn check_acknowledged(
         &mut self,
         index: Index,
         durable: impl Fn(Index, Term) -> BTreeSet<NodeId>,
@@ -400,12 +416,12 @@ impl Checks {
         if index <= self.base.index {
             return Ok(());
         }
-        let term = self.committed.get(self.place(index)).map_or(Term(0), |e| e.term);
-        let on = durable(index, term);
-        if memberships.iter().chain(earlier_memberships).any(|m| m.majority_of(|n| on.contains(&n))) {
+        let term = self.committed.get(self.position_of(index)).map_or(Term(0), |e| e.term);
+        let holders = durable(index, term);
+        if memberships.iter().chain(earlier_memberships).any(|m| m.majority_of(|n| holders.contains(&n))) {
             return Ok(());
         }
-        Err(Violation::AcknowledgedTooEarly { index, term, on: on.into_iter().collect() })
+        Err(Violation::AcknowledgedTooEarly { index, term, on: holders.into_iter().collect() })
     }
 
     /// Records the start of a read, which must see everything acknowledged so far.
@@ -440,7 +456,7 @@ fn window_batches_max() -> usize {
 }
 
 /// Checks that a leader only commits entries of earlier terms by committing one of its own term (paper 5.4.2).
-fn commits_own_term(node: NodeId, replica: &Replica, term: Term, index: Index) -> Result<(), Violation> {
+fn check_commit_term(node: NodeId, replica: &Replica, term: Term, index: Index) -> Result<(), Violation> {
     let raft = replica.raft();
     let leads = raft.role() == RoleKind::Leader && raft.term() == term;
     let is_own = raft.log().term_at(index).is_none_or(|t| t == term);
@@ -448,7 +464,7 @@ fn commits_own_term(node: NodeId, replica: &Replica, term: Term, index: Index) -
 }
 
 /// Checks that every majority of the membership at `index` overlaps every majority of the previous membership.
-fn membership_follows(node: NodeId, replica: &Replica, index: Index) -> Result<(), Violation> {
+fn check_membership_overlap(node: NodeId, replica: &Replica, index: Index) -> Result<(), Violation> {
     let log = replica.raft().log();
     if index <= log.start().index {
         return Ok(());

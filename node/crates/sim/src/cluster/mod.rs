@@ -35,7 +35,7 @@ use raftdeck_jobs::{JobId, Logged};
 use raftdeck_keys::Span;
 use raftdeck_placement::{Placement, Table};
 use raftdeck_raft::{EntryKind, Envelope, GroupId, Index, NodeId, RoleKind, StorageId, Write};
-pub use raftdeck_replica::scheduler::Control as Steer;
+pub use raftdeck_replica::scheduler::Control;
 use raftdeck_replica::{
     group::{Command, Input, LogCompaction, Op, Outcome, Replica, Reply, Ticket},
     scheduler::{Pacing, Scheduler, SnapshotGate},
@@ -48,7 +48,7 @@ use self::{
     event::{ClusterEvent, TICK_US},
     invariants::Checks,
     network::{Network, NetworkConditions},
-    observer::Watch,
+    observer::ObserverState,
     tasks::Lane,
 };
 use crate::{
@@ -98,11 +98,11 @@ impl Options {
     /// Returns options without faults: a message takes 0.5 ms and a write 0.2 ms. Batching is off, so that transcripts
     /// are easy to follow.
     #[must_use]
-    pub fn calm(nodes: u64, seed: u64) -> Options {
+    pub fn fault_free(nodes: u64, seed: u64) -> Options {
         Options {
             nodes,
             seed,
-            conditions: NetworkConditions::calm(),
+            conditions: NetworkConditions::fault_free(),
             disk_us: 200..=200,
             batch_entries_max: 1024,
             round_us: 0,
@@ -133,7 +133,7 @@ enum Scheduled {
 
 /// A node that is up.
 #[derive(Debug)]
-struct Up {
+struct RunningNode {
     scheduler: Scheduler,
     started_us: u64,
     tasks: BTreeMap<Lane, Task>,
@@ -142,14 +142,14 @@ struct Up {
     /// Whether an operator is waiting for a recovery. Tasks then complete instantly.
     is_recovering: bool,
     /// Whether the next round contains a membership change requested by an operator.
-    is_asked_to_change: bool,
+    has_requested_change: bool,
     /// Unanswered state machine operations.
     tickets: BTreeSet<Ticket>,
     /// Claim replies that are held back until their unreadable jobs have been returned to the queue.
     held_claims: BTreeMap<Ticket, raftdeck_replica::group::Outcome<raftdeck_jobs::Reply>>,
     departures: leaving::Departures,
-    /// Unanswered `Steer` requests.
-    steering: BTreeSet<Ticket>,
+    /// Unanswered `Control` requests.
+    control_tickets: BTreeSet<Ticket>,
     /// Inputs queued while the process is paused. `None` while it is running.
     paused: Option<Vec<Input>>,
     paused_at: u64,
@@ -161,7 +161,7 @@ struct Up {
     mark_due_us: Option<u64>,
 }
 
-impl Up {
+impl RunningNode {
     /// Converts virtual time to the scheduler's time: milliseconds since the node started.
     fn ms_at(&self, now_us: u64) -> u64 {
         (now_us - self.started_us) / 1000
@@ -202,13 +202,13 @@ struct Node {
     misread_byte: Option<usize>,
     /// The run number. Incremented on each start, so that events from before a restart can be ignored.
     run: u64,
-    up: Option<Up>,
+    up: Option<RunningNode>,
     /// Whether the node is switched off. It then ignores attempts to start it.
     is_off: bool,
     /// Whether this replica needs to run: it is a founder of its group, or has been sent a message.
     is_needed: bool,
     /// The data directory and placement that this node's replica of group 1 had at startup.
-    first: (StorageId, Placement),
+    first_group_at_start: (StorageId, Placement),
     /// Whether the node started as a new member. Each group has its own simulated disk, so this can differ by group.
     joins: bool,
     work: placed::Work,
@@ -235,7 +235,7 @@ pub struct Cluster {
     readings: clocks::Readings,
     last_ticket: u64,
     /// The last ticket used for an internal request, as opposed to one from a scenario's clients.
-    last_unnumbered: u64,
+    last_internal_ticket: u64,
     acknowledged: BTreeSet<JobId>,
     /// The log entry that created each acknowledged job.
     submitted_at: BTreeMap<JobId, Index>,
@@ -255,9 +255,9 @@ pub struct Cluster {
     /// Nodes that announce a log format other than this release's.
     formats: BTreeMap<NodeId, u32>,
     /// The observer, if one is attached.
-    watch: Option<Watch>,
+    watch: Option<ObserverState>,
     /// Requests from simulated programs, each with its reply once that has arrived.
-    passed_on: BTreeMap<Ticket, Option<Outcome<Reply>>>,
+    program_replies: BTreeMap<Ticket, Option<Outcome<Reply>>>,
     /// The key ranges that programs are watching on each node.
     pub(crate) watched: BTreeMap<NodeId, Vec<Span>>,
 }
@@ -295,7 +295,7 @@ impl Cluster {
             checks: Checks::default(),
             readings: clocks::Readings::default(),
             last_ticket: 0,
-            last_unnumbered: ask::UNNUMBERED,
+            last_internal_ticket: ask::FIRST_INTERNAL_TICKET,
             acknowledged: BTreeSet::new(),
             submitted_at: BTreeMap::new(),
             generation: 0,
@@ -309,7 +309,7 @@ impl Cluster {
             snapshots_lost: 0,
             formats: BTreeMap::new(),
             watch: None,
-            passed_on: BTreeMap::new(),
+            program_replies: BTreeMap::new(),
             watched: BTreeMap::new(),
             options,
         }
@@ -330,7 +330,7 @@ impl Cluster {
             up: None,
             is_off: false,
             is_needed: false,
-            first: Default::default(),
+            first_group_at_start: Default::default(),
             joins: false,
             work: placed::Work::default(),
             snapshot_gate: SnapshotGate::default(),
@@ -342,17 +342,17 @@ impl Cluster {
     /// # Errors
     /// If an invariant is broken.
     pub fn step(&mut self) -> Result<(), Violation> {
-        let done = self.event();
+        let done = self.handle_next_event();
         // After a violation, show the observer the final status of every node.
         if let (Err(_), Some(watch)) = (&done, &mut self.watch) {
-            watch.request_all();
+            watch.request_all_statuses();
         }
-        self.look();
+        self.notify_observer();
         done
     }
 
     /// Pops the next event, advances time to it, and passes it to its node.
-    fn event(&mut self) -> Result<(), Violation> {
+    fn handle_next_event(&mut self) -> Result<(), Violation> {
         let Some(((at, _), (run, event))) = self.queue.pop_first() else { return Ok(()) };
         self.now_us = at;
         self.events_handled += 1;
@@ -369,8 +369,9 @@ impl Cluster {
                     watch.record_contact(&envelope, at);
                 }
                 let arrived = std::iter::once(*envelope).chain(self.take_arrivals(to));
-                let inputs =
-                    |message: Envelope| self.said_by(message.from).into_iter().chain([Input::Message(message)]);
+                let inputs = |message: Envelope| {
+                    self.clock_and_disk_inputs(message.from).into_iter().chain([Input::Message(message)])
+                };
                 let round = arrived.flat_map(inputs).collect();
                 return self.handle(to, round);
             }
@@ -437,7 +438,7 @@ impl Cluster {
             }
         }
         self.now_us = until;
-        self.look();
+        self.notify_observer();
         if let Some(watch) = &mut self.watch {
             watch.catch_up(until);
         }
@@ -485,7 +486,7 @@ impl Cluster {
     }
 
     /// Returns the inputs that accompany each message from a node: its wall clock, and whether it is low on disk space.
-    fn said_by(&self, id: NodeId) -> [Input; 2] {
+    fn clock_and_disk_inputs(&self, id: NodeId) -> [Input; 2] {
         [Input::Clock(id, self.wall_ms(id)), Input::DiskSpace(id, Some(self.disk_space(id)).filter(DiskSpace::is_low))]
     }
 
@@ -500,7 +501,7 @@ impl Cluster {
         self.nodes.get(&id).and_then(|node| node.low_disk).unwrap_or(measured)
     }
 
-    fn up_mut(&mut self, id: NodeId) -> Option<&mut Up> {
+    fn up_mut(&mut self, id: NodeId) -> Option<&mut RunningNode> {
         self.nodes.get_mut(&id)?.up.as_mut()
     }
 
@@ -578,21 +579,21 @@ impl Cluster {
     }
 
     /// Returns a number that changes each time the node starts.
-    pub(crate) fn starts(&self, id: NodeId) -> u64 {
+    pub(crate) fn run_number(&self, id: NodeId) -> u64 {
         self.nodes[&id].run
     }
 
     /// Takes the events since the last call, each with its time.
     pub fn take_events(&mut self) -> Vec<(u64, ClusterEvent)> {
-        self.look();
+        self.notify_observer();
         if let Some(watch) = &mut self.watch {
-            watch.forget();
+            watch.reset_event_position();
         }
         std::mem::take(&mut self.events)
     }
 
     /// Records an event for [`Cluster::take_events`].
-    fn happened(&mut self, what: ClusterEvent) {
+    fn record_event(&mut self, what: ClusterEvent) {
         self.events.push((self.now_us, what));
     }
 

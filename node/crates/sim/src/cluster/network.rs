@@ -13,10 +13,10 @@ use raftdeck_scenario::messages::Traffic;
 use rand::{RngExt as _, rngs::StdRng};
 
 /// Maximum number of messages saved for replay.
-const KEPT_MAX: usize = 256;
+const REPLAY_BUFFER_MAX: usize = 256;
 
 /// The delay with which a `TimeoutNow` message may be replayed.
-const ORDER_LATE_US: RangeInclusive<u64> = 100_000..=2_500_000;
+const TIMEOUT_NOW_DELAY_US: RangeInclusive<u64> = 100_000..=2_500_000;
 
 /// The latency and fault rates of the network.
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ pub struct NetworkConditions {
 impl NetworkConditions {
     /// Returns conditions without faults, where every message takes half a millisecond.
     #[must_use]
-    pub fn calm() -> NetworkConditions {
+    pub fn fault_free() -> NetworkConditions {
         NetworkConditions { delay_us: 500..=500, loss: 0.0, duplicate: 0.0, replay: 0.0 }
     }
 }
@@ -67,7 +67,7 @@ pub(crate) struct Network {
     /// whereas a cut drops them.
     clogged: BTreeMap<(NodeId, NodeId), (Traffic, Vec<Envelope>)>,
     /// Recent messages that may be replayed.
-    kept: VecDeque<Envelope>,
+    replay_buffer: VecDeque<Envelope>,
     /// How many messages were lost, duplicated and replayed.
     pub(crate) counts: BTreeMap<&'static str, u64>,
 }
@@ -79,13 +79,13 @@ impl Network {
             links: BTreeMap::new(),
             cut: BTreeSet::new(),
             clogged: BTreeMap::new(),
-            kept: VecDeque::new(),
+            replay_buffer: VecDeque::new(),
             counts: BTreeMap::new(),
         }
     }
 
     /// Decides what happens to a sent message. Returns zero or more deliveries, each with its delay in microseconds.
-    pub(crate) fn fate(&mut self, envelope: &Envelope, rng: &mut StdRng) -> Vec<(u64, Envelope)> {
+    pub(crate) fn plan_deliveries(&mut self, envelope: &Envelope, rng: &mut StdRng) -> Vec<(u64, Envelope)> {
         let NetworkConditions { delay_us, loss, duplicate, replay } =
             self.links.get(&(envelope.from, envelope.to)).unwrap_or(&self.conditions).clone();
         let mut arrivals = Vec::with_capacity(1);
@@ -99,18 +99,18 @@ impl Network {
             }
         }
         if rng.random_bool(replay) {
-            if self.kept.len() == KEPT_MAX {
-                self.kept.pop_front();
+            if self.replay_buffer.len() == REPLAY_BUFFER_MAX {
+                self.replay_buffer.pop_front();
             }
-            self.kept.push_back(envelope.clone());
-            let old = self.kept[rng.random_range(0..self.kept.len())].clone();
+            self.replay_buffer.push_back(envelope.clone());
+            let old = self.replay_buffer[rng.random_range(0..self.replay_buffer.len())].clone();
             self.count("message-replayed");
             arrivals.push((rng.random_range(delay_us), old));
         }
         // `TimeoutNow` is so much rarer than heartbeats that the random replay above would hardly ever pick it.
         if replay > 0.0 && envelope.body == Body::TimeoutNow && rng.random_bool(0.5) {
             self.count("order-replayed");
-            arrivals.push((rng.random_range(ORDER_LATE_US), envelope.clone()));
+            arrivals.push((rng.random_range(TIMEOUT_NOW_DELAY_US), envelope.clone()));
         }
         arrivals
     }
@@ -121,8 +121,8 @@ impl Network {
 
     /// Whether a message that arrives now is delivered.
     pub(crate) fn passes(&self, envelope: &Envelope) -> bool {
-        let stops = |traffic: Traffic| self.cut.contains(&(envelope.from, envelope.to, traffic));
-        !(stops(Traffic::All) || stops(traffic_of(&envelope.body)))
+        let is_cut_for = |traffic: Traffic| self.cut.contains(&(envelope.from, envelope.to, traffic));
+        !(is_cut_for(Traffic::All) || is_cut_for(traffic_of(&envelope.body)))
     }
 
     /// Whether there is a cut for exactly this kind of traffic. A cut of `Traffic::All` does not match other kinds.
@@ -132,8 +132,8 @@ impl Network {
 
     /// Returns the receiver and kind of traffic for each of a node's outgoing cuts.
     pub(crate) fn cuts(&self, from: NodeId) -> impl Iterator<Item = (NodeId, Traffic)> {
-        let here = self.cut.range((from, NodeId(0), Traffic::All)..).take_while(move |(at, _, _)| *at == from);
-        here.filter(move |(_, to, _)| *to != from).map(|(_, to, traffic)| (*to, *traffic))
+        let outgoing = self.cut.range((from, NodeId(0), Traffic::All)..).take_while(move |(at, _, _)| *at == from);
+        outgoing.filter(move |(_, to, _)| *to != from).map(|(_, to, traffic)| (*to, *traffic))
     }
 
     /// Returns the receiver and kind of traffic for each of a node's outgoing clogs.
@@ -152,7 +152,7 @@ impl Network {
     }
 
     /// Holds back a message if its link is clogged. Returns whether it did.
-    pub(crate) fn hold_up(&mut self, envelope: &Envelope) -> bool {
+    pub(crate) fn hold_if_clogged(&mut self, envelope: &Envelope) -> bool {
         match self.clogged.get_mut(&(envelope.from, envelope.to)) {
             Some((traffic, waiting)) if matches!(traffic, Traffic::All) || *traffic == traffic_of(&envelope.body) => {
                 waiting.push(envelope.clone());

@@ -24,13 +24,13 @@ use super::{
 };
 
 /// The gap between the numbers of consecutive updates in one millisecond. It leaves room for the console's own notes.
-const BETWEEN: u32 = 16;
+const UPDATE_NUMBER_STEP: u32 = 16;
 
 /// The payload of the panic that ends a simulation when its observer has left.
 pub(crate) struct ObserverLeft;
 
 /// An attached observer, and what it has been told so far.
-pub(super) struct Watch {
+pub(super) struct ObserverState {
     observer: Observer,
     /// Whether the observer gets the answers to clients.
     with_answers: bool,
@@ -45,9 +45,9 @@ pub(super) struct Watch {
     /// Why a node is about to go down.
     pub(super) down_reasons: BTreeMap<NodeId, String>,
     /// The millisecond of the last update, and its number within that millisecond.
-    order: (u64, u32),
+    last_position: (u64, u32),
     /// How many of the cluster's events have been sent to the observer.
-    pub(super) seen: usize,
+    pub(super) events_reported: usize,
     pub(super) next_status_us: u64,
     pub(super) last_frame_us: u64,
     /// Messages sent since the last frame. They are reported after the observations that caused them.
@@ -55,17 +55,21 @@ pub(super) struct Watch {
     pub(super) updates: Vec<Update>,
 }
 
-impl fmt::Debug for Watch {
+impl fmt::Debug for ObserverState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Watch").field("last_frame_us", &self.last_frame_us).finish_non_exhaustive()
     }
 }
 
-impl Watch {
-    /// Attaches an observer, which first receives the lines in `about` as an introduction.
-    pub(super) fn new(observer: Observer, with_answers: bool, about: impl IntoIterator<Item = String>) -> Watch {
-        let updates: Vec<Update> = about.into_iter().map(|line| Update::Action(line, ActionKind::Comment)).collect();
-        Watch {
+impl ObserverState {
+    /// Attaches an observer, which first receives the lines in `intro` as an introduction.
+    pub(super) fn new(
+        observer: Observer,
+        with_answers: bool,
+        intro: impl IntoIterator<Item = String>,
+    ) -> ObserverState {
+        let updates: Vec<Update> = intro.into_iter().map(|line| Update::Action(line, ActionKind::Comment)).collect();
+        ObserverState {
             observer,
             with_answers,
             runs: BTreeMap::new(),
@@ -73,8 +77,11 @@ impl Watch {
             seqs: BTreeMap::new(),
             last_contact_us: BTreeMap::new(),
             down_reasons: BTreeMap::new(),
-            order: (0, BETWEEN * u32::try_from(updates.len()).unwrap_or(u32::MAX / BETWEEN)),
-            seen: 0,
+            last_position: (
+                0,
+                UPDATE_NUMBER_STEP * u32::try_from(updates.len()).unwrap_or(u32::MAX / UPDATE_NUMBER_STEP),
+            ),
+            events_reported: 0,
             next_status_us: 0,
             last_frame_us: 0,
             sent: Vec::new(),
@@ -103,13 +110,13 @@ impl Watch {
     }
 
     /// Adds the status of every node to the next frame.
-    pub(super) fn request_all(&mut self) {
+    pub(super) fn request_all_statuses(&mut self) {
         self.next_status_us = 0;
     }
 
     /// Resets our position in the cluster's events, after the caller has taken them.
-    pub(super) fn forget(&mut self) {
-        self.seen = 0;
+    pub(super) fn reset_event_position(&mut self) {
+        self.events_reported = 0;
     }
 
     /// Sends a frame if time has advanced since the last one.
@@ -130,7 +137,7 @@ impl Watch {
     }
 
     /// Converts a cluster event to updates. If a node observed something, adds that node to `changed`.
-    pub(super) fn happened(&mut self, at_us: u64, event: &ClusterEvent, changed: &mut BTreeSet<NodeId>) {
+    pub(super) fn record_event(&mut self, at_us: u64, event: &ClusterEvent, changed: &mut BTreeSet<NodeId>) {
         match event {
             ClusterEvent::Observed(node, event) => {
                 changed.insert(*node);
@@ -139,20 +146,20 @@ impl Watch {
             ClusterEvent::DiskFailed(node, error) => {
                 self.down_reasons.insert(*node, format!("its disk failed: {error}"));
             }
-            ClusterEvent::Answered(..) | ClusterEvent::Steered(..) if self.with_answers => {
+            ClusterEvent::Answered(..) | ClusterEvent::ControlAnswered(..) if self.with_answers => {
                 self.updates.extend(transcript::line(event).map(Update::Answer));
                 self.next_number(at_us);
             }
-            ClusterEvent::Answered(..) | ClusterEvent::Steered(..) => {}
+            ClusterEvent::Answered(..) | ClusterEvent::ControlAnswered(..) => {}
         }
     }
 
     /// Allocates the position of the next update: its millisecond, and its number within that millisecond.
     pub(super) fn next_number(&mut self, at_us: u64) -> (u64, u32) {
         let at_ms = at_us / 1000;
-        let (ms, before) = self.order;
-        self.order = if ms == at_ms { (ms, before + BETWEEN) } else { (at_ms, 0) };
-        self.order
+        let (ms, before) = self.last_position;
+        self.last_position = if ms == at_ms { (ms, before + UPDATE_NUMBER_STEP) } else { (at_ms, 0) };
+        self.last_position
     }
 
     /// Numbers a replica's event, and adds it to the next frame.

@@ -48,17 +48,18 @@ impl Cluster {
         self.add_node(id).is_off = true;
         if is_new {
             // Nodes share one connection for all groups, including groups that they have no replica of.
-            self.tell_formats(id);
+            self.exchange_formats(id);
         }
         self.crash(id);
     }
 
-    /// Starts a replica. `first` is group 1, or `None` if this group is group 1.
-    pub(crate) fn switch_on(&mut self, id: NodeId, first: Option<&Cluster>) -> Result<(), Violation> {
+    /// Starts a replica. `first_group` is group 1, or `None` if this group is group 1.
+    pub(crate) fn switch_on(&mut self, id: NodeId, first_group: Option<&Cluster>) -> Result<(), Violation> {
         let node = self.add_node(id);
-        (node.is_off, node.first) = (false, first.map(|first| first.nodes[&id].first.clone()).unwrap_or_default());
-        if let Some(first) = first {
-            node.snapshot_gate = first.nodes[&id].snapshot_gate.clone();
+        (node.is_off, node.first_group_at_start) =
+            (false, first_group.map(|group| group.nodes[&id].first_group_at_start.clone()).unwrap_or_default());
+        if let Some(first_group) = first_group {
+            node.snapshot_gate = first_group.nodes[&id].snapshot_gate.clone();
         }
         self.start(id)
     }
@@ -81,7 +82,7 @@ impl Cluster {
     }
 
     /// Whether node `id` would answer a call from `caller`.
-    pub(crate) fn answers(&self, id: NodeId, caller: NodeId) -> bool {
+    pub(crate) fn is_reachable_from(&self, id: NodeId, caller: NodeId) -> bool {
         let is_cut = |from, to| self.network.is_cut(from, to, Traffic::All);
         self.is_running(id) && (id == caller || !(is_cut(id, caller) || is_cut(caller, id)))
     }
@@ -99,47 +100,49 @@ impl Cluster {
 
     /// Returns the membership that a starting replica bootstraps with, according to the placement table.
     pub(super) fn bootstrap_by_table(&mut self, id: NodeId, started: &Started) -> Membership {
-        let first_table = self.first_table.as_ref().filter(|first| first.nodes().contains_key(&id) && !started.joins);
+        let first_table = self.first_table.as_ref().filter(|table| table.nodes().contains_key(&id) && !started.joins);
         let node = self.nodes.get_mut(&id).expect("the node exists");
         if self.group == GroupId::FIRST {
             // The node's other replicas read this when they start.
-            node.first = (started.storage, started.machine.service().placement.clone());
+            node.first_group_at_start = (started.storage, started.machine.service().placement.clone());
         }
         let is_empty = started.restart.start.index == Index(0) && started.restart.entries.is_empty();
-        Start { node: id, storage: node.first.0, first_table, stored: &node.first.1 }
+        Start { node: id, storage: node.first_group_at_start.0, first_table, stored: &node.first_group_at_start.1 }
             .first_members(self.group, is_empty)
     }
 
     /// Proposes a change to the placement table.
-    pub(crate) fn place(&mut self, id: NodeId, op: Op) -> Result<Ticket, Violation> {
-        self.ask_for_program(id, op.into())
+    pub(crate) fn propose_placement(&mut self, id: NodeId, op: Op) -> Result<Ticket, Violation> {
+        self.request_for_program(id, op.into())
     }
 
     pub(crate) fn is_answered(&self, ticket: Ticket) -> bool {
-        self.passed_on[&ticket].is_some()
+        self.program_replies[&ticket].is_some()
     }
 
     /// Lets a replica take one step towards its place in the placement table, which it reads from its own node's
-    /// replica of group 1. `first` is group 1, or `None` if this group is group 1. Returns whether the replica is being
+    /// replica of group 1. `first_group` is group 1, or `None` if this group is group 1. Returns whether the replica is being
     /// deleted.
     pub(crate) fn follow_table(
         &mut self,
         id: NodeId,
-        first: Option<&Cluster>,
+        first_group: Option<&Cluster>,
         others: &[(GroupId, u64)],
     ) -> Result<bool, Violation> {
         let node = self.nodes.get_mut(&id).expect("the node exists");
         let Some(up) = node.up.as_mut().filter(|up| up.paused.is_none() && !up.scheduler.is_replacing()) else {
             return Ok(false);
         };
-        let Some(own_first) = first.map_or(Some(up.scheduler.replica()), |first| first.replica(id)) else {
+        let Some(local_first_group) = first_group.map_or(Some(up.scheduler.replica()), |group| group.replica(id))
+        else {
             return Ok(false);
         };
-        let mut standing = Standing::of(own_first);
+        let mut standing = Standing::of(local_first_group);
         standing.may_found &= !node.joins;
         // Group 1 follows its own table. We clone that table, since the scheduler is borrowed mutably below.
-        let own_table = own_first.machine().service().placement.table().filter(|_| first.is_none()).cloned();
-        let table = first.map_or(own_table.as_ref(), |first| first.stored_table(id));
+        let own_table =
+            local_first_group.machine().service().placement.table().filter(|_| first_group.is_none()).cloned();
+        let table = first_group.map_or(own_table.as_ref(), |group| group.stored_table(id));
         let Some(table) = table else { return Ok(false) };
         up.scheduler.follow_table(up.ms_at(self.now_us), table, &standing, others);
         let is_deleted = up.scheduler.is_replacing();
@@ -155,7 +158,7 @@ impl Cluster {
             EntryKind::Membership(membership) => Some(&**membership),
             EntryKind::Noop | EntryKind::Command(_) => None,
         });
-        newest.or(Some(&self.checks.base().membership).filter(|first| !first.voters.is_empty()))
+        newest.or(Some(&self.checks.base().membership).filter(|base| !base.voters.is_empty()))
     }
 
     /// Whether the group could recover from losing this node or its disk. Like [`Cluster::may_damage`], but only
@@ -168,7 +171,7 @@ impl Cluster {
         let Some(row) = leader.machine().service().placement.followed() else { return false };
         let membership = leader.raft().membership();
         // A node is whole if it is up, undamaged, caught up, and agrees with the leader on the membership.
-        let is_whole = |node: &NodeId| {
+        let is_healthy = |node: &NodeId| {
             self.replica(*node).map(|replica| replica.raft()).is_some_and(|raft| {
                 let has_caught_up = raft.commit() >= self.damaged_at.max(leader.raft().log().membership_index());
                 has_caught_up
@@ -177,7 +180,7 @@ impl Cluster {
                     && membership.admits(*node, raft.storage())
             })
         };
-        membership.voters.iter().chain(row.moving.iter().map(|moving| &moving.to)).all(is_whole)
+        membership.voters.iter().chain(row.moving.iter().map(|moving| &moving.to)).all(is_healthy)
             && membership.storages.keys().eq(&membership.voters)
             && membership.voters.len() >= row.replicas.len().max(3)
             && !membership.is_joint()

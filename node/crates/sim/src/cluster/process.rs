@@ -15,7 +15,7 @@ use raftdeck_shared::cluster::{ClusterFile, GroupSettings, KeySettings};
 use rand::RngExt as _;
 use tokio_rusqlite::rusqlite::ErrorCode;
 
-use super::{Cluster, Options, Scheduled, Up, ask::UNDECLARED, event::ClusterEvent};
+use super::{Cluster, Options, RunningNode, Scheduled, ask::UNDECLARED, event::ClusterEvent};
 use crate::{disk::Started, violation::Violation};
 
 /// With several groups, we write the state less often. This saves time, and gives restarts more entries to apply.
@@ -47,8 +47,11 @@ impl Cluster {
     pub(super) fn drop_callers(&mut self, id: NodeId) {
         let Some(up) = self.up_mut(id) else { return };
         let lost = std::mem::take(&mut up.tickets).into_iter().map(|ticket| ClusterEvent::Answered(ticket, None));
-        let lost =
-            lost.chain(std::mem::take(&mut up.steering).into_iter().map(|ticket| ClusterEvent::Steered(ticket, None)));
+        let lost = lost.chain(
+            std::mem::take(&mut up.control_tickets)
+                .into_iter()
+                .map(|ticket| ClusterEvent::ControlAnswered(ticket, None)),
+        );
         self.events.extend(lost.map(|what| (self.now_us, what)));
     }
 
@@ -65,8 +68,8 @@ impl Cluster {
         let started = match node.disk.start() {
             Ok(started) => started,
             // The node stays down until the disk has room.
-            Err(error) if node.disk.drive().is_limited() && says_full(&error) => {
-                self.happened(ClusterEvent::DiskFailed(id, error.to_string()));
+            Err(error) if node.disk.drive().is_limited() && is_disk_full(&error) => {
+                self.record_event(ClusterEvent::DiskFailed(id, error.to_string()));
                 return Ok(());
             }
             Err(error) => return Err(Violation::Storage { node: id, error: error.to_string() }),
@@ -125,17 +128,17 @@ impl Cluster {
         };
         let machine = if started.machine.applied() == 0 { new_machine(self.group) } else { started.machine };
         node.run += 1;
-        node.up = Some(Up {
+        node.up = Some(RunningNode {
             scheduler: Scheduler::new(settings, started.restart, machine, disk),
             started_us: self.now_us,
             tasks: BTreeMap::new(),
             stuck: Vec::new(),
             is_recovering: false,
-            is_asked_to_change: false,
+            has_requested_change: false,
             tickets: BTreeSet::new(),
             held_claims: Default::default(),
             departures: Default::default(),
-            steering: BTreeSet::new(),
+            control_tickets: BTreeSet::new(),
             paused: None,
             paused_at: 0,
             last_tick: 0,
@@ -143,7 +146,7 @@ impl Cluster {
             mark_due_us: None,
         });
         self.note_start(id)?;
-        self.tell_formats(id);
+        self.exchange_formats(id);
         self.handle(id, Vec::new())?;
         // Its peers connect to it again.
         for at in self.ids().into_iter().filter(|at| *at != id) {
@@ -161,7 +164,7 @@ impl Cluster {
         let state = replica.machine().service();
         self.note_generation(state.placement.origin().generation, &start, state.jobs.total_counts().total());
         self.inherit_log_time(log_ms);
-        self.checks.started(id, self.nodes[&id].up.as_ref().expect("the node is up").scheduler.replica())
+        self.checks.check_start(id, self.nodes[&id].up.as_ref().expect("the node is up").scheduler.replica())
     }
 
     /// Returns the memory budget of a node, for the number of groups in this cluster.
@@ -190,7 +193,7 @@ impl Cluster {
 }
 
 /// Whether the error means that the disk is full.
-fn says_full(error: &StorageError) -> bool {
+fn is_disk_full(error: &StorageError) -> bool {
     match error {
         StorageError::Sqlite { source, .. } => source.sqlite_error_code() == Some(ErrorCode::DiskFull),
         StorageError::Io { source, .. } => source.kind() == io::ErrorKind::StorageFull,

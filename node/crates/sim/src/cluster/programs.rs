@@ -17,21 +17,21 @@ use crate::violation::Violation;
 
 impl Cluster {
     /// Returns the nodes that a node can send messages to, including itself.
-    pub(crate) fn reached_by(&self, node: NodeId) -> Vec<NodeId> {
+    pub(crate) fn reachable_from(&self, node: NodeId) -> Vec<NodeId> {
         let is_reached =
             |to: &NodeId| self.is_up(node) && self.is_up(*to) && !self.network.is_cut(node, *to, Traffic::All);
         self.ids().into_iter().filter(is_reached).collect()
     }
 
     /// Forwards an operation to the node's leader. Returns `None` if the node knows no leader or cannot reach it.
-    pub(crate) fn pass_on(&mut self, node: NodeId, op: Op) -> Result<Option<Ticket>, Violation> {
+    pub(crate) fn forward_to_leader(&mut self, node: NodeId, op: Op) -> Result<Option<Ticket>, Violation> {
         let leader = self.replica(node).and_then(|replica| replica.raft().leader());
-        let Some(leader) = leader.filter(|leader| self.reached_by(node).contains(leader)) else { return Ok(None) };
-        self.ask_for_program(leader, op.into()).map(Some)
+        let Some(leader) = leader.filter(|leader| self.reachable_from(node).contains(leader)) else { return Ok(None) };
+        self.request_for_program(leader, op.into()).map(Some)
     }
 
     /// Polls for the reply to a forwarded operation. The reply is `None` if the operation was refused.
-    pub(crate) fn passed_on_reply(&mut self, ticket: Ticket) -> Poll<Option<Reply>> {
+    pub(crate) fn poll_forwarded_reply(&mut self, ticket: Ticket) -> Poll<Option<Reply>> {
         let Some(outcome) = self.take_outcome(ticket) else { return Poll::Pending };
         Poll::Ready(if let Ok(Applied { reply: group::Reply::Keys(reply), .. }) = outcome {
             Some(*reply)

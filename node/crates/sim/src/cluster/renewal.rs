@@ -24,7 +24,7 @@ use super::Cluster;
 use crate::violation::Violation;
 
 /// One group's part of a backup.
-pub(crate) struct Copy {
+pub(crate) struct GroupBackup {
     database: Vec<u8>,
     pub(crate) index: u64,
 }
@@ -33,7 +33,7 @@ pub(crate) struct Copy {
 pub(crate) struct ExpectedJobs {
     ids: BTreeSet<JobId>,
     /// The number of jobs that the generation or the restored cluster started with.
-    earlier: u64,
+    initial_count: u64,
     /// Whether the group has never been recovered or restored, so that its job ids still start at the beginning.
     is_first_epoch: bool,
 }
@@ -62,7 +62,7 @@ impl Cluster {
 
     /// Checks a node that is about to delete its log. A voter must never do so.
     pub(super) fn check_deletion(&mut self, id: NodeId) -> Result<(), Violation> {
-        if self.membership_that_counts(id).is_some() {
+        if self.membership_if_voter(id).is_some() {
             return Err(Violation::VoterDeleted { node: id });
         }
         self.checks.note_damage(id);
@@ -73,14 +73,14 @@ impl Cluster {
     /// compacted entries form a majority.
     pub(super) fn check_dropped_state(&self, id: NodeId) -> Result<(), Violation> {
         let start = self.replica(id).expect("the node is up").raft().log().start();
-        let Some(members) = self.membership_that_counts(id) else { return Ok(()) };
+        let Some(members) = self.membership_if_voter(id) else { return Ok(()) };
         let has_history = |node| node != id && self.nodes[&node].disk.has(start.index, start.term);
         if members.majority_of(has_history) { Ok(()) } else { Err(Violation::VoterDeleted { node: id }) }
     }
 
     /// Returns the committed membership if the node votes in it. Returns `None` if the node has no vote, or belongs to
     /// an old generation.
-    fn membership_that_counts(&self, id: NodeId) -> Option<&Membership> {
+    fn membership_if_voter(&self, id: NodeId) -> Option<&Membership> {
         let raft = self.replica(id)?.raft();
         self.committed_membership().filter(|members| !raft.is_superseded() && members.counts(id, raft.storage()))
     }
@@ -109,7 +109,7 @@ impl Cluster {
         let replica = self.replica(id).expect("the node is up");
         let is_recovered = replica.raft().origin().generation > before;
         if is_recovered && order.source == Source::Replica {
-            self.has_jobs(id, replica.machine(), &expected)?;
+            self.check_has_jobs(id, replica.machine(), &expected)?;
         }
         Ok(is_recovered)
     }
@@ -122,12 +122,17 @@ impl Cluster {
     }
 
     /// Checks that a state has the jobs that were acknowledged.
-    pub(crate) fn has_jobs(&self, node: NodeId, machine: &Machine, expected: &ExpectedJobs) -> Result<(), Violation> {
+    pub(crate) fn check_has_jobs(
+        &self,
+        node: NodeId,
+        machine: &Machine,
+        expected: &ExpectedJobs,
+    ) -> Result<(), Violation> {
         let jobs = &machine.service().jobs;
         // Ids have no gaps within an epoch, so the last id tells us how many jobs there must be.
         let (Some(first), Some(last)) = (expected.ids.first(), expected.ids.last()) else { return Ok(()) };
         let first = if expected.is_first_epoch { job_id_offset(self.group) + 1 } else { first.0 };
-        let is_counted = jobs.total_counts().total() > expected.earlier + (last.0 - first);
+        let is_counted = jobs.total_counts().total() > expected.initial_count + (last.0 - first);
         if is_counted && jobs.was_made(*last) { Ok(()) } else { Err(Violation::Lost { job: *last, node }) }
     }
 
@@ -139,11 +144,11 @@ impl Cluster {
         if is_first_epoch && up_to >= self.committed() {
             ids.extend(self.acknowledged());
         }
-        ExpectedJobs { ids, earlier: self.jobs_at_base, is_first_epoch }
+        ExpectedJobs { ids, initial_count: self.jobs_at_base, is_first_epoch }
     }
 
     /// Backs up the group from a replica that has all committed entries and a working disk, if there is one.
-    pub(crate) fn back_up(&self) -> Option<Copy> {
+    pub(crate) fn back_up(&self) -> Option<GroupBackup> {
         let is_complete = |id: &NodeId| {
             self.is_running(*id)
                 && self.scheduler(*id).is_some_and(|scheduler| !scheduler.is_replacing())
@@ -152,14 +157,14 @@ impl Cluster {
         let id = self.ids().into_iter().filter(|id| self.corrupt != Some(*id)).find(is_complete)?;
         let (node, up) = (&self.nodes[&id], self.nodes[&id].up.as_ref()?);
         let (database, index) = node.disk.back_up(self.group, Tail::of(up.scheduler.replica().raft())).ok()?;
-        (index > self.base().0).then_some(Copy { database, index })
+        (index > self.base().0).then_some(GroupBackup { database, index })
     }
 
     /// Restores a backup of `old` into this new cluster, whose nodes must be off. `indexes` has the last index of each
     /// group in the backup.
     pub(crate) fn restore(
         &mut self,
-        (old, copy): (&Cluster, &Copy),
+        (old, backup): (&Cluster, &GroupBackup),
         indexes: &[u64],
         members: impl Fn(NodeId) -> Membership,
     ) -> Result<(), Violation> {
@@ -170,9 +175,9 @@ impl Cluster {
         for id in self.ids().into_iter().filter(|id| !members(*id).voters.is_empty()) {
             let failed = |error: String| Violation::Storage { node: id, error };
             let disk = &mut self.nodes.get_mut(&id).expect("the node exists").disk;
-            disk.restore(&copy.database, (self.group, indexes), members(id)).map_err(|e| failed(e.to_string()))?;
+            disk.restore(&backup.database, (self.group, indexes), members(id)).map_err(|e| failed(e.to_string()))?;
             let started = disk.start().map_err(|error| failed(error.to_string()))?;
-            old.has_jobs(id, &started.machine, &old.expected_jobs(old.committed()))?;
+            old.check_has_jobs(id, &started.machine, &old.expected_jobs(old.committed()))?;
             let state = started.machine.service();
             self.note_generation(
                 state.placement.origin().generation,
@@ -195,7 +200,7 @@ mod tests {
     /// recovery.
     #[test]
     fn a_recovery_keeps_a_job_that_only_the_log_has() {
-        let mut cluster = Cluster::new(Options::calm(3, 1)).unwrap();
+        let mut cluster = Cluster::new(Options::fault_free(3, 1)).unwrap();
         cluster.run_for(2_000_000).unwrap();
         let leader = cluster.leader().unwrap();
         Workload::submit(&mut cluster, leader).unwrap();

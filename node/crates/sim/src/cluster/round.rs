@@ -23,8 +23,9 @@ impl Cluster {
             return Vec::new();
         }
         let until = (self.now_us + self.options.round_us, u64::MAX);
-        let here = |event: &Scheduled| matches!(event, Scheduled::Arrive(envelope) if envelope.to == to);
-        let keys: Vec<_> = self.queue.range(..=until).filter(|(_, (_, event))| here(event)).map(|(k, _)| *k).collect();
+        let is_for_node = |event: &Scheduled| matches!(event, Scheduled::Arrive(envelope) if envelope.to == to);
+        let keys: Vec<_> =
+            self.queue.range(..=until).filter(|(_, (_, event))| is_for_node(event)).map(|(k, _)| *k).collect();
         let arrived = keys.into_iter().filter_map(|key| match self.queue.remove(&key) {
             Some((_, Scheduled::Arrive(envelope))) => Some(*envelope),
             Some(_) | None => None,
@@ -35,7 +36,7 @@ impl Cluster {
 
     /// Passes inputs to a node and runs its scheduler. A paused node only queues them.
     pub(super) fn handle(&mut self, id: NodeId, inputs: Vec<Input>) -> Result<(), Violation> {
-        let own = self.said_by(id);
+        let own = self.clock_and_disk_inputs(id);
         let Some(up) = self.up_mut(id) else { return Ok(()) };
         if let Some(waiting) = &mut up.paused {
             waiting.extend(inputs);
@@ -73,7 +74,7 @@ impl Cluster {
     fn run_once(&mut self, id: NodeId) -> Result<Vec<Lane>, Violation> {
         self.note_readings(id);
         let Some(up) = self.nodes.get_mut(&id).and_then(|node| node.up.as_mut()) else { return Ok(Vec::new()) };
-        let is_asked_to_change = std::mem::take(&mut up.is_asked_to_change)
+        let has_requested_change = std::mem::take(&mut up.has_requested_change)
             || up.scheduler.inputs().iter().any(|input| matches!(input, Input::Change(..)));
         let Output { tasks, send, responses, events, diverged, is_renewed, .. } =
             up.scheduler.run(up.ms_at(self.now_us), |ticket| {
@@ -91,16 +92,16 @@ impl Cluster {
         if is_renewed {
             self.note_start(id)?;
         }
-        self.checks.look(id, self.nodes[&id].up.as_ref().expect("the node is up").scheduler.replica())?;
+        self.checks.check_node(id, self.nodes[&id].up.as_ref().expect("the node is up").scheduler.replica())?;
         self.check_log_time(id)?;
         for event in events {
             if let ReplicaEvent::Core(observed, _) = &event {
-                self.checks.observed(
+                self.checks.check_observation(
                     id,
                     self.nodes[&id].up.as_ref().expect("the node is up").scheduler.replica(),
                     observed,
                 )?;
-                self.check_promotion(id, observed, is_asked_to_change)?;
+                self.check_promotion(id, observed, has_requested_change)?;
             }
             self.events.push((self.now_us, ClusterEvent::Observed(id, event)));
         }
@@ -110,22 +111,22 @@ impl Cluster {
         if is_renewed {
             self.drop_callers(id);
         }
-        send.iter().try_for_each(|envelope| self.post(envelope))?;
+        send.iter().try_for_each(|envelope| self.send_message(envelope))?;
         Ok(tasks.into_iter().filter_map(|task| self.begin_task(id, task)).collect())
     }
 
-    /// Handles a scheduler's response. Control requests (`Steer`) are answered here, and operations in `reply`.
+    /// Handles a scheduler's response. Control requests (`Control`) are answered here, and operations in `reply`.
     pub(super) fn respond(&mut self, id: NodeId, ticket: Ticket, response: Response) -> Result<(), Violation> {
-        let is_steered = self.up_mut(id).is_some_and(|up| up.steering.remove(&ticket));
+        let is_control = self.up_mut(id).is_some_and(|up| up.control_tickets.remove(&ticket));
         let answer = match response {
             Ok(Answer::Index(index)) => Ok(index),
-            Err(refused) if is_steered => Err(refused),
+            Err(refused) if is_control => Err(refused),
             Ok(Answer::Applied(applied)) => return self.reply(id, ticket, Ok(applied)),
             Err(refused) => return self.reply(id, ticket, Err(refused)),
             Ok(other) => unreachable!("nobody has asked for {other:?}"),
         };
         self.checks.read_ends(ticket, answer.as_ref().ok().copied())?;
-        self.happened(ClusterEvent::Steered(ticket, Some(answer)));
+        self.record_event(ClusterEvent::ControlAnswered(ticket, Some(answer)));
         Ok(())
     }
 
@@ -138,7 +139,7 @@ impl Cluster {
             done.for_each_key(&mut |key| _ = self.add_value(id, key));
         }
         // Replies to simulated programs are stored until the program polls for them.
-        if let Some(awaited) = self.passed_on.get_mut(&ticket) {
+        if let Some(awaited) = self.program_replies.get_mut(&ticket) {
             *awaited = Some(reply);
             return Ok(());
         }
@@ -146,7 +147,7 @@ impl Cluster {
             up.tickets.remove(&ticket);
             // If this is the result of giving back unreadable jobs (see below), release the held claim reply.
             if let Some(claimed) = up.held_claims.remove(&ticket) {
-                self.happened(ClusterEvent::Answered(ticket, reply.is_ok().then_some(claimed)));
+                self.record_event(ClusterEvent::Answered(ticket, reply.is_ok().then_some(claimed)));
                 return Ok(());
             }
         }
@@ -154,7 +155,7 @@ impl Cluster {
             return Ok(());
         }
         let mut reply = reply.map(Applied::of_jobs);
-        let unread = match &mut reply {
+        let unreadable = match &mut reply {
             Ok(Applied { reply: Reply::Claimed(jobs), .. }) => self.add_payloads(id, jobs),
             _ => Vec::new(),
         };
@@ -162,18 +163,18 @@ impl Cluster {
         if let Some(up) = self.up_mut(id) {
             up.departures.check(ticket, reply.as_ref().ok())?;
         }
-        if unread.is_empty() {
-            self.happened(ClusterEvent::Answered(ticket, Some(reply)));
+        if unreadable.is_empty() {
+            self.record_event(ClusterEvent::Answered(ticket, Some(reply)));
             return Ok(());
         }
         // Like a real server, hold the reply until the unreadable jobs are back in their queues. If giving them back
         // fails, the outcome of the claim is unknown.
         let up = self.up_mut(id).expect("the node is up");
-        if up.scheduler.request(ticket, Proposal::of(give_back(&unread)).into()).is_ok() {
+        if up.scheduler.request(ticket, Proposal::of(give_back(&unreadable)).into()).is_ok() {
             up.tickets.insert(ticket);
             up.held_claims.insert(ticket, reply);
         } else {
-            self.happened(ClusterEvent::Answered(ticket, None));
+            self.record_event(ClusterEvent::Answered(ticket, None));
         }
         Ok(())
     }
@@ -199,22 +200,22 @@ impl Cluster {
     /// Loads a key's value if it is not in memory, as a node does before it replies. Returns false if that fails.
     pub(crate) fn add_value(&self, id: NodeId, key: &mut KeyValue) -> bool {
         let keys = self.replica(id).map(|replica| &replica.machine().service().keys);
-        let Some((place, change)) = keys.filter(|_| key.is_absent()).and_then(|keys| keys.stored_as(key)) else {
+        let Some((position, change)) = keys.filter(|_| key.is_absent()).and_then(|keys| keys.stored_as(key)) else {
             return !key.is_absent();
         };
-        let stored = || self.nodes[&id].disk.values(&[place]).ok()?.pop().map(|(_, value)| value);
+        let stored = || self.nodes[&id].disk.values(&[position]).ok()?.pop().map(|(_, value)| value);
         let value = if change.is_absent() { stored() } else { Some(change.value.clone()) };
         value.map(|value| (key.value, key.absent_bytes) = (value, 0)).is_some()
     }
 
     /// Checks that an automatic membership change does not promote a learner too early. Changes that an operator asked
-    /// for (`is_asked_to`) are exempt.
-    fn check_promotion(&self, id: NodeId, observed: &Observed, is_asked_to: bool) -> Result<(), Violation> {
+    /// for (`is_requested`) are exempt.
+    fn check_promotion(&self, id: NodeId, observed: &Observed, is_requested: bool) -> Result<(), Violation> {
         let Observation::MembershipChanged { index, .. } = observed.what else { return Ok(()) };
-        let Some(replica) = self.replica(id).filter(|_| !is_asked_to) else { return Ok(()) };
-        self.checks.promoted(id, replica, index, |node, index, term| {
-            let is_whole = self.replica(node).is_some_and(|r| !r.raft().is_damaged());
-            !is_whole || self.nodes[&node].disk.has(index, term)
+        let Some(replica) = self.replica(id).filter(|_| !is_requested) else { return Ok(()) };
+        self.checks.check_promotions(id, replica, index, |node, index, term| {
+            let is_undamaged = self.replica(node).is_some_and(|r| !r.raft().is_damaged());
+            !is_undamaged || self.nodes[&node].disk.has(index, term)
         })
     }
 
@@ -233,7 +234,7 @@ impl Cluster {
         let rafts = || nodes.values().filter_map(|n| Some(n.up.as_ref()?.scheduler.replica().raft()));
         let memberships: Vec<&Membership> = rafts().map(|raft| raft.membership()).collect();
         let committed: Vec<&Membership> = rafts().map(|raft| raft.log().membership_at(raft.commit())).collect();
-        self.checks.acknowledged(*index, durable, &memberships, &committed)?;
+        self.checks.check_acknowledged(*index, durable, &memberships, &committed)?;
         if let Reply::Submitted(Ok(jobs)) = reply {
             self.acknowledged.extend(jobs.iter().map(|j| j.id));
             for (job, second) in jobs.iter().filter(|job| !job.duplicate).map(|job| (job.id, Index(job.index))) {
@@ -247,12 +248,12 @@ impl Cluster {
     }
 
     /// Sends a message over the simulated network, and schedules its arrivals.
-    fn post(&mut self, envelope: &Envelope) -> Result<(), Violation> {
-        self.checks.sent(envelope)?;
-        if self.network.hold_up(envelope) {
+    fn send_message(&mut self, envelope: &Envelope) -> Result<(), Violation> {
+        self.checks.check_sent(envelope)?;
+        if self.network.hold_if_clogged(envelope) {
             return Ok(());
         }
-        let arrivals = self.network.fate(envelope, &mut self.rng);
+        let arrivals = self.network.plan_deliveries(envelope, &mut self.rng);
         if let Some(watch) = &mut self.watch {
             // The arrivals may include replays of older messages. The observer is only told about this message.
             let own = arrivals.iter().find(|(_, arriving)| arriving == envelope && self.network.passes(envelope));

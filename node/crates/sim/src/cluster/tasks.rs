@@ -119,7 +119,7 @@ impl Cluster {
 
     /// Crashes a node after a disk error, because the state of the disk is now unknown.
     pub(super) fn disk_failed(&mut self, id: NodeId, error: &StorageError) {
-        self.happened(ClusterEvent::DiskFailed(id, error.to_string()));
+        self.record_event(ClusterEvent::DiskFailed(id, error.to_string()));
         self.crash(id);
     }
 }

@@ -16,7 +16,7 @@ use raftdeck_shared::{
 };
 
 use super::{
-    ask::is_numbered,
+    ask::is_client_ticket,
     event::{ClusterEvent, TICK},
 };
 
@@ -24,8 +24,10 @@ use super::{
 pub(crate) fn line(event: &ClusterEvent) -> Option<String> {
     match event {
         ClusterEvent::Observed(node, event) => observation(*node, event),
-        ClusterEvent::Steered(ticket, _) | ClusterEvent::Answered(ticket, _) if !is_numbered(*ticket) => None,
-        ClusterEvent::Steered(ticket, answer) => {
+        ClusterEvent::ControlAnswered(ticket, _) | ClusterEvent::Answered(ticket, _) if !is_client_ticket(*ticket) => {
+            None
+        }
+        ClusterEvent::ControlAnswered(ticket, answer) => {
             let done = |index: &Index| format!("done at index {index}");
             Some(format!("client {}: {}", ticket.0, outcome(answer.as_ref(), done)))
         }

@@ -24,7 +24,7 @@ use raftdeck_scenario::{
 };
 use raftdeck_shared::wire::{self, fault_spec::Fault};
 
-use super::{Cluster, Node, event::TICK_US, observer::Watch, transcript};
+use super::{Cluster, Node, event::TICK_US, observer::ObserverState, transcript};
 
 /// How often the status of every node is reported.
 const STATUS_EVERY_US: u64 = 100_000;
@@ -33,10 +33,15 @@ const STATUS_EVERY_US: u64 = 100_000;
 const CLUSTER: &str = "sim";
 
 impl Cluster {
-    /// Attaches an observer, and sends it the lines in `about` as an introduction.
-    pub(crate) fn watch(&mut self, observer: Observer, with_answers: bool, about: impl IntoIterator<Item = String>) {
-        self.watch = Some(Watch::new(observer, with_answers, about));
-        self.look();
+    /// Attaches an observer, and sends it the lines in `intro` as an introduction.
+    pub(crate) fn attach_observer(
+        &mut self,
+        observer: Observer,
+        with_answers: bool,
+        intro: impl IntoIterator<Item = String>,
+    ) {
+        self.watch = Some(ObserverState::new(observer, with_answers, intro));
+        self.notify_observer();
     }
 
     /// Reports an action to the observer. The action is listed before its effects, even if they have already happened.
@@ -46,27 +51,27 @@ impl Cluster {
             watch.next_number(self.now_us);
             watch.send(self.now_us);
             // The next frame shows what the action changed.
-            watch.request_all();
+            watch.request_all_statuses();
         }
     }
 
     /// Sends the changes since the last frame to the observer, if there is one.
-    pub(crate) fn look(&mut self) {
+    pub(crate) fn notify_observer(&mut self) {
         if let Some(mut watch) = self.watch.take() {
             self.report(&mut watch);
             self.watch = Some(watch);
         }
     }
 
-    fn report(&self, watch: &mut Watch) {
+    fn report(&self, watch: &mut ObserverState) {
         for id in self.nodes.keys().filter(|id| !watch.runs.contains_key(id)) {
             watch.updates.push(Update::Joined(*id));
         }
         let mut changed = BTreeSet::new();
-        for (at_us, event) in &self.events[watch.seen..] {
-            watch.happened(*at_us, event, &mut changed);
+        for (at_us, event) in &self.events[watch.events_reported..] {
+            watch.record_event(*at_us, event, &mut changed);
         }
-        watch.seen = self.events.len();
+        watch.events_reported = self.events.len();
         watch.report_messages(self.now_us);
         let is_due = self.now_us >= watch.next_status_us;
         if is_due {
@@ -112,7 +117,7 @@ impl Cluster {
     }
 
     /// Returns a node's status with its links and faults, or `None` if the node is down.
-    fn view(&self, id: NodeId, watch: &Watch) -> Option<NodeView> {
+    fn view(&self, id: NodeId, watch: &ObserverState) -> Option<NodeView> {
         let node = self.nodes.get(&id)?;
         let mut status = self.status(id)?;
         let up = node.up.as_ref()?;
@@ -135,15 +140,18 @@ impl Cluster {
             peer.heard_ms = watch.last_contact_us.get(&(id, other)).map(|at| (self.now_us - at) / 1000);
         }
         // A cut of all traffic is reported as on a real node. A cut of only one kind of traffic is described in text.
-        let (whole, part): (Vec<_>, Vec<_>) = self.network.cuts(id).partition(|(_, traffic)| *traffic == Traffic::All);
+        let (full_cuts, partial_cuts): (Vec<_>, Vec<_>) =
+            self.network.cuts(id).partition(|(_, traffic)| *traffic == Traffic::All);
         status.faults =
-            whole.into_iter().map(|(to, _)| cut(id, to, self.network.is_cut(to, id, Traffic::All))).collect();
+            full_cuts.into_iter().map(|(to, _)| cut_fault(id, to, self.network.is_cut(to, id, Traffic::All))).collect();
         if up.paused.is_some() {
-            status.faults.push(lasting(id.0, Fault::Pause(wire::PauseFault {})));
+            status.faults.push(endless_fault(id.0, Fault::Pause(wire::PauseFault {})));
         }
         let mut faults = node.faults();
         faults.extend(
-            part.into_iter().map(|(to, traffic)| (Some(to), format!("{} are lost", transcript::traffic(traffic)))),
+            partial_cuts
+                .into_iter()
+                .map(|(to, traffic)| (Some(to), format!("{} are lost", transcript::traffic(traffic)))),
         );
         let clogs = self.network.clogs(id);
         faults.extend(clogs.map(|(to, traffic)| (Some(to), format!("{} are delayed", transcript::traffic(traffic)))));
@@ -172,16 +180,16 @@ impl Node {
 }
 
 /// Describes a cut link the way a real node would report it.
-fn cut(at: NodeId, peer: NodeId, is_both_ways: bool) -> wire::Fault {
+fn cut_fault(at: NodeId, peer: NodeId, is_both_ways: bool) -> wire::Fault {
     let fault = if is_both_ways {
         Fault::Cut(wire::CutFault { peer: peer.0 })
     } else {
         Fault::OneWayCut(wire::OneWayCutFault { peer: peer.0 })
     };
-    lasting(at.min(peer).0 * 100 + at.max(peer).0, fault)
+    endless_fault(at.min(peer).0 * 100 + at.max(peer).0, fault)
 }
 
 /// Builds a fault without an end time. The scenario decides when it ends.
-fn lasting(id: u64, fault: Fault) -> wire::Fault {
+fn endless_fault(id: u64, fault: Fault) -> wire::Fault {
     wire::Fault { id, spec: Some(wire::FaultSpec { fault: Some(fault) }), left_ms: u64::MAX, ..Default::default() }
 }

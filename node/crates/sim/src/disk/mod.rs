@@ -52,11 +52,11 @@ pub(crate) struct Disk {
     drive: Drive,
     /// A separate generator, so that a crash does not affect the other random choices.
     rng: StdRng,
-    open: Option<Open>,
+    open: Option<OpenStorage>,
     /// The log on disk. The invariant checks use this to count majorities.
-    holds: Holds,
+    log_terms: LogTerms,
     /// The log on disk just before it was last damaged. Entries that this copy helped to commit stay committed.
-    held: Holds,
+    log_terms_before_damage: LogTerms,
     /// The old contents of log rows that were overwritten.
     replaced: BTreeMap<Index, Vec<Value>>,
     /// A copy of the data directory from before the last start.
@@ -67,14 +67,14 @@ pub(crate) struct Disk {
 
 /// The terms of the entries on a disk.
 #[derive(Clone, Debug, Default)]
-struct Holds {
+struct LogTerms {
     start: (Index, Term),
     terms: Vec<Term>,
 }
 
 /// The open files of a node that is up.
 #[derive(Debug)]
-struct Open {
+struct OpenStorage {
     log_conn: Connection,
     state_conn: Connection,
     log: LogStore,
@@ -91,8 +91,8 @@ impl Disk {
             drive,
             rng,
             open: None,
-            holds: Holds::default(),
-            held: Holds::default(),
+            log_terms: LogTerms::default(),
+            log_terms_before_damage: LogTerms::default(),
             replaced: BTreeMap::new(),
             old_copy: Image::new(),
             largest_state_write: 0,
@@ -117,8 +117,8 @@ impl Disk {
         self.old_copy = if is_recognizable { copy } else { Image::new() };
         let found = opened.found;
         let start = (found.start.index, found.start.term);
-        self.holds = Holds { start, terms: found.entries.iter().map(|e| e.term).collect() };
-        self.open = Some(Open {
+        self.log_terms = LogTerms { start, terms: found.entries.iter().map(|e| e.term).collect() };
+        self.open = Some(OpenStorage {
             log_conn: opened.log,
             state_conn: opened.state,
             log: opened.log_store,
@@ -136,44 +136,44 @@ impl Disk {
         if self.drive.has_id_file() { self.drive.restore(&self.old_copy) } else { self.drive.wipe() }
     }
 
-    fn opened(&mut self) -> &mut Open {
+    fn opened(&mut self) -> &mut OpenStorage {
         self.open.as_mut().expect("the node is up")
     }
 
     /// Writes to the log, and updates our record of the entries on disk.
     pub(crate) fn write(&mut self, writes: &[Write]) -> Result<WriteSeq, StorageError> {
         if self.truncates(writes) {
-            self.keep_replaced(writes);
+            self.save_replaced_rows(writes);
         }
         let open = self.opened();
         let seq = open.log.append(&mut open.log_conn, writes)?;
         for write in writes {
-            self.holds.note(write);
+            self.log_terms.apply_write(write);
         }
         Ok(seq)
     }
 
     /// Whether these writes remove entries that are already on disk.
     pub(crate) fn truncates(&self, writes: &[Write]) -> bool {
-        writes.iter().any(|write| write.from <= self.holds.end())
+        writes.iter().any(|write| write.from <= self.log_terms.end())
     }
 
     /// Saves the rows that these writes will overwrite. Read errors are ignored here, since the write will report them.
-    fn keep_replaced(&mut self, writes: &[Write]) {
-        let (end, from) = (self.holds.end(), writes.iter().map(|write| write.from).min().unwrap_or_default());
+    fn save_replaced_rows(&mut self, writes: &[Write]) {
+        let (end, from) = (self.log_terms.end(), writes.iter().map(|write| write.from).min().unwrap_or_default());
         let rows = last_rows(&self.opened().log_conn, (end.0 + 1).saturating_sub(from.0)).unwrap_or_default();
         self.replaced.extend((0..=end.0).rev().map(Index).zip(rows));
     }
 
     /// Restores the old row of a replaced entry, as if the write that replaced it had been lost. Returns whether the
     /// entry was ever replaced.
-    pub(crate) fn age(&self, index: Index) -> bool {
+    pub(crate) fn restore_replaced_entry(&self, index: Index) -> bool {
         let Some(row) = self.replaced.get(&index) else { return false };
         self.drive.reopen();
         let put_back = || -> rusqlite::Result<usize> {
             let conn = self.drive.connect(LOG)?;
-            let places = vec!["?"; row.len()].join(", ");
-            conn.execute(&format!("insert or replace into entries values ({places})"), params_from_iter(row))
+            let placeholders = vec!["?"; row.len()].join(", ");
+            conn.execute(&format!("insert or replace into entries values ({placeholders})"), params_from_iter(row))
         };
         let is_done = put_back().is_ok();
         self.drive.kill();
@@ -202,9 +202,9 @@ impl Disk {
     }
 
     /// Reads the values stored at these places in the key history.
-    pub(crate) fn values(&self, places: &[u64]) -> Result<Vec<(u64, bytes::Bytes)>, StorageError> {
-        let changes = StateStore::key_changes(&self.open.as_ref().expect("the node is up").state_conn, places)?;
-        Ok(changes.into_iter().map(|(place, change)| (place, change.value)).collect())
+    pub(crate) fn values(&self, positions: &[u64]) -> Result<Vec<(u64, bytes::Bytes)>, StorageError> {
+        let changes = StateStore::key_changes(&self.open.as_ref().expect("the node is up").state_conn, positions)?;
+        Ok(changes.into_iter().map(|(position, change)| (position, change.value)).collect())
     }
 
     /// See [`corruption::flip_job`].
@@ -251,7 +251,7 @@ impl Disk {
                 Done::Log(LogDone::Read(open.log.read(&open.log_conn, GroupId::FIRST, &indexes)))
             }
             Task::Log(LogTask::Delete) => {
-                self.held = std::mem::take(&mut self.holds);
+                self.log_terms_before_damage = std::mem::take(&mut self.log_terms);
                 Done::Log(LogDone::Deleted(open.log.delete_group(&mut open.log_conn, GroupId::FIRST)?))
             }
             Task::State(task) => {
@@ -308,12 +308,12 @@ impl Disk {
 
     /// Remembers the current log, before the simulator damages the disk.
     pub(crate) fn note_damage(&mut self) {
-        self.held = self.holds.clone();
+        self.log_terms_before_damage = self.log_terms.clone();
     }
 
     /// Whether an entry is on disk, either in the log or compacted. Entries that were lost to damage still count.
     pub(crate) fn has(&self, index: Index, term: Term) -> bool {
-        self.holds.has(index, term) || self.held.has(index, term)
+        self.log_terms.has(index, term) || self.log_terms_before_damage.has(index, term)
     }
 }
 
@@ -325,13 +325,13 @@ fn last_rows(conn: &Connection, count: u64) -> rusqlite::Result<Vec<Vec<Value>>>
     select.query_map([count.cast_signed()], row)?.collect()
 }
 
-impl Holds {
+impl LogTerms {
     fn end(&self) -> Index {
         Index(self.start.0.0 + self.terms.len() as u64)
     }
 
     /// Applies a write.
-    fn note(&mut self, write: &Write) {
+    fn apply_write(&mut self, write: &Write) {
         // Drop the entries that the write replaces, then those that it compacts, and append the new ones.
         let keep = usize::try_from(write.from.0.saturating_sub(self.start.0.0 + 1)).expect("simulated logs are short");
         self.terms.truncate(keep);
@@ -349,8 +349,8 @@ impl Holds {
             std::cmp::Ordering::Less => true,
             std::cmp::Ordering::Equal => start_term == term,
             std::cmp::Ordering::Greater => {
-                let place = usize::try_from(index.0 - start.0 - 1).expect("simulated logs are short");
-                self.terms.get(place) == Some(&term)
+                let position = usize::try_from(index.0 - start.0 - 1).expect("simulated logs are short");
+                self.terms.get(position) == Some(&term)
             }
         }
     }

@@ -10,7 +10,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _
 
 use super::plan::{Kind, Plan};
 use crate::{
-    cluster::{Cluster, Steer},
+    cluster::{Cluster, Control},
     disk::{
         corruption,
         vfs::{Drive, Operation},
@@ -51,53 +51,59 @@ pub(crate) fn inject_at(
     }
     let kind = *plan.kinds.iter().choose(rng).expect("there are kinds");
     let ids = cluster.ids();
-    let any = *ids.iter().choose(rng).expect("a cluster has nodes");
-    let leader = leader.unwrap_or(any);
+    let random_node = *ids.iter().choose(rng).expect("a cluster has nodes");
+    let leader = leader.unwrap_or(random_node);
     let others = || ids.iter().copied().filter(move |id| *id != leader);
     // Connection resets and forged messages come on top of the main fault, and use their own generators.
     let resets = &mut StdRng::seed_from_u64(seed ^ (u64::from(number) << 32) ^ 0x7e5e7);
     if resets.random_bool(plan.resets) {
-        cluster.reset(if resets.random_bool(0.5) { leader } else { any });
+        cluster.reset(if resets.random_bool(0.5) { leader } else { random_node });
     }
     let forgeries = &mut StdRng::seed_from_u64(seed ^ (u64::from(number) << 32) ^ 0xf09e);
     if forgeries.random_bool(plan.forgeries)
         && let Some(from) = others().choose(forgeries)
     {
         let forgery = [Forgery::Term, Forgery::Entry, Forgery::Garbage][forgeries.random_range(0..3)];
-        let to = if from == any { leader } else { any };
+        let to = if from == random_node { leader } else { random_node };
         cluster.forge(from, to, forgery)?;
     }
-    let hit = if kind.hits_the_leader() { leader } else { any };
+    let target = if kind.targets_leader() { leader } else { random_node };
     match kind {
-        Kind::Crash => cluster.crash(any),
+        Kind::Crash => cluster.crash(random_node),
         Kind::CrashAll => ids.iter().for_each(|id| cluster.crash(*id)),
         Kind::CrashLeader => cluster.crash(leader),
-        Kind::Pause => cluster.pause(any),
+        Kind::Pause => cluster.pause(random_node),
         Kind::PauseLeader => cluster.pause(leader),
-        Kind::HoldDisk => cluster.hold_disk(any),
-        Kind::FailSync => drive(cluster, any, |drive| drive.fail_nth(Operation::Sync, rng.random_range(1..6))),
-        Kind::FailWrite => drive(cluster, any, |drive| drive.fail_nth(Operation::Write, rng.random_range(1..12))),
-        Kind::FullDisk => drive(cluster, any, |drive| drive.limit(Some(rng.random_range(100_000..400_000)))),
+        Kind::HoldDisk => cluster.hold_disk(random_node),
+        Kind::FailSync => {
+            with_drive(cluster, random_node, |drive| drive.fail_nth(Operation::Sync, rng.random_range(1..6)))
+        }
+        Kind::FailWrite => {
+            with_drive(cluster, random_node, |drive| drive.fail_nth(Operation::Write, rng.random_range(1..12)))
+        }
+        Kind::FullDisk => {
+            with_drive(cluster, random_node, |drive| drive.limit(Some(rng.random_range(100_000..400_000))))
+        }
         Kind::CorruptDisk | Kind::CutFile | Kind::WipeDisk | Kind::LoseDisk => {
-            if !may_damage(cluster, any) {
+            if !may_damage(cluster, random_node) {
                 return Ok(Injected::Nothing);
             }
-            damage(cluster, kind, any, rng);
+            damage(cluster, kind, random_node, rng);
         }
-        Kind::RestoreCopy if may_damage(cluster, any) => cluster.restore_old_copy(any),
+        Kind::RestoreCopy if may_damage(cluster, random_node) => cluster.restore_old_copy(random_node),
         Kind::RestoreCopy => return Ok(Injected::Nothing),
         Kind::IsolateLeader => others().for_each(|id| cluster.cut(leader, id)),
         Kind::DeafLeader => others().for_each(|id| cluster.cut_one_way(id, leader, Traffic::All)),
         Kind::MuteLeader => others().for_each(|id| cluster.cut_one_way(leader, id, Traffic::All)),
         Kind::CutLink => {
-            let other = others().choose(rng).unwrap_or(any);
-            cluster.cut(any, other);
+            let other = others().choose(rng).unwrap_or(random_node);
+            cluster.cut(random_node, other);
         }
         Kind::CutTraffic => {
             let traffic = if rng.random_bool(0.5) { Traffic::Votes } else { Traffic::Entries };
             for id in &ids {
-                cluster.cut_one_way(any, *id, traffic);
-                cluster.cut_one_way(*id, any, traffic);
+                cluster.cut_one_way(random_node, *id, traffic);
+                cluster.cut_one_way(*id, random_node, traffic);
             }
         }
         Kind::Cut | Kind::CutOneWay => {
@@ -113,32 +119,32 @@ pub(crate) fn inject_at(
         }
         Kind::ClockJump => {
             let ahead_ms = [-3_600_000, -5_000, 5_000, rng.random_range(AHEAD_MS)][rng.random_range(0..4)];
-            cluster.set_clock(any, 100, ahead_ms);
+            cluster.set_clock(random_node, 100, ahead_ms);
         }
         Kind::StepAllClocks => {
             cluster.step_clocks([-3_600_000, -3_000, 700, 3_000, 60_000, 7_200_000][rng.random_range(0..6)]);
         }
-        Kind::ClockFlash => cluster.flash_clock(any, rng.random_range(AHEAD_MS), false),
+        Kind::ClockFlash => cluster.flash_clock(random_node, rng.random_range(AHEAD_MS), false),
         Kind::CrashWrongClock => {
             // Pick just under a majority: one more wrong clock would be enough to move log time.
             let minority = others().sample(rng, ids.len() / 2);
             minority.iter().for_each(|node| cluster.flash_clock(*node, rng.random_range(AHEAD_MS), true));
             return Ok(minority.first().map_or(Injected::Nothing, |node| Injected::Fault(kind, *node)));
         }
-        Kind::ClockRate => cluster.set_clock(any, rng.random_range(80..125), 0),
+        Kind::ClockRate => cluster.set_clock(random_node, rng.random_range(80..125), 0),
         Kind::Transfer => {
-            cluster.steer(leader, Steer::Transfer(any))?;
+            cluster.control(leader, Control::Transfer(random_node))?;
         }
         Kind::Compact => {
-            cluster.steer(any, Steer::Compact)?;
+            cluster.control(random_node, Control::Compact)?;
         }
-        Kind::AddNode | Kind::RemoveNode | Kind::ReplaceVoters => return change(cluster, kind, leader, rng),
+        Kind::AddNode | Kind::RemoveNode | Kind::ReplaceVoters => return change_membership(cluster, kind, leader, rng),
     }
-    Ok(Injected::Fault(kind, hit))
+    Ok(Injected::Fault(kind, target))
 }
 
 /// Runs `work` on a node's drive, if the node exists.
-fn drive(cluster: &Cluster, node: NodeId, work: impl FnOnce(&Drive)) {
+fn with_drive(cluster: &Cluster, node: NodeId, work: impl FnOnce(&Drive)) {
     if let Some(drive) = cluster.drive(node) {
         work(drive);
     }
@@ -162,7 +168,12 @@ fn damage(cluster: &mut Cluster, kind: Kind, node: NodeId, rng: &mut StdRng) {
 }
 
 /// Asks the leader for a random membership change.
-fn change(cluster: &mut Cluster, kind: Kind, leader: NodeId, rng: &mut StdRng) -> Result<Injected, Violation> {
+fn change_membership(
+    cluster: &mut Cluster,
+    kind: Kind,
+    leader: NodeId,
+    rng: &mut StdRng,
+) -> Result<Injected, Violation> {
     let Some(membership) = cluster.replica(leader).map(|r| r.raft().membership().clone()) else {
         return Ok(Injected::Nothing);
     };
@@ -188,7 +199,7 @@ fn change(cluster: &mut Cluster, kind: Kind, leader: NodeId, rng: &mut StdRng) -
             Change::Voters(voters)
         }
     };
-    cluster.steer(leader, Steer::Change(change))?;
+    cluster.control(leader, Control::Change(change))?;
     Ok(Injected::Fault(kind, leader))
 }
 
@@ -207,7 +218,7 @@ fn repair(cluster: &mut Cluster, rng: &mut StdRng) -> Result<(), Violation> {
 
 /// Repairs all faults on a node, except those of its clock.
 pub(crate) fn repair_node(cluster: &mut Cluster, id: NodeId) -> Result<(), Violation> {
-    drive(cluster, id, |drive| drive.limit(None));
+    with_drive(cluster, id, |drive| drive.limit(None));
     cluster.release_disk(id);
     cluster.resume(id)?;
     cluster.start(id)

@@ -119,7 +119,7 @@ impl Kind {
     }
 
     /// Whether the fault targets the leader instead of a random node.
-    pub(crate) fn hits_the_leader(self) -> bool {
+    pub(crate) fn targets_leader(self) -> bool {
         matches!(
             self,
             Kind::CrashLeader
@@ -181,9 +181,9 @@ const FORGERY_STREAM: u64 = 14 << 32;
 /// One in this many seeds restores old copies of data directories. A random choice would change all other seeds.
 const RESTORE_COPY_EVERY: u64 = 11;
 
-/// The fraction of seeds in which half of the faults come from [`OF_CLOCKS`]. It takes several to mislead a group.
-const ABOUT_CLOCKS: f64 = 0.2;
-const OF_CLOCKS: [Kind; 4] = [Kind::CrashWrongClock, Kind::ClockFlash, Kind::StepAllClocks, Kind::ClockFlash];
+/// The fraction of seeds in which half of the faults come from [`CLOCK_FAULTS`]. It takes several to mislead a group.
+const CLOCK_HEAVY_FRACTION: f64 = 0.2;
+const CLOCK_FAULTS: [Kind; 4] = [Kind::CrashWrongClock, Kind::ClockFlash, Kind::StepAllClocks, Kind::ClockFlash];
 
 /// The plan of one seed.
 #[derive(Clone, Debug)]
@@ -214,20 +214,21 @@ pub(crate) struct Plan {
 impl Plan {
     /// Chooses a random plan.
     pub(crate) fn draw(rng: &mut StdRng, seed: u64) -> Plan {
-        // `share` is the probability that each kind of fault is enabled.
-        let share = rng.random_range(0.2..0.9);
+        // `enable_probability` is the probability that each kind of fault is enabled.
+        let enable_probability = rng.random_range(0.2..0.9);
         let is_drawn = |kind: &Kind| match kind {
             Kind::RestoreCopy => seed.is_multiple_of(RESTORE_COPY_EVERY),
-            _ => rng.random_bool(share),
+            _ => rng.random_bool(enable_probability),
         };
         let mut kinds: Vec<Kind> = Kind::ALL.into_iter().filter(is_drawn).collect();
-        if rng.random_bool(ABOUT_CLOCKS) {
-            kinds.extend(OF_CLOCKS.into_iter().cycle().take(kinds.len()));
+        if rng.random_bool(CLOCK_HEAVY_FRACTION) {
+            kinds.extend(CLOCK_FAULTS.into_iter().cycle().take(kinds.len()));
         }
-        let slow = if rng.random_bool(0.1) { rng.random_range(20_000..150_000) } else { rng.random_range(300..20_000) };
+        let delay_max_us =
+            if rng.random_bool(0.1) { rng.random_range(20_000..150_000) } else { rng.random_range(300..20_000) };
         let mut sometimes = |maximum: f64| if rng.random_bool(0.5) { rng.random_range(0.0..maximum) } else { 0.0 };
         let conditions = NetworkConditions {
-            delay_us: 100..=slow,
+            delay_us: 100..=delay_max_us,
             loss: sometimes(0.2),
             duplicate: sometimes(0.2),
             replay: sometimes(0.05),
@@ -255,7 +256,7 @@ impl Plan {
 
     /// Whether the plan can set a wall clock to the wrong time.
     pub(crate) fn moves_clocks(&self) -> bool {
-        self.kinds.iter().any(|kind| *kind == Kind::ClockJump || OF_CLOCKS.contains(kind))
+        self.kinds.iter().any(|kind| *kind == Kind::ClockJump || CLOCK_FAULTS.contains(kind))
     }
 
     /// Returns the cluster options for this plan.
@@ -278,15 +279,18 @@ impl Plan {
                 ..Pacing::DEFAULT
             },
             is_state_instant: false,
-            ..Options::calm(nodes, seed)
+            ..Options::fault_free(nodes, seed)
         }
     }
 
     /// Returns the network conditions to use once the faults have ended.
-    pub(crate) fn calm_network(&self) -> NetworkConditions {
+    pub(crate) fn healed_network(&self) -> NetworkConditions {
         let delay_us = &self.conditions.delay_us;
         // Cap the delay. Elections are only reliable if the timeout is several times as long as a round trip.
-        NetworkConditions { delay_us: *delay_us.start()..=(*delay_us.end()).min(20_000), ..NetworkConditions::calm() }
+        NetworkConditions {
+            delay_us: *delay_us.start()..=(*delay_us.end()).min(20_000),
+            ..NetworkConditions::fault_free()
+        }
     }
 
     /// Chooses the fraction of corrupt snapshots, using the generator for [`CORRUPTION_STREAM`].

@@ -19,12 +19,12 @@ const ANSWER_TIMEOUT_MS: u64 = 1_000;
 pub(super) struct Controller {
     node: NodeId,
     /// The time from which we count how long this node has led group 1.
-    since_ms: u64,
+    leading_since_ms: u64,
     /// When we last tried to start a survey.
     surveyed_ms: u64,
     sleeps_until_ms: u64,
     /// A decision that has not been proposed yet. The table and the groups may change in the meantime.
-    decided: Option<Op>,
+    decision: Option<Op>,
     proposed: Option<Ticket>,
     /// The last survey, if it found nothing to do.
     pub(super) settled: Option<Survey>,
@@ -34,10 +34,10 @@ impl Controller {
     pub(super) fn new(node: NodeId, now_ms: u64) -> Controller {
         Controller {
             node,
-            since_ms: now_ms,
+            leading_since_ms: now_ms,
             surveyed_ms: now_ms,
             sleeps_until_ms: 0,
-            decided: None,
+            decision: None,
             proposed: None,
             settled: None,
         }
@@ -45,36 +45,38 @@ impl Controller {
 
     /// Proposes the pending decision if there is one, and otherwise takes a new survey when that is due.
     pub(super) fn step(&mut self, nodes: &mut Nodes, timeouts: Timeouts, rng: &mut StdRng) -> Result<(), Violation> {
-        // `first` is group 1. Do nothing while we sleep, our last proposal is unanswered, or our node is not running.
-        let (now_ms, first) = (nodes.now_ms(), nodes.first());
-        let waits = now_ms < self.sleeps_until_ms || self.proposed.is_some_and(|ticket| !first.is_answered(ticket));
-        let Some(replica) = first.replica(self.node).filter(|_| !waits && first.is_running(self.node)) else {
+        // `first_group` is group 1. Do nothing while we sleep, our last proposal is unanswered, or our node is not running.
+        let (now_ms, first_group) = (nodes.now_ms(), nodes.first());
+        let must_wait =
+            now_ms < self.sleeps_until_ms || self.proposed.is_some_and(|ticket| !first_group.is_answered(ticket));
+        let Some(replica) = first_group.replica(self.node).filter(|_| !must_wait && first_group.is_running(self.node))
+        else {
             return Ok(());
         };
         self.sleeps_until_ms = now_ms + SURVEY_EVERY_MS;
-        if let Some(op) = self.decided.take() {
-            self.proposed = Some(nodes.groups[0].place(self.node, op)?);
+        if let Some(op) = self.decision.take() {
+            self.proposed = Some(nodes.groups[0].propose_placement(self.node, op)?);
             return Ok(());
         }
         // After a long gap, such as a pause of this node, behave like a newly elected leader. `Survey::of` then returns
         // `None` until we have led for long enough to know which nodes are silent.
         if now_ms - std::mem::replace(&mut self.surveyed_ms, now_ms) > 2 * ANSWER_TIMEOUT_MS {
-            self.since_ms = now_ms;
+            self.leading_since_ms = now_ms;
         }
-        let Some(table) = first.stored_table(self.node) else {
+        let Some(table) = first_group.stored_table(self.node) else {
             // There is no table yet, so propose to create it.
             let placement = &replica.machine().service().placement;
-            self.decided = placement.creation(nodes.first_table.clone(), replica.raft().membership());
+            self.decision = placement.creation(nodes.first_table.clone(), replica.raft().membership());
             return Ok(());
         };
-        let Some(mut survey) = Survey::of(replica.raft(), table, now_ms - self.since_ms, timeouts) else {
+        let Some(mut survey) = Survey::of(replica.raft(), table, now_ms - self.leading_since_ms, timeouts) else {
             return Ok(());
         };
         // Survey the nodes. A node that does not answer makes the survey take longer.
-        let mut takes_ms = rng.random_range(0..100);
+        let mut survey_ms = rng.random_range(0..100);
         for node in survey.to_ask() {
-            if !first.answers(node, self.node) {
-                takes_ms = rng.random_range(0..ANSWER_TIMEOUT_MS);
+            if !first_group.is_reachable_from(node, self.node) {
+                survey_ms = rng.random_range(0..ANSWER_TIMEOUT_MS);
                 continue;
             }
             let replicas = nodes.groups.iter().filter_map(|group| group.replica(node));
@@ -83,9 +85,9 @@ impl Controller {
             survey.add(node, nodes.zone(node), reports);
         }
         if self.settled.as_ref() != Some(&survey) {
-            self.decided = survey.decide();
-            self.settled = self.decided.is_none().then_some(survey);
-            self.sleeps_until_ms = now_ms + takes_ms;
+            self.decision = survey.decide();
+            self.settled = self.decision.is_none().then_some(survey);
+            self.sleeps_until_ms = now_ms + survey_ms;
         }
         Ok(())
     }
@@ -100,8 +102,9 @@ impl Controllers {
         if nodes.groups.len() == 1 {
             return Ok(());
         }
-        let first = nodes.first();
-        let Some(leader) = first.leader().and_then(|node| Some((node, first.replica(node)?.raft().term()))) else {
+        let first_group = nodes.first();
+        let Some(leader) = first_group.leader().and_then(|node| Some((node, first_group.replica(node)?.raft().term())))
+        else {
             return Ok(());
         };
         let controller = self.0.entry(leader).or_insert_with(|| Controller::new(leader.0, nodes.now_ms()));

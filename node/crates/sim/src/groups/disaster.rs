@@ -11,7 +11,7 @@ use raftdeck_replica::{
 };
 use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 
-use super::{nodes::Nodes, routines::Act};
+use super::{nodes::Nodes, routines::OperatorAction};
 use crate::{cluster::Cluster, violation::Violation};
 
 /// How long a group must be leaderless before the operator orders a recovery. The operator retries at the same
@@ -19,34 +19,37 @@ use crate::{cluster::Cluster, violation::Violation};
 const OPERATOR_TIMEOUT_MS: u64 = 3_000;
 
 /// The operator's recovery work, with one case per group.
-pub(super) struct Rescue {
-    groups: Vec<Case>,
+pub(super) struct RecoveryOperator {
+    groups: Vec<GroupRecovery>,
 }
 
 #[derive(Default)]
-struct Case {
+struct GroupRecovery {
     /// When the group last had a working leader, or when the operator last ordered or completed a recovery.
-    led_ms: u64,
+    timer_start_ms: u64,
     /// The generation of the last recovery that the operator ordered.
     generation: u32,
     order: Option<Order>,
 }
 
 /// Damages or crashes most or all voters of a random group. Does nothing unless the cluster is healthy.
-pub(super) fn strike(nodes: &mut Nodes, rng: &mut StdRng) -> Option<(Rescue, (&'static str, NodeId))> {
+pub(super) fn destroy_majority(
+    nodes: &mut Nodes,
+    rng: &mut StdRng,
+) -> Option<(RecoveryOperator, (&'static str, NodeId))> {
     let voters = nodes.groups.iter().choose(rng)?.committed_membership().map(|members| members.voters.clone());
     let voters = voters.unwrap_or_else(|| nodes.first().members());
     let count = rng.random_range(voters.len() / 2 + 1..=voters.len().max(1));
     let victims: Vec<NodeId> = voters.into_iter().sample(rng, count);
-    let is_led = |group: &Cluster| group.leader().is_some() && group.committed() > Index(1);
-    let is_whole = nodes.groups.iter().all(is_led) && victims.iter().all(|node| nodes.may_lose(*node));
-    if victims.is_empty() || !is_whole || !nodes.keeps_a_founder(&victims) {
+    let has_leader = |group: &Cluster| group.leader().is_some() && group.committed() > Index(1);
+    let is_healthy = nodes.groups.iter().all(has_leader) && victims.iter().all(|node| nodes.may_lose(*node));
+    if victims.is_empty() || !is_healthy || !nodes.has_founder_outside(&victims) {
         return None;
     }
-    let harm = ["lose-machines", "lose-disks", "lose-marks", "lose-power"][rng.random_range(0..4)];
+    let fault = ["lose-machines", "lose-disks", "lose-marks", "lose-power"][rng.random_range(0..4)];
     for &node in &victims {
-        match harm {
-            "lose-machines" => nodes.kill_for_good(node),
+        match fault {
+            "lose-machines" => nodes.kill_permanently(node),
             "lose-disks" => nodes.new_disk(node),
             "lose-marks" => {
                 for drive in nodes.groups.iter_mut().filter_map(|group| group.damage(node, false)) {
@@ -57,41 +60,43 @@ pub(super) fn strike(nodes: &mut Nodes, rng: &mut StdRng) -> Option<(Rescue, (&'
             _ => nodes.groups[0].crash(node),
         }
     }
-    let case = |group: &Cluster| Case { led_ms: nodes.now_ms(), generation: group.generation(), order: None };
-    Some((Rescue { groups: nodes.groups.iter().map(case).collect() }, (harm, victims[0])))
+    let recovery_state =
+        |group: &Cluster| GroupRecovery { timer_start_ms: nodes.now_ms(), generation: group.generation(), order: None };
+    Some((RecoveryOperator { groups: nodes.groups.iter().map(recovery_state).collect() }, (fault, victims[0])))
 }
 
-impl Rescue {
+impl RecoveryOperator {
     /// Whether a recovery may have left the placement table out of step with the group's members.
     pub(super) fn is_misplaced(&self, nodes: &Nodes, group: &Cluster) -> bool {
         self.groups[group.group().position()].generation > group.generation() || nodes.first().generation() > 0
     }
 
     /// Orders a recovery for each group that has been leaderless for too long, and tries to carry out pending orders.
-    pub(super) fn step(&mut self, nodes: &mut Nodes, rng: &mut StdRng) -> Result<Act, Violation> {
+    pub(super) fn step(&mut self, nodes: &mut Nodes, rng: &mut StdRng) -> Result<OperatorAction, Violation> {
         let now_ms = nodes.now_ms();
-        for (at, case) in self.groups.iter_mut().enumerate() {
-            if working_leader(&nodes.groups[at]).is_some() && case.order.is_none() {
-                case.led_ms = now_ms;
-            } else if now_ms - case.led_ms >= OPERATOR_TIMEOUT_MS {
-                nodes.groups[at].need_all();
-                case.order = order(nodes, at, case.generation + 1, rng)?;
-                if case.order.is_some() {
-                    (case.led_ms, case.generation) = (now_ms, case.generation + 1);
+        for (group_index, recovery_state) in self.groups.iter_mut().enumerate() {
+            if working_leader(&nodes.groups[group_index]).is_some() && recovery_state.order.is_none() {
+                recovery_state.timer_start_ms = now_ms;
+            } else if now_ms - recovery_state.timer_start_ms >= OPERATOR_TIMEOUT_MS {
+                nodes.groups[group_index].need_all();
+                recovery_state.order = order_recovery(nodes, group_index, recovery_state.generation + 1, rng)?;
+                if recovery_state.order.is_some() {
+                    (recovery_state.timer_start_ms, recovery_state.generation) =
+                        (now_ms, recovery_state.generation + 1);
                 }
             }
-            let Some(order) = &mut case.order else { continue };
+            let Some(order) = &mut recovery_state.order else { continue };
             let node = order.recovery.node;
             order.row = nodes.first().stored_table(node).map(|table| table.groups()[&order.recovery.group].clone());
             let lineage =
                 nodes.first().replica(node).map(|first| first.machine().service().placement.lineage().clone());
-            if nodes.groups[at].recover(order, &lineage.unwrap_or_default())? {
+            if nodes.groups[group_index].recover(order, &lineage.unwrap_or_default())? {
                 let name = match order.source {
                     Source::Replica => "recover",
                     Source::SetAside => "recover-set-aside",
                     Source::Empty => "recover-empty",
                 };
-                (case.order, case.led_ms) = (None, now_ms);
+                (recovery_state.order, recovery_state.timer_start_ms) = (None, now_ms);
                 return Ok(Some((name, node)));
             }
         }
@@ -103,24 +108,29 @@ impl Rescue {
 /// disks.
 fn working_leader(group: &Cluster) -> Option<NodeId> {
     let raft = group.replica(group.leader()?)?.raft();
-    let can_commit = raft
-        .membership()
-        .majority_of(|id| group.replica(id).is_some_and(|its| raft.membership().counts(id, its.raft().storage())));
+    let can_commit = raft.membership().majority_of(|id| {
+        group.replica(id).is_some_and(|replica| raft.membership().counts(id, replica.raft().storage()))
+    });
     (raft.in_touch() && can_commit).then_some(raft.id())
 }
 
 /// Chooses the replica with the newest log to recover from, and announces the recovery to the controller.
-fn order(nodes: &mut Nodes, at: usize, generation: u32, rng: &mut StdRng) -> Result<Option<Order>, Violation> {
-    let (first, group) = (nodes.first(), &nodes.groups[at]);
-    let controller = working_leader(first).filter(|_| at > 0);
+fn order_recovery(
+    nodes: &mut Nodes,
+    group_index: usize,
+    generation: u32,
+    rng: &mut StdRng,
+) -> Result<Option<Order>, Violation> {
+    let (first, group) = (nodes.first(), &nodes.groups[group_index]);
+    let controller = working_leader(first).filter(|_| group_index > 0);
     let (running, silent): (BTreeSet<NodeId>, _) = first.ids().into_iter().partition(|id| first.is_running(*id));
     let may_hold = |id: &NodeId| match first.stored_table(controller.unwrap_or(*id)) {
         Some(table) => table.nodes().get(id).is_some_and(|node| node.state != State::Leaving),
-        None => at == 0,
+        None => group_index == 0,
     };
     let replicas = running.iter().copied().filter(may_hold).filter_map(|id| Some(group.replica(id)?.raft()));
     let best = replicas.max_by_key(|raft| (raft.origin().generation, raft.log().last().1, raft.log().last().0));
-    let Some(best) = best.filter(|_| at == 0 || controller.is_some()) else { return Ok(None) };
+    let Some(best) = best.filter(|_| group_index == 0 || controller.is_some()) else { return Ok(None) };
     let has_set_aside = group.drive(best.id()).is_some_and(|drive| drive.file_bytes("log.db.damaged").is_some());
     // If even the best log is empty, recover from the damaged files that were set aside, or from nothing.
     let source = match best.log().last().0 {
@@ -131,7 +141,7 @@ fn order(nodes: &mut Nodes, at: usize, generation: u32, rng: &mut StdRng) -> Res
     };
     let recovery = Recovery { group: group.group(), node: best.id(), generation, silent };
     if let Some(controller) = controller {
-        nodes.groups[0].place(controller, Op::Recover(recovery.clone()))?;
+        nodes.groups[0].propose_placement(controller, Op::Recover(recovery.clone()))?;
     }
     Ok(Some(Order {
         recovery,

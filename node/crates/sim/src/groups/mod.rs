@@ -6,8 +6,8 @@
 //! A seed may also choose a single group. There is then no placement table and no controller, and membership changes
 //! are injected as faults.
 
-mod across;
 mod controller;
+mod cross_group;
 mod disaster;
 pub(crate) mod endurance;
 mod invariants;
@@ -30,9 +30,9 @@ use raftdeck_shared::cluster::Timing;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use self::{
-    across::Across,
     controller::Controller,
-    disaster::Rescue,
+    cross_group::CrossGroupWorkload,
+    disaster::RecoveryOperator,
     nodes::{Nodes, STEP_MS},
     routines::Routine,
 };
@@ -51,7 +51,7 @@ use crate::{
 const SETTLE_MS: u64 = 60_000;
 
 /// Faults that are held back until a replica is moving, and then hit the controller.
-const FOR_CONTROLLER: [(Kind, &str); 3] = [
+const CONTROLLER_FAULTS: [(Kind, &str); 3] = [
     (Kind::CrashLeader, "controller-killed-in-move"),
     (Kind::IsolateLeader, "controller-cut-off-in-move"),
     (Kind::PauseLeader, "controller-paused-in-move"),
@@ -60,10 +60,10 @@ const FOR_CONTROLLER: [(Kind, &str); 3] = [
 /// Runs one seed: first the phase with faults, and then the phase in which the cluster must settle.
 pub(crate) fn run(seed: u64, options: &SwarmOptions) -> Outcome {
     let mut run = GroupsRun::new(seed, options);
-    let ended = catch_unwind(AssertUnwindSafe(|| run.live().and_then(|()| run.rest())));
-    let ended = ended.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic)));
+    let ended = catch_unwind(AssertUnwindSafe(|| run.run_fault_phase().and_then(|()| run.run_settle_phase())));
+    let ended = ended.unwrap_or_else(|panic| Err(Violation::from_panic(&*panic)));
     let violation = ended.and(run.take_events()).err();
-    run.count();
+    run.collect_counts();
     Outcome { seed, counts: run.counts, violation, transcript: run.transcript }
 }
 
@@ -81,12 +81,12 @@ struct GroupsRun<'a> {
     frozen: Vec<NodeId>,
     routine: Option<Routine>,
     /// The operator's recovery work. Set once a group has lost its majority.
-    rescue: Option<Rescue>,
+    recovery_operator: Option<RecoveryOperator>,
     /// One workload per group. If there are several groups, group 1 has no queues.
     workloads: Vec<Workload>,
     /// The log base of each group at the time its workload started.
     bases: Vec<Index>,
-    across: Across,
+    cross_group: CrossGroupWorkload,
     counts: Counts,
     transcript: Vec<String>,
 }
@@ -114,11 +114,13 @@ impl GroupsRun<'_> {
             controllers: BTreeMap::new(),
             frozen: Vec::new(),
             routine: None,
-            rescue: None,
+            recovery_operator: None,
             table: nodes.first_table.clone(),
-            workloads: (0..groups as u64).map(|at| Workload::new(seed.wrapping_add(at), true)).collect(),
+            workloads: (0..groups as u64)
+                .map(|group_index| Workload::new(seed.wrapping_add(group_index), true))
+                .collect(),
             bases: vec![Index(0); groups],
-            across: Across::new(seed),
+            cross_group: CrossGroupWorkload::new(seed),
             counts: Counts::default(),
             transcript: Vec::new(),
             seed,
@@ -130,22 +132,22 @@ impl GroupsRun<'_> {
     }
 
     /// Runs the phase with faults, while clients and the operator send requests.
-    fn live(&mut self) -> Result<(), Violation> {
+    fn run_fault_phase(&mut self) -> Result<(), Violation> {
         self.nodes.first().ids().into_iter().try_for_each(|node| self.nodes.add(node))?;
         // Each fault gets its own generator, so that skipping one fault does not change the others.
         let mut schedule = StdRng::seed_from_u64(self.rng.random());
         // A third of the seeds allow disasters and restores, which are the highest numbers in the `match` below. These
         // can lose data, so such seeds check less.
         let kinds = if schedule.random_bool(0.33) { 28 } else { 23 };
-        // `waiting` holds a fault from `FOR_CONTROLLER` until a replica is moving.
-        let (mut next_ms, mut number, mut waiting) = (self.plan.every_us / 1000, 0, None);
+        // `deferred_fault` holds a fault from `CONTROLLER_FAULTS` until a replica is moving.
+        let (mut next_ms, mut number, mut deferred_fault) = (self.plan.every_us / 1000, 0, None);
         while self.nodes.now_ms() < self.options.seconds * 1000 {
             if self.rng.random_bool(0.3) {
-                let at = self.rng.random_range(self.with_queues());
-                self.follow_base(at);
-                self.workloads[at].ask(&mut self.nodes.groups[at], &mut self.rng)?;
+                let group_index = self.rng.random_range(self.queue_groups());
+                self.update_base(group_index);
+                self.workloads[group_index].send_random_request(&mut self.nodes.groups[group_index], &mut self.rng)?;
             }
-            self.across.ask(&self.nodes.groups);
+            self.cross_group.send_random_request(&self.nodes.groups);
             if self.nodes.now_ms() >= next_ms {
                 next_ms += schedule.random_range(1..=self.plan.every_us / 2000 + 200);
                 number += 1;
@@ -153,7 +155,7 @@ impl GroupsRun<'_> {
                 if self.options.only.as_ref().is_none_or(|only| only.contains(&number)) {
                     self.counts.injected.push(number);
                     match rng.random_range(0..kinds) {
-                        0 => waiting = Some((number, FOR_CONTROLLER[rng.random_range(0..3)].0)),
+                        0 => deferred_fault = Some((number, CONTROLLER_FAULTS[rng.random_range(0..3)].0)),
                         1..8 => {
                             self.inject(number, &self.plan.clone(), rng.random_range(0..self.nodes.groups.len()))?;
                         }
@@ -161,14 +163,16 @@ impl GroupsRun<'_> {
                         8..11 => self.inject(number, &Plan { repairs: 1.0, ..self.plan.clone() }, 0)?,
                         11 => self.freeze_tables(number, rng),
                         20..23 => self.routine = self.routine.take().or_else(|| Routine::draw(&self.nodes, rng)),
-                        23..27 => self.strike(number, rng),
+                        23..27 => self.destroy_majority(number, rng),
                         27 => self.restore(number, rng)?,
                         _ => operator::act(&mut self.nodes, rng)?
                             .into_iter()
                             .for_each(|act| self.note_fault(number, act)),
                     }
                 }
-            } else if let Some((number, kind)) = waiting.take_if(|_| self.is_moving() && self.rng.random_bool(0.1)) {
+            } else if let Some((number, kind)) =
+                deferred_fault.take_if(|_| self.is_moving() && self.rng.random_bool(0.1))
+            {
                 self.inject(number, &Plan { kinds: vec![kind], repairs: 0.0, ..self.plan.clone() }, 0)?;
             }
             if let Some(leader) = self.nodes.first().leader() {
@@ -180,15 +184,15 @@ impl GroupsRun<'_> {
     }
 
     /// Returns the positions of the groups that have queues.
-    fn with_queues(&self) -> Range<usize> {
+    fn queue_groups(&self) -> Range<usize> {
         usize::from(self.nodes.groups.len() > 1)..self.nodes.groups.len()
     }
 
     /// Makes a random group lose its majority, and lets the operator start recovering groups.
-    fn strike(&mut self, number: u32, rng: &mut StdRng) {
-        let Some((rescue, harm)) = disaster::strike(&mut self.nodes, rng) else { return };
-        self.rescue.get_or_insert(rescue);
-        self.note_fault(number, harm);
+    fn destroy_majority(&mut self, number: u32, rng: &mut StdRng) {
+        let Some((recovery_operator, fault)) = disaster::destroy_majority(&mut self.nodes, rng) else { return };
+        self.recovery_operator.get_or_insert(recovery_operator);
+        self.note_fault(number, fault);
     }
 
     /// Backs up the cluster, restores the backup into a new cluster, and continues the run there.
@@ -198,25 +202,25 @@ impl GroupsRun<'_> {
         if !new.restore(&self.nodes)? {
             return Ok(());
         }
-        self.count();
+        self.collect_counts();
         (self.table, self.nodes) = (new.first_table.clone(), new);
-        (self.controllers, self.frozen, self.routine, self.rescue) = Default::default();
-        self.across = Across::new(rng.random());
+        (self.controllers, self.frozen, self.routine, self.recovery_operator) = Default::default();
+        self.cross_group = CrossGroupWorkload::new(rng.random());
         self.note_fault(number, ("backup-and-restore", NodeId(1)));
         self.nodes.first().ids().into_iter().try_for_each(|node| self.nodes.add(node))
     }
 
     /// Advances the operator's long-running routines and recoveries.
-    fn operate(&mut self) -> Result<(), Violation> {
+    fn step_operator(&mut self) -> Result<(), Violation> {
         let (nodes, rng) = (&mut self.nodes, &mut self.rng);
         self.routine.take_if(|routine| routine.is_over(nodes.now_ms()));
         let acts = [
             self.routine.as_mut().map(|routine| routine.step(nodes, rng)).transpose()?,
-            self.rescue.as_mut().map(|rescue| rescue.step(nodes, rng)).transpose()?,
+            self.recovery_operator.as_mut().map(|recovery_operator| recovery_operator.step(nodes, rng)).transpose()?,
         ];
         for (name, node) in acts.into_iter().flatten().flatten() {
             *self.counts.faults.entry(name).or_default() += 1;
-            self.say(|| format!("operator: {name} {node}"));
+            self.log_line(|| format!("operator: {name} {node}"));
         }
         Ok(())
     }
@@ -228,9 +232,9 @@ impl GroupsRun<'_> {
         self.frozen.clone().into_iter().for_each(|node| self.note_fault(number, ("freeze-table", node)));
     }
 
-    /// Injects the same fault into all groups. A fault that targets a leader hits the leader of the group at `aim`.
-    fn inject(&mut self, number: u32, plan: &Plan, aim: usize) -> Result<(), Violation> {
-        let (leader, controller) = (self.nodes.groups[aim].leader(), self.nodes.first().leader());
+    /// Injects the same fault into all groups. A fault that targets a leader hits the leader of the group at `target_group`.
+    fn inject(&mut self, number: u32, plan: &Plan, target_group: usize) -> Result<(), Violation> {
+        let (leader, controller) = (self.nodes.groups[target_group].leader(), self.nodes.first().leader());
         let mut losable = self.nodes.first().ids();
         losable.retain(|node| self.nodes.may_lose(*node));
         let mut injected = Injected::Nothing;
@@ -241,22 +245,25 @@ impl GroupsRun<'_> {
             Injected::Fault(kind, node) => {
                 self.note_fault(number, (kind.name(), node));
                 let hits = controller == Some(node) && self.is_moving();
-                FOR_CONTROLLER.iter().filter(|(of, _)| hits && *of == kind).for_each(|(_, name)| self.reach(name));
+                CONTROLLER_FAULTS
+                    .iter()
+                    .filter(|(key, _)| hits && *key == kind)
+                    .for_each(|(_, name)| self.record_situation(name));
             }
-            Injected::Repaired => self.say(|| format!("fault {number}: some faults end")),
+            Injected::Repaired => self.log_line(|| format!("fault {number}: some faults end")),
             Injected::Nothing => {}
         }
         Ok(())
     }
 
     /// Ends all faults. The cluster must then accept a job in each group, and settle.
-    fn rest(&mut self) -> Result<(), Violation> {
-        self.say(|| "everything is healed".into());
+    fn run_settle_phase(&mut self) -> Result<(), Violation> {
+        self.log_line(|| "everything is healed".into());
         for group in &mut self.nodes.groups {
-            group.spare_truncations();
-            group.set_clocks_right();
+            group.stop_truncation_crashes();
+            group.correct_clocks();
             group.heal();
-            group.set_conditions(self.plan.calm_network());
+            group.set_conditions(self.plan.healed_network());
         }
         self.run_repaired()?;
         self.nodes.groups.iter_mut().try_for_each(Cluster::find_corruption)?;
@@ -267,19 +274,22 @@ impl GroupsRun<'_> {
             for (workload, group) in self.workloads.iter_mut().zip(&mut self.nodes.groups) {
                 workload.resume(group)?;
             }
-            // `rest` holds the first reason why the cluster has not settled yet.
-            let mut rest = invariants::at_rest(&self.nodes, &self.table).and(self.across.at_rest(&self.nodes.groups));
+            // `settled` holds the first reason why the cluster has not settled yet.
+            let mut settled = invariants::check_settled(&self.nodes, &self.table)
+                .and(self.cross_group.check_settled(&self.nodes.groups));
             if self.routine.is_some() || self.controllers.values().any(|controller| controller.settled.is_none()) {
-                rest = rest.and(Err((GroupId::FIRST, "the controller or the operator is busy".into())));
+                settled = settled.and(Err((GroupId::FIRST, "the controller or the operator is busy".into())));
             }
-            let first = self.with_queues().start;
+            let first = self.queue_groups().start;
             for (group, before) in self.nodes.groups.iter_mut().zip(&jobs).skip(first) {
                 if let Some(leader) = group.leader().filter(|_| group.acknowledged().len() == *before) {
                     Workload::submit(group, leader)?;
-                    rest = rest.and(Err((group.group(), "no submit was acknowledged".into())));
+                    settled = settled.and(Err((group.group(), "no submit was acknowledged".into())));
                 }
             }
-            let Err((id, why)) = rest else { return self.nodes.groups.iter().try_for_each(Cluster::nothing_lost) };
+            let Err((id, why)) = settled else {
+                return self.nodes.groups.iter().try_for_each(Cluster::check_nothing_lost);
+            };
             if self.nodes.now_ms() - healed_ms >= SETTLE_MS {
                 let (row, replicas) = (&self.table.groups()[&id], self.nodes.groups[id.position()].describe());
                 let why = format!("group {}: {why}; {row:?}; {replicas}", id.0);
@@ -299,19 +309,19 @@ impl GroupsRun<'_> {
     fn step(&mut self) -> Result<(), Violation> {
         self.nodes.step()?;
         self.take_events()?;
-        self.across.step(&mut self.nodes.groups)?.into_iter().for_each(|name| self.reach(name));
-        self.operate()?;
+        self.cross_group.step(&mut self.nodes.groups)?.into_iter().for_each(|name| self.record_situation(name));
+        self.step_operator()?;
         if self.nodes.groups.len() == 1 {
             return Ok(());
         }
-        self.watch_table()?;
+        self.check_table()?;
         // Keep one controller running for each node that believes it leads group 1.
         let (first, now_ms) = (self.nodes.first(), self.nodes.now_ms());
         let with_term = |node| Some((node, first.replica(node)?.raft().term()));
         let leaders: Vec<_> = first.leaders().into_iter().filter_map(with_term).collect();
         let ended = self.controllers.extract_if(.., |leader, _| !leaders.contains(leader));
         if ended.filter(|((node, _), _)| first.is_up(*node)).count() > 0 && self.is_moving() {
-            self.reach("controller-deposed-in-move");
+            self.record_situation("controller-deposed-in-move");
         }
         for leader in leaders {
             let controller = self.controllers.entry(leader).or_insert_with(|| Controller::new(leader.0, now_ms));
@@ -321,7 +331,7 @@ impl GroupsRun<'_> {
     }
 
     /// Checks the newest placement table, and counts its changes.
-    fn watch_table(&mut self) -> Result<(), Violation> {
+    fn check_table(&mut self) -> Result<(), Violation> {
         let first = self.nodes.first();
         let tables = first.ids().into_iter().filter_map(|node| first.stored_table(node));
         if let Some(new) =
@@ -330,18 +340,22 @@ impl GroupsRun<'_> {
             let old = std::mem::replace(&mut self.table, new.clone());
             for ((id, new), old) in new.groups().iter().zip(old.groups().values()).filter(|((_, new), old)| new != old)
             {
-                self.say(|| format!("g{} is placed: {new:?}", id.0));
+                self.log_line(|| format!("g{} is placed: {new:?}", id.0));
                 if new.replicas != old.replicas {
-                    self.reach("move-completed");
+                    self.record_situation("move-completed");
                 } else if new.moving.is_some_and(|moving| moving.abandoned) {
-                    self.reach("move-abandoned");
+                    self.record_situation("move-abandoned");
                 }
             }
             if new.nodes().len() != old.nodes().len() {
-                self.reach(if new.nodes().len() > old.nodes().len() { "node-added" } else { "node-removed" });
+                self.record_situation(if new.nodes().len() > old.nodes().len() {
+                    "node-added"
+                } else {
+                    "node-removed"
+                });
             }
         }
-        invariants::voters_are_listed(&self.nodes, &self.table, self.rescue.as_ref())
+        invariants::check_voters_are_listed(&self.nodes, &self.table, self.recovery_operator.as_ref())
     }
 
     fn is_moving(&self) -> bool {
@@ -350,23 +364,23 @@ impl GroupsRun<'_> {
 
     /// Returns a group's log base, the index after which its current history starts. If a recovery or restore has
     /// changed the base, resets the expectations of the workload.
-    fn follow_base(&mut self, at: usize) -> Index {
-        let base = self.nodes.groups[at].base();
-        if std::mem::replace(&mut self.bases[at], base) != base {
-            self.workloads[at].forget(self.seed.wrapping_add(at as u64));
+    fn update_base(&mut self, group_index: usize) -> Index {
+        let base = self.nodes.groups[group_index].base();
+        if std::mem::replace(&mut self.bases[group_index], base) != base {
+            self.workloads[group_index].reset(self.seed.wrapping_add(group_index as u64));
         }
         base
     }
 
     /// Passes each group's new events to the workloads and the transcript.
     fn take_events(&mut self) -> Result<(), Violation> {
-        for at in 0..self.nodes.groups.len() {
-            let base = self.follow_base(at);
-            for (_, event) in self.nodes.groups[at].take_events() {
+        for group_index in 0..self.nodes.groups.len() {
+            let base = self.update_base(group_index);
+            for (_, event) in self.nodes.groups[group_index].take_events() {
                 if self.options.transcript
                     && let Some(line) = transcript::line(&event)
                 {
-                    self.say(|| format!("g{} {line}", at + 1));
+                    self.log_line(|| format!("g{} {line}", group_index + 1));
                 }
                 let event = match event {
                     // Replicas that were given up as lost may still answer. Treat those outcomes as unknown.
@@ -375,18 +389,21 @@ impl GroupsRun<'_> {
                     }
                     event => event,
                 };
-                self.workloads[at].happened(&event)?.into_iter().for_each(|name| self.reach(name));
-                self.across.happened(&self.nodes.groups, at, &event)?;
+                self.workloads[group_index]
+                    .handle_event(&event)?
+                    .into_iter()
+                    .for_each(|name| self.record_situation(name));
+                self.cross_group.handle_event(&self.nodes.groups, group_index, &event)?;
                 match event {
                     ClusterEvent::Answered(ticket, Some(Ok(applied))) => {
                         self.counts.acknowledged += 1;
-                        self.workloads[at].answered(ticket, &applied, &mut self.rng)?;
+                        self.workloads[group_index].handle_answer(ticket, &applied, &mut self.rng)?;
                     }
                     ClusterEvent::Observed(_, Event::Core(observed, _)) => {
-                        reached(&observed.what).into_iter().for_each(|name| self.reach(name));
+                        reached(&observed.what).into_iter().for_each(|name| self.record_situation(name));
                     }
-                    ClusterEvent::DiskFailed(..) => self.reach("disk-failed"),
-                    ClusterEvent::Answered(..) | ClusterEvent::Observed(..) | ClusterEvent::Steered(..) => {}
+                    ClusterEvent::DiskFailed(..) => self.record_situation("disk-failed"),
+                    ClusterEvent::Answered(..) | ClusterEvent::Observed(..) | ClusterEvent::ControlAnswered(..) => {}
                 }
             }
         }
@@ -394,7 +411,7 @@ impl GroupsRun<'_> {
     }
 
     /// Adds the statistics of the current cluster to the run's counts.
-    fn count(&mut self) {
+    fn collect_counts(&mut self) {
         let (Nodes { groups, deleted, .. }, counts) = (&self.nodes, &mut self.counts);
         counts.simulated_us = groups[0].now_us();
         for group in groups {
@@ -403,11 +420,11 @@ impl GroupsRun<'_> {
             counts.jobs += group.acknowledged().len() as u64;
             group.message_faults().iter().for_each(|(name, times)| *counts.faults.entry(name).or_default() += times);
         }
-        let busiest = |of: fn(Work) -> u64| {
+        let busiest = |key: fn(Work) -> u64| {
             groups[0]
                 .ids()
                 .into_iter()
-                .map(|node| groups.iter().map(|group| of(group.work(node))).sum())
+                .map(|node| groups.iter().map(|group| key(group.work(node))).sum())
                 .max()
                 .unwrap_or(0)
         };
@@ -418,17 +435,17 @@ impl GroupsRun<'_> {
 
     fn note_fault(&mut self, number: u32, (name, node): (&'static str, NodeId)) {
         *self.counts.faults.entry(name).or_default() += 1;
-        self.say(|| format!("fault {number}: {name} {node}"));
+        self.log_line(|| format!("fault {number}: {name} {node}"));
     }
 
     /// Counts that the run has reached a situation of interest.
-    fn reach(&mut self, situation: &'static str) {
+    fn record_situation(&mut self, situation: &'static str) {
         *self.counts.reached.entry(situation).or_default() += 1;
     }
 
-    fn say(&mut self, words: impl FnOnce() -> String) {
+    fn log_line(&mut self, line: impl FnOnce() -> String) {
         if self.options.transcript {
-            self.transcript.push(format!("{:>10} {}", self.nodes.now_ms(), words()));
+            self.transcript.push(format!("{:>10} {}", self.nodes.now_ms(), line()));
         }
     }
 }

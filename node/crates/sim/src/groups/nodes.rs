@@ -47,22 +47,22 @@ impl Nodes {
     ) -> Nodes {
         let founders = (1..=count).map(|id| (NodeId(id), Zone(id % zones))).collect::<BTreeMap<_, _>>();
         let first_table = Table::new(&founders, groups, replicas).expect("there are at most 64 groups");
-        let place = |group| {
+        let create_group = |group| {
             let table = Some(&first_table).filter(|_| groups > 1);
             Cluster::placed(options(), STEP_MS * 1000, group, table)
         };
-        Nodes { groups: GroupId::all(groups).map(place).collect(), first_table, zones, deleted: 0 }
+        Nodes { groups: GroupId::all(groups).map(create_group).collect(), first_table, zones, deleted: 0 }
     }
 
     /// Backs up `old` and restores it onto these new nodes. Returns false if some group could not be backed up.
     pub(super) fn restore(&mut self, old: &Nodes) -> Result<bool, Violation> {
-        let Some(copies) = old.groups.iter().map(Cluster::back_up).collect::<Option<Vec<_>>>() else {
+        let Some(backups) = old.groups.iter().map(Cluster::back_up).collect::<Option<Vec<_>>>() else {
             return Ok(false);
         };
-        let (indexes, table) = (Vec::from_iter(copies.iter().map(|copy| copy.index)), &self.first_table);
-        for (group, copy) in self.groups.iter_mut().zip(old.groups.iter().zip(&copies)) {
+        let (indexes, table) = (Vec::from_iter(backups.iter().map(|backup| backup.index)), &self.first_table);
+        for (group, backup) in self.groups.iter_mut().zip(old.groups.iter().zip(&backups)) {
             let id = group.group();
-            group.restore(copy, &indexes, |node| match indexes.len() {
+            group.restore(backup, &indexes, |node| match indexes.len() {
                 1 => Membership::of(table.nodes().keys().copied()),
                 _ => founders(table, id, node),
             })?;
@@ -77,7 +77,7 @@ impl Nodes {
 
     /// Whether some founding member outside `without` has the log of group 1. If none does, the founders could
     /// bootstrap a second cluster, unless a node that joined later answers them in time.
-    pub(super) fn keeps_a_founder(&self, without: &[NodeId]) -> bool {
+    pub(super) fn has_founder_outside(&self, without: &[NodeId]) -> bool {
         let first = self.first();
         let has_log = |id: NodeId| first.replica(id).is_some_and(|replica| replica.raft().commit() > first.base());
         first
@@ -111,11 +111,11 @@ impl Nodes {
 
     /// Starts a node for the first time.
     pub(super) fn add(&mut self, node: NodeId) -> Result<(), Violation> {
-        self.kill_for_good(node);
+        self.kill_permanently(node);
         self.groups[0].switch_on(node, None)
     }
 
-    pub(super) fn kill_for_good(&mut self, node: NodeId) {
+    pub(super) fn kill_permanently(&mut self, node: NodeId) {
         self.groups.iter_mut().for_each(|group| group.switch_off(node));
     }
 
@@ -142,13 +142,14 @@ impl Nodes {
             if (step + node.0).is_multiple_of(FOLLOW_EVERY) {
                 first.follow_table(node, None, &[])?;
                 // Tell each replica how much memory the node's other job groups use.
-                let taken = |group: &Cluster| {
+                let memory_use = |group: &Cluster| {
                     (group.group(), group.replica(node).map_or(0, |replica| replica.memory_use().bytes))
                 };
-                let taken = Vec::from_iter(others.iter().map(taken));
+                let memory_use = Vec::from_iter(others.iter().map(memory_use));
                 for group in &mut *others {
-                    let beside = Vec::from_iter(taken.iter().copied().filter(|(other, _)| *other != group.group()));
-                    self.deleted += u64::from(group.follow_table(node, Some(first), &beside)?);
+                    let other_groups =
+                        Vec::from_iter(memory_use.iter().copied().filter(|(other, _)| *other != group.group()));
+                    self.deleted += u64::from(group.follow_table(node, Some(first), &other_groups)?);
                 }
             }
         }

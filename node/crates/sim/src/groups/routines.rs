@@ -37,7 +37,7 @@ enum Task {
 }
 
 /// The name of the action that a step performed, and its target node.
-pub(super) type Act = Option<(&'static str, NodeId)>;
+pub(super) type OperatorAction = Option<(&'static str, NodeId)>;
 
 impl Routine {
     pub(super) fn draw(nodes: &Nodes, rng: &mut StdRng) -> Option<Routine> {
@@ -57,7 +57,7 @@ impl Routine {
     }
 
     /// Performs the routine's next action, if one is due and the cluster is ready for it.
-    pub(super) fn step(&mut self, nodes: &mut Nodes, rng: &mut StdRng) -> Result<Act, Violation> {
+    pub(super) fn step(&mut self, nodes: &mut Nodes, rng: &mut StdRng) -> Result<OperatorAction, Violation> {
         if nodes.now_ms() < self.next_ms {
             return Ok(None);
         }
@@ -68,10 +68,10 @@ impl Routine {
                 let Some(leader) = leader else { return Ok(None) };
                 if let Some(&node) = machines.get(*drained) {
                     *drained += 1;
-                    return nodes.groups[0].place(leader, Op::Drain(node)).map(|_| Some(("drain", node)));
+                    return nodes.groups[0].propose_placement(leader, Op::Drain(node)).map(|_| Some(("drain", node)));
                 }
                 if let Some(&node) = machines.get(*renewed) {
-                    if !is_drained(nodes, leader, node) || !nodes.keeps_a_founder(&[node]) {
+                    if !is_drained(nodes, leader, node) || !nodes.has_founder_outside(&[node]) {
                         return Ok(None);
                     }
                     *renewed += 1;
@@ -80,7 +80,9 @@ impl Routine {
                 }
                 if let Some(&node) = machines.get(*undrained) {
                     *undrained += 1;
-                    return nodes.groups[0].place(leader, Op::Undrain(node)).map(|_| Some(("undrain", node)));
+                    return nodes.groups[0]
+                        .propose_placement(leader, Op::Undrain(node))
+                        .map(|_| Some(("undrain", node)));
                 }
             }
             Task::Restart { left, restarted } => {
@@ -93,7 +95,7 @@ impl Routine {
                     RestartStep::Restart(node) => {
                         // Skip a node that is down in group 1: its other replicas follow in the next step anyway.
                         if !down.contains(&node) {
-                            nodes.groups.iter().try_for_each(|group| keeps_quorum(group, node))?;
+                            nodes.groups.iter().try_for_each(|group| check_keeps_quorum(group, node))?;
                         }
                         nodes.groups.iter_mut().for_each(|group| group.crash(node));
                         restarted.extend(left.take(&node));
@@ -139,7 +141,7 @@ fn readiness(group: &Cluster) -> Readiness {
 }
 
 /// Checks that restarting `node` does not take away the majority of running voters from a group's leader.
-fn keeps_quorum(group: &Cluster, node: NodeId) -> Result<(), Violation> {
+fn check_keeps_quorum(group: &Cluster, node: NodeId) -> Result<(), Violation> {
     let leader = group.leader().filter(|leader| group.is_running(*leader)).and_then(|leader| group.replica(leader));
     let Some(members) = leader.map(|leader| leader.raft().membership()) else { return Ok(()) };
     if members.majority_of(|id| group.is_up(id)) && !members.majority_of(|id| id != node && group.is_up(id)) {

@@ -15,7 +15,7 @@ use crate::{cluster::Cluster, violation::Violation};
 pub(super) struct BulkActions {
     selected: Option<BulkStep>,
     /// The last bulk cancel and its jobs. `applied` is the index of its entry, once it is answered.
-    asked: Option<(Ticket, Vec<JobId>)>,
+    last_cancel: Option<(Ticket, Vec<JobId>)>,
     applied: Option<Index>,
     /// The jobs that the operator has cancelled individually, possibly in the same entry as a bulk cancel.
     pub(super) cancelled_by_id: Vec<JobId>,
@@ -23,11 +23,16 @@ pub(super) struct BulkActions {
 
 impl BulkActions {
     /// Sends the action for the previous selection, and then makes a new selection.
-    pub(super) fn ask(&mut self, cluster: &mut Cluster, node: NodeId, rng: &mut StdRng) -> Result<(), Violation> {
+    pub(super) fn send_random_request(
+        &mut self,
+        cluster: &mut Cluster,
+        node: NodeId,
+        rng: &mut StdRng,
+    ) -> Result<(), Violation> {
         if let Some(step) = self.selected.take() {
             let ticket = cluster.request(node, Op::BulkStep(step.clone()))?;
             if step.change == BulkChange::Cancel {
-                self.asked = Some((ticket, step.selection.jobs));
+                self.last_cancel = Some((ticket, step.selection.jobs));
                 self.applied = None;
             }
         }
@@ -42,15 +47,16 @@ impl BulkActions {
         Ok(())
     }
 
-    pub(super) fn answered(&mut self, ticket: Ticket, index: Index) {
-        if self.asked.as_ref().is_some_and(|(asked, _)| *asked == ticket) {
+    pub(super) fn handle_answer(&mut self, ticket: Ticket, index: Index) {
+        if self.last_cancel.as_ref().is_some_and(|(last_cancel, _)| *last_cancel == ticket) {
             self.applied = Some(index);
         }
     }
 
     /// Checks that the last bulk cancel did not ask a running job to stop.
     pub(super) fn check(&self, cluster: &Cluster, node: NodeId) -> Result<(), Violation> {
-        let (Some((_, ids)), Some(index), Some(replica)) = (&self.asked, self.applied, cluster.replica(node)) else {
+        let (Some((_, ids)), Some(index), Some(replica)) = (&self.last_cancel, self.applied, cluster.replica(node))
+        else {
             return Ok(());
         };
         let was_stopped = |job: &Job| {

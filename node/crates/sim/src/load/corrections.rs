@@ -14,7 +14,7 @@ use super::operator::each_second;
 use crate::{cluster::Cluster, violation::Violation};
 
 /// The name of the schedule, and of its queue, handler and worker.
-const OWN: &str = "corrected";
+const NAME: &str = "corrected";
 
 /// One in this many workloads includes this developer, starting with the seed `FIRST_SEED`.
 const EVERY: u64 = 28;
@@ -22,7 +22,7 @@ const FIRST_SEED: u64 = 19;
 
 #[derive(Debug, Default)]
 pub(super) struct Corrections {
-    asked: BTreeSet<Ticket>,
+    pending: BTreeSet<Ticket>,
     /// The indexes of the entries that are known to have changed the schedule's definition.
     replacements: BTreeSet<u64>,
     /// For each job seen so far, the index of the entry that submitted it.
@@ -32,22 +32,27 @@ pub(super) struct Corrections {
 }
 
 impl Corrections {
-    pub(super) fn of(seed: u64) -> Option<Corrections> {
+    pub(super) fn for_seed(seed: u64) -> Option<Corrections> {
         (seed % EVERY == FIRST_SEED).then(Corrections::default)
     }
 
     /// Checks a node's state, and sends it a random request.
-    pub(super) fn ask(&mut self, cluster: &mut Cluster, node: NodeId, rng: &mut StdRng) -> Result<(), Violation> {
+    pub(super) fn send_random_request(
+        &mut self,
+        cluster: &mut Cluster,
+        node: NodeId,
+        rng: &mut StdRng,
+    ) -> Result<(), Violation> {
         let Some(machine) = cluster.replica(node).map(|replica| replica.machine()) else { return Ok(()) };
         self.check(machine)
             .map_err(|(invariant, job)| Violation::Feature { invariant, evidence: format!("job {job} on {node}") })?;
         let op = draw(&machine.service().jobs, rng);
-        self.asked.insert(cluster.request(node, op)?);
+        self.pending.insert(cluster.request(node, op)?);
         Ok(())
     }
 
-    pub(super) fn answered(&mut self, ticket: Ticket, applied: &Applied) -> Result<(), Violation> {
-        if !self.asked.remove(&ticket) {
+    pub(super) fn handle_answer(&mut self, ticket: Ticket, applied: &Applied) -> Result<(), Violation> {
+        if !self.pending.remove(&ticket) {
             return Ok(());
         }
         let index = applied.index.0;
@@ -71,8 +76,8 @@ impl Corrections {
     /// Checks the invariants. On failure, returns the broken invariant and the job that shows it.
     fn check(&mut self, machine: &Machine) -> Result<(), (&'static str, JobId)> {
         let jobs = &machine.service().jobs;
-        let last_job = jobs.schedule(OWN).and_then(|(_, state)| state.last_job);
-        for job in jobs.live().filter(|job| job.queue == OWN) {
+        let last_job = jobs.schedule(NAME).and_then(|(_, state)| state.last_job);
+        for job in jobs.live().filter(|job| job.queue == NAME) {
             self.submitted.insert(job.id, job.submit_index);
             // A retry by the operator can revive an older, cancelled job.
             let is_retried =
@@ -82,7 +87,7 @@ impl Corrections {
             }
         }
         if let Some((_, job)) = self.last_run.take_if(|(index, _)| *index <= machine.applied())
-            && jobs.schedule_history(OWN).filter(|(_, fire)| *fire == Fire::Submitted(job)).count() != 1
+            && jobs.schedule_history(NAME).filter(|(_, fire)| *fire == Fire::Submitted(job)).count() != 1
         {
             return Err(("a manual run is in the history once", job));
         }
@@ -92,17 +97,17 @@ impl Corrections {
 
 /// Chooses the next request: defines the schedule, runs it by hand, or claims or fails its last job.
 fn draw(jobs: &Jobs, rng: &mut StdRng) -> Op {
-    let state = jobs.schedule(OWN).map(|(_, state)| state);
+    let state = jobs.schedule(NAME).map(|(_, state)| state);
     if state.is_none() || rng.random_bool(0.25) {
-        let mut set = each_second(OWN);
+        let mut set = each_second(NAME);
         set.replace = true;
         set.schedule.overlap = Overlap::Skip;
-        set.schedule.job.queue = OWN.into();
+        set.schedule.job.queue = NAME.into();
         set.schedule.job.priority = rng.random_range(0..3);
         return set.into();
     }
     if rng.random_bool(0.4) {
-        return Op::RunSchedule(RunSchedule { name: OWN.into() });
+        return Op::RunSchedule(RunSchedule { name: NAME.into() });
     }
     let last = state.and_then(|state| jobs.job(state.last_job?));
     match last.and_then(|job| Some((job.id, job.lease.as_ref()?.token))) {
@@ -112,9 +117,9 @@ fn draw(jobs: &Jobs, rng: &mut StdRng) -> Op {
             Op::Fail(Failures { failures: vec![failure] })
         }
         None => Op::Claim(Claim {
-            worker: OWN.into(),
-            queues: vec![OWN.into()],
-            handlers: vec![OWN.into()],
+            worker: NAME.into(),
+            queues: vec![NAME.into()],
+            handlers: vec![NAME.into()],
             max_jobs: 1,
             lease_ms: 1_500,
             round_robin: false,

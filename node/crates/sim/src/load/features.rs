@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The queue and the handler of this client's jobs.
-const OWN: &str = "featured";
+const QUEUE: &str = "featured";
 const EVENT: &str = "go";
 const LABEL: &str = "gpu";
 const USERS: [&str; 2] = ["ann", "bob"];
@@ -39,7 +39,7 @@ const SHARE_MAX: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Features {
-    asked: BTreeMap<Ticket, (Op, Option<&'static str>)>,
+    pending: BTreeMap<Ticket, (Op, Option<&'static str>)>,
     /// The numbers of the current worker and the current schedule.
     worker: u32,
     schedule: u32,
@@ -49,7 +49,7 @@ pub(super) struct Features {
     /// The index of the entry that paused the current schedule.
     paused: Option<u64>,
     /// The index of the last entry that sent the event.
-    happened: u64,
+    event_index: u64,
     /// The parent of each job that has one.
     parents: BTreeMap<JobId, JobId>,
 }
@@ -61,7 +61,7 @@ impl Features {
     }
 
     /// Checks a node's state, and sends it a random request.
-    pub(super) fn ask(
+    pub(super) fn send_random_request(
         &mut self,
         cluster: &mut Cluster,
         node: NodeId,
@@ -75,29 +75,29 @@ impl Features {
             Some(user) => cluster.request_as(node, user, op.clone())?,
             None => cluster.request(node, op.clone())?,
         };
-        self.asked.insert(ticket, (op.clone(), user));
+        self.pending.insert(ticket, (op.clone(), user));
         Ok(Some((ticket, op)))
     }
 
     /// Chooses a random operation, and the user who sends it, if any.
     fn draw(&mut self, jobs: &Jobs, rng: &mut StdRng) -> (Op, Option<&'static str>) {
         let worker = Name::from(format!("w{}", self.worker));
-        let own = || jobs.live().filter(|job| job.queue == OWN);
-        let of_ann = own().filter_map(|job| {
+        let own_jobs = || jobs.live().filter(|job| job.queue == QUEUE);
+        let first_user_leases = own_jobs().filter_map(|job| {
             let lease = job.lease.as_ref().filter(|lease| lease.worker.starts_with(USERS[0]))?;
             Some(Lease { job: job.id, token: lease.token })
         });
         let round_robin = rng.random_bool(0.5);
         let claim = |worker| {
-            let (queues, handlers) = (vec![OWN.into()], vec![OWN.into()]);
+            let (queues, handlers) = (vec![QUEUE.into()], vec![QUEUE.into()]);
             Op::Claim(Claim { worker, queues, handlers, max_jobs: 3, lease_ms: 1_500, round_robin })
         };
-        let is_limited = jobs.queue_limits(OWN) != QueueLimits::default();
+        let is_limited = jobs.queue_limits(QUEUE) != QueueLimits::default();
         // The first operation always sets the queue's limit, which `check` relies on.
-        let op = match (if is_limited { rng.random_range(0..26) } else { 0 }, own().choose(rng)) {
+        let op = match (if is_limited { rng.random_range(0..26) } else { 0 }, own_jobs().choose(rng)) {
             (0, _) => {
                 let limits = QueueLimits { running: Some(rng.random_range(2..=RUNNING_MAX)), ..QueueLimits::default() };
-                Op::SetLimits(SetLimits { queue: OWN.into(), limits })
+                Op::SetLimits(SetLimits { queue: QUEUE.into(), limits })
             }
             (1..3, Some(job)) => {
                 let usual = if job.state == JobState::Suspended { JobChange::Unsuspend } else { JobChange::Suspend };
@@ -111,7 +111,7 @@ impl Features {
             (9..12, _) => claim(format!("w{}", self.worker.saturating_sub(rng.random_range(0..2))).into()),
             (12, _) => return (claim(worker), Some(USERS[0])),
             (13, _) => {
-                let heartbeat = Heartbeat { leases: of_ann.take(1).collect(), lease_ms: LEASE_MS_MAX };
+                let heartbeat = Heartbeat { leases: first_user_leases.take(1).collect(), lease_ms: LEASE_MS_MAX };
                 return (Op::Heartbeat(heartbeat), USERS.into_iter().choose(rng));
             }
             (14, _) => return (Op::OPEN_SESSION, USERS.into_iter().choose(rng)),
@@ -175,19 +175,19 @@ impl Features {
         Op::ChangeSchedule(ChangeSchedule { name, change })
     }
 
-    pub(super) fn answered(&mut self, ticket: Ticket, applied: &Applied) -> Result<(), Violation> {
-        let Some((op, user)) = self.asked.remove(&ticket) else { return Ok(()) };
+    pub(super) fn handle_answer(&mut self, ticket: Ticket, applied: &Applied) -> Result<(), Violation> {
+        let Some((op, user)) = self.pending.remove(&ticket) else { return Ok(()) };
         let broken =
             |invariant| Err(Violation::Feature { invariant, evidence: format!("{op} by {user:?} got {applied:?}") });
         match (&op, &applied.reply) {
             (Op::Quiet(quiet), Reply::Worker(Ok(true))) => _ = self.quiet.insert(quiet.worker.clone(), applied.index.0),
-            (Op::SendEvent(_), Reply::EventSent { .. }) => self.happened = self.happened.max(applied.index.0),
+            (Op::SendEvent(_), Reply::EventSent { .. }) => self.event_index = self.event_index.max(applied.index.0),
             (Op::ChangeSchedule(change), Reply::Scheduled(Ok(_))) if change.name == self.schedule_name() => {
                 self.paused.get_or_insert(applied.index.0);
             }
-            (Op::Submit(submit), Reply::Submitted(Ok(made))) => {
+            (Op::Submit(submit), Reply::Submitted(Ok(submitted))) => {
                 if let [JobOption::After { job, .. }] = submit.jobs[0].1[..] {
-                    self.parents.insert(made[0].id, job);
+                    self.parents.insert(submitted[0].id, job);
                 }
             }
             (Op::ChangeJob(ChangeJob { change: JobChange::Terminate, .. }), Reply::JobChanged(Ok(state)))
@@ -219,28 +219,28 @@ impl Features {
             let last = |what| job.history.iter().rfind(|event| event.what == what).map(|event| event.index);
             // A retry by the operator overrides whatever the job was waiting for.
             let is_retried = last(HistoryKind::Retried).is_some() || job.history_dropped > 0;
-            let rests = |what| matches!(what, HistoryKind::Suspended | HistoryKind::Snoozed);
+            let is_suspension = |what| matches!(what, HistoryKind::Suspended | HistoryKind::Snoozed);
             // Look for a claim directly after a suspension or snooze. The numbers reveal gaps where history was
             // dropped.
             let mut pairs = job.numbered_events().zip(job.numbered_events().skip(1));
-            let is_taken = pairs.any(|((number, event), (next_number, next))| {
-                next_number == number + 1 && rests(event.what) && next.what == HistoryKind::Claimed
+            let is_claimed_while_suspended = pairs.any(|((number, event), (next_number, next))| {
+                next_number == number + 1 && is_suspension(event.what) && next.what == HistoryKind::Claimed
             });
-            invariant("a suspended or snoozed job is not claimed", !is_taken)?;
+            invariant("a suspended or snoozed job is not claimed", !is_claimed_while_suspended)?;
             let is_late = job.handler == schedule && self.paused.is_some_and(|index| job.submit_index > index);
             invariant("a paused schedule submits nothing", !is_late)?;
             invariant("a job has a known handler", job.queue != UNDECLARED || jobs.has_handler(&job.handler))?;
-            if job.queue != OWN {
+            if job.queue != QUEUE {
                 continue;
             }
-            let has_happened = job.submit_index < self.happened && self.happened <= machine.applied();
+            let was_event_sent = job.submit_index < self.event_index && self.event_index <= machine.applied();
             let awaits_event = job.conditions().any(|condition| matches!(condition, Condition::Event(_)));
-            invariant("an event reaches the jobs that wait for it", !(has_happened && awaits_event))?;
+            invariant("an event reaches the jobs that wait for it", !(was_event_sent && awaits_event))?;
             let parent = self.parents.get(&job.id).and_then(|parent| jobs.job(*parent));
-            let is_first = |parent: &Job| {
+            let was_never_retried = |parent: &Job| {
                 parent.history_dropped == 0 && parent.history.iter().all(|event| event.what != HistoryKind::Retried)
             };
-            let must_wait = parent.is_some_and(|parent| !parent.state.is_final() && is_first(&parent));
+            let must_wait = parent.is_some_and(|parent| !parent.state.is_final() && was_never_retried(&parent));
             invariant("a job waits for its parent", !must_wait || is_retried || job.state == JobState::Blocked)?;
             for option in job.options.iter() {
                 match (option, &job.lease) {
@@ -275,15 +275,15 @@ impl Features {
 
 /// Checks that the first user's usage matches their live jobs, and stays within their share.
 fn check_share(jobs: &Jobs, live: &[std::sync::Arc<Job>]) -> Result<(), (&'static str, JobId)> {
-    let own = Vec::from_iter(live.iter().filter(|job| job.options.owner().is_some_and(|owner| owner == USERS[0])));
-    let newest = own.last().map_or(JobId(0), |job| job.id);
-    if jobs.usage(USERS[0]).of(Holding::Jobs).count != own.len() as u64 {
+    let own_jobs = Vec::from_iter(live.iter().filter(|job| job.options.owner().is_some_and(|owner| owner == USERS[0])));
+    let newest = own_jobs.last().map_or(JobId(0), |job| job.id);
+    if jobs.usage(USERS[0]).of(Holding::Jobs).count != own_jobs.len() as u64 {
         return Err(("a user is charged for exactly its live jobs", newest));
     }
     // Retries can exceed the share, because only the leader checks them and it ignores those in flight.
-    let is_new =
+    let was_never_retried =
         |job: &Job| job.history_dropped == 0 && job.history.iter().all(|event| event.what != HistoryKind::Retried);
-    if own.iter().filter(|job| is_new(job)).count() as u64 > SHARE_MAX {
+    if own_jobs.iter().filter(|job| was_never_retried(job)).count() as u64 > SHARE_MAX {
         return Err(("a user submits no more jobs than its share", newest));
     }
     Ok(())
@@ -301,6 +301,6 @@ fn submit(parent: Option<&Job>, rng: &mut StdRng) -> Submit {
         (5, _) => JobOption::Expires { after_ms: 2_000 },
         _ => JobOption::Key(key),
     };
-    let job = NewJob { queue: OWN.into(), handler: OWN.into(), ..NewJob::default() };
+    let job = NewJob { queue: QUEUE.into(), handler: QUEUE.into(), ..NewJob::default() };
     Submit::with_options(vec![(job, vec![option]); rng.random_range(1..3)])
 }

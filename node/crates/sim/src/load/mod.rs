@@ -3,10 +3,10 @@
 
 mod bulk;
 mod corrections;
+mod expiry;
 mod features;
 pub(crate) mod operator;
 mod payloads;
-mod promises;
 mod settle;
 pub(crate) mod watchers;
 
@@ -20,14 +20,14 @@ use raftdeck_raft::{Index, NodeId};
 use raftdeck_replica::group::{Applied, Machine, Ticket};
 use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 
-use self::{corrections::Corrections, features::Features, operator::Operator, promises::Promises};
+use self::{corrections::Corrections, expiry::ExpiryChecker, features::Features, operator::Operator};
 use crate::{
-    cluster::{Cluster, Steer, event::ClusterEvent},
+    cluster::{Cluster, Control, event::ClusterEvent},
     violation::Violation,
 };
 
 /// The handler for jobs submitted through sessions. No worker claims these, so we can count them at the end.
-const ONLY_CALLED: &str = "only-called";
+const SESSION_HANDLER: &str = "only-called";
 
 /// The number of clients that use a session and retry each call until it is answered.
 const CALLERS: usize = 3;
@@ -54,7 +54,7 @@ pub(crate) struct Workload {
     /// Leases that workers hold or held.
     leases: Vec<(JobId, LeaseToken)>,
     /// The leases that each pending request refers to.
-    shown: BTreeMap<Ticket, Vec<(JobId, LeaseToken)>>,
+    request_leases: BTreeMap<Ticket, Vec<(JobId, LeaseToken)>>,
     /// Every lease that a worker has received, by job, with the index of the claim.
     claimed: BTreeMap<JobId, BTreeMap<LeaseToken, Index>>,
     /// The accepted worker reports for each job: the lease, and the index of the report.
@@ -70,7 +70,7 @@ pub(crate) struct Workload {
     jobs_by_key: BTreeMap<String, (JobId, Index)>,
     callers: [Caller; CALLERS],
     /// The pending requests of the session clients: the client's position in `callers`, and its call.
-    asked: BTreeMap<Ticket, (usize, Option<SessionCall>)>,
+    pending_calls: BTreeMap<Ticket, (usize, Option<SessionCall>)>,
     /// The first answer to each call, keyed by session id and sequence number.
     answers: BTreeMap<(u64, u64), Applied>,
     /// Whether the workload may create leases in the key-value store.
@@ -79,7 +79,7 @@ pub(crate) struct Workload {
     operator: Option<Operator>,
     corrections: Option<Corrections>,
     features: Features,
-    promises: Promises,
+    expiry: ExpiryChecker,
 }
 
 impl Workload {
@@ -88,8 +88,8 @@ impl Workload {
         Workload {
             has_keys,
             has_leaving_callers,
-            operator: Operator::of(seed),
-            corrections: Corrections::of(seed),
+            operator: Operator::for_seed(seed),
+            corrections: Corrections::for_seed(seed),
             ..Workload::default()
         }
     }
@@ -100,47 +100,48 @@ impl Workload {
     }
 
     /// Passes an event to the operator. Returns the name of a situation to count, if any.
-    pub(crate) fn happened(&mut self, event: &ClusterEvent) -> Result<Option<&'static str>, Violation> {
+    pub(crate) fn handle_event(&mut self, event: &ClusterEvent) -> Result<Option<&'static str>, Violation> {
         let (ClusterEvent::Answered(ticket, answer), Some(operator)) = (event, &mut self.operator) else {
             return Ok(None);
         };
-        operator.answered(*ticket, answer.as_ref())
+        operator.handle_answer(*ticket, answer.as_ref())
     }
 
     /// Resets all expectations after the group was recovered or restored. Old names and keys are not reused.
-    pub(crate) fn forget(&mut self, seed: u64) {
+    pub(crate) fn reset(&mut self, seed: u64) {
         let (last_key, features) = (self.last_key + 1, self.features.successor());
         *self = Workload { last_key, features, ..Workload::new(seed, self.has_keys) };
     }
 
     /// Sends a random client request.
-    pub(crate) fn ask(&mut self, cluster: &mut Cluster, rng: &mut StdRng) -> Result<(), Violation> {
-        let any = cluster.ids().into_iter().choose(rng).expect("a cluster has nodes");
-        let node = if rng.random_bool(0.7) { cluster.leader().unwrap_or(any) } else { any };
-        self.promises.check(cluster, node)?;
-        self.operator.as_mut().map_or(Ok(()), |operator| operator.ask(cluster))?;
+    pub(crate) fn send_random_request(&mut self, cluster: &mut Cluster, rng: &mut StdRng) -> Result<(), Violation> {
+        let random_node = cluster.ids().into_iter().choose(rng).expect("a cluster has nodes");
+        let node = if rng.random_bool(0.7) { cluster.leader().unwrap_or(random_node) } else { random_node };
+        self.expiry.check(cluster, node)?;
+        self.operator.as_mut().map_or(Ok(()), |operator| operator.send_random_request(cluster))?;
         if self.has_keys && rng.random_bool(0.03) {
-            self.promises.grant(cluster, node, rng.random_range(1..6))?;
+            self.expiry.grant(cluster, node, rng.random_range(1..6))?;
         }
         if rng.random_bool(0.3)
-            && let Some((ticket, op)) = self.features.ask(cluster, node, rng)?
+            && let Some((ticket, op)) = self.features.send_random_request(cluster, node, rng)?
         {
-            self.promises.asked(ticket, op, cluster.now_us());
+            self.expiry.record_request(ticket, op, cluster.now_us());
         }
         if let Some(corrections) = &mut self.corrections {
-            corrections.ask(cluster, node, rng)?;
+            corrections.send_random_request(cluster, node, rng)?;
         }
         let leaders = cluster.leaders();
         // Read more often while there is a stale leader, since that is where stale reads would happen.
         if rng.random_bool(if leaders.len() > 1 { 0.6 } else { 0.2 }) {
             let old = leaders.into_iter().choose(rng).filter(|_| rng.random_bool(0.8));
-            return cluster.steer(old.unwrap_or(node), Steer::Read).map(drop);
+            return cluster.control(old.unwrap_or(node), Control::Read).map(drop);
         }
         if rng.random_bool(0.3) {
             return self.call(cluster, node, rng.random_range(0..CALLERS));
         }
-        let op = self.op(rng);
-        let (shown, asked) = (op.leases().iter().map(|lease| (lease.job, lease.token)).collect(), op.clone());
+        let op = self.random_op(rng);
+        let (request_leases, sent_op) =
+            (op.leases().iter().map(|lease| (lease.job, lease.token)).collect(), op.clone());
         let keys = match &op {
             Op::Submit(_) => op.new_jobs().map(|job| job.idempotency_key.clone()).collect(),
             _ => Vec::new(),
@@ -149,8 +150,8 @@ impl Workload {
         let ticket =
             if waits { cluster.wait(node, op, None, rng.random_range(1..200))? } else { cluster.request(node, op)? };
         self.maybe_leave(cluster, ticket, waits);
-        self.promises.asked(ticket, asked, cluster.now_us());
-        self.shown.insert(ticket, shown);
+        self.expiry.record_request(ticket, sent_op, cluster.now_us());
+        self.request_leases.insert(ticket, request_leases);
         self.submitted_keys.insert(ticket, keys);
         Ok(())
     }
@@ -167,7 +168,7 @@ impl Workload {
     }
 
     /// Chooses a random job operation. Worker reports use a lease that was received earlier, which may have ended.
-    fn op(&mut self, rng: &mut StdRng) -> Op {
+    fn random_op(&mut self, rng: &mut StdRng) -> Op {
         // Favour recent leases, because most older ones have ended.
         let newest = if rng.random_bool(0.5) { 5 } else { usize::MAX };
         let lease = self.leases.iter().rev().take(newest).copied().choose(rng);
@@ -240,17 +241,17 @@ impl Workload {
             None => Op::OPEN_SESSION,
             Some(SessionCall { session, seq }) => {
                 let payload = format!("{session}-{seq}").into();
-                Op::Submit(Submit::of(vec![NewJob { handler: ONLY_CALLED.into(), payload, ..NewJob::default() }]))
+                Op::Submit(Submit::of(vec![NewJob { handler: SESSION_HANDLER.into(), payload, ..NewJob::default() }]))
             }
         };
-        let asked = op.clone();
+        let sent_op = op.clone();
         let ticket = match op {
             // Some calls are resent while the first attempt is still waiting.
             Op::Claim(_) => cluster.wait(node, op, call, call.map_or(0, |call| call.seq * 37 % 150))?,
             op => cluster.call(node, op, call)?,
         };
-        self.promises.asked(ticket, asked, cluster.now_us());
-        self.asked.insert(ticket, (caller, call));
+        self.expiry.record_request(ticket, sent_op, cluster.now_us());
+        self.pending_calls.insert(ticket, (caller, call));
         self.maybe_leave(cluster, ticket, false);
         Ok(())
     }
@@ -263,7 +264,12 @@ impl Workload {
     }
 
     /// Handles an answer, and checks it against the earlier answers.
-    pub(crate) fn answered(&mut self, ticket: Ticket, applied: &Applied, rng: &mut StdRng) -> Result<(), Violation> {
+    pub(crate) fn handle_answer(
+        &mut self,
+        ticket: Ticket,
+        applied: &Applied,
+        rng: &mut StdRng,
+    ) -> Result<(), Violation> {
         if let Reply::Claimed(jobs) = &applied.reply {
             jobs.iter().try_for_each(payloads::check)?;
             self.leases.extend(jobs.iter().map(|j| (j.id, j.token)));
@@ -272,14 +278,14 @@ impl Workload {
             self.leases.drain(..surplus);
         }
         if let Some(corrections) = &mut self.corrections {
-            corrections.answered(ticket, applied)?;
+            corrections.handle_answer(ticket, applied)?;
         }
-        self.features.answered(ticket, applied)?;
-        self.promises.answered(ticket, applied);
+        self.features.handle_answer(ticket, applied)?;
+        self.expiry.handle_answer(ticket, applied);
         self.check_leases(ticket, applied)?;
         self.check_keys(ticket, applied)?;
         // The rest only concerns session calls. Discard some of their answers, so that they are retried.
-        let Some((caller, call)) = self.asked.remove(&ticket).filter(|_| !rng.random_bool(ANSWERS_LOST)) else {
+        let Some((caller, call)) = self.pending_calls.remove(&ticket).filter(|_| !rng.random_bool(ANSWERS_LOST)) else {
             return Ok(());
         };
         let known = &mut self.callers[caller].call;
@@ -327,27 +333,29 @@ impl Workload {
             }
         }
         // Record the accepted reports. A job may only be completed once.
-        let shown = self.shown.remove(&ticket).unwrap_or_default();
+        let request_leases = self.request_leases.remove(&ticket).unwrap_or_default();
         let is_accepted = match &applied.reply {
             Reply::Heartbeats(renewed) | Reply::QuietHeartbeats(renewed) => renewed.iter().all(Result::is_ok),
             Reply::Reported(Ok(())) => {
-                self.reported.extend(&shown);
+                self.reported.extend(&request_leases);
                 true
             }
             _ => false,
         };
-        for (job, token) in shown.iter().copied().filter(|_| is_accepted) {
+        for (job, token) in request_leases.iter().copied().filter(|_| is_accepted) {
             self.settled.entry(job).or_default().push((token, applied.index));
             touched.insert(job);
         }
         if let Reply::Acked(settled) | Reply::Failed(settled) | Reply::Released(settled) = &applied.reply {
-            for ((job, token), _) in shown.iter().copied().zip(settled).filter(|(_, s)| s.is_ok_and(|s| !s.repeated)) {
+            for ((job, token), _) in
+                request_leases.iter().copied().zip(settled).filter(|(_, s)| s.is_ok_and(|s| !s.repeated))
+            {
                 self.settled.entry(job).or_default().push((token, applied.index));
                 touched.insert(job);
             }
         }
         if let Reply::Acked(settled) = &applied.reply {
-            for ((job, _), _) in shown.iter().zip(settled).filter(|(_, s)| s.is_ok_and(|s| !s.repeated)) {
+            for ((job, _), _) in request_leases.iter().zip(settled).filter(|(_, s)| s.is_ok_and(|s| !s.repeated)) {
                 if let Some(first) = self.completed.insert(*job, applied.index) {
                     return Err(Violation::CompletedTwice { job: *job, first, second: applied.index });
                 }
@@ -387,12 +395,12 @@ impl Workload {
     }
 
     /// Checks that each call has created at most one job.
-    pub(crate) fn done_once(node: NodeId, machine: &Machine) -> Result<(), Violation> {
-        let mut made = BTreeMap::new();
-        for job in machine.service().jobs.live().filter(|job| job.handler == ONLY_CALLED) {
-            made.entry(job.payload_digest).or_insert((job.id, 0)).1 += 1;
+    pub(crate) fn check_calls_ran_once(node: NodeId, machine: &Machine) -> Result<(), Violation> {
+        let mut submitted = BTreeMap::new();
+        for job in machine.service().jobs.live().filter(|job| job.handler == SESSION_HANDLER) {
+            submitted.entry(job.payload_digest).or_insert((job.id, 0)).1 += 1;
         }
-        match made.into_values().find(|(_, times)| *times > 1) {
+        match submitted.into_values().find(|(_, times)| *times > 1) {
             None => Ok(()),
             Some((job, times)) => {
                 let what = format!("the call of job {job}");

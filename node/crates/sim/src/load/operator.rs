@@ -32,7 +32,7 @@ use crate::{cluster::Cluster, violation::Violation};
 const EVERY: u64 = 7;
 
 /// Maximum number of finished jobs that the operator remembers for a later retry.
-const READ_MAX: usize = 8;
+const RETRY_CANDIDATES_MAX: usize = 8;
 
 /// Mixed into the seed to give the operator its own random numbers.
 const SALT: u64 = 0x6f70_6572_6174_6f72;
@@ -46,68 +46,68 @@ pub(crate) struct Operator {
     rng: StdRng,
     next_us: u64,
     /// A logical clock that ticks at the start and end of requests, so that we can order them.
-    moment: u64,
+    logical_time: u64,
     /// Unanswered pauses and resumes.
-    open: BTreeMap<Ticket, Asked>,
+    pending: BTreeMap<Ticket, PauseRequest>,
     /// Acknowledged pauses by log index, each with the moment it began.
     pauses: BTreeMap<Index, u64>,
     resumes: BTreeSet<Index>,
     /// The moment at which the last resume with an unknown outcome ended.
-    lost: Option<u64>,
+    unknown_resume_at: Option<u64>,
     /// Finished jobs that were read, to be retried now or later.
-    read: Vec<Requeue>,
+    retry_candidates: Vec<Requeue>,
     bulk: BulkActions,
 }
 
 /// An unanswered pause (`paused` is true) or resume, and the moment at which it began.
 #[derive(Clone, Copy, Debug)]
-struct Asked {
+struct PauseRequest {
     paused: bool,
     began: u64,
 }
 
 impl Operator {
     /// Returns the operator for a seed, if it has one.
-    pub(crate) fn of(seed: u64) -> Option<Operator> {
+    pub(crate) fn for_seed(seed: u64) -> Option<Operator> {
         (seed % EVERY == EVERY - 1).then(|| Operator {
             rng: StdRng::seed_from_u64(seed ^ SALT),
             next_us: 0,
-            moment: 0,
-            open: BTreeMap::new(),
+            logical_time: 0,
+            pending: BTreeMap::new(),
             pauses: BTreeMap::new(),
             resumes: BTreeSet::new(),
-            lost: None,
-            read: Vec::new(),
+            unknown_resume_at: None,
+            retry_candidates: Vec::new(),
             bulk: BulkActions::default(),
         })
     }
 
     /// Sends a random request, if the next one is due.
-    pub(crate) fn ask(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
+    pub(crate) fn send_random_request(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
         if cluster.now_us() < self.next_us {
             return Ok(());
         }
         self.next_us = cluster.now_us() + self.rng.random_range(50_000..500_000);
-        let any = cluster.ids().into_iter().choose(&mut self.rng).expect("a cluster has nodes");
-        let node = if self.rng.random_bool(0.8) { cluster.leader().unwrap_or(any) } else { any };
+        let random_node = cluster.ids().into_iter().choose(&mut self.rng).expect("a cluster has nodes");
+        let node = if self.rng.random_bool(0.8) { cluster.leader().unwrap_or(random_node) } else { random_node };
         let has_schedule = |replica: &Replica| replica.machine().service().jobs.schedule(EACH_SECOND).is_some();
         if cluster.replica(node).is_some_and(|replica| !has_schedule(replica)) {
             return cluster.request(node, Op::SetSchedule(each_second(EACH_SECOND))).map(drop);
         }
         self.bulk.check(cluster, node)?;
         match self.rng.random_range(0..26_u8) {
-            0..3 => self.set(cluster, node, true),
-            3..6 => self.set(cluster, node, false),
+            0..3 => self.set_paused(cluster, node, true),
+            3..6 => self.set_paused(cluster, node, false),
             6..9 => {
                 let waits = |job: &Job| matches!(job.state, JobState::Scheduled | JobState::Retryable);
-                self.on_live(cluster, node, waits, |job| Op::Retry(Retry::of(job)))
+                self.send_for_live_job(cluster, node, waits, |job| Op::Retry(Retry::of(job)))
             }
-            9..11 => self.on_live(cluster, node, |_| true, |job| Op::Retry(Retry::of(job))),
+            9..11 => self.send_for_live_job(cluster, node, |_| true, |job| Op::Retry(Retry::of(job))),
             11..13 => self.purge(cluster, node),
-            13..16 => self.on_live(cluster, node, |_| true, |job| Op::Cancel(Cancel { job })),
+            13..16 => self.send_for_live_job(cluster, node, |_| true, |job| Op::Cancel(Cancel { job })),
             16..21 => self.requeue(cluster, node),
             21 => self.delete(cluster, node),
-            22.. => self.bulk.ask(cluster, node, &mut self.rng),
+            22.. => self.bulk.send_random_request(cluster, node, &mut self.rng),
         }
     }
 
@@ -121,10 +121,10 @@ impl Operator {
     /// Retries a failed job. The record may be stale: the job may have been retried, completed or deleted since.
     fn requeue(&mut self, cluster: &mut Cluster, node: NodeId) -> Result<(), Violation> {
         // The read can fail if the node's disk is damaged.
-        self.read.extend(cluster.read_failed(node).unwrap_or_default().into_iter().choose(&mut self.rng));
-        let surplus = self.read.len().saturating_sub(READ_MAX);
-        self.read.drain(..surplus);
-        match self.read.iter().choose(&mut self.rng) {
+        self.retry_candidates.extend(cluster.read_failed(node).unwrap_or_default().into_iter().choose(&mut self.rng));
+        let surplus = self.retry_candidates.len().saturating_sub(RETRY_CANDIDATES_MAX);
+        self.retry_candidates.drain(..surplus);
+        match self.retry_candidates.iter().choose(&mut self.rng) {
             Some(requeue) => cluster.request(node, Op::Retry(requeue.clone().into())).map(drop),
             None => Ok(()),
         }
@@ -139,15 +139,15 @@ impl Operator {
     }
 
     /// Sends `op` for a random unfinished job that matches `wanted`.
-    fn on_live(
+    fn send_for_live_job(
         &mut self,
         cluster: &mut Cluster,
         node: NodeId,
         wanted: fn(&Job) -> bool,
         op: fn(JobId) -> Op,
     ) -> Result<(), Violation> {
-        let seen = cluster.replica(node).into_iter().flat_map(|replica| replica.machine().service().jobs.live());
-        match seen.filter(|job| wanted(job)).map(|job| job.id).choose(&mut self.rng) {
+        let live = cluster.replica(node).into_iter().flat_map(|replica| replica.machine().service().jobs.live());
+        match live.filter(|job| wanted(job)).map(|job| job.id).choose(&mut self.rng) {
             Some(job) => {
                 if matches!(op(job), Op::Cancel(_)) {
                     self.bulk.cancelled_by_id.push(job);
@@ -159,7 +159,7 @@ impl Operator {
     }
 
     /// Checks that each scheduled time has at most one job, and is either in the history or counted as missed.
-    pub(crate) fn fired_once(node: NodeId, machine: &Machine) -> Result<(), Violation> {
+    pub(crate) fn check_fired_once(node: NodeId, machine: &Machine) -> Result<(), Violation> {
         let jobs = &machine.service().jobs;
         let history: Vec<(u64, Fire)> = jobs.schedule_history(EACH_SECOND).collect();
         for pair in history.windows(2) {
@@ -185,37 +185,39 @@ impl Operator {
     /// Resumes a queue that was left paused.
     pub(crate) fn resume(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
         let leader = cluster.leader().filter(|id| cluster.replica(*id).is_some_and(has_paused));
-        leader.map_or(Ok(()), |leader| self.set(cluster, leader, false))
+        leader.map_or(Ok(()), |leader| self.set_paused(cluster, leader, false))
     }
 
     /// Pauses or resumes the default queue.
-    fn set(&mut self, cluster: &mut Cluster, node: NodeId, paused: bool) -> Result<(), Violation> {
-        self.moment += 1;
-        let began = self.moment;
+    fn set_paused(&mut self, cluster: &mut Cluster, node: NodeId, paused: bool) -> Result<(), Violation> {
+        self.logical_time += 1;
+        let began = self.logical_time;
         let ticket = cluster.request(node, Op::PauseQueue(PauseQueue { queue: NewJob::default().queue, paused }))?;
-        self.open.insert(ticket, Asked { paused, began });
+        self.pending.insert(ticket, PauseRequest { paused, began });
         Ok(())
     }
 
     /// Records the answer to a request, where `None` means that the outcome is unknown. Returns a label such as
     /// "paused" if the simulation should count the event.
-    pub(crate) fn answered(
+    pub(crate) fn handle_answer(
         &mut self,
         ticket: Ticket,
         answer: Option<&Result<Applied, Refused>>,
     ) -> Result<Option<&'static str>, Violation> {
-        self.moment += 1;
+        self.logical_time += 1;
         if let Some(Ok(applied)) = answer {
-            self.bulk.answered(ticket, applied.index);
+            self.bulk.handle_answer(ticket, applied.index);
         }
-        let asked = self.open.remove(&ticket);
-        match (answer, asked) {
-            (Some(Ok(Applied { index, reply: Reply::Claimed(jobs) })), _) => self.claimed(*index, jobs).map(|()| None),
-            (Some(Ok(Applied { index, .. })), Some(Asked { paused: true, began })) => {
+        let request = self.pending.remove(&ticket);
+        match (answer, request) {
+            (Some(Ok(Applied { index, reply: Reply::Claimed(jobs) })), _) => {
+                self.check_claim(*index, jobs).map(|()| None)
+            }
+            (Some(Ok(Applied { index, .. })), Some(PauseRequest { paused: true, began })) => {
                 self.pauses.insert(*index, began);
                 Ok(Some("paused"))
             }
-            (Some(Ok(Applied { index, reply })), Some(Asked { paused: false, .. })) => {
+            (Some(Ok(Applied { index, reply })), Some(PauseRequest { paused: false, .. })) => {
                 self.resumes.insert(*index);
                 let changed = matches!(reply, Reply::QueuePaused(Ok(PauseOutcome { changed: true })));
                 Ok(changed.then_some("resumed"))
@@ -223,8 +225,8 @@ impl Operator {
             (Some(Ok(Applied { reply: Reply::Retried(Ok(RetryOutcome::Available)), .. })), None) => Ok(Some("retried")),
             (Some(Ok(Applied { reply: Reply::Purged { .. }, .. })), None) => Ok(Some("purged")),
             (Some(Ok(Applied { reply: Reply::Scheduled(Ok(_)), .. })), None) => Ok(Some("scheduled")),
-            (Some(Err(Refused::Unknown)) | None, Some(Asked { paused: false, .. })) => {
-                self.lost = Some(self.moment);
+            (Some(Err(Refused::Unknown)) | None, Some(PauseRequest { paused: false, .. })) => {
+                self.unknown_resume_at = Some(self.logical_time);
                 Ok(None)
             }
             (Some(Ok(_) | Err(_)) | None, _) => Ok(None),
@@ -232,15 +234,16 @@ impl Operator {
     }
 
     /// Checks that a claim at `index` got no job from the queue while the queue was paused.
-    fn claimed(&self, index: Index, jobs: &[ClaimedJob]) -> Result<(), Violation> {
+    fn check_claim(&self, index: Index, jobs: &[ClaimedJob]) -> Result<(), Violation> {
         let Some((pause, began)) = self.pauses.range(..index).next_back() else { return Ok(()) };
         // If one entry contains both the resume and the claim, the resume may have come first.
         let resumed = self.resumes.range(*pause..=index).next().is_some();
         // The queue may also have been resumed by a request that is still unanswered, or whose outcome is unknown.
-        let may_be = self.open.values().any(|asked| !asked.paused) || self.lost.is_some_and(|lost| lost > *began);
+        let may_be_resumed = self.pending.values().any(|request| !request.paused)
+            || self.unknown_resume_at.is_some_and(|unknown_resume_at| unknown_resume_at > *began);
         let queue = NewJob::default().queue;
         match jobs.iter().find(|job| job.queue == queue).map(|job| job.id) {
-            Some(job) if !resumed && !may_be => Err(Violation::ClaimedPaused { job, index, pause: *pause }),
+            Some(job) if !resumed && !may_be_resumed => Err(Violation::ClaimedPaused { job, index, pause: *pause }),
             Some(_) | None => Ok(()),
         }
     }
@@ -278,7 +281,7 @@ mod tests {
 
     #[test]
     fn an_entry_may_resume_a_queue_and_claim_from_it() {
-        let mut operator = Operator::of(EVERY - 1).unwrap();
+        let mut operator = Operator::for_seed(EVERY - 1).unwrap();
         let NewJob { queue, handler, payload, .. } = NewJob::default();
         let (id, token, timeout_ms, steps, needs) = (JobId(1), LeaseToken(9), None, BTreeMap::new(), Vec::new());
         let (attempt, max_attempts, deadline_ms) = (1, 1, 0);
@@ -302,7 +305,7 @@ mod tests {
         }];
         operator.pauses.insert(Index(5), 1);
         operator.resumes.insert(Index(9));
-        assert!(operator.claimed(Index(8), &job).is_err());
-        assert_eq!(operator.claimed(Index(9), &job), Ok(()));
+        assert!(operator.check_claim(Index(8), &job).is_err());
+        assert_eq!(operator.check_claim(Index(9), &job), Ok(()));
     }
 }

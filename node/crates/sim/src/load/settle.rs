@@ -12,12 +12,12 @@ use crate::{
 
 impl Cluster {
     /// Checks that every member has each acknowledged job, either unfinished or counted as finished.
-    pub(crate) fn nothing_lost(&self) -> Result<(), Violation> {
+    pub(crate) fn check_nothing_lost(&self) -> Result<(), Violation> {
         for id in self.members() {
             let machine = self.replica(id).expect("all nodes are up").machine();
-            Workload::done_once(id, machine)?;
-            Operator::fired_once(id, machine)?;
-            self.has_jobs(id, machine, &self.expected_jobs(self.committed()))?;
+            Workload::check_calls_ran_once(id, machine)?;
+            Operator::check_fired_once(id, machine)?;
+            self.check_has_jobs(id, machine, &self.expected_jobs(self.committed()))?;
         }
         Ok(())
     }
@@ -30,7 +30,7 @@ impl Cluster {
     }
 
     /// Checks that all members have converged on the leader's state. Otherwise returns what is still outstanding.
-    pub(crate) fn at_rest(&self) -> Result<(), String> {
+    pub(crate) fn check_settled(&self) -> Result<(), String> {
         let leader = self.leader().ok_or("there is no leader")?;
         let leads = self.replica(leader).expect("a leader is up");
         let membership = leads.raft().membership();

@@ -33,10 +33,10 @@ pub enum PlayError {
 /// See [`PlayError`].
 pub fn rewrite(text: &str, seed: u64) -> Result<String, PlayError> {
     let mut out = String::new();
-    play(&Scenario::parse(text)?, seed, |line, _, happened| {
+    play(&Scenario::parse(text)?, seed, |line, _, events| {
         out += &line.text;
         out.push('\n');
-        for line in happened {
+        for line in events {
             out += &format!("  {line}\n");
         }
     })?;
@@ -49,11 +49,11 @@ pub fn rewrite(text: &str, seed: u64) -> Result<String, PlayError> {
 /// # Errors
 /// See [`PlayError`].
 pub fn play(scenario: &Scenario, seed: u64, report: impl FnMut(&Line, &Line, &[String])) -> Result<(), PlayError> {
-    perform(scenario, seed, None, report)
+    play_observed(scenario, seed, None, report)
 }
 
 /// Like [`play`], with an observer.
-pub(crate) fn perform(
+pub(crate) fn play_observed(
     scenario: &Scenario,
     seed: u64,
     observer: Option<&Observer>,
@@ -70,13 +70,13 @@ pub(crate) fn perform(
             Some(player) => player.fill(line).map_err(stopped)?,
             None => line.clone(),
         };
-        let happened = match (&filled.command, &mut player) {
+        let events = match (&filled.command, &mut player) {
             (Some(Statement::Cluster { nodes, batch, timing, .. }), _) => {
                 let world = Simulated::new(*nodes, *batch, *timing, seed).map_err(|broken| stopped(broken.into()))?;
                 let player = player.insert(Player::new(world));
                 if let Some(observer) = observer {
-                    let about = scenario.lines[..=at].iter().map(|line| line.text.clone());
-                    player.world.cluster.watch(Arc::clone(observer), true, about);
+                    let intro = scenario.lines[..=at].iter().map(|line| line.text.clone());
+                    player.world.cluster.attach_observer(Arc::clone(observer), true, intro);
                 }
                 Vec::new()
             }
@@ -84,11 +84,11 @@ pub(crate) fn perform(
                 if let Some(action) = command.action() {
                     player.world.cluster.announce(action, || filled.text.clone());
                 }
-                let happened = player.run(command).map_err(stopped)?;
+                let events = player.run(command).map_err(stopped)?;
                 if let Statement::Expect(_) | Statement::Until(..) = command {
                     player.world.cluster.announce(ActionKind::Check, || format!("{}: holds", filled.text));
                 }
-                happened
+                events
             }
             (None, Some(player)) => {
                 player.world.cluster.announce(ActionKind::Comment, || line.text.clone());
@@ -96,10 +96,10 @@ pub(crate) fn perform(
             }
             (_, None) => Vec::new(), // Comments and the title.
         };
-        report(line, &filled, &happened);
+        report(line, &filled, &events);
     }
     if let Some(player) = &mut player {
-        player.world.cluster.look();
+        player.world.cluster.notify_observer();
     }
     Ok(())
 }

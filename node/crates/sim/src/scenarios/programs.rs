@@ -77,7 +77,7 @@ pub(crate) struct SimulatedHost {
 
 impl SimulatedHost {
     /// Calls `check` on each poll, until it is ready or the returned future is dropped.
-    async fn when<T: Send + 'static>(
+    async fn poll_until<T: Send + 'static>(
         &self,
         mut check: impl FnMut(&mut Cluster, NodeId) -> Result<Poll<T>, Violation> + Send + 'static,
     ) -> T {
@@ -95,9 +95,10 @@ impl SimulatedHost {
     /// Runs an operation, and returns the revision and the outcome. Returns `None` if it fails or times out.
     async fn run(&self, op: Op) -> Option<(i64, Outcome)> {
         let until_us = self.now_us() + REQUEST_US;
-        let ticket = self.when(move |cluster, node| cluster.pass_on(node, op.clone()).map(Poll::Ready)).await?;
-        let reply = self.when(move |cluster, _| {
-            Ok(if cluster.now_us() < until_us { cluster.passed_on_reply(ticket) } else { Poll::Ready(None) })
+        let ticket =
+            self.poll_until(move |cluster, node| cluster.forward_to_leader(node, op.clone()).map(Poll::Ready)).await?;
+        let reply = self.poll_until(move |cluster, _| {
+            Ok(if cluster.now_us() < until_us { cluster.poll_forwarded_reply(ticket) } else { Poll::Ready(None) })
         });
         let reply = reply.await?;
         Some((reply.revision, reply.outcome.ok()?))
@@ -118,7 +119,7 @@ impl Host for SimulatedHost {
     }
 
     async fn neighbours(&self) -> Vec<NodeId> {
-        self.when(|cluster, node| Ok(Poll::Ready(cluster.reached_by(node)))).await
+        self.poll_until(|cluster, node| Ok(Poll::Ready(cluster.reachable_from(node)))).await
     }
 
     async fn grant(&self, lease: LeaseId, ttl_s: i64) -> Option<()> {
@@ -154,7 +155,7 @@ impl Host for SimulatedHost {
 
     async fn watch(&self, span: Span, after: i64, changes: Changes) -> Option<()> {
         let mut next = after + 1;
-        let changed = self.when(move |cluster, node| {
+        let changed = self.poll_until(move |cluster, node| {
             let read =
                 cluster.replica(node).map(|replica| replica.machine().service().keys.events(&span, next, usize::MAX));
             let Some(Ok(read)) = read else { return Ok(Poll::Ready(None)) };

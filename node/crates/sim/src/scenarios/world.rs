@@ -16,7 +16,7 @@ use raftdeck_shared::cluster::Timing;
 
 use super::programs::{Executor, SimulatedHost};
 use crate::{
-    cluster::{Cluster, Options, Steer, event::ClusterEvent, transcript},
+    cluster::{Cluster, Control, Options, event::ClusterEvent, transcript},
     disk::{
         corruption,
         vfs::{Drive, Operation},
@@ -56,14 +56,14 @@ pub(crate) struct Simulated {
     /// The clocks that were set: speed in percent, and milliseconds ahead.
     clocks: BTreeMap<NodeId, (u64, i64)>,
     /// The faults started by shell commands, each with its end time.
-    timed: BTreeMap<shell::Timed, u64>,
+    timed: BTreeMap<shell::TimedFault, u64>,
     /// The message delay in slow motion. Delays set by the scenario are added to it.
     base_delay_us: u64,
 }
 
 impl Simulated {
     pub(crate) fn new(nodes: u64, batch: Option<usize>, timing: Timing, seed: u64) -> Result<Simulated, Violation> {
-        let calm = Options::calm(nodes, seed);
+        let calm = Options::fault_free(nodes, seed);
         let batch_entries_max = batch.unwrap_or(calm.batch_entries_max);
         let mut world = Simulated {
             cluster: Cluster::new(Options { batch_entries_max, timing, ..calm })?,
@@ -77,7 +77,7 @@ impl Simulated {
             base_delay_us: timing.message_delay_ms * 1000,
         };
         if timing.is_slow_motion() {
-            world.conditions(Condition::Delay(0, 0));
+            world.set_condition(Condition::Delay(0, 0));
         }
         Ok(world)
     }
@@ -105,9 +105,9 @@ impl Simulated {
         }
         let is_over = self.cluster.run_to_event(until_us.min(next_us))?;
         if is_over && next_us <= until_us {
-            self.load = self.load.map(|(each_us, next_us)| (each_us, next_us + each_us));
+            self.load = self.load.map(|(interval_us, next_us)| (interval_us, next_us + interval_us));
             if let Some(leader) = self.cluster.leader() {
-                self.cluster.unnumbered(|cluster| cluster.request(leader, submit(Bytes::new())))?;
+                self.cluster.with_internal_tickets(|cluster| cluster.request(leader, submit(Bytes::new())))?;
             }
         }
         Ok(is_over && until_us < next_us)
@@ -122,18 +122,18 @@ impl Simulated {
                 }
                 return Ok(());
             }
-            Request::Session(who) => {
+            Request::Session(client) => {
                 let opened_by = self.cluster.request(node, Op::OPEN_SESSION)?;
-                self.sessions.insert(who.clone(), Session { opened_by, id: None, calls: 0 });
+                self.sessions.insert(client.clone(), Session { opened_by, id: None, calls: 0 });
                 return Ok(());
             }
-            Request::Call(who) => return self.call(node, who, None),
-            Request::Again(who, seq) => {
-                let last = self.sessions.get(who).map_or(0, |s| s.calls);
-                return self.call(node, who, Some(seq.unwrap_or(last)));
+            Request::Call(client) => return self.call(node, client, None),
+            Request::Again(client, seq) => {
+                let last = self.sessions.get(client).map_or(0, |s| s.calls);
+                return self.call(node, client, Some(seq.unwrap_or(last)));
             }
-            Request::Claim(who, lease_ms) => {
-                let (worker, handlers) = (who.as_str().into(), vec!["echo".into()]);
+            Request::Claim(client, lease_ms) => {
+                let (worker, handlers) = (client.as_str().into(), vec!["echo".into()]);
                 let claim = Op::Claim(Claim {
                     worker,
                     queues: vec![],
@@ -143,49 +143,49 @@ impl Simulated {
                     round_robin: false,
                 });
                 let claimed_by = self.cluster.request(node, claim)?;
-                self.workers.insert(who.clone(), Worker { claimed_by, lease: None });
+                self.workers.insert(client.clone(), Worker { claimed_by, lease: None });
                 return Ok(());
             }
-            Request::Ack(who) => {
-                let Some((job, token)) = self.workers.get(who).and_then(|w| w.lease) else {
-                    return unexpected(format!("{who} has no job"));
+            Request::Ack(client) => {
+                let Some((job, token)) = self.workers.get(client).and_then(|w| w.lease) else {
+                    return unexpected(format!("{client} has no job"));
                 };
                 let ack = Ack { job, token, result: Bytes::new() };
                 self.cluster.request(node, Op::Ack(Acks { acks: vec![ack] }))?;
                 return Ok(());
             }
-            Request::Read => Steer::Read,
-            Request::Transfer(target) => Steer::Transfer(*target),
+            Request::Read => Control::Read,
+            Request::Transfer(target) => Control::Transfer(*target),
             Request::Add { node: new, learner } => {
                 if self.cluster.replica(*new).is_none() {
                     self.cluster.join(*new)?;
                 }
-                Steer::Change(Change::Add { node: *new, address: Bytes::new(), promote: !learner })
+                Control::Change(Change::Add { node: *new, address: Bytes::new(), promote: !learner })
             }
-            Request::Remove(old) => Steer::Change(Change::Remove { node: *old }),
-            Request::Voters(voters) => Steer::Change(Change::Voters(voters.clone())),
-            Request::Compact => Steer::Compact,
+            Request::Remove(old) => Control::Change(Change::Remove { node: *old }),
+            Request::Voters(voters) => Control::Change(Change::Voters(voters.clone())),
+            Request::Compact => Control::Compact,
         };
-        self.cluster.steer(node, change)?;
+        self.cluster.control(node, change)?;
         Ok(())
     }
 
     /// Sends a session's next call, or resends an earlier one. The call submits a job whose payload names the call.
-    fn call(&mut self, node: NodeId, who: &str, again: Option<u64>) -> Result<(), Stop> {
-        let Some((session, id)) = self.sessions.get_mut(who).and_then(|s| s.id.map(|id| (s, id))) else {
-            return unexpected(format!("{who} has no session"));
+    fn call(&mut self, node: NodeId, client: &str, again: Option<u64>) -> Result<(), Stop> {
+        let Some((session, id)) = self.sessions.get_mut(client).and_then(|s| s.id.map(|id| (s, id))) else {
+            return unexpected(format!("{client} has no session"));
         };
         let seq = again.unwrap_or(session.calls + 1);
         if seq == 0 || seq > session.calls + 1 {
-            return unexpected(format!("{who} has made {} calls", session.calls));
+            return unexpected(format!("{client} has made {} calls", session.calls));
         }
         session.calls = session.calls.max(seq);
-        self.cluster.call(node, submit(format!("{who}{seq}").into()), Some(SessionCall { session: id, seq }))?;
+        self.cluster.call(node, submit(format!("{client}{seq}").into()), Some(SessionCall { session: id, seq }))?;
         Ok(())
     }
 
     /// Performs a scenario's action on a node, such as a crash or a disk fault.
-    fn do_to(&mut self, action: NodeAction, node: NodeId) -> Result<(), Stop> {
+    fn apply_node_action(&mut self, action: NodeAction, node: NodeId) -> Result<(), Stop> {
         match action {
             NodeAction::Timeout => self.cluster.time_out(node)?,
             NodeAction::Crash => self.cluster.crash(node),
@@ -202,15 +202,15 @@ impl Simulated {
                 self.cluster.sync_mark(node); // Sync the mark now, so that the failing sync is the log's.
                 self.drive(node).fail_nth(Operation::Sync, 1);
             }
-            NodeAction::Tear => self.damaged(node).shorten("log.db-wal", 0),
+            NodeAction::Tear => self.crash_for_damage(node).shorten("log.db-wal", 0),
             NodeAction::Corrupt => {
                 corruption::break_finished_jobs(self.cluster.damage(node, true).expect("the node exists"));
             }
             NodeAction::Flip => {
                 self.cluster.acknowledged().iter().for_each(|job| _ = self.cluster.flip_job(node, *job));
             }
-            NodeAction::Wipe => self.damaged(node).wipe(),
-            NodeAction::Lose => self.damaged(node).lose(),
+            NodeAction::Wipe => self.crash_for_damage(node).wipe(),
+            NodeAction::Lose => self.crash_for_damage(node).lose(),
         }
         Ok(())
     }
@@ -230,14 +230,14 @@ impl Simulated {
     }
 
     /// Crashes a node, and returns its drive for the caller to damage.
-    fn damaged(&mut self, node: NodeId) -> &Drive {
+    fn crash_for_damage(&mut self, node: NodeId) -> &Drive {
         self.cluster.damage(node, false).expect("the node exists")
     }
 
     /// Changes one of the network's conditions.
-    fn conditions(&mut self, sky: Condition) {
+    fn set_condition(&mut self, condition: Condition) {
         let mut conditions = self.cluster.conditions().clone();
-        match sky {
+        match condition {
             Condition::Loss(percent) => conditions.loss = f64::from(percent) / 100.0,
             Condition::Duplicate(percent) => conditions.duplicate = f64::from(percent) / 100.0,
             Condition::Replay(percent) => conditions.replay = f64::from(percent) / 100.0,
@@ -262,18 +262,18 @@ impl Simulated {
     }
 
     /// Returns the events since the last call as transcript lines, and saves the answers for later expectations.
-    fn hear(&mut self) -> Vec<String> {
+    fn take_transcript(&mut self) -> Vec<String> {
         let mut lines = Vec::new();
         for (at_us, event) in self.cluster.take_events() {
             lines.extend(transcript::line(&event).map(|line| format!("{:>8.1} {line}", at_us as f64 / 1000.0)));
             match event {
                 ClusterEvent::Answered(ticket, answer) => {
                     if let Some(Ok(applied)) = &answer {
-                        self.keep(ticket, &applied.reply);
+                        self.save_reply(ticket, &applied.reply);
                     }
-                    self.answers.insert(ticket.0, of_operation(answer.as_ref()));
+                    self.answers.insert(ticket.0, answer_of_operation(answer.as_ref()));
                 }
-                ClusterEvent::Steered(ticket, answer) => {
+                ClusterEvent::ControlAnswered(ticket, answer) => {
                     self.answers.insert(ticket.0, answer_of(answer.as_ref(), |_| false));
                 }
                 ClusterEvent::Observed(..) | ClusterEvent::DiskFailed(..) => {}
@@ -283,7 +283,7 @@ impl Simulated {
     }
 
     /// Saves the session id or lease from a reply, for the client's next request.
-    fn keep(&mut self, ticket: Ticket, reply: &Reply) {
+    fn save_reply(&mut self, ticket: Ticket, reply: &Reply) {
         match reply {
             Reply::SessionOpened { session } => {
                 let opened = self.sessions.values_mut().filter(|s| s.opened_by == ticket);
@@ -314,8 +314,8 @@ impl World for Simulated {
             }
             Statement::Load(jobs) => {
                 // A rate of 0 jobs per second turns the load off.
-                let each_us = 1_000_000_u64.checked_div(*jobs);
-                self.load = each_us.map(|each_us| (each_us, self.cluster.now_us() + each_us));
+                let interval_us = 1_000_000_u64.checked_div(*jobs);
+                self.load = interval_us.map(|interval_us| (interval_us, self.cluster.now_us() + interval_us));
             }
             Statement::Ask(node, request) => self.ask(*node, request)?,
             Statement::Cut { left, right, one_way, traffic } => {
@@ -336,13 +336,13 @@ impl World for Simulated {
                 let waited = self.cluster.unclog(*from, *to, *arrival);
                 lines.extend(waited.iter().map(|e| format!("{from} -> {to} {}", transcript::message(e))));
             }
-            Statement::Network(sky) => self.conditions(*sky),
-            Statement::Do(action, nodes) => nodes.iter().try_for_each(|node| self.do_to(*action, *node))?,
+            Statement::Network(condition) => self.set_condition(*condition),
+            Statement::Do(action, nodes) => nodes.iter().try_for_each(|node| self.apply_node_action(*action, *node))?,
             Statement::Clock(node, setting) => self.set_clock(*node, *setting),
             Statement::Disk(node, write_us) => self.cluster.slow_disk(*node, *write_us),
             Statement::Age(node, index) => {
-                self.damaged(*node);
-                if !self.cluster.age(*node, Index(*index)) {
+                self.crash_for_damage(*node);
+                if !self.cluster.restore_replaced_entry(*node, Index(*index)) {
                     return unexpected(format!("{node} has never replaced entry {index}"));
                 }
             }
@@ -358,13 +358,13 @@ impl World for Simulated {
             | Statement::Expect(_)
             | Statement::Lesson(_) => {}
         }
-        lines.extend(self.hear());
+        lines.extend(self.take_transcript());
         Ok(lines)
     }
 
     fn pass(&mut self, until_us: u64) -> Result<Vec<String>, Stop> {
         self.advance(until_us)?;
-        Ok(self.hear())
+        Ok(self.take_transcript())
     }
 
     fn now_us(&self) -> u64 {
@@ -383,7 +383,7 @@ impl World for Simulated {
         match leader {
             None => self.cluster.time_out(node)?,
             Some(leader) => {
-                self.cluster.unnumbered(|cluster| cluster.steer(leader, Steer::Transfer(node)))?;
+                self.cluster.with_internal_tickets(|cluster| cluster.control(leader, Control::Transfer(node)))?;
             }
         }
         Ok(())
@@ -394,7 +394,7 @@ fn submit(payload: Bytes) -> Op {
     Op::Submit(Submit::of(vec![NewJob { handler: "echo".into(), payload: payload.into(), ..NewJob::default() }]))
 }
 
-fn of_operation(answer: Option<&Result<Applied, Refused>>) -> Answer {
+fn answer_of_operation(answer: Option<&Result<Applied, Refused>>) -> Answer {
     answer_of(answer, |applied| applied.reply.refusal().is_some())
 }
 

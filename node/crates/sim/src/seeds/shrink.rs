@@ -18,15 +18,15 @@ pub fn shrink(failed: &Outcome, options: &SwarmOptions, tries_max: usize) -> BTr
         let outcome = run_seed(failed.seed, &SwarmOptions { only, ..options.clone() });
         (tries <= tries_max).then(|| outcome.violation.as_ref().map(discriminant) == Some(invariant))
     };
-    // Try dropping each chunk of `part` faults in turn. If no chunk can be dropped, halve the chunk size.
-    let mut part = needed.len().div_ceil(2).max(1);
+    // Try dropping each chunk of `chunk_size` faults in turn. If no chunk can be dropped, halve the chunk size.
+    let mut chunk_size = needed.len().div_ceil(2).max(1);
     while !needed.is_empty() {
         let mut smaller = None;
-        for start in (0..needed.len()).step_by(part) {
+        for start in (0..needed.len()).step_by(chunk_size) {
             let rest: Vec<u32> = needed
                 .iter()
                 .enumerate()
-                .filter(|(at, _)| *at < start || *at >= start + part)
+                .filter(|(at, _)| *at < start || *at >= start + chunk_size)
                 .map(|(_, n)| *n)
                 .collect();
             match fails_with(&rest) {
@@ -41,10 +41,10 @@ pub fn shrink(failed: &Outcome, options: &SwarmOptions, tries_max: usize) -> BTr
         match smaller {
             Some(rest) => {
                 needed = rest;
-                part = part.min(needed.len().div_ceil(2)).max(1);
+                chunk_size = chunk_size.min(needed.len().div_ceil(2)).max(1);
             }
-            None if part == 1 => break,
-            None => part = part.div_ceil(2),
+            None if chunk_size == 1 => break,
+            None => chunk_size = chunk_size.div_ceil(2),
         }
     }
     needed.into_iter().collect()

@@ -37,9 +37,9 @@ use crate::{
 const SETTLE_US: u64 = 30_000_000;
 
 /// How long a recovered cluster must keep its leader.
-const CALM_US: u64 = 3_000_000;
+const STABLE_US: u64 = 3_000_000;
 
-/// The delay of a job that a recovered cluster must make available within [`CALM_US`].
+/// The delay of a job that a recovered cluster must make available within [`STABLE_US`].
 const DELAY_MS: u64 = 1_000;
 
 /// One in this many seeds is followed by an endurance run with lasting faults.
@@ -84,8 +84,8 @@ pub(crate) fn run_watched(seed: u64, options: &SwarmOptions, observer: Option<Ob
         if let Some(observer) = observer {
             let nodes = run.cluster.ids().len();
             let kinds = Vec::from_iter(BTreeSet::from_iter(&run.plan.kinds).into_iter().map(|kind| kind.name()));
-            let about = format!("# seed {seed}: {nodes} nodes, faults: {}", kinds.join(", "));
-            run.cluster.watch(observer, false, [about]);
+            let intro = format!("# seed {seed}: {nodes} nodes, faults: {}", kinds.join(", "));
+            run.cluster.attach_observer(observer, false, [intro]);
         }
         run.phases()
     }));
@@ -93,10 +93,10 @@ pub(crate) fn run_watched(seed: u64, options: &SwarmOptions, observer: Option<Ob
         if panic.is::<ObserverLeft>() {
             resume_unwind(panic);
         }
-        Err(Violation::of_panic(&*panic))
+        Err(Violation::from_panic(&*panic))
     });
     run.finish_transcript();
-    run.count();
+    run.collect_counts();
     let (counts, transcript) = (run.counts, run.transcript);
     let violation = ended.err();
     Outcome { seed, counts, violation, transcript }
@@ -124,21 +124,21 @@ impl SeedRun<'_> {
         let cluster = Cluster::new(plan.options(nodes, rng.random()))?;
         let schedule = StdRng::seed_from_u64(rng.random());
         let (counts, transcript) = (Counts::default(), Vec::new());
-        let watchers = Watchers::of(seed);
+        let watchers = Watchers::for_seed(seed);
         let workload = Workload::new(seed, watchers.is_none());
         Ok(SeedRun { seed, options, rng, schedule, plan, cluster, workload, watchers, counts, transcript })
     }
 
     fn phases(&mut self) -> Result<(), Violation> {
-        self.live()?;
-        // `content` is the term whose leader must stay in office during the last phase, if there is such a term.
-        let content = self.majority()?;
-        self.rest(content)?;
+        self.run_fault_phase()?;
+        // `stable_term` is the term whose leader must stay in office during the last phase, if there is such a term.
+        let stable_term = self.run_liveness_phase()?;
+        self.run_recovery_phase(stable_term)?;
         let members = Vec::from_iter(self.cluster.members());
         self.watchers.as_mut().map_or(Ok(()), |watchers| watchers.finish(&self.cluster, &members))
     }
 
-    fn count(&mut self) {
+    fn collect_counts(&mut self) {
         self.counts.simulated_us = self.cluster.now_us();
         self.counts.events = self.cluster.events();
         self.counts.jobs = self.cluster.acknowledged().len() as u64;
@@ -150,15 +150,15 @@ impl SeedRun<'_> {
     }
 
     /// Phase 1: injects faults while clients send requests.
-    fn live(&mut self) -> Result<(), Violation> {
+    fn run_fault_phase(&mut self) -> Result<(), Violation> {
         let end = self.options.seconds * 1_000_000;
         let (mut next_fault, mut number, mut next_request) = (self.plan.every_us, 0, 0);
         while self.cluster.now_us() < end {
             let until = next_fault.min(next_request).max(self.cluster.now_us() + 1);
             self.cluster.run_for(until - self.cluster.now_us())?;
-            self.take_answers()?;
+            self.handle_events()?;
             if self.cluster.now_us() >= next_request {
-                self.workload.ask(&mut self.cluster, &mut self.rng)?;
+                self.workload.send_random_request(&mut self.cluster, &mut self.rng)?;
                 next_request = self.cluster.now_us() + self.rng.random_range(1_000..100_000);
             }
             if let Some(watchers) = &mut self.watchers {
@@ -186,21 +186,21 @@ impl SeedRun<'_> {
                 *self.counts.faults.entry(kind.name()).or_default() += 1;
                 let line = format!("fault {number}: {} {node}", kind.name());
                 self.cluster.announce(kind.action(), || line.clone());
-                self.say(now_us, || line);
+                self.log_line(now_us, || line);
             }
             Injected::Repaired => {
                 let line = format!("fault {number}: some faults end");
                 self.cluster.announce(ActionKind::Repair, || line.clone());
-                self.say(now_us, || line);
+                self.log_line(now_us, || line);
             }
             Injected::Nothing => {}
         }
         Ok(())
     }
 
-    fn say(&mut self, at_us: u64, words: impl FnOnce() -> String) {
+    fn log_line(&mut self, at_us: u64, line: impl FnOnce() -> String) {
         if self.options.transcript {
-            self.transcript.push(format!("{:>10.1} {}", at_us as f64 / 1000.0, words()));
+            self.transcript.push(format!("{:>10.1} {}", at_us as f64 / 1000.0, line()));
         }
     }
 
@@ -208,30 +208,30 @@ impl SeedRun<'_> {
     fn finish_transcript(&mut self) {
         for (at_us, event) in self.cluster.take_events() {
             if let Some(line) = transcript::line(&event) {
-                self.say(at_us, || line);
+                self.log_line(at_us, || line);
             }
         }
     }
 
     /// Passes the cluster's new events to the workload and the transcript, and counts the situations reached.
-    fn take_answers(&mut self) -> Result<(), Violation> {
+    fn handle_events(&mut self) -> Result<(), Violation> {
         for (at_us, event) in self.cluster.take_events() {
             if let Some(line) = transcript::line(&event).filter(|_| self.options.transcript) {
-                self.say(at_us, || line);
+                self.log_line(at_us, || line);
             }
-            if let Some(reached) = self.workload.happened(&event)? {
+            if let Some(reached) = self.workload.handle_event(&event)? {
                 *self.counts.reached.entry(reached).or_default() += 1;
             }
             let reached = match event {
                 ClusterEvent::Answered(ticket, Some(Ok(applied))) => {
                     self.counts.acknowledged += 1;
-                    self.workload.answered(ticket, &applied, &mut self.rng)?;
+                    self.workload.handle_answer(ticket, &applied, &mut self.rng)?;
                     continue;
                 }
                 ClusterEvent::Observed(_, Event::Core(observed, _)) => reached(&observed.what),
-                ClusterEvent::Steered(_, Some(Ok(_))) => Some("steered"),
+                ClusterEvent::ControlAnswered(_, Some(Ok(_))) => Some("steered"),
                 ClusterEvent::DiskFailed(..) => Some("disk-failed"),
-                ClusterEvent::Answered(..) | ClusterEvent::Observed(..) | ClusterEvent::Steered(..) => None,
+                ClusterEvent::Answered(..) | ClusterEvent::Observed(..) | ClusterEvent::ControlAnswered(..) => None,
             };
             if let Some(reached) = reached {
                 *self.counts.reached.entry(reached).or_default() += 1;
@@ -242,53 +242,53 @@ impl SeedRun<'_> {
 
     /// Phase 2: heals a random majority, which must elect a leader and acknowledge a job. The other nodes are either
     /// down, or can send but not receive. Returns the term that must stay unchanged from then on, if any.
-    fn majority(&mut self) -> Result<Option<Term>, Violation> {
-        self.cluster.spare_truncations();
-        self.cluster.set_clocks_right();
+    fn run_liveness_phase(&mut self) -> Result<Option<Term>, Violation> {
+        self.cluster.stop_truncation_crashes();
+        self.cluster.correct_clocks();
         for id in self.cluster.ids() {
             // Start all nodes, since we can only see the memberships of running ones.
             repair_node(&mut self.cluster, id)?;
         }
         self.cluster.find_corruption()?;
-        // `core` is the majority that we heal.
-        let Some(core) = self.draw_majority() else { return Ok(None) };
+        // `majority` is the majority that we heal.
+        let Some(majority) = self.draw_majority() else { return Ok(None) };
         let highest = self.highest_term();
         *self.counts.reached.entry("majority-healed").or_default() += 1;
-        let named = core.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" ");
+        let named = majority.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" ");
         self.cluster.announce(ActionKind::Repair, || {
             format!("{named} are healed, the others not: they must elect a leader and acknowledge a job")
         });
         for id in self.cluster.ids() {
-            if core.contains(&id) {
+            if majority.contains(&id) {
                 repair_node(&mut self.cluster, id)?;
             } else if self.rng.random_bool(0.5) {
                 self.cluster.crash(id);
             } else {
                 self.cluster.resume(id)?;
-                for other in &core {
+                for other in &majority {
                     self.cluster.cut_one_way(*other, id, Traffic::All);
                 }
             }
         }
-        self.cluster.heal_among(&core);
-        self.cluster.set_conditions(self.plan.calm_network());
+        self.cluster.heal_among(&majority);
+        self.cluster.set_conditions(self.plan.healed_network());
         let healed_at = self.cluster.now_us();
         let acknowledged = self.cluster.acknowledged().len();
         while self.cluster.acknowledged().len() == acknowledged {
             self.cluster.run_for(200_000)?;
-            self.take_answers()?;
+            self.handle_events()?;
             let waited_us = self.cluster.now_us() - healed_at;
-            if waited_us >= SETTLE_US && !self.is_enough(&core) {
+            if waited_us >= SETTLE_US && !self.is_majority(&majority) {
                 // A learner was promoted at the last moment, so the healed nodes are no longer a majority.
                 return Ok(None);
             }
             if waited_us >= SETTLE_US {
-                let healed = format!("{core:?}");
+                let healed = format!("{majority:?}");
                 let why = format!("no submit was acknowledged; {}", self.cluster.describe());
                 return Err(Violation::NotSettled { waited_ms: waited_us / 1000, healed, why });
             }
             self.workload.resume(&mut self.cluster)?;
-            for id in &core {
+            for id in &majority {
                 repair_node(&mut self.cluster, *id)?; // A scheduled disk fault may only just have fired.
                 let leads = self.cluster.replica(*id).is_some_and(|r| r.raft().role() == RoleKind::Leader);
                 if leads {
@@ -296,43 +296,47 @@ impl SeedRun<'_> {
                 }
             }
         }
-        self.undisturbed(&core, highest)
+        self.check_leader_is_stable(&majority, highest)
     }
 
     /// Checks that the healed majority keeps its leader when another node comes back and then loses its link to that
     /// leader. Returns the term, which must also survive the return of all nodes. Returns `None` if some node knew a
     /// higher term, or if the membership has grown so that the healed nodes are no longer a majority.
-    fn undisturbed(&mut self, core: &BTreeSet<NodeId>, highest: Term) -> Result<Option<Term>, Violation> {
-        self.run_calmly()?;
-        let Some(leader) = self.cluster.leader().filter(|leader| core.contains(leader)) else { return Ok(None) };
-        let content = self.cluster.replica(leader).map(|r| r.raft().term()).unwrap_or_default();
+    fn check_leader_is_stable(
+        &mut self,
+        majority: &BTreeSet<NodeId>,
+        highest: Term,
+    ) -> Result<Option<Term>, Violation> {
+        self.run_without_faults()?;
+        let Some(leader) = self.cluster.leader().filter(|leader| majority.contains(leader)) else { return Ok(None) };
+        let stable_term = self.cluster.replica(leader).map(|r| r.raft().term()).unwrap_or_default();
         let highest = highest.max(self.highest_term());
-        let outside: Vec<NodeId> = self.cluster.ids().into_iter().filter(|id| !core.contains(id)).collect();
+        let outside: Vec<NodeId> = self.cluster.ids().into_iter().filter(|id| !majority.contains(id)).collect();
         if let Some(node) = outside.into_iter().choose(&mut self.rng) {
             repair_node(&mut self.cluster, node)?;
-            self.cluster.heal_among(&core.iter().copied().chain([node]).collect::<BTreeSet<_>>());
-            self.run_calmly()?;
+            self.cluster.heal_among(&majority.iter().copied().chain([node]).collect::<BTreeSet<_>>());
+            self.run_without_faults()?;
             self.cluster.cut(leader, node);
         }
-        self.run_calmly()?;
-        if content < highest || !self.is_enough(core) {
+        self.run_without_faults()?;
+        if stable_term < highest || !self.is_majority(majority) {
             return Ok(None);
         }
         *self.counts.reached.entry("content").or_default() += 1;
-        self.is_content(content).map(|()| Some(content))
+        self.check_term_unchanged(stable_term).map(|()| Some(stable_term))
     }
 
     /// Whether these nodes form a majority in each of their own memberships.
-    fn is_enough(&self, core: &BTreeSet<NodeId>) -> bool {
-        core.iter().all(|id| {
+    fn is_majority(&self, majority: &BTreeSet<NodeId>) -> bool {
+        majority.iter().all(|id| {
             let membership = self.cluster.replica(*id).map(|r| r.raft().membership());
-            membership.is_some_and(|m| m.voters.is_empty() || m.majority_of(|n| core.contains(&n)))
+            membership.is_some_and(|m| m.voters.is_empty() || m.majority_of(|n| majority.contains(&n)))
         })
     }
 
-    fn run_calmly(&mut self) -> Result<(), Violation> {
-        self.cluster.run_for(CALM_US)?;
-        self.take_answers()
+    fn run_without_faults(&mut self) -> Result<(), Violation> {
+        self.cluster.run_for(STABLE_US)?;
+        self.handle_events()
     }
 
     fn highest_term(&self) -> Term {
@@ -341,7 +345,7 @@ impl SeedRun<'_> {
     }
 
     /// Checks that there is still a leader in term `from`.
-    fn is_content(&self, from: Term) -> Result<(), Violation> {
+    fn check_term_unchanged(&self, from: Term) -> Result<(), Violation> {
         match self.cluster.leader().and_then(|leader| self.cluster.replica(leader)).map(|r| r.raft().term()) {
             Some(term) if term == from => Ok(()),
             other => Err(Violation::Disturbed { from, to: other.unwrap_or_default(), status: self.cluster.describe() }),
@@ -352,48 +356,48 @@ impl SeedRun<'_> {
     fn draw_majority(&mut self) -> Option<BTreeSet<NodeId>> {
         let replicas: Vec<_> = self.cluster.ids().into_iter().filter_map(|id| self.cluster.replica(id)).collect();
         let memberships: Vec<Membership> = replicas.iter().map(|r| r.raft().membership().clone()).collect();
-        let mut left: BTreeMap<NodeId, StorageId> = replicas
+        let mut candidates: BTreeMap<NodeId, StorageId> = replicas
             .iter()
             .filter(|r| r.raft().is_whole() && r.raft().log().last().0 > Index(0))
             .map(|r| (r.raft().id(), r.raft().storage()))
             .collect();
-        let directories = left.clone();
-        let mut core: BTreeSet<NodeId> = BTreeSet::new();
-        let enough = |core: &BTreeSet<NodeId>| {
-            let counts = |m: &Membership, n: NodeId| core.contains(&n) && m.counts(n, directories[&n]);
+        let directories = candidates.clone();
+        let mut majority: BTreeSet<NodeId> = BTreeSet::new();
+        let enough = |majority: &BTreeSet<NodeId>| {
+            let counts = |m: &Membership, n: NodeId| majority.contains(&n) && m.counts(n, directories[&n]);
             memberships.iter().filter(|m| !m.voters.is_empty()).all(|m| m.majority_of(|n| counts(m, n)))
         };
-        while !enough(&core) {
-            let next = left.keys().copied().choose(&mut self.rng)?;
-            left.remove(&next);
-            core.insert(next);
+        while !enough(&majority) {
+            let next = candidates.keys().copied().choose(&mut self.rng)?;
+            candidates.remove(&next);
+            majority.insert(next);
         }
-        Some(core)
+        Some(majority)
     }
 
     /// Phase 3: heals everything. The cluster must recover with every acknowledged job, and keep its leader.
-    fn rest(&mut self, content: Option<Term>) -> Result<(), Violation> {
+    fn run_recovery_phase(&mut self, stable_term: Option<Term>) -> Result<(), Violation> {
         self.cluster.heal();
         self.cluster
             .announce(ActionKind::Repair, || "everything is healed: the cluster must recover with every job".into());
-        self.cluster.set_conditions(self.plan.calm_network());
+        self.cluster.set_conditions(self.plan.healed_network());
         for id in self.cluster.ids() {
             repair_node(&mut self.cluster, id)?;
         }
         let healed_at = self.cluster.now_us();
-        if content.is_none() && self.plan.moves_clocks() {
+        if stable_term.is_none() && self.plan.moves_clocks() {
             // The clocks may only just have been corrected. Nodes trust their old readings for two more seconds, so a
             // leader may still hand over because of its clock.
-            self.run_calmly()?;
+            self.run_without_faults()?;
         }
         loop {
             self.cluster.run_for(200_000)?;
-            self.take_answers()?;
+            self.handle_events()?;
             for id in self.cluster.ids() {
                 repair_node(&mut self.cluster, id)?;
             }
             self.workload.resume(&mut self.cluster)?;
-            let Err(why) = self.cluster.at_rest() else { break };
+            let Err(why) = self.cluster.check_settled() else { break };
             let waited_us = self.cluster.now_us() - healed_at;
             if waited_us >= SETTLE_US {
                 let (waited_ms, healed) = (waited_us / 1000, "everything".into());
@@ -401,26 +405,26 @@ impl SeedRun<'_> {
                 return Err(Violation::NotSettled { waited_ms, healed, why });
             }
         }
-        if let Some(term) = content {
-            self.is_content(term)?;
+        if let Some(term) = stable_term {
+            self.check_term_unchanged(term)?;
         }
         let term = |run: &Self| run.cluster.leader().and_then(|l| Some(run.cluster.replica(l)?.raft().term()));
         let before = term(self);
-        self.run_calmly()?;
+        self.run_without_faults()?;
         if term(self) != before {
             let why = format!("the term changed from {before:?} to {:?}; {}", term(self), self.cluster.describe());
-            return Err(Violation::NotSettled { waited_ms: CALM_US / 1000, healed: "everything".into(), why });
+            return Err(Violation::NotSettled { waited_ms: STABLE_US / 1000, healed: "everything".into(), why });
         }
-        self.delays_end()?;
+        self.check_delayed_job()?;
         self.cluster.all_answered()?;
-        self.cluster.nothing_lost()
+        self.cluster.check_nothing_lost()
     }
 
     /// Checks that a delayed job becomes available on time, however wrong the clocks were before.
-    fn delays_end(&mut self) -> Result<(), Violation> {
+    fn check_delayed_job(&mut self) -> Result<(), Violation> {
         let Some(leader) = self.cluster.leader() else { return Ok(()) };
         Workload::submit_delayed(&mut self.cluster, leader, DELAY_MS)?;
-        self.run_calmly()?;
+        self.run_without_faults()?;
         let live = self.cluster.replica(leader).into_iter().flat_map(|replica| replica.machine().service().jobs.live());
         // A job that was suspended between two attempts may still have a long backoff.
         let live = live.filter(|job| job.history.iter().all(|event| event.what != HistoryKind::Unsuspended));
@@ -428,7 +432,7 @@ impl SeedRun<'_> {
             None => Ok(()),
             Some(job) => {
                 let why = format!("job {job} still waits for the end of its delay; {}", self.cluster.describe());
-                Err(Violation::NotSettled { waited_ms: CALM_US / 1000, healed: "everything".into(), why })
+                Err(Violation::NotSettled { waited_ms: STABLE_US / 1000, healed: "everything".into(), why })
             }
         }
     }

@@ -27,7 +27,7 @@ const LIGHT_JOB: Cost = Cost { entries: 2.0, messages: 12.0, flushes: 8.0, wakeu
 
 /// Starts a cluster with a real server's pacing, and runs one job so that the log's one-off entries are written.
 fn cluster() -> (Cluster, NodeId) {
-    let options = Options { pacing: Pacing::DEFAULT, is_state_instant: false, ..Options::calm(3, 1) };
+    let options = Options { pacing: Pacing::DEFAULT, is_state_instant: false, ..Options::fault_free(3, 1) };
     let mut cluster = Cluster::new(options).unwrap();
     cluster.run_for(2_000_000).unwrap();
     let leader = cluster.leader().unwrap();

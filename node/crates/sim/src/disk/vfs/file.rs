@@ -46,7 +46,7 @@ struct Sector {
     /// The number of changes to this sector that the undo pass has not reached yet.
     changes: usize,
     /// How many of the changes reached the disk, counting from the oldest.
-    kept: usize,
+    surviving: usize,
     /// The fraction of the next change that also reached the disk.
     torn: f64,
 }
@@ -166,9 +166,9 @@ impl File {
         for sector in sectors.iter_mut().filter(|s| s.changes > 0) {
             match survivors {
                 Survivors::None => {}
-                Survivors::All => sector.kept = sector.changes,
+                Survivors::All => sector.surviving = sector.changes,
                 Survivors::Drawn(rng) => {
-                    sector.kept = rng.random_range(0..=sector.changes);
+                    sector.surviving = rng.random_range(0..=sector.changes);
                     sector.torn = if rng.random_bool(0.2) { rng.random_range(0.0..1.0) } else { 0.0 };
                 }
             }
@@ -179,16 +179,16 @@ impl File {
             Survivors::Drawn(rng) => self.lengths[rng.random_range(0..self.lengths.len())],
         };
         // A sector lost by a failed sync is no longer lost if a later write to it reached the disk.
-        self.lost.retain(|number, _| sectors.get(*number).is_none_or(|s| s.kept == 0));
+        self.lost.retain(|number, _| sectors.get(*number).is_none_or(|s| s.surviving == 0));
         // Undo the other changes, newest first.
         for change in self.changes.iter().rev() {
             for number in change.sectors() {
                 let sector = &mut sectors[number];
                 sector.changes -= 1;
-                if sector.changes >= sector.kept {
+                if sector.changes >= sector.surviving {
                     // Only the oldest change that we undo can be torn, so that part of it stays on disk.
-                    let stays = if sector.changes == sector.kept { sector.torn } else { 0.0 };
-                    undo(&mut self.bytes, change, &self.old_bytes, number, stays);
+                    let torn_fraction = if sector.changes == sector.surviving { sector.torn } else { 0.0 };
+                    undo(&mut self.bytes, change, &self.old_bytes, number, torn_fraction);
                 }
             }
         }
@@ -203,12 +203,12 @@ impl File {
     }
 }
 
-/// Undoes a change within one sector, except for the leading fraction `stays`, which reached the disk.
+/// Undoes a change within one sector, except for the leading fraction `torn_fraction`, which reached the disk.
 #[expect(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "below 512")]
-fn undo(bytes: &mut [u8], change: &Change, old_bytes: &[u8], sector: usize, stays: f64) {
+fn undo(bytes: &mut [u8], change: &Change, old_bytes: &[u8], sector: usize, torn_fraction: f64) {
     let from = change.offset.max(sector * SECTOR_BYTES);
     let until = (change.offset + change.len).min((sector + 1) * SECTOR_BYTES);
-    let from = from + ((until - from) as f64 * stays) as usize;
+    let from = from + ((until - from) as f64 * torn_fraction) as usize;
     // Anything beyond the old end of the file reverts to zeros.
     let old_end = (change.offset + change.old_len).clamp(from, until);
     if from < old_end {
@@ -221,8 +221,8 @@ fn undo(bytes: &mut [u8], change: &Change, old_bytes: &[u8], sector: usize, stay
 /// Overwrites existing bytes. Content beyond the end is ignored.
 fn overwrite(bytes: &mut [u8], offset: usize, content: &[u8]) {
     let end = (offset + content.len()).min(bytes.len());
-    if let Some(place) = bytes.get_mut(offset..end) {
-        place.copy_from_slice(&content[..place.len()]);
+    if let Some(target) = bytes.get_mut(offset..end) {
+        target.copy_from_slice(&content[..target.len()]);
     }
 }
 

@@ -16,7 +16,7 @@ use super::{
 
 impl Drive {
     /// Runs an operation on behalf of the current process. Fails if that process has been killed.
-    fn with<T>(&self, work: impl FnOnce(&mut Shared, u64) -> io::Result<T>) -> io::Result<T> {
+    fn with_process<T>(&self, work: impl FnOnce(&mut Shared, u64) -> io::Result<T>) -> io::Result<T> {
         let mut shared = self.shared();
         let run = shared.run;
         shared.check(run)?;
@@ -45,11 +45,11 @@ impl Files for Drive {
     }
 
     fn size(&self, name: &str) -> io::Result<Option<u64>> {
-        self.with(|shared, _| Ok(shared.files.get(name).map(|file| file.bytes().len() as u64)))
+        self.with_process(|shared, _| Ok(shared.files.get(name).map(|file| file.bytes().len() as u64)))
     }
 
     fn read_at(&self, name: &str, offset: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
-        self.with(|shared, run| {
+        self.with_process(|shared, run| {
             let offset = usize::try_from(offset).map_err(io::Error::other)?;
             let left = shared.file(name)?.bytes().len().saturating_sub(offset);
             let mut bytes = vec![0; bytes_max.min(left)];
@@ -60,7 +60,7 @@ impl Files for Drive {
     }
 
     fn write_at(&self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.with(|shared, run| {
+        self.with_process(|shared, run| {
             if !shared.files.contains_key(name) {
                 shared.create(name, run)?;
             }
@@ -69,11 +69,11 @@ impl Files for Drive {
     }
 
     fn sync(&self, name: &str) -> io::Result<()> {
-        self.with(|shared, run| shared.sync(name, run).map(|()| shared.sync_directory()))
+        self.with_process(|shared, run| shared.sync(name, run).map(|()| shared.sync_directory()))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.with(|shared, run| {
+        self.with_process(|shared, run| {
             shared.begin(Operation::Delete, from, run)?;
             let file = shared.files.remove(from).ok_or(io::ErrorKind::NotFound)?;
             shared.files.insert(to.into(), file);
@@ -84,7 +84,7 @@ impl Files for Drive {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.with(|shared, run| {
+        self.with_process(|shared, run| {
             if shared.files.contains_key(name) {
                 shared.delete(name, run)?;
                 shared.sync_directory();
@@ -94,11 +94,11 @@ impl Files for Drive {
     }
 
     fn storage_id(&self) -> io::Result<Option<String>> {
-        self.with(|shared, _| Ok(shared.id_file.clone()))
+        self.with_process(|shared, _| Ok(shared.id_file.clone()))
     }
 
     fn set_storage_id(&self, storage_id: &str) -> io::Result<()> {
-        self.with(|shared, run| {
+        self.with_process(|shared, run| {
             shared.begin(Operation::Write, "id file", run)?;
             shared.id_file = Some(storage_id.into());
             Ok(())
@@ -106,11 +106,11 @@ impl Files for Drive {
     }
 
     fn last_generation(&self) -> io::Result<Vec<u8>> {
-        self.with(|shared, _| Ok(shared.generation_file.clone()))
+        self.with_process(|shared, _| Ok(shared.generation_file.clone()))
     }
 
     fn set_last_generation(&self, record: &[u8]) -> io::Result<()> {
-        self.with(|shared, run| {
+        self.with_process(|shared, run| {
             shared.begin(Operation::Write, "generation file", run)?;
             shared.generation_file = record.into();
             Ok(())

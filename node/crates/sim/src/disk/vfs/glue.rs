@@ -96,10 +96,10 @@ impl Vfs for FileSystem {
             (false, OpenAccess::Create | OpenAccess::CreateNew) => shared.create(name, run)?,
         }
         let is_wal = options.kind == OpenKind::Wal;
-        let names_directory = is_wal || matches!(options.kind, OpenKind::MainJournal | OpenKind::SuperJournal);
+        let syncs_directory = is_wal || matches!(options.kind, OpenKind::MainJournal | OpenKind::SuperJournal);
         drop(shared);
         let wal = is_wal.then(wal::Writer::default);
-        Ok(Handle::File(Open { name: name.into(), drive, run, wal, names_directory, lock: LockKind::None }))
+        Ok(Handle::File(Open { name: name.into(), drive, run, wal, syncs_directory, lock: LockKind::None }))
     }
 
     fn delete(&self, path: &str) -> io::Result<()> {
@@ -145,7 +145,7 @@ struct Open {
     run: u64,
     wal: Option<wal::Writer>,
     /// Whether the next sync also syncs the directory, as the first sync of a journal or write-ahead log does.
-    names_directory: bool,
+    syncs_directory: bool,
     lock: LockKind,
 }
 
@@ -206,7 +206,7 @@ impl DatabaseHandle for Handle {
             Handle::File(open) => {
                 let mut shared = lock(&open.drive);
                 shared.sync(&open.name, open.run)?;
-                if std::mem::take(&mut open.names_directory) {
+                if std::mem::take(&mut open.syncs_directory) {
                     shared.sync_directory();
                 }
                 Ok(())

@@ -71,7 +71,7 @@ impl Drive {
     pub fn new(seed: u64) -> Drive {
         Drive::register(Shared {
             files: BTreeMap::new(),
-            unnamed: BTreeSet::new(),
+            unsynced_names: BTreeSet::new(),
             deleted: BTreeMap::new(),
             run: 1,
             is_dead: false,
@@ -255,7 +255,7 @@ impl Drive {
     pub fn restore(&self, image: &Image) {
         let mut shared = self.shared();
         shared.files = image.iter().map(|(name, bytes)| (name.clone(), File::new(bytes.clone()))).collect();
-        shared.unnamed.clear();
+        shared.unsynced_names.clear();
         shared.deleted.clear();
         // Open handles must not write into the new files.
         shared.run += 1;

@@ -44,7 +44,7 @@ pub(super) struct Unreadable {
 pub(super) struct Shared {
     pub(super) files: BTreeMap<String, File>,
     /// New files whose directory was not synced yet.
-    pub(super) unnamed: BTreeSet<String>,
+    pub(super) unsynced_names: BTreeSet<String>,
     /// Deleted files whose directory was not synced yet.
     pub(super) deleted: BTreeMap<String, File>,
     /// Incremented each time the drive is reopened. Handles from an earlier run are unusable.
@@ -106,7 +106,7 @@ impl Shared {
     pub(super) fn create(&mut self, name: &str, run: u64) -> io::Result<()> {
         self.begin(Operation::Create, name, run)?;
         self.files.insert(name.into(), File::new(Vec::new()));
-        self.unnamed.insert(name.into());
+        self.unsynced_names.insert(name.into());
         Ok(())
     }
 
@@ -174,14 +174,14 @@ impl Shared {
     }
 
     pub(super) fn sync_directory(&mut self) {
-        self.unnamed.clear();
+        self.unsynced_names.clear();
         self.deleted.clear();
     }
 
     pub(super) fn delete(&mut self, name: &str, run: u64) -> io::Result<()> {
         self.begin(Operation::Delete, name, run)?;
         let file = self.files.remove(name).ok_or(io::ErrorKind::NotFound)?;
-        if !self.unnamed.remove(name) {
+        if !self.unsynced_names.remove(name) {
             self.deleted.insert(name.into(), file);
         }
         Ok(())
@@ -190,18 +190,18 @@ impl Shared {
     /// Simulates a power failure. Unsynced creations, deletions and writes may each be undone.
     pub(super) fn crash(&mut self, survivors: &mut Survivors<'_>) {
         self.is_dead = true;
-        let mut happened = |rng_odds: f64| match survivors {
+        let mut survives = |probability: f64| match survivors {
             Survivors::None => false,
             Survivors::All => true,
-            Survivors::Drawn(rng) => rng.random_bool(rng_odds),
+            Survivors::Drawn(rng) => rng.random_bool(probability),
         };
-        for name in std::mem::take(&mut self.unnamed) {
-            if !happened(0.5) {
+        for name in std::mem::take(&mut self.unsynced_names) {
+            if !survives(0.5) {
                 self.files.remove(&name);
             }
         }
         for (name, file) in std::mem::take(&mut self.deleted) {
-            if !happened(0.5) {
+            if !survives(0.5) {
                 self.files.entry(name).or_insert(file);
             }
         }

@@ -30,14 +30,14 @@ impl Writer {
             header.copy_from_slice(data);
             header[16..24].copy_from_slice(&draw().to_be_bytes());
             let sum = checksum(is_big_endian(&header), [0, 0], &header[..24]);
-            put(&mut header[24..], sum);
+            write_words(&mut header[24..], sum);
             file.write(0, &header);
             *self = Writer { frames: 0, sum: Some(sum) };
             return;
         }
-        let Some((frame, rest)) = frame_at(file, offset) else { return file.write(offset, data) };
-        let at = offset - rest;
-        match rest {
+        let Some((frame, offset_in_frame)) = frame_at(file, offset) else { return file.write(offset, data) };
+        let start = offset - offset_in_frame;
+        match offset_in_frame {
             0 if data.len() == FRAME_HEADER_BYTES => {
                 // A frame header holds the page number and database size (0..8), the salts (8..16) and the checksum
                 // (16..24). Keep the first part, and copy our salts from the log header.
@@ -49,32 +49,32 @@ impl Writer {
                 // pages.
                 if frame < self.frames {
                     self.sum = None;
-                    self.seal(file, frame, at);
+                    self.write_frame_checksum(file, frame, start);
                 }
             }
             FRAME_HEADER_BYTES => {
                 file.write(offset, data);
-                self.seal(file, frame, at);
+                self.write_frame_checksum(file, frame, start);
             }
             _ => file.write(offset, data),
         }
     }
 
-    /// Writes the checksum of a complete frame, which starts at the file offset `at`.
-    fn seal(&mut self, file: &mut File, frame: usize, at: usize) {
+    /// Writes the checksum of a complete frame, which starts at the file offset `start`.
+    fn write_frame_checksum(&mut self, file: &mut File, frame: usize, start: usize) {
         let bytes = file.bytes();
-        let page = at + FRAME_HEADER_BYTES..at + FRAME_HEADER_BYTES + page_bytes(bytes);
+        let page = start + FRAME_HEADER_BYTES..start + FRAME_HEADER_BYTES + page_bytes(bytes);
         // Each checksum continues from the previous one. Unless we have that cached, read it from the previous frame's
         // header, or from the log header for the first frame.
-        let before = self.sum.filter(|_| self.frames == frame).unwrap_or_else(|| match frame {
-            0 => get(&bytes[24..32]),
-            _ => get(&bytes[at - page.len() - 8..at - page.len()]),
+        let previous_sum = self.sum.filter(|_| self.frames == frame).unwrap_or_else(|| match frame {
+            0 => read_words(&bytes[24..32]),
+            _ => read_words(&bytes[start - page.len() - 8..start - page.len()]),
         });
-        let big = is_big_endian(bytes);
-        let sum = checksum(big, checksum(big, before, &bytes[at..at + 8]), &bytes[page]);
+        let big_endian = is_big_endian(bytes);
+        let sum = checksum(big_endian, checksum(big_endian, previous_sum, &bytes[start..start + 8]), &bytes[page]);
         let mut stored = [0; 8];
-        put(&mut stored, sum);
-        file.write(at + 16, &stored);
+        write_words(&mut stored, sum);
+        file.write(start + 16, &stored);
         self.sum = (frame >= self.frames).then_some(sum);
         self.frames = self.frames.max(frame + 1);
     }
@@ -83,12 +83,12 @@ impl Writer {
 /// Returns the number of the frame at a file offset, and the offset within that frame.
 fn frame_at(file: &File, offset: usize) -> Option<(usize, usize)> {
     let frame_bytes = FRAME_HEADER_BYTES + page_bytes(file.bytes().get(..HEADER_BYTES)?);
-    let behind = offset.checked_sub(HEADER_BYTES)?;
-    Some((behind / frame_bytes, behind % frame_bytes))
+    let after_header = offset.checked_sub(HEADER_BYTES)?;
+    Some((after_header / frame_bytes, after_header % frame_bytes))
 }
 
 fn page_bytes(header: &[u8]) -> usize {
-    get(&header[8..16])[0] as usize
+    read_words(&header[8..16])[0] as usize
 }
 
 fn is_big_endian(header: &[u8]) -> bool {
@@ -96,13 +96,13 @@ fn is_big_endian(header: &[u8]) -> bool {
 }
 
 /// Decodes two big-endian words.
-fn get(bytes: &[u8]) -> [u32; 2] {
-    let word = |at: usize| u32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
+fn read_words(bytes: &[u8]) -> [u32; 2] {
+    let word = |start: usize| u32::from_be_bytes([bytes[start], bytes[start + 1], bytes[start + 2], bytes[start + 3]]);
     [word(0), word(4)]
 }
 
 /// Encodes a checksum as two big-endian words.
-fn put(bytes: &mut [u8], sum: [u32; 2]) {
+fn write_words(bytes: &mut [u8], sum: [u32; 2]) {
     bytes[..4].copy_from_slice(&sum[0].to_be_bytes());
     bytes[4..8].copy_from_slice(&sum[1].to_be_bytes());
 }

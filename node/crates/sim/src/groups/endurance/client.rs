@@ -30,7 +30,7 @@ pub(super) struct Client {
     /// When the client last got an answer that made progress.
     pub(super) progress_ms: u64,
     /// Unanswered requests, each with the time it was sent.
-    asked: BTreeMap<Ticket, (u64, Op)>,
+    pending: BTreeMap<Ticket, (u64, Op)>,
     submitted: usize,
     has_work: bool,
     is_purged: bool,
@@ -47,7 +47,7 @@ impl Client {
         Client {
             rng: StdRng::seed_from_u64(seed),
             progress_ms: 0,
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             submitted: 0,
             has_work: true,
             is_purged: false,
@@ -92,7 +92,7 @@ impl Client {
             max_attempts: 100,
             ..NewJob::default()
         };
-        self.ask(group, Op::Submit(Submit::of(vec![job])))
+        self.send(group, Op::Submit(Submit::of(vec![job])))
     }
 
     /// Corrupts different jobs on each healthy node, once all of them have stored all jobs. Returns whether that is
@@ -111,7 +111,7 @@ impl Client {
     pub(super) fn work(&mut self, group: &mut Cluster) -> Result<bool, Violation> {
         if self.in_flight(group) == 0 && !self.to_run.is_empty() {
             let (queues, handlers) = (vec![WORK.into()], vec![HANDLER.into()]);
-            self.ask(
+            self.send(
                 group,
                 Op::Claim(Claim {
                     worker: "w".into(),
@@ -134,7 +134,7 @@ impl Client {
     /// Cancels the whole backlog at once.
     pub(super) fn cancel(&mut self, group: &mut Cluster) -> Result<bool, Violation> {
         if self.in_flight(group) == 0 {
-            self.to_cancel.clone().into_iter().try_for_each(|job| self.ask(group, Op::Cancel(Cancel { job })))?;
+            self.to_cancel.clone().into_iter().try_for_each(|job| self.send(group, Op::Cancel(Cancel { job })))?;
         }
         Ok(self.to_cancel.is_empty())
     }
@@ -152,15 +152,15 @@ impl Client {
     /// Sends a purge unless a request is in flight. Returns whether a purge has been answered.
     pub(super) fn purge_again(&mut self, group: &mut Cluster) -> Result<bool, Violation> {
         if self.in_flight(group) == 0 {
-            self.ask(group, Op::Purge(Purge { queue: Some(BACKLOG.into()), state: None, older_than_ms: 0 }))?;
+            self.send(group, Op::Purge(Purge { queue: Some(BACKLOG.into()), state: None, older_than_ms: 0 }))?;
         }
         Ok(self.is_purged)
     }
 
     /// Handles an answer, and checks that the group has not refused the request or damaged a job.
-    pub(super) fn happened(&mut self, now_ms: u64, event: ClusterEvent) -> Result<(), Violation> {
+    pub(super) fn handle_event(&mut self, now_ms: u64, event: ClusterEvent) -> Result<(), Violation> {
         let ClusterEvent::Answered(ticket, answer) = event else { return Ok(()) };
-        let Some((_, op)) = self.asked.remove(&ticket) else { return Ok(()) };
+        let Some((_, op)) = self.pending.remove(&ticket) else { return Ok(()) };
         let reply = match answer {
             Some(Ok(applied)) => applied.reply,
             Some(Err(
@@ -175,12 +175,12 @@ impl Client {
             }
         };
         match (op, reply) {
-            (Op::Submit(Submit { mut jobs, .. }), Reply::Submitted(Ok(made))) => {
+            (Op::Submit(Submit { mut jobs, .. }), Reply::Submitted(Ok(submitted))) => {
                 let (job, _) = jobs.remove(0);
                 if job.queue == WORK {
-                    self.to_run.insert(made[0].id, job.payload.to_bytes());
+                    self.to_run.insert(submitted[0].id, job.payload.to_bytes());
                 } else {
-                    self.to_cancel.insert(made[0].id);
+                    self.to_cancel.insert(submitted[0].id);
                 }
                 self.submitted += 1;
                 self.progress_ms = now_ms;
@@ -209,18 +209,18 @@ impl Client {
         Ok(())
     }
 
-    fn ask(&mut self, group: &mut Cluster, op: Op) -> Result<(), Violation> {
+    fn send(&mut self, group: &mut Cluster, op: Op) -> Result<(), Violation> {
         if let Some(leader) = group.leader() {
-            self.asked.insert(group.request(leader, op.clone())?, (group.now_us() / 1000, op));
+            self.pending.insert(group.request(leader, op.clone())?, (group.now_us() / 1000, op));
         }
         Ok(())
     }
 
     /// Drops the requests that have timed out, and returns how many remain.
     fn in_flight(&mut self, group: &Cluster) -> usize {
-        for (_, (_, op)) in self.asked.extract_if(.., |_, (at_ms, _)| group.now_us() / 1000 - *at_ms > TIMEOUT_MS) {
+        for (_, (_, op)) in self.pending.extract_if(.., |_, (at_ms, _)| group.now_us() / 1000 - *at_ms > TIMEOUT_MS) {
             self.may_have_lost_claim |= matches!(op, Op::Claim(_));
         }
-        self.asked.len()
+        self.pending.len()
     }
 }

@@ -1,5 +1,5 @@
 //! An endurance run with lasting faults. Memory and disks are small, and a minority of the nodes stays broken until the
-//! `way_back` phase, in which the faults end and the nodes must catch up. Each healthy node also has a flipped bit in
+//! `recovery` phase, in which the faults end and the nodes must catch up. Each healthy node also has a flipped bit in
 //! some of its jobs.
 //!
 //! Clients submit more jobs than fit into memory, run some of them, and cancel and purge the rest. Invariants:
@@ -9,9 +9,9 @@
 //!   their size limits.
 
 mod client;
-mod lasting;
 mod outage;
-mod way_back;
+mod persistent_fault;
+mod recovery;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +23,7 @@ use raftdeck_replica::{group::LogCompaction, scheduler::Pacing};
 use raftdeck_shared::cluster::Timing;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
-use self::{client::Client, lasting::Lasting};
+use self::{client::Client, persistent_fault::PersistentFault};
 use super::{controller::Controllers, nodes::Nodes};
 use crate::{
     cluster::{Cluster, Options, event::ClusterEvent, transcript},
@@ -35,7 +35,7 @@ use crate::{
 const BUDGET_BYTES: u64 = 2 << 20;
 
 /// How many bytes the log retains. The state database also counts as behind once its next write exceeds this size.
-const KEPT_BYTES: usize = 16 << 10;
+const LOG_RETAINED_BYTES: usize = 16 << 10;
 
 /// The disk capacity for one replica. The two write-ahead logs take 4 MiB each.
 const DISK_BYTES: usize = 20 << 20;
@@ -51,7 +51,7 @@ const STALL_MS_MAX: u64 = 20_000;
 pub(crate) fn run(options: &SwarmOptions, outcome: &mut Outcome) {
     let mut run = EnduranceRun::new(options, outcome);
     let ended = catch_unwind(AssertUnwindSafe(|| run.phases()));
-    let violation = ended.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic))).err();
+    let violation = ended.unwrap_or_else(|panic| Err(Violation::from_panic(&*panic))).err();
     outcome.violation = violation;
 }
 
@@ -61,8 +61,8 @@ struct EnduranceRun<'a> {
     rng: StdRng,
     nodes: Nodes,
     controllers: Controllers,
-    broken: BTreeMap<NodeId, Lasting>,
-    is_on_way_back: bool,
+    broken: BTreeMap<NodeId, PersistentFault>,
+    is_recovering: bool,
     /// The nodes that we have stopped on purpose.
     down: BTreeSet<NodeId>,
     /// The capacity of each node's disk, where all its groups share one.
@@ -76,8 +76,8 @@ impl<'a> EnduranceRun<'a> {
         let mut rng = StdRng::seed_from_u64(!outcome.seed);
         let groups = if options.groups == 1 { 1 } else { rng.random_range(2..=3) };
         let count = if rng.random_bool(0.8) { 3 } else { 5 };
-        let mut compaction = LogCompaction::new(10_000, KEPT_BYTES);
-        compaction.behind_bytes = KEPT_BYTES;
+        let mut compaction = LogCompaction::new(10_000, LOG_RETAINED_BYTES);
+        compaction.behind_bytes = LOG_RETAINED_BYTES;
         compaction.deleted_bytes_max = WRITE_BYTES_MAX / 2;
         let disk_us = 50..=rng.random_range(200..10_000);
         // Vary the timing, from that of a local cluster to the slower one that `init` configures.
@@ -91,7 +91,7 @@ impl<'a> EnduranceRun<'a> {
             is_state_instant: false,
             budget_bytes: BUDGET_BYTES * groups as u64,
             free_bytes_min: FREE_BYTES_MIN,
-            ..Options::calm(count, rng.random())
+            ..Options::fault_free(count, rng.random())
         });
         let clients = (0..groups).map(|at| (at > 0 || groups == 1).then(|| Client::new(rng.random()))).collect();
         EnduranceRun {
@@ -101,7 +101,7 @@ impl<'a> EnduranceRun<'a> {
             nodes,
             controllers: Controllers::default(),
             broken: BTreeMap::new(),
-            is_on_way_back: false,
+            is_recovering: false,
             down: BTreeSet::new(),
             disks: BTreeMap::new(),
             clients,
@@ -110,7 +110,7 @@ impl<'a> EnduranceRun<'a> {
 
     /// Runs all phases in order.
     fn phases(&mut self) -> Result<(), Violation> {
-        self.say("a new cluster, with faults that last");
+        self.log_line("a new cluster, with faults that last");
         let ids = self.nodes.first().ids();
         for &node in &ids {
             self.nodes.add(node)?;
@@ -123,9 +123,9 @@ impl<'a> EnduranceRun<'a> {
         self.until("the first submits", |client, group| client.submit(group, 30))?;
         // Break a minority. The remaining nodes must get through all of the following phases.
         for node in ids.iter().copied().sample(&mut self.rng, ids.len() / 2) {
-            let fault = Lasting::draw(&mut self.rng);
+            let fault = PersistentFault::draw(&mut self.rng);
             *self.outcome.counts.faults.entry(fault.name()).or_default() += 1;
-            self.say(&format!("{} {node}", fault.name()));
+            self.log_line(&format!("{} {node}", fault.name()));
             self.nodes.groups.iter_mut().for_each(|group| fault.begin(group, node));
             self.broken.insert(node, fault);
         }
@@ -136,7 +136,7 @@ impl<'a> EnduranceRun<'a> {
         self.until("the repairs", |client, group| Ok(client.is_repaired(group)))?;
         self.until("the cancels", Client::cancel)?;
         self.until("the purge", |client, group| client.purge(group, &healthy))?;
-        self.find_way_back()?;
+        self.run_recovery_phase()?;
         self.diagnose_outage()
     }
 
@@ -176,35 +176,35 @@ impl<'a> EnduranceRun<'a> {
         self.nodes.step()?;
         for at in 0..self.nodes.groups.len() {
             for (node, fault) in &self.broken {
-                fault.go_on(&mut self.nodes.groups[at], *node)?;
+                fault.sustain(&mut self.nodes.groups[at], *node)?;
             }
             for (at_us, event) in self.nodes.groups[at].take_events() {
                 if let Some(line) = self.has_transcript.then(|| transcript::line(&event)).flatten() {
-                    self.say(&format!("g{} {line}", at + 1));
+                    self.log_line(&format!("g{} {line}", at + 1));
                 }
                 if let ClusterEvent::DiskFailed(node, why) = &event
-                    && self.is_on_way_back
+                    && self.is_recovering
                     && why.contains("full")
                 {
                     return Err(Violation::NotServed(format!("{node} has filled its disk: {why}")));
                 }
-                self.clients[at].as_mut().map_or(Ok(()), |client| client.happened(at_us / 1000, event))?;
+                self.clients[at].as_mut().map_or(Ok(()), |client| client.handle_event(at_us / 1000, event))?;
             }
             let group = &self.nodes.groups[at];
             group
                 .ids()
                 .into_iter()
-                .filter(|node| !self.broken.contains_key(node) && !self.is_on_way_back)
+                .filter(|node| !self.broken.contains_key(node) && !self.is_recovering)
                 .try_for_each(|node| check_healthy(group, node))?;
         }
-        if self.is_on_way_back && self.nodes.now_ms().is_multiple_of(lasting::RESTART_EVERY_MS) {
+        if self.is_recovering && self.nodes.now_ms().is_multiple_of(persistent_fault::RESTART_EVERY_MS) {
             let first = &mut self.nodes.groups[0];
             first.ids().into_iter().filter(|node| !self.down.contains(node)).try_for_each(|node| first.start(node))?;
         }
         self.controllers.step(&mut self.nodes, &mut self.rng)
     }
 
-    fn say(&mut self, line: &str) {
+    fn log_line(&mut self, line: &str) {
         if self.has_transcript {
             self.outcome.transcript.push(format!("{:>10.1} {line}", self.nodes.now_ms() as f64));
         }

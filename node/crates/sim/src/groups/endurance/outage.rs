@@ -29,23 +29,23 @@ impl EnduranceRun<'_> {
         }
         // Watch the last group, which always has load.
         let mut commit = self.loaded_group().committed();
-        let mut still_ms = 0;
-        let mut moving_ms = 0;
+        let mut stalled_for_ms = 0;
+        let mut committing_for_ms = 0;
         for _ in 0..OUTAGE_MS / CHECK_INTERVAL_MS {
             self.load_for(CHECK_INTERVAL_MS)?;
             let group = self.loaded_group();
-            let has_moved = std::mem::replace(&mut commit, group.committed()) != group.committed();
-            still_ms = if has_moved { 0 } else { still_ms + CHECK_INTERVAL_MS };
-            moving_ms = if has_moved { moving_ms + CHECK_INTERVAL_MS } else { 0 };
+            let has_committed = std::mem::replace(&mut commit, group.committed()) != group.committed();
+            stalled_for_ms = if has_committed { 0 } else { stalled_for_ms + CHECK_INTERVAL_MS };
+            committing_for_ms = if has_committed { committing_for_ms + CHECK_INTERVAL_MS } else { 0 };
             let is_diagnosed = commits::stalled_ms(&Vec::from_iter(&statuses(group))).is_some();
-            if still_ms >= DETECTION_MS && !is_diagnosed {
-                return Err(wrong("nothing commits, and no problem says so", group));
+            if stalled_for_ms >= DETECTION_MS && !is_diagnosed {
+                return Err(wrong_diagnosis("nothing commits, and no problem says so", group));
             }
-            if moving_ms > CHECK_INTERVAL_MS && is_diagnosed {
-                return Err(wrong("a group that commits counts as stalled", group));
+            if committing_for_ms > CHECK_INTERVAL_MS && is_diagnosed {
+                return Err(wrong_diagnosis("a group that commits counts as stalled", group));
             }
         }
-        if still_ms >= DETECTION_MS {
+        if stalled_for_ms >= DETECTION_MS {
             *self.outcome.counts.faults.entry("diagnosed-outage").or_default() += 1;
         }
 
@@ -59,9 +59,9 @@ impl EnduranceRun<'_> {
         }
         self.until_all_have_entry_after(commit)?;
         self.load_for(2 * CHECK_INTERVAL_MS)?;
-        let is_calm = |status: &GroupStatus| status.commit_stalled_ms == 0 && status.stalled_nodes.is_empty();
-        match self.nodes.groups.iter().find(|group| !statuses(group).iter().all(is_calm)) {
-            Some(group) => Err(wrong("a stall remains after the recovery", group)),
+        let reports_no_stall = |status: &GroupStatus| status.commit_stalled_ms == 0 && status.stalled_nodes.is_empty();
+        match self.nodes.groups.iter().find(|group| !statuses(group).iter().all(reports_no_stall)) {
+            Some(group) => Err(wrong_diagnosis("a stall remains after the recovery", group)),
             None => Ok(()),
         }
     }
@@ -73,13 +73,13 @@ impl EnduranceRun<'_> {
             return self.crash(node);
         }
         if self.rng.random_ratio(1, 3) {
-            self.say(&format!("hang the disk of {node}"));
+            self.log_line(&format!("hang the disk of {node}"));
             self.nodes.groups.iter_mut().for_each(|group| group.hang_disk(node));
             return Ok(());
         }
         let traffic = if self.rng.random() { Traffic::All } else { Traffic::Entries };
         let is_deaf: bool = self.rng.random();
-        self.say(&format!("lose {traffic:?} {} {node}", if is_deaf { "to" } else { "from" }));
+        self.log_line(&format!("lose {traffic:?} {} {node}", if is_deaf { "to" } else { "from" }));
         for group in &mut self.nodes.groups {
             for &peer in ids.iter().filter(|peer| **peer != node) {
                 if is_deaf { group.cut_one_way(peer, node, traffic) } else { group.cut_one_way(node, peer, traffic) }
@@ -97,6 +97,6 @@ fn statuses(group: &Cluster) -> Vec<GroupStatus> {
     group.ids().into_iter().filter_map(|node| group.replica(node)).map(group_status).collect()
 }
 
-fn wrong(what: &str, group: &Cluster) -> Violation {
+fn wrong_diagnosis(what: &str, group: &Cluster) -> Violation {
     Violation::NotServed(format!("wrong diagnosis: {what}; {}", group.describe()))
 }

@@ -24,7 +24,7 @@ use crate::violation::Violation;
 pub(super) const HANDLER: &str = "h";
 
 /// After this long without faults, every group has a leader and no request is still in flight.
-pub(super) const REST_MS: u64 = 1_500;
+pub(super) const SETTLE_MS: u64 = 1_500;
 
 pub(super) struct Client {
     pub(super) runtime: Runtime,
@@ -69,12 +69,12 @@ impl Client {
     }
 
     /// Returns a random number less than `below`.
-    pub(super) async fn draw(&self, below: usize) -> usize {
-        self.runtime.with(move |world| world.rng.random_range(0..below)).await
+    pub(super) async fn random_below(&self, below: usize) -> usize {
+        self.runtime.with_world(move |world| world.rng.random_range(0..below)).await
     }
 
     pub(super) async fn any_node(&self) -> NodeId {
-        self.runtime.with(World::any_node).await
+        self.runtime.with_world(World::any_node).await
     }
 
     pub(super) async fn leader(&self, group: GroupId) -> NodeId {
@@ -83,15 +83,15 @@ impl Client {
 
     /// Records that the run has reached a situation of interest.
     pub(super) async fn reached(&self, what: &'static str) {
-        self.runtime.with(move |world| world.reached.push(what)).await;
+        self.runtime.with_world(move |world| world.reached.push(what)).await;
     }
 
     /// Runs `work` with faults enabled, and then waits for the cluster to settle.
     pub(super) async fn with_faults<T>(&self, work: impl Future<Output = T>) -> T {
-        self.runtime.with(|world| world.has_faults = true).await;
+        self.runtime.with_world(|world| world.has_faults = true).await;
         let outcome = work.await;
-        self.runtime.with(|world| world.has_faults = false).await;
-        self.runtime.sleep(REST_MS).await;
+        self.runtime.with_world(|world| world.has_faults = false).await;
+        self.runtime.sleep(SETTLE_MS).await;
         outcome
     }
 
@@ -154,7 +154,7 @@ impl Client {
             let group = host.group(id)?;
             submit.read = Some(readings_for(&host, group, &submit).await?);
             match group.propose_own(Op::Submit(submit)).await?.reply {
-                Reply::Submitted(Ok(made)) => Ok(made[0].id),
+                Reply::Submitted(Ok(submitted)) => Ok(submitted[0].id),
                 other => Err(PeerError::new(Cause::NotDone(NotDone::Superseded), format!("{other:?}"))),
             }
         };
@@ -208,7 +208,7 @@ impl Client {
         claim: wire::ClaimRequest,
     ) -> Result<Vec<JobId>, PeerError> {
         let groups = GroupSet::of_queues(&claim.queues, self.group_count);
-        let turn = self.draw(self.group_count).await;
+        let turn = self.random_below(self.group_count).await;
         let work = move |host: Process| async move {
             claims::claim(&host, &host.users.authenticate(user)?, groups, claim, turn).await
         };

@@ -13,7 +13,7 @@ use raftdeck_shared::cluster::JobSettings;
 use tokio_rusqlite::rusqlite::Connection;
 
 use super::runtime::Runtime;
-use crate::cluster::Steer;
+use crate::cluster::Control;
 
 pub(super) struct Group {
     runtime: Runtime,
@@ -46,9 +46,9 @@ impl Group {
 
     async fn request(&self, proposal: Proposal<group::Op>) -> Result<Applied<group::Reply>, PeerError> {
         let Group { node, id, .. } = *self;
-        let sent = self.runtime.with(move |world| {
+        let sent = self.runtime.with_world(move |world| {
             let ticket = world.group(id).propose_for_program(node, proposal);
-            world.checked(ticket)
+            world.ok_or_record(ticket)
         });
         let ticket = sent.await.ok_or_else(stopping)?;
         self.runtime.until(move |world| world.group(id).take_outcome(ticket)).await.map_err(|refused| match refused {
@@ -77,9 +77,9 @@ impl LocalGroup for Group {
 
     async fn read_barrier(&self, _min_index: u64) -> Result<(), PeerError> {
         let Group { node, id, .. } = *self;
-        let sent = self.runtime.with(move |world| {
-            let ticket = world.group(id).steer(node, Steer::Read);
-            world.checked(ticket)
+        let sent = self.runtime.with_world(move |world| {
+            let ticket = world.group(id).control(node, Control::Read);
+            world.ok_or_record(ticket)
         });
         let ticket = sent.await.ok_or_else(stopping)?;
         let is_confirmed = self.runtime.until(move |world| world.reads.remove(&(id, ticket))).await;
@@ -91,7 +91,7 @@ impl LocalGroup for Group {
         read: impl FnOnce(&Replica) -> T + Send + 'static,
     ) -> Result<T, PeerError> {
         let Group { node, id, .. } = *self;
-        self.runtime.with(move |world| world.group(id).replica(node).map(read)).await.ok_or_else(stopping)
+        self.runtime.with_world(move |world| world.group(id).replica(node).map(read)).await.ok_or_else(stopping)
     }
 
     async fn read_state_db<T: Send + 'static>(
@@ -99,7 +99,7 @@ impl LocalGroup for Group {
         read: impl FnMut(&Connection, &StateStore) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, PeerError> {
         let Group { node, id, .. } = *self;
-        let outcome = self.runtime.with(move |world| world.group(id).read_state(node, read)).await;
+        let outcome = self.runtime.with_world(move |world| world.group(id).read_state(node, read)).await;
         outcome
             .ok_or_else(stopping)?
             .map_err(|error| PeerError::new(Cause::Refused(Refusal::DataLoss), error.to_string()))

@@ -19,7 +19,7 @@ use std::{
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use self::{client::Client, process::Processes, runtime::Executor, world::World};
-use super::{across::Across, controller::Controllers, nodes::Nodes};
+use super::{controller::Controllers, cross_group::CrossGroupWorkload, nodes::Nodes};
 use crate::{
     cluster::{Options, event::ClusterEvent, transcript},
     outcome::{Outcome, SwarmOptions},
@@ -31,8 +31,8 @@ const RUN_MS_MAX: u64 = 400_000;
 
 /// Runs the stories, and adds the results to the outcome of a seed.
 pub(crate) fn run(options: &SwarmOptions, outcome: &mut Outcome) {
-    let ended = catch_unwind(AssertUnwindSafe(|| tell_stories(options, outcome)));
-    outcome.violation = ended.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic))).err();
+    let ended = catch_unwind(AssertUnwindSafe(|| run_stories(options, outcome)));
+    outcome.violation = ended.unwrap_or_else(|panic| Err(Violation::from_panic(&*panic))).err();
 }
 
 fn new_world(seed: u64) -> Result<World, Violation> {
@@ -42,27 +42,27 @@ fn new_world(seed: u64) -> Result<World, Violation> {
     // Allow slow disks, so that committing an entry can take longer than a read.
     let disk_us = 50..=rng.random_range(200..40_000);
     let options =
-        || Options { disk_us: disk_us.clone(), is_state_instant: false, ..Options::calm(count, rng.random()) };
+        || Options { disk_us: disk_us.clone(), is_state_instant: false, ..Options::fault_free(count, rng.random()) };
     let mut nodes = Nodes::new(count, groups, (count as usize, 1), options);
     nodes.first().ids().into_iter().try_for_each(|node| nodes.add(node))?;
     Ok(World::new(nodes, rng))
 }
 
 /// Steps the cluster and the async tasks in turn, until the stories have ended or time is up.
-fn tell_stories(options: &SwarmOptions, outcome: &mut Outcome) -> Result<(), Violation> {
+fn run_stories(options: &SwarmOptions, outcome: &mut Outcome) -> Result<(), Violation> {
     let mut world = new_world(outcome.seed)?;
     let mut controllers = Controllers::default();
-    let mut senders = Across::new(outcome.seed);
+    let mut senders = CrossGroupWorkload::new(outcome.seed);
     let processes = Arc::new(Processes::default());
     let mut executor = Executor::default();
     let runtime = executor.runtime.clone();
     let client = Client { runtime, processes: Arc::clone(&processes), group_count: world.nodes.groups.len() };
-    let mut told = executor.runtime.spawn(None, stories::tell_all(client));
+    let mut stories_result = executor.runtime.spawn(None, stories::run_all(client));
     let mut last_reached = "the start";
     while world.nodes.now_ms() < RUN_MS_MAX {
         world.step_faults()?;
         world.nodes.step()?;
-        world.follow_configs();
+        world.update_configs();
         controllers.step(&mut world.nodes, &mut world.rng)?;
         senders.step(&mut world.nodes.groups)?;
         for at in 0..world.nodes.groups.len() {
@@ -70,20 +70,20 @@ fn tell_stories(options: &SwarmOptions, outcome: &mut Outcome) -> Result<(), Vio
                 if let Some(line) = options.transcript.then(|| transcript::line(&event)).flatten() {
                     outcome.transcript.push(format!("{:>10.1} g{} {line}", at_us as f64 / 1000.0, at + 1));
                 }
-                senders.happened(&world.nodes.groups, at, &event)?;
-                if let ClusterEvent::Steered(ticket, answer) = event {
+                senders.handle_event(&world.nodes.groups, at, &event)?;
+                if let ClusterEvent::ControlAnswered(ticket, answer) = event {
                     world.reads.insert((world.nodes.groups[at].group(), ticket), matches!(answer, Some(Ok(_))));
                 }
             }
         }
-        processes.follow(&world.nodes, &executor.runtime);
+        processes.sync_with_nodes(&world.nodes, &executor.runtime);
         executor.run(&mut world);
         for reached in world.reached.drain(..) {
             *outcome.counts.reached.entry(reached).or_default() += 1;
             last_reached = reached;
         }
         world.violation.take().map_or(Ok(()), Err)?;
-        if let Ok(ended) = told.try_recv() {
+        if let Ok(ended) = stories_result.try_recv() {
             return ended;
         }
     }

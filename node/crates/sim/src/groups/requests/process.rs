@@ -47,7 +47,7 @@ impl Processes {
     }
 
     /// Starts and stops processes to match their nodes, and publishes the current state of their replicas.
-    pub(super) fn follow(self: &Arc<Self>, nodes: &Nodes, runtime: &Runtime) {
+    pub(super) fn sync_with_nodes(self: &Arc<Self>, nodes: &Nodes, runtime: &Runtime) {
         let mut processes = self.lock();
         for node in nodes.first().ids() {
             let Some(first) = nodes.first().replica(node) else {
@@ -83,8 +83,8 @@ impl Processes {
 
 impl Process {
     /// Simulates the trip of a request or reply over the network, which may delay or lose it.
-    async fn travel(&self) -> Result<(), PeerError> {
-        match self.runtime.with(World::travel_ms).await {
+    async fn cross_network(&self) -> Result<(), PeerError> {
+        match self.runtime.with_world(World::network_delay_ms).await {
             None => return Err(PeerError::new(Cause::Unknown(Unknown::Unreachable), "the connection has broken")),
             Some(0) => {}
             Some(ms) => self.runtime.sleep(ms).await,
@@ -104,9 +104,9 @@ impl Process {
         let attempts = async {
             loop {
                 let leader = self.runtime.until(move |world| world.leader_for(node, group)).await;
-                self.travel().await?;
+                self.cross_network().await?;
                 let outcome = peers.run(leader, &work).await;
-                self.travel().await?;
+                self.cross_network().await?;
                 if !outcome.as_ref().is_err_and(PeerError::is_not_done) {
                     return outcome;
                 }

@@ -24,11 +24,11 @@ use raftdeck_users::audit::{Note, Trail};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use super::{
-    client::{REST_MS, check},
+    client::{SETTLE_MS, check},
     world::World,
 };
 use crate::{
-    cluster::{Cluster, Options, Steer, event::ClusterEvent, transcript},
+    cluster::{Cluster, Control, Options, event::ClusterEvent, transcript},
     groups::nodes::Nodes,
     outcome::{Outcome, SwarmOptions},
     violation::Violation,
@@ -46,8 +46,8 @@ const KEEPS_QUORUM: &str = "no unforced change of members ends a quorum";
 
 /// Runs the removals, and adds the results to the outcome of a seed.
 pub(crate) fn run(options: &SwarmOptions, outcome: &mut Outcome) {
-    let ended = catch_unwind(AssertUnwindSafe(|| RemovalRun::new(options, outcome)?.shrink()));
-    outcome.violation = ended.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic))).err();
+    let ended = catch_unwind(AssertUnwindSafe(|| RemovalRun::new(options, outcome)?.remove_voters()));
+    outcome.violation = ended.unwrap_or_else(|panic| Err(Violation::from_panic(&*panic))).err();
 }
 
 fn note_of_removal(node: NodeId) -> Note {
@@ -67,18 +67,18 @@ impl<'a> RemovalRun<'a> {
         let mut rng = StdRng::seed_from_u64(!outcome.seed);
         let count = rng.random_range(3..=5);
         let voters = (1..=count).map(NodeId).collect::<BTreeSet<_>>();
-        let mut nodes = Nodes::new(count, 1, (voters.len(), 1), || Options::calm(count, rng.random()));
+        let mut nodes = Nodes::new(count, 1, (voters.len(), 1), || Options::fault_free(count, rng.random()));
         voters.iter().try_for_each(|node| nodes.add(*node))?;
         Ok(RemovalRun { world: World::new(nodes, rng), voters, answers: BTreeMap::new(), options, outcome })
     }
 
     /// Gives a minority different cluster files, and then removes voters one by one. The setting that the original
     /// majority agreed on must stay in force throughout.
-    fn shrink(mut self) -> Result<(), Violation> {
+    fn remove_voters(mut self) -> Result<(), Violation> {
         let outvoted = self.draw_voters(self.largest_minority());
         self.edit_files(self.voters.clone(), KEEP_AGREED);
         self.edit_files(outvoted.clone(), KEEP_OUTVOTED);
-        self.rest()?;
+        self.settle()?;
         self.commit()?;
         for _ in 0..REMOVALS_MAX {
             self.remove_with_nodes_down()?;
@@ -109,7 +109,7 @@ impl<'a> RemovalRun<'a> {
         }
         // Only sometimes wait. Otherwise the leader has just heard from these nodes, or has only just been elected.
         if self.world.rng.random_bool(0.3) {
-            self.rest()?;
+            self.settle()?;
         }
 
         let node = *self.voters.iter().choose(&mut self.world.rng).expect("there are voters");
@@ -130,7 +130,7 @@ impl<'a> RemovalRun<'a> {
         let records = self.records_of_removal(node);
         check(records == usize::from(is_removed), "each removal is audited once", (&evidence, records))?;
         if is_removed {
-            self.world.nodes.kill_for_good(node);
+            self.world.nodes.kill_permanently(node);
         }
         Ok(())
     }
@@ -140,7 +140,7 @@ impl<'a> RemovalRun<'a> {
         self.until(|run| {
             let Some(leader) = run.leader() else { return Ok(None) };
             let removal = Change::Remove { node }.with_note(Some(Box::new(note_of_removal(node))));
-            let ticket = run.cluster().steer(leader, Steer::GuardedChange(removal, mode))?;
+            let ticket = run.cluster().control(leader, Control::GuardedChange(removal, mode))?;
             match run.until(|run| Ok(run.answers.remove(&ticket)))? {
                 Ok(_) => Ok(Some(true)),
                 Err(Refused::LosesQuorum(_)) => Ok(Some(false)),
@@ -185,7 +185,7 @@ impl<'a> RemovalRun<'a> {
     }
 
     fn expect_setting(&mut self, keep_finished: u64, invariant: &'static str) -> Result<(), Violation> {
-        self.rest()?;
+        self.settle()?;
         for &node in &self.voters {
             let replica = self.world.nodes.first().replica(node).expect("all voters are up");
             let logged = ClusterSettings::parse(&replica.machine().service().placement.agreed().settings);
@@ -237,8 +237,8 @@ impl<'a> RemovalRun<'a> {
     }
 
     /// Runs long enough for the cluster to settle.
-    fn rest(&mut self) -> Result<(), Violation> {
-        let end_ms = self.world.nodes.now_ms() + REST_MS;
+    fn settle(&mut self) -> Result<(), Violation> {
+        let end_ms = self.world.nodes.now_ms() + SETTLE_MS;
         while self.world.nodes.now_ms() < end_ms {
             self.step()?;
         }
@@ -247,14 +247,14 @@ impl<'a> RemovalRun<'a> {
 
     fn step(&mut self) -> Result<(), Violation> {
         self.world.nodes.step()?;
-        self.world.follow_configs();
+        self.world.update_configs();
         for (at_us, event) in self.cluster().take_events() {
             if self.options.transcript
                 && let Some(line) = transcript::line(&event)
             {
                 self.outcome.transcript.push(format!("{:>10.1} {line}", at_us as f64 / 1000.0));
             }
-            if let ClusterEvent::Steered(ticket, Some(answer)) = event {
+            if let ClusterEvent::ControlAnswered(ticket, Some(answer)) = event {
                 self.answers.insert(ticket, answer);
             }
         }

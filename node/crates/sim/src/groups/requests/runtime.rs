@@ -38,10 +38,10 @@ impl Runtime {
 
     /// Sleeps for `ms`. Even with 0, this waits until the next step.
     pub(super) async fn sleep(&self, ms: u64) {
-        let (ring, rung) = oneshot::channel();
+        let (waker, woken) = oneshot::channel();
         let due_ms = self.now_ms() + ms;
-        self.queues().timers.push((due_ms, ring));
-        rung.await.expect("timers outlast tasks");
+        self.queues().timers.push((due_ms, waker));
+        woken.await.expect("timers outlast tasks");
     }
 
     /// Spawns a task, which keeps running if the receiver is dropped. The receiver fails if the node crashes first.
@@ -57,19 +57,22 @@ impl Runtime {
     }
 
     /// Runs `access` on the world. No virtual time passes.
-    pub(super) async fn with<T: Send + 'static>(&self, access: impl FnOnce(&mut World) -> T + Send + 'static) -> T {
+    pub(super) async fn with_world<T: Send + 'static>(
+        &self,
+        access: impl FnOnce(&mut World) -> T + Send + 'static,
+    ) -> T {
         let (send, outcome) = oneshot::channel();
         self.queues().accesses.push(Box::new(|world| drop(send.send(access(world)))));
         outcome.await.expect("accesses outlast tasks")
     }
 
-    /// Calls `look` once per step until it returns a result.
+    /// Calls `condition` once per step until it returns a result.
     pub(super) async fn until<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&mut World) -> Option<T> + Clone + Send + 'static,
+        condition: impl FnOnce(&mut World) -> Option<T> + Clone + Send + 'static,
     ) -> T {
         loop {
-            if let Some(found) = self.with(look.clone()).await {
+            if let Some(found) = self.with_world(condition.clone()).await {
                 return found;
             }
             self.sleep(0).await;
@@ -89,8 +92,8 @@ impl Executor {
         let now_ms = world.nodes.now_ms();
         self.runtime.queues().now_ms = now_ms;
         let due = Vec::from_iter(self.runtime.queues().timers.extract_if(.., |(due_ms, _)| *due_ms <= now_ms));
-        for (_, ring) in due {
-            let _ = ring.send(()); // Fails if the task is no longer waiting.
+        for (_, waker) in due {
+            let _ = waker.send(()); // Fails if the task is no longer waiting.
         }
         let mut context = Context::from_waker(Waker::noop());
         loop {

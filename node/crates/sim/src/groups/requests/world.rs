@@ -33,12 +33,12 @@ pub(super) struct World {
     /// The default size bound for finished jobs, which a real node derives from its disk. 0 means no bound.
     finished_bytes_max: u64,
     /// The inputs from which each node's configuration was last built.
-    configured: Vec<Basis>,
+    configured: Vec<ConfigInputs>,
 }
 
 /// The inputs to one node's configuration. We only rebuild the configurations when these change.
 #[derive(PartialEq)]
-struct Basis {
+struct ConfigInputs {
     starts: Vec<u64>,
     agreed_version: Option<u64>,
     recorded_files: Option<RecordedFiles>,
@@ -72,7 +72,7 @@ impl World {
     }
 
     /// Unwraps a result. A violation is saved, and ends the run after this step.
-    pub(super) fn checked<T>(&mut self, outcome: Result<T, Violation>) -> Option<T> {
+    pub(super) fn ok_or_record<T>(&mut self, outcome: Result<T, Violation>) -> Option<T> {
         outcome.map_err(|violation| _ = self.violation.get_or_insert(violation)).ok()
     }
 
@@ -91,7 +91,7 @@ impl World {
     }
 
     /// Chooses the network delay of a request or reply. Returns `None` if it is lost.
-    pub(super) fn travel_ms(&mut self) -> Option<u64> {
+    pub(super) fn network_delay_ms(&mut self) -> Option<u64> {
         match self.rng.random_range(0..30) {
             0 if self.has_faults => None,
             1..8 if self.has_faults => Some(self.rng.random_range(0..400)),
@@ -100,7 +100,7 @@ impl World {
     }
 
     /// Cuts a node off from the Raft traffic of these groups. Its forwarded requests still get through.
-    pub(super) fn leave_behind(&mut self, node: NodeId, groups: impl IntoIterator<Item = GroupId>) {
+    pub(super) fn cut_off_raft(&mut self, node: NodeId, groups: impl IntoIterator<Item = GroupId>) {
         for group in groups {
             let group = self.group(group);
             group.ids().into_iter().filter(|peer| *peer != node).for_each(|peer| group.cut(node, peer));
@@ -128,7 +128,7 @@ impl World {
                 1 => self.nodes.groups.iter_mut().for_each(|group| group.pause(node)),
                 _ => {
                     self.unreachable = Some(node);
-                    self.leave_behind(node, GroupId::all(self.nodes.groups.len()));
+                    self.cut_off_raft(node, GroupId::all(self.nodes.groups.len()));
                 }
             }
         }
@@ -148,15 +148,15 @@ impl World {
 
     /// Updates each replica's configuration from its node's cluster file, the settings in the log, and its peers'
     /// reports.
-    pub(super) fn follow_configs(&mut self) {
+    pub(super) fn update_configs(&mut self) {
         let placement = |node| Some(&self.nodes.first().replica(node)?.machine().service().placement);
-        let basis = Vec::from_iter(self.files.keys().map(|&node| Basis {
-            starts: self.nodes.groups.iter().map(|group| group.starts(node)).collect(),
+        let inputs = Vec::from_iter(self.files.keys().map(|&node| ConfigInputs {
+            starts: self.nodes.groups.iter().map(|group| group.run_number(node)).collect(),
             agreed_version: placement(node).map(|placement| placement.agreed().version),
             recorded_files: placement(node).and_then(|placement| placement.recorded_files().cloned()),
             is_reachable: self.is_reachable(node),
         }));
-        if basis == self.configured {
+        if inputs == self.configured {
             return;
         }
         let mut configs = BTreeMap::new();
@@ -177,6 +177,6 @@ impl World {
             }
             self.nodes.groups.iter_mut().for_each(|group| group.set_config(node, config.clone()));
         }
-        self.configured = basis;
+        self.configured = inputs;
     }
 }

@@ -14,7 +14,7 @@
 
 use raftdeck_keys::{Event, Interest};
 
-use super::truth::Truth;
+use super::model::Model;
 use crate::violation::Violation;
 
 /// What one watcher has received across all its streams.
@@ -38,65 +38,68 @@ impl Received {
     }
 
     /// Checks that a response contains exactly the next events due, and ends at a revision boundary.
-    pub(super) fn events(&mut self, events: &[Event], truth: &Truth) -> Result<(), Violation> {
+    pub(super) fn check_events(&mut self, events: &[Event], model: &Model) -> Result<(), Violation> {
         let Some(last) = events.last().map(|event| event.change.modified) else { return Ok(()) };
         // Take one extra event, to check below whether the response ends in the middle of a revision.
-        let due: Vec<&Event> = self.due(truth).take(events.len() + 1).collect();
-        for (at, event) in events.iter().enumerate() {
-            let (change, earlier) = (&event.change, &events[..at]);
+        let due: Vec<&Event> = self.due(model).take(events.len() + 1).collect();
+        for (position, event) in events.iter().enumerate() {
+            let (change, earlier) = (&event.change, &events[..position]);
             let is_same = |other: &Event| (other.change.modified, &other.change.key) == (change.modified, &change.key);
             // Name the first guarantee that this event breaks, if any. The match is on the expected event at this
             // position, or `None` if a different event was expected.
-            let invariant = match due.get(at).filter(|real| is_same(real) && real.change.value == change.value) {
-                _ if !self.wants(event) => "filter",
-                _ if earlier.iter().any(|other| other.change.modified > change.modified) => "ordered",
-                None if self.has_resumed && at == 0 => "resumable",
-                None if change.modified < self.next || earlier.iter().any(is_same) => "unique",
-                None => "reliable",
-                Some(real) if real.change != *change => "create flag",
-                Some(real) if event.previous != real.previous.clone().filter(|_| self.interest.with_previous) => {
-                    "previous value"
-                }
-                Some(_) => continue,
-            };
-            return Err(self.broke(invariant, &format!("expected {:?}, got {event:?}", due.get(at))));
+            let invariant =
+                match due.get(position).filter(|expected| is_same(expected) && expected.change.value == change.value) {
+                    _ if !self.wants(event) => "filter",
+                    _ if earlier.iter().any(|other| other.change.modified > change.modified) => "ordered",
+                    None if self.has_resumed && position == 0 => "resumable",
+                    None if change.modified < self.next || earlier.iter().any(is_same) => "unique",
+                    None => "reliable",
+                    Some(expected) if expected.change != *change => "create flag",
+                    Some(expected)
+                        if event.previous != expected.previous.clone().filter(|_| self.interest.with_previous) =>
+                    {
+                        "previous value"
+                    }
+                    Some(_) => continue,
+                };
+            return Err(self.violation(invariant, &format!("expected {:?}, got {event:?}", due.get(position))));
         }
         if let Some(missing) = due.get(events.len()).filter(|missing| missing.change.modified == last) {
-            return Err(self.broke("atomic", &format!("the response lacks {missing:?}")));
+            return Err(self.violation("atomic", &format!("the response lacks {missing:?}")));
         }
         (self.next, self.has_resumed) = (last + 1, false);
         Ok(())
     }
 
     /// Checks a progress report. The watcher must already have all its events up to `revision`.
-    pub(super) fn progress(&mut self, revision: i64, truth: &Truth) -> Result<(), Violation> {
-        let missing = self.due(truth).next().filter(|missing| missing.change.modified <= revision);
-        if missing.is_some() || !(self.next - 1..=truth.revision).contains(&revision) {
-            return Err(self.broke("bookmarkable", &format!("it got progress to {revision}; missing: {missing:?}")));
+    pub(super) fn check_progress(&mut self, revision: i64, model: &Model) -> Result<(), Violation> {
+        let missing = self.due(model).next().filter(|missing| missing.change.modified <= revision);
+        if missing.is_some() || !(self.next - 1..=model.revision).contains(&revision) {
+            return Err(self.violation("bookmarkable", &format!("it got progress to {revision}; missing: {missing:?}")));
         }
         self.next = revision + 1;
         Ok(())
     }
 
     /// Checks a watch that was cancelled by a compaction. The watcher continues at the compacted revision.
-    pub(super) fn compacted(&mut self, revision: i64, truth: &Truth) -> Result<(), Violation> {
-        if revision <= self.next || !truth.compactions.contains(&revision) {
-            return Err(self.broke("resumable", &format!("it was cancelled for a compaction at {revision}")));
+    pub(super) fn check_compacted(&mut self, revision: i64, model: &Model) -> Result<(), Violation> {
+        if revision <= self.next || !model.compactions.contains(&revision) {
+            return Err(self.violation("resumable", &format!("it was cancelled for a compaction at {revision}")));
         }
         self.next = revision;
         Ok(())
     }
 
-    pub(super) fn is_complete(&self, truth: &Truth) -> Result<(), Violation> {
-        self.due(truth)
+    pub(super) fn check_complete(&self, model: &Model) -> Result<(), Violation> {
+        self.due(model)
             .next()
-            .map_or(Ok(()), |missing| Err(self.broke("reliable", &format!("it never got {missing:?}"))))
+            .map_or(Ok(()), |missing| Err(self.violation("reliable", &format!("it never got {missing:?}"))))
     }
 
     /// Returns the events that the watcher has yet to receive.
-    fn due<'a>(&self, truth: &'a Truth) -> impl Iterator<Item = &'a Event> {
-        let first = truth.events.partition_point(|event| event.change.modified < self.next);
-        truth.events[first..].iter().filter(|event| self.wants(event))
+    fn due<'a>(&self, model: &'a Model) -> impl Iterator<Item = &'a Event> {
+        let first = model.events.partition_point(|event| event.change.modified < self.next);
+        model.events[first..].iter().filter(|event| self.wants(event))
     }
 
     /// Whether an event passes the watcher's filter. A deletion has version 0.
@@ -105,7 +108,7 @@ impl Received {
         !is_skipped && self.interest.span.contains(&event.change.key)
     }
 
-    pub(super) fn broke(&self, invariant: &'static str, evidence: &str) -> Violation {
+    pub(super) fn violation(&self, invariant: &'static str, evidence: &str) -> Violation {
         Violation::Watch { invariant, revision: self.next, evidence: evidence.into() }
     }
 }

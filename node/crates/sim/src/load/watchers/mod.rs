@@ -1,12 +1,12 @@
 //! Clients that write and watch keys under faults. Every tenth seed has them.
 //!
 //! The watchers use the real node's [`Watches`], with a small buffer and small batches. They read at different speeds,
-//! and resume elsewhere when their node crashes. `writes` generates the operations. `truth` is a reference model that
+//! and resume elsewhere when their node crashes. `writes` generates the operations. `model` is a reference model that
 //! follows the committed log, and checks every reply and every node's keys. `invariants` checks each watch response
 //! against that model.
 
 mod invariants;
-mod truth;
+mod model;
 mod writes;
 
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use raftdeck_keys::{Interest, Keys, Taken, WatchId, Watches};
 use raftdeck_raft::NodeId;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
-use self::{invariants::Received, truth::Truth, writes::draw_span};
+use self::{invariants::Received, model::Model, writes::draw_span};
 use crate::{cluster::Cluster, violation::Violation};
 
 const WATCHERS: usize = 8;
@@ -25,7 +25,7 @@ const BUFFER_BYTES: u64 = 10_000;
 
 pub(crate) struct Watchers {
     rng: StdRng,
-    truth: Truth,
+    model: Model,
     /// The watches on each process. Each watch's waker is the index of its watcher.
     processes: BTreeMap<Process, Watches<usize>>,
     watchers: Vec<Watcher>,
@@ -42,34 +42,34 @@ struct Watcher {
     /// Whether the watcher has been woken since it was last up to date.
     is_awake: bool,
     /// The probability that the watcher reads in a given step.
-    pace: f64,
+    read_probability: f64,
 }
 
 impl Watchers {
     /// Returns the watchers for a seed, if it has any.
-    pub(crate) fn of(seed: u64) -> Option<Watchers> {
+    pub(crate) fn for_seed(seed: u64) -> Option<Watchers> {
         (seed % 10 == 5).then(|| {
             let mut rng = StdRng::seed_from_u64(!seed);
             let watchers = (0..WATCHERS).map(|_| Watcher::draw(&mut rng)).collect();
-            Watchers { rng, watchers, truth: Truth::default(), processes: BTreeMap::new(), reached: BTreeMap::new() }
+            Watchers { rng, watchers, model: Model::default(), processes: BTreeMap::new(), reached: BTreeMap::new() }
         })
     }
 
     /// Sends one write, and advances a random subset of the nodes and watchers.
     pub(crate) fn step(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
         if let Some(&leader) = cluster.leaders().choose(&mut self.rng) {
-            cluster.request_keys(leader, writes::draw(&mut self.rng, self.truth.revision))?;
+            cluster.request_keys(leader, writes::draw(&mut self.rng, self.model.revision))?;
         }
         self.watch(cluster, &cluster.ids())
     }
 
     /// Checks that every watcher reaches the last revision once the cluster has recovered.
     pub(crate) fn finish(&mut self, cluster: &Cluster, members: &[NodeId]) -> Result<(), Violation> {
-        self.watchers.iter_mut().for_each(|watcher| watcher.pace = 1.0);
+        self.watchers.iter_mut().for_each(|watcher| watcher.read_probability = 1.0);
         let mut complete = Ok(());
         for _ in 0..10_000 {
             self.watch(cluster, members)?;
-            complete = self.watchers.iter().try_for_each(|watcher| watcher.received.is_complete(&self.truth));
+            complete = self.watchers.iter().try_for_each(|watcher| watcher.received.check_complete(&self.model));
             if complete.is_ok() {
                 break;
             }
@@ -79,17 +79,18 @@ impl Watchers {
 
     /// Updates the reference model, checks the keys of these nodes against it, and lets the watchers read.
     fn watch(&mut self, cluster: &Cluster, nodes: &[NodeId]) -> Result<(), Violation> {
-        self.truth.follow(cluster.committed_entries())?;
-        for (what, times) in std::mem::take(&mut self.truth.reached) {
+        self.model.apply_log(cluster.committed_entries())?;
+        for (what, times) in std::mem::take(&mut self.model.reached) {
             *self.reached.entry(what).or_default() += times;
         }
-        let keys_of =
-            |node: &NodeId| Some(((*node, cluster.starts(*node)), &cluster.replica(*node)?.machine().service().keys));
+        let keys_of = |node: &NodeId| {
+            Some(((*node, cluster.run_number(*node)), &cluster.replica(*node)?.machine().service().keys))
+        };
         let up: BTreeMap<Process, &Keys> = nodes.iter().filter_map(keys_of).collect();
         self.processes.retain(|process, _| up.contains_key(process));
         // Check each node's keys, and usually let it pass new events on to its watches.
         for (process, keys) in &up {
-            self.truth.check_atomic(keys, |key| cluster.add_value(process.0, key))?;
+            self.model.check_atomic(keys, |key| cluster.add_value(process.0, key))?;
             if cluster.replica(process.0).is_some_and(|replica| !replica.awaited().is_empty()) {
                 *self.reached.entry("keys-entry-waits-for-values").or_default() += 1;
             }
@@ -112,10 +113,10 @@ impl Watchers {
                     (watcher.stream, watcher.is_awake) = (Some((*process, id)), true);
                     "watch-resumed"
                 }
-                Some((process, id)) if self.rng.random_bool(watcher.pace) => {
+                Some((process, id)) if self.rng.random_bool(watcher.read_probability) => {
                     let watches = self.processes.get_mut(&process).expect("it is up");
                     let (node, limit) = ((cluster, process.0, up[&process]), self.rng.random_range(1..8));
-                    let situation = watcher.read(watches, id, node, &self.truth, limit)?;
+                    let situation = watcher.read(watches, id, node, &self.model, limit)?;
                     if watcher.stream.is_none() || self.rng.random_bool(0.01) {
                         watches.remove(id);
                         watcher.stream = None;
@@ -139,8 +140,13 @@ impl Watcher {
             skips_deletes: filter == 1,
             with_previous: rng.random(),
         };
-        let pace = [0.03, 0.3, 1.0][rng.random_range(0..3)];
-        Watcher { received: Received::new(interest, rng.random_range(1..30)), stream: None, is_awake: false, pace }
+        let read_probability = [0.03, 0.3, 1.0][rng.random_range(0..3)];
+        Watcher {
+            received: Received::new(interest, rng.random_range(1..30)),
+            stream: None,
+            is_awake: false,
+            read_probability,
+        }
     }
 
     /// Reads one response, as a real node's watch stream does. Returns the name of the situation, for counting.
@@ -149,27 +155,27 @@ impl Watcher {
         watches: &mut Watches<usize>,
         id: WatchId,
         (cluster, node, keys): (&Cluster, NodeId, &Keys),
-        truth: &Truth,
+        model: &Model,
         limit: usize,
     ) -> Result<&'static str, Violation> {
         if let Some(revision) = watches.progress(id) {
             self.is_awake = false;
-            return self.received.progress(revision, truth).map(|()| "watch-progress");
+            return self.received.check_progress(revision, model).map(|()| "watch-progress");
         }
         let (mut batch, situation) = match watches.take(id, limit) {
             Taken::Nothing => return Ok("watch-ahead"),
-            _ if !self.is_awake => return Err(self.received.broke("reliable", "it has events and was not woken")),
+            _ if !self.is_awake => return Err(self.received.violation("reliable", "it has events and was not woken")),
             Taken::Some(batch) => (batch, "watch-from-buffer"),
             Taken::TooOld => match watches.take_from_history(id, keys, limit) {
                 Ok(batch) => (batch, "watch-from-history"),
                 Err(revision) => {
                     self.stream = None;
-                    return self.received.compacted(revision, truth).map(|()| "watch-compacted");
+                    return self.received.check_compacted(revision, model).map(|()| "watch-compacted");
                 }
             },
         };
         if batch.keys_mut().all(|key| cluster.add_value(node, key)) {
-            return self.received.events(&batch.events, truth).map(|()| situation);
+            return self.received.check_events(&batch.events, model).map(|()| situation);
         }
         // A value is missing, because it was compacted or the disk is failing. The watcher must resume.
         self.stream = None;

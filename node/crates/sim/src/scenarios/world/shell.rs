@@ -14,7 +14,7 @@ use super::{Simulated, unexpected};
 use crate::{cluster::Cluster, violation::Violation};
 
 /// How long a fault lasts without `--for`. The same default as on the command line.
-const LASTS_DEFAULT_US: u64 = 60_000_000;
+const DEFAULT_FAULT_US: u64 = 60_000_000;
 
 /// How long a command waits for a leader or for an answer.
 const LEADER_WAIT_US: u64 = 30_000_000;
@@ -26,7 +26,7 @@ const OPTIONS: [&str; 9] =
 
 /// A fault that ends when its time is up, or on `heal`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Timed {
+pub(super) enum TimedFault {
     Cut { from: NodeId, to: NodeId },
     Link { from: NodeId, to: NodeId },
     Freeze(NodeId),
@@ -35,11 +35,13 @@ pub(super) enum Timed {
     Clock(NodeId),
 }
 
-impl Timed {
+impl TimedFault {
     fn concerns(self, node: NodeId) -> bool {
         match self {
-            Timed::Cut { from, to } | Timed::Link { from, to } => node == from || node == to,
-            Timed::Freeze(at) | Timed::Stall(at) | Timed::LowDisk(at) | Timed::Clock(at) => node == at,
+            TimedFault::Cut { from, to } | TimedFault::Link { from, to } => node == from || node == to,
+            TimedFault::Freeze(at) | TimedFault::Stall(at) | TimedFault::LowDisk(at) | TimedFault::Clock(at) => {
+                node == at
+            }
         }
     }
 }
@@ -52,13 +54,15 @@ impl Simulated {
             return self.submit(line);
         }
         // A `/` separates the sides of a network partition.
-        let sides = arguments.split('/').map(|side| self.named(side)).collect::<Result<Vec<_>, _>>()?;
+        let sides = arguments.split('/').map(|side| self.resolve_nodes(side)).collect::<Result<Vec<_>, _>>()?;
         let nodes = sides.concat();
         let has = |flag: &str| line.words().contains(&flag);
-        let mut begun = Vec::new();
+        let mut started = Vec::new();
         match (line.verb(), &nodes[..]) {
             ("kill", [_, ..]) => nodes.iter().try_for_each(|node| self.kill(*node))?,
-            ("timeout", [_, ..]) => nodes.iter().try_for_each(|node| self.do_to(NodeAction::Timeout, *node))?,
+            ("timeout", [_, ..]) => {
+                nodes.iter().try_for_each(|node| self.apply_node_action(NodeAction::Timeout, *node))?
+            }
             ("restart", &[node]) => {
                 self.kill(node)?;
                 self.cluster.start(node)?;
@@ -75,43 +79,45 @@ impl Simulated {
                 let sides = if sides.len() == 1 { vec![nodes, others] } else { sides };
                 for (from, to) in links(&sides, has("--one-way")) {
                     self.cluster.cut_one_way(from, to, Traffic::All);
-                    begun.push(Timed::Cut { from, to });
+                    started.push(TimedFault::Cut { from, to });
                 }
             }
             ("link", &[one, other]) => {
                 let mut conditions = self.cluster.conditions().clone();
-                let least_us = conditions.delay_us.start() + duration_us(line, "--delay")?.unwrap_or(0);
-                conditions.delay_us = least_us..=least_us + duration_us(line, "--jitter")?.unwrap_or(0);
+                let min_us = conditions.delay_us.start() + duration_us(line, "--delay")?.unwrap_or(0);
+                conditions.delay_us = min_us..=min_us + duration_us(line, "--jitter")?.unwrap_or(0);
                 conditions.loss = fraction(line, "--loss")?;
                 conditions.duplicate = fraction(line, "--duplicate")?;
                 for (from, to) in links(&[vec![one], vec![other]], has("--one-way")) {
                     self.cluster.set_link(from, to, Some(conditions.clone()));
-                    begun.push(Timed::Link { from, to });
+                    started.push(TimedFault::Link { from, to });
                 }
             }
             ("freeze", &[node]) => {
                 self.cluster.pause(node);
-                begun.push(Timed::Freeze(node));
+                started.push(TimedFault::Freeze(node));
             }
-            ("disk", &[node]) if has("--full") || has("--fail-fsync") => self.do_to(NodeAction::Fail, node)?,
+            ("disk", &[node]) if has("--full") || has("--fail-fsync") => {
+                self.apply_node_action(NodeAction::Fail, node)?
+            }
             ("disk", &[node]) if has("--low") => {
                 self.cluster.set_low_disk(node, true);
-                begun.push(Timed::LowDisk(node));
+                started.push(TimedFault::LowDisk(node));
             }
             ("disk", &[node]) if let Some(write_us) = duration_us(line, "--stall")? => {
                 self.cluster.slow_disk(node, write_us);
-                begun.push(Timed::Stall(node));
+                started.push(TimedFault::Stall(node));
             }
             ("clock", &[node]) if let Some(offset_us) = duration_us(line, "--offset")? => {
                 let ms = (offset_us / 1000).cast_signed();
                 let is_behind = line.value("--offset").is_some_and(|offset| offset.starts_with('-'));
                 self.set_clock(node, ClockSetting::Ahead(if is_behind { -ms } else { ms }));
-                begun.push(Timed::Clock(node));
+                started.push(TimedFault::Clock(node));
             }
             (verb, _) => return unexpected(format!("these are not the arguments of `raftdeck {verb}`")),
         }
-        let until_us = self.cluster.now_us() + duration_us(line, "--for")?.unwrap_or(LASTS_DEFAULT_US);
-        self.timed.extend(begun.into_iter().map(|fault| (fault, until_us)));
+        let until_us = self.cluster.now_us() + duration_us(line, "--for")?.unwrap_or(DEFAULT_FAULT_US);
+        self.timed.extend(started.into_iter().map(|fault| (fault, until_us)));
         Ok(())
     }
 
@@ -142,10 +148,12 @@ impl Simulated {
             self.cluster.reset(node);
         }
         // A real node's faults end with its process. Link faults remain, because the peer still applies them.
-        self.end_faults(|fault, _| fault.concerns(node) && !matches!(fault, Timed::Cut { .. } | Timed::Link { .. }))
+        self.end_faults(|fault, _| {
+            fault.concerns(node) && !matches!(fault, TimedFault::Cut { .. } | TimedFault::Link { .. })
+        })
     }
 
-    fn named(&mut self, names: &str) -> Result<Vec<NodeId>, Stop> {
+    fn resolve_nodes(&mut self, names: &str) -> Result<Vec<NodeId>, Stop> {
         names.split([',', ' ']).filter(|name| !name.is_empty()).map(|name| self.node(name)).collect()
     }
 
@@ -163,17 +171,17 @@ impl Simulated {
         self.end_faults(|_, _| true)
     }
 
-    /// Ends the timed faults selected by `is_meant`, which receives each fault and its end time.
-    pub(super) fn end_faults(&mut self, is_meant: impl Fn(Timed, u64) -> bool) -> Result<(), Violation> {
-        let meant = Vec::from_iter(self.timed.extract_if(.., |fault, until_us| is_meant(*fault, *until_us)));
-        for (fault, _) in meant {
+    /// Ends the timed faults selected by `should_end`, which receives each fault and its end time.
+    pub(super) fn end_faults(&mut self, should_end: impl Fn(TimedFault, u64) -> bool) -> Result<(), Violation> {
+        let ended = Vec::from_iter(self.timed.extract_if(.., |fault, until_us| should_end(*fault, *until_us)));
+        for (fault, _) in ended {
             match fault {
-                Timed::Cut { from, to } => self.cluster.heal_one_way(from, to),
-                Timed::Link { from, to } => self.cluster.set_link(from, to, None),
-                Timed::Freeze(node) => self.cluster.resume(node)?,
-                Timed::Stall(node) => self.cluster.release_disk(node),
-                Timed::LowDisk(node) => self.cluster.set_low_disk(node, false),
-                Timed::Clock(node) => self.set_clock(node, ClockSetting::Ahead(0)),
+                TimedFault::Cut { from, to } => self.cluster.heal_one_way(from, to),
+                TimedFault::Link { from, to } => self.cluster.set_link(from, to, None),
+                TimedFault::Freeze(node) => self.cluster.resume(node)?,
+                TimedFault::Stall(node) => self.cluster.release_disk(node),
+                TimedFault::LowDisk(node) => self.cluster.set_low_disk(node, false),
+                TimedFault::Clock(node) => self.set_clock(node, ClockSetting::Ahead(0)),
             }
         }
         Ok(())

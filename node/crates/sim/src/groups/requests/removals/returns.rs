@@ -17,9 +17,9 @@ use raftdeck_replica::group::{
 };
 use rand::RngExt as _;
 
-use super::{REST_MS, RemovalRun, check};
+use super::{RemovalRun, SETTLE_MS, check};
 use crate::{
-    cluster::Steer,
+    cluster::Control,
     disk::bad_blocks,
     outcome::{Outcome, SwarmOptions},
     violation::Violation,
@@ -30,7 +30,7 @@ const ALL_HALT: &str = "nodes that return after a recovery form no second cluste
 /// Runs the recovery and the return, and adds the results to the outcome of a seed.
 pub(crate) fn run(options: &SwarmOptions, outcome: &mut Outcome) {
     let ended = catch_unwind(AssertUnwindSafe(|| RemovalRun::new(options, outcome)?.recover_and_return()));
-    outcome.violation = ended.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic))).err();
+    outcome.violation = ended.unwrap_or_else(|panic| Err(Violation::from_panic(&*panic))).err();
 }
 
 impl RemovalRun<'_> {
@@ -38,7 +38,7 @@ impl RemovalRun<'_> {
         for _ in 0..self.world.rng.random_range(1..40) {
             self.commit()?;
         }
-        self.rest()?;
+        self.settle()?;
         let lost = self.draw_voters(self.voters.len() / 2 + 1);
         let survivor = *self.voters.difference(&lost).next().expect("a minority is left");
         for &node in &lost {
@@ -47,13 +47,13 @@ impl RemovalRun<'_> {
             bad_blocks::check_salvage(drive, &mut self.world.rng)?;
             self.reached("salvage-with-read-error");
         }
-        self.rest()?;
+        self.settle()?;
         self.recover_on(survivor, &lost)?;
         for &node in &lost {
             self.remove_by_force(node)?;
         }
         // The leader keeps sending to removed nodes for a while, so wait for that to end.
-        self.rest()?;
+        self.settle()?;
 
         for &node in &lost {
             self.cluster().start(node)?;
@@ -95,9 +95,10 @@ impl RemovalRun<'_> {
     fn remove_by_force(&mut self, node: NodeId) -> Result<(), Violation> {
         self.until(|run| {
             let Some(leader) = run.leader() else { return Ok(None) };
-            let is_member = run.cluster().replica(leader).is_some_and(|its| its.raft().membership().contains(node));
+            let is_member =
+                run.cluster().replica(leader).is_some_and(|replica| replica.raft().membership().contains(node));
             if is_member {
-                run.cluster().steer(leader, Steer::Change(Change::Remove { node }))?;
+                run.cluster().control(leader, Control::Change(Change::Remove { node }))?;
             }
             Ok((!is_member).then_some(()))
         })
@@ -113,7 +114,7 @@ impl RemovalRun<'_> {
     }
 
     fn expect_no_leader_among(&mut self, lost: &BTreeSet<NodeId>) -> Result<(), Violation> {
-        let end_ms = self.world.nodes.now_ms() + 2 * REST_MS;
+        let end_ms = self.world.nodes.now_ms() + 2 * SETTLE_MS;
         while self.world.nodes.now_ms() < end_ms {
             self.step()?;
             let leader = self.cluster().leaders().into_iter().find(|leader| lost.contains(leader));

@@ -14,7 +14,7 @@ use crate::{
 
 const USER: &str = "tenant";
 
-pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
+pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     let queues = client.queues("own");
     client.add_user(USER, &queues, None).await;
     // The cancel must affect only the user's jobs that existed at the count: neither `foreign` nor `late`.

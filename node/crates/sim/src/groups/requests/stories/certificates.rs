@@ -14,24 +14,24 @@ use crate::{
 
 const HOLDER: &str = "holder";
 
-pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
+pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     let mut recorded = Vec::new();
     for _ in 0..4 {
-        let role = Role::ALL[client.draw(Role::ALL.len()).await];
-        let kind = match client.draw(4).await {
+        let role = Role::ALL[client.random_below(Role::ALL.len()).await];
+        let kind = match client.random_below(4).await {
             0 => CertificateKind::Etcd,
             1 => CertificateKind::Client { role, issuer: 1 },
             _ => CertificateKind::Client { role, issuer: 2 },
         };
-        recorded.push(Certificate { kind, expires_ms: u64::MAX - client.draw(3).await as u64 });
+        recorded.push(Certificate { kind, expires_ms: u64::MAX - client.random_below(3).await as u64 });
     }
-    let (change, expected) = match client.draw(3).await {
+    let (change, expected) = match client.random_below(3).await {
         0 => (Change::Disable, Err(Denial::Disabled)),
         1 => (Change::set(Grant::of(Role::Viewer)), Ok(Grant::of(Role::Viewer))),
         _ => (Change::Remove, Ok(Grant::of(Role::Admin))),
     };
     let mut changes = Vec::from_iter(recorded.iter().copied().map(Change::RecordCertificate));
-    changes.insert(client.draw(recorded.len() + 1).await, change);
+    changes.insert(client.random_below(recorded.len() + 1).await, change);
 
     let commit_all = async {
         let mut index = 0;

@@ -15,7 +15,7 @@ const USER: &str = "worker";
 /// How long a group stays silent: longer than one request's timeout, but shorter than a claim waits for an election.
 const SILENCE_MS: u64 = 1_400;
 
-pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
+pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     let queues = client.queues("claimed");
     client.add_user(USER, &[], None).await;
     let claim = ClaimRequest { wait_ms: 5_000, ..claim_of(&queues) };
@@ -23,7 +23,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     // A waiting claim must get a job that is submitted later, to any of its groups.
     let submit_later = async {
         client.runtime.sleep(300).await;
-        client.submit(&queues[client.draw(queues.len()).await], &[]).await
+        client.submit(&queues[client.random_below(queues.len()).await], &[]).await
     };
     let (got, job) = join(client.claim(client.any_node().await, USER, claim.clone()), submit_later).await;
     check(got.as_ref().is_ok_and(|got| *got == [job]), "a claim waits in all its groups", got)?;
@@ -50,12 +50,12 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     silence(client, client.group_of(&queues[0])).await;
     let got = client.claim(client.any_node().await, USER, claim_of(&queues)).await;
     check(got.as_ref().is_ok_and(|got| got.len() == 1), "a silent group keeps no claim from the others", got)?;
-    client.runtime.with(|world| world.silence = None).await;
+    client.runtime.with_world(|world| world.silence = None).await;
     client.reached("claim-over-groups").await;
     Ok(())
 }
 
 /// Makes a group unreachable for forwarded requests, for [`SILENCE_MS`].
 async fn silence(client: &Client, group: GroupId) {
-    client.runtime.with(move |world| world.silence = Some((group, world.nodes.now_ms() + SILENCE_MS))).await;
+    client.runtime.with_world(move |world| world.silence = Some((group, world.nodes.now_ms() + SILENCE_MS))).await;
 }

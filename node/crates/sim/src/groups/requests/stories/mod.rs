@@ -11,19 +11,19 @@ mod schedule_names;
 mod size_bound;
 mod submit_bulk;
 
-use super::client::{Client, REST_MS};
+use super::client::{Client, SETTLE_MS};
 use crate::violation::Violation;
 
-/// Runs all stories in turn. Each story's entry point is called `tell`.
-pub(super) async fn tell_all(client: Client) -> Result<(), Violation> {
-    client.runtime.sleep(REST_MS).await;
-    claims::tell(&client).await?;
-    schedule_names::tell(&client).await?;
-    rights::tell(&client).await?;
-    bulk::tell(&client).await?;
-    pipeline::tell(&client).await?;
-    retention::tell(&client).await?;
-    certificates::tell(&client).await?;
-    size_bound::tell(&client).await?;
-    submit_bulk::tell(&client).await
+/// Runs all stories in turn. Each story's entry point is called `run`.
+pub(super) async fn run_all(client: Client) -> Result<(), Violation> {
+    client.runtime.sleep(SETTLE_MS).await;
+    claims::run(&client).await?;
+    schedule_names::run(&client).await?;
+    rights::run(&client).await?;
+    bulk::run(&client).await?;
+    pipeline::run(&client).await?;
+    retention::run(&client).await?;
+    certificates::run(&client).await?;
+    size_bound::run(&client).await?;
+    submit_bulk::run(&client).await
 }

@@ -15,12 +15,12 @@ use crate::{
 
 const USER: &str = "builder";
 
-pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
+pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     let queues = client.queues("stage");
     client.add_user(USER, &queues, None).await;
     let mut stages = vec![client.submit(&queues[0], &[]).await];
     for previous in 0..3 {
-        let queue = &queues[client.draw(queues.len()).await];
+        let queue = &queues[client.random_below(queues.len()).await];
         stages.push(client.submit(queue, &[stages[previous]]).await);
     }
     let root = stages[0];
@@ -41,7 +41,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     client.runtime.sleep(4_200).await;
 
     // Retry the first stage and sometimes also the second, as an interrupted request might have done.
-    for stage in &stages[..=client.draw(2).await] {
+    for stage in &stages[..=client.random_below(2).await] {
         retry(client, *stage).await;
     }
     let reply = client.with_faults(retry_dependents(client, root)).await;

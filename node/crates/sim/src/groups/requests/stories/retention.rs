@@ -10,7 +10,7 @@ use raftdeck_shared::cluster::{JobSettings, QueueSettings, RetentionScope};
 
 use crate::{
     groups::requests::{
-        client::{Client, REST_MS, check},
+        client::{Client, SETTLE_MS, check},
         process::Process,
         world::World,
     },
@@ -22,10 +22,10 @@ const KEEP_FEW: usize = 3;
 /// The number of trim rounds, each followed by a pause, that gives all replicas enough time to delete.
 const ROUNDS: usize = 7;
 
-pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
+pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     let queues = client.queues("finished");
     let archives = client.queues("archive");
-    let scope = [RetentionScope::Cluster, RetentionScope::Group][client.draw(2).await];
+    let scope = [RetentionScope::Cluster, RetentionScope::Group][client.random_below(2).await];
     let own_rule = QueueSettings { keep_finished: Some(1_000), keep_finished_days: None };
     let many = JobSettings {
         keep_finished_per: Some(scope),
@@ -40,27 +40,27 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     // Lowering the limit in one node's file must delete nothing. Lowering it in all files must take effect.
     let odd = client.any_node().await;
     edit(client, &few, move |node| node == odd).await;
-    client.with_faults(let_delete(client)).await;
+    client.with_faults(run_retention(client)).await;
     expect(client, &finished, &finished, "the file of a minority deletes no job").await?;
 
     edit(client, &few, |_| true).await;
-    client.with_faults(let_delete(client)).await;
-    let_delete(client).await;
+    client.with_faults(run_retention(client)).await;
+    run_retention(client).await;
     let kept = if scope == RetentionScope::Cluster { KEEP_FEW } else { KEEP_FEW * queues.len() };
     expect(client, &finished, &finished[finished.len() - kept..], "each replica keeps the newest jobs").await?;
     expect(client, &archived, &archived, "the general rule deletes no job of a queue with its own").await?;
 
     // Raise the limit again, while one leader is cut off from group 1 and only knows the lower limit.
     let stale = client.leader(client.group_of(&queues[0])).await;
-    client.runtime.with(move |world| world.leave_behind(stale, [GroupId::FIRST])).await;
+    client.runtime.with_world(move |world| world.cut_off_raft(stale, [GroupId::FIRST])).await;
     edit(client, &many, move |node| node != stale).await;
-    client.runtime.sleep(2 * REST_MS).await;
+    client.runtime.sleep(2 * SETTLE_MS).await;
     let later = finish(client, &queues, KEEP_FEW + 1).await;
-    let_delete(client).await;
+    run_retention(client).await;
     client.reached("differing-files").await;
     expect(client, &later, &later, "a leader that lacks the newest settings deletes no job").await?;
-    client.runtime.with(World::heal).await;
-    client.runtime.sleep(REST_MS).await;
+    client.runtime.with_world(World::heal).await;
+    client.runtime.sleep(SETTLE_MS).await;
     Ok(())
 }
 
@@ -70,7 +70,7 @@ pub(super) async fn edit(client: &Client, settings: &JobSettings, is_edited: imp
     let edit = move |world: &mut World| {
         world.edit_files(world.nodes.first().ids().into_iter().filter(|node| is_edited(*node)), &settings);
     };
-    client.runtime.with(edit).await;
+    client.runtime.with_world(edit).await;
 }
 
 /// Finishes `count` jobs in each queue, going round the queues. Returns the jobs in the order they finished.
@@ -86,7 +86,7 @@ pub(super) async fn finish(client: &Client, queues: &[String], count: usize) -> 
 }
 
 /// Runs enough trim rounds for the replicas to delete the jobs that have expired.
-pub(super) async fn let_delete(client: &Client) {
+pub(super) async fn run_retention(client: &Client) {
     for _ in 0..ROUNDS {
         let round = |host: Process| async move { trim(&host).await };
         // A failed round needs no handling, because the next one repeats it.
@@ -113,5 +113,5 @@ pub(super) async fn expect(
         }
         Ok(())
     };
-    client.runtime.with(compare).await
+    client.runtime.with_world(compare).await
 }

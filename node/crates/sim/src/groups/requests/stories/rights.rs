@@ -10,7 +10,7 @@ use raftdeck_users::{Change, Token};
 use crate::{
     groups::requests::{
         caller::token_of,
-        client::{Client, REST_MS, check, claim_of, grant},
+        client::{Client, SETTLE_MS, check, claim_of, grant},
         world::World,
     },
     violation::Violation,
@@ -20,7 +20,7 @@ const REVOKED: &str = "revoked";
 const NARROWED: &str = "narrowed";
 const NEW: &str = "new";
 
-pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
+pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     through_a_stale_node(client).await?;
     at_a_stale_leader(client).await
 }
@@ -37,9 +37,9 @@ async fn through_a_stale_node(client: &Client) -> Result<(), Violation> {
     client.add_user(NARROWED, &queues, None).await;
 
     let stale = client.any_node().await;
-    client.runtime.with(move |world| world.leave_behind(stale, GroupId::all(world.nodes.groups.len()))).await;
-    client.runtime.sleep(REST_MS).await;
-    let revocation = match client.draw(3).await {
+    client.runtime.with_world(move |world| world.cut_off_raft(stale, GroupId::all(world.nodes.groups.len()))).await;
+    client.runtime.sleep(SETTLE_MS).await;
+    let revocation = match client.random_below(3).await {
         0 => Change::Disable,
         1 => Change::Remove,
         _ => Change::RevokeToken { id: Token { hash: token_of(REVOKED), expires_ms: 0 }.id() },
@@ -52,10 +52,11 @@ async fn through_a_stale_node(client: &Client) -> Result<(), Violation> {
         check(outcome.is_err(), "a leader refuses what was checked against older rights", (user, outcome))?;
     }
     let outcome = client.claim(stale, REVOKED, claim_of(&queues)).await;
-    let is_told = outcome.as_ref().is_err_and(|error| error.cause == Cause::Refused(Refusal::Unauthenticated));
-    check(is_told, "a revoked worker is told so", outcome)?;
-    client.runtime.with(World::heal).await;
-    client.runtime.sleep(REST_MS).await;
+    let is_unauthenticated =
+        outcome.as_ref().is_err_and(|error| error.cause == Cause::Refused(Refusal::Unauthenticated));
+    check(is_unauthenticated, "a revoked worker is told so", outcome)?;
+    client.runtime.with_world(World::heal).await;
+    client.runtime.sleep(SETTLE_MS).await;
     client.reached("revocation-through-stale-node").await;
     client.expect(&jobs, JobState::Available, "no revoked user acts").await
 }
@@ -64,12 +65,12 @@ async fn through_a_stale_node(client: &Client) -> Result<(), Violation> {
 async fn at_a_stale_leader(client: &Client) -> Result<(), Violation> {
     let queues = client.queues("granted");
     let stale = client.leader(client.group_of(&queues[0])).await;
-    client.runtime.with(move |world| world.leave_behind(stale, [GroupId::FIRST])).await;
-    client.runtime.sleep(REST_MS).await;
+    client.runtime.with_world(move |world| world.cut_off_raft(stale, [GroupId::FIRST])).await;
+    client.runtime.sleep(SETTLE_MS).await;
     client.add_user(NEW, &queues, Some(stale)).await;
     let heal_later = async {
         client.runtime.sleep(300).await;
-        client.runtime.with(World::heal).await;
+        client.runtime.with_world(World::heal).await;
     };
     let (outcome, ()) = join(client.bulk(client.leader(GroupId::FIRST).await, NEW, cancel_all()), heal_later).await;
     check(outcome.is_ok(), "a leader that is behind refuses no valid user", outcome)

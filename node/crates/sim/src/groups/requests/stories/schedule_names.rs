@@ -19,7 +19,7 @@ use crate::{
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
+pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     let names = Vec::from_iter((0..6).map(|number| Name::from(format!("nightly-{number}"))));
     let has_ended = race(client, &names[0]).await;
     check(!has_ended.contains(&false), "rivals for a name do not wait for each other", has_ended)?;
@@ -56,7 +56,7 @@ async fn add(client: &Client, queue: String, name: Name) -> bool {
     let mut set = each_second(&name);
     set.schedule.job.queue = queue.into();
     set.schedule.start_ms = Some(2 * EPOCH_MS);
-    client.runtime.sleep(client.draw(100).await as u64).await;
+    client.runtime.sleep(client.random_below(100).await as u64).await;
     let work = move |host: Process| async move {
         let proposal = Proposal::of(Op::SetSchedule(set));
         Ok(timeout(&host, TIMEOUT, set_unique(&host, host.group(group)?, &name, &proposal)).await.is_some())

@@ -7,40 +7,40 @@ use raftdeck_jobs::{Ack, Acks, Claim, JobId, JobState, Op};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::cluster::{JobSettings, QueueSettings};
 
-use super::retention::{edit, expect, finish, let_delete};
+use super::retention::{edit, expect, finish, run_retention};
 use crate::{
-    groups::requests::client::{Client, HANDLER, REST_MS},
+    groups::requests::client::{Client, HANDLER, SETTLE_MS},
     violation::Violation,
 };
 
 /// Smaller than any job, so each group keeps only its newest one.
 const TINY_BOUND_BYTES: u64 = 60;
 
-pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
+pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     let queues = client.queues("bounded");
     let archives = client.queues("bounded-archive");
     let own_rules = archives.iter().map(|queue| (queue.clone(), QueueSettings::default())).collect::<BTreeMap<_, _>>();
     edit(client, &JobSettings { queues: own_rules, ..JobSettings::default() }, |_| true).await;
-    client.runtime.sleep(REST_MS).await;
+    client.runtime.sleep(SETTLE_MS).await;
     let completed = complete(client, &queues).await;
     let archived = complete(client, &archives).await;
-    let cancelled = finish(client, &queues, 1 + client.draw(3).await).await;
+    let cancelled = finish(client, &queues, 1 + client.random_below(3).await).await;
     let newest = complete(client, &queues).await;
 
     set_hold(client, true).await;
-    client.runtime.with(|world| world.set_finished_bytes_max(TINY_BOUND_BYTES)).await;
+    client.runtime.with_world(|world| world.set_finished_bytes_max(TINY_BOUND_BYTES)).await;
     let waiting = client.submit_to_each(&queues).await;
     for queue in &queues {
         claim(client, queue).await;
     }
-    client.with_faults(let_delete(client)).await;
+    client.with_faults(run_retention(client)).await;
     client.expect(&waiting, JobState::Available, "a held cluster hands out no job").await?;
     expect(client, &completed, &completed, "a held cluster deletes no job").await?;
     client.reached("held-cluster").await;
 
     set_hold(client, false).await;
-    client.with_faults(let_delete(client)).await;
-    let_delete(client).await;
+    client.with_faults(run_retention(client)).await;
+    run_retention(client).await;
     expect(client, &completed, &[], "the default bound deletes the oldest completed jobs").await?;
     expect(client, &newest, &newest, "the default bound keeps the newest job").await?;
     expect(client, &cancelled, &cancelled, "the default bound deletes no job that was not done").await?;

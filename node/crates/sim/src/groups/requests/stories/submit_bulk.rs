@@ -17,7 +17,7 @@ use crate::{
 
 const USER: &str = "producer";
 
-pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
+pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     client.add_user(USER, &[], None).await;
 
     // Only one group knows this session, so the other groups will refuse their parts of the bulk.
@@ -43,9 +43,13 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
         check(again == reply, "a bulk that is sent again gets the same jobs", (&reply, again))?;
         let counts = [reply.len(), count(client, &queues).await];
         check(counts == [bulk.jobs.len(); 2], "a bulk that succeeds has added each job once", counts)?;
-        for (asked, made) in bulk.jobs.iter().zip(reply) {
-            let handler = client.job(JobId(made.id)).await.map(|job| job.handler.to_string());
-            check(handler.as_ref() == Some(&asked.handler), "the reply to a bulk is in the order of its jobs", made)?;
+        for (asked, submitted) in bulk.jobs.iter().zip(reply) {
+            let handler = client.job(JobId(submitted.id)).await.map(|job| job.handler.to_string());
+            check(
+                handler.as_ref() == Some(&asked.handler),
+                "the reply to a bulk is in the order of its jobs",
+                submitted,
+            )?;
         }
     }
     client.reached("bulk-submit-over-groups").await;
@@ -54,8 +58,8 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
 
 /// Builds a bulk that goes round the queues, starting at a random one. Each job's handler encodes its position.
 async fn new_bulk(client: &Client, queues: &[String], call: SessionCall) -> SubmitBulkRequest {
-    let length = queues.len() + 1 + client.draw(4).await;
-    let in_turn = queues.iter().cycle().skip(client.draw(queues.len()).await).take(length);
+    let length = queues.len() + 1 + client.random_below(4).await;
+    let in_turn = queues.iter().cycle().skip(client.random_below(queues.len()).await).take(length);
     let job = |(position, queue): (usize, &String)| NewJob {
         queue: queue.clone(),
         handler: format!("h{position}"),

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Maximum time for the nodes to recover.
-const RETURN_MS_MAX: u64 = 90_000;
+const RECOVERY_MS_MAX: u64 = 90_000;
 
 /// During recovery, each client submits one job at this interval. Jobs have `LIGHT_JOB_BYTES` unless stated otherwise.
 const LOAD_EVERY_MS: u64 = 200;
@@ -29,8 +29,8 @@ const LOG_BYTES: usize = 6 << 20;
 
 impl EnduranceRun<'_> {
     /// Ends the lasting faults and waits for all nodes to catch up. Then does the same for one random setback.
-    pub(super) fn find_way_back(&mut self) -> Result<(), Violation> {
-        self.is_on_way_back = true;
+    pub(super) fn run_recovery_phase(&mut self) -> Result<(), Violation> {
+        self.is_recovering = true;
         let broken = Vec::from_iter(std::mem::take(&mut self.broken));
         for (node, fault) in &broken {
             self.nodes.groups.iter_mut().for_each(|group| fault.end(group, *node));
@@ -47,11 +47,11 @@ impl EnduranceRun<'_> {
             self.load_for(1_000)?;
             self.start(other)?;
         }
-        self.until_all_are_back(LIGHT_JOB_BYTES)?;
-        self.serve_without_majority_beside(returning)?;
+        self.wait_until_caught_up(LIGHT_JOB_BYTES)?;
+        self.serve_with_bare_majority(returning)?;
 
         let node = self.nodes.first().ids().into_iter().choose(&mut self.rng).expect("there are nodes");
-        let (name, setback): (_, fn(&mut Self, NodeId) -> _) = match self.rng.random_range(0..6) {
+        let (name, inject_fault): (_, fn(&mut Self, NodeId) -> _) = match self.rng.random_range(0..6) {
             0 => ("half-full-disk", Self::half_full_disk),
             1 => ("outgrown-disk", Self::outgrown_disk),
             2 => ("long-transfer", Self::long_transfer),
@@ -60,9 +60,9 @@ impl EnduranceRun<'_> {
             _ => ("corrupt-old-entries", Self::corrupt_old_entries),
         };
         *self.outcome.counts.faults.entry(name).or_default() += 1;
-        self.say(&format!("{name} {node}"));
-        setback(self, node)?;
-        self.until_all_are_back(LIGHT_JOB_BYTES)?;
+        self.log_line(&format!("{name} {node}"));
+        inject_fault(self, node)?;
+        self.wait_until_caught_up(LIGHT_JOB_BYTES)?;
         self.check_disk_use()?;
         // Restore the full capacity. The next phase breaks other nodes, and this one may be needed for a majority.
         self.set_disk(node, DISK_BYTES * self.nodes.groups.len());
@@ -75,7 +75,7 @@ impl EnduranceRun<'_> {
         self.fall_behind(node, 700)?;
         self.leave_free(node, FREE_BYTES_MIN as usize + self.state_bytes(node) / 2);
         self.start(node)?;
-        self.serve_without_majority_beside(node)
+        self.serve_with_bare_majority(node)
     }
 
     /// Setback: the data outgrows the node's disk. A purge must fix that.
@@ -92,7 +92,7 @@ impl EnduranceRun<'_> {
     /// transfer than the log retains.
     fn long_transfer(&mut self, node: NodeId) -> Result<(), Violation> {
         self.fall_behind(node, 250)?;
-        let slow = NetworkConditions { delay_us: 50_000..=50_000, ..NetworkConditions::calm() };
+        let slow = NetworkConditions { delay_us: 50_000..=50_000, ..NetworkConditions::fault_free() };
         for group in &mut self.nodes.groups {
             for peer in group.ids() {
                 group.set_link(node, peer, Some(slow.clone()));
@@ -100,7 +100,7 @@ impl EnduranceRun<'_> {
             }
         }
         self.start(node)?;
-        self.until_all_are_back(10_000)
+        self.wait_until_caught_up(10_000)
     }
 
     /// Setback: the disk has room for only one snapshot at a time, so the groups must take turns.
@@ -115,7 +115,7 @@ impl EnduranceRun<'_> {
             if incoming.count() > 1 || replicas.any(|replica| replica.raft().lacks_state()) {
                 return Err(Violation::NotServed(format!("the snapshots of {node} have taken each other's room")));
             }
-            Ok(are_all_back(groups, commits))
+            Ok(are_all_caught_up(groups, commits))
         })
     }
 
@@ -169,13 +169,13 @@ impl EnduranceRun<'_> {
     }
 
     /// Stops enough other nodes that `node` is needed for a majority, and checks that submits still succeed.
-    fn serve_without_majority_beside(&mut self, node: NodeId) -> Result<(), Violation> {
+    fn serve_with_bare_majority(&mut self, node: NodeId) -> Result<(), Violation> {
         let ids = self.nodes.first().ids();
         let others = ids.iter().copied().filter(|other| *other != node).sample(&mut self.rng, ids.len() / 2);
         others.iter().try_for_each(|other| self.crash(*other))?;
         self.submit(3)?;
         others.into_iter().try_for_each(|other| self.start(other))?;
-        self.until_all_are_back(LIGHT_JOB_BYTES)
+        self.wait_until_caught_up(LIGHT_JOB_BYTES)
     }
 
     fn other_than(&mut self, node: NodeId) -> NodeId {
@@ -189,14 +189,14 @@ impl EnduranceRun<'_> {
     }
 
     pub(super) fn crash(&mut self, node: NodeId) -> Result<(), Violation> {
-        self.say(&format!("crash {node}"));
+        self.log_line(&format!("crash {node}"));
         self.down.insert(node);
         self.nodes.groups[0].crash(node);
         self.step()
     }
 
     pub(super) fn start(&mut self, node: NodeId) -> Result<(), Violation> {
-        self.say(&format!("start {node}"));
+        self.log_line(&format!("start {node}"));
         self.down.remove(&node);
         self.nodes.groups[0].start(node)
     }
@@ -212,15 +212,15 @@ impl EnduranceRun<'_> {
         self.load_until(LIGHT_JOB_BYTES, |groups, _| Ok(groups[0].now_us() / 1000 >= until_ms))
     }
 
-    fn until_all_are_back(&mut self, job_bytes: usize) -> Result<(), Violation> {
-        self.load_until(job_bytes, |groups, commits| Ok(are_all_back(groups, commits)))
+    fn wait_until_caught_up(&mut self, job_bytes: usize) -> Result<(), Violation> {
+        self.load_until(job_bytes, |groups, commits| Ok(are_all_caught_up(groups, commits)))
     }
 
     /// Waits until the last group has committed beyond `index` and all nodes have caught up. Without a new commit, a
     /// node that receives no entries would look as current as the others.
     pub(super) fn until_all_have_entry_after(&mut self, index: Index) -> Result<(), Violation> {
         self.load_until(LIGHT_JOB_BYTES, |groups, commits| {
-            Ok(commits.last() > Some(&index) && are_all_back(groups, commits))
+            Ok(commits.last() > Some(&index) && are_all_caught_up(groups, commits))
         })
     }
 
@@ -230,7 +230,7 @@ impl EnduranceRun<'_> {
         job_bytes: usize,
         mut is_done: impl FnMut(&[Cluster], &[Index]) -> Result<bool, Violation>,
     ) -> Result<(), Violation> {
-        let until_ms = self.nodes.now_ms() + RETURN_MS_MAX;
+        let until_ms = self.nodes.now_ms() + RECOVERY_MS_MAX;
         while self.nodes.now_ms() < until_ms {
             let commits = Vec::from_iter(self.nodes.groups.iter().map(Cluster::committed));
             for (client, group) in self.clients.iter_mut().zip(&mut self.nodes.groups) {
@@ -245,7 +245,7 @@ impl EnduranceRun<'_> {
             }
         }
         let groups = Vec::from_iter(self.nodes.groups.iter().map(Cluster::describe)).join("\n");
-        Err(Violation::NotServed(format!("a node has not found its way back in {RETURN_MS_MAX} ms; {groups}")))
+        Err(Violation::NotServed(format!("a node has not found its way back in {RECOVERY_MS_MAX} ms; {groups}")))
     }
 
     /// Returns the size of a node's largest state database.
@@ -284,12 +284,15 @@ fn state_bytes(drive: &Drive) -> usize {
 }
 
 /// Whether every replica is in touch with its group, is able to lead, and has applied its group's index in `commits`.
-fn are_all_back(groups: &[Cluster], commits: &[Index]) -> bool {
-    let is_back = |group: &Cluster, node: NodeId, commit: Index| {
+fn are_all_caught_up(groups: &[Cluster], commits: &[Index]) -> bool {
+    let is_caught_up = |group: &Cluster, node: NodeId, commit: Index| {
         group.scheduler(node).is_some_and(|scheduler| {
             let raft = scheduler.replica().raft();
             raft.in_touch() && raft.may_lead(node) && scheduler.replica().machine().applied() >= commit.0
         })
     };
-    groups.iter().zip(commits).all(|(group, commit)| group.ids().into_iter().all(|node| is_back(group, node, *commit)))
+    groups
+        .iter()
+        .zip(commits)
+        .all(|(group, commit)| group.ids().into_iter().all(|node| is_caught_up(group, node, *commit)))
 }

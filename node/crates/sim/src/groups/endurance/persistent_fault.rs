@@ -13,7 +13,7 @@ pub(super) const RESTART_EVERY_MS: u64 = 1_000;
 const CORRUPT_EVERY_MS: u64 = 4_000;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Lasting {
+pub(super) enum PersistentFault {
     FullDisk {
         free_bytes: usize,
     },
@@ -31,72 +31,72 @@ pub(super) enum Lasting {
     },
 }
 
-impl Lasting {
-    pub(super) fn draw(rng: &mut StdRng) -> Lasting {
+impl PersistentFault {
+    pub(super) fn draw(rng: &mut StdRng) -> PersistentFault {
         match rng.random_range(0..6) {
-            0 => Lasting::FullDisk { free_bytes: rng.random_range(0..2 << 20) },
-            1 => Lasting::HangingDisk,
-            2 => Lasting::SlowDisk { write_us: rng.random_range(50_000..2_000_000) },
-            3 => Lasting::CorruptDisk,
-            4 => Lasting::SlowLink { every_ms: STEP_MS * rng.random_range(2..40) },
-            _ => Lasting::OneWayLink { can_send: rng.random() },
+            0 => PersistentFault::FullDisk { free_bytes: rng.random_range(0..2 << 20) },
+            1 => PersistentFault::HangingDisk,
+            2 => PersistentFault::SlowDisk { write_us: rng.random_range(50_000..2_000_000) },
+            3 => PersistentFault::CorruptDisk,
+            4 => PersistentFault::SlowLink { every_ms: STEP_MS * rng.random_range(2..40) },
+            _ => PersistentFault::OneWayLink { can_send: rng.random() },
         }
     }
 
     pub(super) fn name(self) -> &'static str {
         match self {
-            Lasting::FullDisk { .. } => "lasting-full-disk",
-            Lasting::HangingDisk => "lasting-hanging-disk",
-            Lasting::SlowDisk { .. } => "lasting-slow-disk",
-            Lasting::CorruptDisk => "lasting-corrupt-disk",
-            Lasting::SlowLink { .. } => "lasting-slow-link",
-            Lasting::OneWayLink { .. } => "lasting-one-way-link",
+            PersistentFault::FullDisk { .. } => "lasting-full-disk",
+            PersistentFault::HangingDisk => "lasting-hanging-disk",
+            PersistentFault::SlowDisk { .. } => "lasting-slow-disk",
+            PersistentFault::CorruptDisk => "lasting-corrupt-disk",
+            PersistentFault::SlowLink { .. } => "lasting-slow-link",
+            PersistentFault::OneWayLink { .. } => "lasting-one-way-link",
         }
     }
 
     pub(super) fn begin(self, group: &mut Cluster, node: NodeId) {
         match self {
-            Lasting::FullDisk { free_bytes } => {
+            PersistentFault::FullDisk { free_bytes } => {
                 let drive = group.drive(node).expect("the node exists");
                 drive.limit(Some(drive.used_bytes() + free_bytes));
             }
-            Lasting::HangingDisk => group.hang_disk(node),
-            Lasting::SlowDisk { write_us } => group.slow_disk(node, write_us),
-            Lasting::OneWayLink { can_send } => {
+            PersistentFault::HangingDisk => group.hang_disk(node),
+            PersistentFault::SlowDisk { write_us } => group.slow_disk(node, write_us),
+            PersistentFault::OneWayLink { can_send } => {
                 // A node that can send loses its incoming links. Otherwise it loses its outgoing ones.
                 for (from, to) in links(group, node).into_iter().filter(|(_, to)| (*to == node) == can_send) {
                     group.cut_one_way(from, to, Traffic::All);
                 }
             }
-            Lasting::CorruptDisk | Lasting::SlowLink { .. } => {}
+            PersistentFault::CorruptDisk | PersistentFault::SlowLink { .. } => {}
         }
     }
 
     /// Ends the fault. For a full disk, the caller must raise the capacity instead.
     pub(super) fn end(self, group: &mut Cluster, node: NodeId) {
         match self {
-            Lasting::HangingDisk | Lasting::SlowDisk { .. } => group.release_disk(node),
-            Lasting::OneWayLink { .. } => group.heal(),
-            Lasting::SlowLink { .. } => {
+            PersistentFault::HangingDisk | PersistentFault::SlowDisk { .. } => group.release_disk(node),
+            PersistentFault::OneWayLink { .. } => group.heal(),
+            PersistentFault::SlowLink { .. } => {
                 for (from, to) in links(group, node) {
                     group.unclog(from, to, Arrival::Once);
                 }
             }
-            Lasting::FullDisk { .. } | Lasting::CorruptDisk => {}
+            PersistentFault::FullDisk { .. } | PersistentFault::CorruptDisk => {}
         }
     }
 
     /// Keeps the fault going, and restarts the node if it is down. Called after each step.
-    pub(super) fn go_on(self, group: &mut Cluster, node: NodeId) -> Result<(), Violation> {
+    pub(super) fn sustain(self, group: &mut Cluster, node: NodeId) -> Result<(), Violation> {
         let now_ms = group.now_us() / 1000;
         match self {
-            Lasting::SlowLink { every_ms } if now_ms.is_multiple_of(every_ms) => {
+            PersistentFault::SlowLink { every_ms } if now_ms.is_multiple_of(every_ms) => {
                 for (from, to) in links(group, node) {
                     group.unclog(from, to, Arrival::Once);
                     group.clog(from, to, Traffic::All);
                 }
             }
-            Lasting::CorruptDisk if now_ms.is_multiple_of(CORRUPT_EVERY_MS) => {
+            PersistentFault::CorruptDisk if now_ms.is_multiple_of(CORRUPT_EVERY_MS) => {
                 group.break_finished_jobs(node);
             }
             _ => {}

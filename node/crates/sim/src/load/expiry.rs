@@ -17,7 +17,7 @@ const SLACK_US: u64 = 10_000;
 
 /// Something that expires.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Lasting {
+enum Expiring {
     Lease(JobId, LeaseToken),
     Attempt(JobId, LeaseToken),
     KeyLease(LeaseId),
@@ -27,7 +27,7 @@ enum Lasting {
 
 /// The earliest virtual time at which an item may expire.
 #[derive(Clone, Copy, Debug)]
-struct Promise {
+struct Deadline {
     until_us: u64,
     /// The log index from which the item exists. `None` until we have seen it.
     since: Option<u64>,
@@ -35,47 +35,47 @@ struct Promise {
 
 /// The expiry times that the cluster has promised to its clients.
 #[derive(Debug, Default)]
-pub(super) struct Promises {
+pub(super) struct ExpiryChecker {
     /// Pending requests, each with the time it was sent.
-    asked: BTreeMap<Ticket, (Op, u64)>,
-    open: BTreeMap<Lasting, Promise>,
+    pending: BTreeMap<Ticket, (Op, u64)>,
+    deadlines: BTreeMap<Expiring, Deadline>,
 }
 
-impl Promises {
-    pub(super) fn asked(&mut self, ticket: Ticket, op: Op, now_us: u64) {
-        self.asked.insert(ticket, (op, now_us));
+impl ExpiryChecker {
+    pub(super) fn record_request(&mut self, ticket: Ticket, op: Op, now_us: u64) {
+        self.pending.insert(ticket, (op, now_us));
     }
 
     /// Requests a key lease, which is never renewed.
     pub(super) fn grant(&mut self, cluster: &mut Cluster, node: NodeId, ttl_s: u32) -> Result<(), Violation> {
         let lease = LeaseId(cluster.now_us().cast_signed() + (1 << 40));
-        let promise = Promise { until_us: cluster.now_us() + u64::from(ttl_s) * 1_000_000, since: None };
-        self.open.insert(Lasting::KeyLease(lease), promise);
+        let deadline = Deadline { until_us: cluster.now_us() + u64::from(ttl_s) * 1_000_000, since: None };
+        self.deadlines.insert(Expiring::KeyLease(lease), deadline);
         cluster.request_keys(node, raftdeck_keys::Op::Grant { lease, ttl_s: ttl_s.into() }).map(drop)
     }
 
     /// Records the expiry times that an answer promises.
-    pub(super) fn answered(&mut self, ticket: Ticket, applied: &Applied) {
-        let Some((op, asked_us)) = self.asked.remove(&ticket) else { return };
-        let mut promise = |what, ms: u64| {
-            self.open.insert(what, Promise { until_us: asked_us + ms * 1000, since: Some(applied.index.0) });
+    pub(super) fn handle_answer(&mut self, ticket: Ticket, applied: &Applied) {
+        let Some((op, sent_us)) = self.pending.remove(&ticket) else { return };
+        let mut deadline = |item, ms: u64| {
+            self.deadlines.insert(item, Deadline { until_us: sent_us + ms * 1000, since: Some(applied.index.0) });
         };
         match (op, &applied.reply) {
             (Op::Claim(claim), Reply::Claimed(jobs)) => {
                 for job in jobs {
-                    promise(Lasting::Lease(job.id, job.token), claim.lease_ms);
-                    job.timeout_ms.into_iter().for_each(|ms| promise(Lasting::Attempt(job.id, job.token), ms));
+                    deadline(Expiring::Lease(job.id, job.token), claim.lease_ms);
+                    job.timeout_ms.into_iter().for_each(|ms| deadline(Expiring::Attempt(job.id, job.token), ms));
                 }
             }
             (Op::Heartbeat(heartbeat), Reply::Heartbeats(renewed) | Reply::QuietHeartbeats(renewed)) => {
                 for (lease, _) in heartbeat.leases.iter().zip(renewed).filter(|(_, renewed)| renewed.is_ok()) {
-                    promise(Lasting::Lease(lease.job, lease.token), heartbeat.lease_ms);
+                    deadline(Expiring::Lease(lease.job, lease.token), heartbeat.lease_ms);
                 }
             }
             (Op::Register(register), Reply::Worker(Ok(_))) => {
-                promise(Lasting::Registration(register.worker), WORKER_TTL_MS);
+                deadline(Expiring::Registration(register.worker), WORKER_TTL_MS);
             }
-            (_, Reply::SessionOpened { session }) => promise(Lasting::Session(*session), SESSION_TTL_MS),
+            (_, Reply::SessionOpened { session }) => deadline(Expiring::Session(*session), SESSION_TTL_MS),
             _ => {}
         }
     }
@@ -83,30 +83,30 @@ impl Promises {
     /// Checks that nothing has expired early in a node's state.
     pub(super) fn check(&mut self, cluster: &Cluster, node: NodeId) -> Result<(), Violation> {
         let Some(machine) = cluster.replica(node).map(|replica| replica.machine()) else { return Ok(()) };
-        self.open.retain(|_, promise| cluster.now_us() + SLACK_US < promise.until_us);
-        for (what, promise) in &mut self.open {
+        self.deadlines.retain(|_, deadline| cluster.now_us() + SLACK_US < deadline.until_us);
+        for (item, deadline) in &mut self.deadlines {
             // A missing item only counts as expired if this node has applied the entry from which the item exists.
-            if !what.has_ended(machine) {
-                promise.since.get_or_insert(machine.applied());
-            } else if promise.since.is_some_and(|since| since <= machine.applied()) {
-                let early_ms = (promise.until_us - cluster.now_us()) / 1000;
-                return Err(Violation::EndedEarly { what: format!("{what:?}"), node, early_ms });
+            if !item.has_expired(machine) {
+                deadline.since.get_or_insert(machine.applied());
+            } else if deadline.since.is_some_and(|since| since <= machine.applied()) {
+                let early_ms = (deadline.until_us - cluster.now_us()) / 1000;
+                return Err(Violation::EndedEarly { what: format!("{item:?}"), node, early_ms });
             }
         }
         Ok(())
     }
 }
 
-impl Lasting {
+impl Expiring {
     /// Whether this item has expired. Only meaningful if the state machine once had it.
-    fn has_ended(&self, machine: &Machine) -> bool {
+    fn has_expired(&self, machine: &Machine) -> bool {
         let state = machine.service();
         // Search the history of one attempt: from the claim at the token's index up to the next claim.
-        let attempt_has = |job: &JobId, token: &LeaseToken, what| {
+        let attempt_has = |job: &JobId, token: &LeaseToken, item| {
             let history = state.jobs.job(*job).into_iter().flat_map(|job| job.history.clone());
             let later =
                 history.skip_while(|event| (event.what, event.index) != (HistoryKind::Claimed, token.0)).skip(1);
-            later.take_while(|event| event.what != HistoryKind::Claimed).any(|event| event.what == what)
+            later.take_while(|event| event.what != HistoryKind::Claimed).any(|event| event.what == item)
         };
         match self {
             Self::Lease(job, token) => attempt_has(job, token, HistoryKind::LeaseExpired),

@@ -5,7 +5,7 @@
 //! The leaders use the server's own `OutboxSender`, `Arrival` and `Lookup`, while outbox batches and their answers are
 //! lost, delayed and duplicated.
 //!
-//! Throughout this file, `at` is a group's position in the list of groups, where group 1 has position 0.
+//! Throughout this file, `group_index` is a group's position in the list of groups, where group 1 has position 0.
 //!
 //! # Invariants
 //!
@@ -28,7 +28,7 @@ use raftdeck_replica::group::{Applied, Event, Machine, Ticket};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use crate::{
-    cluster::{Cluster, Steer, event::ClusterEvent},
+    cluster::{Cluster, Control, event::ClusterEvent},
     violation::Violation,
 };
 
@@ -79,18 +79,18 @@ enum Purpose {
 
 /// An action that is performed after a delay.
 #[derive(Clone, Debug)]
-enum Later {
+enum DelayedAction {
     Request(usize, Op, Option<SessionCall>, Purpose),
     OutboxBatch(Delivery),
     GiveUp(Leader, u64),
 }
 
 /// The state of the workload.
-pub(super) struct Across {
+pub(super) struct CrossGroupWorkload {
     rng: StdRng,
     senders: BTreeMap<Leader, OutboxSender>,
-    later: Vec<(u64, Later)>,
-    asked: BTreeMap<(usize, Ticket), Purpose>,
+    delayed: Vec<(u64, DelayedAction)>,
+    pending: BTreeMap<(usize, Ticket), Purpose>,
     /// For each parent, the final states that any replica has shown for it. `None` means lost or deleted.
     parents: BTreeMap<JobId, Vec<Option<JobState>>>,
     /// The children that were blocked when we last looked, each with its parent.
@@ -99,50 +99,50 @@ pub(super) struct Across {
     cancelled: BTreeSet<JobId>,
     /// The children whose submit included the parent's result. They must get that result even if the parent is deleted.
     /// A retry reads the parent again, and removes the child from this set.
-    supplied: BTreeSet<JobId>,
+    submitted_with_result: BTreeSet<JobId>,
     /// The jobs whose event was acknowledged.
     waiters: BTreeSet<JobId>,
     /// The timestamp of each event, as recorded in its outbox.
-    happened_ms: BTreeMap<String, u64>,
+    event_times_ms: BTreeMap<String, u64>,
     /// For each group, a cutoff time: jobs that finished before it may have been deleted.
     trimmed_ms: BTreeMap<usize, u64>,
     /// The log time at which each parent was submitted.
-    made_ms: BTreeMap<JobId, u64>,
+    submitted_ms: BTreeMap<JobId, u64>,
     sessions: BTreeMap<usize, SessionCall>,
     answers: BTreeMap<(SessionId, u64), Applied>,
-    /// Situations that were reached since the last call of [`Across::step`].
+    /// Situations that were reached since the last call of [`CrossGroupWorkload::step`].
     reached: Vec<&'static str>,
 }
 
-impl Across {
-    pub(super) fn new(seed: u64) -> Across {
+impl CrossGroupWorkload {
+    pub(super) fn new(seed: u64) -> CrossGroupWorkload {
         let (
             senders,
-            later,
-            asked,
+            delayed,
+            pending,
             parents,
             children,
             cancelled,
             waiters,
-            happened_ms,
+            event_times_ms,
             trimmed_ms,
             sessions,
             answers,
             reached,
         ) = Default::default();
         let rng = StdRng::seed_from_u64(seed ^ SALT);
-        Across {
+        CrossGroupWorkload {
             rng,
-            made_ms: BTreeMap::new(),
-            supplied: BTreeSet::new(),
+            submitted_ms: BTreeMap::new(),
+            submitted_with_result: BTreeSet::new(),
             senders,
-            later,
-            asked,
+            delayed,
+            pending,
             parents,
             children,
             cancelled,
             waiters,
-            happened_ms,
+            event_times_ms,
             trimmed_ms,
             sessions,
             answers,
@@ -151,23 +151,23 @@ impl Across {
     }
 
     /// With some probability, schedules a random client request.
-    pub(super) fn ask(&mut self, groups: &[Cluster]) {
+    pub(super) fn send_random_request(&mut self, groups: &[Cluster]) {
         if groups.len() < 2 || !self.rng.random_bool(0.2) {
             return;
         }
-        let (at, parent) =
+        let (group_index, parent) =
             (self.rng.random_range(1..groups.len()), self.parents.keys().rev().take(4).choose(&mut self.rng).copied());
-        let home = parent.map_or(at, place);
-        let (at, op, purpose) = match (self.rng.random_range(0..20), parent) {
-            (0..3, _) | (_, None) => (at, Op::Submit(Submit::of(vec![job(PARENT)])), Purpose::Parent),
-            (3..10, Some(parent)) => return self.submit_child(groups, at, parent),
-            (10..12, Some(job)) => (home, Op::Cancel(Cancel { job }), Purpose::Other),
+        let parent_group = parent.map_or(group_index, group_index_of);
+        let (group_index, op, purpose) = match (self.rng.random_range(0..20), parent) {
+            (0..3, _) | (_, None) => (group_index, Op::Submit(Submit::of(vec![job(PARENT)])), Purpose::Parent),
+            (3..10, Some(parent)) => return self.submit_child(groups, group_index, parent),
+            (10..12, Some(job)) => (parent_group, Op::Cancel(Cancel { job }), Purpose::Other),
             (12..14, _) => {
-                let (at, handler, max_jobs) =
-                    if self.rng.random_bool(0.7) { (home, PARENT, 1) } else { (at, ANY_HANDLER, 8) };
+                let (group_index, handler, max_jobs) =
+                    if self.rng.random_bool(0.7) { (parent_group, PARENT, 1) } else { (group_index, ANY_HANDLER, 8) };
                 let (worker, queues, handlers) = (PARENT.into(), vec![PARENT.into()], vec![handler.into()]);
                 (
-                    at,
+                    group_index,
                     Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms: 1_000, round_robin: false }),
                     Purpose::Other,
                 )
@@ -178,41 +178,43 @@ impl Across {
             }
             (16..18, _) => {
                 let event = JobOption::Event(format!("late-{}", self.rng.random::<u32>()).into());
-                (at, Op::Submit(Submit::with_options(vec![(job(CHILD), vec![event])])), Purpose::Waiter)
+                (group_index, Op::Submit(Submit::with_options(vec![(job(CHILD), vec![event])])), Purpose::Waiter)
             }
-            (18, _) => {
-                (at, Op::JoinSession(SessionId::shared(SessionId(0).owner(), self.rng.random())), Purpose::Other)
-            }
+            (18, _) => (
+                group_index,
+                Op::JoinSession(SessionId::shared(SessionId(0).owner(), self.rng.random())),
+                Purpose::Other,
+            ),
             (_, _) => {
-                let now_ms = leader(&groups[at]).map_or(0, |(_, machine)| machine.now_ms());
+                let now_ms = leader(&groups[group_index]).map_or(0, |(_, machine)| machine.now_ms());
                 let before_ms = now_ms.saturating_sub(self.rng.random_range(0..3_000));
-                self.may_delete(at, before_ms);
+                self.record_trim(group_index, before_ms);
                 let expiry = Expiry { queues: Queues::AllBut(BTreeSet::new()), through_seq: 0, before_ms };
                 // Also test the older form of `Trim`, which is logged while the group has members of older releases.
                 let trim = match before_ms % 3 {
                     0 => Trim::before(before_ms),
                     _ => Trim { before_ms: 0, expiries: vec![expiry] },
                 };
-                (at, Op::Trim(trim), Purpose::Other)
+                (group_index, Op::Trim(trim), Purpose::Other)
             }
         };
-        self.delay(groups, Later::Request(at, op, None, purpose));
+        self.delay(groups, DelayedAction::Request(group_index, op, None, purpose));
     }
 
     /// Records that a group may have deleted the jobs that finished before `before_ms`.
-    fn may_delete(&mut self, at: usize, before_ms: u64) {
-        self.trimmed_ms.entry(at).and_modify(|known| *known = before_ms.max(*known)).or_insert(before_ms);
+    fn record_trim(&mut self, group_index: usize, before_ms: u64) {
+        self.trimmed_ms.entry(group_index).and_modify(|known| *known = before_ms.max(*known)).or_insert(before_ms);
     }
 
-    /// Submits a job that waits for `parent` to the group at `at`.
-    fn submit_child(&mut self, groups: &[Cluster], at: usize, parent: JobId) {
+    /// Submits a job that waits for `parent` to the group at `group_index`.
+    fn submit_child(&mut self, groups: &[Cluster], group_index: usize, parent: JobId) {
         let if_failed = [IfFailed::Cancel, IfFailed::Run, IfFailed::Only][self.rng.random_range(0..3)];
         let mut options = vec![JobOption::After { job: parent, if_failed }];
-        let index = leader(&groups[at]).map_or(0, |(_, machine)| machine.applied());
+        let index = leader(&groups[group_index]).map_or(0, |(_, machine)| machine.applied());
         let lock = self.rng.random_bool(0.2).then(|| LockReading { oldest: self.rng.random_range(1..4), index });
         options.extend(lock.map(|lock| JobOption::Fence { lock: PARENT.into(), token: lock.oldest }));
         let submit = Submit::with_options(vec![(job(CHILD), options)]);
-        let call = self.sessions.get_mut(&at).map(|call| {
+        let call = self.sessions.get_mut(&group_index).map(|call| {
             call.seq += 1;
             *call
         });
@@ -224,19 +226,23 @@ impl Across {
             attempts.remove(self.rng.random_range(0..2));
         }
         // A leader never proposes without having read a parent that is in its own group.
-        attempts.retain(|parents| place(parent) != at || !parents.states.is_empty());
+        attempts.retain(|parents| group_index_of(parent) != group_index || !parents.states.is_empty());
         for parents in attempts {
             let has_result = call.is_none() && !parents.results.is_empty();
             let op = Op::Submit(Submit { read: Some(Readings { parents, lock }), ..submit.clone() });
-            self.delay(groups, Later::Request(at, op, call, Purpose::Child { parent, if_failed, call, has_result }));
+            self.delay(
+                groups,
+                DelayedAction::Request(group_index, op, call, Purpose::Child { parent, if_failed, call, has_result }),
+            );
         }
     }
 
     /// Schedules a retry of a job. Like a real leader, first reads the job and the current state of its parents.
     fn retry(&mut self, groups: &[Cluster], job: JobId) {
-        let group = &groups[place(job)];
-        let lookup = leader(group)
-            .and_then(|(node, machine)| completed(group, node, machine.service().jobs.look_up(job, machine.applied())));
+        let group = &groups[group_index_of(job)];
+        let lookup = leader(group).and_then(|(node, machine)| {
+            complete_lookup(group, node, machine.service().jobs.look_up(job, machine.applied()))
+        });
         let op = match lookup.map(|lookup| lookup.retry_unless_blocked()) {
             Some(Retry { record: Some(requeue), .. }) => {
                 let parents =
@@ -249,33 +255,36 @@ impl Across {
             Some(retry) if self.parents.contains_key(&job) => Op::Retry(retry),
             _ => return,
         };
-        self.delay(groups, Later::Request(place(job), op, None, Purpose::Retry(job)));
+        self.delay(groups, DelayedAction::Request(group_index_of(job), op, None, Purpose::Retry(job)));
     }
 
     /// Schedules an action after a random delay, which is usually short but sometimes up to two seconds.
-    fn delay(&mut self, groups: &[Cluster], later: Later) {
+    fn delay(&mut self, groups: &[Cluster], delayed: DelayedAction) {
         let max_ms = if self.rng.random_bool(0.1) { 2_000 } else { 60 };
-        self.later.push((now_ms(groups) + self.rng.random_range(0..max_ms), later));
+        self.delayed.push((now_ms(groups) + self.rng.random_range(0..max_ms), delayed));
     }
 
     /// Checks the invariants, and sends the outbox batches and requests that are due. Returns the situations reached.
     pub(super) fn step(&mut self, groups: &mut [Cluster]) -> Result<Vec<&'static str>, Violation> {
-        self.watch_parents(groups);
+        self.record_parent_outcomes(groups);
         self.check_children(groups)?;
         self.send_batches(groups);
         let now_ms = now_ms(groups);
-        for (_, later) in Vec::from_iter(self.later.extract_if(.., |(due_ms, _)| *due_ms <= now_ms)) {
-            match later {
-                Later::Request(at, op, call, purpose) => {
-                    let Some(node) = groups[at].leaders().into_iter().choose(&mut self.rng) else { continue };
-                    self.asked.insert((at, groups[at].call(node, op, call)?), purpose);
+        for (_, delayed) in Vec::from_iter(self.delayed.extract_if(.., |(due_ms, _)| *due_ms <= now_ms)) {
+            match delayed {
+                DelayedAction::Request(group_index, op, call, purpose) => {
+                    let Some(node) = groups[group_index].leaders().into_iter().choose(&mut self.rng) else { continue };
+                    self.pending.insert((group_index, groups[group_index].call(node, op, call)?), purpose);
                 }
-                Later::OutboxBatch(delivery) => {
-                    let at = GroupId(delivery.to).position();
-                    let Some(node) = groups[at].leaders().into_iter().choose(&mut self.rng) else { continue };
-                    self.asked.insert((at, groups[at].steer(node, Steer::Read)?), Purpose::Read(node, delivery));
+                DelayedAction::OutboxBatch(delivery) => {
+                    let group_index = GroupId(delivery.to).position();
+                    let Some(node) = groups[group_index].leaders().into_iter().choose(&mut self.rng) else { continue };
+                    self.pending.insert(
+                        (group_index, groups[group_index].control(node, Control::Read)?),
+                        Purpose::Read(node, delivery),
+                    );
                 }
-                Later::GiveUp(from, to) => {
+                DelayedAction::GiveUp(from, to) => {
                     self.senders.get_mut(&from).into_iter().for_each(|sender| sender.ended(to));
                 }
             }
@@ -286,19 +295,19 @@ impl Across {
     /// Takes the batches that are due from each leader's outbox, and schedules their delivery.
     fn send_batches(&mut self, groups: &[Cluster]) {
         let (mut senders, count) = (BTreeMap::new(), groups.len() as u64);
-        for (at, group) in groups.iter().enumerate().skip(1) {
+        for (group_index, group) in groups.iter().enumerate().skip(1) {
             for (node, replica) in group.leaders().into_iter().filter_map(|node| Some((node, group.replica(node)?))) {
-                let from = (at, node, replica.raft().term());
+                let from = (group_index, node, replica.raft().term());
                 let mut sender = self.senders.remove(&from).unwrap_or_default();
                 for (to, batch) in sender.take(&replica.machine().service().jobs, count, now_ms(groups)) {
                     assert_eq!(batch.to(count), Some(to), "a receiver would refuse {batch:?}");
                     if let OutboxBatch::Events(events) = &batch {
-                        self.happened_ms.extend(events.iter().map(|late| (late.event.to_string(), late.at_ms)));
+                        self.event_times_ms.extend(events.iter().map(|late| (late.event.to_string(), late.at_ms)));
                     }
-                    self.later.push((now_ms(groups) + DELIVERY_MS, Later::GiveUp(from, to)));
+                    self.delayed.push((now_ms(groups) + DELIVERY_MS, DelayedAction::GiveUp(from, to)));
                     // Usually deliver the batch once, but sometimes lose or duplicate it.
                     for _ in 0..[0, 1, 1, 1, 1, 1, 1, 2][self.rng.random_range(0..8)] {
-                        self.delay(groups, Later::OutboxBatch(Delivery { from, to, batch: batch.clone() }));
+                        self.delay(groups, DelayedAction::OutboxBatch(Delivery { from, to, batch: batch.clone() }));
                     }
                 }
                 senders.insert(from, sender);
@@ -307,25 +316,32 @@ impl Across {
         self.senders = senders;
     }
 
-    /// Handles an event from the group at position `at`.
-    pub(super) fn happened(&mut self, groups: &[Cluster], at: usize, event: &ClusterEvent) -> Result<(), Violation> {
+    /// Handles an event from the group at position `group_index`.
+    pub(super) fn handle_event(
+        &mut self,
+        groups: &[Cluster],
+        group_index: usize,
+        event: &ClusterEvent,
+    ) -> Result<(), Violation> {
         if let ClusterEvent::Observed(_, Event::Applied { what, .. }) = event {
             match what {
                 // The operator in the group's own workload can purge parents too.
                 JobEvent::Purged { jobs } if jobs.state.is_none_or(|state| state == JobState::Completed) => {
-                    self.may_delete(at, jobs.before_ms);
+                    self.record_trim(group_index, jobs.before_ms);
                 }
-                JobEvent::Retried { job } => _ = self.supplied.remove(job),
+                JobEvent::Retried { job } => _ = self.submitted_with_result.remove(job),
                 _ => {}
             }
         }
-        let (ClusterEvent::Answered(ticket, _) | ClusterEvent::Steered(ticket, _)) = event else { return Ok(()) };
-        match (self.asked.remove(&(at, *ticket)), event) {
-            (Some(Purpose::Read(node, delivery)), ClusterEvent::Steered(_, Some(Ok(_)))) => {
+        let (ClusterEvent::Answered(ticket, _) | ClusterEvent::ControlAnswered(ticket, _)) = event else {
+            return Ok(());
+        };
+        match (self.pending.remove(&(group_index, *ticket)), event) {
+            (Some(Purpose::Read(node, delivery)), ClusterEvent::ControlAnswered(_, Some(Ok(_)))) => {
                 self.receive(groups, node, delivery.batch.clone(), delivery);
             }
             (Some(purpose), ClusterEvent::Answered(_, Some(Ok(applied)))) => {
-                return self.answered(groups, at, purpose, applied);
+                return self.handle_answer(groups, group_index, purpose, applied);
             }
             _ => {}
         }
@@ -335,14 +351,17 @@ impl Across {
     /// Handles a batch on the receiving leader: looks up the jobs that it refers to, and proposes the resulting
     /// operation.
     fn receive(&mut self, groups: &[Cluster], node: NodeId, batch: OutboxBatch, delivery: Delivery) {
-        let at = GroupId(delivery.to).position();
-        let Some(machine) = groups[at].replica(node).map(|replica| replica.machine()) else { return };
+        let group_index = GroupId(delivery.to).position();
+        let Some(machine) = groups[group_index].replica(node).map(|replica| replica.machine()) else { return };
         let mut arrival = machine.service().jobs.arrival(batch, machine.applied());
-        let lookups = arrival.lookups.drain(..).map(|lookup| completed(&groups[at], node, lookup)).collect();
+        let lookups =
+            arrival.lookups.drain(..).map(|lookup| complete_lookup(&groups[group_index], node, lookup)).collect();
         let Some(lookups) = lookups else { return };
         arrival.lookups = lookups;
         match arrival.op() {
-            (Some(op), again) => self.delay(groups, Later::Request(at, op, None, Purpose::Arrival(delivery, again))),
+            (Some(op), again) => {
+                self.delay(groups, DelayedAction::Request(group_index, op, None, Purpose::Arrival(delivery, again)))
+            }
             (None, _) => self.confirm(groups, delivery),
         }
     }
@@ -355,18 +374,19 @@ impl Across {
             "parcel-delivered"
         });
         if let Some(receipt) = batch.receipt().filter(|_| self.rng.random_bool(0.9)) {
-            self.delay(groups, Later::Request(from.0, receipt, None, Purpose::Other));
+            self.delay(groups, DelayedAction::Request(from.0, receipt, None, Purpose::Other));
         }
-        self.later
-            .retain(|(_, later)| !matches!(later, Later::GiveUp(own, receiver) if (*own, *receiver) == (from, to)));
-        self.later.push((now_ms(groups) + 150, Later::GiveUp(from, to)));
+        self.delayed.retain(
+            |(_, delayed)| !matches!(delayed, DelayedAction::GiveUp(own, receiver) if (*own, *receiver) == (from, to)),
+        );
+        self.delayed.push((now_ms(groups) + 150, DelayedAction::GiveUp(from, to)));
     }
 
     /// Handles the answer to a request: checks it, and schedules any follow-up request.
-    fn answered(
+    fn handle_answer(
         &mut self,
         groups: &[Cluster],
-        at: usize,
+        group_index: usize,
         purpose: Purpose,
         applied: &Applied,
     ) -> Result<(), Violation> {
@@ -375,29 +395,33 @@ impl Across {
             && matches!(&applied.reply, Reply::Submitted(_) if !applied.reply.is_outdated())
             && let Some(first) = self.answers.insert((call.session, call.seq), applied.clone())
             && first != *applied
-            && !has_skipped(groups)
+            && !may_have_lost_data(groups)
         {
             let what = format!("call {} of session {}", call.seq, call.session);
             return Err(Violation::TwoAnswers { what, one: first.index, other: applied.index });
         }
         match (purpose, &applied.reply) {
-            (Purpose::Parent, Reply::Submitted(Ok(made))) => {
-                self.parents.entry(made[0].id).or_default();
-                let parent = machines(&groups[at]).find_map(|jobs| jobs.job(made[0].id));
-                self.made_ms.extend(parent.map(|parent| (parent.id, parent.submitted_at_ms)));
+            (Purpose::Parent, Reply::Submitted(Ok(submitted))) => {
+                self.parents.entry(submitted[0].id).or_default();
+                let parent = job_states(&groups[group_index]).find_map(|jobs| jobs.job(submitted[0].id));
+                self.submitted_ms.extend(parent.map(|parent| (parent.id, parent.submitted_at_ms)));
             }
-            (Purpose::Child { parent, if_failed, has_result, .. }, Reply::Submitted(Ok(made))) => {
-                self.supplied.extend(has_result.then_some(made[0].id));
-                self.children.insert(made[0].id, (parent, if_failed));
+            (Purpose::Child { parent, if_failed, has_result, .. }, Reply::Submitted(Ok(submitted))) => {
+                self.submitted_with_result.extend(has_result.then_some(submitted[0].id));
+                self.children.insert(submitted[0].id, (parent, if_failed));
             }
-            (Purpose::Waiter, Reply::Submitted(Ok(made))) => {
-                let keeper = (1..groups.len()).filter(|other| *other != at).choose(&mut self.rng);
-                let waiter = leader(&groups[at]).and_then(|(_, machine)| machine.service().jobs.job(made[0].id));
-                if let (Some(keeper), Some(Condition::Event(event))) =
-                    (keeper, waiter.and_then(|job| job.conditions().next()))
+            (Purpose::Waiter, Reply::Submitted(Ok(submitted))) => {
+                let sender_group = (1..groups.len()).filter(|other| *other != group_index).choose(&mut self.rng);
+                let waiter =
+                    leader(&groups[group_index]).and_then(|(_, machine)| machine.service().jobs.job(submitted[0].id));
+                if let (Some(sender_group), Some(Condition::Event(event))) =
+                    (sender_group, waiter.and_then(|job| job.conditions().next()))
                 {
-                    let keep = Op::Relay(Relay::Keep { event, groups: vec![at as u64 + 1] });
-                    self.delay(groups, Later::Request(keeper, keep, None, Purpose::Event(made[0].id)));
+                    let keep = Op::Relay(Relay::Keep { event, groups: vec![group_index as u64 + 1] });
+                    self.delay(
+                        groups,
+                        DelayedAction::Request(sender_group, keep, None, Purpose::Event(submitted[0].id)),
+                    );
                 }
             }
             (Purpose::Event(waiter), _) => _ = self.waiters.insert(waiter),
@@ -408,30 +432,31 @@ impl Across {
             (Purpose::Retry(_), Reply::Retried(Ok(RetryOutcome::Blocked))) => self.reached.push("retried-child-waits"),
             (Purpose::Arrival(delivery, None), _) => self.confirm(groups, delivery),
             (Purpose::Arrival(delivery, Some(again)), _) => {
-                if let Some((node, _)) = leader(&groups[at]).filter(|(_, machine)| machine.applied() >= applied.index.0)
+                if let Some((node, _)) =
+                    leader(&groups[group_index]).filter(|(_, machine)| machine.applied() >= applied.index.0)
                 {
                     self.receive(groups, node, again, delivery);
                 }
             }
             (_, Reply::SessionOpened { session }) => {
-                self.sessions.insert(at, SessionCall { session: *session, seq: 0 });
+                self.sessions.insert(group_index, SessionCall { session: *session, seq: 0 });
             }
             (_, Reply::Claimed(jobs)) if !jobs.is_empty() => {
                 for (child, parent) in jobs.iter().flat_map(|job| job.parents.iter().map(|parent| (job.id, parent))) {
                     // If the parent was deleted before it was read, the child gets no result, and at most its state.
-                    let made_ms = self.made_ms.get(&parent.id).copied().unwrap_or(0);
-                    let may_be_deleted = !self.supplied.contains(&child)
-                        && self.trimmed_ms.get(&place(parent.id)).is_some_and(|ms| made_ms <= *ms);
+                    let submitted_ms = self.submitted_ms.get(&parent.id).copied().unwrap_or(0);
+                    let may_be_deleted = !self.submitted_with_result.contains(&child)
+                        && self.trimmed_ms.get(&group_index_of(parent.id)).is_some_and(|ms| submitted_ms <= *ms);
                     let may_lack =
                         parent.result.is_none() && (parent.state != Some(JobState::Completed) || may_be_deleted);
-                    if !may_lack && parent.result != Some(result_of(parent.id)) && !has_skipped(groups) {
+                    if !may_lack && parent.result != Some(result_of(parent.id)) && !may_have_lost_data(groups) {
                         return Err(Violation::WrongResult { child, parent: parent.id });
                     }
                     self.reached.extend(parent.result.as_ref().map(|_| "result-of-parent"));
                 }
                 let acks =
                     jobs.iter().map(|job| Ack { job: job.id, token: job.token, result: result_of(job.id) }).collect();
-                self.delay(groups, Later::Request(at, Op::Ack(Acks { acks }), None, Purpose::Other));
+                self.delay(groups, DelayedAction::Request(group_index, Op::Ack(Acks { acks }), None, Purpose::Other));
             }
             _ => {}
         }
@@ -440,13 +465,13 @@ impl Across {
 
     /// Records how parents have finished. If a parent is no longer in memory, uses what the state machine remembers of
     /// it.
-    fn watch_parents(&mut self, groups: &[Cluster]) {
+    fn record_parent_outcomes(&mut self, groups: &[Cluster]) {
         // After a restore or recovery, a group continues from an older state, so a completed job can finish
         // differently.
-        let went_back = has_skipped(groups);
-        let may_change = |ends: &[Option<JobState>]| went_back || !ends.contains(&Some(JobState::Completed));
-        for (id, ends) in self.parents.iter_mut().filter(|(_, ends)| may_change(ends)) {
-            for jobs in machines(&groups[place(*id)]) {
+        let went_back = may_have_lost_data(groups);
+        let may_change = |outcomes: &[Option<JobState>]| went_back || !outcomes.contains(&Some(JobState::Completed));
+        for (id, outcomes) in self.parents.iter_mut().filter(|(_, outcomes)| may_change(outcomes)) {
+            for jobs in job_states(&groups[group_index_of(*id)]) {
                 let history = jobs.job(*id).into_iter().flat_map(|job| job.history.clone()).filter_map(|event| {
                     match event.what {
                         HistoryKind::Completed => Some(Some(JobState::Completed)),
@@ -460,8 +485,8 @@ impl Across {
                     Parent::Deleted => Some(None),
                     Parent::Live | Parent::Unknown => None,
                 });
-                for end in history.chain(remembered.flatten()) {
-                    ends.extend((!ends.contains(&end)).then_some(end));
+                for outcome in history.chain(remembered.flatten()) {
+                    outcomes.extend((!outcomes.contains(&outcome)).then_some(outcome));
                 }
             }
         }
@@ -470,7 +495,7 @@ impl Across {
     /// Checks that each child that is no longer blocked was allowed to run by its parent's outcome.
     fn check_children(&mut self, groups: &[Cluster]) -> Result<(), Violation> {
         for (id, (parent, if_failed)) in self.children.clone() {
-            let mut replicas = machines(&groups[place(id)]).filter_map(|jobs| jobs.job(id));
+            let mut replicas = job_states(&groups[group_index_of(id)]).filter_map(|jobs| jobs.job(id));
             let Some(child) = replicas.find(|job| job.handler == CHILD && job.state != JobState::Blocked) else {
                 continue;
             };
@@ -481,9 +506,10 @@ impl Across {
                 || child.numbered_events().any(|(number, event)| number == 1 && event.what == HistoryKind::Unblocked);
             // `Run` allows any outcome. `Cancel` needs the parent to complete, and `Only` needs it to finish in some
             // other way.
-            let allows = |end: &Option<JobState>| {
+            let allows = |outcome: &Option<JobState>| {
                 if_failed == IfFailed::Run
-                    || end.is_some_and(|end| (end == JobState::Completed) == (if_failed == IfFailed::Cancel))
+                    || outcome
+                        .is_some_and(|outcome| (outcome == JobState::Completed) == (if_failed == IfFailed::Cancel))
             };
             if is_released && !self.parents[&parent].iter().any(allows) {
                 return Err(Violation::RanEarly {
@@ -492,16 +518,20 @@ impl Across {
                     index: Index(child.history.last().map_or(0, |event| event.index)),
                 });
             }
-            self.reached.extend((is_released && place(id) != place(parent)).then_some("child-released-across-groups"));
+            self.reached.extend(
+                (is_released && group_index_of(id) != group_index_of(parent)).then_some("child-released-across-groups"),
+            );
         }
         Ok(())
     }
 
     /// Checks that no work is outstanding after the faults have ended. Otherwise returns the group and what it lacks.
-    pub(super) fn at_rest(&self, groups: &[Cluster]) -> Result<(), (GroupId, String)> {
+    pub(super) fn check_settled(&self, groups: &[Cluster]) -> Result<(), (GroupId, String)> {
         let jobs_of = |group: usize| leader(&groups[group]).map(|(_, machine)| &machine.service().jobs);
-        let may_be_lost = has_skipped(groups);
-        for (id, jobs) in (1..groups.len()).filter_map(|at| Some((groups[at].group(), jobs_of(at)?))) {
+        let may_be_lost = may_have_lost_data(groups);
+        for (id, jobs) in
+            (1..groups.len()).filter_map(|group_index| Some((groups[group_index].group(), jobs_of(group_index)?)))
+        {
             if !jobs.is_outbox_empty() {
                 return Err((id, "the outbox is not empty".into()));
             }
@@ -513,13 +543,13 @@ impl Across {
             }
             for child in jobs.live().filter(|job| job.handler == CHILD && job.state == JobState::Blocked) {
                 let is_overdue = |condition: &Condition| match condition {
-                    Condition::Finished(parent) => jobs_of(place(*parent))
+                    Condition::Finished(parent) => jobs_of(group_index_of(*parent))
                         .and_then(|jobs| jobs.job(*parent))
                         .is_none_or(|job| job.state.is_final()),
                     // If log time was wrong, the event may appear to predate the job, which then does not get it.
                     Condition::Event(event) => {
                         let is_later =
-                            self.happened_ms.get(event.as_str()).is_none_or(|at_ms| *at_ms >= child.submitted_at_ms);
+                            self.event_times_ms.get(event.as_str()).is_none_or(|at_ms| *at_ms >= child.submitted_at_ms);
                         self.waiters.contains(&child.id) && is_later && !may_be_lost
                     }
                     Condition::Batch(_) => false,
@@ -538,7 +568,7 @@ fn job(handler: &str) -> NewJob {
 }
 
 /// Returns the position of a job's group.
-fn place(job: JobId) -> usize {
+fn group_index_of(job: JobId) -> usize {
     GroupId(job.group()).position()
 }
 
@@ -551,25 +581,25 @@ fn leader(group: &Cluster) -> Option<(NodeId, &Machine)> {
 }
 
 /// Returns the job state of each replica that is up.
-fn machines(group: &Cluster) -> impl Iterator<Item = &Jobs> {
+fn job_states(group: &Cluster) -> impl Iterator<Item = &Jobs> {
     group.ids().into_iter().filter_map(|node| Some(&group.replica(node)?.machine().service().jobs))
 }
 
 /// Completes a lookup from a node's state database. Returns `None` if the node cannot read its disk.
-fn completed(group: &Cluster, node: NodeId, mut lookup: Lookup) -> Option<Lookup> {
+fn complete_lookup(group: &Cluster, node: NodeId, mut lookup: Lookup) -> Option<Lookup> {
     lookup.complete(|id| group.stored_job(node, id)).ok().map(|()| lookup)
 }
 
 /// Whether any group was restored or recovered, and may therefore have lost acknowledged data.
-fn has_skipped(groups: &[Cluster]) -> bool {
+fn may_have_lost_data(groups: &[Cluster]) -> bool {
     groups.iter().any(|group| group.base().0 > 0)
 }
 
 /// Reads a parent from its group's leader. Returns `None` if that is not possible right now.
 fn read_parent(groups: &[Cluster], parent: JobId) -> Option<Lookup> {
-    let from = &groups[place(parent)];
+    let from = &groups[group_index_of(parent)];
     let (node, machine) = leader(from)?;
-    let read = completed(from, node, machine.service().jobs.look_up_parent(parent, machine.applied()));
+    let read = complete_lookup(from, node, machine.service().jobs.look_up_parent(parent, machine.applied()));
     // Ignore a leader that does not know the parent yet. On a real server, its read barrier would not have passed.
     read.filter(|lookup| lookup.parent() != Parent::Unknown)
 }

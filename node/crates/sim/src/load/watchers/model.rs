@@ -20,7 +20,7 @@ use crate::violation::Violation;
 
 type Content = BTreeMap<Bytes, KeyValue>;
 
-pub(super) struct Truth {
+pub(super) struct Model {
     /// Every event so far, ordered by revision.
     pub(super) events: Vec<Event>,
     pub(super) revision: i64,
@@ -34,27 +34,38 @@ pub(super) struct Truth {
     leases: BTreeSet<LeaseId>,
     machine: Machine,
     /// The operation that is being applied in pieces, and the index of the entry that began it.
-    begun: Option<(u64, Op)>,
+    in_pieces: Option<(u64, Op)>,
     applied: usize,
 }
 
-impl Default for Truth {
-    fn default() -> Truth {
+impl Default for Model {
+    fn default() -> Model {
         let (events, compactions, reached, keys, leases, machine) = Default::default();
         let contents = [(1, Content::new())].into();
-        Truth { events, revision: 1, compactions, reached, keys, contents, leases, machine, begun: None, applied: 0 }
+        Model {
+            events,
+            revision: 1,
+            compactions,
+            reached,
+            keys,
+            contents,
+            leases,
+            machine,
+            in_pieces: None,
+            applied: 0,
+        }
     }
 }
 
-impl Truth {
+impl Model {
     /// Applies the committed entries that the model has not seen yet.
-    pub(super) fn follow(&mut self, log: &[Entry]) -> Result<(), Violation> {
+    pub(super) fn apply_log(&mut self, log: &[Entry]) -> Result<(), Violation> {
         for entry in &log[std::mem::replace(&mut self.applied, log.len())..] {
             let index = self.machine.applied() + 1;
             let EntryKind::Command(bytes) = &entry.kind else {
                 self.machine.apply_nothing(index);
-                if self.real().in_flight().is_some() {
-                    self.reach("keys-leader-changed-in-pieces");
+                if self.real_store().in_flight().is_some() {
+                    self.record_situation("keys-leader-changed-in-pieces");
                 }
                 continue;
             };
@@ -62,21 +73,21 @@ impl Truth {
             let answers = self.machine.apply(index, &command).answers;
             for (call, answer) in command.calls.into_iter().zip(answers) {
                 if let (group::Op::Keys(op), group::Reply::Keys(reply)) = (call.op, answer.reply) {
-                    names(&op).into_iter().for_each(|name| self.reach(name));
+                    names(&op).into_iter().for_each(|name| self.record_situation(name));
                     self.apply(op.split().1, &reply)?;
                 }
             }
             // If the real store has just finished an operation in pieces, apply that operation to the model now.
             if let Some((index, op)) =
-                self.begun.take_if(|(index, _)| self.machine.service().keys.in_flight() != Some(*index))
+                self.in_pieces.take_if(|(index, _)| self.machine.service().keys.in_flight() != Some(*index))
             {
-                self.reach("keys-ended-in-pieces");
-                let reply = self.real().reply_to(index).cloned();
-                self.apply(&op, &reply.ok_or_else(|| self.broke(format!("{op:?} has no reply")))?)?;
+                self.record_situation("keys-ended-in-pieces");
+                let reply = self.real_store().reply_to(index).cloned();
+                self.apply(&op, &reply.ok_or_else(|| self.violation(format!("{op:?} has no reply")))?)?;
             }
             // Only one lease can expire (see `writes`), so the order does not matter.
-            if let Some(&lease) = self.leases.iter().find(|lease| self.real().lease_time(**lease).is_none()) {
-                self.reach("keys-lease-expired");
+            if let Some(&lease) = self.leases.iter().find(|lease| self.real_store().lease_time(**lease).is_none()) {
+                self.record_situation("keys-lease-expired");
                 self.end_lease(lease);
             }
         }
@@ -89,22 +100,25 @@ impl Truth {
         if !found.iter_mut().all(add_value) {
             return Ok(()); // The node's disk is failing.
         }
-        let real = self.contents.get(&revision);
-        if real.is_some_and(|real| real.values().eq(&found) && real.len() == keys.len()) {
+        let expected = self.contents.get(&revision);
+        if expected.is_some_and(|expected| expected.values().eq(&found) && expected.len() == keys.len()) {
             return Ok(());
         }
-        Err(Violation::Keys { revision, evidence: format!("expected {real:?}, got {} keys: {found:?}", keys.len()) })
+        Err(Violation::Keys {
+            revision,
+            evidence: format!("expected {expected:?}, got {} keys: {found:?}", keys.len()),
+        })
     }
 
-    fn real(&self) -> &Keys {
+    fn real_store(&self) -> &Keys {
         &self.machine.service().keys
     }
 
-    fn reach(&mut self, what: &'static str) {
+    fn record_situation(&mut self, what: &'static str) {
         *self.reached.entry(what).or_default() += 1;
     }
 
-    fn broke(&self, evidence: String) -> Violation {
+    fn violation(&self, evidence: String) -> Violation {
         Violation::Keys { revision: self.revision, evidence }
     }
 
@@ -112,9 +126,9 @@ impl Truth {
     fn apply(&mut self, op: &Op, reply: &Reply) -> Result<(), Violation> {
         use Refusal::{Busy, Corrupt, Denied, EmptyUser, NoSpace};
         match (op, &reply.outcome) {
-            (_, Err(Busy)) => self.reach("keys-busy"),
+            (_, Err(Busy)) => self.record_situation("keys-busy"),
             (_, Err(Corrupt | Denied | EmptyUser | NoSpace)) => {}
-            (_, Ok(Outcome::Begun { index })) => self.begun = Some((*index, op.clone())),
+            (_, Ok(Outcome::Begun { index })) => self.in_pieces = Some((*index, op.clone())),
             (Op::Compact { revision }, _) => _ = self.compactions.insert(*revision),
             (Op::Grant { lease, .. }, _) => _ = self.leases.insert(*lease),
             (Op::Revoke { lease }, _) if self.leases.contains(lease) => self.end_lease(*lease),
@@ -131,19 +145,19 @@ impl Truth {
                 let outcome = &outcome.clone().map(|outcome| match (op, outcome) {
                     (Op::Large(_), Outcome::Done(done)) => {
                         let outline = Outline { action: action.clone(), done, revision: reply.revision };
-                        let found = outline.reads().iter().map(|range| self.found(range)).collect();
+                        let found = outline.reads().iter().map(|range| self.read_range(range)).collect();
                         Outcome::Done(outline.complete(found))
                     }
                     (_, Outcome::Done(mut done)) => {
                         done.for_each_key(&mut |key| {
-                            *key = self.real().stored_as(key).map_or(&*key, |(_, whole)| whole).clone();
+                            *key = self.real_store().stored_as(key).map_or(&*key, |(_, stored)| stored).clone();
                         });
                         Outcome::Done(done)
                     }
                     (_, outcome) => outcome,
                 });
                 if (&expected, self.revision) != (outcome, reply.revision) {
-                    return Err(self.broke(format!("expected {expected:?} for {action:?}, got {reply:?}")));
+                    return Err(self.violation(format!("expected {expected:?} for {action:?}, got {reply:?}")));
                 }
             }
             _ => {}
@@ -151,7 +165,7 @@ impl Truth {
         Ok(())
     }
 
-    fn found(&self, range: &Range) -> Found {
+    fn read_range(&self, range: &Range) -> Found {
         let keys = self.contents[&range.revision].values().filter(|key| range.span.contains(&key.key));
         let keys = Vec::from_iter(keys.cloned());
         Found { count: i64::try_from(keys.len()).expect("there are few keys"), keys, more: false }
@@ -170,7 +184,7 @@ impl Truth {
                 Done::Deleted { count: count(&keys), previous: if delete.returns_previous { keys } else { Vec::new() } }
             }
             Action::Txn(txn) => {
-                let succeeded = txn.compares.iter().all(|compare| self.holds(compare));
+                let succeeded = txn.compares.iter().all(|compare| self.evaluate(compare));
                 let branch = if succeeded { &txn.success } else { &txn.failure };
                 Done::Txn { succeeded, done: branch.iter().map(|action| self.run(action)).collect::<Result<_, _>>()? }
             }
@@ -191,7 +205,7 @@ impl Truth {
     }
 
     /// Evaluates a transaction's comparison. If no key matches, compares with an empty key whose fields are all zero.
-    fn holds(&self, compare: &Compare) -> bool {
+    fn evaluate(&self, compare: &Compare) -> bool {
         let found = self.contents[&self.revision].values().filter(|key| compare.span.contains(&key.key));
         let (mut found, missing) = (Vec::from_iter(found), KeyValue::default());
         found.extend(found.is_empty().then_some(&missing));
