@@ -54,20 +54,22 @@ pub fn compare(nodes: usize, groups: usize, replicas: usize, zones: usize) -> Re
         return Err(Refusal::TooFewNodes { what: "zones", value: zones, nodes });
     }
     check_range("zones", zones, nodes)?;
-    let (last, zone) = (nodes as u64, |id| Zone(id % zones as u64));
+    let last = nodes as u64;
+    let zone = |id| Zone(id % zones as u64);
     let table = Table::new(&(1..=last).map(|id| (NodeId(id), zone(id))).collect::<BTreeMap<_, _>>(), groups, replicas)?;
     measure(&table, zone(last + 1), replicas)
 }
 
-/// Measures each scheme for a running cluster. `current` is its current placement. The table starts from that placement if
-/// all groups have the same number of replicas, and all of those are on `nodes`.
+/// Measures each scheme for a running cluster. The table starts from the `current` placement if all groups have the
+/// same number of replicas, and all of those are on `nodes`.
 pub fn compare_running(nodes: &BTreeMap<NodeId, Zone>, current: &Layout) -> Result<[Comparison; 3], Refusal> {
     check_range("nodes", nodes.len(), MAX_NODES)?;
     let replicas = current.values().map(|group| group.len()).max().unwrap_or(0);
     let mut table = Table::new(nodes, current.len(), replicas)?;
     if current.values().all(|group| group.len() == replicas && group.iter().all(|node| nodes.contains_key(node))) {
         for (group, current) in table.groups.values_mut().zip(current.values()) {
-            (group.replicas, group.leader) = (current.clone(), *current.first().unwrap_or(&group.leader));
+            group.replicas = current.clone();
+            group.leader = *current.first().unwrap_or(&group.leader);
         }
         table = settle(&table);
     }
@@ -78,8 +80,10 @@ pub fn compare_running(nodes: &BTreeMap<NodeId, Zone>, current: &Layout) -> Resu
 
 /// Measures each scheme before and after a join and a leave. The joining node is in `zone`.
 fn measure(table: &Table, zone: Zone, replicas: usize) -> Result<[Comparison; 3], Refusal> {
-    let (nodes, last) = (table.nodes.len(), table.nodes.keys().last().map_or(0, |node| node.0));
-    let (mut joined, mut left) = (table.clone(), table.clone());
+    let nodes = table.nodes.len();
+    let last = table.nodes.keys().last().map_or(0, |node| node.0);
+    let mut joined = table.clone();
+    let mut left = table.clone();
     joined.add(NodeId(last.saturating_add(1)), zone)?;
     left.drain(NodeId(last))?;
     let measure = |scheme, layout_of: fn(&Table) -> Layout| {
@@ -104,7 +108,8 @@ fn measure(table: &Table, zone: Zone, replicas: usize) -> Result<[Comparison; 3]
 /// Runs the controller to completion, with every move finishing instantly. The controller never moves a replica twice,
 /// so comparing the result with the input shows all moves.
 fn settle(table: &Table) -> Table {
-    let (mut table, mut observed) = (table.clone(), Observed::default());
+    let mut table = table.clone();
+    let mut observed = Observed::default();
     while let Some(order) = plan(&table, &observed, Term(1), u64::MAX) {
         table.apply(order).expect("the order was planned from this table");
         for (&id, group) in table.groups() {

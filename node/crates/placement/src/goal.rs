@@ -43,11 +43,12 @@ pub(crate) fn replicas(table: &Table, observed: &Observed) -> Layout {
     let mut groups = table.groups.clone();
     groups.values_mut().filter(|group| group.active_move().is_some()).for_each(|group| group.complete_move());
     assign(table, groups.iter().map(|(id, group)| (*id, group.replicas.len())), |id, node| {
-        let (group, state) = (&groups[&id], table.nodes[&node].state);
+        let group = &groups[&id];
+        let state = table.nodes[&node].state;
         // A new replica needs an active, responsive node, and a group that can commit the membership change.
         if !group.replicas.contains(&node) {
-            return (state == State::Active && observed.is_responsive(node) && observed.has_quorum(id, group))
-                .then_some(COPY);
+            let is_usable = state == State::Active && observed.is_responsive(node);
+            return if is_usable && observed.has_quorum(id, group) { Some(COPY) } else { None };
         }
         // The node already has a replica. A negative cost is a reward for leaving the replica where it is.
         Some(match (state, observed.is_responsive(node)) {

@@ -107,7 +107,9 @@ impl Table {
         self.epoch.0 = self.epoch.0.max(first_epoch) + 1;
         for (id, row) in &mut self.groups {
             if id == group {
-                (row.replicas, row.leader, row.moving) = (replicas.clone(), *node, None);
+                row.replicas = replicas.clone();
+                row.leader = *node;
+                row.moving = None;
             }
             if id == group || *group == GroupId::FIRST {
                 row.epoch = self.epoch;

@@ -77,7 +77,8 @@ impl Reconciler {
         }
         // On the first step of a new term, delay transfers and remember which row we took over from the previous
         // leader.
-        if std::mem::replace(&mut self.term, raft.term()) != raft.term() {
+        if self.term != raft.term() {
+            self.term = raft.term();
             self.transfer_after_ms = self.transfer_after_ms.max(now_ms + MIN_LEADERSHIP_MS);
             self.inherited_epoch = own.followed().map(|followed| followed.epoch);
         }
@@ -99,7 +100,8 @@ impl Reconciler {
         let next = self.next_membership(current, &wanted, &ready, removed);
         // Choose a node to transfer leadership to. The first choice is the preferred leader. If we are about to lose
         // our vote, any wanted voter will do: handing over first means that our clients still get their answers.
-        let others = wanted.iter().filter(|_| !next.voters.contains(&raft.id()));
+        let keeps_vote = next.voters.contains(&raft.id());
+        let others = wanted.iter().filter(|_| !keeps_vote);
         let can_take_over = |node: &&NodeId| wanted.contains(node) && ready.contains(node) && raft.may_lead(**node);
         let successor = [&row.leader].into_iter().chain(others).find(can_take_over).filter(|node| **node != raft.id());
         // Do not interrupt a resync unless the row has changed: the preferred leader may have handed over because it
@@ -107,8 +109,7 @@ impl Reconciler {
         let resyncing = responsive()
             .filter(|(node, view)| view.needs_snapshot || (self.resyncing.contains(node) && !ready.contains(node)));
         self.resyncing = resyncing.map(|(node, _)| node).collect();
-        let must_keep_leading =
-            !self.resyncing.is_empty() && self.inherited_epoch == Some(row.epoch) && next.voters.contains(&raft.id());
+        let must_keep_leading = !self.resyncing.is_empty() && self.inherited_epoch == Some(row.epoch) && keeps_vote;
         match successor {
             Some(&node) if now_ms >= self.transfer_after_ms && !must_keep_leading => {
                 self.transfer_after_ms = now_ms + TRANSFER_EVERY_MS;
@@ -132,7 +133,8 @@ impl Reconciler {
         let wanted: BTreeSet<NodeId> =
             wanted.iter().copied().filter(|node| current.voters.contains(node) || !removed.contains(node)).collect();
         // Drop the learners that we no longer want. Group 1 keeps them, because every node must be a member of it.
-        let (mut next, keeps_all) = (current.clone(), self.group == GroupId::FIRST);
+        let mut next = current.clone();
+        let keeps_all = self.group == GroupId::FIRST;
         next.learners.retain(|node, _| keeps_all || wanted.contains(node));
         // The core re-promotes a voter that has lost its disk. Prevent that if we no longer want the voter.
         next.learners.iter_mut().for_each(|(node, learner)| learner.promote &= wanted.contains(node));
@@ -152,8 +154,11 @@ impl Reconciler {
             for node in voters.difference(&current.voters) {
                 next.storages.extend(next.learners.remove(node).and_then(|learner| Some((*node, learner.storage?))));
             }
-            for node in current.voters.difference(&voters).filter(|_| keeps_all) {
-                next.learners.insert(*node, Learner { promote: false, storage: current.storages.get(node).copied() });
+            if keeps_all {
+                for node in current.voters.difference(&voters) {
+                    next.learners
+                        .insert(*node, Learner { promote: false, storage: current.storages.get(node).copied() });
+                }
             }
             next.voters = voters;
         }
@@ -181,14 +186,18 @@ fn has_moved(row: &Group, current: &Membership) -> bool {
 
 /// Returns whether this replica leads, has an up-to-date commit index, and has no membership change in flight.
 fn is_settled(raft: &Raft) -> bool {
-    let (log, commit) = (raft.log(), raft.commit());
+    let log = raft.log();
+    let commit = raft.commit();
     let is_committed = log.term_at(commit) == Some(raft.term()) && log.membership_index() <= commit;
     raft.role() == RoleKind::Leader && is_committed && !raft.membership().is_joint()
 }
 
 /// Returns this replica's report for the controller, if it has one. `own` is its group's placement state.
 pub fn report(raft: &Raft, own: &Placement) -> Option<Report> {
-    let followed = own.followed().filter(|_| is_settled(raft))?;
+    let followed = own.followed()?;
+    if !is_settled(raft) {
+        return None;
+    }
     Some(Report { epoch: followed.epoch, has_moved: has_moved(followed, raft.membership()) })
 }
 

@@ -95,8 +95,8 @@ impl Readiness {
     }
 }
 
-/// Returns the next step of a rolling restart. `remaining` has the nodes still to restart, `restarted` those that are done,
-/// and `down` those that are not running.
+/// Returns the next step of a rolling restart. `remaining` has the nodes still to restart, `restarted` those that are
+/// done, and `down` those that are not running.
 pub fn next_restart(
     remaining: &BTreeSet<NodeId>,
     restarted: &BTreeSet<NodeId>,
@@ -112,8 +112,8 @@ pub fn next_restart(
             return RestartStep::Wait(group.obstacle(*node, kind));
         }
     }
-    // Pick the first node that has no temporary (`temporary`) obstacle. Waiting cannot cure a group with too few voters,
-    // so that obstacle is `permanent`. If every node has a temporary obstacle, we wait and report the first.
+    // Pick the first node that has no temporary obstacle. Too few voters is a permanent one, since waiting cannot help.
+    // If every node has a temporary obstacle, we wait and report the first.
     let mut first_obstacle = None;
     for node in remaining {
         let obstacles = groups.iter().filter_map(|group| group.needs(*node));

@@ -163,19 +163,22 @@ impl Placement {
 
     /// Returns the operation that creates the first table, once group 1 knows the data directories of its nodes.
     pub fn creation(&self, mut table: Table, members: &Membership) -> Option<Op> {
-        let (group, generation) = (GroupId::FIRST, self.origin().generation);
+        let group = GroupId::FIRST;
+        let generation = self.origin().generation;
         let silent = table.groups[&group].replicas.clone();
         // If group 1 was recovered before it had a table, the new table may not list the surviving voter as a replica.
         // In that case we apply the recovery to the table too, treating the listed replicas as unreachable.
-        if let Some(&node) = members.voters.first().filter(|_| generation > 0 && members.voters.is_disjoint(&silent)) {
+        if generation > 0
+            && members.voters.is_disjoint(&silent)
+            && let Some(&node) = members.voters.first()
+        {
             // This fails if the node is not in the cluster file. We ignore that, because the node is added later.
             let _ = table.recover(&Recovery { group, node, generation, silent });
         }
         if self.has_had_table() {
             return Some(Op::Create(table));
         }
-        // For a new cluster, record each member's data directory as the *charter* (see `Lineage`). If any directory is
-        // still unknown, we return `None`.
+        // For a new cluster, record each member's original data directory. Return `None` while any is still unknown.
         let storage = |node| members.storages.get(node).copied().or_else(|| members.learners.get(node)?.storage);
         let founders = table.nodes.keys().filter(|node| members.contains(**node));
         let charter = founders.map(|node| Some((*node, storage(node)?))).collect::<Option<_>>()?;

@@ -45,7 +45,8 @@ impl Survey {
             // If we have no record of hearing from the node, count it as silent for as long as we have led.
             let ms = last_contact.get(node).copied().flatten().map_or(led_ms, |ticks| ticks * tick_ms);
             // Round the time, so that successive surveys are equal while nothing changes.
-            (ms >= silent_after_ms).then_some((*node, if ms >= dead_after_ms { dead_after_ms } else { 0 }))
+            let rounded_ms = if ms >= dead_after_ms { dead_after_ms } else { 0 };
+            (ms >= silent_after_ms).then_some((*node, rounded_ms))
         });
         let observed = Observed { silent_ms: silent.collect(), ..Observed::default() };
         let members = members.into_iter().collect();
@@ -61,7 +62,7 @@ impl Survey {
 
     /// Returns the nodes to query: new ones, and possible leaders of groups that are moving or seem to lack a quorum.
     pub fn to_ask(&self) -> Vec<NodeId> {
-        // A group is "open" if we need a report from its leader, which could be any node that the group uses.
+        // A report comes from the group's leader, which could be any node that the group uses.
         let needs_report = |group: &Group| group.moving.is_some() || !self.observed.has_responsive_majority(group);
         let may_have_report = |node| self.table.groups.values().any(|group| needs_report(group) && group.uses(node));
         let is_needed = |node: &NodeId| {

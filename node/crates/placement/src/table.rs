@@ -198,17 +198,25 @@ impl Table {
     pub(crate) fn move_manually(&mut self, id: GroupId, from: Option<NodeId>, to: NodeId) -> Result<(), Refusal> {
         let group = self.groups.get_mut(&id).ok_or(Refusal::NoGroup(id))?;
         // `holder` must already have a replica: it is the source of a replica move, or the target of a leadership move.
-        let (state, holder) = (self.nodes.get(&to).ok_or(Refusal::NoNode(to))?.state, from.unwrap_or(to));
+        let state = self.nodes.get(&to).ok_or(Refusal::NoNode(to))?.state;
+        let holder = from.unwrap_or(to);
+        if state != State::Active {
+            return Err(Refusal::NotActive(to));
+        }
+        if group.moving.is_some() {
+            return Err(Refusal::Moving(id));
+        }
+        if !group.replicas.contains(&holder) {
+            return Err(Refusal::NoReplica { node: holder, group: id });
+        }
         match from {
-            _ if state != State::Active => return Err(Refusal::NotActive(to)),
-            _ if group.moving.is_some() => return Err(Refusal::Moving(id)),
-            _ if !group.replicas.contains(&holder) => return Err(Refusal::NoReplica { node: holder, group: id }),
             Some(_) if group.replicas.contains(&to) => return Err(Refusal::HasReplica { node: to, group: id }),
             Some(from) => group.moving = Some(Move { from, to, abandoned: false }),
             None => group.leader = to,
         }
         self.epoch.0 += 1;
-        (group.is_pinned, group.epoch) = (true, self.epoch);
+        group.is_pinned = true;
+        group.epoch = self.epoch;
         Ok(())
     }
 

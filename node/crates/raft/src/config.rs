@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::{Entry, HardState, Index, LogStart, Membership, NodeId, StorageId, progress::Window};
 
-/// The configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
-    /// This node's id.
     pub id: NodeId,
     /// The id of this node's data directory.
     pub storage: StorageId,
@@ -17,9 +15,7 @@ pub struct Config {
     pub bootstrap_peers: BTreeSet<NodeId>,
     /// The interval between a leader's heartbeats.
     pub heartbeat_ticks: u32,
-    /// The minimum election timeout.
     pub election_ticks_min: u32,
-    /// The maximum election timeout.
     pub election_ticks_max: u32,
     /// Wait for the full election timeout even if the leader's process is known to have exited.
     pub always_wait: bool,

@@ -21,8 +21,7 @@ impl Node {
     /// Clears the damage if the log is known to be complete again.
     pub(crate) fn check_damage(&mut self) {
         let Some(damage) = self.damage() else { return };
-        // These are the two conditions from the module comment. `matched_index` is how far our log is known to match the
-        // leader's.
+        // These are the two conditions from the module comment.
         let is_restored = self.matched_index >= damage.until;
         let has_later_commit = self.term() > damage.term && self.commit > Index(0) && self.own_term_committed();
         if is_restored || has_later_commit {

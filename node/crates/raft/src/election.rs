@@ -55,7 +55,7 @@ impl Node {
             .collect()
     }
 
-    /// Returns a node that blocks the first election by not having granted its pre-vote. See the last invariant above.
+    /// Returns a node that blocks the group's first election because it has not granted its pre-vote.
     fn missing_founder(&self, votes: &BTreeMap<NodeId, bool>) -> Option<NodeId> {
         // We always wait for members and for nodes known to have a log. Other bootstrap peers only get a limited time.
         let awaits_all = self.now < BOOTSTRAP_WAIT_TIMEOUTS * u64::from(self.config.election_ticks_max);
@@ -118,7 +118,8 @@ impl Raft {
         self.node.last_leader_contact_at = None;
         self.node.restart_election_timer();
         self.node.observe(Observation::Became { role: RoleKind::PreCandidate, cause });
-        let (term, last) = (self.term().next(), self.node.log.last());
+        let term = self.term().next();
+        let last = self.node.log.last();
         let mut asked = self.node.bootstrap_nodes();
         asked.extend(self.node.other_voters());
         asked.remove(&self.id());

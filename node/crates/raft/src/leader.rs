@@ -22,7 +22,8 @@ use crate::{
 impl Leader {
     /// Creates the state of a newly elected leader.
     pub(crate) fn new(node: &Node) -> Leader {
-        let (last, now) = (node.log.last().0, node.now);
+        let last = node.log.last().0;
+        let now = node.now;
         let others = node.membership().members().into_iter().filter(|member| *member != node.id());
         Leader {
             followers: others.map(|peer| (peer, Progress::new(last, now))).collect(),
@@ -114,7 +115,8 @@ impl Leader {
 
     /// Starts a leadership transfer if our disk has stalled while the followers keep committing.
     fn hand_over_if_disk_stalls(&mut self, node: &mut Node) {
-        let (durable, now) = (node.log.durable(), node.now);
+        let durable = node.log.durable();
+        let now = node.now;
         // The disk is fine if it has all committed entries, or has made progress since the last tick.
         if node.commit <= durable || self.own_disk.durable != durable {
             self.own_disk = OwnDisk { durable, since: now };
@@ -139,7 +141,9 @@ impl Leader {
 impl Leader {
     /// Resets all timestamps, for the model checker.
     pub(crate) fn reset_times(&mut self, node: &Node) {
-        (self.elected_at, self.heartbeat_at, self.grace_until) = (0, 0, 0);
+        self.elected_at = 0;
+        self.heartbeat_at = 0;
+        self.grace_until = 0;
         self.own_disk = OwnDisk { durable: node.log.durable(), since: 0 };
         self.thrift = Thrift { due: node.log.last().0, is_busy: false };
         self.reads.waiting.iter_mut().for_each(|read| read.asked_at = 0);

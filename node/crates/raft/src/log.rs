@@ -19,7 +19,6 @@ use bytes::Bytes;
 
 use crate::{Archive, Index, Membership, Term, WriteSeq};
 
-/// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Entry {
     /// The position in the log.
@@ -29,7 +28,6 @@ pub struct Entry {
     pub kind: EntryKind,
 }
 
-/// The content of an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum EntryKind {
     /// A new leader's first entry. Committing it also commits all earlier entries (paper 5.4.2).
@@ -64,7 +62,6 @@ pub struct LogStart {
     pub membership: Membership,
 }
 
-/// A write that is in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct WriteInFlight {
     seq: WriteSeq,
@@ -189,11 +186,13 @@ impl Log {
     #[must_use]
     pub fn first_within(&self, bytes_max: usize) -> Index {
         let mut bytes = 0;
-        let over_limit = self.entries.iter().rev().find(|entry| {
+        for entry in self.entries.iter().rev() {
             bytes += entry.weight_bytes();
-            bytes > bytes_max
-        });
-        over_limit.map_or(self.start.index, |entry| entry.index)
+            if bytes > bytes_max {
+                return entry.index;
+            }
+        }
+        self.start.index
     }
 
     /// Returns the number of entries up to `index`, which may lie outside the log.
@@ -249,7 +248,6 @@ impl Log {
         last.map_or((self.start.index, self.start.term), |e| (e.index, e.term))
     }
 
-    /// Adds entries at the end.
     pub(crate) fn append(&mut self, entries: impl IntoIterator<Item = Entry>) {
         for entry in entries {
             let (last, last_term) = self.last();
@@ -331,7 +329,8 @@ impl Log {
         let entries = self.range(from, last).to_vec();
         self.in_flight.push_back(WriteInFlight { seq, covers: last });
         self.unwritten = last.next();
-        let start = std::mem::take(&mut self.start_unwritten).then(|| self.start.clone());
+        let start = if self.start_unwritten { Some(self.start.clone()) } else { None };
+        self.start_unwritten = false;
         (start, from, entries)
     }
 

@@ -59,7 +59,10 @@ impl Leader {
         // Use a new heartbeat round, so that a delayed reply to an earlier heartbeat cannot pass as the answer.
         let round = ReadRound(self.reads.round.0 + 1);
         for (peer, directory) in &mut self.new_directories {
-            let Some(progress) = self.followers.get_mut(peer).filter(|_| directory.asked.is_none()) else { continue };
+            if directory.asked.is_some() {
+                continue;
+            }
+            let Some(progress) = self.followers.get_mut(peer) else { continue };
             directory.asked = Some(round);
             self.reads.round = round;
             node.send_heartbeat(*peer, progress, round);
@@ -81,7 +84,8 @@ impl Leader {
         let (peer, directory) = self.new_directories.iter().find(|(peer, directory)| is_replaced(**peer, directory))?;
         let mut next = membership.clone();
         // A voter is promoted again once it has caught up. A learner keeps its existing promotion flag.
-        let promote = next.voters.remove(peer) || next.learners.get(peer).is_some_and(|learner| learner.promote);
+        let was_voter = next.voters.remove(peer);
+        let promote = was_voter || next.learners.get(peer).is_some_and(|learner| learner.promote);
         next.learners.insert(*peer, Learner { promote, storage: Some(directory.storage) });
         (!next.voters.is_empty()).then_some(next)
     }

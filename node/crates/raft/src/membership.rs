@@ -150,7 +150,9 @@ impl Membership {
         for (node, address) in &before.addresses {
             self.addresses.entry(*node).or_insert_with(|| address.clone());
         }
-        let (members, voters, outgoing) = (self.members(), &self.voters, &self.outgoing);
+        let members = self.members();
+        let voters = &self.voters;
+        let outgoing = &self.outgoing;
         self.storages.retain(|node, _| voters.contains(node) || outgoing.contains(node));
         self.addresses.retain(|node, _| members.contains(node));
         self

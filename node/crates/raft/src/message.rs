@@ -25,7 +25,6 @@ pub struct Envelope {
     pub body: Body,
 }
 
-/// The content of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Body {
     /// A candidate asks for a vote, or for a pre-vote (paper 5.2, thesis 9.6).
@@ -180,7 +179,6 @@ pub struct SnapshotMeta {
 }
 
 impl SnapshotMeta {
-    /// Returns the snapshot's id.
     #[must_use]
     pub fn id(&self) -> SnapshotId {
         SnapshotId { index: self.start.index, checksum: self.checksum }

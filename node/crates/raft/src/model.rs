@@ -10,8 +10,8 @@
 //!
 //! - *Time.* Ticks do not pass by themselves. Instead, a timer expiring is an action, and so is a vote request reaching
 //!   a node that has not heard from its leader recently. This covers every order of timeouts, even those that no real
-//!   clock would produce. After each step, `Raft::reset_times` resets all times and counters, so that states that differ
-//!   only in age compare equal.
+//!   clock would produce. After each step, `Raft::reset_times` resets all times and counters, so that states that
+//!   differ only in age compare equal.
 //! - *Randomness.* The election timeout is fixed.
 //! - *Loss.* A message that is never delivered is in effect lost. Links preserve order, as TCP does. Dropping a message
 //!   ahead of others, and delivering one twice or early, are separate actions with a limited count.

@@ -171,7 +171,8 @@ impl Node {
     /// Enters a higher term, optionally voting for ourselves.
     pub(crate) fn enter_term(&mut self, term: Term, vote: Option<NodeId>, cause: Cause) {
         assert!(term > self.hard.term, "the term would fall from {} to {term}", self.hard.term);
-        (self.hard.term, self.hard.voted_for) = (term, vote);
+        self.hard.term = term;
+        self.hard.voted_for = vote;
         self.matched_index = Index(0);
         self.last_leader_contact_at = None;
         self.observe(Observation::TermRaised { cause });
@@ -245,7 +246,8 @@ impl Node {
 
     pub(crate) fn envelope(&mut self, to: NodeId, term: Term, body: Body) -> Envelope {
         self.messages_sent += 1;
-        let (from, storage) = (self.config.id, self.config.storage);
+        let from = self.config.id;
+        let storage = self.config.storage;
         Envelope { id: self.messages_sent, from, storage, to, origin: self.origin, term, body }
     }
 
@@ -295,7 +297,8 @@ impl Node {
         self.written.1.0 = self.written.1.0.saturating_sub(completed);
         self.log.reset_times(completed);
         self.messages_sent = 0;
-        (self.now, self.leader_seen_at) = (0, 0);
+        self.now = 0;
+        self.leader_seen_at = 0;
         self.election_timer.reset_times(self.config.seed);
         self.last_leader_contact_at = self.last_leader_contact_at.filter(|_| is_following).map(|_| 0);
         if let Some(transfer) = &mut self.transfer {

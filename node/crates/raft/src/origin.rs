@@ -78,7 +78,7 @@ impl Raft {
         self.node.log.set_first_membership(founders);
     }
 
-    /// Records that the group has reached `generation`. If that is news, this node becomes a leaderless follower.
+    /// Records that the group has reached `generation`. A node that did not know yet becomes a leaderless follower.
     pub fn learn_generation(&mut self, generation: u32) {
         if generation > self.node.newest_generation {
             self.node.newest_generation = generation;
@@ -134,7 +134,8 @@ impl Raft {
 
     /// Checks a message's origin, and returns whether the message should be processed.
     pub(crate) fn check_origin(&mut self, envelope: &Envelope) -> bool {
-        let (ours, theirs) = (self.node.origin, envelope.origin);
+        let ours = self.node.origin;
+        let theirs = envelope.origin;
         // Responses are treated leniently, because a replica responds with its old origin until it has the snapshot.
         let is_response = matches!(
             envelope.body,

@@ -171,9 +171,10 @@ impl Progress {
     /// Records that the follower accepts only a snapshot at `at_least` or later. On the first such request we give up
     /// on the batches in flight, so that we can offer the snapshot at once.
     pub(crate) fn wants_snapshot(&mut self, at_least: Index) {
-        if self.wanted_snapshot.replace(at_least).is_none() {
+        if self.wanted_snapshot.is_none() {
             self.probe_again();
         }
+        self.wanted_snapshot = Some(at_least);
     }
 
     pub(crate) fn read_round(&self) -> ReadRound {
@@ -188,13 +189,13 @@ impl Progress {
     /// back must catch up again.
     pub(crate) fn set_removed(&mut self, until: Option<u64>) {
         if self.removed_until.is_some() && until.is_none() {
-            (self.round, self.caught_up) = (None, false);
+            self.round = None;
+            self.caught_up = false;
         }
         // If the follower was already marked as removed, keep the original deadline.
-        self.removed_until = match (self.removed_until, until) {
-            (Some(earlier), Some(_)) => Some(earlier),
-            (Some(_) | None, until) => until,
-        };
+        if self.removed_until.is_none() || until.is_none() {
+            self.removed_until = until;
+        }
     }
 
     pub(crate) fn removed_until(&self) -> Option<u64> {
@@ -289,7 +290,10 @@ impl Progress {
         if let Mode::Snapshot { sent_at, offset, is_retry, timeout_ticks } = &mut self.mode {
             // A request for a later offset acknowledges the previous chunk. Measure its round trip, unless it was
             // resent.
-            if let Some(since) = sent_at.filter(|_| at > *offset && !*is_retry) {
+            if at > *offset
+                && !*is_retry
+                && let Some(since) = *sent_at
+            {
                 *timeout_ticks = 2 * (now - since);
             }
             // The retry flag only carries over if the follower asks for the same chunk again.

@@ -228,7 +228,8 @@ impl Raft {
         self.link_lost(peer);
         let led = matches!(&self.role, Role::Follower { leader: Some(leader) } if *leader == peer);
         if led && !self.node.config.always_wait {
-            (self.node.last_leader_contact_at, self.node.leader_seen_at) = (None, self.node.now);
+            self.node.last_leader_contact_at = None;
+            self.node.leader_seen_at = self.node.now;
             // Wait longer than one heartbeat interval, so that a leader that is alive after all can reset the timer.
             let min = self.node.config.heartbeat_ticks + 1;
             let max = min.max(self.node.config.election_ticks_min / 2);
@@ -310,7 +311,8 @@ impl Raft {
             self.node.end_transfer_to(leader);
             self.node.note_peer_with_log(leader);
         }
-        (self.node.last_leader_contact_at, self.node.leader_seen_at) = (Some(self.node.now), self.node.now);
+        self.node.last_leader_contact_at = Some(self.node.now);
+        self.node.leader_seen_at = self.node.now;
         self.node.restart_election_timer();
         &mut self.node
     }

@@ -85,7 +85,8 @@ impl Leader {
 
     /// Fails the reads that have timed out.
     pub(crate) fn expire_reads(&mut self, node: &mut Node) {
-        let (now, limit) = (node.now, u64::from(node.config.election_ticks_max));
+        let now = node.now;
+        let limit = u64::from(node.config.election_ticks_max);
         while let Some(read) = self.reads.waiting.pop_front_if(|read| now - read.asked_at > limit) {
             node.output.reads.push((read.token, Err(ReadError::TimedOut)));
         }

@@ -116,7 +116,8 @@ impl Leader {
         members.remove(&node.id());
         // Mark followers that are no longer members as removed. This leaves only the new members in `members`.
         for (peer, progress) in &mut self.followers {
-            progress.set_removed(if members.remove(peer) { None } else { Some(removed_until) });
+            let is_member = members.remove(peer);
+            progress.set_removed(if is_member { None } else { Some(removed_until) });
         }
         for new in members {
             self.followers.insert(new, Progress::new(node.log.last().0, node.now));

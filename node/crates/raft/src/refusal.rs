@@ -65,7 +65,8 @@ impl Raft {
     /// Returns whether an entry with this index and term is incompatible with our committed entries. Terms never
     /// decrease along a log, so we can also judge entries before our log's start and after our commit index.
     fn contradicts(&self, (index, term): (Index, Term)) -> bool {
-        let (log, commit) = (&self.node.log, self.node.commit);
+        let log = &self.node.log;
+        let commit = self.node.commit;
         if index > commit {
             return log.term_at(commit).is_some_and(|committed| term < committed);
         }

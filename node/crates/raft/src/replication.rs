@@ -23,7 +23,9 @@ use crate::{
 impl Leader {
     /// Appends entries in the current term. They are sent with the next output.
     pub(crate) fn append(&mut self, node: &mut Node, kinds: impl IntoIterator<Item = EntryKind>) {
-        let (first, term, bytes_before) = (node.log.last().0.next(), node.term(), node.log.bytes());
+        let first = node.log.last().0.next();
+        let term = node.term();
+        let bytes_before = node.log.bytes();
         let entries = (first.0..).zip(kinds).map(|(index, kind)| Entry { index: Index(index), term, kind });
         node.append(entries, None);
         self.uncommitted_bytes += node.log.bytes() - bytes_before;
@@ -162,7 +164,7 @@ impl Node {
             // Extend the very first append to the first membership entry, which binds the initial members to their
             // directories. A node with a new disk that had only the earlier entries would think it is an initial
             // member.
-            let binding = self.log.first_membership_index().filter(|_| prev == Index(0));
+            let binding = if prev == Index(0) { self.log.first_membership_index() } else { None };
             let entries_max = self.config.batch_entries_max.max(binding.map_or(0, |index| index.0 as usize));
             let entries = self.log.batch(progress.next(), entries_max, self.config.batch_bytes_max);
             let last = entries.last().map_or(prev, |entry| entry.index);
@@ -287,7 +289,8 @@ impl Node {
 impl Node {
     /// Appends entries to the log. `message` is the append that carried them. Memberships take effect immediately.
     fn append(&mut self, entries: impl Iterator<Item = Entry>, message: Option<u64>) {
-        let (end, membership_before) = (self.log.last().0, self.log.membership_index());
+        let end = self.log.last().0;
+        let membership_before = self.log.membership_index();
         self.log.append(entries);
         let last = self.log.last().0;
         if last > end {
@@ -297,7 +300,8 @@ impl Node {
     }
 
     fn observe_membership_change(&mut self, index_before: Index) {
-        let (index, joint) = (self.log.membership_index(), self.log.membership().is_joint());
+        let index = self.log.membership_index();
+        let joint = self.log.membership().is_joint();
         if index != index_before {
             self.observe(Observation::MembershipChanged { index, joint });
         }

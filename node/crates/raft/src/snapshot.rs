@@ -92,7 +92,8 @@ impl Node {
                 self.send_now(peer, offer);
             }
             Some(_) | None => {
-                if !std::mem::replace(&mut self.snapshot_requested, true) {
+                if !self.snapshot_requested {
+                    self.snapshot_requested = true;
                     self.output.snapshots.push(SnapshotTask::Take { at_least });
                 }
             }
@@ -110,7 +111,8 @@ impl Node {
             if self.lacks_state {
                 return self.ask_for_snapshot(leader, self.commit, self.commit);
             }
-            let (index, damaged) = (self.commit, self.damage().is_some());
+            let index = self.commit;
+            let damaged = self.damage().is_some();
             self.send_durable(leader, Body::Appended { index, damaged });
             return;
         }

@@ -29,7 +29,6 @@ pub struct PeerView {
 }
 
 impl Raft {
-    /// Returns this node's id.
     #[must_use]
     pub fn id(&self) -> NodeId {
         self.node.id()
@@ -47,7 +46,6 @@ impl Raft {
         self.node.membership()
     }
 
-    /// Returns the current term.
     #[must_use]
     pub fn term(&self) -> Term {
         self.node.term()

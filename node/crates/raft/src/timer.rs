@@ -26,7 +26,8 @@ impl ElectionTimer {
     pub(crate) fn shorten(&mut self, now: u64, (min, max): (u32, u32)) {
         let timeout = self.random.between(min, max);
         if now + u64::from(timeout) < self.started_at + u64::from(self.timeout) {
-            (self.started_at, self.timeout) = (now, timeout);
+            self.started_at = now;
+            self.timeout = timeout;
         }
     }
 

@@ -126,7 +126,6 @@ pub(crate) fn check(world: &mut impl World, programs: &Programs, expect: &Expect
     }
 }
 
-/// Succeeds if `condition`. Otherwise fails with the description from `found`.
 fn ensure(condition: bool, found: impl FnOnce() -> String) -> Result<(), String> {
     if condition { Ok(()) } else { Err(found()) }
 }
@@ -143,7 +142,6 @@ fn describe_membership(membership: &wire::Membership) -> String {
     describe::membership(membership, &|node| node.to_string())
 }
 
-/// Returns whether `found` and `wanted` are the same set of nodes.
 fn same_nodes(found: impl Iterator<Item = u64>, wanted: &[NodeId]) -> bool {
     found.collect::<BTreeSet<_>>() == wanted.iter().map(|node| node.0).collect()
 }
@@ -157,10 +155,9 @@ fn check_equal(nodes: &Nodes, wanted: &[NodeId]) -> Result<(), String> {
     for pair in all.windows(2) {
         let [(a, one), (b, other)] = [pair[0], pair[1]];
         // Two logs with the same last entry are equal (paper 5.3). A log that was compacted to its end has no entry.
-        let ends = |log: &wire::NodeStatus| (log.last, log.log_tail.last().map(|entry| entry.term));
-        let (one_end, other_end) = (ends(one), ends(other));
-        let same_term = one_end.1.is_none() || other_end.1.is_none() || one_end.1 == other_end.1;
-        let what = if one_end.0 != other_end.0 || !same_term {
+        let last_term = |status: &wire::NodeStatus| status.log_tail.last().map(|entry| entry.term);
+        let terms_differ = last_term(one).zip(last_term(other)).is_some_and(|(one, other)| one != other);
+        let what = if one.last != other.last || terms_differ {
             "logs"
         } else if one.commit != other.commit {
             "commit indexes"

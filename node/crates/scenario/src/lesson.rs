@@ -16,11 +16,14 @@ impl Scenario {
     #[must_use]
     pub fn with_pauses(&self, pause: Duration) -> Scenario {
         let us = u64::try_from(pause.as_micros()).unwrap_or(u64::MAX);
-        let run = |line: &Line| Line { number: line.number, text: String::new(), command: Some(Statement::Run(us)) };
-        let is_step = |line: &Line| matches!(line.command, Some(Statement::Lesson(Part::Step(_))));
-        let lines =
-            self.lines.iter().flat_map(|line| is_step(line).then(|| run(line)).into_iter().chain([line.clone()]));
-        Scenario { lines: lines.collect() }
+        let mut lines = Vec::new();
+        for line in &self.lines {
+            if matches!(line.command, Some(Statement::Lesson(Part::Step(_)))) {
+                lines.push(pause_before(line, us));
+            }
+            lines.push(line.clone());
+        }
+        Scenario { lines }
     }
 
     /// Returns the scenario with a short pause wherever it switches between commands and texts for the reader. Each
@@ -28,26 +31,32 @@ impl Scenario {
     #[must_use]
     pub fn with_moments(&self) -> Scenario {
         let mut lines: Vec<Line> = Vec::new();
-        let mut after_text = None; // Whether the last line was a text. `None` until the cluster has started.
+        let mut has_started = false;
+        let mut was_text = false;
         for line in &self.lines {
-            // Lines that neither act nor address the reader count as the same kind as the line before.
             let is_text = match line.command {
-                None | Some(Statement::Let(..) | Statement::Expect(_)) => after_text,
-                Some(Statement::Lesson(_)) => after_text.map(|_| true),
-                Some(_) => Some(false),
+                // Lines that neither act nor address the reader count as the same kind as the line before.
+                None | Some(Statement::Let(..) | Statement::Expect(_)) => was_text,
+                // Texts before the first command, such as the title, need no pause.
+                Some(Statement::Lesson(_)) => has_started,
+                Some(_) => {
+                    has_started = true;
+                    false
+                }
             };
-            if after_text.is_some() && is_text != after_text {
-                let us = if is_text == Some(true) { PAUSE_BEFORE_TEXT_US } else { PAUSE_AFTER_TEXT_US };
-                lines.push(Line { number: line.number, text: String::new(), command: Some(Statement::Run(us)) });
+            if is_text != was_text {
+                lines.push(pause_before(line, if is_text { PAUSE_BEFORE_TEXT_US } else { PAUSE_AFTER_TEXT_US }));
             }
-            after_text = is_text;
+            was_text = is_text;
             lines.push(line.clone());
         }
         Scenario { lines }
     }
 }
 
-/// The pause between a command and a text about it, and between a text and the next command.
+fn pause_before(line: &Line, us: u64) -> Line {
+    Line { number: line.number, text: String::new(), command: Some(Statement::Run(us)) }
+}
 const PAUSE_BEFORE_TEXT_US: u64 = 200_000;
 const PAUSE_AFTER_TEXT_US: u64 = 2_000;
 
@@ -62,7 +71,6 @@ pub struct Lesson {
     pub steps: Vec<Step>,
 }
 
-/// A step of a lesson.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
     pub name: String,
@@ -87,8 +95,10 @@ impl Lesson {
     /// A part of the lesson is missing or misplaced.
     pub fn of(scenario: Scenario) -> Result<Lesson, ParseError> {
         let last = scenario.lines.last().map_or(1, |line| line.number);
-        let (mut title, mut simulated) = (None, None);
-        let (mut setup, mut steps) = (Vec::new(), Vec::<Step>::new());
+        let mut title = None;
+        let mut simulated = None;
+        let mut setup = Vec::new();
+        let mut steps = Vec::<Step>::new();
         let mut question = Question::default();
         for line in scenario.lines {
             let error_at_line = |message: &str| ParseError { line: line.number, message: message.into() };

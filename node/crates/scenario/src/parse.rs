@@ -46,11 +46,12 @@ impl Scenario {
     /// # Errors
     /// Returns the first line that is not a valid command.
     pub fn parse(text: &str) -> Result<Scenario, ParseError> {
-        let (mut lines, mut placeholders) = (Vec::new(), Placeholders::default());
+        let mut lines = Vec::new();
+        let mut placeholders = Placeholders::default();
         let mut has_cluster = false;
         // `kill leader` kills the leading node, unless a program is named `leader`.
         let mut has_program_leader = false;
-        // Values in braces are not known until the scenario runs, so we parse with placeholders (`placeholders`).
+        // Values in braces are not known until the scenario runs, so we parse with placeholders.
         for (number, text) in (1..).zip(text.lines()).filter(|(_, text)| !text.starts_with("  ")) {
             let error_at_line = |message: String| ParseError { line: number, message };
             let mut command = parse_with_values(text, |words| placeholders.value(words)).map_err(error_at_line)?;
@@ -107,7 +108,6 @@ impl Line {
 
 const EXPECTED_CLUSTER: &str = "expected a cluster as the first command, such as: cluster 3";
 
-/// Strips the comment from a line.
 fn strip_comment(text: &str) -> &str {
     text.split('#').next().unwrap_or_default()
 }
@@ -135,7 +135,6 @@ fn parse_line(code: &str) -> Result<Option<Statement>, String> {
     }
 }
 
-/// Parses the words of one line.
 fn parse_statement(words: &[&str]) -> Result<Statement, String> {
     Ok(match words {
         ["cluster", nodes, speed @ ..] if let Some(timing) = timing(speed) => {
@@ -365,21 +364,25 @@ fn batch(word: &str) -> Result<usize, String> {
 /// Parses the arguments of `cut`: either just nodes, or two sides separated by `/` (both ways) or `->` (one way).
 fn cut(words: &[&str]) -> Result<Statement, String> {
     let Some(middle) = words.iter().position(|w| matches!(*w, "/" | "->")) else {
-        let (left, right) = (nodes(words)?, Vec::new());
+        let left = nodes(words)?;
+        let right = Vec::new();
         return match left.is_empty() {
             true => Err("expected nodes, such as: cut n1, or: cut n1 / n2 n3".into()),
             false => Ok(Statement::Cut { left, right, one_way: false, traffic: Traffic::All }),
         };
     };
-    let (left, mut right) = (&words[..middle], &words[middle + 1..]);
+    let left = &words[..middle];
+    let mut right = &words[middle + 1..];
     let mut what = Traffic::All;
     // If the last word is not a node, it names the kind of message to drop.
     if let [sides @ .., last] = right
         && node(last).is_err()
     {
-        (right, what) = (sides, traffic(last)?);
+        right = sides;
+        what = traffic(last)?;
     }
-    let (left, right) = (nodes(left)?, nodes(right)?);
+    let left = nodes(left)?;
+    let right = nodes(right)?;
     if left.is_empty() || right.is_empty() || left.iter().any(|n| right.contains(n)) {
         return Err("expected two sides that share no node".into());
     }
@@ -430,7 +433,8 @@ fn percent(word: &str) -> Result<u8, String> {
 /// Parses a fixed delay such as `5ms`, or a range such as `5ms..50ms`.
 fn delay(word: &str) -> Result<Statement, String> {
     let (minimum, maximum) = word.split_once("..").unwrap_or((word, word));
-    let (minimum, maximum) = (duration_us(minimum)?, duration_us(maximum)?);
+    let minimum = duration_us(minimum)?;
+    let maximum = duration_us(maximum)?;
     if minimum > maximum {
         return Err(format!("expected the smaller delay first, got {word:?}"));
     }

@@ -76,7 +76,9 @@ impl<W: World> Player<W> {
     pub fn fill(&mut self, line: &Line) -> Result<Line, Stop> {
         let (nodes, groups) =
             &if line.text.contains('{') { (self.world.nodes(), self.world.groups()) } else { Default::default() };
-        let (names, client, waited_us) = (&self.names, self.clients, self.waited_us);
+        let names = &self.names;
+        let client = self.clients;
+        let waited_us = self.waited_us;
         line.fill(|words| {
             ValueContext { nodes, groups, names, programs: &self.programs, client, waited_us }.value(words)
         })
@@ -138,7 +140,8 @@ impl<W: World> Player<W> {
 
     /// Waits until an expectation holds. Returns the events and, after a timeout, what was found instead.
     fn until(&mut self, expect: &Expect, timeout_us: u64) -> Result<(Vec<String>, Result<(), String>), Stop> {
-        let (until_us, mut lines) = (self.world.now_us() + timeout_us, Vec::new());
+        let until_us = self.world.now_us() + timeout_us;
+        let mut lines = Vec::new();
         loop {
             let found = expect::check(&mut self.world, &self.programs, expect);
             if found.is_ok() || self.world.now_us() >= until_us {
@@ -167,7 +170,7 @@ impl<W: World> Player<W> {
     /// Stops a background program. With `revoke`, also revokes its lease instead of leaving it to expire.
     fn stop_program(&mut self, name: &str, revoke: bool) -> Result<(), Stop> {
         let (node, lease) = self.programs.kill(name).map_err(Stop::Unexpected)?;
-        if let Some(lease) = lease.filter(|_| revoke) {
+        if revoke && let Some(lease) = lease {
             let host = self.world.host(node)?;
             host.clone().spawn(async move {
                 host.revoke(lease).await; // If that fails, the lease expires.
@@ -178,7 +181,8 @@ impl<W: World> Player<W> {
 
     /// Makes a node the leader, retrying until `LEAD_US` has passed. Returns the events.
     fn lead(&mut self, node: NodeId) -> Result<Vec<String>, Stop> {
-        let (until_us, mut lines) = (self.world.now_us() + LEAD_US, Vec::new());
+        let until_us = self.world.now_us() + LEAD_US;
+        let mut lines = Vec::new();
         loop {
             let leader = expect::leader(&self.world.nodes());
             if leader != Some(node) {
@@ -266,7 +270,6 @@ fn referenced_nodes(command: &Statement) -> Vec<NodeId> {
     }
 }
 
-/// Returns the nodes named in an expectation.
 fn nodes_in_expectation(expect: &Expect) -> Vec<NodeId> {
     match expect {
         Expect::Leader(node)

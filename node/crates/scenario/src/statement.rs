@@ -55,7 +55,6 @@ use crate::{
     shell::ShellLine,
 };
 
-/// One command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Statement {
     /// Starts a cluster.
@@ -150,11 +149,9 @@ pub enum Request {
     Remove(NodeId),
     /// Make these members the voters.
     Voters(Vec<NodeId>),
-    /// Compact the log.
     Compact,
 }
 
-/// An action on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeAction {
     /// The node's election timeout expires now.
@@ -193,7 +190,6 @@ pub enum NodeAction {
     Lose,
 }
 
-/// A condition of the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
     /// The percentage of messages that are lost.
@@ -206,7 +202,6 @@ pub enum Condition {
     Delay(u64, u64),
 }
 
-/// A setting of a clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClockSetting {
     /// How many milliseconds the wall clock is ahead; negative if it is behind.
@@ -267,7 +262,7 @@ pub enum Expect {
     SameAnswer(u64, u64),
     /// Exactly these programs of a recipe believe that they hold its lock, or lead. The names are sorted.
     Holders(Recipe, Vec<String>),
-    /// A figure of a program, or its sum for a recipe.
+    /// A number that a program reports, such as its wakeups, or the sum over all programs of one kind.
     Figure(Figure, String, Count),
 }
 
@@ -297,7 +292,6 @@ pub enum LogIndex {
     Applied,
 }
 
-/// The state of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestState {
     Done,
@@ -318,7 +312,6 @@ pub struct ParseError {
     pub message: String,
 }
 
-/// A parsed scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scenario {
     /// Every line that is not indented.
@@ -337,7 +330,6 @@ impl Scenario {
     }
 }
 
-/// A line of a scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
     /// The line number in the file, starting at 1.

@@ -16,7 +16,8 @@ use crate::{
 
 /// Replaces each `{words}` by its value.
 pub(crate) fn fill(text: &str, mut value: impl FnMut(&[&str]) -> Result<String, String>) -> Result<String, String> {
-    let (mut filled, mut rest) = (String::new(), text);
+    let mut filled = String::new();
+    let mut rest = text;
     while let Some((before, after)) = rest.split_once('{') {
         let (words, after) = after.split_once('}').ok_or_else(|| format!("expected a }} after {{{after}"))?;
         filled += before;

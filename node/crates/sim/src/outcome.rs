@@ -9,7 +9,6 @@ use crate::violation::Violation;
 /// A value for [`SwarmOptions::groups`] that lets each seed choose between 1 and 16 groups.
 pub const ANY_GROUPS: usize = 0;
 
-/// The options of a run.
 #[derive(Clone, Debug)]
 pub struct SwarmOptions {
     /// How long faults are injected, in simulated seconds.
@@ -48,9 +47,7 @@ pub struct Counts {
 /// How a seed ended.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// The seed.
     pub seed: u64,
-    /// What happened.
     pub counts: Counts,
     /// The broken invariant, if any.
     pub violation: Option<Violation>,

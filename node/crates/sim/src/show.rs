@@ -9,7 +9,7 @@ use std::{
 
 use raftdeck_scenario::{
     observer::{Ending, Observer},
-    statement::{Scenario, Statement},
+    statement::{Line, Scenario, Statement},
 };
 
 use crate::{
@@ -58,12 +58,8 @@ pub fn show_seed(seed: u64, options: &SwarmOptions, observer: &Observer) -> Opti
 
 /// Describes a successful run, including how many expectations it met.
 fn invariants_and_expectations(scenario: &Scenario) -> String {
-    match scenario
-        .lines
-        .iter()
-        .filter(|line| matches!(line.command, Some(Statement::Expect(_) | Statement::Until(..))))
-        .count()
-    {
+    let is_expectation = |line: &&Line| matches!(line.command, Some(Statement::Expect(_) | Statement::Until(..)));
+    match scenario.lines.iter().filter(is_expectation).count() {
         0 => "no invariant was broken".into(),
         1 => "no invariant was broken, and its expectation held".into(),
         n => format!("no invariant was broken, and all {n} expectations held"),

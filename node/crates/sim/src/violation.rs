@@ -20,13 +20,13 @@ pub enum Violation {
     #[error("{leader} leads {term} without the committed entry {index}")]
     LeaderLacksEntry { leader: NodeId, term: Term, index: Index },
     /// Paper, figure 3: state machine safety.
-    #[error("{node} commits another entry at {index} than was committed there before")]
+    #[error("{node} commits an entry at {index} that differs from the one already committed there")]
     CommittedChanged { node: NodeId, index: Index },
     /// Paper, figure 3: log matching.
-    #[error("{node} has another log up to entry {index} of {term} than it was seen with before")]
+    #[error("{node} has a log up to entry {index} of {term} that differs from an earlier log with that entry")]
     LogsDiffer { node: NodeId, index: Index, term: Term },
     /// Replicas that have applied the same entries have different states.
-    #[error("{node} has another state at {applied} than {first} had")]
+    #[error("{node} has a different state at index {applied} than {first} had")]
     StatesDiffer { node: NodeId, first: NodeId, applied: u64 },
     /// A change took effect without its entry in the audit log.
     #[error("{node} has applied entry {index}, and its audit log lacks it")]
@@ -35,12 +35,11 @@ pub enum Violation {
     #[error("{node} has applied entry {index}, and its configuration lacks it")]
     ConfigLost { node: NodeId, index: u64 },
     /// A node has concluded that its own state differs from that of the majority.
-    #[error("{node} has another state than a majority as of entry {index}")]
+    #[error("{node} has a different state than the majority as of entry {index}")]
     Diverged { node: NodeId, index: Index },
     /// A value that must never decrease has decreased, such as the term (even across a restart) or the commit index.
     #[error("the {what} of {node} fell from {from} to {to}")]
     Fell { node: NodeId, what: &'static str, from: u64, to: u64 },
-    /// A node voted for two candidates in one term.
     #[error("{node} voted for {one} and for {other} in {term}")]
     VotedTwice { node: NodeId, term: Term, one: NodeId, other: NodeId },
     /// A leader committed an entry of an earlier term without one of its own (paper 5.4.2, figure 8).
@@ -113,7 +112,7 @@ pub enum Violation {
     #[error("the invariant \"{invariant}\" is broken: {evidence}")]
     Feature { invariant: &'static str, evidence: String },
     /// A scheduled run is neither in the schedule's history nor counted as missed.
-    #[error("the schedule of each second has no time {time_ms} on {node}, the next is {next_ms}")]
+    #[error("the schedule history on {node} skips a run: expected {time_ms} ms, found {next_ms} ms")]
     TimeLost { node: NodeId, time_ms: u64, next_ms: u64 },
     /// One of the nine invariants in `load/watchers/invariants.rs` is broken.
     #[error("a watch at revision {revision} broke the invariant \"{invariant}\": {evidence}")]
@@ -136,7 +135,6 @@ pub enum Violation {
     /// A healthy majority failed to serve its clients because of faults on the other nodes.
     #[error("with a broken minority, {0}")]
     NotServed(String),
-    /// A caller got no answer.
     #[error("{count} callers of {node} got no answer")]
     Unanswered { node: NodeId, count: usize },
     /// The cluster, or a majority of it, did not recover in time after its faults ended.
@@ -157,7 +155,6 @@ pub enum Violation {
 }
 
 impl Violation {
-    /// Converts a panic in the simulated code into a violation.
     pub(crate) fn from_panic(panic: &(dyn Any + Send)) -> Violation {
         let words = panic.downcast_ref::<String>().cloned();
         let words = words.or_else(|| panic.downcast_ref::<&str>().map(|s| (*s).to_owned())).unwrap_or_default();

@@ -76,8 +76,11 @@ impl History {
         if effects.refused {
             return Some(Invariant::Refused);
         }
-        if effects.sent.iter().any(|envelope| !self.record_vote(envelope)) {
-            return Some(Invariant::VoteOnce);
+        for envelope in &effects.sent {
+            let is_consistent = self.record_vote(envelope);
+            if !is_consistent {
+                return Some(Invariant::VoteOnce);
+            }
         }
         for entry in &effects.committed {
             let position = usize::try_from(entry.index.0 - 1).expect("a small index");
@@ -103,6 +106,7 @@ impl History {
         None
     }
 
+    /// Records the vote in a message, if any. Returns false if the sender has voted for another node in that term.
     fn record_vote(&mut self, envelope: &Envelope) -> bool {
         let (term, candidate) = match envelope.body {
             Body::Vote { pre: false, asked, refused: None } => (asked, envelope.to),
@@ -132,6 +136,7 @@ impl History {
             return Some(Invariant::Majorities);
         }
         let voters = self.voters();
+        // A committed entry must be on a majority of the disks, not counting copies that a disk fault has destroyed.
         let is_safe = |entry: &Entry| {
             let on_disk = hosts.clone().filter(|h| voters.contains(&h.raft.id()) && h.disk.holds(entry)).count();
             let is_broken = |h: &Host| {

@@ -62,7 +62,6 @@ impl<T> Hash for Shared<T> {
     }
 }
 
-/// An event.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Action {
     /// A message arrives; with `copy`, it may arrive again.
@@ -414,7 +413,8 @@ impl Model for Bounds {
         if world.broken.is_some() {
             return;
         }
-        let (counts, limit) = (&world.counts, &self.limits);
+        let counts = &world.counts;
+        let limit = &self.limits;
         let timeouts = self.timeouts.get(usize::from(counts.timeouts)).map_or(&[][..], |nodes| nodes);
         if counts.copies < limit.copies {
             let copies = world.network.iter().map(|e| Action::Deliver { envelope: e.clone(), copy: true });

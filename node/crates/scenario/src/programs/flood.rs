@@ -30,7 +30,9 @@ impl<H: Host> Process<H> {
             };
             let leads = highest.0 == self.program.name;
             self.update_belief(|belief| {
-                (belief.is_ready, belief.holds, belief.highest_id) = (true, leads, Some(highest))
+                belief.is_ready = true;
+                belief.holds = leads;
+                belief.highest_id = Some(highest);
             });
             self.sleep(ROUND_US).await;
         }

@@ -11,7 +11,8 @@ impl<H: Host> Process<H> {
         let recipe = self.program.recipe;
         let limit = if let Recipe::Lock(limit) = recipe { limit } else { 1 };
         let all = Span::prefix(format!("{}/", recipe.name()));
-        let (own, value) = (format!("{}/{:x}", recipe.name(), lease.0), lock_value(&self.program.name, limit));
+        let own = format!("{}/{:x}", recipe.name(), lease.0);
+        let value = lock_value(&self.program.name, limit);
         loop {
             let (revision, mut queue) = self.list(&all).await;
             queue.sort_by_key(|key| key.created);
@@ -20,8 +21,13 @@ impl<H: Host> Process<H> {
                 self.retry(|| self.host.put(&own, &value, lease, None)).await;
                 continue;
             };
-            let (holds, token) = (ahead < limit, queue[ahead].created.unsigned_abs());
-            self.update_belief(|belief| (belief.is_ready, belief.holds, belief.token) = (true, holds, token));
+            let holds = ahead < limit;
+            let token = queue[ahead].created.unsigned_abs();
+            self.update_belief(|belief| {
+                belief.is_ready = true;
+                belief.holds = holds;
+                belief.token = token;
+            });
             if holds {
                 return queue.swap_remove(ahead);
             }

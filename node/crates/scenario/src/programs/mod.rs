@@ -85,7 +85,7 @@ impl Figure {
     }
 }
 
-/// What a program believes.
+/// What a program believes about itself, which may be out of date.
 #[derive(Clone, Debug, Default)]
 struct Belief {
     /// True once the program has joined a lock's queue or the registry.

@@ -28,12 +28,16 @@ impl<H: Host> Process<H> {
 
     /// Registers as a worker, then keeps count of the tasks assigned to it.
     pub(super) async fn worker(&self, lease: LeaseId) {
-        let (key, address) = (format!("{WORKERS}{}", self.program.name), self.program.node.to_string());
+        let key = format!("{WORKERS}{}", self.program.name);
+        let address = self.program.node.to_string();
         self.retry(|| self.host.put(&key, &address, lease, None)).await;
         loop {
             let (revision, tasks) = self.list(&Span::prefix(TASKS)).await;
             let own = tasks.iter().filter(|task| task.value == self.program.name).count();
-            self.update_belief(|belief| (belief.is_ready, belief.tasks) = (true, own as u64));
+            self.update_belief(|belief| {
+                belief.is_ready = true;
+                belief.tasks = own as u64;
+            });
             self.wait(vec![Span::prefix(TASKS)], revision, Changes::All).await;
         }
     }

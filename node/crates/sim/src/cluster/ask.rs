@@ -18,7 +18,7 @@ use tokio_rusqlite::rusqlite::Connection;
 use super::{Cluster, Control, Node, event::ClusterEvent};
 use crate::violation::Violation;
 
-/// Tickets for the simulator's internal ("unnumbered") requests start here. They have a separate range, so that the
+/// Tickets for the simulator's internal requests start here. They have a separate range, so that the
 /// requests of a scenario's own clients get consecutive tickets.
 pub(super) const FIRST_INTERNAL_TICKET: u64 = 1 << 32;
 
@@ -50,33 +50,21 @@ impl Cluster {
     }
 
     /// Sends an operation to a node.
-    ///
-    /// # Errors
-    /// If an invariant is broken.
     pub fn request(&mut self, node: NodeId, op: Op) -> Result<Ticket, Violation> {
         self.call(node, op, None)
     }
 
     /// Like [`Cluster::request`], but optionally as part of a session.
-    ///
-    /// # Errors
-    /// If an invariant is broken.
     pub fn call(&mut self, node: NodeId, op: Op, call: Option<SessionCall>) -> Result<Ticket, Violation> {
         self.send_op(node, op.into(), None, call, None)
     }
 
     /// Like [`Cluster::call`], but a claim waits up to `ticks` ticks for a job.
-    ///
-    /// # Errors
-    /// If an invariant is broken.
     pub fn wait(&mut self, node: NodeId, op: Op, call: Option<SessionCall>, ticks: u64) -> Result<Ticket, Violation> {
         self.send_op(node, op.into(), None, call, Some(ticks))
     }
 
     /// Sends an operation to the key-value store.
-    ///
-    /// # Errors
-    /// If an invariant is broken.
     pub fn request_keys(&mut self, node: NodeId, op: raftdeck_keys::Op) -> Result<Ticket, Violation> {
         self.send_op(node, op.into(), None, None, None)
     }
@@ -149,7 +137,8 @@ impl Cluster {
         let Some((node, up)) = self.nodes.get(&node).and_then(|node| Some((node, node.up.as_ref()?))) else {
             return Ok(Vec::new());
         };
-        let (machine, jobs) = (up.scheduler.replica().machine(), &up.scheduler.replica().machine().service().jobs);
+        let machine = up.scheduler.replica().machine();
+        let jobs = &up.scheduler.replica().machine().service().jobs;
         let query = Query::default().in_states(&[JobState::Cancelled, JobState::Discarded]);
         let mut failed = Vec::new();
         for id in node.disk.search(jobs, &query)? {
@@ -196,9 +185,6 @@ impl Cluster {
     }
 
     /// Sends a control request to a node, such as a read, a membership change or a leadership transfer.
-    ///
-    /// # Errors
-    /// If an invariant is broken.
     pub fn control(&mut self, node: NodeId, control: Control) -> Result<Ticket, Violation> {
         let ticket = self.next_ticket();
         if matches!(control, Control::Read) {

@@ -72,8 +72,9 @@ impl Cluster {
         // The factor of 25 converts milliseconds and a percentage to microseconds (10), and allows 2.5 timeouts.
         let max_age_us = self.options.timing.election_max_ms * 25 * node.clock.tick_percent.max(100);
         readings.retain(|_, at_us| self.now_us - *at_us <= max_age_us);
-        let membership = node.up.as_ref().map(|up| up.scheduler.replica().raft().membership());
-        if let Some(membership) = membership.filter(|membership| !membership.voters.is_empty()) {
+        let Some(up) = &node.up else { return };
+        let membership = up.scheduler.replica().raft().membership();
+        if !membership.voters.is_empty() {
             // Take each voter's largest lead, and find the lead that a majority of the voters has reached.
             let largest_lead =
                 |voter| readings.range((voter, 0)..=(voter, i64::MAX)).next_back().map_or(0, |((_, ms), _)| *ms);

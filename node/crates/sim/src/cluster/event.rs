@@ -10,7 +10,6 @@ pub(crate) const TICK: Duration = Duration::from_micros(TICK_US);
 
 pub(crate) const TICK_US: u64 = 10_000;
 
-/// Something that happened in a cluster.
 #[derive(Clone, Debug)]
 pub enum ClusterEvent {
     /// An event of a node's replica.

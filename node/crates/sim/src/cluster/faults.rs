@@ -25,7 +25,6 @@ impl Cluster {
         self.network.cut(from, to, traffic);
     }
 
-    /// Stops crashing nodes in the middle of log truncations.
     pub fn stop_truncation_crashes(&mut self) {
         self.options.crash_truncating = 0.0;
     }
@@ -59,7 +58,10 @@ impl Cluster {
         let runs =
             |id: NodeId| self.nodes.get(&id).and_then(|node| node.up.as_ref()).is_some_and(|up| up.paused.is_none());
         let is_cut = |from, to| self.network.is_cut(from, to, Traffic::All);
-        let Some(replica) = self.replica(node).filter(|_| runs(node)) else { return false };
+        if !runs(node) {
+            return false;
+        }
+        let Some(replica) = self.replica(node) else { return false };
         let voters = &replica.raft().membership().voters;
         let reached = voters.iter().filter(|voter| runs(**voter) && !is_cut(node, **voter) && !is_cut(**voter, node));
         2 * reached.count() > voters.len()
@@ -91,13 +93,11 @@ impl Cluster {
         queued
     }
 
-    /// Returns the current network conditions.
     #[must_use]
     pub fn conditions(&self) -> &NetworkConditions {
         &self.network.conditions
     }
 
-    /// Changes the conditions of the network.
     pub fn set_conditions(&mut self, conditions: NetworkConditions) {
         self.network.conditions = conditions;
     }
@@ -149,9 +149,6 @@ impl Cluster {
     }
 
     /// Resumes a paused node, which then handles its queued inputs.
-    ///
-    /// # Errors
-    /// If an invariant is broken.
     pub fn resume(&mut self, id: NodeId) -> Result<(), Violation> {
         let now = self.now_us;
         let Some(up) = self.nodes.get_mut(&id).and_then(|n| n.up.as_mut()) else { return Ok(()) };
@@ -231,7 +228,9 @@ impl Cluster {
     pub(super) fn note_damage(&mut self, id: NodeId, by_corruption: bool) {
         self.damaged = Some(id);
         self.checks.note_damage(id);
-        self.corrupt = self.corrupt.or(by_corruption.then_some(id));
+        if by_corruption && self.corrupt.is_none() {
+            self.corrupt = Some(id);
+        }
         self.damaged_at = self.committed();
         if let Some(node) = self.nodes.get_mut(&id) {
             node.disk.note_damage();
@@ -240,9 +239,6 @@ impl Cluster {
 
     /// Makes the node with the corrupt disk check its whole state database. If it finds corruption, it restarts without
     /// the corrupt data.
-    ///
-    /// # Errors
-    /// As [`Cluster::start`].
     pub fn find_corruption(&mut self) -> Result<(), Violation> {
         let Some(id) = self.corrupt else { return Ok(()) };
         self.crash(id); // The cache would hide the corruption.
@@ -267,9 +263,6 @@ impl Cluster {
     }
 
     /// Delivers an invalid message that appears to come from a peer.
-    ///
-    /// # Errors
-    /// If an invariant is broken.
     pub fn forge(&mut self, from: NodeId, to: NodeId, forgery: Forgery) -> Result<(), Violation> {
         let forged = self.replica(to).and_then(|replica| super::forgery::forge(forgery, from, replica.raft()));
         forged.map_or(Ok(()), |envelope| self.handle(to, vec![Input::Message(envelope)]))
@@ -305,7 +298,9 @@ impl Cluster {
     /// Returns a stalled, hanging or slow disk to normal.
     pub fn release_disk(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
-        (node.disk_held, node.disk_hangs, node.disk_us) = (false, false, None);
+        node.disk_held = false;
+        node.disk_hangs = false;
+        node.disk_us = None;
         self.release_tasks(id);
     }
 
@@ -317,9 +312,6 @@ impl Cluster {
     }
 
     /// Makes a node's election timeout expire now.
-    ///
-    /// # Errors
-    /// If an invariant is broken.
     pub fn time_out(&mut self, id: NodeId) -> Result<(), Violation> {
         let left = self.replica(id).and_then(|r| r.raft().election_clock()).map_or(0, |(left, _)| left);
         for _ in 0..left {

@@ -9,7 +9,9 @@ pub(crate) const FORGED: u64 = 0;
 
 /// Forges a message to `to`. Returns `None` if the forgery should overwrite a committed entry, but there is none.
 pub(crate) fn forge(forgery: Forgery, from: NodeId, to: &Raft) -> Option<Envelope> {
-    let (log, commit, next_term) = (to.log(), to.commit(), to.term().next());
+    let log = to.log();
+    let commit = to.commit();
+    let next_term = to.term().next();
     let append = |prev: (Index, Term), kind| {
         let entries = vec![Entry { index: prev.0.next(), term: next_term, kind }];
         Body::Append(Append { prev, entries, commit })

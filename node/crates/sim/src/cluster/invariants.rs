@@ -73,7 +73,8 @@ impl Checks {
     /// it has sent to a peer. Crashes and failed writes alone must never make it report a damaged disk.
     pub(crate) fn check_start(&mut self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
         let history = self.nodes.entry(node).or_default();
-        let (storage, term) = (replica.raft().storage(), replica.raft().term());
+        let storage = replica.raft().storage();
+        let term = replica.raft().term();
         let sent_term = if history.sent_term.0 == storage { history.sent_term.1 } else { Term(0) };
         *history = NodeHistory {
             term,
@@ -89,8 +90,10 @@ impl Checks {
             return Err(Violation::DamagedWithoutCause { node });
         }
         // A damaged disk may have lost the vote. That is safe, because a node that knows of damage does not vote.
-        let sent_vote = self.votes.get(&(node, storage, term)).filter(|_| !replica.raft().is_damaged());
-        if let Some(candidate) = sent_vote.copied().filter(|c| replica.raft().voted_for() != Some(*c)) {
+        if !replica.raft().is_damaged()
+            && let Some(&candidate) = self.votes.get(&(node, storage, term))
+            && replica.raft().voted_for() != Some(candidate)
+        {
             return Err(Violation::VoteForgotten { node, term, candidate });
         }
         if sent_term <= term {
@@ -105,7 +108,9 @@ impl Checks {
         self.audited = Default::default();
         self.configured = Default::default();
         self.prefix_hashes.insert((start.index, start.term), 0);
-        (self.committed, self.committed_in, self.base) = (Vec::new(), Vec::new(), start);
+        self.committed = Vec::new();
+        self.committed_in = Vec::new();
+        self.base = start;
         self.nodes.values_mut().for_each(|history| history.now_ms = 0);
     }
 
@@ -120,7 +125,8 @@ impl Checks {
 
     /// Records an outgoing message, and checks that its sender votes at most once per term.
     pub(crate) fn check_sent(&mut self, envelope: &Envelope) -> Result<(), Violation> {
-        let (node, term) = (envelope.from, envelope.term);
+        let node = envelope.from;
+        let term = envelope.term;
         // A pre-vote request carries a term that the sender has not entered yet.
         if !matches!(envelope.body, Body::RequestVote { pre: true, .. }) {
             let history = self.nodes.entry(node).or_default();
@@ -159,9 +165,11 @@ impl Checks {
         } else if raft.origin().generation > 0
             && raft.is_whole()
             && let Some(installed_at) = self.superseded.get_mut(&node)
-            && raft.log().durable() > *installed_at.get_or_insert(raft.log().last().0)
         {
-            self.superseded.remove(&node);
+            let installed_at = *installed_at.get_or_insert(raft.log().last().0);
+            if raft.log().durable() > installed_at {
+                self.superseded.remove(&node);
+            }
         }
     }
 
@@ -183,7 +191,8 @@ impl Checks {
         }
         // A leader only appends to its log.
         let leads = raft.role() == RoleKind::Leader;
-        if let (true, Some((term, index, index_term))) = (leads, history.leader_log_end)
+        if leads
+            && let Some((term, index, index_term)) = history.leader_log_end
             && term == raft.term()
             && (last < index || raft.log().term_at(index).is_some_and(|t| t != index_term))
         {
@@ -194,8 +203,8 @@ impl Checks {
             return Err(Violation::Unbounded { node, what: "unanswered appends", found: view.in_flight, limit });
         }
         let applied = replica.machine().applied();
-        let has_new_state = history.compared.replace(applied) != Some(applied);
-        // `first_unchecked` is the first index that this node may have committed since we last checked it.
+        let has_new_state = history.compared != Some(applied);
+        history.compared = Some(applied);
         let first_unchecked = history.commit.max(self.base.index).next();
         let leader_log_end = leads.then_some((raft.term(), last, last_term));
         *history = NodeHistory { term: raft.term(), commit: raft.commit(), now_ms, leader_log_end, ..*history };
@@ -266,7 +275,8 @@ impl Checks {
     fn check_appended(&mut self, node: NodeId, replica: &Replica, first: Index, last: Index) -> Result<(), Violation> {
         let log = replica.raft().log();
         for entry in log.range(first, last) {
-            let (index, term) = (entry.index, entry.term);
+            let index = entry.index;
+            let term = entry.term;
             let differs = Violation::LogsDiffer { node, index, term };
             // Extend the hash of the log before this entry. Logs that share the entry must arrive at the same hash.
             let before = match (index.prev(), log.term_at(index.prev())) {
@@ -323,7 +333,8 @@ impl Checks {
     /// follower's disk was damaged, or if the follower is not yet bound to a data directory and may return with
     /// another.
     fn check_match_indexes(&mut self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
-        let (raft, term) = (replica.raft(), replica.raft().term());
+        let raft = replica.raft();
+        let term = replica.raft().term();
         for (peer, view) in raft.followers() {
             let known = self.matched.entry((node, term, peer)).or_default();
             let may_fall = self.damaged.contains(&peer)
@@ -352,7 +363,8 @@ impl Checks {
         if replica.raft().role() != RoleKind::Leader || index <= log.start().index {
             return Ok(());
         }
-        let (before, now) = (log.membership_at(index.prev()), log.membership_at(index));
+        let before = log.membership_at(index.prev());
+        let now = log.membership_at(index);
         // Skip damaged nodes: they may have lost entries that the leader correctly counted.
         let is_new = |n: &&NodeId| before.learners.contains_key(n) && !self.damaged.contains(n);
         for node in now.voters.iter().filter(is_new) {
@@ -469,7 +481,8 @@ fn check_membership_overlap(node: NodeId, replica: &Replica, index: Index) -> Re
     if index <= log.start().index {
         return Ok(());
     }
-    let (before, now) = (log.membership_at(index.prev()), log.membership_at(index));
+    let before = log.membership_at(index.prev());
+    let now = log.membership_at(index);
     if before.voters.is_empty() {
         return Ok(()); // A joining node has no previous membership.
     }

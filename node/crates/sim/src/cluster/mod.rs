@@ -59,14 +59,12 @@ use crate::{
 /// The start of virtual time in Unix milliseconds.
 pub(crate) const EPOCH_MS: u64 = 1_700_000_000_000;
 
-/// The options of a cluster.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The number of nodes; all are voters.
     pub nodes: u64,
     /// The seed of all random numbers.
     pub seed: u64,
-    /// The conditions of the network.
     pub conditions: NetworkConditions,
     /// The duration of a disk write in microseconds.
     pub disk_us: RangeInclusive<u64>,
@@ -131,7 +129,6 @@ enum Scheduled {
     TaskEnds(NodeId, Lane),
 }
 
-/// A node that is up.
 #[derive(Debug)]
 struct RunningNode {
     scheduler: Scheduler,
@@ -215,7 +212,7 @@ struct Node {
     snapshot_gate: SnapshotGate,
 }
 
-/// A simulated cluster.
+/// A simulated cluster. A method that runs a node returns a [`Violation`] if that breaks an invariant.
 #[derive(Debug)]
 pub struct Cluster {
     options: Options,
@@ -263,7 +260,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster.
+    /// Starts all nodes.
     ///
     /// # Errors
     /// If a node does not start.
@@ -338,9 +335,6 @@ impl Cluster {
     }
 
     /// Handles the next event.
-    ///
-    /// # Errors
-    /// If an invariant is broken.
     pub fn step(&mut self) -> Result<(), Violation> {
         let done = self.handle_next_event();
         // After a violation, show the observer the final status of every node.
@@ -415,9 +409,6 @@ impl Cluster {
     }
 
     /// Handles all events of the next `us` microseconds.
-    ///
-    /// # Errors
-    /// If an invariant is broken.
     pub fn run_for(&mut self, us: u64) -> Result<(), Violation> {
         let until = self.now_us + us;
         while !self.run_to_event(until)? {}
@@ -426,9 +417,6 @@ impl Cluster {
 
     /// Runs until there is a new event for [`Cluster::take_events`], or until the time `until`. Returns whether `until`
     /// was reached.
-    ///
-    /// # Errors
-    /// If an invariant is broken.
     pub(crate) fn run_to_event(&mut self, until: u64) -> Result<bool, Violation> {
         let seen = self.events.len();
         while self.queue.first_key_value().is_some_and(|((at, _), _)| *at <= until) {
@@ -475,7 +463,6 @@ impl Cluster {
         self.nodes.keys().copied().collect()
     }
 
-    /// Whether a node is up.
     #[must_use]
     pub fn is_up(&self, id: NodeId) -> bool {
         self.nodes.get(&id).is_some_and(|node| node.up.is_some())

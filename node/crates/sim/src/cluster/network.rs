@@ -15,7 +15,7 @@ use rand::{RngExt as _, rngs::StdRng};
 /// Maximum number of messages saved for replay.
 const REPLAY_BUFFER_MAX: usize = 256;
 
-/// The delay with which a `TimeoutNow` message may be replayed.
+/// The range of delays for a replayed `TimeoutNow` message.
 const TIMEOUT_NOW_DELAY_US: RangeInclusive<u64> = 100_000..=2_500_000;
 
 /// The latency and fault rates of the network.
@@ -55,7 +55,6 @@ pub(crate) fn traffic_of(body: &Body) -> Traffic {
     }
 }
 
-/// The network of one cluster.
 #[derive(Debug)]
 pub(crate) struct Network {
     pub(crate) conditions: NetworkConditions,

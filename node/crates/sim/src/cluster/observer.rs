@@ -29,7 +29,7 @@ const UPDATE_NUMBER_STEP: u32 = 16;
 /// The payload of the panic that ends a simulation when its observer has left.
 pub(crate) struct ObserverLeft;
 
-/// An attached observer, and what it has been told so far.
+/// An attached observer, and what we have reported to it so far.
 pub(super) struct ObserverState {
     observer: Observer,
     /// Whether the observer gets the answers to clients.
@@ -62,7 +62,7 @@ impl fmt::Debug for ObserverState {
 }
 
 impl ObserverState {
-    /// Attaches an observer, which first receives the lines in `intro` as an introduction.
+    /// Attaches an observer, which first receives the lines in `intro`.
     pub(super) fn new(
         observer: Observer,
         with_answers: bool,

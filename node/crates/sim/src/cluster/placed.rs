@@ -56,9 +56,10 @@ impl Cluster {
     /// Starts a replica. `first_group` is group 1, or `None` if this group is group 1.
     pub(crate) fn switch_on(&mut self, id: NodeId, first_group: Option<&Cluster>) -> Result<(), Violation> {
         let node = self.add_node(id);
-        (node.is_off, node.first_group_at_start) =
-            (false, first_group.map(|group| group.nodes[&id].first_group_at_start.clone()).unwrap_or_default());
+        node.is_off = false;
+        node.first_group_at_start = Default::default();
         if let Some(first_group) = first_group {
+            node.first_group_at_start = first_group.nodes[&id].first_group_at_start.clone();
             node.snapshot_gate = first_group.nodes[&id].snapshot_gate.clone();
         }
         self.start(id)
@@ -120,9 +121,9 @@ impl Cluster {
         self.program_replies[&ticket].is_some()
     }
 
-    /// Lets a replica take one step towards its place in the placement table, which it reads from its own node's
-    /// replica of group 1. `first_group` is group 1, or `None` if this group is group 1. Returns whether the replica is being
-    /// deleted.
+    /// Lets a replica take one step towards matching the placement table in its node's replica of group 1. Returns
+    /// whether the replica is being deleted. `first_group` is `None` if this group is group 1. `others` lists the
+    /// memory that the node's other groups use, in bytes.
     pub(crate) fn follow_table(
         &mut self,
         id: NodeId,
@@ -140,9 +141,14 @@ impl Cluster {
         let mut standing = Standing::of(local_first_group);
         standing.may_found &= !node.joins;
         // Group 1 follows its own table. We clone that table, since the scheduler is borrowed mutably below.
-        let own_table =
-            local_first_group.machine().service().placement.table().filter(|_| first_group.is_none()).cloned();
-        let table = first_group.map_or(own_table.as_ref(), |group| group.stored_table(id));
+        let own_table;
+        let table = match first_group {
+            Some(group) => group.stored_table(id),
+            None => {
+                own_table = local_first_group.machine().service().placement.table().cloned();
+                own_table.as_ref()
+            }
+        };
         let Some(table) = table else { return Ok(false) };
         up.scheduler.follow_table(up.ms_at(self.now_us), table, &standing, others);
         let is_deleted = up.scheduler.is_replacing();
@@ -170,7 +176,7 @@ impl Cluster {
         let Some(leader) = self.leader().and_then(|leader| self.replica(leader)) else { return false };
         let Some(row) = leader.machine().service().placement.followed() else { return false };
         let membership = leader.raft().membership();
-        // A node is whole if it is up, undamaged, caught up, and agrees with the leader on the membership.
+        // A node is healthy if it is up, undamaged, caught up, and agrees with the leader on the membership.
         let is_healthy = |node: &NodeId| {
             self.replica(*node).map(|replica| replica.raft()).is_some_and(|raft| {
                 let has_caught_up = raft.commit() >= self.damaged_at.max(leader.raft().log().membership_index());

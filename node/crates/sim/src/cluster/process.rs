@@ -97,7 +97,8 @@ impl Cluster {
         if has_other_groups {
             pacing.write_every_ms = GROUP_WRITE_EVERY_MS;
         }
-        let (budget, disk) = (self.budget(), self.disk_space(id));
+        let budget = self.budget();
+        let disk = self.disk_space(id);
         let bootstrap_peers = self.later_nodes().filter(|_| self.group == GroupId::FIRST).collect::<BTreeSet<_>>();
         let node = self.nodes.get_mut(&id).expect("the node exists");
         let ticks = |ms: u64| u32::try_from(ms * 1000 / self.tick_us).unwrap_or(u32::MAX);
@@ -160,7 +161,8 @@ impl Cluster {
     /// Updates and checks the invariants when a node has started or replaced its replica.
     pub(super) fn note_start(&mut self, id: NodeId) -> Result<(), Violation> {
         let replica = self.replica(id).expect("the node is up");
-        let (log_ms, start) = (replica.machine().now_ms(), replica.raft().log().start().clone());
+        let log_ms = replica.machine().now_ms();
+        let start = replica.raft().log().start().clone();
         let state = replica.machine().service();
         self.note_generation(state.placement.origin().generation, &start, state.jobs.total_counts().total());
         self.inherit_log_time(log_ms);

@@ -93,9 +93,11 @@ impl Cluster {
         let Some(up) = node.up.as_mut().filter(|up| up.paused.is_none()) else { return Ok(false) };
         let is_idle = up.scheduler.is_disk_idle() && !up.scheduler.is_replacing() && !node.disk_held;
         let before = up.scheduler.replica().raft().origin().generation;
-        if !is_idle
-            || up.scheduler.request(Ticket::OWN, Request::Recover(Box::new((order.clone(), lineage.clone())))).is_err()
-        {
+        if !is_idle {
+            return Ok(false);
+        }
+        let request = Request::Recover(Box::new((order.clone(), lineage.clone())));
+        if up.scheduler.request(Ticket::OWN, request).is_err() {
             return Ok(false);
         }
         up.is_recovering = true;
@@ -155,7 +157,8 @@ impl Cluster {
                 && self.committed_on(*id) == self.committed()
         };
         let id = self.ids().into_iter().filter(|id| self.corrupt != Some(*id)).find(is_complete)?;
-        let (node, up) = (&self.nodes[&id], self.nodes[&id].up.as_ref()?);
+        let node = &self.nodes[&id];
+        let up = self.nodes[&id].up.as_ref()?;
         let (database, index) = node.disk.back_up(self.group, Tail::of(up.scheduler.replica().raft())).ok()?;
         (index > self.base().0).then_some(GroupBackup { database, index })
     }

@@ -60,7 +60,8 @@ impl Cluster {
 
     /// Delivers the ticks that passed while the node was asleep.
     fn wake(&mut self, id: NodeId) {
-        let (unix_ms, disk) = (self.wall_ms(id), self.disk_space(id));
+        let unix_ms = self.wall_ms(id);
+        let disk = self.disk_space(id);
         let Some(Node { up: Some(up), work, .. }) = self.nodes.get_mut(&id) else { return };
         work.wakeups += 1;
         let count = std::mem::take(&mut up.slept_ticks);
@@ -115,7 +116,7 @@ impl Cluster {
         Ok(tasks.into_iter().filter_map(|task| self.begin_task(id, task)).collect())
     }
 
-    /// Handles a scheduler's response. Control requests (`Control`) are answered here, and operations in `reply`.
+    /// Handles a scheduler's response. Control requests are answered here, and operations in `reply`.
     pub(super) fn respond(&mut self, id: NodeId, ticket: Ticket, response: Response) -> Result<(), Violation> {
         let is_control = self.up_mut(id).is_some_and(|up| up.control_tickets.remove(&ticket));
         let answer = match response {
@@ -200,19 +201,26 @@ impl Cluster {
     /// Loads a key's value if it is not in memory, as a node does before it replies. Returns false if that fails.
     pub(crate) fn add_value(&self, id: NodeId, key: &mut KeyValue) -> bool {
         let keys = self.replica(id).map(|replica| &replica.machine().service().keys);
-        let Some((position, change)) = keys.filter(|_| key.is_absent()).and_then(|keys| keys.stored_as(key)) else {
-            return !key.is_absent();
-        };
+        if !key.is_absent() {
+            return true;
+        }
+        let Some((position, change)) = keys.and_then(|keys| keys.stored_as(key)) else { return false };
         let stored = || self.nodes[&id].disk.values(&[position]).ok()?.pop().map(|(_, value)| value);
         let value = if change.is_absent() { stored() } else { Some(change.value.clone()) };
-        value.map(|value| (key.value, key.absent_bytes) = (value, 0)).is_some()
+        let Some(value) = value else { return false };
+        key.value = value;
+        key.absent_bytes = 0;
+        true
     }
 
     /// Checks that an automatic membership change does not promote a learner too early. Changes that an operator asked
     /// for (`is_requested`) are exempt.
     fn check_promotion(&self, id: NodeId, observed: &Observed, is_requested: bool) -> Result<(), Violation> {
         let Observation::MembershipChanged { index, .. } = observed.what else { return Ok(()) };
-        let Some(replica) = self.replica(id).filter(|_| !is_requested) else { return Ok(()) };
+        if is_requested {
+            return Ok(());
+        }
+        let Some(replica) = self.replica(id) else { return Ok(()) };
         self.checks.check_promotions(id, replica, index, |node, index, term| {
             let is_undamaged = self.replica(node).is_some_and(|r| !r.raft().is_damaged());
             !is_undamaged || self.nodes[&node].disk.has(index, term)

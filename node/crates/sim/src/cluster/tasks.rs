@@ -84,10 +84,16 @@ impl Cluster {
     fn perform(&mut self, id: NodeId, task: Task) -> Result<Done, StorageError> {
         let node = self.nodes.get_mut(&id).expect("the node exists");
         // To make a snapshot byte read back wrong, flip a bit before the read and flip it back afterwards.
-        let misread = node.misread_byte.filter(|_| matches!(task, Task::File(FileTask::ReadChunk { .. })));
-        misread.inspect(|byte| _ = node.disk.drive().flip(STATE, *byte, 0));
+        let is_chunk_read = matches!(task, Task::File(FileTask::ReadChunk { .. }));
+        let misread = if is_chunk_read { node.misread_byte } else { None };
+        if let Some(byte) = misread {
+            node.disk.drive().flip(STATE, byte, 0);
+        }
         let done = node.disk.perform(self.group, task);
-        misread.inspect(|byte| _ = node.disk.drive().flip(STATE, *byte, 0));
+        if let Some(byte) = misread {
+            node.disk.drive().flip(STATE, byte, 0);
+        }
+
         match &done {
             Ok(Done::File(FileDone::Sealed(sealed))) if self.options.corrupt_snapshots > 0.0 => {
                 let is_misread = self.rng.random_bool(self.options.corrupt_snapshots);

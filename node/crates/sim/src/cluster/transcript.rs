@@ -82,7 +82,6 @@ pub(crate) fn traffic(traffic: Traffic) -> &'static str {
     }
 }
 
-/// Describes a message.
 pub(crate) fn message(envelope: &Envelope) -> String {
     let term = envelope.term;
     let index = |(index, term): (Index, Term)| format!("{index} of {term}");
@@ -116,7 +115,6 @@ pub(crate) fn message(envelope: &Envelope) -> String {
     }
 }
 
-/// Describes a membership.
 pub(crate) fn membership(membership: &Membership) -> String {
     describe::membership(&membership::to_wire(membership), &|node| node.to_string())
 }
@@ -140,7 +138,9 @@ pub(crate) fn followers(node: NodeId, replica: Option<&Replica>) -> Vec<String> 
             (Sending::Replicating, _) => "replicating".to_owned(),
             (Sending::Snapshot, offset) => format!("snapshot, {} bytes stored", offset.unwrap_or(0)),
         };
-        let (matched, next, in_flight) = (view.matched, view.next, view.in_flight);
+        let matched = view.matched;
+        let next = view.next;
+        let in_flight = view.in_flight;
         format!("{node} -> {peer} {how}, has {matched}, next {next}, in flight {in_flight}")
     };
     replica.raft().followers().map(follower).collect()
@@ -175,7 +175,8 @@ fn refusal(refused: VoteRefusal) -> String {
 /// Describes the state of a node.
 pub(crate) fn status(node: NodeId, replica: Option<&Replica>) -> String {
     let Some(replica) = replica else { return format!("{node} down") };
-    let (raft, machine) = (replica.raft(), replica.machine());
+    let raft = replica.raft();
+    let machine = replica.machine();
     let (last, _) = raft.log().last();
     let leads = match (raft.role(), raft.leader()) {
         (RoleKind::Leader, _) => String::new(),

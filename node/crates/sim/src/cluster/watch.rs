@@ -33,7 +33,7 @@ const STATUS_EVERY_US: u64 = 100_000;
 const CLUSTER: &str = "sim";
 
 impl Cluster {
-    /// Attaches an observer, and sends it the lines in `intro` as an introduction.
+    /// Attaches an observer, and sends it the lines in `intro`.
     pub(crate) fn attach_observer(
         &mut self,
         observer: Observer,
@@ -186,6 +186,7 @@ fn cut_fault(at: NodeId, peer: NodeId, is_both_ways: bool) -> wire::Fault {
     } else {
         Fault::OneWayCut(wire::OneWayCutFault { peer: peer.0 })
     };
+    // Both ends of the link report the same id. Node ids are below 100.
     endless_fault(at.min(peer).0 * 100 + at.max(peer).0, fault)
 }
 

@@ -26,7 +26,8 @@ pub(crate) fn check_salvage(drive: &Drive, rng: &mut StdRng) -> Result<(), Viola
     let zeroed = copy_of(drive);
     zeroed.write_at(&name, start as u64, &[0; BLOCK_BYTES]).expect("the copy has no faults");
 
-    let (found, expected) = (salvage(&unreadable), salvage(&zeroed));
+    let found = salvage(&unreadable);
+    let expected = salvage(&zeroed);
     if found == expected {
         return Ok(());
     }

@@ -45,7 +45,6 @@ pub(crate) struct Started {
     pub(crate) joins: bool,
 }
 
-/// The disk of one node.
 #[derive(Debug)]
 pub(crate) struct Disk {
     identity: Identity,
@@ -107,7 +106,9 @@ impl Disk {
     pub(crate) fn start(&mut self) -> Result<Started, StorageError> {
         self.open = None;
         self.drive.reopen();
-        let (copy, id, generation) = (self.drive.save(), self.drive.storage_id(), self.drive.last_generation());
+        let copy = self.drive.save();
+        let id = self.drive.storage_id();
+        let generation = self.drive.last_generation();
         let opened = storage::open(&self.drive, &self.identity)?;
         // Keep the copy only if the node could later detect it as old. For that, the copy needs the node's storage id
         // and an intact generation, and the node must have advanced the generation since.
@@ -160,7 +161,8 @@ impl Disk {
 
     /// Saves the rows that these writes will overwrite. Read errors are ignored here, since the write will report them.
     fn save_replaced_rows(&mut self, writes: &[Write]) {
-        let (end, from) = (self.log_terms.end(), writes.iter().map(|write| write.from).min().unwrap_or_default());
+        let end = self.log_terms.end();
+        let from = writes.iter().map(|write| write.from).min().unwrap_or_default();
         let rows = last_rows(&self.opened().log_conn, (end.0 + 1).saturating_sub(from.0)).unwrap_or_default();
         self.replaced.extend((0..=end.0).rev().map(Index).zip(rows));
     }
@@ -201,7 +203,7 @@ impl Disk {
         self.open.as_ref().map(|open| read(&open.state_conn, &open.state))
     }
 
-    /// Reads the values stored at these places in the key history.
+    /// Reads the values stored at these positions in the key history.
     pub(crate) fn values(&self, positions: &[u64]) -> Result<Vec<(u64, bytes::Bytes)>, StorageError> {
         let changes = StateStore::key_changes(&self.open.as_ref().expect("the node is up").state_conn, positions)?;
         Ok(changes.into_iter().map(|(position, change)| (position, change.value)).collect())
@@ -330,7 +332,6 @@ impl LogTerms {
         Index(self.start.0.0 + self.terms.len() as u64)
     }
 
-    /// Applies a write.
     fn apply_write(&mut self, write: &Write) {
         // Drop the entries that the write replaces, then those that it compacts, and append the new ones.
         let keep = usize::try_from(write.from.0.saturating_sub(self.start.0.0 + 1)).expect("simulated logs are short");

@@ -45,7 +45,9 @@ pub(crate) fn inject_at(
     leader: Option<NodeId>,
     may_damage: impl Fn(&Cluster, NodeId) -> bool,
 ) -> Result<Injected, Violation> {
-    let rng = &mut StdRng::seed_from_u64(seed ^ (u64::from(number) << 32) ^ 0x5eed);
+    // The salts are arbitrary. Each one gives an independent stream of random numbers for this fault.
+    let rng_with_salt = |salt: u64| StdRng::seed_from_u64(seed ^ (u64::from(number) << 32) ^ salt);
+    let rng = &mut rng_with_salt(0x5eed);
     if rng.random_bool(plan.repairs) || plan.kinds.is_empty() {
         return repair(cluster, rng).map(|()| Injected::Repaired);
     }
@@ -55,11 +57,11 @@ pub(crate) fn inject_at(
     let leader = leader.unwrap_or(random_node);
     let others = || ids.iter().copied().filter(move |id| *id != leader);
     // Connection resets and forged messages come on top of the main fault, and use their own generators.
-    let resets = &mut StdRng::seed_from_u64(seed ^ (u64::from(number) << 32) ^ 0x7e5e7);
+    let resets = &mut rng_with_salt(0x7e5e7);
     if resets.random_bool(plan.resets) {
         cluster.reset(if resets.random_bool(0.5) { leader } else { random_node });
     }
-    let forgeries = &mut StdRng::seed_from_u64(seed ^ (u64::from(number) << 32) ^ 0xf09e);
+    let forgeries = &mut rng_with_salt(0xf09e);
     if forgeries.random_bool(plan.forgeries)
         && let Some(from) = others().choose(forgeries)
     {

@@ -185,7 +185,6 @@ const RESTORE_COPY_EVERY: u64 = 11;
 const CLOCK_HEAVY_FRACTION: f64 = 0.2;
 const CLOCK_FAULTS: [Kind; 4] = [Kind::CrashWrongClock, Kind::ClockFlash, Kind::StepAllClocks, Kind::ClockFlash];
 
-/// The plan of one seed.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     /// The enabled kinds of fault. Listing a kind several times makes it more likely.
@@ -214,7 +213,6 @@ pub(crate) struct Plan {
 impl Plan {
     /// Chooses a random plan.
     pub(crate) fn draw(rng: &mut StdRng, seed: u64) -> Plan {
-        // `enable_probability` is the probability that each kind of fault is enabled.
         let enable_probability = rng.random_range(0.2..0.9);
         let is_drawn = |kind: &Kind| match kind {
             Kind::RestoreCopy => seed.is_multiple_of(RESTORE_COPY_EVERY),

@@ -45,14 +45,15 @@ impl Controller {
 
     /// Proposes the pending decision if there is one, and otherwise takes a new survey when that is due.
     pub(super) fn step(&mut self, nodes: &mut Nodes, timeouts: Timeouts, rng: &mut StdRng) -> Result<(), Violation> {
-        // `first_group` is group 1. Do nothing while we sleep, our last proposal is unanswered, or our node is not running.
-        let (now_ms, first_group) = (nodes.now_ms(), nodes.first());
+        // Do nothing while we sleep, our last proposal is unanswered, or our node is not running.
+        let now_ms = nodes.now_ms();
+        let first_group = nodes.first();
         let must_wait =
             now_ms < self.sleeps_until_ms || self.proposed.is_some_and(|ticket| !first_group.is_answered(ticket));
-        let Some(replica) = first_group.replica(self.node).filter(|_| !must_wait && first_group.is_running(self.node))
-        else {
+        if must_wait || !first_group.is_running(self.node) {
             return Ok(());
-        };
+        }
+        let Some(replica) = first_group.replica(self.node) else { return Ok(()) };
         self.sleeps_until_ms = now_ms + SURVEY_EVERY_MS;
         if let Some(op) = self.decision.take() {
             self.proposed = Some(nodes.groups[0].propose_placement(self.node, op)?);
@@ -60,9 +61,10 @@ impl Controller {
         }
         // After a long gap, such as a pause of this node, behave like a newly elected leader. `Survey::of` then returns
         // `None` until we have led for long enough to know which nodes are silent.
-        if now_ms - std::mem::replace(&mut self.surveyed_ms, now_ms) > 2 * ANSWER_TIMEOUT_MS {
+        if now_ms - self.surveyed_ms > 2 * ANSWER_TIMEOUT_MS {
             self.leading_since_ms = now_ms;
         }
+        self.surveyed_ms = now_ms;
         let Some(table) = first_group.stored_table(self.node) else {
             // There is no table yet, so propose to create it.
             let placement = &replica.machine().service().placement;

@@ -4,8 +4,7 @@
 //! Parents are completed, cancelled, retried and deleted at random. A group notifies other groups through its outbox.
 //! The leaders use the server's own `OutboxSender`, `Arrival` and `Lookup`, while outbox batches and their answers are
 //! lost, delayed and duplicated.
-//!
-//! Throughout this file, `group_index` is a group's position in the list of groups, where group 1 has position 0.
+//! A `group_index` is a position in the list of groups, so group 1 has index 0.
 //!
 //! # Invariants
 //!
@@ -85,7 +84,6 @@ enum DelayedAction {
     GiveUp(Leader, u64),
 }
 
-/// The state of the workload.
 pub(super) struct CrossGroupWorkload {
     rng: StdRng,
     senders: BTreeMap<Leader, OutboxSender>,
@@ -116,37 +114,22 @@ pub(super) struct CrossGroupWorkload {
 
 impl CrossGroupWorkload {
     pub(super) fn new(seed: u64) -> CrossGroupWorkload {
-        let (
-            senders,
-            delayed,
-            pending,
-            parents,
-            children,
-            cancelled,
-            waiters,
-            event_times_ms,
-            trimmed_ms,
-            sessions,
-            answers,
-            reached,
-        ) = Default::default();
-        let rng = StdRng::seed_from_u64(seed ^ SALT);
         CrossGroupWorkload {
-            rng,
-            submitted_ms: BTreeMap::new(),
+            rng: StdRng::seed_from_u64(seed ^ SALT),
+            senders: BTreeMap::new(),
+            delayed: Vec::new(),
+            pending: BTreeMap::new(),
+            parents: BTreeMap::new(),
+            children: BTreeMap::new(),
+            cancelled: BTreeSet::new(),
             submitted_with_result: BTreeSet::new(),
-            senders,
-            delayed,
-            pending,
-            parents,
-            children,
-            cancelled,
-            waiters,
-            event_times_ms,
-            trimmed_ms,
-            sessions,
-            answers,
-            reached,
+            waiters: BTreeSet::new(),
+            event_times_ms: BTreeMap::new(),
+            trimmed_ms: BTreeMap::new(),
+            submitted_ms: BTreeMap::new(),
+            sessions: BTreeMap::new(),
+            answers: BTreeMap::new(),
+            reached: Vec::new(),
         }
     }
 
@@ -155,8 +138,8 @@ impl CrossGroupWorkload {
         if groups.len() < 2 || !self.rng.random_bool(0.2) {
             return;
         }
-        let (group_index, parent) =
-            (self.rng.random_range(1..groups.len()), self.parents.keys().rev().take(4).choose(&mut self.rng).copied());
+        let group_index = self.rng.random_range(1..groups.len());
+        let parent = self.parents.keys().rev().take(4).choose(&mut self.rng).copied();
         let parent_group = parent.map_or(group_index, group_index_of);
         let (group_index, op, purpose) = match (self.rng.random_range(0..20), parent) {
             (0..3, _) | (_, None) => (group_index, Op::Submit(Submit::of(vec![job(PARENT)])), Purpose::Parent),
@@ -165,7 +148,9 @@ impl CrossGroupWorkload {
             (12..14, _) => {
                 let (group_index, handler, max_jobs) =
                     if self.rng.random_bool(0.7) { (parent_group, PARENT, 1) } else { (group_index, ANY_HANDLER, 8) };
-                let (worker, queues, handlers) = (PARENT.into(), vec![PARENT.into()], vec![handler.into()]);
+                let worker = PARENT.into();
+                let queues = vec![PARENT.into()];
+                let handlers = vec![handler.into()];
                 (
                     group_index,
                     Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms: 1_000, round_robin: false }),
@@ -173,8 +158,11 @@ impl CrossGroupWorkload {
                 )
             }
             (14..16, Some(job)) => {
-                let child = self.cancelled.pop_last().filter(|_| self.rng.random_bool(0.5));
-                return self.retry(groups, child.unwrap_or(job));
+                let target = match self.cancelled.pop_last() {
+                    Some(child) if self.rng.random_bool(0.5) => child,
+                    _ => job,
+                };
+                return self.retry(groups, target);
             }
             (16..18, _) => {
                 let event = JobOption::Event(format!("late-{}", self.rng.random::<u32>()).into());
@@ -294,7 +282,8 @@ impl CrossGroupWorkload {
 
     /// Takes the batches that are due from each leader's outbox, and schedules their delivery.
     fn send_batches(&mut self, groups: &[Cluster]) {
-        let (mut senders, count) = (BTreeMap::new(), groups.len() as u64);
+        let mut senders = BTreeMap::new();
+        let count = groups.len() as u64;
         for (group_index, group) in groups.iter().enumerate().skip(1) {
             for (node, replica) in group.leaders().into_iter().filter_map(|node| Some((node, group.replica(node)?))) {
                 let from = (group_index, node, replica.raft().term());
@@ -373,7 +362,9 @@ impl CrossGroupWorkload {
         } else {
             "parcel-delivered"
         });
-        if let Some(receipt) = batch.receipt().filter(|_| self.rng.random_bool(0.9)) {
+        if let Some(receipt) = batch.receipt()
+            && self.rng.random_bool(0.9)
+        {
             self.delay(groups, DelayedAction::Request(from.0, receipt, None, Purpose::Other));
         }
         self.delayed.retain(
@@ -407,7 +398,9 @@ impl CrossGroupWorkload {
                 self.submitted_ms.extend(parent.map(|parent| (parent.id, parent.submitted_at_ms)));
             }
             (Purpose::Child { parent, if_failed, has_result, .. }, Reply::Submitted(Ok(submitted))) => {
-                self.submitted_with_result.extend(has_result.then_some(submitted[0].id));
+                if has_result {
+                    self.submitted_with_result.insert(submitted[0].id);
+                }
                 self.children.insert(submitted[0].id, (parent, if_failed));
             }
             (Purpose::Waiter, Reply::Submitted(Ok(submitted))) => {
@@ -452,7 +445,9 @@ impl CrossGroupWorkload {
                     if !may_lack && parent.result != Some(result_of(parent.id)) && !may_have_lost_data(groups) {
                         return Err(Violation::WrongResult { child, parent: parent.id });
                     }
-                    self.reached.extend(parent.result.as_ref().map(|_| "result-of-parent"));
+                    if parent.result.is_some() {
+                        self.reached.push("result-of-parent");
+                    }
                 }
                 let acks =
                     jobs.iter().map(|job| Ack { job: job.id, token: job.token, result: result_of(job.id) }).collect();
@@ -480,13 +475,18 @@ impl CrossGroupWorkload {
                         _ => None,
                     }
                 });
-                let remembered = jobs.job(*id).is_none().then(|| match jobs.look_up(*id, 0).parent() {
-                    Parent::Finished(state) => Some(Some(state)),
-                    Parent::Deleted => Some(None),
-                    Parent::Live | Parent::Unknown => None,
-                });
-                for outcome in history.chain(remembered.flatten()) {
-                    outcomes.extend((!outcomes.contains(&outcome)).then_some(outcome));
+                let remembered = match jobs.job(*id) {
+                    Some(_) => None,
+                    None => match jobs.look_up(*id, 0).parent() {
+                        Parent::Finished(state) => Some(Some(state)),
+                        Parent::Deleted => Some(None),
+                        Parent::Live | Parent::Unknown => None,
+                    },
+                };
+                for outcome in history.chain(remembered) {
+                    if !outcomes.contains(&outcome) {
+                        outcomes.push(outcome);
+                    }
                 }
             }
         }
@@ -500,7 +500,9 @@ impl CrossGroupWorkload {
                 continue;
             };
             self.children.remove(&id);
-            self.cancelled.extend(child.cancelled_by().map(|_| id));
+            if child.cancelled_by().is_some() {
+                self.cancelled.insert(id);
+            }
             // Only check children that the parent released, not those that an operator retried or cancelled.
             let is_released = child.history.len() == 1
                 || child.numbered_events().any(|(number, event)| number == 1 && event.what == HistoryKind::Unblocked);
@@ -518,14 +520,14 @@ impl CrossGroupWorkload {
                     index: Index(child.history.last().map_or(0, |event| event.index)),
                 });
             }
-            self.reached.extend(
-                (is_released && group_index_of(id) != group_index_of(parent)).then_some("child-released-across-groups"),
-            );
+            if is_released && group_index_of(id) != group_index_of(parent) {
+                self.reached.push("child-released-across-groups");
+            }
         }
         Ok(())
     }
 
-    /// Checks that no work is outstanding after the faults have ended. Otherwise returns the group and what it lacks.
+    /// Checks that no work is outstanding after the faults have ended. Otherwise returns the group and the reason.
     pub(super) fn check_settled(&self, groups: &[Cluster]) -> Result<(), (GroupId, String)> {
         let jobs_of = |group: usize| leader(&groups[group]).map(|(_, machine)| &machine.service().jobs);
         let may_be_lost = may_have_lost_data(groups);

@@ -18,7 +18,7 @@ use crate::{cluster::Cluster, violation::Violation};
 /// interval.
 const OPERATOR_TIMEOUT_MS: u64 = 3_000;
 
-/// The operator's recovery work, with one case per group.
+/// An operator who recovers groups that stay leaderless.
 pub(super) struct RecoveryOperator {
     groups: Vec<GroupRecovery>,
 }
@@ -81,8 +81,8 @@ impl RecoveryOperator {
                 nodes.groups[group_index].need_all();
                 recovery_state.order = order_recovery(nodes, group_index, recovery_state.generation + 1, rng)?;
                 if recovery_state.order.is_some() {
-                    (recovery_state.timer_start_ms, recovery_state.generation) =
-                        (now_ms, recovery_state.generation + 1);
+                    recovery_state.timer_start_ms = now_ms;
+                    recovery_state.generation = recovery_state.generation + 1;
                 }
             }
             let Some(order) = &mut recovery_state.order else { continue };
@@ -96,7 +96,8 @@ impl RecoveryOperator {
                     Source::SetAside => "recover-set-aside",
                     Source::Empty => "recover-empty",
                 };
-                (recovery_state.order, recovery_state.timer_start_ms) = (None, now_ms);
+                recovery_state.order = None;
+                recovery_state.timer_start_ms = now_ms;
                 return Ok(Some((name, node)));
             }
         }
@@ -121,8 +122,10 @@ fn order_recovery(
     generation: u32,
     rng: &mut StdRng,
 ) -> Result<Option<Order>, Violation> {
-    let (first, group) = (nodes.first(), &nodes.groups[group_index]);
-    let controller = working_leader(first).filter(|_| group_index > 0);
+    let first = nodes.first();
+    let group = &nodes.groups[group_index];
+    // The controller runs on the leader of group 1, so there is none while group 1 itself needs a recovery.
+    let controller = if group_index == 0 { None } else { working_leader(first) };
     let (running, silent): (BTreeSet<NodeId>, _) = first.ids().into_iter().partition(|id| first.is_running(*id));
     let may_hold = |id: &NodeId| match first.stored_table(controller.unwrap_or(*id)) {
         Some(table) => table.nodes().get(id).is_some_and(|node| node.state != State::Leaving),
@@ -130,7 +133,10 @@ fn order_recovery(
     };
     let replicas = running.iter().copied().filter(may_hold).filter_map(|id| Some(group.replica(id)?.raft()));
     let best = replicas.max_by_key(|raft| (raft.origin().generation, raft.log().last().1, raft.log().last().0));
-    let Some(best) = best.filter(|_| group_index == 0 || controller.is_some()) else { return Ok(None) };
+    let Some(best) = best else { return Ok(None) };
+    if group_index > 0 && controller.is_none() {
+        return Ok(None);
+    }
     let has_set_aside = group.drive(best.id()).is_some_and(|drive| drive.file_bytes("log.db.damaged").is_some());
     // If even the best log is empty, recover from the damaged files that were set aside, or from nothing.
     let source = match best.log().last().0 {

@@ -24,7 +24,7 @@ pub(super) fn check_voters_are_listed(
     Ok(())
 }
 
-/// Checks that placement has settled after the faults have ended. Otherwise returns the group and what it lacks.
+/// Checks that placement has settled after the faults have ended. Otherwise returns the group and the reason.
 pub(super) fn check_settled(nodes: &Nodes, table: &Table) -> Result<(), (GroupId, String)> {
     if let [only] = &nodes.groups[..] {
         return only.check_settled().map_err(|why| (GroupId::FIRST, why));
@@ -41,7 +41,7 @@ fn check_matches_row(nodes: &Nodes, group: &Cluster, row: &Group) -> Result<(), 
     if row.moving.is_some() {
         return Err("a move is left".into());
     }
-    let leader = group.replica(row.leader).filter(|_| group.leader() == Some(row.leader));
+    let leader = if group.leader() == Some(row.leader) { group.replica(row.leader) } else { None };
     let membership = leader.ok_or("the wanted leader does not lead")?.raft().membership();
     let is_first_group = group.group() == GroupId::FIRST;
     // A dead node stays in the table if there is no spare to replace it, but a recovered group gives it no vote.
@@ -53,11 +53,10 @@ fn check_matches_row(nodes: &Nodes, group: &Cluster, row: &Group) -> Result<(), 
     }
     for node in nodes.first().members().into_iter().filter(|node| !is_first_group && group.is_needed(*node)) {
         let replica = group.replica(node).ok_or_else(|| format!("{node} is down"))?;
+        // After a recovery of group 1, the table may no longer know about this replica.
         let is_excused = !row.epoch.continues(Epoch::default()) && is_forgotten(replica, row.epoch);
-        if !row.uses(node)
-            && !is_excused
-            && (replica.raft().log().last().0 > Index(0) || replica.machine().applied() > 0)
-        {
+        let has_data = replica.raft().log().last().0 > Index(0) || replica.machine().applied() > 0;
+        if has_data && !row.uses(node) && !is_excused {
             return Err(format!("{node} has not deleted its replica"));
         }
     }
@@ -69,7 +68,8 @@ fn check_node_states(nodes: &Nodes, table: &Table) -> Result<(), String> {
     let first = nodes.first();
     for id in first.ids() {
         let is_member = first.committed_membership().is_some_and(|membership| membership.contains(id));
-        let (is_alive, state) = (is_member && !first.is_off(id), table.nodes().get(&id).map(|node| node.state));
+        let is_alive = is_member && !first.is_off(id);
+        let state = table.nodes().get(&id).map(|node| node.state);
         let is_correct = match state {
             Some(_) if !is_member && table.check_empty(id).is_ok() => false,
             Some(State::Active) => is_alive,
@@ -86,7 +86,8 @@ fn check_node_states(nodes: &Nodes, table: &Table) -> Result<(), String> {
 /// Checks that no move could improve a group's placement: by emptying an inactive node, by spreading the group over
 /// more zones, or by balancing replicas or leaders.
 fn check_no_better_placement(table: &Table, row: &Group) -> Result<(), String> {
-    let (nodes, rows) = (table.nodes(), || table.groups().values());
+    let nodes = table.nodes();
+    let rows = || table.groups().values();
     let is_active = |node: NodeId| nodes[&node].state == State::Active;
     let replicas = |node| rows().filter(|row| row.uses(node)).count();
     let leaders = |node| rows().filter(|row| row.leader == node).count();
@@ -95,7 +96,10 @@ fn check_no_better_placement(table: &Table, row: &Group) -> Result<(), String> {
         if row.uses(to) && (!is_active(row.leader) || leaders(to) + 1 < leaders(row.leader)) {
             return Err(format!("{to} should lead"));
         }
-        for &from in row.replicas.iter().filter(|_| !row.uses(to)) {
+        if row.uses(to) {
+            continue;
+        }
+        for &from in &row.replicas {
             let staying = || row.replicas.iter().filter(|node| **node != from);
             let in_zone = |node| staying().filter(|other| nodes[other].zone == nodes[&node].zone).count();
             // Tuples compare in order: spreading over zones comes first, and the number of replicas breaks ties.

@@ -80,7 +80,7 @@ struct GroupsRun<'a> {
     /// Nodes whose placement table is frozen: they get heartbeats from group 1, but no entries.
     frozen: Vec<NodeId>,
     routine: Option<Routine>,
-    /// The operator's recovery work. Set once a group has lost its majority.
+    /// Set once a group has lost its majority.
     recovery_operator: Option<RecoveryOperator>,
     /// One workload per group. If there are several groups, group 1 has no queues.
     workloads: Vec<Workload>,
@@ -139,8 +139,10 @@ impl GroupsRun<'_> {
         // A third of the seeds allow disasters and restores, which are the highest numbers in the `match` below. These
         // can lose data, so such seeds check less.
         let kinds = if schedule.random_bool(0.33) { 28 } else { 23 };
-        // `deferred_fault` holds a fault from `CONTROLLER_FAULTS` until a replica is moving.
-        let (mut next_ms, mut number, mut deferred_fault) = (self.plan.every_us / 1000, 0, None);
+        // A fault from `CONTROLLER_FAULTS` is deferred until a replica is moving.
+        let mut next_ms = self.plan.every_us / 1000;
+        let mut number = 0;
+        let mut deferred_fault = None;
         while self.nodes.now_ms() < self.options.seconds * 1000 {
             if self.rng.random_bool(0.3) {
                 let group_index = self.rng.random_range(self.queue_groups());
@@ -185,7 +187,8 @@ impl GroupsRun<'_> {
 
     /// Returns the positions of the groups that have queues.
     fn queue_groups(&self) -> Range<usize> {
-        usize::from(self.nodes.groups.len() > 1)..self.nodes.groups.len()
+        let count = self.nodes.groups.len();
+        if count > 1 { 1..count } else { 0..count }
     }
 
     /// Makes a random group lose its majority, and lets the operator start recovering groups.
@@ -203,7 +206,8 @@ impl GroupsRun<'_> {
             return Ok(());
         }
         self.collect_counts();
-        (self.table, self.nodes) = (new.first_table.clone(), new);
+        self.table = new.first_table.clone();
+        self.nodes = new;
         (self.controllers, self.frozen, self.routine, self.recovery_operator) = Default::default();
         self.cross_group = CrossGroupWorkload::new(rng.random());
         self.note_fault(number, ("backup-and-restore", NodeId(1)));
@@ -212,7 +216,8 @@ impl GroupsRun<'_> {
 
     /// Advances the operator's long-running routines and recoveries.
     fn step_operator(&mut self) -> Result<(), Violation> {
-        let (nodes, rng) = (&mut self.nodes, &mut self.rng);
+        let nodes = &mut self.nodes;
+        let rng = &mut self.rng;
         self.routine.take_if(|routine| routine.is_over(nodes.now_ms()));
         let acts = [
             self.routine.as_mut().map(|routine| routine.step(nodes, rng)).transpose()?,
@@ -232,9 +237,10 @@ impl GroupsRun<'_> {
         self.frozen.clone().into_iter().for_each(|node| self.note_fault(number, ("freeze-table", node)));
     }
 
-    /// Injects the same fault into all groups. A fault that targets a leader hits the leader of the group at `target_group`.
+    /// Injects the same fault into all groups. A fault that targets a leader hits the leader of `target_group`.
     fn inject(&mut self, number: u32, plan: &Plan, target_group: usize) -> Result<(), Violation> {
-        let (leader, controller) = (self.nodes.groups[target_group].leader(), self.nodes.first().leader());
+        let leader = self.nodes.groups[target_group].leader();
+        let controller = self.nodes.first().leader();
         let mut losable = self.nodes.first().ids();
         losable.retain(|node| self.nodes.may_lose(*node));
         let mut injected = Injected::Nothing;
@@ -244,11 +250,12 @@ impl GroupsRun<'_> {
         match injected {
             Injected::Fault(kind, node) => {
                 self.note_fault(number, (kind.name(), node));
-                let hits = controller == Some(node) && self.is_moving();
-                CONTROLLER_FAULTS
-                    .iter()
-                    .filter(|(key, _)| hits && *key == kind)
-                    .for_each(|(_, name)| self.record_situation(name));
+                if controller == Some(node)
+                    && self.is_moving()
+                    && let Some((_, name)) = CONTROLLER_FAULTS.iter().find(|(fault, _)| *fault == kind)
+                {
+                    self.record_situation(name);
+                }
             }
             Injected::Repaired => self.log_line(|| format!("fault {number}: some faults end")),
             Injected::Nothing => {}
@@ -282,7 +289,9 @@ impl GroupsRun<'_> {
             }
             let first = self.queue_groups().start;
             for (group, before) in self.nodes.groups.iter_mut().zip(&jobs).skip(first) {
-                if let Some(leader) = group.leader().filter(|_| group.acknowledged().len() == *before) {
+                if group.acknowledged().len() == *before
+                    && let Some(leader) = group.leader()
+                {
                     Workload::submit(group, leader)?;
                     settled = settled.and(Err((group.group(), "no submit was acknowledged".into())));
                 }
@@ -291,7 +300,8 @@ impl GroupsRun<'_> {
                 return self.nodes.groups.iter().try_for_each(Cluster::check_nothing_lost);
             };
             if self.nodes.now_ms() - healed_ms >= SETTLE_MS {
-                let (row, replicas) = (&self.table.groups()[&id], self.nodes.groups[id.position()].describe());
+                let row = &self.table.groups()[&id];
+                let replicas = self.nodes.groups[id.position()].describe();
                 let why = format!("group {}: {why}; {row:?}; {replicas}", id.0);
                 return Err(Violation::NotSettled { waited_ms: SETTLE_MS, healed: "everything".into(), why });
             }
@@ -316,7 +326,8 @@ impl GroupsRun<'_> {
         }
         self.check_table()?;
         // Keep one controller running for each node that believes it leads group 1.
-        let (first, now_ms) = (self.nodes.first(), self.nodes.now_ms());
+        let first = self.nodes.first();
+        let now_ms = self.nodes.now_ms();
         let with_term = |node| Some((node, first.replica(node)?.raft().term()));
         let leaders: Vec<_> = first.leaders().into_iter().filter_map(with_term).collect();
         let ended = self.controllers.extract_if(.., |leader, _| !leaders.contains(leader));
@@ -366,7 +377,8 @@ impl GroupsRun<'_> {
     /// changed the base, resets the expectations of the workload.
     fn update_base(&mut self, group_index: usize) -> Index {
         let base = self.nodes.groups[group_index].base();
-        if std::mem::replace(&mut self.bases[group_index], base) != base {
+        if self.bases[group_index] != base {
+            self.bases[group_index] = base;
             self.workloads[group_index].reset(self.seed.wrapping_add(group_index as u64));
         }
         base

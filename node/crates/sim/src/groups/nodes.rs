@@ -48,7 +48,7 @@ impl Nodes {
         let founders = (1..=count).map(|id| (NodeId(id), Zone(id % zones))).collect::<BTreeMap<_, _>>();
         let first_table = Table::new(&founders, groups, replicas).expect("there are at most 64 groups");
         let create_group = |group| {
-            let table = Some(&first_table).filter(|_| groups > 1);
+            let table = if groups > 1 { Some(&first_table) } else { None };
             Cluster::placed(options(), STEP_MS * 1000, group, table)
         };
         Nodes { groups: GroupId::all(groups).map(create_group).collect(), first_table, zones, deleted: 0 }
@@ -59,7 +59,8 @@ impl Nodes {
         let Some(backups) = old.groups.iter().map(Cluster::back_up).collect::<Option<Vec<_>>>() else {
             return Ok(false);
         };
-        let (indexes, table) = (Vec::from_iter(backups.iter().map(|backup| backup.index)), &self.first_table);
+        let indexes = Vec::from_iter(backups.iter().map(|backup| backup.index));
+        let table = &self.first_table;
         for (group, backup) in self.groups.iter_mut().zip(old.groups.iter().zip(&backups)) {
             let id = group.group();
             group.restore(backup, &indexes, |node| match indexes.len() {

@@ -43,11 +43,11 @@ impl Routine {
     pub(super) fn draw(nodes: &Nodes, rng: &mut StdRng) -> Option<Routine> {
         let first = nodes.first();
         let table = first.stored_table(first.leader()?);
-        let task = match table.and_then(|table| table.groups().values().choose(rng)).filter(|_| rng.random_bool(0.7)) {
-            Some(row) => {
+        let task = match table.and_then(|table| table.groups().values().choose(rng)) {
+            Some(row) if rng.random_bool(0.7) => {
                 Task::NewDisks { machines: Vec::from_iter(row.replicas.clone()), drained: 0, renewed: 0, undrained: 0 }
             }
-            None => Task::Restart { left: first.members(), restarted: BTreeSet::new() },
+            Some(_) | None => Task::Restart { left: first.members(), restarted: BTreeSet::new() },
         };
         Some(Routine { task, next_ms: 0, until_ms: nodes.now_ms() + OPERATOR_TIMEOUT_MS })
     }

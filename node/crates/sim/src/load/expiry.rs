@@ -15,7 +15,6 @@ use crate::{cluster::Cluster, violation::Violation};
 /// The tolerance for rounding: each leader rounds its time to milliseconds.
 const SLACK_US: u64 = 10_000;
 
-/// Something that expires.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Expiring {
     Lease(JobId, LeaseToken),

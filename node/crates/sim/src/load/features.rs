@@ -89,7 +89,8 @@ impl Features {
         });
         let round_robin = rng.random_bool(0.5);
         let claim = |worker| {
-            let (queues, handlers) = (vec![QUEUE.into()], vec![QUEUE.into()]);
+            let queues = vec![QUEUE.into()];
+            let handlers = vec![QUEUE.into()];
             Op::Claim(Claim { worker, queues, handlers, max_jobs: 3, lease_ms: 1_500, round_robin })
         };
         let is_limited = jobs.queue_limits(QUEUE) != QueueLimits::default();
@@ -121,7 +122,8 @@ impl Features {
                 Op::Quiet(Quiet { worker, quiet: true })
             }
             (16..18, _) => {
-                let (handlers, labels) = (vec![format!("{UNDECLARED}-known").into()], [(LABEL.into(), 1)].into());
+                let handlers = vec![format!("{UNDECLARED}-known").into()];
+                let labels = [(LABEL.into(), 1)].into();
                 Op::Register(Register { worker, handlers, labels, stopping: false })
             }
             (18, _) => {
@@ -163,7 +165,8 @@ impl Features {
                 ScheduleChange::Pause { note: String::new() }
             }
             Some(_) => {
-                (self.schedule, self.paused) = (self.schedule + 1, None);
+                self.schedule = self.schedule + 1;
+                self.paused = None;
                 let from_ms = jobs.schedule_history(&name).last().map_or(0, |(time_ms, _)| time_ms);
                 match rng.random_range(0..3) {
                     0 => ScheduleChange::Resume,
@@ -210,8 +213,12 @@ impl Features {
 
     /// Checks the invariants. On failure, returns the broken invariant and the job that shows it.
     fn check(&self, machine: &Machine) -> Result<(), (&'static str, JobId)> {
-        let (jobs, schedule) = (&machine.service().jobs, self.schedule_name());
-        let (mut running, mut keys, mut labelled, mut unique) = (0, BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let jobs = &machine.service().jobs;
+        let schedule = self.schedule_name();
+        let mut running = 0;
+        let mut keys = BTreeSet::new();
+        let mut labelled = BTreeSet::new();
+        let mut unique = BTreeSet::new();
         let live = Vec::from_iter(jobs.live());
         check_share(jobs, &live)?;
         for job in &live {

@@ -48,7 +48,7 @@ struct Caller {
     call: Option<SessionCall>,
 }
 
-/// The clients, and everything they have been told so far.
+/// The clients, and the answers that they have received so far.
 #[derive(Debug, Default)]
 pub(crate) struct Workload {
     /// Leases that workers hold or held.
@@ -109,7 +109,8 @@ impl Workload {
 
     /// Resets all expectations after the group was recovered or restored. Old names and keys are not reused.
     pub(crate) fn reset(&mut self, seed: u64) {
-        let (last_key, features) = (self.last_key + 1, self.features.successor());
+        let last_key = self.last_key + 1;
+        let features = self.features.successor();
         *self = Workload { last_key, features, ..Workload::new(seed, self.has_keys) };
     }
 
@@ -118,7 +119,9 @@ impl Workload {
         let random_node = cluster.ids().into_iter().choose(rng).expect("a cluster has nodes");
         let node = if rng.random_bool(0.7) { cluster.leader().unwrap_or(random_node) } else { random_node };
         self.expiry.check(cluster, node)?;
-        self.operator.as_mut().map_or(Ok(()), |operator| operator.send_random_request(cluster))?;
+        if let Some(operator) = &mut self.operator {
+            operator.send_random_request(cluster)?;
+        }
         if self.has_keys && rng.random_bool(0.03) {
             self.expiry.grant(cluster, node, rng.random_range(1..6))?;
         }
@@ -133,15 +136,18 @@ impl Workload {
         let leaders = cluster.leaders();
         // Read more often while there is a stale leader, since that is where stale reads would happen.
         if rng.random_bool(if leaders.len() > 1 { 0.6 } else { 0.2 }) {
-            let old = leaders.into_iter().choose(rng).filter(|_| rng.random_bool(0.8));
-            return cluster.control(old.unwrap_or(node), Control::Read).map(drop);
+            let target = match leaders.into_iter().choose(rng) {
+                Some(leader) if rng.random_bool(0.8) => leader,
+                _ => node,
+            };
+            return cluster.control(target, Control::Read).map(drop);
         }
         if rng.random_bool(0.3) {
             return self.call(cluster, node, rng.random_range(0..CALLERS));
         }
         let op = self.random_op(rng);
-        let (request_leases, sent_op) =
-            (op.leases().iter().map(|lease| (lease.job, lease.token)).collect(), op.clone());
+        let request_leases = op.leases().iter().map(|lease| (lease.job, lease.token)).collect();
+        let sent_op = op.clone();
         let keys = match &op {
             Op::Submit(_) => op.new_jobs().map(|job| job.idempotency_key.clone()).collect(),
             _ => Vec::new(),
@@ -285,9 +291,10 @@ impl Workload {
         self.check_leases(ticket, applied)?;
         self.check_keys(ticket, applied)?;
         // The rest only concerns session calls. Discard some of their answers, so that they are retried.
-        let Some((caller, call)) = self.pending_calls.remove(&ticket).filter(|_| !rng.random_bool(ANSWERS_LOST)) else {
+        let Some((caller, call)) = self.pending_calls.remove(&ticket) else { return Ok(()) };
+        if rng.random_bool(ANSWERS_LOST) {
             return Ok(());
-        };
+        }
         let known = &mut self.callers[caller].call;
         match (call, &applied.reply) {
             (None, Reply::SessionOpened { session }) if known.is_none() => {
@@ -342,9 +349,11 @@ impl Workload {
             }
             _ => false,
         };
-        for (job, token) in request_leases.iter().copied().filter(|_| is_accepted) {
-            self.settled.entry(job).or_default().push((token, applied.index));
-            touched.insert(job);
+        if is_accepted {
+            for &(job, token) in &request_leases {
+                self.settled.entry(job).or_default().push((token, applied.index));
+                touched.insert(job);
+            }
         }
         if let Reply::Acked(settled) | Reply::Failed(settled) | Reply::Released(settled) = &applied.reply {
             for ((job, token), _) in

@@ -28,9 +28,6 @@ pub enum PlayError {
 }
 
 /// Runs a scenario in the simulator, and returns its text with each command's events inserted below the command.
-///
-/// # Errors
-/// See [`PlayError`].
 pub fn rewrite(text: &str, seed: u64) -> Result<String, PlayError> {
     let mut out = String::new();
     play(&Scenario::parse(text)?, seed, |line, _, events| {
@@ -45,9 +42,6 @@ pub fn rewrite(text: &str, seed: u64) -> Result<String, PlayError> {
 
 /// Runs a scenario in the simulator. For each line, `report` receives the original line, the line with its `{...}`
 /// placeholders filled in, and the events that it caused.
-///
-/// # Errors
-/// See [`PlayError`].
 pub fn play(scenario: &Scenario, seed: u64, report: impl FnMut(&Line, &Line, &[String])) -> Result<(), PlayError> {
     play_observed(scenario, seed, None, report)
 }

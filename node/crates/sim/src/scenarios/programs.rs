@@ -82,7 +82,8 @@ impl SimulatedHost {
         mut check: impl FnMut(&mut Cluster, NodeId) -> Result<Poll<T>, Violation> + Send + 'static,
     ) -> T {
         let result = Arc::new(Mutex::new(Poll::Pending));
-        let (node, caller) = (self.node, Arc::downgrade(&result));
+        let node = self.node;
+        let caller = Arc::downgrade(&result);
         locked(&self.shared).waits.push(Box::new(move |cluster| {
             // Hold the result weakly, so that we stop checking when the caller drops the future.
             let Some(result) = caller.upgrade() else { return Ok(false) };

@@ -133,7 +133,8 @@ impl Simulated {
                 return self.call(node, client, Some(seq.unwrap_or(last)));
             }
             Request::Claim(client, lease_ms) => {
-                let (worker, handlers) = (client.as_str().into(), vec!["echo".into()]);
+                let worker = client.as_str().into();
+                let handlers = vec!["echo".into()];
                 let claim = Op::Claim(Claim {
                     worker,
                     queues: vec![],

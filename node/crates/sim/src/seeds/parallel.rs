@@ -17,7 +17,8 @@ pub fn run_seeds(
     options: &SwarmOptions,
     done: impl Fn(&Outcome) -> ControlFlow<()> + Sync,
 ) -> Vec<Outcome> {
-    let (next, last) = (AtomicU64::new(*seeds.start()), AtomicU64::new(*seeds.end()));
+    let next = AtomicU64::new(*seeds.start());
+    let last = AtomicU64::new(*seeds.end());
     let work = || {
         let seeds = iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
         let run = |seed| {

@@ -12,30 +12,26 @@ pub fn shrink(failed: &Outcome, options: &SwarmOptions, tries_max: usize) -> BTr
     let Some(invariant) = failed.violation.as_ref().map(discriminant) else { return BTreeSet::new() };
     let mut needed: Vec<u32> = failed.counts.injected.clone();
     let mut tries = 0;
-    let mut fails_with = |only: &[u32]| {
-        tries += 1;
+    let fails_with = |only: &[u32]| {
         let only = Some(only.iter().copied().collect());
         let outcome = run_seed(failed.seed, &SwarmOptions { only, ..options.clone() });
-        (tries <= tries_max).then(|| outcome.violation.as_ref().map(discriminant) == Some(invariant))
+        outcome.violation.as_ref().map(discriminant) == Some(invariant)
     };
-    // Try dropping each chunk of `chunk_size` faults in turn. If no chunk can be dropped, halve the chunk size.
+    // Try dropping each chunk of faults in turn. If no chunk can be dropped, halve the chunk size.
     let mut chunk_size = needed.len().div_ceil(2).max(1);
     while !needed.is_empty() {
         let mut smaller = None;
         for start in (0..needed.len()).step_by(chunk_size) {
-            let rest: Vec<u32> = needed
-                .iter()
-                .enumerate()
-                .filter(|(at, _)| *at < start || *at >= start + chunk_size)
-                .map(|(_, n)| *n)
-                .collect();
-            match fails_with(&rest) {
-                None => return needed.into_iter().collect(),
-                Some(true) => {
-                    smaller = Some(rest);
-                    break;
-                }
-                Some(false) => {}
+            let end = (start + chunk_size).min(needed.len());
+            let rest = [&needed[..start], &needed[end..]].concat();
+            let still_fails = fails_with(&rest);
+            tries += 1;
+            if tries > tries_max {
+                return needed.into_iter().collect();
+            }
+            if still_fails {
+                smaller = Some(rest);
+                break;
             }
         }
         match smaller {

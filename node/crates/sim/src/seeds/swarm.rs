@@ -76,7 +76,8 @@ pub(crate) fn run_watched(seed: u64, options: &SwarmOptions, observer: Option<Ob
     let mut run = match SeedRun::new(seed, options) {
         Ok(run) => run,
         Err(violation) => {
-            let (counts, transcript) = (Counts::default(), Vec::new());
+            let counts = Counts::default();
+            let transcript = Vec::new();
             return Outcome { seed, counts, violation: Some(violation), transcript };
         }
     };
@@ -97,7 +98,8 @@ pub(crate) fn run_watched(seed: u64, options: &SwarmOptions, observer: Option<Ob
     });
     run.finish_transcript();
     run.collect_counts();
-    let (counts, transcript) = (run.counts, run.transcript);
+    let counts = run.counts;
+    let transcript = run.transcript;
     let violation = ended.err();
     Outcome { seed, counts, violation, transcript }
 }
@@ -123,7 +125,8 @@ impl SeedRun<'_> {
         let nodes = options.nodes.unwrap_or_else(|| rng.random_range(3..=7));
         let cluster = Cluster::new(plan.options(nodes, rng.random()))?;
         let schedule = StdRng::seed_from_u64(rng.random());
-        let (counts, transcript) = (Counts::default(), Vec::new());
+        let counts = Counts::default();
+        let transcript = Vec::new();
         let watchers = Watchers::for_seed(seed);
         let workload = Workload::new(seed, watchers.is_none());
         Ok(SeedRun { seed, options, rng, schedule, plan, cluster, workload, watchers, counts, transcript })
@@ -131,7 +134,6 @@ impl SeedRun<'_> {
 
     fn phases(&mut self) -> Result<(), Violation> {
         self.run_fault_phase()?;
-        // `stable_term` is the term whose leader must stay in office during the last phase, if there is such a term.
         let stable_term = self.run_liveness_phase()?;
         self.run_recovery_phase(stable_term)?;
         let members = Vec::from_iter(self.cluster.members());
@@ -152,7 +154,9 @@ impl SeedRun<'_> {
     /// Phase 1: injects faults while clients send requests.
     fn run_fault_phase(&mut self) -> Result<(), Violation> {
         let end = self.options.seconds * 1_000_000;
-        let (mut next_fault, mut number, mut next_request) = (self.plan.every_us, 0, 0);
+        let mut next_fault = self.plan.every_us;
+        let mut number = 0;
+        let mut next_request = 0;
         while self.cluster.now_us() < end {
             let until = next_fault.min(next_request).max(self.cluster.now_us() + 1);
             self.cluster.run_for(until - self.cluster.now_us())?;
@@ -216,7 +220,9 @@ impl SeedRun<'_> {
     /// Passes the cluster's new events to the workload and the transcript, and counts the situations reached.
     fn handle_events(&mut self) -> Result<(), Violation> {
         for (at_us, event) in self.cluster.take_events() {
-            if let Some(line) = transcript::line(&event).filter(|_| self.options.transcript) {
+            if let Some(line) = transcript::line(&event)
+                && self.options.transcript
+            {
                 self.log_line(at_us, || line);
             }
             if let Some(reached) = self.workload.handle_event(&event)? {
@@ -250,7 +256,6 @@ impl SeedRun<'_> {
             repair_node(&mut self.cluster, id)?;
         }
         self.cluster.find_corruption()?;
-        // `majority` is the majority that we heal.
         let Some(majority) = self.draw_majority() else { return Ok(None) };
         let highest = self.highest_term();
         *self.counts.reached.entry("majority-healed").or_default() += 1;
@@ -375,7 +380,8 @@ impl SeedRun<'_> {
         Some(majority)
     }
 
-    /// Phase 3: heals everything. The cluster must recover with every acknowledged job, and keep its leader.
+    /// Phase 3: heals everything. The cluster must recover with every acknowledged job, and keep its leader. If
+    /// `stable_term` is set, the leader of that term must still be in office.
     fn run_recovery_phase(&mut self, stable_term: Option<Term>) -> Result<(), Violation> {
         self.cluster.heal();
         self.cluster
@@ -400,7 +406,8 @@ impl SeedRun<'_> {
             let Err(why) = self.cluster.check_settled() else { break };
             let waited_us = self.cluster.now_us() - healed_at;
             if waited_us >= SETTLE_US {
-                let (waited_ms, healed) = (waited_us / 1000, "everything".into());
+                let waited_ms = waited_us / 1000;
+                let healed = "everything".into();
                 let why = format!("{why}; {}", self.cluster.describe());
                 return Err(Violation::NotSettled { waited_ms, healed, why });
             }

@@ -197,13 +197,15 @@ impl File {
         self.forget_changes();
     }
 
-    /// Flips one bit.
+    /// Flips one bit. Returns false if the byte does not exist.
     pub(super) fn flip(&mut self, byte: usize, bit: u8) -> bool {
-        self.bytes.get_mut(byte).map(|b| *b ^= 1 << (bit % 8)).is_some()
+        let Some(byte) = self.bytes.get_mut(byte) else { return false };
+        *byte ^= 1 << (bit % 8);
+        true
     }
 }
 
-/// Undoes a change within one sector, except for the leading fraction `torn_fraction`, which reached the disk.
+/// Undoes a change within one sector, except for its leading `torn_fraction`, which reached the disk.
 #[expect(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "below 512")]
 fn undo(bytes: &mut [u8], change: &Change, old_bytes: &[u8], sector: usize, torn_fraction: f64) {
     let from = change.offset.max(sector * SECTOR_BYTES);

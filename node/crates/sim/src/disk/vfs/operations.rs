@@ -20,15 +20,12 @@ pub(super) use raftdeck_types::random::next as draw;
 /// A kind of file operation, on a database or on the mark. A node can crash after any operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
-    /// Creates a file.
     Create,
-    /// Writes into a file.
     Write,
     /// Makes the writes to a file durable.
     Sync,
     /// Truncates a file.
     Shorten,
-    /// Deletes a file.
     Delete,
 }
 
@@ -145,7 +142,8 @@ impl Shared {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "the drive is full"));
             }
         }
-        let (seed, file) = (&mut self.seed, self.files.get_mut(name));
+        let seed = &mut self.seed;
+        let file = self.files.get_mut(name);
         let file = file.ok_or_else(|| io::Error::other("the file does not exist"))?;
         match wal {
             Some(wal) => wal.write(file, at, data, || draw(seed)),

@@ -66,10 +66,11 @@ impl Writer {
         let page = start + FRAME_HEADER_BYTES..start + FRAME_HEADER_BYTES + page_bytes(bytes);
         // Each checksum continues from the previous one. Unless we have that cached, read it from the previous frame's
         // header, or from the log header for the first frame.
-        let previous_sum = self.sum.filter(|_| self.frames == frame).unwrap_or_else(|| match frame {
-            0 => read_words(&bytes[24..32]),
+        let previous_sum = match self.sum {
+            Some(sum) if self.frames == frame => sum,
+            _ if frame == 0 => read_words(&bytes[24..32]),
             _ => read_words(&bytes[start - page.len() - 8..start - page.len()]),
-        });
+        };
         let big_endian = is_big_endian(bytes);
         let sum = checksum(big_endian, checksum(big_endian, previous_sum, &bytes[start..start + 8]), &bytes[page]);
         let mut stored = [0; 8];

@@ -102,7 +102,10 @@ impl Client {
         if self.flipped.is_empty() && healthy.iter().all(|node| matches!(group.stored_job(*node, last), Ok(Some(_)))) {
             self.flipped = healthy.iter().copied().zip(self.to_cancel.iter().copied()).collect();
             let claimed = healthy.iter().copied().zip(self.to_run.keys().rev().copied());
-            claimed.chain(self.flipped.iter().copied()).for_each(|(node, job)| assert!(group.flip_job(node, job)));
+            for (node, job) in claimed.chain(self.flipped.iter().copied()) {
+                let is_flipped = group.flip_job(node, job);
+                assert!(is_flipped, "{node} has not stored job {job}");
+            }
         }
         !self.flipped.is_empty()
     }
@@ -110,7 +113,8 @@ impl Client {
     /// Claims jobs until every job in the `WORK` queue has been delivered.
     pub(super) fn work(&mut self, group: &mut Cluster) -> Result<bool, Violation> {
         if self.in_flight(group) == 0 && !self.to_run.is_empty() {
-            let (queues, handlers) = (vec![WORK.into()], vec![HANDLER.into()]);
+            let queues = vec![WORK.into()];
+            let handlers = vec![HANDLER.into()];
             self.send(
                 group,
                 Op::Claim(Claim {

@@ -114,11 +114,7 @@ impl<'a> EnduranceRun<'a> {
         let ids = self.nodes.first().ids();
         for &node in &ids {
             self.nodes.add(node)?;
-            self.nodes
-                .groups
-                .iter()
-                .filter_map(|group| group.drive(node))
-                .for_each(|drive| drive.limit(Some(DISK_BYTES)));
+            self.nodes.drives(node).for_each(|drive| drive.limit(Some(DISK_BYTES)));
         }
         self.until("the first submits", |client, group| client.submit(group, 30))?;
         // Break a minority. The remaining nodes must get through all of the following phases.
@@ -179,7 +175,9 @@ impl<'a> EnduranceRun<'a> {
                 fault.sustain(&mut self.nodes.groups[at], *node)?;
             }
             for (at_us, event) in self.nodes.groups[at].take_events() {
-                if let Some(line) = self.has_transcript.then(|| transcript::line(&event)).flatten() {
+                if self.has_transcript
+                    && let Some(line) = transcript::line(&event)
+                {
                     self.log_line(&format!("g{} {line}", at + 1));
                 }
                 if let ClusterEvent::DiskFailed(node, why) = &event
@@ -190,12 +188,12 @@ impl<'a> EnduranceRun<'a> {
                 }
                 self.clients[at].as_mut().map_or(Ok(()), |client| client.handle_event(at_us / 1000, event))?;
             }
-            let group = &self.nodes.groups[at];
-            group
-                .ids()
-                .into_iter()
-                .filter(|node| !self.broken.contains_key(node) && !self.is_recovering)
-                .try_for_each(|node| check_healthy(group, node))?;
+            if !self.is_recovering {
+                let group = &self.nodes.groups[at];
+                for node in group.ids().into_iter().filter(|node| !self.broken.contains_key(node)) {
+                    check_healthy(group, node)?;
+                }
+            }
         }
         if self.is_recovering && self.nodes.now_ms().is_multiple_of(persistent_fault::RESTART_EVERY_MS) {
             let first = &mut self.nodes.groups[0];
@@ -215,7 +213,7 @@ impl<'a> EnduranceRun<'a> {
 fn check_healthy(group: &Cluster, node: NodeId) -> Result<(), Violation> {
     let Some(replica) = group.replica(node).filter(|replica| replica.raft().is_whole()) else {
         return Err(Violation::NotServed(format!(
-            "the healthy node {node} has ended or lost its vote; {}",
+            "the healthy node {node} is down or has lost its vote; {}",
             group.describe()
         )));
     };

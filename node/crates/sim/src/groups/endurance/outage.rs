@@ -34,12 +34,13 @@ impl EnduranceRun<'_> {
         for _ in 0..OUTAGE_MS / CHECK_INTERVAL_MS {
             self.load_for(CHECK_INTERVAL_MS)?;
             let group = self.loaded_group();
-            let has_committed = std::mem::replace(&mut commit, group.committed()) != group.committed();
+            let has_committed = group.committed() != commit;
+            commit = group.committed();
             stalled_for_ms = if has_committed { 0 } else { stalled_for_ms + CHECK_INTERVAL_MS };
             committing_for_ms = if has_committed { committing_for_ms + CHECK_INTERVAL_MS } else { 0 };
             let is_diagnosed = commits::stalled_ms(&Vec::from_iter(&statuses(group))).is_some();
             if stalled_for_ms >= DETECTION_MS && !is_diagnosed {
-                return Err(wrong_diagnosis("nothing commits, and no problem says so", group));
+                return Err(wrong_diagnosis("nothing commits, but no stall is reported", group));
             }
             if committing_for_ms > CHECK_INTERVAL_MS && is_diagnosed {
                 return Err(wrong_diagnosis("a group that commits counts as stalled", group));

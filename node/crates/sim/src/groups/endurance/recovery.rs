@@ -1,4 +1,4 @@
-//! Checks that every node recovers under load, first from the lasting faults and then from one further setback.
+//! Checks that every node recovers under load, first from the lasting faults and then from one further fault.
 //!
 //! Invariants:
 //! - each node becomes an up-to-date voter, even if another node fails in the meantime. The cluster can then serve
@@ -28,7 +28,7 @@ const LIGHT_JOB_BYTES: usize = 100;
 const LOG_BYTES: usize = 6 << 20;
 
 impl EnduranceRun<'_> {
-    /// Ends the lasting faults and waits for all nodes to catch up. Then does the same for one random setback.
+    /// Ends the lasting faults and waits for all nodes to catch up. Then does the same for one more random fault.
     pub(super) fn run_recovery_phase(&mut self) -> Result<(), Violation> {
         self.is_recovering = true;
         let broken = Vec::from_iter(std::mem::take(&mut self.broken));
@@ -69,7 +69,7 @@ impl EnduranceRun<'_> {
         Ok(())
     }
 
-    /// Setback: the node falls behind, and its disk has no room for a snapshot beside its current state, although it
+    /// The node falls behind, and its disk has no room for a snapshot beside its current state, although it
     /// has the recommended size. As soon as the node restarts, it is needed for a majority.
     fn half_full_disk(&mut self, node: NodeId) -> Result<(), Violation> {
         self.fall_behind(node, 700)?;
@@ -78,7 +78,7 @@ impl EnduranceRun<'_> {
         self.serve_with_bare_majority(node)
     }
 
-    /// Setback: the data outgrows the node's disk. A purge must fix that.
+    /// The data outgrows the node's disk. A purge must fix that.
     fn outgrown_disk(&mut self, node: NodeId) -> Result<(), Violation> {
         self.submit(200)?;
         self.leave_free(node, FREE_BYTES_MIN as usize);
@@ -88,7 +88,7 @@ impl EnduranceRun<'_> {
         self.until("the purge", Client::purge_again)
     }
 
-    /// Setback: a slow snapshot transfer. The load takes a quarter of the link, and far more entries arrive during the
+    /// A slow snapshot transfer. The load takes a quarter of the link, and far more entries arrive during the
     /// transfer than the log retains.
     fn long_transfer(&mut self, node: NodeId) -> Result<(), Violation> {
         self.fall_behind(node, 250)?;
@@ -103,7 +103,7 @@ impl EnduranceRun<'_> {
         self.wait_until_caught_up(10_000)
     }
 
-    /// Setback: the disk has room for only one snapshot at a time, so the groups must take turns.
+    /// The disk has room for only one snapshot at a time, so the groups must take turns.
     fn room_for_one_snapshot(&mut self, node: NodeId) -> Result<(), Violation> {
         self.fall_behind(node, 500)?;
         self.leave_free(node, FREE_BYTES_MIN as usize / 2 + self.state_bytes(node) + (3 << 19));
@@ -113,13 +113,13 @@ impl EnduranceRun<'_> {
             let incoming = drives.filter(|drive| drive.size("incoming.db").is_ok_and(|size| size.is_some()));
             let mut replicas = groups.iter().filter_map(|group| group.replica(node));
             if incoming.count() > 1 || replicas.any(|replica| replica.raft().lacks_state()) {
-                return Err(Violation::NotServed(format!("the snapshots of {node} have taken each other's room")));
+                return Err(Violation::NotServed(format!("the snapshots of {node} have competed for its disk space")));
             }
             Ok(are_all_caught_up(groups, commits))
         })
     }
 
-    /// Setback: the leader's state database is corrupt. After handing over, the node must not lead again while it is
+    /// The leader's state database is corrupt. After handing over, the node must not lead again while it is
     /// corrupt, even though the placement table prefers it.
     fn corrupt_leader(&mut self, _: NodeId) -> Result<(), Violation> {
         self.submit(30)?;
@@ -138,14 +138,14 @@ impl EnduranceRun<'_> {
             let is_corrupt = group.scheduler(node).is_some_and(|own| own.health().is_corrupt);
             let leads = group.leader() == Some(node);
             if is_corrupt && leads && has_handed_over {
-                return Err(Violation::NotServed(format!("the corrupt {node} has got its group back")));
+                return Err(Violation::NotServed(format!("{node} leads again while it is corrupt")));
             }
             has_handed_over |= is_corrupt && !leads;
             Ok(!is_corrupt && (has_handed_over || group.now_us() / 1000 >= until_ms))
         })
     }
 
-    /// Setback: all nodes crash, each with a corrupt log entry that is already applied to its state database.
+    /// All nodes crash, each with a corrupt log entry that is already applied to its state database.
     fn corrupt_old_entries(&mut self, _: NodeId) -> Result<(), Violation> {
         self.load_for(3_000)?;
         self.submit(1)?;
@@ -245,7 +245,7 @@ impl EnduranceRun<'_> {
             }
         }
         let groups = Vec::from_iter(self.nodes.groups.iter().map(Cluster::describe)).join("\n");
-        Err(Violation::NotServed(format!("a node has not found its way back in {RECOVERY_MS_MAX} ms; {groups}")))
+        Err(Violation::NotServed(format!("a node has not caught up within {RECOVERY_MS_MAX} ms; {groups}")))
     }
 
     /// Returns the size of a node's largest state database.
@@ -268,8 +268,8 @@ impl EnduranceRun<'_> {
             for drive in self.nodes.drives(node) {
                 // Ignore damaged files that were set aside. Only an operator deletes those.
                 let files = drive.save().into_iter().filter(|(name, _)| !name.contains(".damaged"));
-                let (found, limit) =
-                    (files.map(|(_, bytes)| bytes.len()).sum(), state_bytes(drive) * 3 / 2 + LOG_BYTES);
+                let found = files.map(|(_, bytes)| bytes.len()).sum();
+                let limit = state_bytes(drive) * 3 / 2 + LOG_BYTES;
                 if found > limit {
                     return Err(Violation::Unbounded { node, what: "bytes on its disk", found, limit });
                 }

@@ -67,7 +67,9 @@ fn run_stories(options: &SwarmOptions, outcome: &mut Outcome) -> Result<(), Viol
         senders.step(&mut world.nodes.groups)?;
         for at in 0..world.nodes.groups.len() {
             for (at_us, event) in world.nodes.groups[at].take_events() {
-                if let Some(line) = options.transcript.then(|| transcript::line(&event)).flatten() {
+                if options.transcript
+                    && let Some(line) = transcript::line(&event)
+                {
                     outcome.transcript.push(format!("{:>10.1} g{} {line}", at_us as f64 / 1000.0, at + 1));
                 }
                 senders.handle_event(&world.nodes.groups, at, &event)?;
@@ -82,7 +84,9 @@ fn run_stories(options: &SwarmOptions, outcome: &mut Outcome) -> Result<(), Viol
             *outcome.counts.reached.entry(reached).or_default() += 1;
             last_reached = reached;
         }
-        world.violation.take().map_or(Ok(()), Err)?;
+        if let Some(violation) = world.violation.take() {
+            return Err(violation);
+        }
         if let Ok(ended) = stories_result.try_recv() {
             return ended;
         }

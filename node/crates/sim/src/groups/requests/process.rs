@@ -64,7 +64,9 @@ impl Processes {
             });
             process.users.publish(first.machine());
             for (group, cluster) in process.groups.iter().zip(&nodes.groups) {
-                cluster.scheduler(node).inspect(|scheduler| group.publish(scheduler));
+                if let Some(scheduler) = cluster.scheduler(node) {
+                    group.publish(scheduler);
+                }
             }
         }
     }
@@ -161,7 +163,8 @@ fn proposal_of(request: &Request) -> Proposal {
         }
         Request::SubmitBulk(request) => {
             let jobs = request.jobs.iter().map(|job| {
-                let (queue, handler) = (job.queue.as_str().into(), job.handler.as_str().into());
+                let queue = job.queue.as_str().into();
+                let handler = job.handler.as_str().into();
                 (NewJob { queue, handler, ..NewJob::default() }, Vec::new())
             });
             (Op::Submit(Submit::with_options(jobs.collect())), request.session)

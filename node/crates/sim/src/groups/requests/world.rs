@@ -73,7 +73,13 @@ impl World {
 
     /// Unwraps a result. A violation is saved, and ends the run after this step.
     pub(super) fn ok_or_record<T>(&mut self, outcome: Result<T, Violation>) -> Option<T> {
-        outcome.map_err(|violation| _ = self.violation.get_or_insert(violation)).ok()
+        match outcome {
+            Ok(value) => Some(value),
+            Err(violation) => {
+                self.violation.get_or_insert(violation);
+                None
+            }
+        }
     }
 
     /// Returns a random node that believes it leads the group and that `from` can reach.

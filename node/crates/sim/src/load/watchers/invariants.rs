@@ -43,7 +43,8 @@ impl Received {
         // Take one extra event, to check below whether the response ends in the middle of a revision.
         let due: Vec<&Event> = self.due(model).take(events.len() + 1).collect();
         for (position, event) in events.iter().enumerate() {
-            let (change, earlier) = (&event.change, &events[..position]);
+            let change = &event.change;
+            let earlier = &events[..position];
             let is_same = |other: &Event| (other.change.modified, &other.change.key) == (change.modified, &change.key);
             // Name the first guarantee that this event breaks, if any. The match is on the expected event at this
             // position, or `None` if a different event was expected.
@@ -67,7 +68,8 @@ impl Received {
         if let Some(missing) = due.get(events.len()).filter(|missing| missing.change.modified == last) {
             return Err(self.violation("atomic", &format!("the response lacks {missing:?}")));
         }
-        (self.next, self.has_resumed) = (last + 1, false);
+        self.next = last + 1;
+        self.has_resumed = false;
         Ok(())
     }
 

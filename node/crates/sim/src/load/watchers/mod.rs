@@ -1,7 +1,7 @@
 //! Clients that write and watch keys under faults. Every tenth seed has them.
 //!
 //! The watchers use the real node's [`Watches`], with a small buffer and small batches. They read at different speeds,
-//! and resume elsewhere when their node crashes. `writes` generates the operations. `model` is a reference model that
+//! and resume elsewhere when their node crashes. `writes` generates the operations. The reference `model`
 //! follows the committed log, and checks every reply and every node's keys. `invariants` checks each watch response
 //! against that model.
 
@@ -110,12 +110,14 @@ impl Watchers {
                     let Some(process) = processes.choose(&mut self.rng) else { continue };
                     let watches = self.processes.get_mut(process).expect("it is up");
                     let id = watches.add(watcher.received.interest.clone(), watcher.received.resume(), at);
-                    (watcher.stream, watcher.is_awake) = (Some((*process, id)), true);
+                    watcher.stream = Some((*process, id));
+                    watcher.is_awake = true;
                     "watch-resumed"
                 }
                 Some((process, id)) if self.rng.random_bool(watcher.read_probability) => {
                     let watches = self.processes.get_mut(&process).expect("it is up");
-                    let (node, limit) = ((cluster, process.0, up[&process]), self.rng.random_range(1..8));
+                    let node = (cluster, process.0, up[&process]);
+                    let limit = self.rng.random_range(1..8);
                     let situation = watcher.read(watches, id, node, &self.model, limit)?;
                     if watcher.stream.is_none() || self.rng.random_bool(0.01) {
                         watches.remove(id);

@@ -60,7 +60,9 @@ impl Default for Model {
 impl Model {
     /// Applies the committed entries that the model has not seen yet.
     pub(super) fn apply_log(&mut self, log: &[Entry]) -> Result<(), Violation> {
-        for entry in &log[std::mem::replace(&mut self.applied, log.len())..] {
+        let new_entries = &log[self.applied..];
+        self.applied = log.len();
+        for entry in new_entries {
             let index = self.machine.applied() + 1;
             let EntryKind::Command(bytes) = &entry.kind else {
                 self.machine.apply_nothing(index);
@@ -96,7 +98,8 @@ impl Model {
 
     /// Checks that a node shows the keys exactly as of its revision, even while it applies the next one in pieces.
     pub(super) fn check_atomic(&self, keys: &Keys, add_value: impl Fn(&mut KeyValue) -> bool) -> Result<(), Violation> {
-        let (revision, mut found) = (keys.revision(), keys.find(Span::prefix("")).keys);
+        let revision = keys.revision();
+        let mut found = keys.find(Span::prefix("")).keys;
         if !found.iter_mut().all(add_value) {
             return Ok(()); // The node's disk is failing.
         }
@@ -134,7 +137,8 @@ impl Model {
             (Op::Revoke { lease }, _) if self.leases.contains(lease) => self.end_lease(*lease),
             (Op::Do(action) | Op::Large(action), outcome) => {
                 // Save the state, so that we can roll back if the action is refused halfway.
-                let (keys, events) = (self.keys.clone(), self.events.len());
+                let keys = self.keys.clone();
+                let events = self.events.len();
                 let expected = self.run(action).map(Outcome::Done);
                 if expected.is_err() {
                     self.keys = keys;
@@ -190,7 +194,8 @@ impl Model {
             }
             Action::Put(put) if put.keeps_value && !self.keys.contains_key(&put.key) => return Err(Refusal::NoKey),
             Action::Put(put) if put.lease == LeaseId::NONE || self.leases.contains(&put.lease) => {
-                let (modified, key) = (self.revision + 1, put.key.clone());
+                let modified = self.revision + 1;
+                let key = put.key.clone();
                 let value = if put.keeps_value { self.keys[&key].value.clone() } else { put.value.clone() };
                 let (created, version) =
                     self.keys.get(&key).map_or((modified, 1), |old| (old.created, old.version + 1));
@@ -198,7 +203,7 @@ impl Model {
                     KeyValue { key: key.clone(), value, absent_bytes: 0, created, modified, version, lease: put.lease };
                 let previous = self.keys.insert(key, change.clone());
                 self.events.push(Event { previous: previous.clone(), change });
-                Done::Put { previous: previous.filter(|_| put.returns_previous) }
+                Done::Put { previous: if put.returns_previous { previous } else { None } }
             }
             Action::Put(_) => return Err(Refusal::NoLease),
         })
@@ -207,8 +212,11 @@ impl Model {
     /// Evaluates a transaction's comparison. If no key matches, compares with an empty key whose fields are all zero.
     fn evaluate(&self, compare: &Compare) -> bool {
         let found = self.contents[&self.revision].values().filter(|key| compare.span.contains(&key.key));
-        let (mut found, missing) = (Vec::from_iter(found), KeyValue::default());
-        found.extend(found.is_empty().then_some(&missing));
+        let mut found = Vec::from_iter(found);
+        let missing = KeyValue::default();
+        if found.is_empty() {
+            found.push(&missing);
+        }
         found.into_iter().all(|key| {
             let order = match &compare.target {
                 Target::Version(version) => key.version.cmp(version),

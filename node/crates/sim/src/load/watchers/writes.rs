@@ -94,8 +94,9 @@ fn puts(rng: &mut StdRng, keys: &[&'static str], lease: LeaseId) -> Vec<Action> 
 
 fn draw_auth(rng: &mut StdRng) -> AuthChange {
     let name = if rng.random() { "root" } else { "user" };
-    let (user, role, password) =
-        (name.to_owned(), name.to_owned(), Password { salt: rng.random(), hash: rng.random() });
+    let user = name.to_owned();
+    let role = name.to_owned();
+    let password = Password { salt: rng.random(), hash: rng.random() };
     match rng.random_range(0..20) {
         0..2 => AuthChange::Enable,
         2 => AuthChange::Disable,

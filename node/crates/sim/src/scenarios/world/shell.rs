@@ -213,7 +213,9 @@ fn links(sides: &[Vec<NodeId>], is_one_way: bool) -> Vec<(NodeId, NodeId)> {
     for (at, side) in sides.iter().enumerate() {
         for to in sides[at + 1..].concat() {
             links.extend(side.iter().map(|from| (*from, to)));
-            links.extend(side.iter().filter(|_| !is_one_way).map(|from| (to, *from)));
+            if !is_one_way {
+                links.extend(side.iter().map(|from| (to, *from)));
+            }
         }
     }
     links

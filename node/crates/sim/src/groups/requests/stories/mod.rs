@@ -14,7 +14,6 @@ mod submit_bulk;
 use super::client::{Client, SETTLE_MS};
 use crate::violation::Violation;
 
-/// Runs all stories in turn. Each story's entry point is called `run`.
 pub(super) async fn run_all(client: Client) -> Result<(), Violation> {
     client.runtime.sleep(SETTLE_MS).await;
     claims::run(&client).await?;

@@ -36,7 +36,9 @@ pub(super) async fn run(client: &Client) -> Result<(), Violation> {
             let has_it = move |host: Process| async move {
                 host.group(group)?.read_jobs(move |jobs, _| jobs.schedule(&name).is_some()).await
             };
-            owners.extend(client.at_leader(group, has_it).await.then_some(group));
+            if client.at_leader(group, has_it).await {
+                owners.push(group);
+            }
         }
         check(owners.len() <= 1, "one group has a schedule's name", (name, &owners))?;
         if !owners.is_empty() {

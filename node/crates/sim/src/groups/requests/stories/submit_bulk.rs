@@ -93,7 +93,8 @@ async fn until_done(client: &Client, bulk: &SubmitBulkRequest, queues: &[String]
 async fn count(client: &Client, queues: &[String]) -> usize {
     let mut jobs = 0;
     for queue in queues {
-        let (id, queue) = (client.group_of(queue), queue.clone());
+        let id = client.group_of(queue);
+        let queue = queue.clone();
         let read = move |host: Process| async move {
             host.group(id)?.read_barrier(0).await?;
             host.group(id)?.read_jobs(move |jobs, _| jobs.queue_counts(&queue).total()).await
