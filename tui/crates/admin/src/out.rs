@@ -32,17 +32,17 @@ impl Out {
         Out { caller, json, color: !json && !no_color && is_terminal, columns }
     }
 
-    /// Prints `value` as JSON if `--json` was given, and otherwise the text from `words`.
-    pub fn print(&self, value: &impl Serialize, words: impl FnOnce() -> String) -> Result<(), Failure> {
+    /// Prints `value` as JSON if `--json` was given, and otherwise the text from `text`.
+    pub fn print(&self, value: &impl Serialize, text: impl FnOnce() -> String) -> Result<(), Failure> {
         self.line(&match self.json {
             true => serde_json::to_string(value).map_err(|e| format!("cannot write JSON: {e}"))?,
-            false => words(),
+            false => text(),
         })
     }
 
     /// Prints a line of text, unless `--json` was given.
-    pub fn note(&self, words: &str) -> Result<(), Failure> {
-        if self.json { Ok(()) } else { self.line(words) }
+    pub fn note(&self, text: &str) -> Result<(), Failure> {
+        if self.json { Ok(()) } else { self.line(text) }
     }
 
     /// Prints a warning to stderr, even with `--json`.

@@ -11,7 +11,7 @@ use raftdeck_shared::plain::plain;
 use crate::{caller::Caller, jobs::text::progress_bar};
 
 /// The delay before the line first appears, so that quick commands show none.
-const SILENT_MAX: Duration = Duration::from_millis(500);
+const FIRST_DRAW_DELAY: Duration = Duration::from_millis(500);
 
 const REDRAW_EVERY: Duration = Duration::from_millis(100);
 
@@ -42,7 +42,7 @@ impl ProgressLine {
             Caller::Capturing(_) => true,
             Caller::Silent => false,
         };
-        let line = Line { due: Instant::now() + SILENT_MAX, is_drawn: false };
+        let line = Line { due: Instant::now() + FIRST_DRAW_DELAY, is_drawn: false };
         ProgressLine { caller: caller.clone(), line: is_shown.then(|| Mutex::new(line)) }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The environment variable that marks a child process of the console. A child can't stop the console from reading.
-pub(crate) const TAKEN_VARIABLE: &str = "RAFTDECK_IN_CONSOLE";
+pub(crate) const IN_CONSOLE_VARIABLE: &str = "RAFTDECK_IN_CONSOLE";
 
 /// Held by the thread that is currently reading the terminal.
 static INPUT: Mutex<()> = Mutex::new(());

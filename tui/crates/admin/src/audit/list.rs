@@ -36,10 +36,10 @@ pub struct Audit {
     #[arg(long, value_parser = audit::OUTCOMES)]
     outcome: Option<String>,
     /// Start at this time: RFC 3339, or an age such as 2h
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
     since: Option<u64>,
     /// End at this time or age
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
     until: Option<u64>,
     /// Show the page before the entry with this id
     #[arg(long, value_name = "ID", value_parser = audit::parse_id)]
@@ -73,7 +73,7 @@ impl Audit {
 }
 
 /// Parses an RFC 3339 time, or an age such as `2h`, into Unix milliseconds.
-fn time(text: &str) -> Result<u64, &'static str> {
+fn parse_time(text: &str) -> Result<u64, &'static str> {
     let ago = || duration(text).ok().map(|ago| now_ms().saturating_sub(ms(ago)));
     moment::parse(text)
         .ok()
@@ -98,7 +98,7 @@ struct Line<'a> {
     principal: &'a str,
     from: &'a str,
     text: &'a str,
-    request: Asked<'a>,
+    request: RequestJson<'a>,
     arguments: &'a [String],
     outcome: &'a str,
     detail: &'a str,
@@ -108,7 +108,7 @@ struct Line<'a> {
 /// The `request` field of a JSON line: what the operator asked for. Exactly one kind is reported for each entry.
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
-enum Asked<'a> {
+enum RequestJson<'a> {
     Bulk(&'a BulkAction),
     ConfigChange(&'a str),
     Share(&'a ShareChange),
@@ -132,19 +132,19 @@ async fn run(target: &Target, args: &Audit, out: &Out) -> Result<Outcome, Failur
     }
     let mut lines = Vec::new();
     for request in &mut page.requests {
-        if let Some(What::Operator(asked)) = &mut request.what
+        if let Some(What::Operator(operator)) = &mut request.what
             && args.hides_keys
         {
-            audit::hide_keys(asked);
+            audit::hide_keys(operator);
         }
         let text = plain(&describe(request, &|node| snapshot.name(node)).unwrap_or_default());
         let Some(operator) = audit::request(request) else { continue };
-        let asked = match (&operator.bulk, &operator.request) {
-            (Some(bulk), _) => Asked::Bulk(bulk),
-            (None, Some(other)) => Asked::Other(other),
-            (None, None) if !operator.config_change.is_empty() => Asked::ConfigChange(&operator.config_change),
-            (None, None) if let Some(share) = &operator.share => Asked::Share(share),
-            (None, None) => Asked::LocalCommand(&operator.local_command),
+        let request_json = match (&operator.bulk, &operator.request) {
+            (Some(bulk), _) => RequestJson::Bulk(bulk),
+            (None, Some(other)) => RequestJson::Other(other),
+            (None, None) if !operator.config_change.is_empty() => RequestJson::ConfigChange(&operator.config_change),
+            (None, None) if let Some(share) = &operator.share => RequestJson::Share(share),
+            (None, None) => RequestJson::LocalCommand(&operator.local_command),
         };
         let line = Line {
             at_ms: request.at_ms,
@@ -152,7 +152,7 @@ async fn run(target: &Target, args: &Audit, out: &Out) -> Result<Outcome, Failur
             principal: &operator.principal,
             from: &operator.from,
             text: &text,
-            request: asked,
+            request: request_json,
             arguments: &operator.arguments,
             outcome: &operator.outcome,
             detail: &operator.detail,

@@ -5,7 +5,7 @@ use raftdeck_shared::{
     audit::{self, Page},
     describe,
     ids::NodeId,
-    wire::{AuditReply, Observation, SearchAuditRequest, observation::What, operator_request::Request as Asked},
+    wire::{AuditReply, Observation, SearchAuditRequest, observation::What, operator_request::Request},
 };
 use serde::Serialize;
 
@@ -25,19 +25,19 @@ pub const REQUESTS_MAX: u32 = 500;
 pub const BACKUP_TEXT: &str = "to make a backup";
 
 /// Backup requests by the same user within this interval count as one backup.
-const BACKUP_MS: u64 = 2_000;
+const SAME_BACKUP_WITHIN_MS: u64 = 2_000;
 
 /// Searches the audit logs of all nodes, and merges the results, oldest first.
 pub async fn search(reader: &Reader, search: &SearchAuditRequest) -> Result<Partial<AuditReply>, Failure> {
     let snapshot = reader.snapshot().await?;
-    let (reached, silent): (Vec<_>, Vec<_>) = snapshot.present().partition(|node| node.answers());
-    let mut missing = Vec::from_iter(silent.iter().map(|node| Missing::new(&node.name, "it does not answer")));
+    let (reachable, unreachable): (Vec<_>, Vec<_>) = snapshot.present().partition(|node| node.answers());
+    let mut missing = Vec::from_iter(unreachable.iter().map(|node| Missing::new(&node.name, "it does not answer")));
     let calls = Vec::from_iter(
-        reached.iter().map(|node| reader.admin_status((&node.api, None), search.clone(), one_node::search_audit)),
+        reachable.iter().map(|node| reader.admin_status((&node.api, None), search.clone(), one_node::search_audit)),
     );
     let replies = join_all(calls).await;
     let mut page = Page::new(search);
-    for (node, reply) in reached.iter().zip(replies) {
+    for (node, reply) in reachable.iter().zip(replies) {
         match reply {
             Ok(reply) => page.merge(reply, &|id| snapshot.name(id)),
             // A refusal fails the whole search, unless it only means that this node is removed or empty.
@@ -77,29 +77,33 @@ pub async fn latest(reader: &Reader, text: &str) -> Result<Partial<Vec<Entry>>, 
     let Partial { found, missing } =
         search(reader, &SearchAuditRequest { limit: REQUESTS_MAX, text: text.into(), ..Default::default() }).await?;
     let snapshot = reader.snapshot().await?;
-    let mut all = found.requests;
-    all.reverse();
+    let mut requests = found.requests;
+    requests.reverse();
     // A backup sends one request per group, so we collapse those requests into one entry. The list is sorted newest
     // first, and `dedup_by` passes the later element as `a`, so `b` is the newer request.
-    all.dedup_by(|a, b| backup_by(a).is_some() && backup_by(a) == backup_by(b) && b.at_ms - a.at_ms < BACKUP_MS);
-    let entry = |seen: &Observation| {
-        let asked = audit::request(seen)?;
+    requests.dedup_by(|a, b| {
+        backup_user(a).is_some() && backup_user(a) == backup_user(b) && b.at_ms - a.at_ms < SAME_BACKUP_WITHIN_MS
+    });
+    let entry = |observation: &Observation| {
+        let operator = audit::request(observation)?;
         Some(Entry {
-            id: asked.id.clone(),
-            at_ms: seen.at_ms,
-            node: snapshot.name(NodeId(seen.node)),
-            user: asked.principal.clone(),
-            from: asked.from.clone(),
-            request: describe::operator_request(asked, &|id| snapshot.name(id))?,
+            id: operator.id.clone(),
+            at_ms: observation.at_ms,
+            node: snapshot.name(NodeId(observation.node)),
+            user: operator.principal.clone(),
+            from: operator.from.clone(),
+            request: describe::operator_request(operator, &|id| snapshot.name(id))?,
         })
     };
-    Ok(Partial { found: all.iter().filter_map(entry).collect(), missing })
+    Ok(Partial { found: requests.iter().filter_map(entry).collect(), missing })
 }
 
 /// Returns the user who made the request if it is a backup request, and `None` for any other request.
-fn backup_by(seen: &Observation) -> Option<&str> {
-    match &seen.what {
-        Some(What::Operator(asked)) if matches!(asked.request, Some(Asked::Backup(_))) => Some(&asked.principal),
+fn backup_user(observation: &Observation) -> Option<&str> {
+    match &observation.what {
+        Some(What::Operator(operator)) if matches!(operator.request, Some(Request::Backup(_))) => {
+            Some(&operator.principal)
+        }
         _ => None,
     }
 }

@@ -7,8 +7,8 @@ use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{cluster::check_name, identity::Role, wire::UsersReply};
 
 use super::{
-    Place, WRITES,
-    rows::{days, issued},
+    CHANGES_CLUSTER, CertificateStore,
+    rows::{days, issued_clients},
 };
 use crate::{
     command::{Change, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
@@ -16,7 +16,7 @@ use crate::{
     launch::certificates::{CERTIFICATE_LASTS, CertificateAuthority, DAY, OWN_CLIENT},
     list::Reader,
     users::{
-        access::{AccessList, Account, issued_here},
+        access::{AccessList, Account, local_certificates},
         rows::{describe_grant, role_list},
         similar_name,
     },
@@ -39,57 +39,57 @@ pub struct Client {
 
 impl Change for Client {
     const ROLES: Roles = roles::ADMINS;
-    const IMPACT: Impact = WRITES;
+    const IMPACT: Impact = CHANGES_CLUSTER;
     const STATUSES: Statuses = Statuses::Unused;
-    type Facts = (Place, AccessList);
-    type Plan = Place;
+    type Facts = (CertificateStore, AccessList);
+    type Plan = CertificateStore;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
         check_name("client", &self.name).map_err(Failure::Usage)?;
-        let place = Place::with_ca(context).await?;
+        let store = CertificateStore::with_ca(context).await?;
         // The preview needs to know which rights the name already has. Ask the cluster if it is running, and otherwise
         // fall back to the certificates in the local directory.
-        if let Some(cluster) = connect(context, &place)
+        if let Some(cluster) = connect(context, &store)
             && let Some(list) = context.for_hint(AccessList::read(&cluster)).await
         {
-            return Ok((place, list));
+            return Ok((store, list));
         }
-        let certificates = issued(&place.directory, &place.file.cluster_id);
-        Ok((place, AccessList::of(UsersReply { certificates, ..UsersReply::default() })))
+        let certificates = issued_clients(&store.directory, &store.file.cluster_id);
+        Ok((store, AccessList::of(UsersReply { certificates, ..UsersReply::default() })))
     }
 
-    fn plan(&self, _: &Snapshot, (place, list): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, (store, list): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let Client { name, role, days } = self;
         let own_file = format!("client.{name}.crt");
         let after = format!("role {role}, valid for {days} days");
-        let mut preview = place.preview(&format!("Issue a certificate to {name}"), after, |file| file == own_file);
+        let mut preview = store.preview(&format!("Issue a certificate to {name}"), after, |file| file == own_file);
         if name == OWN_CLIENT && *role != Role::Admin {
             preview
                 .warnings
                 .push(format!("your own commands use {own_file}, which loses the role admin; `cert all` restores it"));
         }
-        preview.hints.extend(list.get(name).and_then(|account| self.other_rights(account)));
+        preview.hints.extend(list.get(name).and_then(|account| self.conflicting_rights_warning(account)));
         preview.hints.extend(similar_name(name, list.names()));
-        Ok((place.clone(), preview))
+        Ok((store.clone(), preview))
     }
 
-    async fn apply(&self, place: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+    async fn apply(&self, store: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let name = &self.name;
         // Load our credentials first, because the new certificate may overwrite them.
-        let cluster = connect(context, &place);
-        let ca = CertificateAuthority::open(&place.directory)?;
-        ca.sign_client(&place.file.cluster_id, name, self.role, DAY * self.days)?;
+        let cluster = connect(context, &store);
+        let ca = CertificateAuthority::open(&store.directory)?;
+        ca.sign_client(&store.file.cluster_id, name, self.role, DAY * self.days)?;
         if let Some(cluster) = cluster {
             record(context, &cluster).await;
         }
-        Ok(place.finish(place.written(&["crt", "key"].map(|kind| format!("client.{name}.{kind}")))))
+        Ok(store.finish(store.report_written(&["crt", "key"].map(|kind| format!("client.{name}.{kind}")))))
     }
 }
 
 impl Client {
     /// Returns a warning if a user or an earlier certificate gives this name other rights than the new certificate
     /// does.
-    fn other_rights(&self, account: &Account) -> Option<String> {
+    fn conflicting_rights_warning(&self, account: &Account) -> Option<String> {
         let Client { name, role, .. } = self;
         if let Some(user) = &account.user {
             if user.disabled {
@@ -114,8 +114,8 @@ impl Client {
 }
 
 /// Returns a reader for the cluster. Returns `None` if the cluster has no TLS yet, or if we have no usable credentials.
-pub(super) fn connect(context: &Context, place: &Place) -> Option<Reader> {
-    place.file.tls.as_ref()?;
+pub(super) fn connect(context: &Context, store: &CertificateStore) -> Option<Reader> {
+    store.file.tls.as_ref()?;
     let target = context.target().ok()?;
     let client = target.client().ok()?.interactive(|_| {});
     Some(Reader::new(target, client, CLUSTER_TIMEOUT))
@@ -123,7 +123,7 @@ pub(super) fn connect(context: &Context, place: &Place) -> Option<Reader> {
 
 /// Records all client certificates of the directory in the cluster, including any issued while it was down.
 pub(super) async fn record(context: &Context, cluster: &Reader) {
-    let is_recorded = match issued_here(&cluster.target).await {
+    let is_recorded = match local_certificates(&cluster.target).await {
         Ok(issued) => cluster.client.record_certificates(&issued, cluster.timeout).await.is_ok(),
         Err(_) => false,
     };

@@ -1,6 +1,6 @@
 //! `cert`: creates, renews, checks and lists the certificates of a cluster with TLS.
 //!
-//! The commands work on the files in a local certificate directory (see [`Place`]), which holds the certificate
+//! The commands work on the files in a local certificate directory (see [`CertificateStore`]), which holds the certificate
 //! authority (CA) and the node and client certificates that the CA has signed.
 
 mod client;
@@ -24,13 +24,13 @@ use raftdeck_shared::{
 use raftdeck_text::{count, host, nearest::nearest};
 use serde::Serialize;
 
-use self::rows::{DAYS_MIN, Listed, days, listed, paths};
+use self::rows::{Listed, RENEWAL_DAYS, days, listed, paths};
 use crate::{
     command::{ANYBODY, ActionKind, Change, Context, Execute, Impact, Outcome, Preview, Roles, Shown, Statuses, roles},
     connect::ClusterArgs,
     failure::Failure,
     launch::{
-        certificates::{self, CA_LASTS, CERTIFICATE_LASTS, CertificateAuthority, DAY, Needed},
+        certificates::{self, CA_LASTS, CERTIFICATE_LASTS, CertificateAuthority, DAY, PendingCertificates},
         machines,
     },
     list::{Columns, column, table},
@@ -43,7 +43,7 @@ use crate::out::Out;
 pub const DIRECTORY: &str = "certs";
 
 /// Running nodes pick up new certificates, so writing one counts as changing the cluster.
-const WRITES: Impact = Impact::Changes(ActionKind::Request);
+const CHANGES_CLUSTER: Impact = Impact::Changes(ActionKind::Request);
 
 #[derive(Clone, Debug, Args)]
 pub struct Ca {
@@ -68,54 +68,56 @@ pub enum CaStep {
 
 impl Change for Ca {
     const ROLES: Roles = roles::ADMINS;
-    const IMPACT: Impact = WRITES;
+    const IMPACT: Impact = CHANGES_CLUSTER;
     const STATUSES: Statuses = Statuses::Unused;
     const SHOWN: Shown = Shown::Page;
-    type Facts = (Place, CaStep);
-    type Plan = (Place, CaStep);
+    type Facts = (CertificateStore, CaStep);
+    type Plan = (CertificateStore, CaStep);
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        let place = Place::find(&context.cluster_args)?;
+        let store = CertificateStore::find(&context.cluster_args)?;
         if self.forget_old {
-            let newest = CertificateAuthority::newest(&place.directory, &place.file.nodes)?;
-            return Ok((place, CaStep::TrustOnly(newest)));
+            let newest = CertificateAuthority::newest(&store.directory, &store.file.nodes)?;
+            return Ok((store, CaStep::TrustOnly(newest)));
         }
-        let existing = place.directory.join(AUTHORITIES);
+        let existing = store.directory.join(AUTHORITIES);
         if !self.replace && existing.exists() {
             return Err(format!("{} exists; --replace adds a new authority", existing.display()).into());
         }
-        CertificateAuthority::check_creatable(&place.directory)?;
-        Ok((place, CaStep::Create))
+        CertificateAuthority::check_creatable(&store.directory)?;
+        Ok((store, CaStep::Create))
     }
 
-    fn plan(&self, _: &Snapshot, (place, step): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, (store, step): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let (action, after) = match step {
             CaStep::Create => ("Create a certificate authority", format!("a new one is valid for {} days", self.days)),
             CaStep::TrustOnly(_) => {
                 ("Forget the old certificate authorities", "only the newest one is trusted".to_owned())
             }
         };
-        let preview = place.preview(action, after, |file| file == AUTHORITIES);
+        let preview = store.preview(action, after, |file| file == AUTHORITIES);
         let note = "Nodes refuse each other if an authority of their certificates is missing.".into();
-        Ok(((place.clone(), step.clone()), Preview { note, loses_quorum: true, ..preview }))
+        Ok(((store.clone(), step.clone()), Preview { note, loses_quorum: true, ..preview }))
     }
 
-    async fn apply(&self, (place, step): Self::Plan, _: &Context) -> Result<Outcome, Failure> {
+    async fn apply(&self, (store, step): Self::Plan, _: &Context) -> Result<Outcome, Failure> {
         let outcome = match step {
             CaStep::Create => {
-                CertificateAuthority::create(&place.directory, DAY * self.days)?;
-                place.written(&[AUTHORITIES.to_owned(), AUTHORITY_KEY.to_owned()])
+                CertificateAuthority::create(&store.directory, DAY * self.days)?;
+                store.report_written(&[AUTHORITIES.to_owned(), AUTHORITY_KEY.to_owned()])
             }
             CaStep::TrustOnly(newest) => {
-                CertificateAuthority::trust_only(&place.directory, &newest)?;
-                let mut outcome = place.written(&[AUTHORITIES.to_owned()]);
-                for why in problems(&place.directory, &place.file)?.into_iter().filter_map(|checked| checked.problem) {
+                CertificateAuthority::trust_only(&store.directory, &newest)?;
+                let mut outcome = store.report_written(&[AUTHORITIES.to_owned()]);
+                for why in
+                    check_certificates(&store.directory, &store.file)?.into_iter().filter_map(|checked| checked.problem)
+                {
                     outcome.text += &format!("\n{why}");
                 }
                 outcome
             }
         };
-        Ok(place.finish(outcome))
+        Ok(store.finish(outcome))
     }
 }
 
@@ -133,39 +135,39 @@ pub struct Node {
 
 impl Change for Node {
     const ROLES: Roles = roles::ADMINS;
-    const IMPACT: Impact = WRITES;
+    const IMPACT: Impact = CHANGES_CLUSTER;
     const STATUSES: Statuses = Statuses::Unused;
-    type Facts = Place;
-    type Plan = (Place, Vec<NodeEntry>);
+    type Facts = CertificateStore;
+    type Plan = (CertificateStore, Vec<NodeEntry>);
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        Place::with_ca(context).await
+        CertificateStore::with_ca(context).await
     }
 
-    fn plan(&self, _: &Snapshot, place: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
-        let mut nodes = place.file.nodes.clone();
+    fn plan(&self, _: &Snapshot, store: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let mut nodes = store.file.nodes.clone();
         if let Some(name) = &self.node {
             nodes.retain(|node| node.name == *name);
             if nodes.is_empty() {
-                let similar = nearest(name, place.file.nodes.iter().map(|node| &node.name));
+                let similar = nearest(name, store.file.nodes.iter().map(|node| &node.name));
                 let advice = similar.map(|name| format!("; did you mean {name:?}?")).unwrap_or_default();
-                return Err(format!("{}: there is no node {name:?}{advice}", place.path.display()).into());
+                return Err(format!("{}: there is no node {name:?}{advice}", store.path.display()).into());
             }
         }
         let action = format!("Issue a certificate to {}", self.node.as_deref().unwrap_or("each node"));
         let is_replaced = |file: &str| nodes.iter().any(|node| file == format!("node.{}.crt", node.name));
-        let preview = place.preview(&action, format!("valid for {} days", self.days), is_replaced);
-        Ok(((place.clone(), nodes), preview))
+        let preview = store.preview(&action, format!("valid for {} days", self.days), is_replaced);
+        Ok(((store.clone(), nodes), preview))
     }
 
-    async fn apply(&self, (place, nodes): Self::Plan, _: &Context) -> Result<Outcome, Failure> {
-        let ca = CertificateAuthority::open(&place.directory)?;
-        let mut made = Vec::new();
+    async fn apply(&self, (store, nodes): Self::Plan, _: &Context) -> Result<Outcome, Failure> {
+        let ca = CertificateAuthority::open(&store.directory)?;
+        let mut written_files = Vec::new();
         for node in &nodes {
-            ca.sign_node(&place.file, node, &self.hosts, DAY * self.days)?;
-            made.extend(["crt", "key"].map(|kind| format!("node.{}.{kind}", node.name)));
+            ca.sign_node(&store.file, node, &self.hosts, DAY * self.days)?;
+            written_files.extend(["crt", "key"].map(|kind| format!("node.{}.{kind}", node.name)));
         }
-        Ok(place.finish(place.written(&made)))
+        Ok(store.finish(store.report_written(&written_files)))
     }
 }
 
@@ -174,30 +176,30 @@ pub struct All {}
 
 impl Change for All {
     const ROLES: Roles = roles::ADMINS;
-    const IMPACT: Impact = WRITES;
+    const IMPACT: Impact = CHANGES_CLUSTER;
     const STATUSES: Statuses = Statuses::Unused;
-    type Facts = (Place, Needed);
-    type Plan = (Place, Needed);
+    type Facts = (CertificateStore, PendingCertificates);
+    type Plan = (CertificateStore, PendingCertificates);
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        let place = Place::find(&context.cluster_args)?;
-        let needed = Needed::find(&place.directory, &place.file)?;
-        Ok((place, needed))
+        let store = CertificateStore::find(&context.cluster_args)?;
+        let pending = PendingCertificates::find(&store.directory, &store.file)?;
+        Ok((store, pending))
     }
 
-    fn plan(&self, _: &Snapshot, (place, needed): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
-        let files = needed.files();
+    fn plan(&self, _: &Snapshot, (store, pending): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let files = pending.files();
         let after = if files.is_empty() {
             "the same: none is missing or expiring".to_owned()
         } else {
             format!("new: {}", files.join(", "))
         };
-        Ok(((place.clone(), needed.clone()), place.preview("Complete the certificates", after, |_| true)))
+        Ok(((store.clone(), pending.clone()), store.preview("Complete the certificates", after, |_| true)))
     }
 
-    async fn apply(&self, (place, needed): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        needed.issue(&place.directory, &place.file)?;
-        Ok(place.refresh_machines(list(&place.directory, &context.out)?))
+    async fn apply(&self, (store, pending): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        pending.issue(&store.directory, &store.file)?;
+        Ok(store.refresh_machines(list(&store.directory, &context.out)?))
     }
 }
 
@@ -210,28 +212,28 @@ pub struct Renew {
 
 impl Change for Renew {
     const ROLES: Roles = roles::ADMINS;
-    const IMPACT: Impact = WRITES;
+    const IMPACT: Impact = CHANGES_CLUSTER;
     const STATUSES: Statuses = Statuses::Unused;
-    type Facts = Place;
-    type Plan = Place;
+    type Facts = CertificateStore;
+    type Plan = CertificateStore;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        Place::with_ca(context).await
+        CertificateStore::with_ca(context).await
     }
 
-    fn plan(&self, _: &Snapshot, place: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, store: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let after = format!("the same names and roles, valid for {} days", self.days);
         let is_renewed = |file: &str| file.starts_with("node.") || file.starts_with("client.");
-        Ok((place.clone(), place.preview("Reissue all certificates", after, is_renewed)))
+        Ok((store.clone(), store.preview("Reissue all certificates", after, is_renewed)))
     }
 
-    async fn apply(&self, place: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        let cluster = client::connect(context, &place);
-        let made = renew(&place.directory, &place.file, DAY * self.days, &context.out)?;
+    async fn apply(&self, store: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let cluster = client::connect(context, &store);
+        let written_files = renew(&store.directory, &store.file, DAY * self.days, &context.out)?;
         if let Some(cluster) = cluster {
             client::record(context, &cluster).await;
         }
-        Ok(place.finish(place.written(&made)))
+        Ok(store.finish(store.report_written(&written_files)))
     }
 }
 
@@ -243,8 +245,8 @@ impl Execute for Check {
     const IMPACT: Impact = Impact::ReadOnly;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let place = Place::find(&context.cluster_args)?;
-        check(&place.directory, &place.file)
+        let store = CertificateStore::find(&context.cluster_args)?;
+        check(&store.directory, &store.file)
     }
 }
 
@@ -256,8 +258,8 @@ impl Execute for List {
     const IMPACT: Impact = Impact::ReadOnly;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let place = Place::find(&context.cluster_args)?;
-        list(&place.directory, &context.out)
+        let store = CertificateStore::find(&context.cluster_args)?;
+        list(&store.directory, &context.out)
     }
 }
 
@@ -268,7 +270,7 @@ fn host_or_wildcard(text: &str) -> Result<String, String> {
 
 /// A cluster file and its certificate directory.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct CertificateStore {
     path: PathBuf,
     file: ClusterFile,
     directory: PathBuf,
@@ -278,31 +280,31 @@ pub struct Place {
     has_unknown_ca: bool,
 }
 
-impl Place {
-    fn find(cluster_args: &ClusterArgs) -> Result<Place, Failure> {
+impl CertificateStore {
+    fn find(cluster_args: &ClusterArgs) -> Result<CertificateStore, Failure> {
         let path = cluster_args.cluster_file("cert")?;
         let file = ClusterFile::load(&path)?;
         let directory = file.tls.as_ref().map_or_else(|| path.with_file_name(DIRECTORY), |tls| tls.folder(&path));
         let existing = listed(&directory).unwrap_or_default();
-        Ok(Place { path, file, directory, existing, has_unknown_ca: false })
+        Ok(CertificateStore { path, file, directory, existing, has_unknown_ca: false })
     }
 
-    /// Like [`Place::find`], but fails unless the directory has a CA that can sign.
-    async fn with_ca(context: &Context) -> Result<Place, Failure> {
-        let mut place = Place::find(&context.cluster_args)?;
-        CertificateAuthority::open(&place.directory)?.time_left()?;
-        let own = &read_authorities(&place.directory.join(AUTHORITIES))?.roots;
+    /// Like [`CertificateStore::find`], but fails unless the directory has a CA that can sign.
+    async fn with_ca(context: &Context) -> Result<CertificateStore, Failure> {
+        let mut store = CertificateStore::find(&context.cluster_args)?;
+        CertificateAuthority::open(&store.directory)?.time_left()?;
+        let local_cas = &read_authorities(&store.directory.join(AUTHORITIES))?.roots;
         // There are several CAs only during a rotation. Skip the check if the cluster is down, or too old to report its
         // CAs.
-        if own.len() > 1
-            && let Some(cluster) = client::connect(context, &place)
+        if local_cas.len() > 1
+            && let Some(cluster) = client::connect(context, &store)
             && let Ok(UsersReply { trusted_issuers, .. }) = cluster.client.users(cluster.timeout).await
             && !trusted_issuers.is_empty()
         {
-            place.has_unknown_ca =
-                own.iter().any(|ca| !trusted_issuers.contains(&issuer::id(&place.file.cluster_id, ca)));
+            store.has_unknown_ca =
+                local_cas.iter().any(|ca| !trusted_issuers.contains(&issuer::id(&store.file.cluster_id, ca)));
         }
-        Ok(place)
+        Ok(store)
     }
 
     /// Builds the preview. Given a file name, `is_replaced` says whether the command overwrites that certificate.
@@ -323,7 +325,7 @@ impl Place {
     }
 
     /// Returns an outcome that lists the files that were written.
-    fn written(&self, files: &[String]) -> Outcome {
+    fn report_written(&self, files: &[String]) -> Outcome {
         let text = format!("{}: {}", self.directory.display(), files.join(", "));
         Outcome::new(&Written { folder: &self.directory, files }, text)
     }
@@ -369,7 +371,7 @@ struct Report<'a, T> {
 }
 
 #[derive(Serialize)]
-struct Checked {
+struct CheckResult {
     file: String,
     problem: Option<String>,
 }
@@ -383,26 +385,28 @@ pub fn client_in(directory: &Path, path: &Path, cluster_id: &str) -> Option<(Str
 }
 
 /// Reissues all node and client certificates, and returns the names of the files written.
-fn renew(directory: &Path, file: &ClusterFile, lasts: Duration, out: &Out) -> Result<Vec<String>, Failure> {
-    let (ca, mut made) = (CertificateAuthority::open(directory)?, Vec::new());
+fn renew(directory: &Path, file: &ClusterFile, lifetime: Duration, out: &Out) -> Result<Vec<String>, Failure> {
+    let (ca, mut written_files) = (CertificateAuthority::open(directory)?, Vec::new());
     for node in &file.nodes {
-        ca.sign_node(file, node, &[], lasts)?;
-        made.push(format!("node.{}", node.name));
+        ca.sign_node(file, node, &[], lifetime)?;
+        written_files.push(format!("node.{}", node.name));
     }
     for path in paths(directory)? {
         if let Some((name, role)) = client_in(directory, &path, &file.cluster_id) {
-            ca.sign_client(&file.cluster_id, &name, role, lasts)?;
-            made.push(format!("client.{name}"));
-        } else if !path.ends_with(AUTHORITIES) && !made.iter().any(|owner| path.ends_with(format!("{owner}.crt"))) {
+            ca.sign_client(&file.cluster_id, &name, role, lifetime)?;
+            written_files.push(format!("client.{name}"));
+        } else if !path.ends_with(AUTHORITIES)
+            && !written_files.iter().any(|owner| path.ends_with(format!("{owner}.crt")))
+        {
             out.note(&format!("{} is not renewed: it is not for a node or client of this cluster", path.display()))?;
         }
     }
-    Ok(made.iter().flat_map(|owner| ["crt", "key"].map(|kind| format!("{owner}.{kind}"))).collect())
+    Ok(written_files.iter().flat_map(|owner| ["crt", "key"].map(|kind| format!("{owner}.{kind}"))).collect())
 }
 
 /// Checks each certificate, and returns its file name along with the reason, if any, why it cannot be used.
-fn problems(directory: &Path, file: &ClusterFile) -> Result<Vec<Checked>, String> {
-    let test = |path: &Path| {
+fn check_certificates(directory: &Path, file: &ClusterFile) -> Result<Vec<CheckResult>, String> {
+    let check_certificate = |path: &Path| {
         let files = Files::beside(path);
         let Identity { cluster, owner } = Certificate::load(&files)?.identity;
         // Find out whether the certificate is for a node, first by its file name and then by its owner. A node's
@@ -429,9 +433,9 @@ fn problems(directory: &Path, file: &ClusterFile) -> Result<Vec<Checked>, String
             }
         }
     };
-    let test_certificate_authorities = |path: &Path| {
-        let ends: Result<Vec<_>, _> = read_certificates(path)?.iter().map(expires).collect();
-        let has_expired = ends?.iter().all(|end| *end <= SystemTime::now());
+    let check_authorities = |path: &Path| {
+        let expiries: Result<Vec<_>, _> = read_certificates(path)?.iter().map(expires).collect();
+        let has_expired = expiries?.iter().all(|expiry| *expiry <= SystemTime::now());
         if has_expired { Err(format!("{}: the authority has expired", path.display())) } else { Ok(()) }
     };
     let mut paths = BTreeSet::from_iter(paths(directory)?);
@@ -442,10 +446,10 @@ fn problems(directory: &Path, file: &ClusterFile) -> Result<Vec<Checked>, String
         paths.extend(nodes);
     }
     let problem =
-        |path: &Path| if path.ends_with(AUTHORITIES) { test_certificate_authorities(path) } else { test(path) }.err();
+        |path: &Path| if path.ends_with(AUTHORITIES) { check_authorities(path) } else { check_certificate(path) }.err();
     Ok(paths
         .iter()
-        .map(|path| Checked {
+        .map(|path| CheckResult {
             file: path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
             problem: problem(path),
         })
@@ -453,14 +457,14 @@ fn problems(directory: &Path, file: &ClusterFile) -> Result<Vec<Checked>, String
 }
 
 /// Formats the result for a usable certificate, with a reminder if it expires soon.
-fn verdict(path: &Path) -> String {
+fn describe_usable(path: &Path) -> String {
     let chain = read_certificates(path).unwrap_or_default();
-    let ends = chain.iter().filter_map(|certificate| expires(certificate).ok());
+    let expiries = chain.iter().filter_map(|certificate| expires(certificate).ok());
     // One valid authority is enough, but a chain needs all of its certificates.
-    let end = if path.ends_with(AUTHORITIES) { ends.max() } else { ends.min() };
-    match end.map(|end| days(end.duration_since(SystemTime::now()).unwrap_or_default())) {
-        Some(left) if left < DAYS_MIN => {
-            format!("{}: ok, but it expires within {}; renew it", path.display(), count(left as usize + 1, "day"))
+    let expiry = if path.ends_with(AUTHORITIES) { expiries.max() } else { expiries.min() };
+    match expiry.map(|expiry| days(expiry.duration_since(SystemTime::now()).unwrap_or_default())) {
+        Some(days_left) if days_left < RENEWAL_DAYS => {
+            format!("{}: ok, but it expires within {}; renew it", path.display(), count(days_left as usize + 1, "day"))
         }
         _ => format!("{}: ok", path.display()),
     }
@@ -468,11 +472,13 @@ fn verdict(path: &Path) -> String {
 
 /// Runs `cert check`: prints a line for each certificate, and fails if any certificate is unusable.
 fn check(directory: &Path, file: &ClusterFile) -> Result<Outcome, Failure> {
-    let all = problems(directory, file)?;
+    let all = check_certificates(directory, file)?;
     if all.iter().all(|checked| checked.file == AUTHORITIES) {
         return Err(format!("{} has no certificate of a node or a client", directory.display()).into());
     }
-    let line = |checked: &Checked| checked.problem.clone().unwrap_or_else(|| verdict(&directory.join(&checked.file)));
+    let line = |checked: &CheckResult| {
+        checked.problem.clone().unwrap_or_else(|| describe_usable(&directory.join(&checked.file)))
+    };
     let text = Vec::from_iter(all.iter().map(line)).join("\n");
     let unusable = all.iter().filter(|checked| checked.problem.is_some()).count();
     let failed = (unusable > 0).then(|| format!("{} cannot be used", count(unusable, "certificate")));

@@ -21,7 +21,7 @@ use serde::Serialize;
 use crate::list::row::Row;
 
 /// A certificate with fewer days left is due for renewal.
-pub const DAYS_MIN: u32 = 30;
+pub const RENEWAL_DAYS: u32 = 30;
 
 /// The subdirectory that keeps overwritten client certificates, since copies of them remain valid.
 pub const REPLACED: &str = "replaced";
@@ -43,7 +43,7 @@ impl Listed {
 
     pub fn row(&self) -> Row {
         let expires = self.expires.as_deref().unwrap_or_default();
-        let tone = if self.days < Some(DAYS_MIN) { Tone::Bad } else { Tone::Good };
+        let tone = if self.days < Some(RENEWAL_DAYS) { Tone::Bad } else { Tone::Good };
         Row::new(&format!("{} {expires}", self.file))
             .name("file", &self.file)
             .field("owner", &*self.owner)
@@ -88,7 +88,7 @@ pub fn listed(directory: &Path) -> Result<Vec<Listed>, String> {
 }
 
 /// Returns a cluster's valid client certificates in a directory, including replaced ones. Skips unreadable files.
-pub fn issued(directory: &Path, cluster_id: &str) -> Vec<ClientCertificate> {
+pub fn issued_clients(directory: &Path, cluster_id: &str) -> Vec<ClientCertificate> {
     let mut all = paths(directory).unwrap_or_default();
     all.extend(paths(&directory.join(REPLACED)).unwrap_or_default());
     let clients = all.iter().filter_map(|path| valid_client(directory, path));

@@ -21,7 +21,7 @@ use crate::{
     failure::Failure,
     groups,
     list::{Columns, Reader, Row, column, table},
-    nodes::{self, list::ms_of},
+    nodes::{self, list::micros_to_ms},
     out::Out,
     queues::{self, list::Queue},
 };
@@ -49,7 +49,7 @@ const QUEUES_MAX: usize = 200;
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The polling interval while we wait for an election.
-const ELECTION_LOOK_EACH: Duration = Duration::from_millis(50);
+const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Serialize)]
 struct Report {
@@ -136,13 +136,13 @@ fn report(snapshot: &Snapshot) -> Report {
     // With a single group, we report on the cluster and do not mention groups.
     let all = if health.has_several_groups() { health.groups() } else { &[] };
     let not_ok = all.iter().filter(|group| group.state != State::Ok);
-    let first = snapshot.newest().and_then(|status| status.groups.first());
+    let first_group = snapshot.newest().and_then(|status| status.groups.first());
     let name = |id: NodeId| snapshot.name(id);
     // We leave a removed node out of the table once it stops answering. This requires a leader, because without one the
     // nodes that answer may not know the latest members.
     let has_left = |node: &&Node| snapshot.is_removed(node.id) && !node.answers() && health.first().leader.is_some();
     let (removed, nodes): (Vec<_>, Vec<_>) = snapshot.nodes.iter().partition(has_left);
-    let is_learner = |node: &Node| first.zip(node.id).is_some_and(|(group, id)| group.learners.contains(&id.0));
+    let is_learner = |node: &Node| first_group.zip(node.id).is_some_and(|(group, id)| group.learners.contains(&id.0));
     let listed: Vec<_> = nodes.iter().map(|node| nodes::list::Listed::of(snapshot, node)).collect();
     Report {
         can_commit: health.can_commit(),
@@ -162,8 +162,8 @@ fn report(snapshot: &Snapshot) -> Report {
         leader: health.first().leader.map(name),
         term: health.first().term,
         quorum: Quorum { needed: votes.needed(), up: votes.have, ok: votes.is_majority(), voters: votes.of },
-        commit_p50_ms: leader.and_then(|status| Some(ms_of(status.commit_latency?.p50_us))),
-        commit_p99_ms: leader.and_then(|status| Some(ms_of(status.commit_latency?.p99_us))),
+        commit_p50_ms: leader.and_then(|status| Some(micros_to_ms(status.commit_latency?.p50_us))),
+        commit_p99_ms: leader.and_then(|status| Some(micros_to_ms(status.commit_latency?.p99_us))),
         problems: Vec::new(),
         faults: snapshot.statuses().map(|status| status.faults.len()).sum(),
         queues: snapshot.most_applied().map(|status| status.queues.clone()).unwrap_or_default(),
@@ -207,38 +207,38 @@ impl Report {
         } else {
             format!("NO QUORUM: {up} of {voters} voters reach each other and store entries, {needed} are needed")
         };
-        let mut words = format!("{nodes}\n{leader}; {quorum}");
+        let mut output = format!("{nodes}\n{leader}; {quorum}");
         if let (Some(p50), Some(p99)) = (self.commit_p50_ms, self.commit_p99_ms) {
-            words += &format!("; commit p50 {p50}ms p99 {p99}ms");
+            output += &format!("; commit p50 {p50}ms p99 {p99}ms");
         }
         if self.is_time_stopped {
-            words += "\ntime stands: a console has stopped the clock, and nothing commits until it runs again";
+            output += "\ntime stands: a console has stopped the clock, and nothing commits until it runs again";
         }
         if let all @ 1.. = self.groups.len() {
             let ok = all - self.group_lines.len();
-            words += &format!("\n{ok} of {all} groups are ok (above: group 1; all: `raftdeck groups`)");
-            words += &self.group_lines.concat();
-            words += &self.node_lines.concat();
+            output += &format!("\n{ok} of {all} groups are ok (above: group 1; all: `raftdeck groups`)");
+            output += &self.group_lines.concat();
+            output += &self.node_lines.concat();
         }
         for name in &self.removed {
-            words += &format!("\n{name} is in the cluster file, but is not a member");
+            output += &format!("\n{name} is in the cluster file, but is not a member");
         }
         if !self.queues.is_empty() {
             let all = Vec::from_iter(self.queues.iter().map(|queue| Queue::of_status(queue, None, 0)));
-            words += &format!("\n{}", queues::list::counts_table(&all, columns));
+            output += &format!("\n{}", queues::list::counts_table(&all, columns));
         }
-        words += &self.missing_queues.concat();
+        output += &self.missing_queues.concat();
         if self.other_queues > 0 {
-            words += &format!("\nand {} other queues: see `raftdeck queues`", self.other_queues);
+            output += &format!("\nand {} other queues: see `raftdeck queues`", self.other_queues);
         }
         // Print problems after the queues, so that a long queue list cannot scroll them off the screen.
         for finding in &self.problems {
-            words += &format!("\n{}", finding.text(now_ms()));
+            output += &format!("\n{}", finding.text(now_ms()));
         }
         if self.faults > 0 {
-            words += &format!("\n{} active: see `raftdeck faults`", count(self.faults, "fault"));
+            output += &format!("\n{} active: see `raftdeck faults`", count(self.faults, "fault"));
         }
-        words
+        output
     }
 }
 
@@ -252,21 +252,21 @@ pub fn print(snapshot: &Snapshot, out: &Out) -> Result<(), Failure> {
 }
 
 /// Fetches the status of all nodes, narrowed to one group if the user selected a group.
-async fn gather(target: &Target) -> Result<Snapshot, Failure> {
+async fn fetch_snapshot(target: &Target) -> Result<Snapshot, Failure> {
     let snapshot = target.snapshot().await?;
     Ok(if target.group.is_some() { snapshot.of_selected_group() } else { snapshot })
 }
 
 async fn run(target: &Target, width: Option<usize>) -> Result<Outcome, Failure> {
-    let mut snapshot = gather(target).await?;
+    let mut snapshot = fetch_snapshot(target).await?;
     let start = Instant::now();
     // Give an election a moment to finish, so that we don't report a routine leader change as an outage.
-    let may_elect = |snapshot: &Snapshot| {
+    let may_be_electing = |snapshot: &Snapshot| {
         report(snapshot).outages.iter().max() == Some(&State::Electing) || snapshot.unreachable_leader().is_some()
     };
-    while may_elect(&snapshot) && start.elapsed() < ELECTION_TIMEOUT {
-        tokio::time::sleep(ELECTION_LOOK_EACH).await;
-        snapshot = gather(target).await?;
+    while may_be_electing(&snapshot) && start.elapsed() < ELECTION_TIMEOUT {
+        tokio::time::sleep(ELECTION_POLL_INTERVAL).await;
+        snapshot = fetch_snapshot(target).await?;
     }
     let problems = diagnose(&snapshot);
     let mut report = Report { problems, ..report(&snapshot) };

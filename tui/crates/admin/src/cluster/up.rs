@@ -94,7 +94,7 @@ pub struct NewCluster {
     #[arg(long, value_name = "Z", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
     zones: Option<u8>,
     /// Move a node's replicas after it has been unreachable for this long [default: 5m, or as in the backup]
-    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_whole_seconds)]
     replace_after: Option<u32>,
     /// TOML file with a `[handlers.NAME]` table for each handler
     #[arg(long, value_name = "FILE")]
@@ -119,7 +119,7 @@ pub struct NewCluster {
     http_port: Option<u16>,
 }
 
-fn whole_seconds(text: &str) -> Result<u32, String> {
+fn parse_whole_seconds(text: &str) -> Result<u32, String> {
     let time = duration(text)?;
     match (u32::try_from(time.as_secs()), time.subsec_nanos()) {
         (Ok(seconds @ 1..=31_536_000), 0) => Ok(seconds),
@@ -143,8 +143,8 @@ async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<Outcome,
         true => ClusterDirectory::planned(&dir, args.new.file(NODES_DEFAULT, GroupSettings::default())?)?,
         false => existing(&dir, &args.new, args.dry_run)?,
     };
-    let named = if args.bg { Some("background".to_owned()) } else { args.place.chosen() };
-    let terminal = args.place.find(named.as_deref(), &directory.file.cluster_id, out)?;
+    let terminal_name = if args.bg { Some("background".to_owned()) } else { args.place.chosen() };
+    let terminal = args.place.find(terminal_name.as_deref(), &directory.file.cluster_id, out)?;
     if is_new {
         warn_of_few_replicas(&directory.file, out);
     }
@@ -156,40 +156,40 @@ async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<Outcome,
     // Find out which nodes already run. A node that does not answer may still have a live process.
     let nodes = &directory.file.nodes;
     let answers = join_all(nodes.iter().map(|node| ready::identify(&directory, node))).await;
-    let (mut running, mut absent) = (Vec::new(), Vec::new());
+    let (mut running, mut stopped_nodes) = (Vec::new(), Vec::new());
     for (node, answer) in nodes.iter().zip(answers) {
         match answer {
-            Answer::Other(words) => return Err(words.into()),
+            Answer::Other(description) => return Err(description.into()),
             Answer::Node(pid) => {
                 directory.adopt(node, pid);
                 running.push(node);
             }
             Answer::Silent if directory.process(node).is_some() => running.push(node),
-            Answer::Silent => absent.push(node),
+            Answer::Silent => stopped_nodes.push(node),
         }
     }
     if args.dry_run {
-        return dry_run(&directory, &absent, terminal.as_ref());
+        return dry_run(&directory, &stopped_nodes, terminal.as_ref());
     }
-    let snapshot = ready::start_all(&directory, &absent, terminal.as_ref()).await?;
+    let snapshot = ready::start_all(&directory, &stopped_nodes, terminal.as_ref()).await?;
     directory.handler_warnings().iter().for_each(|warning| out.warn(warning));
     if !out.json {
         status::print(&snapshot, out)?;
     }
     let mut text = String::new();
-    for node in not_members(&directory, &snapshot) {
+    for node in removed_but_running(&directory, &snapshot) {
         text += &format!("{node} runs but is not a member of the cluster: `raftdeck remove {node}` stops it\n");
     }
-    text += &format!("\n{}", next_steps(&directory, &dir, absent.len()));
+    text += &format!("\n{}", next_steps(&directory, &dir, stopped_nodes.len()));
     let names = |nodes: &[&NodeEntry]| nodes.iter().map(|node| node.name.clone()).collect();
     let leader = snapshot.leader().map(|leader| snapshot.name(leader.id()));
     let dir = directory.dir.display().to_string();
-    Ok(Outcome::new(&UpReport { dir, started: names(&absent), running: names(&running), leader }, text))
+    Ok(Outcome::new(&UpReport { dir, started: names(&stopped_nodes), running: names(&running), leader }, text))
 }
 
 /// Returns the nodes that still run although the cluster has removed them. This happens if nobody waited for a removal
 /// to finish.
-fn not_members(directory: &ClusterDirectory, snapshot: &Snapshot) -> Vec<String> {
+fn removed_but_running(directory: &ClusterDirectory, snapshot: &Snapshot) -> Vec<String> {
     let runs = |id: NodeId| snapshot.by_id(id).is_some_and(|node| node.answers());
     let nodes = directory.file.nodes.iter();
     let removed = nodes.filter(|node| runs(node.id) && snapshot.is_removed(Some(node.id)));
@@ -204,10 +204,10 @@ impl NewCluster {
             Some(base) => ports::from_base(base, nodes)?,
             None => {
                 // Keep the etcd and HTTP ports of all nodes out of the search for free API and peer ports.
-                let extras = self
-                    .extra_ports()
-                    .flat_map(|(extra, first)| (first..=u16::MAX).step_by(extra.step.into()).take(nodes.into()));
-                ports::free_except(nodes.into(), &Vec::from_iter(extras))?
+                let reserved_ports = self.optional_ports().flat_map(|(optional_port, first)| {
+                    (first..=u16::MAX).step_by(optional_port.step.into()).take(nodes.into())
+                });
+                ports::free_except(nodes.into(), &Vec::from_iter(reserved_ports))?
             }
         };
         let mut file = new_file(addresses);
@@ -221,7 +221,7 @@ impl NewCluster {
             file.timing = Timing::slow_motion();
         }
         file.tls = self.tls_settings();
-        self.extra_ports().try_for_each(|(extra, port)| extra.add(&mut file.nodes, port))?;
+        self.optional_ports().try_for_each(|(optional_port, port)| optional_port.add(&mut file.nodes, port))?;
         if let Some(path) = &self.handlers {
             file.handlers = resolved_handlers(path)?;
         }
@@ -255,10 +255,10 @@ impl NewCluster {
     }
 
     /// Returns the optional services (etcd and HTTP) that the user asked for, each with the first node's port.
-    fn extra_ports(&self) -> impl Iterator<Item = (ports::Extra, u16)> {
+    fn optional_ports(&self) -> impl Iterator<Item = (ports::OptionalPort, u16)> {
         [(ports::ETCD, self.etcd_port), (ports::HTTP, self.http_port)]
             .into_iter()
-            .filter_map(|(extra, port)| Some((extra, port?)))
+            .filter_map(|(optional_port, port)| Some((optional_port, port?)))
     }
 
     fn tls_settings(&self) -> Option<TlsSettings> {
@@ -279,14 +279,14 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterD
     let file = &directory.file;
     let has = file.nodes.len();
     if let Some(nodes) = args.nodes.map(usize::from).filter(|nodes| *nodes != has) {
-        let how = match nodes > has {
+        let advice = match nodes > has {
             true => format!("use `raftdeck add n{}` to grow it", has + 1),
             false => "use `raftdeck remove` to shrink it".into(),
         };
-        return Err(format!("this cluster was created with {}; {how}", count(has, "node")).into());
+        return Err(format!("this cluster was created with {}; {advice}", count(has, "node")).into());
     }
-    // `edit` builds an error that ends with the path of the cluster file, which the user has to edit.
-    let edit = |why: &str| Err(format!("this cluster {why} {}", dir.join(CLUSTER_FILE).display()).into());
+    // `edit_file_error` builds an error that ends with the path of the cluster file, which the user has to edit.
+    let edit_file_error = |why: &str| Err(format!("this cluster {why} {}", dir.join(CLUSTER_FILE).display()).into());
     let replicas = if file.groups.count == 1 { has } else { file.groups.replicas };
     for (noun, wanted, has) in [("group", args.groups, file.groups.count), ("replica", args.replicas, replicas)] {
         if let Some(wanted) = wanted.filter(|wanted| usize::from(*wanted) != has) {
@@ -302,7 +302,7 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterD
         );
     }
     if args.replace_after.is_some_and(|seconds| seconds != file.groups.replace_after_s) {
-        return edit(&format!(
+        return edit_file_error(&format!(
             "replaces a node after {} s; to change that, edit [groups] in",
             file.groups.replace_after_s
         ));
@@ -311,41 +311,48 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterD
     if let (Some(base), Some(port)) = (args.base_port, first.map(|node| node.api.port()))
         && base != port
     {
-        return edit(&format!("uses ports from {port} on; to change them, edit"));
+        return edit_file_error(&format!("uses ports from {port} on; to change them, edit"));
     }
     // Clusters from older releases have only the slow timers, so accept those too.
     if args.slow && ![Timing::slow_motion(), Timing::slow()].contains(&file.timing) {
-        return edit("does not run in slow motion; start a second one with `--dir slow`, or edit [timing] in");
+        return edit_file_error(
+            "does not run in slow motion; start a second one with `--dir slow`, or edit [timing] in",
+        );
     }
     if let Some(handlers) = &args.handlers
         && ClusterFile::load_handlers(handlers)? != file.handlers
         && resolved_handlers(handlers)? != file.handlers
     {
-        return edit("has other handlers; to change them, edit");
+        return edit_file_error("has other handlers; to change them, edit");
     }
     // Extra ports, fault injection and TLS can be added to an existing cluster, but only while all nodes are down.
     let mut added = Vec::new();
-    for (extra, wanted) in args.extra_ports() {
-        match first.and_then(extra.of).map(Address::port) {
+    for (optional_port, wanted) in args.optional_ports() {
+        match first.and_then(optional_port.of).map(Address::port) {
             Some(port) if port != wanted => {
-                return edit(&format!("serves {} from port {port} on; to change that, edit", extra.serves));
+                return edit_file_error(&format!(
+                    "serves {} from port {port} on; to change that, edit",
+                    optional_port.serves
+                ));
             }
             Some(_) => {}
-            None => added.push((extra, wanted)),
+            None => added.push((optional_port, wanted)),
         }
     }
     let missing = match () {
         () if args.enable_faults && !file.enable_faults => Some(("fault injection".into(), "--enable-faults".into())),
         () if args.tls && file.tls.is_none() => Some(("TLS".into(), "--tls".into())),
-        () => added.first().map(|(extra, _)| (format!("a port for {}", extra.serves), format!("{} P", extra.option))),
+        () => added.first().map(|(optional_port, _)| {
+            (format!("a port for {}", optional_port.serves), format!("{} P", optional_port.option))
+        }),
     };
     let Some((what, option)) = missing else { return Ok(directory) };
     if file.nodes.iter().any(|node| directory.process(node).is_some()) {
-        let how = format!("run `raftdeck down`, then `raftdeck up {option}`");
-        return Err(format!("the nodes run without {what}; {how}").into());
+        let advice = format!("run `raftdeck down`, then `raftdeck up {option}`");
+        return Err(format!("the nodes run without {what}; {advice}").into());
     }
     let mut nodes = file.nodes.clone();
-    added.iter().try_for_each(|(extra, port)| extra.add(&mut nodes, *port))?;
+    added.iter().try_for_each(|(optional_port, port)| optional_port.add(&mut nodes, *port))?;
     let change = |file: &mut ClusterFile| {
         file.enable_faults |= args.enable_faults;
         file.tls = file.tls.take().or(args.tls_settings());
@@ -371,12 +378,12 @@ struct PlannedNode<'a> {
 
 fn dry_run(
     directory: &ClusterDirectory,
-    absent: &[&NodeEntry],
+    stopped_nodes: &[&NodeEntry],
     terminal: Option<&Terminal>,
 ) -> Result<Outcome, Failure> {
     let mut nodes = Vec::new();
-    for (at, node) in absent.iter().enumerate() {
-        nodes.push(PlannedNode { id: &node.name, name: &node.name, run: directory.plan(node, terminal, at == 0)? });
+    for (index, node) in stopped_nodes.iter().enumerate() {
+        nodes.push(PlannedNode { id: &node.name, name: &node.name, run: directory.plan(node, terminal, index == 0)? });
     }
     let lines: Vec<String> = nodes.iter().flat_map(|node| &node.run).map(|words| shell_line(words)).collect();
     let text = if lines.is_empty() { "nothing to start: all nodes are running".into() } else { lines.join("\n") };
@@ -385,14 +392,15 @@ fn dry_run(
 
 /// Formats the closing message of `up`: how many nodes were started, and some commands to try next.
 fn next_steps(directory: &ClusterDirectory, dir: &Path, started: usize) -> String {
-    let what = if started == 0 { "already running".to_owned() } else { format!("{} started", count(started, "node")) };
+    let summary =
+        if started == 0 { "already running".to_owned() } else { format!("{} started", count(started, "node")) };
     let tab = directory.file.nodes.iter().find_map(|node| directory.tab(node));
     let attach = tab.and_then(|tab| tab.terminal.attach()).map(|attach| format!("  {attach}    show the nodes"));
-    let at = if dir == Path::new(DEFAULT_DIR) { String::new() } else { format!(" --dir {}", shell_path(dir)) };
-    let lines = std::iter::once(format!("{what} in {}", directory.dir.display())).chain(attach).chain([
-        format!("  raftdeck{at} submit echo hello --wait    run a job"),
-        format!("  raftdeck{at}    open the console"),
-        format!("  raftdeck{at} down    stop the nodes"),
+    let dir_option = if dir == Path::new(DEFAULT_DIR) { String::new() } else { format!(" --dir {}", shell_path(dir)) };
+    let lines = std::iter::once(format!("{summary} in {}", directory.dir.display())).chain(attach).chain([
+        format!("  raftdeck{dir_option} submit echo hello --wait    run a job"),
+        format!("  raftdeck{dir_option}    open the console"),
+        format!("  raftdeck{dir_option} down    stop the nodes"),
     ]);
     lines.collect::<Vec<_>>().join("\n")
 }
@@ -458,7 +466,7 @@ impl Change for Down {
         let nodes: Vec<&NodeEntry> = directory.file.nodes.iter().collect();
         join_all(nodes.iter().map(|node| ready::adopt(&directory, node))).await;
         // While `notice` is alive, the user is told if running jobs are delaying the shutdown.
-        let notice = (!self.now).then(|| directory.tell_if_jobs_take_long(context.out.caller.clone()));
+        let notice = (!self.now).then(|| directory.notify_if_draining_is_slow(context.out.caller.clone()));
         let stopped = if self.now { directory.stop_now(&nodes) } else { directory.stop(&nodes) };
         drop(notice);
         nodes.iter().for_each(|node| directory.close_tab(node));
@@ -509,6 +517,6 @@ mod tests {
             NodeStatus { node, voters, membership, ..NodeStatus::default() }
         };
         let snapshot = crate::tests::snapshot(3, &[1, 2, 3].map(status));
-        assert_eq!(not_members(&directory, &snapshot), ["n3"]);
+        assert_eq!(removed_but_running(&directory, &snapshot), ["n3"]);
     }
 }

@@ -30,7 +30,7 @@ impl Drop for Terminate {
 pub async fn run(target: &Target, words: &[String]) -> Result<(), Failure> {
     let mut command = Command::new(binary::own()?);
     command.args(&target.flags).args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    command.env(crate::terminal_input::TAKEN_VARIABLE, "1");
+    command.env(crate::terminal_input::IN_CONSOLE_VARIABLE, "1");
     if target.ignores_environment {
         command.env_remove("RAFTDECK_TOKEN").env_remove("RAFTDECK_CERT").env_remove("RAFTDECK_CA");
     }

@@ -19,9 +19,9 @@ impl Hints {
     pub fn complete(&self, line: &str) -> Option<String> {
         let (before, typed) = last_word(line);
         let (first, _) = self.words.first()?;
-        let agree = |end: &usize| self.words.iter().all(|(word, _)| word.starts_with(&first[..*end]));
+        let is_common_prefix = |end: &usize| self.words.iter().all(|(word, _)| word.starts_with(&first[..*end]));
         let ends = first.char_indices().map(|(at, c)| at + c.len_utf8());
-        Some(match ends.take_while(agree).last() {
+        Some(match ends.take_while(is_common_prefix).last() {
             Some(end) if self.words.len() > 1 && end > typed.len() => format!("{before}{}", &first[..end]),
             _ => format!("{before}{first} "),
         })
@@ -43,20 +43,20 @@ fn last_word(line: &str) -> (&str, &str) {
 pub fn hints(verbs: &Verbs, line: &str, names: &dyn Fn(&str) -> Vec<String>) -> Hints {
     let (before, typed) = line.split_at(line.rfind(' ').map_or(0, |at| at + 1));
     let words = split(before).unwrap_or_else(|_| before.split_whitespace().map(str::to_owned).collect());
-    // `named` is the number of words in the command's name. Its arguments follow them.
-    let Some((parser, named)) = verbs.find(words.iter().map(String::as_str)) else { return Hints::default() };
+    // `name_words` is the number of words in the command's name. Its arguments follow them.
+    let Some((parser, name_words)) = verbs.find(words.iter().map(String::as_str)) else { return Hints::default() };
     let text = |text: Option<&clap::builder::StyledStr>| text.map(ToString::to_string).unwrap_or_default();
     let usage = parser.clone().render_usage().to_string();
     let usage =
         vec![usage.replace("Usage: ", "").replace("raftdeck ", "").replace('\n', " or"), text(parser.get_about())];
 
     // Count the positional arguments so far, and check whether the last option still awaits its value.
-    let (mut awaited, mut given) = (None, 0);
-    for word in &words[named..] {
+    let (mut pending_option, mut positional_count) = (None, 0);
+    for word in &words[name_words..] {
         let option =
             word.strip_prefix("--").and_then(|long| parser.get_arguments().find(|arg| arg.get_long() == Some(long)));
-        given += usize::from(awaited.is_none() && !word.starts_with('-'));
-        awaited = option.filter(|option| option.get_action().takes_values());
+        positional_count += usize::from(pending_option.is_none() && !word.starts_with('-'));
+        pending_option = option.filter(|option| option.get_action().takes_values());
     }
     // If the last positional argument takes several values, we keep offering it after its first value.
     let repeated =
@@ -75,12 +75,19 @@ pub fn hints(verbs: &Verbs, line: &str, names: &dyn Fn(&str) -> Vec<String>) -> 
     };
     let options = parser.get_arguments().filter(|option| !option.is_hide_set());
     let options = options.filter_map(|option| Some((format!("--{}", option.get_long()?), text(option.get_help()))));
-    let offered = match awaited {
+    let candidates = match pending_option {
         Some(option) => values(option),
         None if parser.has_subcommands() && !typed.starts_with('-') => {
             parser.get_subcommands().map(|verb| (verb.get_name().to_owned(), text(verb.get_about()))).collect()
         }
-        None => parser.get_positionals().nth(given).or(repeated).into_iter().flat_map(values).chain(options).collect(),
+        None => parser
+            .get_positionals()
+            .nth(positional_count)
+            .or(repeated)
+            .into_iter()
+            .flat_map(values)
+            .chain(options)
+            .collect(),
     };
-    Hints::offer(usage, offered, line)
+    Hints::offer(usage, candidates, line)
 }

@@ -27,13 +27,13 @@ impl<T: PartialEq> Condition<T> {
     /// Fails if `current` differs from the confirmed value. Doesn't await `current` if there is no such value.
     pub async fn check(&self, what: &str, current: impl Future<Output = Result<T, Failure>>) -> Result<(), Failure> {
         match self {
-            Condition::Unchanged(confirmed) if *confirmed != current.await? => Err(changed_meanwhile(what)),
+            Condition::Unchanged(confirmed) if *confirmed != current.await? => Err(stale_confirmation(what)),
             Condition::Unchanged(_) | Condition::Always => Ok(()),
         }
     }
 }
 
 /// Returns the error for a command whose confirmation is out of date.
-pub fn changed_meanwhile(what: &str) -> Failure {
+pub fn stale_confirmation(what: &str) -> Failure {
     Failure::Refused(format!("{what} changed after the question was asked; nothing was done"))
 }

@@ -50,12 +50,12 @@ pub struct Context {
     pub cluster_args: ClusterArgs,
     pub out: Out,
     /// The target cluster. It is resolved lazily, because some commands don't need one.
-    found: Arc<OnceLock<Target>>,
+    resolved_target: Arc<OnceLock<Target>>,
     /// Whether the command line is about to change the cluster.
     is_change: bool,
     needs: Needs,
     /// The error from reading a fact for a warning, if that failed.
-    missing_fact: Arc<OnceLock<String>>,
+    warning_read_error: Arc<OnceLock<String>>,
     is_confirmed: bool,
 }
 
@@ -64,10 +64,10 @@ impl Context {
         Context {
             cluster_args,
             out: Out::new(Caller::CommandLine, json),
-            found: Arc::default(),
+            resolved_target: Arc::default(),
             is_change,
             needs: Needs::SCRIPT,
-            missing_fact: Arc::default(),
+            warning_read_error: Arc::default(),
             is_confirmed: false,
         }
     }
@@ -77,15 +77,15 @@ impl Context {
         Context {
             cluster_args: target.location.clone(),
             out: Out::new(target.caller.clone(), json),
-            found: Arc::new(target.clone().into()),
+            resolved_target: Arc::new(target.clone().into()),
             is_change: false,
             needs: Needs::SCRIPT,
-            missing_fact: Arc::default(),
+            warning_read_error: Arc::default(),
             is_confirmed: false,
         }
     }
 
-    pub(crate) fn needing(&self, needs: Needs) -> Context {
+    pub(crate) fn with_needs(&self, needs: Needs) -> Context {
         Context { needs, ..self.clone() }
     }
 
@@ -106,7 +106,7 @@ impl Context {
     ) -> Result<Option<T>, Failure> {
         match read_fact(self.needs.warning, read).await {
             Err(why) if self.needs.warning != Need::Required => {
-                self.missing_fact.get_or_init(|| why.message().to_owned());
+                self.warning_read_error.get_or_init(|| why.message().to_owned());
                 Ok(None)
             }
             read => read,
@@ -129,12 +129,12 @@ impl Context {
         read_fact(Need::Optional(HINT_TIMEOUT), read).await.unwrap_or_default()
     }
 
-    pub(crate) fn missing_fact(&self) -> Option<&String> {
-        self.missing_fact.get()
+    pub(crate) fn warning_read_error(&self) -> Option<&String> {
+        self.warning_read_error.get()
     }
 
     pub fn target(&self) -> Result<Target, Failure> {
-        let target = match self.found.get() {
+        let target = match self.resolved_target.get() {
             Some(target) => target,
             None => {
                 let target = self.find()?;
@@ -144,7 +144,7 @@ impl Context {
                         .caller
                         .tell("warning: RAFTDECK_TOKEN is empty, so this uses the cluster's own client certificate");
                 }
-                self.found.get_or_init(|| target)
+                self.resolved_target.get_or_init(|| target)
             }
         };
         Ok(Target { caller: self.out.caller.clone(), ..target.clone() })
@@ -152,9 +152,9 @@ impl Context {
 
     /// Returns the target, but never falls back to the installed cluster, which an experiment must not break.
     pub fn named_target(&self) -> Result<Target, Failure> {
-        if self.found.get().is_none() {
+        if self.resolved_target.get().is_none() {
             let named = Target::find_named(&self.cluster_args)?;
-            self.found.get_or_init(|| named);
+            self.resolved_target.get_or_init(|| named);
         }
         self.target()
     }
@@ -172,7 +172,7 @@ impl Context {
 
     /// Returns the cluster's name, if the command has resolved its target.
     pub fn cluster_name(&self) -> Option<String> {
-        self.found.get().map(Target::name)
+        self.resolved_target.get().map(Target::name)
     }
 }
 
@@ -203,14 +203,14 @@ mod tests {
         let script = Context::of_command_line(ClusterArgs::default(), false, true);
         assert_eq!(script.for_preview(hanging()).await, Ok(None));
         assert_eq!(script.for_hint(denied()).await, None);
-        assert_eq!(script.missing_fact(), None);
+        assert_eq!(script.warning_read_error(), None);
         assert_eq!(script.for_warning(denied()).await, Ok(None));
-        assert_eq!(script.missing_fact().unwrap(), "denied");
+        assert_eq!(script.warning_read_error().unwrap(), "denied");
 
-        let impatient = script.needing(Needs { warning: Need::Optional(Duration::ZERO), ..Needs::SCRIPT });
+        let impatient = script.with_needs(Needs { warning: Need::Optional(Duration::ZERO), ..Needs::SCRIPT });
         assert_eq!(impatient.for_warning(hanging()).await, Ok(None));
 
-        let dry_run = script.needing(Needs::ALL);
+        let dry_run = script.with_needs(Needs::ALL);
         assert_eq!(dry_run.for_warning(denied()).await, Err("denied".into()));
         assert_eq!(dry_run.for_preview(denied()).await, Err("denied".into()));
     }

@@ -13,9 +13,9 @@ pub struct Merge {
 
 impl Merge {
     /// Returns a warning for each limit that is removed because its option was omitted.
-    pub fn lifted_limits(changes: &[Difference]) -> Vec<String> {
-        let lifted = changes.iter().filter(|change| change.new.is_none());
-        lifted
+    pub fn removed_limit_warnings(changes: &[Difference]) -> Vec<String> {
+        let removed = changes.iter().filter(|change| change.new.is_none());
+        removed
             .filter_map(|Difference { name, old, .. }| {
                 Some(format!("the limit --{name} {} is removed; --merge keeps it", old.as_ref()?))
             })

@@ -35,7 +35,7 @@ pub use self::{
     condition::Condition,
     execute::{ANYBODY, ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, Shown, roles},
     merge::Merge,
-    operation::{Chosen, ForRows},
+    operation::{ForRows, SelectedRows},
     parsed::Command,
     preview::{Difference, Preview},
     verb::Verb,

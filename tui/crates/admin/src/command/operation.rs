@@ -11,7 +11,7 @@ use crate::{
 
 /// A change that the console can build directly from ids. No parsing is involved, so names can't be misinterpreted.
 pub trait ForRows: Change {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure>;
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure>;
 
     /// Returns the command-line arguments equivalent to a value built by [`ForRows::for_rows`].
     fn arguments(&self) -> Vec<String>;
@@ -19,14 +19,14 @@ pub trait ForRows: Change {
 
 /// The selected objects that one command acts on.
 #[derive(Debug)]
-pub struct Chosen<'a> {
+pub struct SelectedRows<'a> {
     pub objects: Vec<ObjectId>,
     /// Whether all the rows are paused or drained. If so, a command that can undo itself does that instead.
-    pub are_held: bool,
+    pub are_paused: bool,
     cluster: &'a Snapshot,
 }
 
-impl Chosen<'_> {
+impl SelectedRows<'_> {
     /// Returns the error for when a list offers a command on the wrong kind of object.
     pub fn expected(&self, what: &str) -> Failure {
         format!("this action takes {what}").into()
@@ -113,15 +113,15 @@ impl Operation {
         if rows.iter().any(|row| row.objects.is_empty()) {
             return Err(format!("{} needs the id of each row, and one is not known", self.verb).into());
         }
-        let are_held = rows.iter().all(|row| row.is_paused);
+        let are_paused = rows.iter().all(|row| row.is_paused);
         let name = match self.inverse {
-            Some(inverse) if are_held => inverse,
+            Some(inverse) if are_paused => inverse,
             _ => self.verb,
         };
         let verb = verbs.named(name).ok_or_else(|| format!("no such command: {name}"))?;
         let command = |rows: &[Row]| {
             let objects = rows.iter().flat_map(|row| &row.objects).cloned().collect();
-            Command::for_rows(verb, &Chosen { objects, are_held, cluster })
+            Command::for_rows(verb, &SelectedRows { objects, are_paused, cluster })
         };
         let rows_per_command = if self.arity == Arity::Each { 1 } else { usize::MAX };
         rows.chunks(rows_per_command).map(command).collect()

@@ -12,8 +12,8 @@ use super::{
     change::Risk,
     context::{Context, Needs},
     execute::{Impact, Outcome, Shown},
-    operation::Chosen,
-    planned::{Planned, Step},
+    operation::SelectedRows,
+    planned::{ErasedPlan, Step},
     preview::Preview,
     value::{Facts, Value},
     verb::{DRY_RUN, Verb, YES},
@@ -62,29 +62,29 @@ impl PartialEq for Command {
 }
 
 impl Command {
-    pub(crate) fn new(verb: &'static Verb, given: &ArgMatches) -> Result<Command, clap::Error> {
-        let value = (verb.value)(given)?;
-        let is_given = |id| given.try_get_raw(id).is_ok_and(|values| values.is_some());
-        let is_set = |id| matches!(given.try_get_one::<bool>(id), Ok(Some(true)));
+    pub(crate) fn new(verb: &'static Verb, matches: &ArgMatches) -> Result<Command, clap::Error> {
+        let value = (verb.value)(matches)?;
+        let is_given = |id| matches.try_get_raw(id).is_ok_and(|values| values.is_some());
+        let is_set = |id| matches!(matches.try_get_one::<bool>(id), Ok(Some(true)));
         let is_search = value.subject().is_none() && (is_given("query") || is_given("payload"));
         Ok(Command {
             is_search,
-            json: given.get_flag("json"),
+            json: matches.get_flag("json"),
             is_dry_run: is_set(DRY_RUN),
             has_yes: is_set(YES),
-            ..Command::of_value(verb, value, words::of_matches(verb, given))
+            ..Command::from_value(verb, value, words::from_matches(verb, matches))
         })
     }
 
-    pub(crate) fn for_rows(verb: &'static Verb, chosen: &Chosen<'_>) -> Result<Command, Failure> {
+    pub(crate) fn for_rows(verb: &'static Verb, selected_rows: &SelectedRows<'_>) -> Result<Command, Failure> {
         let build = verb.for_rows.ok_or_else(|| format!("{} takes no rows", verb.name))?;
-        let (value, arguments) = build(chosen)?;
+        let (value, arguments) = build(selected_rows)?;
         let words = verb.name.split(' ').map(str::to_owned).chain(arguments).collect();
-        let is_search = chosen.objects.iter().any(|object| matches!(object, ObjectId::Jobs(_)));
-        Ok(Command { is_search, ..Command::of_value(verb, value, words) })
+        let is_search = selected_rows.objects.iter().any(|object| matches!(object, ObjectId::Jobs(_)));
+        Ok(Command { is_search, ..Command::from_value(verb, value, words) })
     }
 
-    fn of_value(verb: &'static Verb, value: Value, words: Vec<String>) -> Command {
+    fn from_value(verb: &'static Verb, value: Value, words: Vec<String>) -> Command {
         Command {
             verb,
             value,
@@ -152,7 +152,7 @@ impl Command {
         if let Value::Change(change) = &self.value
             && self.lacks_facts()
         {
-            self.facts = change.read(&Context::of_target(target, self.json).needing(Needs::ALL)).await?;
+            self.facts = change.read(&Context::of_target(target, self.json).with_needs(Needs::ALL)).await?;
         }
         Ok(self)
     }
@@ -170,7 +170,7 @@ impl Command {
     }
 
     /// Returns the confirmed plan if there is one. Otherwise reads the facts and makes a new plan.
-    pub(crate) async fn plan(&self, context: &Context) -> Result<Planned<'_>, Failure> {
+    pub(crate) async fn plan(&self, context: &Context) -> Result<ErasedPlan<'_>, Failure> {
         let Value::Change(change) = &self.value else {
             return Err(format!("{} changes nothing", self.verb.name).into());
         };
@@ -181,13 +181,13 @@ impl Command {
             change.plan(&cluster, &facts)?
         };
         let is_fault = matches!(self.verb.impact, Impact::Changes(action) if action.is_fault());
-        Ok(if is_fault { self.noting_fault(planned) } else { planned })
+        Ok(if is_fault { self.with_fault_recording(planned) } else { planned })
     }
 
     /// Wraps a plan so that applying it records the fault. The demo lists these faults when it ends.
-    fn noting_fault<'a>(&'a self, planned: Planned<'a>) -> Planned<'a> {
-        let Planned { preview, apply } = planned;
-        let apply_and_note = move |context: Context| -> Step<'a, Outcome> {
+    fn with_fault_recording<'a>(&'a self, planned: ErasedPlan<'a>) -> ErasedPlan<'a> {
+        let ErasedPlan { preview, apply } = planned;
+        let apply_and_record = move |context: Context| -> Step<'a, Outcome> {
             Box::pin(async move {
                 let outcome = apply(context.clone()).await?;
                 let has_failed = outcome.failed.is_some() && outcome.text.is_empty();
@@ -197,7 +197,7 @@ impl Command {
                 Ok(outcome)
             })
         };
-        Planned { preview, apply: Box::new(apply_and_note) }
+        ErasedPlan { preview, apply: Box::new(apply_and_record) }
     }
 
     pub fn names_leader(&self) -> bool {
@@ -243,7 +243,7 @@ impl Command {
             return read.run(context).await?.print(&context.out);
         }
         if self.is_dry_run {
-            return self.plan(&context.needing(Needs::ALL)).await?.print_dry_run(context);
+            return self.plan(&context.with_needs(Needs::ALL)).await?.print_dry_run(context);
         }
         let context = if self.confirmed_on.is_some() { &context.confirmed() } else { context };
         self.plan(context).await?.apply_and_reply(context).await

@@ -11,7 +11,7 @@ use crate::{failure::Failure, jobs::filter};
 pub(crate) type Step<'a, T> = LocalBoxFuture<'a, Result<T, Failure>>;
 
 /// A type-erased plan.
-pub(crate) struct Planned<'a> {
+pub(crate) struct ErasedPlan<'a> {
     pub(crate) preview: Preview,
     pub(crate) apply: Box<dyn FnOnce(Context) -> Step<'a, Outcome> + 'a>,
 }
@@ -25,14 +25,14 @@ struct DryRun<'a, S> {
     preview: &'a Preview,
 }
 
-impl Planned<'_> {
+impl ErasedPlan<'_> {
     /// Applies the plan. Prints the old and new values, the outcome, and any warnings that haven't been confirmed.
     pub(crate) async fn apply_and_reply(self, context: &Context) -> Result<(), Failure> {
-        let Planned { preview, apply } = self;
+        let ErasedPlan { preview, apply } = self;
         let mut warnings = Vec::new();
         if !context.is_confirmed() {
             warnings.extend(preview.all_warnings().cloned());
-            warnings.extend(context.missing_fact().map(|why| format!("this change had no preview: {why}")));
+            warnings.extend(context.warning_read_error().map(|why| format!("this change had no preview: {why}")));
         }
         // We normally warn after the change, so that a failure prints only one line. An outage is announced up front.
         if preview.loses_quorum {

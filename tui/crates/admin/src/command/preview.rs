@@ -58,7 +58,7 @@ impl Preview {
     }
 
     /// Returns true if the preview describes the change, rather than just carrying warnings.
-    pub fn is_described(&self) -> bool {
+    pub fn has_description(&self) -> bool {
         !self.question.is_empty()
     }
 
@@ -71,19 +71,19 @@ impl Preview {
         self.loses_quorum || self.deletes_all
     }
 
-    /// Formats everything but the question as terminal lines. `present` is the label for the state before the change.
-    pub fn lines(&self, cluster: Option<&str>, present: &str) -> Vec<String> {
-        let mut parts = vec![
+    /// Formats everything but the question as terminal lines. `before_label` is the label for the state before the change.
+    pub fn lines(&self, cluster: Option<&str>, before_label: &str) -> Vec<String> {
+        let mut labelled_lines = vec![
             ("cluster", cluster.unwrap_or_default().to_owned()),
-            (present, self.now.clone()),
+            (before_label, self.now.clone()),
             ("after", self.after.clone()),
         ];
-        parts.extend(self.changes.iter().map(|change| ("", change.to_string())));
-        parts.push(("", self.note.clone()));
-        parts.extend(self.all_warnings().map(|warning| ("warning", warning.clone())));
-        parts.push(("undo", self.undo.clone()));
-        parts.retain(|(_, text)| !text.is_empty());
-        parts.iter().map(|(label, text)| format!("  {label:9}{}", plain(text))).collect()
+        labelled_lines.extend(self.changes.iter().map(|change| ("", change.to_string())));
+        labelled_lines.push(("", self.note.clone()));
+        labelled_lines.extend(self.all_warnings().map(|warning| ("warning", warning.clone())));
+        labelled_lines.push(("undo", self.undo.clone()));
+        labelled_lines.retain(|(_, text)| !text.is_empty());
+        labelled_lines.iter().map(|(label, text)| format!("  {label:9}{}", plain(text))).collect()
     }
 }
 

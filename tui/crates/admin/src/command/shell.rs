@@ -31,22 +31,22 @@ pub async fn run(mut command: Command, context: &Context) -> Result<(), Failure>
         return command.execute(context).await;
     }
     // Treat `--json` as a script, even if it has a terminal.
-    let is_typed = !context.out.json && is_typed_by_person();
-    let may_ask = is_typed && !command.has_yes();
-    let shows_preview = is_typed && command.verb.shown == Shown::Message && command.risk() == Risk::Ordinary;
+    let is_interactive = !context.out.json && is_typed_by_person();
+    let may_prompt = is_interactive && !command.has_yes();
+    let shows_preview = is_interactive && command.verb.shown == Shown::Message && command.risk() == Risk::Ordinary;
     // Decide which optional facts to read. If we may prompt, we must know about every warning.
     let mut needs = Needs::SCRIPT;
-    if may_ask {
+    if may_prompt {
         needs.warning = Need::Required;
     }
     if shows_preview {
         needs.preview = Need::Optional(PREVIEW_TIMEOUT);
     }
 
-    let planned = command.plan(&context.needing(needs)).await?;
+    let planned = command.plan(&context.with_needs(needs)).await?;
     let preview = planned.preview.clone();
     let has_warnings = !preview.warnings.is_empty();
-    if may_ask && has_warnings {
+    if may_prompt && has_warnings {
         confirm(&command, &preview, context)?;
         return planned.apply_and_reply(&context.confirmed()).await;
     }
@@ -74,7 +74,8 @@ fn is_typed_by_person() -> bool {
 /// Shows the plan and asks for confirmation. Fails unless the answer is yes.
 fn confirm(command: &Command, preview: &Preview, context: &Context) -> Result<(), Failure> {
     let lines = preview.lines(context.cluster_name().as_deref(), "now").join("\n");
-    let question = if preview.is_described() { preview.question.clone() } else { format!("Run {}?", command.title()) };
+    let question =
+        if preview.has_description() { preview.question.clone() } else { format!("Run {}?", command.title()) };
     // Prompt on stdout, since that is the only output we know to be a terminal.
     context.out.bytes(format!("{lines}\n{} [y/N] ", plain(&question)).as_bytes())?;
     let mut answer = String::new();
@@ -87,7 +88,7 @@ fn confirm(command: &Command, preview: &Preview, context: &Context) -> Result<()
 
 /// Prints the parts of the preview that the reply has not shown.
 fn add_to_reply(mut preview: Preview, context: &Context) {
-    if !preview.is_described() {
+    if !preview.has_description() {
         return;
     }
     preview.warnings.clear();

@@ -9,7 +9,7 @@ use super::{
     change::{Adjustable, Change, Risk, Statuses},
     context::Context,
     execute::{Execute, Outcome},
-    planned::{Planned, Step},
+    planned::{ErasedPlan, Step},
 };
 use crate::failure::Failure;
 
@@ -82,7 +82,7 @@ pub(crate) trait AnyChange: Debug + Send + Sync {
     /// Returns true if `facts` has the type that `read` returns. Facts that haven't been read yet are `()`.
     fn can_plan_with(&self, facts: &Facts) -> bool;
 
-    fn plan(&self, cluster: &Snapshot, facts: &Facts) -> Result<Planned<'_>, Failure>;
+    fn plan(&self, cluster: &Snapshot, facts: &Facts) -> Result<ErasedPlan<'_>, Failure>;
 }
 
 impl<C: Change> AnyChange for C {
@@ -118,10 +118,10 @@ impl<C: Change> AnyChange for C {
         facts.is::<C::Facts>()
     }
 
-    fn plan(&self, cluster: &Snapshot, facts: &Facts) -> Result<Planned<'_>, Failure> {
+    fn plan(&self, cluster: &Snapshot, facts: &Facts) -> Result<ErasedPlan<'_>, Failure> {
         let facts = facts.downcast_ref().expect("a change is planned only with the facts that it has read");
         let (plan, preview) = Change::plan(self, cluster, facts)?;
-        Ok(Planned {
+        Ok(ErasedPlan {
             preview,
             apply: Box::new(move |context| Box::pin(async move { self.apply(plan, &context).await })),
         })

@@ -7,7 +7,7 @@ use clap::{Arg, ArgAction, ArgMatches};
 use super::{
     change::Change,
     execute::{Execute, Impact, Roles, Runs, Shown},
-    operation::{Chosen, ForRows},
+    operation::{ForRows, SelectedRows},
     value::Value,
 };
 use crate::failure::Failure;
@@ -19,7 +19,7 @@ pub(crate) const YES: &str = "yes";
 type Parse = fn(&ArgMatches) -> Result<Value, clap::Error>;
 
 /// Builds a command's value from selected rows, along with the equivalent command-line arguments.
-type Build = fn(&Chosen<'_>) -> Result<(Value, Vec<String>), Failure>;
+type Build = fn(&SelectedRows<'_>) -> Result<(Value, Vec<String>), Failure>;
 
 #[derive(Debug)]
 pub struct Verb {
@@ -49,7 +49,7 @@ impl Verb {
             help,
             alias: None,
             add_arguments: C::augment_args,
-            value: |given| Ok(Value::Read(Arc::new(C::from_arg_matches(given)?))),
+            value: |matches| Ok(Value::Read(Arc::new(C::from_arg_matches(matches)?))),
             for_rows: None,
         }
     }
@@ -66,15 +66,15 @@ impl Verb {
             help,
             alias: None,
             add_arguments: C::augment_args,
-            value: |given| Ok(Value::Change(Arc::new(C::from_arg_matches(given)?))),
+            value: |matches| Ok(Value::Change(Arc::new(C::from_arg_matches(matches)?))),
             for_rows: None,
         }
     }
 
     /// Declares a change that the console can also build from selected rows.
     pub const fn on_rows<C: ForRows>(name: &'static str, help: &'static str) -> Verb {
-        let build: Build = |chosen| {
-            let change = C::for_rows(chosen)?;
+        let build: Build = |selected_rows| {
+            let change = C::for_rows(selected_rows)?;
             let arguments = change.arguments();
             Ok((Value::Change(Arc::new(change)), arguments))
         };

@@ -56,13 +56,13 @@ impl Verbs {
     }
 
     /// Builds the command from the matches of a parser that uses [`Verbs::subcommands`], if a command was given.
-    pub fn command(&self, mut given: &ArgMatches) -> Result<Option<Command>, clap::Error> {
+    pub fn command(&self, mut matches: &ArgMatches) -> Result<Option<Command>, clap::Error> {
         let mut path = Vec::new();
-        while let Some((word, inner)) = given.subcommand() {
+        while let Some((word, inner)) = matches.subcommand() {
             path.push(word);
-            given = inner;
+            matches = inner;
         }
-        self.named(&path.join(" ")).map(|verb| Command::new(verb, given)).transpose()
+        self.named(&path.join(" ")).map(|verb| Command::new(verb, matches)).transpose()
     }
 
     fn parser(&self) -> &clap::Command {
@@ -99,9 +99,9 @@ impl Verbs {
         let name = words.first().copied().unwrap_or_default();
         let unknown = || format!("no such command: {name}");
         let parser = self.parser().find_subcommand(name).ok_or_else(unknown)?;
-        let given = parser.clone().try_get_matches_from(words);
+        let matches = parser.clone().try_get_matches_from(words);
         // For a verb of two words, the arguments belong to the second word's subcommand.
-        let second = given.as_ref().ok().and_then(ArgMatches::subcommand);
+        let second = matches.as_ref().ok().and_then(ArgMatches::subcommand);
         let verb = match second {
             Some((word, _)) => self.named(&format!("{} {word}", parser.get_name())),
             None => self.named(parser.get_name()),
@@ -110,9 +110,9 @@ impl Verbs {
         if let Some(Verb { name, runs: Runs::InShellOnly(why), .. }) = verb {
             return Err(format!("{name} does not run in the console: {why}"));
         }
-        let given = given.as_ref().map_err(usage_line)?;
-        let given = second.map_or(given, |(_, inner)| inner);
-        let command = Command::new(verb.ok_or_else(unknown)?, given).map_err(|error| usage_line(&error))?;
+        let matches = matches.as_ref().map_err(usage_line)?;
+        let matches = second.map_or(matches, |(_, inner)| inner);
+        let command = Command::new(verb.ok_or_else(unknown)?, matches).map_err(|error| usage_line(&error))?;
         Ok(if command.verb.runs == Runs::InChild { command.as_typed(words) } else { command })
     }
 }

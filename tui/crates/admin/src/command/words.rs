@@ -39,17 +39,17 @@ pub(crate) fn json_option() -> Arg {
 }
 
 /// Returns a command's name and its non-default arguments, in the order in which its help lists them.
-pub(crate) fn of_matches(verb: &Verb, given: &ArgMatches) -> Vec<String> {
+pub(crate) fn from_matches(verb: &Verb, matches: &ArgMatches) -> Vec<String> {
     let mut words: Vec<String> = verb.name.split(' ').map(str::to_owned).collect();
     // The positional values that must come after `--`.
-    let mut dashed = Vec::new();
+    let mut after_dashes = Vec::new();
     // Keep default values with `--merge`, where passing a default differs from omitting the option.
-    let is_merge = matches!(given.try_get_one::<bool>("merge"), Ok(Some(true)));
+    let is_merge = matches!(matches.try_get_one::<bool>("merge"), Ok(Some(true)));
     for argument in verb.parser().arg(json_option()).get_arguments() {
         let id = argument.get_id().as_str();
-        let values: Vec<_> = given.get_raw(id).into_iter().flatten().collect();
+        let values: Vec<_> = matches.get_raw(id).into_iter().flatten().collect();
         let is_redundant = values == argument.get_default_values() && !is_merge;
-        if given.value_source(id) != Some(ValueSource::CommandLine) || is_redundant {
+        if matches.value_source(id) != Some(ValueSource::CommandLine) || is_redundant {
             continue;
         }
         let name = || argument.get_long().map(|name| format!("--{name}"));
@@ -61,15 +61,15 @@ pub(crate) fn of_matches(verb: &Verb, given: &ArgMatches) -> Vec<String> {
             // A value that starts with a dash could be mistaken for an option. We join it to its option with `=`. If it
             // is positional, it goes after `--`, and so do all later positional values, to keep their order.
             let is_number = argument.is_allow_negative_numbers_set() && value.parse().is_ok_and(f64::is_finite);
-            let is_dashed =
+            let looks_like_option =
                 value.starts_with('-') && value != "-" && !is_number && !argument.is_allow_hyphen_values_set();
             match name() {
-                Some(name) if is_dashed => words.push(format!("{name}={value}")),
-                None if is_dashed || !dashed.is_empty() => dashed.push(value),
+                Some(name) if looks_like_option => words.push(format!("{name}={value}")),
+                None if looks_like_option || !after_dashes.is_empty() => after_dashes.push(value),
                 name => words.extend(name.into_iter().chain([value])),
             }
         }
     }
-    words.extend((!dashed.is_empty()).then(|| "--".to_owned()).into_iter().chain(dashed));
+    words.extend((!after_dashes.is_empty()).then(|| "--".to_owned()).into_iter().chain(after_dashes));
     words
 }

@@ -94,16 +94,18 @@ fn keeps_fewer_jobs(old: &ClusterSettings, new: &ClusterSettings) -> bool {
 async fn count_excess(target: &Target, settings: &ClusterSettings, groups: usize) -> Result<u64, Failure> {
     let client = target.client()?;
     // If the limit applies per group, multiply it by the number of groups that can hold the jobs.
-    let in_groups = |rule: Rule, holders: GroupSet| match settings.retention_scope() {
-        RetentionScope::Group => Rule { jobs: rule.jobs.saturating_mul(holders.iter().count() as u64), ..rule },
+    let scale_to_groups = |rule: Rule, queue_groups: GroupSet| match settings.retention_scope() {
+        RetentionScope::Group => Rule { jobs: rule.jobs.saturating_mul(queue_groups.iter().count() as u64), ..rule },
         _ => rule,
     };
     let finished: Query = "state:finished".parse()?;
     let others = without_own_rules(finished.clone(), &settings.jobs)?;
-    let mut sum = excess(&client, others, in_groups(Rule::general(&settings.jobs), GroupSet::all(groups))).await?;
+    let mut sum =
+        count_deleted_by_rule(&client, others, scale_to_groups(Rule::general(&settings.jobs), GroupSet::all(groups)))
+            .await?;
     for queue in settings.jobs.queues.keys().map(String::as_str) {
-        let rule = in_groups(Rule::of_queue(&settings.jobs, queue), GroupSet::of_queue(queue, groups));
-        sum += excess(&client, finished.clone().in_queues([queue]), rule).await?;
+        let rule = scale_to_groups(Rule::of_queue(&settings.jobs, queue), GroupSet::of_queue(queue, groups));
+        sum += count_deleted_by_rule(&client, finished.clone().in_queues([queue]), rule).await?;
     }
     Ok(sum)
 }
@@ -119,7 +121,7 @@ pub(super) fn without_own_rules(query: Query, settings: &JobSettings) -> Result<
 
 /// Counts the jobs matching `query` that `rule` would delete. The count limit and the age limit both delete the oldest
 /// jobs, so the result is the larger of the two numbers rather than their sum.
-async fn excess(client: &Client, query: Query, rule: Rule) -> Result<u64, Failure> {
+async fn count_deleted_by_rule(client: &Client, query: Query, rule: Rule) -> Result<u64, Failure> {
     let too_many = summarize(client, &query).await?.jobs.saturating_sub(rule.jobs);
     let too_old = summarize(client, &query.older_than(DAY * rule.days)).await?.jobs;
     Ok(too_many.max(too_old))

@@ -50,7 +50,7 @@ impl Execute for Show {
     const IMPACT: Impact = Impact::ReadOnly;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let (config, settings) = read(context).await?;
+        let (config, settings) = read_config(context).await?;
         let values = settings.values();
         let bound = SizeBound::of(&config, &settings.jobs);
         let addresses = Vec::from_iter(config.members.into_iter().filter_map(|member| member.address));
@@ -109,7 +109,7 @@ struct NodeDifference<'a> {
 
 /// Compares each node's own cluster file with the cluster's settings.
 async fn compare_nodes(context: &Context) -> Result<Outcome, Failure> {
-    let (config, settings) = read(context).await?;
+    let (config, settings) = read_config(context).await?;
     let files = config.members.iter().filter_map(|member| member.file.as_ref());
     let handlers: BTreeSet<&String> = files.flat_map(|file| &file.handlers).collect();
     let mut differences = Vec::new();
@@ -171,11 +171,11 @@ impl Change for Apply {
 
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let file = self.file.display();
-        let meant = &facts.comparison.cluster_id;
+        let file_cluster_id = &facts.comparison.cluster_id;
         if let Some(found) = &facts.cluster_id
-            && found != meant
+            && found != file_cluster_id
         {
-            return Err(format!("{file} is the file of cluster {meant}, and this is cluster {found}").into());
+            return Err(format!("{file} is the file of cluster {file_cluster_id}, and this is cluster {found}").into());
         }
         let changes = Vec::from_iter(facts.comparison.changes().iter().map(difference));
         let now = format!("the cluster differs from the file in {}", count(changes.len(), "setting"));
@@ -239,12 +239,12 @@ impl Change for Address {
 
     fn plan(&self, _: &Snapshot, members: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let old = find_node(members, &self.node, |member| member.name.clone(), |member| Some(member.node))?;
-        let named_or = |named: &Option<String>, kept: &String| named.as_ref().unwrap_or(kept).clone();
+        let given_or = |given: &Option<String>, current: &String| given.as_ref().unwrap_or(current).clone();
         let new = MemberAddress {
-            api: named_or(&self.api, &old.api),
-            peer: named_or(&self.peer, &old.peer),
-            etcd: named_or(&self.etcd, &old.etcd),
-            http: named_or(&self.http, &old.http),
+            api: given_or(&self.api, &old.api),
+            peer: given_or(&self.peer, &old.peer),
+            etcd: given_or(&self.etcd, &old.etcd),
+            http: given_or(&self.http, &old.http),
             ..old.clone()
         };
         let request = SetAddressesRequest {
@@ -264,7 +264,7 @@ impl Change for Address {
     }
 }
 
-async fn read(context: &Context) -> Result<(GetConfigReply, ClusterSettings), Failure> {
+async fn read_config(context: &Context) -> Result<(GetConfigReply, ClusterSettings), Failure> {
     let config = context.target()?.client_of_caller()?.config(CALL_TIMEOUT).await?;
     let settings = ClusterSettings::parse(&config.settings)?;
     Ok((config, settings))
@@ -282,7 +282,7 @@ pub struct Comparison {
 impl Comparison {
     async fn read(context: &Context, path: &Path) -> Result<Comparison, Failure> {
         let file = ClusterFile::load(path)?;
-        let (_, current) = read(context).await?;
+        let (_, current) = read_config(context).await?;
         let wanted = ClusterSettings::of(&file, current.retention_scope());
         Ok(Comparison { cluster_id: file.cluster_id, groups: file.groups.count, current, wanted })
     }

@@ -21,7 +21,7 @@ pub(super) struct SizeBound {
     /// The limit per node. `None` if there is no limit, or if the leader doesn't report it.
     pub(super) node_bytes: Option<u64>,
     /// How many groups on a node share the limit. `None` if the leader doesn't report it.
-    parts: Option<u64>,
+    sharing_groups: Option<u64>,
     /// Whether `keep_finished_mb` is set explicitly. An explicit limit covers all finished jobs. The default limit
     /// covers only completed jobs, and only in queues that have no retention rule of their own.
     is_set: bool,
@@ -32,14 +32,14 @@ impl SizeBound {
         let default_bytes = Some(config.default_finished_bytes).filter(|bytes| *bytes > 0);
         SizeBound {
             node_bytes: settings.keep_finished_mb.map(|mb| mb.saturating_mul(MB)).or(default_bytes),
-            parts: Some(config.finished_parts).filter(|parts| *parts > 0),
+            sharing_groups: Some(config.finished_parts).filter(|sharing_groups| *sharing_groups > 0),
             is_set: settings.keep_finished_mb.is_some(),
         }
     }
 
     /// Returns the limit for a single group.
     pub(super) fn group_bytes(&self) -> Option<u64> {
-        Some(self.node_bytes? / self.parts?)
+        Some(self.node_bytes? / self.sharing_groups?)
     }
 }
 
@@ -49,7 +49,7 @@ impl fmt::Display for SizeBound {
             f.write_str("jobs.keep_finished_mb is not set: ")?;
         }
         let Some(node_bytes) = self.node_bytes else {
-            let is_known = self.parts.is_some();
+            let is_known = self.sharing_groups.is_some();
             return f.write_str(if is_known {
                 "finished jobs have no size limit"
             } else {
@@ -98,13 +98,13 @@ impl Excess {
     /// Adds one group's excess. Completed jobs are deleted first. Assumes that all jobs of a kind have the same size.
     fn add_group(&mut self, completed: &JobSummary, failed: &JobSummary, bytes_max: u64) {
         let excess_bytes = (completed.bytes + failed.bytes).saturating_sub(bytes_max);
-        self.completed += jobs_in(completed, excess_bytes);
-        self.failed += jobs_in(failed, excess_bytes.saturating_sub(completed.bytes));
+        self.completed += jobs_occupying(completed, excess_bytes);
+        self.failed += jobs_occupying(failed, excess_bytes.saturating_sub(completed.bytes));
     }
 }
 
 /// Estimates how many of the summarised jobs take up `bytes`.
-fn jobs_in(summary: &JobSummary, bytes: u64) -> u64 {
+fn jobs_occupying(summary: &JobSummary, bytes: u64) -> u64 {
     let job_bytes = summary.bytes / summary.jobs.max(1);
     bytes.div_ceil(job_bytes.max(1)).min(summary.jobs)
 }
@@ -113,7 +113,7 @@ fn jobs_in(summary: &JobSummary, bytes: u64) -> u64 {
 async fn count_excess(target: &Target, settings: &JobSettings, groups: usize) -> Result<Excess, Failure> {
     let client = target.client()?;
     let bound = SizeBound::of(&client.config(CALL_TIMEOUT).await?, settings);
-    if bound.parts.is_none() {
+    if bound.sharing_groups.is_none() {
         return Err("the leader does not report the sizes of jobs".into());
     }
     let mut excess = Excess::default();

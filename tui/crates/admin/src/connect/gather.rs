@@ -22,7 +22,7 @@ use super::{
 use crate::failure::Failure;
 
 /// How long it takes a node's peers to notice that its process has exited.
-const NOTICE_DELAY: Duration = Duration::from_millis(200);
+const EXIT_DETECTION_DELAY: Duration = Duration::from_millis(200);
 
 /// The members that we queried, each with its status or the reason why it didn't respond.
 #[derive(Debug)]
@@ -50,8 +50,8 @@ impl Target {
         if moved != self.members {
             answers = ask_all(self, &moved, timeout).await;
         }
-        let later = ask_all(self, &answers.later_members(), timeout).await;
-        answers.all.extend(later.all);
+        let additional = ask_all(self, &answers.unqueried_members(), timeout).await;
+        answers.all.extend(additional.all);
         answers
     }
 
@@ -65,7 +65,7 @@ impl Target {
 impl Answers<'_> {
     /// Returns the snapshot, even if no node has answered.
     pub fn snapshot(&self) -> Snapshot {
-        let nodes = self.all.iter().map(|(member, answer)| self.report(member, answer)).collect();
+        let nodes = self.all.iter().map(|(member, answer)| self.snapshot_node(member, answer)).collect();
         let group = self.target.group.unwrap_or(GroupId::FIRST);
         Snapshot { is_local: self.target.directory.is_some(), ..Snapshot::new(nodes, group) }
     }
@@ -78,8 +78,8 @@ impl Answers<'_> {
         let tried = Vec::from_iter(self.all.iter().map(|(member, _)| &*member.api));
         let failures = self.all.iter().filter_map(|(_, answer)| answer.as_ref().err());
         // Report the most informative failure: a rejection if there is one, and a closed port only as a last resort.
-        let obstacles = failures.filter(|why| why.cause != ProblemCause::ClosedPort);
-        let why = match obstacles.max_by_key(|why| why.is_refusal()) {
+        let informative = failures.filter(|why| why.cause != ProblemCause::ClosedPort);
+        let why = match informative.max_by_key(|why| why.is_refusal()) {
             Some(why) => match why.cause {
                 ProblemCause::Certificate | ProblemCause::TlsMismatch | ProblemCause::Unspecified => {
                     format!(": {}", plain(&why.detail))
@@ -101,7 +101,7 @@ impl Answers<'_> {
     }
 
     /// Builds a member's entry in the snapshot from its answer.
-    fn report(&self, member: &Member, answer: &Result<Arc<Status>, NotConnected>) -> Node {
+    fn snapshot_node(&self, member: &Member, answer: &Result<Arc<Status>, NotConnected>) -> Node {
         let Member { name, id, api, peer } = member.clone();
         let mut node = Node { id: id.map(NodeId), peer, is_stopped: self.is_stopped(member), ..Node::default() };
         let mut own_name = None;
@@ -157,7 +157,7 @@ impl Answers<'_> {
     }
 
     /// Returns the members that have not been asked yet.
-    fn later_members(&self) -> Vec<Member> {
+    fn unqueried_members(&self) -> Vec<Member> {
         let snapshot = self.snapshot();
         let is_wanted = |known: &&MemberAddress| {
             let id = Some(NodeId(known.node));
@@ -165,8 +165,8 @@ impl Answers<'_> {
             !is_asked && snapshot.is_in(snapshot.group, id) != Some(false)
         };
         // Prefer the most up-to-date node, since an empty node only knows the members in its cluster file.
-        let informed = snapshot.newest().or_else(|| snapshot.statuses().next());
-        informed.into_iter().flat_map(|status| &status.known).filter(is_wanted).map(Member::of_address).collect()
+        let newest = snapshot.newest().or_else(|| snapshot.statuses().next());
+        newest.into_iter().flat_map(|status| &status.known).filter(is_wanted).map(Member::of_address).collect()
     }
 
     /// Returns the nodes whose port refused the connection.
@@ -187,14 +187,14 @@ async fn ask_all<'a>(target: &'a Target, members: &[Member], timeout: Duration) 
     let mut answers = ask_once(target, members, timeout).await;
     // A node that has only just exited may still be heard. Give its peers time to notice, and ask again.
     if answers.closed_ports().into_iter().any(|node| answers.is_heard(node)) {
-        tokio::time::sleep(NOTICE_DELAY).await;
+        tokio::time::sleep(EXIT_DETECTION_DELAY).await;
         answers = ask_once(target, members, timeout).await;
     }
     // Mark the links to the exited nodes as down in the other nodes' statuses.
-    let mut ended = answers.closed_ports();
-    ended.retain(|node| !answers.is_heard(*node));
+    let mut exited = answers.closed_ports();
+    exited.retain(|node| !answers.is_heard(*node));
     for status in answers.all.iter_mut().filter_map(|(_, answer)| answer.as_mut().ok()) {
-        Arc::make_mut(status).close_links(&ended);
+        Arc::make_mut(status).close_links(&exited);
     }
     answers
 }

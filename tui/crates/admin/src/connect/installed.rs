@@ -28,21 +28,22 @@ pub(crate) fn cluster_file() -> Result<Option<PathBuf>, String> {
 /// Returns the admin's credentials. Falls back to a node's credentials if the directory has the key of exactly one
 /// node. Nodes have the worker role, which is enough for `status`.
 pub(crate) fn credentials(file: &ClusterFile, path: &Path) -> Credentials {
-    let of_admin = directory::credentials(file, path);
-    let (Some(tls), Credentials::Unusable(why)) = (&file.tls, &of_admin) else { return of_admin };
+    let admin_credentials = directory::credentials(file, path);
+    let (Some(tls), Credentials::Unusable(why)) = (&file.tls, &admin_credentials) else { return admin_credentials };
     let certificates = tls.folder(path);
-    let how = "name a client certificate with --cert, or set RAFTDECK_TOKEN";
+    let advice = "name a client certificate with --cert, or set RAFTDECK_TOKEN";
     match Files::of_client(&certificates, OWN_CLIENT).certificate.try_exists() {
-        Ok(true) => return of_admin,
+        Ok(true) => return admin_credentials,
         Ok(false) => {}
-        Err(error) => return Credentials::Unusable(format!("{}: {error}; use sudo, {how}", certificates.display())),
+        Err(error) => return Credentials::Unusable(format!("{}: {error}; use sudo, {advice}", certificates.display())),
     }
-    let mut of_nodes = Vec::from_iter(file.nodes.iter().map(|node| Files::of_running_node(&certificates, &node.name)));
-    of_nodes.retain(|files| files.key.exists());
-    of_nodes.dedup();
-    let [own] = of_nodes.as_slice() else { return Credentials::Unusable(format!("{why}; {how}")) };
-    match Credentials::load(own) {
-        Credentials::Unusable(why) => Credentials::Unusable(format!("{why}; {how}")),
+    let mut node_files =
+        Vec::from_iter(file.nodes.iter().map(|node| Files::of_running_node(&certificates, &node.name)));
+    node_files.retain(|files| files.key.exists());
+    node_files.dedup();
+    let [only_node] = node_files.as_slice() else { return Credentials::Unusable(format!("{why}; {advice}")) };
+    match Credentials::load(only_node) {
+        Credentials::Unusable(why) => Credentials::Unusable(format!("{why}; {advice}")),
         credentials => credentials,
     }
 }

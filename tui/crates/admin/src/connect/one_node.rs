@@ -50,7 +50,7 @@ pub async fn group_status(
 ) -> Result<snapshot::Status, Status> {
     let request = for_group(Request::new(wire::StatusRequest::default()), group);
     let status =
-        answer(credentials, api, timeout, request, |mut admin, request| async move { admin.status(request).await })
+        call_admin(credentials, api, timeout, request, |mut admin, request| async move { admin.status(request).await })
             .await?;
     // Nodes of older releases don't check the cluster id in the request, so check it here.
     if let Some(expected) = credentials.cluster_id()
@@ -63,13 +63,9 @@ pub async fn group_status(
 
 pub async fn record_backup(credentials: &ClusterCredentials, api: &str) -> Result<wire::RecordBackupReply, Status> {
     let request = Request::new(wire::RecordBackupRequest {});
-    answer(
-        credentials,
-        api,
-        READ_TIMEOUT,
-        request,
-        |mut admin, request| async move { admin.record_backup(request).await },
-    )
+    call_admin(credentials, api, READ_TIMEOUT, request, |mut admin, request| async move {
+        admin.record_backup(request).await
+    })
     .await
 }
 
@@ -83,13 +79,9 @@ pub async fn inject(
     let spec = Some(wire::FaultSpec { fault: Some(fault) });
     let request = wire::InjectFaultRequest { spec, ttl_ms: ms(ttl), label: label.to_owned() };
     let request = Request::new(request);
-    answer(
-        credentials,
-        api,
-        FAULT_TIMEOUT,
-        request,
-        |mut admin, request| async move { admin.inject_fault(request).await },
-    )
+    call_admin(credentials, api, FAULT_TIMEOUT, request, |mut admin, request| async move {
+        admin.inject_fault(request).await
+    })
     .await
 }
 
@@ -99,20 +91,22 @@ pub async fn set_clock(
     setting: wire::ClusterClock,
 ) -> Result<wire::SetClockReply, Status> {
     let request = Request::new(setting);
-    answer(credentials, api, FAULT_TIMEOUT, request, |mut admin, request| async move { admin.set_clock(request).await })
-        .await
+    call_admin(
+        credentials,
+        api,
+        FAULT_TIMEOUT,
+        request,
+        |mut admin, request| async move { admin.set_clock(request).await },
+    )
+    .await
 }
 
 /// Heals the given faults on a node, or all its faults if `ids` is empty.
 pub async fn heal(credentials: &ClusterCredentials, api: &str, ids: Vec<u64>) -> Result<wire::HealFaultsReply, Status> {
     let request = Request::new(wire::HealFaultsRequest { ids, peers: Vec::new() });
-    answer(
-        credentials,
-        api,
-        FAULT_TIMEOUT,
-        request,
-        |mut admin, request| async move { admin.heal_faults(request).await },
-    )
+    call_admin(credentials, api, FAULT_TIMEOUT, request, |mut admin, request| async move {
+        admin.heal_faults(request).await
+    })
     .await
 }
 
@@ -134,7 +128,7 @@ pub async fn search_audit(
 /// Makes a node read its cluster file and its certificates again.
 pub async fn reload(credentials: &ClusterCredentials, api: &str) -> Result<wire::ReloadReply, Status> {
     let request = Request::new(wire::ReloadRequest {});
-    answer(credentials, api, READ_TIMEOUT, request, |mut admin, request| async move { admin.reload(request).await })
+    call_admin(credentials, api, READ_TIMEOUT, request, |mut admin, request| async move { admin.reload(request).await })
         .await
 }
 
@@ -145,13 +139,9 @@ pub async fn snapshot(
     group: Option<GroupId>,
 ) -> Result<wire::SnapshotReply, Status> {
     let request = for_group(Request::new(wire::SnapshotRequest {}), group);
-    answer(
-        credentials,
-        api,
-        SNAPSHOT_TIMEOUT,
-        request,
-        |mut admin, request| async move { admin.snapshot(request).await },
-    )
+    call_admin(credentials, api, SNAPSHOT_TIMEOUT, request, |mut admin, request| async move {
+        admin.snapshot(request).await
+    })
     .await
 }
 
@@ -178,7 +168,7 @@ pub fn for_group<T>(mut request: Request<T>, group: Option<GroupId>) -> Request<
 }
 
 /// Connects and makes one call. `timeout` applies to each step separately, and grows with the round-trip time.
-async fn answer<M, T, F: Future<Output = Result<Response<T>, Status>>>(
+async fn call_admin<M, T, F: Future<Output = Result<Response<T>, Status>>>(
     credentials: &ClusterCredentials,
     api: &str,
     timeout: Duration,

@@ -13,15 +13,15 @@ pub enum Seen<T> {
     NotYet(String),
 }
 
-/// Calls `look` until it returns `Done`. Fails on timeout, or as soon as `look` fails.
+/// Calls `check` until it returns `Done`. Fails on timeout, or as soon as `check` fails.
 pub async fn until<T, E: From<String>>(
     timeout: Duration,
-    mut look: impl AsyncFnMut() -> Result<Seen<T>, E>,
+    mut check: impl AsyncFnMut() -> Result<Seen<T>, E>,
 ) -> Result<T, E> {
     let deadline = Instant::now() + timeout;
     let mut pause = PAUSE_MIN;
     loop {
-        let why = match look().await? {
+        let why = match check().await? {
             Seen::Done(done) => return Ok(done),
             Seen::NotYet(why) => why,
         };

@@ -48,7 +48,7 @@ pub async fn identify(directory: &ClusterDirectory, node: &NodeEntry) -> Answer 
         return Answer::Silent;
     };
     if status.cluster_id == directory.file.cluster_id && status.node == node.id.0 {
-        return match directory.other_home(node, status.pid) {
+        return match directory.other_data_directory(node, status.pid) {
             Some(home) if node.api.is_local() => Answer::Other(format!(
                 "{} runs from another directory: {} (pid {})",
                 node.name,
@@ -90,17 +90,17 @@ pub async fn start_all(
     for &node in nodes {
         started.push((node, directory.start(node, terminal)?));
     }
-    let snapshot = elected(directory, &started).await?;
+    let snapshot = wait_for_leaders(directory, &started).await?;
     if started.is_empty() || !has_pending_link(&snapshot) {
         return Ok(snapshot);
     }
-    connected(directory).await;
-    elected(directory, &started).await
+    wait_for_links(directory).await;
+    wait_for_leaders(directory, &started).await
 }
 
 /// Waits briefly for the running nodes to connect to each other. Until then, a newly started node doesn't count towards
 /// the quorum, and the next command would wrongly warn about losing it.
-pub async fn connected(directory: &ClusterDirectory) {
+pub async fn wait_for_links(directory: &ClusterDirectory) {
     let target = Target::of_directory(directory);
     // Ignore a timeout. A link that stays down is a partition, not a failed start.
     let _: Result<(), String> = poll::until(CONNECT_TIMEOUT, async || {
@@ -120,24 +120,24 @@ fn has_pending_link(snapshot: &Snapshot) -> bool {
 }
 
 /// Waits until all local nodes respond and every group has a leader.
-async fn elected(directory: &ClusterDirectory, started: &[(&NodeEntry, Started)]) -> Result<Snapshot, String> {
+async fn wait_for_leaders(directory: &ClusterDirectory, started: &[(&NodeEntry, Started)]) -> Result<Snapshot, String> {
     let target = Target::of_directory(directory);
-    until(directory, started, async || {
+    poll_while_alive(directory, started, async || {
         let snapshot = target.ask().await.snapshot();
         // Only wait for local nodes. Members on other machines still appear in the snapshot.
-        let is_own = |row: &&Node| directory.file.nodes.iter().any(|node| Some(node.id) == row.id);
-        let silent = snapshot.nodes.iter().filter(is_own).filter(|row| !row.answers());
-        let silent: Vec<String> = silent.map(|node| node.name.clone()).collect();
-        if !silent.is_empty() {
-            return Seen::NotYet(format!("{} did not answer", silent.join(", ")));
+        let is_local = |row: &&Node| directory.file.nodes.iter().any(|node| Some(node.id) == row.id);
+        let unreachable = snapshot.nodes.iter().filter(is_local).filter(|row| !row.answers());
+        let unreachable: Vec<String> = unreachable.map(|node| node.name.clone()).collect();
+        if !unreachable.is_empty() {
+            return Seen::NotYet(format!("{} did not answer", unreachable.join(", ")));
         }
         let health = &snapshot.health;
         // A group is ready once it has a leader and a majority of its voters is present. With several groups, we also
         // wait until the placement table names the group's preferred leader.
         let is_ready = |group: &Group| {
-            let is_followed = group.network.voters.majority(|voter| !group.missing.contains(&voter));
+            let has_majority = group.network.voters.majority(|voter| !group.missing.contains(&voter));
             let awaits_table = health.has_several_groups() && group.wanted_leader.is_none();
-            group.leader.is_some() && is_followed && !awaits_table
+            group.leader.is_some() && has_majority && !awaits_table
         };
         match health.groups().iter().find(|group| !is_ready(group)) {
             Some(group) if health.has_several_groups() => {
@@ -152,7 +152,7 @@ async fn elected(directory: &ClusterDirectory, started: &[(&NodeEntry, Started)]
 
 /// Waits until a started node answers.
 pub async fn one(directory: &ClusterDirectory, node: &NodeEntry, started: &Started) -> Result<(), String> {
-    until(directory, &[(node, started.clone())], async || match identify(directory, node).await {
+    poll_while_alive(directory, &[(node, started.clone())], async || match identify(directory, node).await {
         Answer::Node(pid) if pid == started.process.pid => Seen::Done(()),
         _ => Seen::NotYet(format!("{} did not answer", node.name)),
     })
@@ -163,8 +163,8 @@ pub async fn one(directory: &ClusterDirectory, node: &NodeEntry, started: &Start
 pub async fn caught_up(directory: &ClusterDirectory, name: &str) -> Result<(), String> {
     let target = Target::of_directory(directory);
     // Fix the commit indexes to reach when we first see them, so that new writes don't keep moving the goal.
-    let (mut committed, mut of_groups) = (None, BTreeMap::new());
-    until(directory, &[], async || {
+    let (mut committed, mut group_commits) = (None, BTreeMap::new());
+    poll_while_alive(directory, &[], async || {
         let snapshot = target.ask().await.snapshot();
         committed = committed.or_else(|| snapshot.leader().map(|leader| leader.commit));
         let has_caught_up = snapshot.node(name).ok().and_then(|row| row.status()).is_some_and(|status| {
@@ -175,7 +175,7 @@ pub async fn caught_up(directory: &ClusterDirectory, name: &str) -> Result<(), S
                 && groups.all(|group| {
                     let commit = reports::replica(status, group.id).map_or(0, |own| own.commit);
                     let works = group.leader.is_some() && !group.missing.contains(&node);
-                    works && commit >= *of_groups.entry(group.id).or_insert(group.commit)
+                    works && commit >= *group_commits.entry(group.id).or_insert(group.commit)
                 })
         });
         match has_caught_up {
@@ -187,7 +187,7 @@ pub async fn caught_up(directory: &ClusterDirectory, name: &str) -> Result<(), S
 }
 
 /// Returns how long to wait for the nodes: enough for several elections, plus time to read their databases.
-fn timeout(directory: &ClusterDirectory) -> Duration {
+fn startup_timeout(directory: &ClusterDirectory) -> Duration {
     // In slow motion, a single election takes seconds.
     let election = READY_TIMEOUT.max(5 * Duration::from_millis(directory.file.timing.election_max_ms));
     let directories = directory.file.nodes.iter().filter_map(|node| directory.home(node).read_dir().ok());
@@ -196,21 +196,21 @@ fn timeout(directory: &ClusterDirectory) -> Duration {
     election + Duration::from_secs(bytes / READ_BYTES_PER_SECOND_MIN)
 }
 
-/// Polls until `look` is done. Fails early if one of the started nodes exits.
-async fn until<T>(
+/// Polls until `check` is done. Fails early if one of the started nodes exits.
+async fn poll_while_alive<T>(
     directory: &ClusterDirectory,
     started: &[(&NodeEntry, Started)],
-    mut look: impl AsyncFnMut() -> Seen<T>,
+    mut check: impl AsyncFnMut() -> Seen<T>,
 ) -> Result<T, String> {
-    let time_limit = timeout(directory);
+    let time_limit = startup_timeout(directory);
     poll::until(time_limit, async || {
-        let why = match look().await {
+        let why = match check().await {
             Seen::NotYet(why) => why,
             done => return Ok(done),
         };
         if let Some((node, ended)) = started.iter().find(|(_, started)| !started.process.is_alive()) {
             return Err(match identify(directory, node).await {
-                Answer::Other(words) => words,
+                Answer::Other(description) => description,
                 Answer::Silent | Answer::Node(_) => directory.end_reason(node, ended),
             });
         }
@@ -230,10 +230,10 @@ mod tests {
     fn nodes_with_much_data_get_more_time() {
         let dir = tempfile::tempdir().unwrap();
         let directory = ClusterDirectory::create(dir.path(), &new_file(ports::free(1).unwrap())).unwrap();
-        assert_eq!(timeout(&directory).as_secs(), 15);
+        assert_eq!(startup_timeout(&directory).as_secs(), 15);
         let home = directory.home(&directory.file.nodes[0]);
         fs::create_dir_all(&home).unwrap();
         fs::File::create(home.join("g2.state.db")).unwrap().set_len(100_000_000).unwrap();
-        assert_eq!(timeout(&directory).as_secs(), 35);
+        assert_eq!(startup_timeout(&directory).as_secs(), 35);
     }
 }

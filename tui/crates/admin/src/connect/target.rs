@@ -114,7 +114,7 @@ pub struct ClusterArgs {
 
 /// Where the options or the environment say that the cluster is.
 #[derive(Debug, PartialEq, Eq)]
-enum Found {
+enum Location {
     File(PathBuf),
     Addresses(Vec<String>),
     Directory(PathBuf),
@@ -133,42 +133,42 @@ impl ClusterArgs {
 
     /// Returns true if the options or the environment provide a certificate or a token.
     fn names_credentials(&self) -> bool {
-        let is_in_environment = variable("RAFTDECK_CERT").is_some() || variable("RAFTDECK_TOKEN").is_some();
+        let is_in_environment = env_var("RAFTDECK_CERT").is_some() || env_var("RAFTDECK_TOKEN").is_some();
         self.cert.is_some() || self.token_file.is_some() || (is_in_environment && !self.ignores_environment)
     }
 
     /// Locates the cluster, in the order of precedence given in the module header.
-    fn find(&self, env: &dyn Fn(&str) -> Option<String>) -> Found {
+    fn find(&self, env: &dyn Fn(&str) -> Option<String>) -> Location {
         if let Some(file) = &self.cluster {
-            Found::File(file.clone())
+            Location::File(file.clone())
         } else if !self.connect.is_empty() {
-            Found::Addresses(self.connect.clone())
+            Location::Addresses(self.connect.clone())
         } else if let Some(dir) = &self.dir {
-            Found::Directory(dir.clone())
+            Location::Directory(dir.clone())
         } else if let Some(file) = env("RAFTDECK_CLUSTER") {
-            Found::File(file.into())
+            Location::File(file.into())
         } else if let Some(addresses) = env("RAFTDECK_CONNECT") {
-            Found::Addresses(addresses.split(',').map(str::to_owned).collect())
+            Location::Addresses(addresses.split(',').map(str::to_owned).collect())
         } else {
-            Found::Directory(DEFAULT_DIR.into())
+            Location::Directory(DEFAULT_DIR.into())
         }
     }
 
     /// Returns the path of the cluster file, for commands that work on files.
     pub fn cluster_file(&self, command: &str) -> Result<PathBuf, Failure> {
-        match self.find(&variable) {
-            Found::File(file) => Ok(file),
-            Found::Addresses(_) => Err(not_local(command)),
-            Found::Directory(dir) => Ok(dir.join(CLUSTER_FILE)),
+        match self.find(&env_var) {
+            Location::File(file) => Ok(file),
+            Location::Addresses(_) => Err(not_local(command)),
+            Location::Directory(dir) => Ok(dir.join(CLUSTER_FILE)),
         }
     }
 
     /// Returns the cluster directory, for commands that start or stop processes. Ignores the environment.
     pub fn local_dir(&self, command: &str) -> Result<PathBuf, Failure> {
         match self.find(&|_| None) {
-            Found::File(file) => Ok(directory_of(&file).ok_or_else(|| not_local(command))?.dir),
-            Found::Addresses(_) => Err(not_local(command)),
-            Found::Directory(dir) => Ok(dir),
+            Location::File(file) => Ok(directory_of(&file).ok_or_else(|| not_local(command))?.dir),
+            Location::Addresses(_) => Err(not_local(command)),
+            Location::Directory(dir) => Ok(dir),
         }
     }
 }
@@ -181,7 +181,7 @@ impl Target {
     /// Finds the cluster given on the command line or in the environment, or else the one installed on this machine.
     pub fn find(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
         if cluster_args.dir.is_none()
-            && let Found::Directory(dir) = cluster_args.find(&variable)
+            && let Location::Directory(dir) = cluster_args.find(&env_var)
             && !ClusterDirectory::exists(&dir)
             && let Some(file) = installed::cluster_file()?
         {
@@ -199,15 +199,18 @@ impl Target {
     /// Describes the cluster by its id and its file or directory, or else by its addresses.
     pub fn name(&self) -> String {
         match (&self.file, self.location.cluster.as_ref().or(self.location.dir.as_ref())) {
-            (Some(file), Some(path)) => format!("{} ({})", file.cluster_id, whole(path)),
+            (Some(file), Some(path)) => format!("{} ({})", file.cluster_id, absolute_text(path)),
             _ => self.location.connect.join(","),
         }
     }
 
     pub fn check_changeable(&self) -> Result<(), String> {
         if self.fallback == Some(Fallback::ReadOnly) {
-            let how = "to change it, name it with --cluster, or your credentials with --cert or --token-file";
-            return Err(format!("no cluster was named, so the installed cluster {} is read-only; {how}", self.name()));
+            let advice = "to change it, name it with --cluster, or your credentials with --cert or --token-file";
+            return Err(format!(
+                "no cluster was named, so the installed cluster {} is read-only; {advice}",
+                self.name()
+            ));
         }
         Ok(())
     }
@@ -216,27 +219,27 @@ impl Target {
     pub fn find_named(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
         let mut target = Target::without_certificate(cluster_args)?;
         target.ignores_environment = cluster_args.ignores_environment;
-        let variable = |name| variable(name).filter(|_| !cluster_args.ignores_environment);
+        let env_var = |name| env_var(name).filter(|_| !cluster_args.ignores_environment);
         // There is no option for the token itself, because other users of the machine can see a process's arguments.
         let token = match &cluster_args.token_file {
             Some(path) => {
-                target.flags.extend(["--token-file".to_owned(), whole(path)]);
+                target.flags.extend(["--token-file".to_owned(), absolute_text(path)]);
                 let text =
                     raftdeck_shared::text_file::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
                 Some(text.trim().to_owned())
             }
-            None => variable("RAFTDECK_TOKEN").filter(|_| cluster_args.cert.is_none()),
+            None => env_var("RAFTDECK_TOKEN").filter(|_| cluster_args.cert.is_none()),
         };
         let mut credentials = target.credentials.unbound().clone();
         if let Some(token) = token {
             let authorities = target.authorities(cluster_args)?;
             credentials = Credentials::with_token(&authorities, &token)?;
-            target.flags.extend(["--ca".to_owned(), whole(&authorities)]);
+            target.flags.extend(["--ca".to_owned(), absolute_text(&authorities)]);
         } else if cluster_args.ca.is_some() {
             return Err(Failure::Usage("--ca needs a token in RAFTDECK_TOKEN or --token-file".into()));
-        } else if let Some(path) = cluster_args.cert.clone().or_else(|| variable("RAFTDECK_CERT").map(PathBuf::from)) {
+        } else if let Some(path) = cluster_args.cert.clone().or_else(|| env_var("RAFTDECK_CERT").map(PathBuf::from)) {
             credentials = Credentials::load(&Files::beside(&path));
-            target.flags.extend(["--cert".to_owned(), whole(&path)]);
+            target.flags.extend(["--cert".to_owned(), absolute_text(&path)]);
         }
         // Nodes in containers use host names that may not resolve here, and are reached through forwarded ports.
         if let (None, Some((host, _))) = (&target.file, target.members.first().and_then(|m| m.api.rsplit_once(':'))) {
@@ -254,8 +257,8 @@ impl Target {
 
     /// Returns the file of CA certificates to trust when authenticating with a token.
     fn authorities(&self, cluster_args: &ClusterArgs) -> Result<PathBuf, Failure> {
-        let of_environment = variable("RAFTDECK_CA").filter(|_| !cluster_args.ignores_environment);
-        if let Some(path) = cluster_args.ca.clone().or(of_environment.map(PathBuf::from)) {
+        let from_environment = env_var("RAFTDECK_CA").filter(|_| !cluster_args.ignores_environment);
+        if let Some(path) = cluster_args.ca.clone().or(from_environment.map(PathBuf::from)) {
             return Ok(path);
         }
         let Some(tls) = self.file.as_ref().and_then(|file| file.tls.as_ref()) else {
@@ -266,28 +269,28 @@ impl Target {
 
     /// Locates the cluster and uses its default credentials, ignoring any certificate or token that the user gave.
     fn without_certificate(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
-        match cluster_args.find(&variable) {
-            Found::File(path) => {
-                let flags = ["--cluster".to_owned(), whole(&path)].into();
+        match cluster_args.find(&env_var) {
+            Location::File(path) => {
+                let flags = ["--cluster".to_owned(), absolute_text(&path)].into();
                 let file = ClusterFile::load(&path)?;
                 let credentials = installed::credentials(&file, &path).for_cluster(&file.cluster_id);
                 let location = ClusterArgs { cluster: Some(path.clone()), ..ClusterArgs::default() };
                 Ok(Target { directory: directory_of(&path), flags, location, credentials, ..Target::of_file(file) })
             }
-            Found::Addresses(addresses) => Target::of_addresses(&addresses),
-            Found::Directory(dir) if ClusterDirectory::exists(&dir) => {
+            Location::Addresses(addresses) => Target::of_addresses(&addresses),
+            Location::Directory(dir) if ClusterDirectory::exists(&dir) => {
                 Ok(Target::of_directory(&ClusterDirectory::open(&dir)?))
             }
-            Found::Directory(dir) => {
+            Location::Directory(dir) => {
                 let file = dir.join(CLUSTER_FILE);
-                let how = "start one with `raftdeck up`, or name one with --cluster or --connect";
-                Err(format!("no cluster: {} does not exist; {how}", file.display()).into())
+                let advice = "start one with `raftdeck up`, or name one with --cluster or --connect";
+                Err(format!("no cluster: {} does not exist; {advice}", file.display()).into())
             }
         }
     }
 
     pub fn of_directory(directory: &ClusterDirectory) -> Target {
-        let flags = ["--dir".to_owned(), whole(&directory.dir)].into();
+        let flags = ["--dir".to_owned(), absolute_text(&directory.dir)].into();
         let credentials = directory.credentials.clone().for_cluster(&directory.file.cluster_id);
         let location = ClusterArgs { dir: Some(directory.dir.clone()), ..ClusterArgs::default() };
         Target {
@@ -393,7 +396,7 @@ impl Target {
 }
 
 /// Returns an environment variable, treating an empty value as unset.
-fn variable(name: &str) -> Option<String> {
+fn env_var(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
@@ -414,7 +417,7 @@ fn directory_of(file: &Path) -> Option<ClusterDirectory> {
 }
 
 /// Makes a path absolute, so that it also works from another working directory.
-fn whole(path: &Path) -> String {
+fn absolute_text(path: &Path) -> String {
     absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
 }
 
@@ -430,15 +433,15 @@ mod tests {
         };
         let only_connect = |name: &str| (name == "RAFTDECK_CONNECT").then(|| "h:1,h:2".to_owned());
         let mut cluster_args = ClusterArgs::default();
-        assert_eq!(cluster_args.find(&|_| None), Found::Directory(".raftdeck".into()));
-        assert_eq!(cluster_args.find(&only_connect), Found::Addresses(vec!["h:1".into(), "h:2".into()]));
-        assert_eq!(cluster_args.find(&env), Found::File("env.toml".into()));
+        assert_eq!(cluster_args.find(&|_| None), Location::Directory(".raftdeck".into()));
+        assert_eq!(cluster_args.find(&only_connect), Location::Addresses(vec!["h:1".into(), "h:2".into()]));
+        assert_eq!(cluster_args.find(&env), Location::File("env.toml".into()));
         cluster_args.dir = Some("d".into());
-        assert_eq!(cluster_args.find(&env), Found::Directory("d".into()));
+        assert_eq!(cluster_args.find(&env), Location::Directory("d".into()));
         cluster_args.connect = vec!["h:3".into()];
-        assert_eq!(cluster_args.find(&env), Found::Addresses(vec!["h:3".into()]));
+        assert_eq!(cluster_args.find(&env), Location::Addresses(vec!["h:3".into()]));
         cluster_args.cluster = Some("c.toml".into());
-        assert_eq!(cluster_args.find(&env), Found::File("c.toml".into()));
+        assert_eq!(cluster_args.find(&env), Location::File("c.toml".into()));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use super::{Target, one_node};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How much real time passes before a timeout starts following the cluster's clock. Most requests finish sooner.
-const UNWATCHED_TIME: Duration = Duration::from_secs(1);
+const REAL_TIME_GRACE: Duration = Duration::from_secs(1);
 
 /// Measures elapsed cluster time, starting at the first reading.
 #[derive(Debug)]
@@ -87,8 +87,8 @@ impl Stopwatch {
 /// Awaits `request`. Returns `None` if it doesn't complete within `limit` of cluster time.
 pub async fn timeout<T>(target: &Target, limit: Duration, request: impl Future<Output = T>) -> Option<T> {
     let expired = async {
-        sleep(UNWATCHED_TIME).await;
-        Stopwatch::new(target.clone()).sleep_until(limit.saturating_sub(UNWATCHED_TIME)).await;
+        sleep(REAL_TIME_GRACE).await;
+        Stopwatch::new(target.clone()).sleep_until(limit.saturating_sub(REAL_TIME_GRACE)).await;
     };
     tokio::select! {
         done = request => Some(done),

@@ -7,7 +7,7 @@ use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::wire::{ClockFault, fault_spec::Fault};
 use raftdeck_text::{format_duration, offset_ms};
 
-use super::timed::{Faults, SetFaults};
+use super::timed::{FaultArgs, Faults};
 use crate::failure::Failure;
 
 #[derive(Clone, Debug, PartialEq, Args)]
@@ -19,8 +19,8 @@ pub struct Clock {
     offset: i64,
 }
 
-impl SetFaults for Clock {
-    fn question(&self, _: &Snapshot) -> Result<String, Failure> {
+impl FaultArgs for Clock {
+    fn confirmation_prompt(&self, _: &Snapshot) -> Result<String, Failure> {
         let way = if self.offset < 0 { "back" } else { "ahead" };
         let amount = format_duration(Duration::from_millis(self.offset.unsigned_abs()));
         Ok(format!("Set the clock of {} {way} by {amount}?", self.node))

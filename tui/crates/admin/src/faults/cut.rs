@@ -15,9 +15,9 @@ use raftdeck_shared::{
 use raftdeck_text::{count, format_duration, ms};
 use serde::Serialize;
 
-use super::timed::{Faults, Set, SetFaults, Timed};
+use super::timed::{FaultArgs, Faults, InjectedFault, Timed};
 use crate::{
-    command::{Chosen, ForRows, execute::Outcome, words},
+    command::{ForRows, SelectedRows, execute::Outcome, words},
     failure::Failure,
 };
 
@@ -52,8 +52,8 @@ struct CutReport {
     effect: Vec<String>,
 }
 
-impl SetFaults for Cut {
-    fn question(&self, cluster: &Snapshot) -> Result<String, Failure> {
+impl FaultArgs for Cut {
+    fn confirmation_prompt(&self, cluster: &Snapshot) -> Result<String, Failure> {
         let sides = self.sides(cluster)?.0;
         let names: Vec<String> = sides.iter().map(|side| cluster.names(side, " ")).collect();
         Ok(match (&names[..], self.one_way) {
@@ -93,13 +93,14 @@ impl SetFaults for Cut {
     }
 
     /// Reports what each side can still do, instead of listing every fault.
-    fn outcome(&self, cluster: &Snapshot, _: Vec<Set>, lasts: Duration) -> Result<Outcome, Failure> {
+    fn outcome(&self, cluster: &Snapshot, _: Vec<InjectedFault>, duration: Duration) -> Result<Outcome, Failure> {
         let sides = self.sides(cluster)?;
         let cut: Vec<_> = sides.links().iter().map(|(a, b)| [cluster.name(*a), cluster.name(*b)]).collect();
         let effect = sides.effect(cluster);
         let links = count(cut.len(), "link");
-        let text = format!("{links} cut for {} (`heal` ends it sooner)\n{}", format_duration(lasts), effect.join("\n"));
-        let report = CutReport { cut, one_way: self.one_way, for_ms: ms(lasts), effect };
+        let text =
+            format!("{links} cut for {} (`heal` ends it sooner)\n{}", format_duration(duration), effect.join("\n"));
+        let report = CutReport { cut, one_way: self.one_way, for_ms: ms(duration), effect };
         Ok(Outcome::new(&report, text))
     }
 
@@ -109,8 +110,8 @@ impl SetFaults for Cut {
 }
 
 impl ForRows for Timed<Cut> {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Timed::with_default_duration(Cut { sides: vec![chosen.nodes()?.join(",")], one_way: false })
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        Timed::with_default_duration(Cut { sides: vec![selected_rows.nodes()?.join(",")], one_way: false })
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -157,8 +158,8 @@ impl Sides {
     /// Returns every link between different sides, once.
     fn links(&self) -> Vec<(NodeId, NodeId)> {
         let mut links = Vec::new();
-        for (place, side) in self.0.iter().enumerate() {
-            for other in &self.0[place + 1..] {
+        for (index, side) in self.0.iter().enumerate() {
+            for other in &self.0[index + 1..] {
                 links.extend(side.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))));
             }
         }
@@ -170,7 +171,7 @@ impl Sides {
         let cuts = self.links().into_iter().map(|(a, b)| Disruption::Fault(a, Fault::Cut(CutFault { peer: b.0 })));
         let health = cluster.health.after(&Vec::from_iter(cuts));
         let after = &health.first().network;
-        let of_side = |side: &Vec<NodeId>| {
+        let describe_side = |side: &Vec<NodeId>| {
             if health.has_several_groups() {
                 let groups = cluster.group_names(|group| {
                     let after = &health.groups()[group.id.position()].network;
@@ -186,9 +187,10 @@ impl Sides {
         };
         let cut = self.0.concat();
         // Voters that are on no side keep all their links, and get a line of their own.
-        let free: Vec<NodeId> = after.voters.all().into_iter().filter(|id| !cut.contains(id)).collect();
-        let rest = (!free.is_empty()).then(|| format!("{} still reaches every side", cluster.names(&free, ",")));
-        self.0.iter().map(of_side).chain(rest).collect()
+        let unaffected: Vec<NodeId> = after.voters.all().into_iter().filter(|id| !cut.contains(id)).collect();
+        let rest =
+            (!unaffected.is_empty()).then(|| format!("{} still reaches every side", cluster.names(&unaffected, ",")));
+        self.0.iter().map(describe_side).chain(rest).collect()
     }
 }
 

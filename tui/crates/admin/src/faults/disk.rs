@@ -7,7 +7,7 @@ use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::wire::{DiskFullFault, DiskStallFault, FailedFsyncFault, LowDiskFault, fault_spec::Fault};
 use raftdeck_text::format_duration;
 
-use super::timed::{Faults, SetFaults, lasts};
+use super::timed::{FaultArgs, Faults, parse_duration};
 use crate::failure::Failure;
 
 #[derive(Clone, Debug, PartialEq, Args)]
@@ -16,7 +16,7 @@ pub struct Disk {
     /// Name of the node
     node: String,
     /// Delay every log write by this much (max 10m)
-    #[arg(long, value_name = "DURATION", group = "disk fault", value_parser = lasts)]
+    #[arg(long, value_name = "DURATION", group = "disk fault", value_parser = parse_duration)]
     stall: Option<Duration>,
     /// Fail the next write as on a full disk; the node exits
     #[arg(long, group = "disk fault")]
@@ -29,8 +29,8 @@ pub struct Disk {
     fail_fsync: bool,
 }
 
-impl SetFaults for Disk {
-    fn question(&self, _: &Snapshot) -> Result<String, Failure> {
+impl FaultArgs for Disk {
+    fn confirmation_prompt(&self, _: &Snapshot) -> Result<String, Failure> {
         let node = &self.node;
         Ok(match self.stall {
             Some(stall) => format!("Delay every log write of {node} by {}?", format_duration(stall)),

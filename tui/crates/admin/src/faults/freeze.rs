@@ -4,7 +4,7 @@ use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::wire::{PauseFault, fault_spec::Fault};
 
-use super::timed::{Faults, SetFaults};
+use super::timed::{FaultArgs, Faults};
 use crate::failure::Failure;
 
 #[derive(Clone, Debug, PartialEq, Args)]
@@ -13,8 +13,8 @@ pub struct Freeze {
     node: String,
 }
 
-impl SetFaults for Freeze {
-    fn question(&self, _: &Snapshot) -> Result<String, Failure> {
+impl FaultArgs for Freeze {
+    fn confirmation_prompt(&self, _: &Snapshot) -> Result<String, Failure> {
         Ok(format!("Freeze {}? It will process no messages and no requests.", self.node))
     }
 

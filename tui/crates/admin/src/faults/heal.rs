@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::{
     command::{
-        Adjustable, Chosen, ForRows,
+        Adjustable, ForRows, SelectedRows,
         change::{Change, Risk, Statuses},
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
@@ -30,7 +30,7 @@ pub struct Heal {
 
 impl Heal {
     /// Resolves the arguments to nodes, each with the ids of the faults to end. An empty list of ids means all faults.
-    fn orders<'a>(&self, cluster: &'a Snapshot) -> Result<Vec<(&'a Node, Vec<u64>)>, String> {
+    fn faults_by_node<'a>(&self, cluster: &'a Snapshot) -> Result<Vec<(&'a Node, Vec<u64>)>, String> {
         if self.what.is_empty() {
             return Ok(cluster.nodes.iter().map(|node| (node, Vec::new())).collect());
         }
@@ -45,14 +45,14 @@ impl Heal {
             });
         }
         // Group the arguments by node, so that we send each node a single request.
-        let order = |node: &'a Node| {
+        let node_faults = |node: &'a Node| {
             let ids = named.iter().filter(|(one, _)| one.api == node.api).map(|(_, id)| *id);
             let ids: Vec<Option<u64>> = ids.collect();
             // If the node was also named without an id, collecting into an `Option` gives `None`. That becomes the
             // empty list, which heals all of the node's faults.
             (!ids.is_empty()).then(|| (node, ids.into_iter().collect::<Option<_>>().unwrap_or_default()))
         };
-        Ok(cluster.nodes.iter().filter_map(order).collect())
+        Ok(cluster.nodes.iter().filter_map(node_faults).collect())
     }
 }
 
@@ -87,10 +87,10 @@ impl Change for Heal {
     }
 
     fn plan(&self, cluster: &Snapshot, (): &()) -> Result<(Self::Plan, Preview), Failure> {
-        let orders = self.orders(cluster)?;
-        let unreachable = Vec::from_iter(orders.iter().filter_map(|(node, _)| node.check_reachable().err()));
+        let faults_by_node = self.faults_by_node(cluster)?;
+        let unreachable = Vec::from_iter(faults_by_node.iter().filter_map(|(node, _)| node.check_reachable().err()));
         if let Some(first) = unreachable.first()
-            && unreachable.len() == orders.len()
+            && unreachable.len() == faults_by_node.len()
         {
             return Err(first.clone().into());
         }
@@ -101,16 +101,17 @@ impl Change for Heal {
         if !self.what.is_empty() {
             preview.partial_failure = unreachable.into_iter().next();
         }
-        Ok((orders.into_iter().map(|(node, ids)| (node.clone(), ids)).collect(), preview))
+        Ok((faults_by_node.into_iter().map(|(node, ids)| (node.clone(), ids)).collect(), preview))
     }
 
-    async fn apply(&self, orders: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+    async fn apply(&self, faults_by_node: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
-        let answers =
-            join_all(orders.iter().map(|(node, ids)| one_node::heal(&target.credentials, &node.api, ids.clone())))
-                .await;
+        let answers = join_all(
+            faults_by_node.iter().map(|(node, ids)| one_node::heal(&target.credentials, &node.api, ids.clone())),
+        )
+        .await;
         let (mut healed, mut unreachable, mut lines) = (Vec::new(), Vec::new(), Vec::new());
-        for ((node, _), answer) in orders.iter().zip(answers) {
+        for ((node, _), answer) in faults_by_node.iter().zip(answers) {
             let name = &node.name;
             match answer {
                 Ok(reply) => {
@@ -137,12 +138,12 @@ impl Change for Heal {
 }
 
 impl ForRows for Heal {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
         let id = |object: &ObjectId| match object {
-            ObjectId::Fault { node, number } => Ok(format!("{}:{number}", chosen.name_of(*node)?)),
-            _ => Err(chosen.expected("faults")),
+            ObjectId::Fault { node, number } => Ok(format!("{}:{number}", selected_rows.name_of(*node)?)),
+            _ => Err(selected_rows.expected("faults")),
         };
-        Ok(Heal { what: chosen.objects.iter().map(id).collect::<Result<_, _>>()? })
+        Ok(Heal { what: selected_rows.objects.iter().map(id).collect::<Result<_, _>>()? })
     }
 
     fn arguments(&self) -> Vec<String> {

@@ -15,7 +15,7 @@ use tonic::Code;
 use super::timed;
 use crate::{
     command::{
-        Adjustable, Chosen, ForRows,
+        Adjustable, ForRows, SelectedRows,
         change::{Change, Statuses},
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
@@ -75,9 +75,9 @@ impl Change for Kill {
         }
 
         let dies = if ids.len() == 1 { "process dies" } else { "processes die" };
-        let question = format!("Kill {}? The {dies} immediately, as with kill -9.", cluster.names(&ids, ", "));
+        let prompt = format!("Kill {}? The {dies} immediately, as with kill -9.", cluster.names(&ids, ", "));
         let faults = ids.iter().map(|id| (*id, Fault::Kill(KillFault {}))).collect();
-        let mut preview = timed::preview(cluster, question, &faults);
+        let mut preview = timed::preview(cluster, prompt, &faults);
         if !failures.is_empty() {
             preview.partial_failure = Some(failures.join("; "));
         }
@@ -93,7 +93,7 @@ impl Change for Kill {
         let target = &context.target()?;
         let kills = nodes.into_iter().map(|node| async move {
             let node = node?;
-            let pid = if self.hard { by_signal(target, &node)? } else { by_fault(target, &node).await? };
+            let pid = if self.hard { kill_with_signal(target, &node)? } else { kill_with_fault(target, &node).await? };
             Ok(killed(&node.name, pid))
         });
         Ok(Outcome::of_each(join_all(kills).await))
@@ -105,8 +105,8 @@ impl Change for Kill {
 }
 
 impl ForRows for Kill {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Ok(Kill { nodes: chosen.nodes()?, hard: false })
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        Ok(Kill { nodes: selected_rows.nodes()?, hard: false })
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -130,7 +130,7 @@ impl Kill {
 }
 
 /// Kills a local node with SIGKILL, records that in the audit log, and returns the pid.
-fn by_signal(target: &Target, node: &Node) -> Result<u32, String> {
+fn kill_with_signal(target: &Target, node: &Node) -> Result<u32, String> {
     let directory = target.local("kill --hard").map_err(|failure| failure.message().to_owned())?;
     let pid = directory.kill(&node.name)?;
     audit::record(directory, directory.node(&node.name)?, "kill --hard", &target.caller);
@@ -138,7 +138,7 @@ fn by_signal(target: &Target, node: &Node) -> Result<u32, String> {
 }
 
 /// Kills a node by injecting a fault that makes it exit, and returns the pid.
-async fn by_fault(target: &Target, node: &Node) -> Result<u32, String> {
+async fn kill_with_fault(target: &Target, node: &Node) -> Result<u32, String> {
     let before = one_node::status(&target.credentials, &node.api, CALL_TIMEOUT).await.ok();
     end_process(target, &node.name, &node.api, before.as_ref()).await
 }

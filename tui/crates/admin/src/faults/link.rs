@@ -11,7 +11,7 @@ use raftdeck_shared::{
 };
 use raftdeck_text::{percent_ppm, short_ms};
 
-use super::timed::{Faults, SetFaults, lasts};
+use super::timed::{FaultArgs, Faults, parse_duration};
 use crate::failure::Failure;
 
 #[derive(Clone, Debug, PartialEq, Args)]
@@ -37,7 +37,7 @@ pub struct Link {
     #[arg(long, value_name = "PERCENT", group = "link fault", value_parser = percent_ppm)]
     reorder: Option<u32>,
     /// Take the link down and up again once per period [default: 2s]
-    #[arg(long, value_name = "PERIOD", group = "link fault", num_args = 0..=1, default_missing_value = "2s", value_parser = lasts)]
+    #[arg(long, value_name = "PERIOD", group = "link fault", num_args = 0..=1, default_missing_value = "2s", value_parser = parse_duration)]
     flap: Option<Duration>,
     /// Affect only messages from the first node to the second
     #[arg(long)]
@@ -59,8 +59,8 @@ impl Link {
     }
 }
 
-impl SetFaults for Link {
-    fn question(&self, _: &Snapshot) -> Result<String, Failure> {
+impl FaultArgs for Link {
+    fn confirmation_prompt(&self, _: &Snapshot) -> Result<String, Failure> {
         // The description does not mention the peer, so any node id will do.
         let what = faults::words(&self.towards(NodeId(0)));
         Ok(match self.one_way {

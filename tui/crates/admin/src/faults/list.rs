@@ -54,8 +54,8 @@ impl Resource for Faults {
                 );
             }
         }
-        let silent = snapshot.nodes.iter().filter(|row| !row.answers());
-        let unreachable: Vec<String> = silent.map(|node| node.name.clone()).collect();
+        let down = snapshot.nodes.iter().filter(|row| !row.answers());
+        let unreachable: Vec<String> = down.map(|node| node.name.clone()).collect();
         Ok(Partial::complete(Report { faults, unreachable }))
     }
 

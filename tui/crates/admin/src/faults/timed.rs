@@ -42,18 +42,18 @@ pub struct Timed<F: Args> {
     #[command(flatten)]
     pub(super) fault: F,
     /// How long it lasts (max 10m); it then heals by itself
-    #[arg(long = "for", value_name = "DURATION", default_value = DURATION_DEFAULT, value_parser = lasts)]
+    #[arg(long = "for", value_name = "DURATION", default_value = DURATION_DEFAULT, value_parser = parse_duration)]
     lasts: Duration,
 }
 
 impl<F: Args> Timed<F> {
     pub(super) fn with_default_duration(fault: F) -> Result<Timed<F>, Failure> {
-        Ok(Timed { fault, lasts: lasts(DURATION_DEFAULT)? })
+        Ok(Timed { fault, lasts: parse_duration(DURATION_DEFAULT)? })
     }
 }
 
 /// Parses the duration of a fault, which must be positive and at most `TTL_MAX`.
-pub(super) fn lasts(text: &str) -> Result<Duration, String> {
+pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
     let lasts = values::duration(text)?;
     if lasts.is_zero() || lasts > TTL_MAX {
         return Err(format!("expected 1ms to 10m, got {text}"));
@@ -66,32 +66,32 @@ pub(super) type Faults = Vec<(NodeId, Fault)>;
 
 #[derive(Serialize)]
 struct FaultsReport {
-    faults: Vec<Set>,
+    faults: Vec<InjectedFault>,
     for_ms: u64,
 }
 
 /// The arguments of a command that sets faults.
-pub(super) trait SetFaults: Args + Clone + Debug + Send + Sync + 'static {
+pub(super) trait FaultArgs: Args + Clone + Debug + Send + Sync + 'static {
     /// Returns the arguments that name nodes.
     fn nodes_mut(&mut self) -> Vec<&mut String>;
 
     /// Returns the question that asks the user to confirm the command.
-    fn question(&self, cluster: &Snapshot) -> Result<String, Failure>;
+    fn confirmation_prompt(&self, cluster: &Snapshot) -> Result<String, Failure>;
 
     /// Returns the faults to inject.
     fn faults(&self, cluster: &Snapshot) -> Result<Faults, Failure>;
 
     /// Reports the faults that were injected. By default, this prints a line for each fault.
-    fn outcome(&self, _: &Snapshot, faults: Vec<Set>, lasts: Duration) -> Result<Outcome, Failure> {
-        let line = |Set { id, kind: _, what, place }: &Set| {
-            format!("{place}: {what} for {} (`heal {id}` ends it sooner)", format_duration(lasts))
+    fn outcome(&self, _: &Snapshot, faults: Vec<InjectedFault>, duration: Duration) -> Result<Outcome, Failure> {
+        let line = |InjectedFault { id, kind: _, what, place }: &InjectedFault| {
+            format!("{place}: {what} for {} (`heal {id}` ends it sooner)", format_duration(duration))
         };
         let text = faults.iter().map(line).collect::<Vec<_>>().join("\n");
-        Ok(Outcome::new(&FaultsReport { faults, for_ms: ms(lasts) }, text))
+        Ok(Outcome::new(&FaultsReport { faults, for_ms: ms(duration) }, text))
     }
 }
 
-impl<F: SetFaults> Change for Timed<F> {
+impl<F: FaultArgs> Change for Timed<F> {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Fault);
     const STATUSES: Statuses = Statuses::Required;
@@ -105,9 +105,9 @@ impl<F: SetFaults> Change for Timed<F> {
     }
 
     fn plan(&self, cluster: &Snapshot, (): &()) -> Result<(Self::Plan, Preview), Failure> {
-        let question = self.fault.question(cluster)?;
+        let prompt = self.fault.confirmation_prompt(cluster)?;
         let injection = Injection::new(cluster, self.fault.faults(cluster)?)?;
-        let mut preview = preview(cluster, question, &injection.faults);
+        let mut preview = preview(cluster, prompt, &injection.faults);
         if !injection.faults.iter().any(|(_, fault)| ends_process(fault)) {
             preview.note += &format!(" The fault ends after {}.", format_duration(self.lasts));
             // The new faults have no ids yet, so the undo is a plain `heal`. Only offer it if that would not also end
@@ -120,8 +120,8 @@ impl<F: SetFaults> Change for Timed<F> {
     }
 
     async fn apply(&self, injection: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        let set = injection.set(&context.target()?, self.lasts).await?;
-        self.fault.outcome(&injection.cluster, set, self.lasts)
+        let injected = injection.inject(&context.target()?, self.lasts).await?;
+        self.fault.outcome(&injection.cluster, injected, self.lasts)
     }
 
     fn adjustable(&mut self) -> Adjustable<'_> {
@@ -131,7 +131,7 @@ impl<F: SetFaults> Change for Timed<F> {
 
 /// A fault that has been injected, as we report it to the user.
 #[derive(Debug, Serialize)]
-pub(super) struct Set {
+pub(super) struct InjectedFault {
     id: String,
     kind: &'static str,
     what: String,
@@ -157,62 +157,70 @@ impl Injection {
     }
 
     /// Injects all faults concurrently.
-    pub(super) async fn set(&self, target: &Target, lasts: Duration) -> Result<Vec<Set>, Failure> {
+    pub(super) async fn inject(&self, target: &Target, duration: Duration) -> Result<Vec<InjectedFault>, Failure> {
         let cluster = &self.cluster;
-        let set = self.faults.iter().filter_map(|(node, fault)| Some((cluster.by_id(*node)?, *fault)));
-        let set = set.map(|(node, fault)| async move {
+        let injected = self.faults.iter().filter_map(|(node, fault)| Some((cluster.by_id(*node)?, *fault)));
+        let injected = injected.map(|(node, fault)| async move {
             let name = &node.name;
             let what = faults::words(&fault);
             let place = place(name, &fault, |id| cluster.name(id));
-            match one_node::inject(&target.credentials, &node.api, fault, lasts, target.caller.label()).await {
-                Ok(set) => Ok(Set { id: format!("{name}:{}", set.id), kind: faults::kind(&fault), what, place }),
+            match one_node::inject(&target.credentials, &node.api, fault, duration, target.caller.label()).await {
+                Ok(injected) => {
+                    Ok(InjectedFault { id: format!("{name}:{}", injected.id), kind: faults::kind(&fault), what, place })
+                }
                 Err(status) => Err(format!("{place}: cannot set {what}: {}", one_node::why(&status))),
             }
         });
-        Ok(join_all(set).await.into_iter().collect::<Result<Vec<_>, String>>()?)
+        Ok(join_all(injected).await.into_iter().collect::<Result<Vec<_>, String>>()?)
     }
 }
 
 /// Describes what faults would do to the leaders and the quorums.
-pub(super) fn preview(cluster: &Snapshot, question: String, faults: &Faults) -> Preview {
+pub(super) fn preview(cluster: &Snapshot, prompt: String, faults: &Faults) -> Preview {
     let disruptions = Vec::from_iter(faults.iter().map(|(node, fault)| Disruption::Fault(*node, *fault)));
     let after = cluster.health.after(&disruptions);
-    let ending = Vec::from_iter(faults.iter().filter(|(_, fault)| ends_process(fault)).map(|(node, _)| node));
-    let cause =
-        if ending.is_empty() { "this fault".to_owned() } else { format!("stopping {}", cluster.names(ending, ", ")) };
+    let exiting_nodes = Vec::from_iter(faults.iter().filter(|(_, fault)| ends_process(fault)).map(|(node, _)| node));
+    let cause = if exiting_nodes.is_empty() {
+        "this fault".to_owned()
+    } else {
+        format!("stopping {}", cluster.names(exiting_nodes, ", "))
+    };
     Preview {
-        note: note(cluster, faults, &after),
+        note: describe_client_impact(cluster, faults, &after),
         warnings: Vec::from_iter(cluster.quorum_warning(&cause, &after)),
         loses_quorum: !after.has_quorum(),
         hits_leader: cluster.health.groups().iter().any(|group| group.loses_leader(&after)),
-        ..Preview::new(question, cluster.quorum(), cluster.describe_quorum(&after))
+        ..Preview::new(prompt, cluster.quorum(), cluster.describe_quorum(&after))
     }
 }
 
 /// Describes how the faults will affect clients.
-fn note(cluster: &Snapshot, faults: &Faults, after: &Health) -> String {
-    let usually = if cluster.health.election_timeout_ms() < 1_000 { "usually < 1 s" } else { "some seconds" };
+fn describe_client_impact(cluster: &Snapshot, faults: &Faults, after: &Health) -> String {
+    let election_time = if cluster.health.election_timeout_ms() < 1_000 { "usually < 1 s" } else { "some seconds" };
     let electing = cluster.group_names(|group| group.loses_leader(after));
     if after.has_several_groups() {
         return match electing {
             _ if !after.has_quorum() => {
                 "A group without a quorum accepts no writes until a majority of its replicas is back.".into()
             }
-            Some(groups) => format!("Writes to {groups} wait for an election ({usually})."),
+            Some(groups) => format!("Writes to {groups} wait for an election ({election_time})."),
             None => "Every leader keeps its quorum.".into(),
         };
     }
     match cluster.health.first().leader {
-        _ if !after.has_quorum() => format!("No job is accepted until {}.", remedy(cluster, faults, after)),
+        _ if !after.has_quorum() => format!("No job is accepted until {}.", describe_recovery(cluster, faults, after)),
         Some(leader) if electing.is_some() => {
-            format!("{} is the leader: submits wait until a new leader is elected ({usually}).", cluster.name(leader))
+            format!(
+                "{} is the leader: submits wait until a new leader is elected ({election_time}).",
+                cluster.name(leader)
+            )
         }
-        _ => cost(cluster, faults),
+        _ => describe_slowdown(cluster, faults),
     }
 }
 
 /// Describes how the cluster regains its quorum.
-fn remedy(cluster: &Snapshot, faults: &Faults, after: &Health) -> String {
+fn describe_recovery(cluster: &Snapshot, faults: &Faults, after: &Health) -> String {
     let down = after.first().network.down();
     let needs_restart = faults.iter().any(|(_, fault)| ends_process(fault)) || !cluster.health.has_quorum();
     match (needs_restart, down.len()) {
@@ -228,15 +236,15 @@ fn ends_process(fault: &Fault) -> bool {
 
 /// Describes the cost of faults that leave the quorum intact. A slow link or disk delays commits only if every majority
 /// depends on it.
-fn cost(cluster: &Snapshot, faults: &Faults) -> String {
+fn describe_slowdown(cluster: &Snapshot, faults: &Faults) -> String {
     let group = cluster.health.first();
-    // Remove the slow links and disks from a copy of the network. If the remainder (`spared`) still has a quorum,
+    // Remove the slow links and disks from a copy of the network. If the remainder (`fast_network`) still has a quorum,
     // commits do not have to wait for them.
-    let mut spared = group.network.clone();
+    let mut fast_network = group.network.clone();
     for (node, fault) in faults {
         match fault {
-            Fault::Link(link) => spared.cut(*node, NodeId(link.peer)),
-            Fault::DiskStall(_) => spared = spared.without(*node),
+            Fault::Link(link) => fast_network.cut(*node, NodeId(link.peer)),
+            Fault::DiskStall(_) => fast_network = fast_network.without(*node),
             Fault::LowDisk(_) => {
                 return "If a majority of the nodes is low on disk space, submits are refused. Other requests continue.".into();
             }
@@ -245,11 +253,11 @@ fn cost(cluster: &Snapshot, faults: &Faults) -> String {
         }
     }
     // If the stalled disk is the leader's own, the other nodes must form a majority without it.
-    let is_spared = group.leader.is_some_and(|leader| match spared.up.contains(&leader) {
-        true => spared.can_lead(leader),
-        false => spared.has_quorum(),
+    let commits_stay_fast = group.leader.is_some_and(|leader| match fast_network.up.contains(&leader) {
+        true => fast_network.can_lead(leader),
+        false => fast_network.has_quorum(),
     });
-    match is_spared {
+    match commits_stay_fast {
         true => "The other nodes still form a majority, so commits stay fast.".into(),
         false => "Every commit has to wait for this: jobs become slower.".into(),
     }

@@ -12,7 +12,7 @@ use raftdeck_shared::{
 use super::timed::{Faults, Injection};
 use crate::{
     command::{
-        Chosen, ForRows,
+        ForRows, SelectedRows,
         change::{Change, Statuses},
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
@@ -66,24 +66,24 @@ impl Change for Timeout {
     fn plan(&self, cluster: &Snapshot, (): &()) -> Result<(Self::Plan, Preview), Failure> {
         let injection = Injection::new(cluster, self.faults(cluster)?)?;
         let group = if cluster.health.has_several_groups() { " in g1" } else { "" };
-        let question = format!("Let the election timeout of {}{group} expire now?", self.nodes.join(", "));
+        let prompt = format!("Let the election timeout of {}{group} expire now?", self.nodes.join(", "));
         let note = match cluster.health.first().leader {
             Some(_) => "The other nodes refuse their votes while they hear the leader.",
             None => "The first node to get the votes of a majority becomes the leader.",
         };
-        Ok((injection, Preview { note: note.into(), ..Preview::new(question, cluster.quorum(), cluster.quorum()) }))
+        Ok((injection, Preview { note: note.into(), ..Preview::new(prompt, cluster.quorum(), cluster.quorum()) }))
     }
 
     async fn apply(&self, injection: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        injection.set(&context.target()?, TIMEOUT).await?;
+        injection.inject(&context.target()?, TIMEOUT).await?;
         let text = format!("election timeout expires now: {}", self.nodes.join(", "));
         Ok(Outcome::of_nodes(&self.nodes, text))
     }
 }
 
 impl ForRows for Timeout {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Ok(Timeout { nodes: chosen.nodes()? })
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        Ok(Timeout { nodes: selected_rows.nodes()? })
     }
 
     fn arguments(&self) -> Vec<String> {

@@ -146,7 +146,7 @@ fn node_row(snapshot: &Snapshot, node: &Node) -> Option<Row> {
     let groups = snapshot.health.groups();
     let id = node.id?;
     let replicas = groups.iter().filter(|group| group.replicas.contains(&id)).count();
-    let life = match node.status() {
+    let liveness = match node.status() {
         Some(_) => "up",
         None if snapshot.is_removed(node.id) => "removed",
         None if snapshot.most_applied()?.dead.contains(&id.0) => "dead",
@@ -154,10 +154,10 @@ fn node_row(snapshot: &Snapshot, node: &Node) -> Option<Row> {
     };
     let drain = snapshot.draining().contains(&id.0).then_some(if replicas == 0 { ", drained" } else { ", draining" });
     let leaders = groups.iter().filter(|group| group.leader == Some(id)).count();
-    let shown = Row::new(&id)
+    let row = Row::new(&id)
         .name("node", &node.name)
         .field("zone", node.status().map(|status| &*status.zone))
         .field("replicas", replicas as u64)
         .field("leaders", leaders as u64);
-    Some(shown.field("state", format!("{life}{}", drain.unwrap_or_default())))
+    Some(row.field("state", format!("{liveness}{}", drain.unwrap_or_default())))
 }

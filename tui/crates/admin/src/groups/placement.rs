@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// The width of each scheme's column, in characters.
-const COLUMN: usize = 22;
+const COLUMN_WIDTH: usize = 22;
 
 const NOTE: &str = "This is a calculation. Clusters use the table: see `raftdeck groups`.";
 
@@ -88,7 +88,7 @@ fn text(args: &Placement, schemes: &[Comparison; 3]) -> String {
         schemes,
         (0..nodes).map(label),
         [&format!("n{}", nodes + 1), &format!("n{nodes}")],
-        COLUMN,
+        COLUMN_WIDTH,
     );
     format!("nodes {nodes}, groups {groups}, replicas {replicas}, zones {zones}\n\n{table}\n{NOTE}")
 }

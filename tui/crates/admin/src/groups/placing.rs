@@ -20,7 +20,7 @@ use crate::{
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 /// Fetches the status of all nodes. Fails unless the cluster has several groups.
-pub async fn gather(target: &Target) -> Result<Snapshot, Failure> {
+pub async fn multi_group_snapshot(target: &Target) -> Result<Snapshot, Failure> {
     let snapshot = target.snapshot().await?;
     if !snapshot.health.has_several_groups() {
         return Err("this cluster has one group, and every node has a replica of it".into());
@@ -40,19 +40,19 @@ pub async fn change(target: &Target, change: Change) -> Result<u64, Failure> {
     Ok(target.client_of_caller()?.place(change, CALL_TIMEOUT).await?.index)
 }
 
-/// Polls the cluster, showing progress, until `look` returns [`Seen::Done`]. Ignores snapshots in which no node has
+/// Polls the cluster, showing progress, until `check` returns [`Seen::Done`]. Ignores snapshots in which no node has
 /// applied `index` yet.
 pub async fn until<T>(
     target: &Target,
     index: u64,
     timeout: Duration,
-    mut look: impl FnMut(&Snapshot) -> Result<Seen<T>, Failure>,
+    mut check: impl FnMut(&Snapshot) -> Result<Seen<T>, Failure>,
 ) -> Result<T, Failure> {
     let (mut printed, mut printed_at, progress) = (String::new(), Instant::now(), ProgressLine::new(&target.caller));
     poll::until(timeout, async || {
         let snapshot = target.ask().await.snapshot();
         let is_current = snapshot.statuses().any(|status| status.applied >= index);
-        let why = match is_current.then(|| look(&snapshot)).transpose()? {
+        let why = match is_current.then(|| check(&snapshot)).transpose()? {
             Some(Seen::NotYet(why)) => why,
             Some(done) => return Ok(done),
             None => "no node with the new placement answers".into(),

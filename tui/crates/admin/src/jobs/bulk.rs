@@ -63,7 +63,7 @@ impl Bulk {
     ) -> Result<(BulkReply, String), ClientError> {
         let started = Instant::now();
         let participle = self.action.participle();
-        let is_bound = !request.as_of.is_empty();
+        let is_limited_to_count = !request.as_of.is_empty();
         let total = self.count.as_ref().map(|count| count.jobs);
         let progress = ProgressLine::new(&context.out.caller);
         let show = |so_far: &BulkReply| progress.count(&format!("jobs {participle}"), so_far.done, total);
@@ -73,7 +73,7 @@ impl Bulk {
         // `skipped` includes the jobs that the node refused, which the caller reports. The rest have changed.
         match reply.skipped.saturating_sub(reply.refused) {
             0 => {}
-            changed if is_bound => text += &format!("; left {changed} that came or changed after the count"),
+            changed if is_limited_to_count => text += &format!("; left {changed} that came or changed after the count"),
             changed => text += &format!("; {changed} had changed meanwhile"),
         }
         Ok((reply, text))

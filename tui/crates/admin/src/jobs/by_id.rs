@@ -20,7 +20,7 @@ const PARALLEL_MAX: usize = 16;
 
 /// The result of looking up a job by its id.
 #[derive(Debug)]
-pub(crate) enum Found {
+pub(crate) enum JobLookup {
     /// The job, with its payload and result removed.
     Job(Box<Job>),
     /// The job does not exist. The node's message says whether it ever did.
@@ -29,20 +29,20 @@ pub(crate) enum Found {
     Unreadable,
 }
 
-impl Found {
+impl JobLookup {
     pub(crate) fn job(&self) -> Option<&Job> {
         match self {
-            Found::Job(job) => Some(job),
-            Found::Absent(_) | Found::Unreadable => None,
+            JobLookup::Job(job) => Some(job),
+            JobLookup::Absent(_) | JobLookup::Unreadable => None,
         }
     }
 
-    /// Returns the reason why an action on the job would be refused, if any. `of_job` decides for a job that exists.
-    pub(crate) fn refusal(&self, of_job: impl Fn(&Job) -> Option<String>) -> Option<String> {
+    /// Returns the reason why an action on the job would be refused, if any. `check_job` decides for a job that exists.
+    pub(crate) fn refusal(&self, check_job: impl Fn(&Job) -> Option<String>) -> Option<String> {
         match self {
-            Found::Job(job) => of_job(job),
-            Found::Absent(message) => Some(message.clone()),
-            Found::Unreadable => None,
+            JobLookup::Job(job) => check_job(job),
+            JobLookup::Absent(message) => Some(message.clone()),
+            JobLookup::Unreadable => None,
         }
     }
 }
@@ -57,28 +57,28 @@ pub(super) struct JobReport {
 
 /// Looks up jobs concurrently, and returns the results in the order of `ids`. Fails if the user lacks access or the
 /// cluster does not answer.
-pub(crate) async fn look_up(client: &Client, ids: &[u64]) -> Result<Vec<Found>, ClientError> {
+pub(crate) async fn look_up(client: &Client, ids: &[u64]) -> Result<Vec<JobLookup>, ClientError> {
     let get = async |id: &u64| match client.get(JobId(*id), 0, CALL_TIMEOUT).await.map(|reply| reply.job) {
         Ok(Some(job)) => {
-            Ok(Found::Job(Box::new(Job { payload: Default::default(), result: Default::default(), ..job })))
+            Ok(JobLookup::Job(Box::new(Job { payload: Default::default(), result: Default::default(), ..job })))
         }
-        Ok(None) => Ok(Found::Absent(format!("there is no job {id}"))),
-        Err(ClientError::Refused { code: Code::NotFound, message }) => Ok(Found::Absent(message)),
+        Ok(None) => Ok(JobLookup::Absent(format!("there is no job {id}"))),
+        Err(ClientError::Refused { code: Code::NotFound, message }) => Ok(JobLookup::Absent(message)),
         Err(error @ ClientError::Refused { code: Code::PermissionDenied | Code::Unauthenticated, .. }) => Err(error),
-        Err(ClientError::Refused { .. }) => Ok(Found::Unreadable),
+        Err(ClientError::Refused { .. }) => Ok(JobLookup::Unreadable),
         Err(error) => Err(error),
     };
     stream::iter(ids).map(get).buffered(PARALLEL_MAX).try_collect().await
 }
 
 /// Counts jobs by their state and queue.
-pub(crate) fn describe(jobs: &[Found]) -> String {
+pub(crate) fn describe(jobs: &[JobLookup]) -> String {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for found in jobs {
         let kind = match found {
-            Found::Job(job) => format!("{} in {}", job_state(job.state), job.queue),
-            Found::Absent(_) => "not found".to_owned(),
-            Found::Unreadable => "not readable".to_owned(),
+            JobLookup::Job(job) => format!("{} in {}", job_state(job.state), job.queue),
+            JobLookup::Absent(_) => "not found".to_owned(),
+            JobLookup::Unreadable => "not readable".to_owned(),
         };
         *counts.entry(kind).or_default() += 1;
     }

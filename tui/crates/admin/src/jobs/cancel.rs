@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     command::{
-        Change, Chosen, Context, ForRows, Preview, Statuses,
+        Change, Context, ForRows, Preview, SelectedRows, Statuses,
         execute::{ActionKind, Impact, Outcome, Roles, roles},
     },
     connect::CALL_TIMEOUT,
@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// A note for the preview, which explains why `retry` cannot fully undo a cancellation.
-pub(crate) const NO_WAY_BACK: &str =
+pub(crate) const NO_UNDO_NOTE: &str =
     "A later retry runs them at once, whenever they were due, unless retention has deleted them.";
 
 #[derive(Clone, Debug, PartialEq, Args)]
@@ -47,11 +47,11 @@ impl Change for Cancel {
 
     fn plan(&self, _: &Snapshot, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
         let (plan, mut preview) = selected.plan(&self.jobs, "cancelled, and not run again", |found| {
-            found.refusal(|job| too_late(job.id, job.state()))
+            found.refusal(|job| already_finished_error(job.id, job.state()))
         })?;
         preview.note = format!(
-            "{} A running job ends when its worker learns of it. {NO_WAY_BACK}",
-            plan.dependents.if_cancelled()
+            "{} A running job ends when its worker learns of it. {NO_UNDO_NOTE}",
+            plan.dependents.describe_cancellation()
         );
         Ok((plan, preview))
     }
@@ -67,8 +67,8 @@ impl Change for Cancel {
 }
 
 impl ForRows for Cancel {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        let jobs = Selection::of_objects(BulkAction::Cancel, &chosen.objects)?;
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Cancel, &selected_rows.objects)?;
         Ok(Cancel { jobs })
     }
 
@@ -78,9 +78,9 @@ impl ForRows for Cancel {
 }
 
 /// Returns an error message if the job has already completed or been discarded, and so cannot be cancelled.
-fn too_late(id: u64, state: JobState) -> Option<String> {
-    let is_over = matches!(state, JobState::Completed | JobState::Discarded);
-    is_over.then(|| format!("job {id} already {}", job_state(state.into())))
+fn already_finished_error(id: u64, state: JobState) -> Option<String> {
+    let is_finished = matches!(state, JobState::Completed | JobState::Discarded);
+    is_finished.then(|| format!("job {id} already {}", job_state(state.into())))
 }
 
 async fn cancel(client: &Client, id: u64) -> Result<Outcome, String> {
@@ -90,7 +90,7 @@ async fn cancel(client: &Client, id: u64) -> Result<Outcome, String> {
         JobState::Running => format!("job {id} is running: its worker is asked to stop"),
         _ => format!("job {id} {state}"),
     };
-    let failed = too_late(id, reply.state());
+    let failed = already_finished_error(id, reply.state());
     let report = by_id::JobReport { id, state, index: reply.index };
     Ok(Outcome { failed, ..Outcome::new(&report, text) })
 }

@@ -9,15 +9,15 @@ use raftdeck_shared::{
 };
 
 use super::{
-    by_id::{self, Found},
-    cancel::NO_WAY_BACK,
+    by_id::{self, JobLookup},
+    cancel::NO_UNDO_NOTE,
     selected::{Jobs, JobsPlan, Scope, Selected},
     selection::Selection,
     text::{job_error, job_state},
 };
 use crate::{
     command::{
-        Change, Chosen, Context, ForRows, Preview, Statuses,
+        Change, Context, ForRows, Preview, SelectedRows, Statuses,
         execute::{ActionKind, Impact, Outcome, Roles, roles},
     },
     connect::CALL_TIMEOUT,
@@ -46,7 +46,7 @@ impl Change for Suspend {
         let (plan, mut preview) =
             selected.plan(&self.jobs, "suspended: they do not start", |found| refusal(BulkAction::Suspend, found))?;
         preview.note = "Later jobs with the same key may overtake them.".into();
-        if all_wait_for_their_time(selected, JobState::Scheduled) {
+        if none_is_due(selected, JobState::Scheduled) {
             preview = preview.with_undo(&[vec!["unsuspend".to_owned()], self.jobs.words()].concat());
         }
         Ok((plan, preview))
@@ -58,8 +58,8 @@ impl Change for Suspend {
 }
 
 impl ForRows for Suspend {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        let jobs = Selection::of_objects(BulkAction::Suspend, &chosen.objects)?;
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Suspend, &selected_rows.objects)?;
         Ok(Suspend { jobs })
     }
 
@@ -91,7 +91,7 @@ impl Change for Unsuspend {
             refusal(BulkAction::Unsuspend, found)
         })?;
         preview.note = "They start after the jobs that are available already.".into();
-        if all_wait_for_their_time(selected, JobState::Suspended) {
+        if none_is_due(selected, JobState::Suspended) {
             preview = preview.with_undo(&[vec!["suspend".to_owned()], self.jobs.words()].concat());
         }
         Ok((plan, preview))
@@ -103,8 +103,8 @@ impl Change for Unsuspend {
 }
 
 impl ForRows for Unsuspend {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        let jobs = Selection::of_objects(BulkAction::Unsuspend, &chosen.objects)?;
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Unsuspend, &selected_rows.objects)?;
         Ok(Unsuspend { jobs })
     }
 
@@ -135,8 +135,8 @@ impl Change for Terminate {
         let (plan, mut preview) =
             selected.plan(&self.jobs, "cancelled at once", |found| refusal(BulkAction::Terminate, found))?;
         preview.note = format!(
-            "{} A worker continues until its next heartbeat, and its result is refused. {NO_WAY_BACK}",
-            plan.dependents.if_cancelled()
+            "{} A worker continues until its next heartbeat, and its result is refused. {NO_UNDO_NOTE}",
+            plan.dependents.describe_cancellation()
         );
         Ok((plan, preview))
     }
@@ -147,8 +147,8 @@ impl Change for Terminate {
 }
 
 impl ForRows for Terminate {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        let jobs = Selection::of_objects(BulkAction::Terminate, &chosen.objects)?;
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Terminate, &selected_rows.objects)?;
         Ok(Terminate { jobs })
     }
 
@@ -159,7 +159,7 @@ impl ForRows for Terminate {
 
 /// Returns true if all jobs were selected by id, are in `state` and are not due yet. Only then can the opposite command
 /// undo the change: a due job would start or lose its place, and a filter would also match other jobs.
-fn all_wait_for_their_time(selected: &Selected, state: JobState) -> bool {
+fn none_is_due(selected: &Selected, state: JobState) -> bool {
     let Jobs::ById { found, read_at_ms } = &selected.jobs else { return false };
     let waits = |job: &Job| job.state() == state && job.run_at_ms > *read_at_ms;
     found.iter().all(|found| found.job().is_some_and(waits))
@@ -167,7 +167,7 @@ fn all_wait_for_their_time(selected: &Selected, state: JobState) -> bool {
 
 /// Predicts why the node would refuse the action: the job does not exist, or is in a state that the action does not
 /// apply to.
-fn refusal(change: BulkAction, found: &Found) -> Option<String> {
+fn refusal(change: BulkAction, found: &JobLookup) -> Option<String> {
     found.refusal(|job| {
         let state = states::from_number(job.state)?;
         if change.states().contains(&state) {

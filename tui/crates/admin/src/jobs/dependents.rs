@@ -13,7 +13,7 @@ use raftdeck_shared::{
 };
 
 use super::{
-    by_id::{self, Found},
+    by_id::{self, JobLookup},
     selection::Selection,
 };
 use crate::{
@@ -44,7 +44,7 @@ impl Dependents {
     const NONE: Dependents = Dependents::Counted { jobs: 0, expired: 0 };
 
     /// Returns a sentence about what happens to the dependents if the selected jobs are cancelled.
-    pub(crate) fn if_cancelled(self) -> String {
+    pub(crate) fn describe_cancellation(self) -> String {
         let effect = "cancelled too, unless submitted with --if-failed run or only";
         match self {
             Dependents::Counted { jobs: 0, .. } => "No other job depends on them.".to_owned(),
@@ -56,7 +56,7 @@ impl Dependents {
     /// Appends the number of dependents, if any, to the outcome of a cancellation.
     pub(crate) fn add_to(self, mut outcome: Outcome) -> Outcome {
         if matches!(self, Dependents::Counted { jobs: 1.., .. }) && !outcome.text.is_empty() {
-            outcome.text += &format!("\n{}", self.if_cancelled());
+            outcome.text += &format!("\n{}", self.describe_cancellation());
         }
         outcome
     }
@@ -82,7 +82,7 @@ async fn read_and_count(selection: &Selection, action: BulkAction, target: &Targ
     // Start with the jobs that were selected by id. Cancelling a job that has already finished affects no dependents.
     let mut parents = Vec::new();
     for found in by_id::look_up(&client, &selection.ids).await? {
-        if let Found::Job(job) = found
+        if let JobLookup::Job(job) = found
             && (is_retry || job.finished_at_ms.is_none())
         {
             parents.push(*job);
@@ -143,13 +143,13 @@ fn descendants<'a>(parents: &[Job], candidates: &'a [Job]) -> Vec<&'a Job> {
     }
     let mut seen = parents.iter().map(|job| job.id).collect::<BTreeSet<_>>();
     let mut found = Vec::new();
-    let mut open = Vec::from_iter(parents);
-    while let Some(job) = open.pop() {
+    let mut to_visit = Vec::from_iter(parents);
+    while let Some(job) = to_visit.pop() {
         for name in job.awaited_as() {
             for child in children.remove(&*name).unwrap_or_default() {
                 if seen.insert(child.id) {
                     found.push(child);
-                    open.push(child);
+                    to_visit.push(child);
                 }
             }
         }

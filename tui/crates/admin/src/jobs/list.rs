@@ -154,7 +154,7 @@ pub fn row(job: &Job, now_ms: u64) -> Row {
         .toned("submitted", Value::Time(job.submitted_at_ms), Tone::Dim)
         .field("due", job_due_ms(job).map(Value::Age))
         .toned("ran", ran_ms.map(Value::Span), tone)
-        .field("worker, error", remarks(job))
+        .field("worker, error", status_summary(job))
         .of(ObjectId::Job(job.id))
         .leading_to(similar)
         .paused(job.state() == wire::JobState::Suspended)
@@ -166,7 +166,7 @@ pub fn row(job: &Job, now_ms: u64) -> Row {
 }
 
 /// Summarises a job's progress, its worker, what it waits for, and its latest log line or error.
-fn remarks(job: &Job) -> String {
+fn status_summary(job: &Job) -> String {
     // Show progress only while the job is running, which we can tell from its lease token.
     let progress = job.progress.clone().filter(|_| job.token.is_some()).unwrap_or_default();
     let after = match job_state(job.state) {

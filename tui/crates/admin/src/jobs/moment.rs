@@ -14,24 +14,24 @@ const UNIX_SECONDS: Range<u64> = 1_000_000_000..100_000_000_000;
 pub(crate) struct Moment {
     pub(crate) unix_ms: u64,
     /// Whether the value was a bare number that the user may have meant as a date or a time of day.
-    is_doubtful: bool,
+    is_ambiguous: bool,
 }
 
 impl FromStr for Moment {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Moment, String> {
-        let refusal = match moment::parse(text) {
-            Ok(unix_ms) => return Ok(Moment { unix_ms, is_doubtful: false }),
-            Err(refusal) => refusal,
+        let error = match moment::parse(text) {
+            Ok(unix_ms) => return Ok(Moment { unix_ms, is_ambiguous: false }),
+            Err(error) => error,
         };
         // The strict parser refused the text. Accept it anyway if it is a number that does not look like Unix seconds.
         match text.trim().parse() {
             // `+60` is no unix time, although Rust parses it as a number.
             Ok(unix_ms) if !UNIX_SECONDS.contains(&unix_ms) && !text.contains('+') => {
-                Ok(Moment { unix_ms, is_doubtful: true })
+                Ok(Moment { unix_ms, is_ambiguous: true })
             }
-            _ => Err(refusal),
+            _ => Err(error),
         }
     }
 }
@@ -39,7 +39,7 @@ impl FromStr for Moment {
 impl Moment {
     /// Returns a warning if the value of this option is doubtful.
     pub(crate) fn warning(self, option: &str) -> Option<String> {
-        if !self.is_doubtful {
+        if !self.is_ambiguous {
             return None;
         }
         Some(format!("{option} {} is read as unix milliseconds: {}", self.unix_ms, moment::rfc3339(self.unix_ms)))

@@ -6,9 +6,9 @@ use clap::{ArgMatches, Args, FromArgMatches, Id, parser::ValueSource};
 
 /// The clap ids (that is, the field names) of the arguments given on the command line.
 #[derive(Clone, Debug)]
-pub(crate) struct Named(BTreeSet<String>);
+pub(crate) struct GivenArgs(BTreeSet<String>);
 
-impl Named {
+impl GivenArgs {
     pub(crate) fn has(&self, id: &str) -> bool {
         self.0.contains(id)
     }
@@ -19,22 +19,22 @@ impl Named {
     }
 }
 
-impl FromArgMatches for Named {
-    fn from_arg_matches(given: &ArgMatches) -> Result<Self, clap::Error> {
-        let is_named = |id: &&str| given.value_source(id) == Some(ValueSource::CommandLine);
+impl FromArgMatches for GivenArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let is_given = |id: &&str| matches.value_source(id) == Some(ValueSource::CommandLine);
         // The global options of a parent command are among the ids, but cannot always be looked up.
-        let own = given.ids().map(Id::as_str).filter(|id| given.try_contains_id(id).is_ok());
-        Ok(Named(own.filter(is_named).map(str::to_owned).collect()))
+        let own = matches.ids().map(Id::as_str).filter(|id| matches.try_contains_id(id).is_ok());
+        Ok(GivenArgs(own.filter(is_given).map(str::to_owned).collect()))
     }
 
-    fn update_from_arg_matches(&mut self, given: &ArgMatches) -> Result<(), clap::Error> {
-        self.0.extend(Named::from_arg_matches(given)?.0);
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        self.0.extend(GivenArgs::from_arg_matches(matches)?.0);
         Ok(())
     }
 }
 
-/// `Named` adds no arguments of its own. It implements `Args` only so that a command can flatten it in.
-impl Args for Named {
+/// `GivenArgs` adds no arguments of its own. It implements `Args` only so that a command can flatten it in.
+impl Args for GivenArgs {
     fn augment_args(parser: clap::Command) -> clap::Command {
         parser
     }

@@ -7,7 +7,7 @@ use raftdeck_jobs::{IfExists, IfFailed, limits};
 use raftdeck_shared::wire::{After, NewJob, Unique};
 use raftdeck_text::{ms, values};
 
-use super::named::Named;
+use super::named::GivenArgs;
 use crate::failure::Failure;
 
 #[derive(Clone, Debug, Args)]
@@ -106,7 +106,7 @@ impl JobArgs {
             idempotency_key: String::new(),
             fence: None,
         };
-        runnable(job)
+        check_runnable(job)
     }
 
     /// Returns the job's dependencies on other jobs and on batches. They all share the `--if-failed` policy.
@@ -125,7 +125,7 @@ impl JobArgs {
 }
 
 /// Refuses a job that expires before it is due.
-fn runnable(job: NewJob) -> Result<NewJob, Failure> {
+fn check_runnable(job: NewJob) -> Result<NewJob, Failure> {
     if job.expires_before_due(values::now_ms()) {
         let expires = values::format_duration(Duration::from_millis(job.expires_ms.unwrap_or_default()));
         return Err(Failure::Usage(format!(
@@ -136,37 +136,37 @@ fn runnable(job: NewJob) -> Result<NewJob, Failure> {
 }
 
 /// Merges a schedule's job: takes the options that the user gave from `new`, and all others from `old`.
-pub(crate) fn merge_job(named: &Named, mut new: NewJob, old: NewJob) -> Result<NewJob, Failure> {
+pub(crate) fn merge_job(given: &GivenArgs, mut new: NewJob, old: NewJob) -> Result<NewJob, Failure> {
     // Unless the user gave `--if-failed`, the new dependencies inherit the policy of the old ones.
-    if let Some(kept) = old.after.first().filter(|_| !named.has("if_failed")) {
+    if let Some(old_dependency) = old.after.first().filter(|_| !given.has("if_failed")) {
         for after in &mut new.after {
-            after.if_failed.clone_from(&kept.if_failed);
+            after.if_failed.clone_from(&old_dependency.if_failed);
         }
     }
-    runnable(NewJob {
-        handler: named.pick("handler", new.handler, old.handler),
-        payload: named.pick("payload", new.payload, old.payload),
-        queue: named.pick("queue", new.queue, old.queue),
-        priority: named.pick("priority", new.priority, old.priority),
-        max_attempts: named.pick("max_attempts", new.max_attempts, old.max_attempts),
-        timeout_ms: named.pick("timeout", new.timeout_ms, old.timeout_ms),
-        retry_delay_ms: named.pick("retry_delay", new.retry_delay_ms, old.retry_delay_ms),
-        delay_ms: named.pick("delay", new.delay_ms, old.delay_ms),
-        events: named.pick("after_event", new.events, old.events),
-        key: named.pick("key", new.key, old.key),
-        weight: named.pick("weight", new.weight, old.weight),
-        batch: named.pick("batch", new.batch, old.batch),
-        needs: named.pick("needs", new.needs, old.needs),
-        expires_ms: named.pick("expires", new.expires_ms, old.expires_ms),
-        suspended: named.pick("suspended", new.suspended, old.suspended),
-        allow_unknown_handler: named.pick(
+    check_runnable(NewJob {
+        handler: given.pick("handler", new.handler, old.handler),
+        payload: given.pick("payload", new.payload, old.payload),
+        queue: given.pick("queue", new.queue, old.queue),
+        priority: given.pick("priority", new.priority, old.priority),
+        max_attempts: given.pick("max_attempts", new.max_attempts, old.max_attempts),
+        timeout_ms: given.pick("timeout", new.timeout_ms, old.timeout_ms),
+        retry_delay_ms: given.pick("retry_delay", new.retry_delay_ms, old.retry_delay_ms),
+        delay_ms: given.pick("delay", new.delay_ms, old.delay_ms),
+        events: given.pick("after_event", new.events, old.events),
+        key: given.pick("key", new.key, old.key),
+        weight: given.pick("weight", new.weight, old.weight),
+        batch: given.pick("batch", new.batch, old.batch),
+        needs: given.pick("needs", new.needs, old.needs),
+        expires_ms: given.pick("expires", new.expires_ms, old.expires_ms),
+        suspended: given.pick("suspended", new.suspended, old.suspended),
+        allow_unknown_handler: given.pick(
             "allow_unknown_handler",
             new.allow_unknown_handler,
             old.allow_unknown_handler,
         ),
         after: if new.after.is_empty() { old.after } else { new.after },
         unique: match (new.unique, old.unique) {
-            (Some(new), Some(old)) => Some(merge_unique(named, new, old)),
+            (Some(new), Some(old)) => Some(merge_unique(given, new, old)),
             (new, old) => new.or(old),
         },
         // A schedule cannot have these.
@@ -179,9 +179,9 @@ pub(crate) fn merge_job(named: &Named, mut new: NewJob, old: NewJob) -> Result<N
 
 /// Merges the uniqueness options. `--unique-until` and `--unique-for` exclude each other, so giving either of them
 /// replaces both old values.
-fn merge_unique(named: &Named, new: Unique, old: Unique) -> Unique {
-    let if_exists = named.pick("if_exists", new.if_exists, old.if_exists);
-    if named.has("unique_until") || named.has("unique_for") {
+fn merge_unique(given: &GivenArgs, new: Unique, old: Unique) -> Unique {
+    let if_exists = given.pick("if_exists", new.if_exists, old.if_exists);
+    if given.has("unique_until") || given.has("unique_for") {
         Unique { if_exists, ..new }
     } else {
         Unique { key: new.key, if_exists, ..old }

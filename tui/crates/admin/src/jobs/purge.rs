@@ -17,14 +17,14 @@ use tonic::Code;
 
 use super::{
     bulk::Bulk,
-    by_id::{self, Found},
+    by_id::{self, JobLookup},
     selected::{JobsPlan, Scope, Selected},
     selection::Selection,
     text::job_state,
 };
 use crate::{
     command::{
-        Change, Chosen, Context, ForRows, Preview, Statuses,
+        Change, Context, ForRows, Preview, SelectedRows, Statuses,
         execute::{ActionKind, Impact, Outcome, Roles, roles},
     },
     connect::CALL_TIMEOUT,
@@ -50,7 +50,7 @@ impl Change for Purge {
     }
 
     fn plan(&self, _: &Snapshot, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
-        let refusal = |found: &Found| match found.job() {
+        let refusal = |found: &JobLookup| match found.job() {
             Some(job) if job.finished_at_ms.is_none() => Some(not_finished(&[job.id])),
             _ => None,
         };
@@ -64,14 +64,14 @@ impl Change for Purge {
         let client = context.target()?.client_of_caller()?;
         match &plan.scope {
             Scope::Ids(ids) => delete(&client, ids).await,
-            Scope::Matching(bulk) => self.all(bulk, &client, context).await,
+            Scope::Matching(bulk) => self.purge_matching(bulk, &client, context).await,
         }
     }
 }
 
 impl ForRows for Purge {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        let jobs = Selection::of_objects(BulkAction::Purge, &chosen.objects)?;
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Purge, &selected_rows.objects)?;
         Ok(Purge { jobs })
     }
 
@@ -82,7 +82,7 @@ impl ForRows for Purge {
 
 impl Purge {
     /// Deletes all jobs that match the filter.
-    async fn all(&self, bulk: &Bulk, client: &Client, context: &Context) -> Result<Outcome, Failure> {
+    async fn purge_matching(&self, bulk: &Bulk, client: &Client, context: &Context) -> Result<Outcome, Failure> {
         let request = bulk.request(context);
         // A plain purge cannot be restricted to the jobs that the preview counted, so `as_of` rules it out.
         let plain = if request.as_of.is_empty() { self.plain_purge() } else { None };
@@ -164,8 +164,9 @@ async fn delete(client: &Client, ids: &[u64]) -> Result<Outcome, Failure> {
     // report which ones did not exist.
     let ids = Vec::from_iter(ids.iter().copied().collect::<BTreeSet<_>>());
     let found = by_id::look_up(client, &ids).await?;
-    let absent =
-        Vec::from_iter(ids.iter().zip(found).filter(|(_, found)| matches!(found, Found::Absent(_))).map(|(id, _)| *id));
+    let absent = Vec::from_iter(
+        ids.iter().zip(found).filter(|(_, found)| matches!(found, JobLookup::Absent(_))).map(|(id, _)| *id),
+    );
     let unfinished = client.call(DeleteRequest { ids: ids.clone(), session: None }, CALL_TIMEOUT).await?.unfinished;
     let failed = (!unfinished.is_empty()).then(|| not_finished(&unfinished));
     let purged = ids.len().saturating_sub(unfinished.len() + absent.len());

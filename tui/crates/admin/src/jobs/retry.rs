@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     command::{
-        Change, Chosen, Context, ForRows, Preview, Statuses,
+        Change, Context, ForRows, Preview, SelectedRows, Statuses,
         execute::{ActionKind, Impact, Outcome, Roles, roles},
     },
     connect::CALL_TIMEOUT,
@@ -74,15 +74,15 @@ impl Change for Retry {
     async fn apply(&self, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
         let client = context.target()?.client_of_caller()?;
         match &plan.scope {
-            Scope::Ids(ids) => Ok(by_id::each(ids, async |id| self.one(&client, id).await).await),
-            Scope::Matching(bulk) => self.all(bulk, &client, context).await,
+            Scope::Ids(ids) => Ok(by_id::each(ids, async |id| self.retry_one(&client, id).await).await),
+            Scope::Matching(bulk) => self.retry_matching(bulk, &client, context).await,
         }
     }
 }
 
 impl ForRows for Retry {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        let jobs = Selection::of_objects(BulkAction::Retry, &chosen.objects)?;
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Retry, &selected_rows.objects)?;
         Ok(Retry { jobs, rate: DEFAULT_RATE, dependents: false, force: false })
     }
 
@@ -144,7 +144,7 @@ impl Retry {
     }
 
     /// Retries a single job by its id, and describes the result.
-    async fn one(&self, client: &Client, id: u64) -> Result<Outcome, String> {
+    async fn retry_one(&self, client: &Client, id: u64) -> Result<Outcome, String> {
         let failed = |error| job_error(id, &error);
         let (reply, revived) = self.call(client, id).await.map_err(failed)?;
         let RetryReply { state, index, changed, ref refused, overrode } = reply;
@@ -172,11 +172,11 @@ impl Retry {
     }
 
     /// Retries all jobs that match the filter, at the given rate.
-    async fn all(&self, bulk: &Bulk, client: &Client, context: &Context) -> Result<Outcome, Failure> {
+    async fn retry_matching(&self, bulk: &Bulk, client: &Client, context: &Context) -> Result<Outcome, Failure> {
         let Retry { rate, force, dependents, .. } = *self;
         let request = BulkRequest { rate, force, dependents, ..bulk.request(context) };
         if let Some(count) = &bulk.count {
-            self.tell_duration(count.jobs, context);
+            self.print_duration_estimate(count.jobs, context);
         }
         let (reply, mut text) = bulk.send(request, client, context).await?;
         if dependents {
@@ -193,7 +193,7 @@ impl Retry {
     }
 
     /// Tells the user how long the retry will take at this rate, if that is a second or more.
-    fn tell_duration(&self, jobs: u64, context: &Context) {
+    fn print_duration_estimate(&self, jobs: u64, context: &Context) {
         if let seconds @ 1.. = jobs / u64::from(self.rate) {
             let duration = format_duration(Duration::from_secs(seconds));
             context

@@ -6,7 +6,7 @@ use raftdeck_shared::{
 };
 use raftdeck_text::{count, span_ms};
 
-use super::{by_id::Found, dependents::Dependents, selected::Jobs, text::count_jobs};
+use super::{by_id::JobLookup, dependents::Dependents, selected::Jobs, text::count_jobs};
 use crate::command::Preview;
 
 /// Adds the number of expired jobs, and of jobs that are not due yet, to the preview.
@@ -40,9 +40,9 @@ pub(crate) fn add_timing(jobs: &Jobs, preview: &mut Preview) {
 }
 
 /// Counts the jobs that have expired or are not due yet. For a filter, the nodes compute these counts instead.
-fn timing_of(found: &[Found], now_ms: u64) -> JobTiming {
+fn timing_of(found: &[JobLookup], now_ms: u64) -> JobTiming {
     let mut timing = JobTiming::default();
-    for job in found.iter().filter_map(Found::job) {
+    for job in found.iter().filter_map(JobLookup::job) {
         let Some(state) = states::from_number(job.state) else { continue };
         // Our clock may be behind the cluster's clock. The current time cannot be earlier than a timestamp that the
         // cluster has already put on the job.
@@ -55,7 +55,9 @@ fn timing_of(found: &[Found], now_ms: u64) -> JobTiming {
 fn are_all_scheduled(jobs: &Jobs) -> bool {
     match jobs {
         Jobs::Unread => false,
-        Jobs::ById { found, .. } => found.iter().filter_map(Found::job).all(|job| job.state() == JobState::Scheduled),
+        Jobs::ById { found, .. } => {
+            found.iter().filter_map(JobLookup::job).all(|job| job.state() == JobState::Scheduled)
+        }
         Jobs::Counted { summary, .. } => summary.groups.iter().all(|group| group.state() == JobState::Scheduled),
     }
 }

@@ -11,7 +11,7 @@ use raftdeck_text::now_ms;
 
 use super::{
     bulk::{Bulk, Count},
-    by_id::{self, Found},
+    by_id::{self, JobLookup},
     dependents::{self, Dependents},
     filter, names,
     selection::Selection,
@@ -38,13 +38,13 @@ pub(crate) enum Jobs {
     /// The jobs were not read, either because no preview is shown or because the read failed.
     Unread,
     ById {
-        found: Vec<Found>,
+        found: Vec<JobLookup>,
         read_at_ms: u64,
     },
     Counted {
         summary: JobSummary,
         /// A message naming the groups that did not answer.
-        left_out: Option<String>,
+        unavailable_groups: Option<String>,
     },
 }
 
@@ -74,7 +74,7 @@ impl Selected {
             let read = Box::pin(read_jobs(selection, &query, context));
             // The preview of a retry or of `--older-than 0s` may contain warnings, so we also read the jobs when no
             // preview is shown.
-            let may_warn = action == BulkAction::Retry || selection.has_idle_filter();
+            let may_warn = action == BulkAction::Retry || selection.has_zero_age_filter();
             if may_warn { context.for_warning(read).await } else { context.for_preview(read).await }
         };
         let dependents = Box::pin(dependents::count(selection, action, &target));
@@ -88,7 +88,7 @@ impl Selected {
         &self,
         selection: &Selection,
         after: &str,
-        refusal: impl Fn(&Found) -> Option<String>,
+        refusal: impl Fn(&JobLookup) -> Option<String>,
     ) -> Result<(JobsPlan, Preview), Failure> {
         let (scope, mut preview) = if selection.is_by_id() {
             (Scope::Ids(selection.ids.clone()), self.preview_ids(&selection.ids, after, refusal))
@@ -96,14 +96,14 @@ impl Selected {
             let (bulk, preview) = self.plan_bulk(selection, after)?;
             (Scope::Matching(bulk), preview)
         };
-        if selection.has_idle_filter() {
+        if selection.has_zero_age_filter() {
             preview.warnings.push("--older-than is zero, so it excludes no job".to_owned());
         }
         preview.hints.extend_from_slice(&self.unknown_names);
         Ok((JobsPlan { scope, dependents: self.dependents }, preview))
     }
 
-    fn preview_ids(&self, ids: &[u64], after: &str, refusal: impl Fn(&Found) -> Option<String>) -> Preview {
+    fn preview_ids(&self, ids: &[u64], after: &str, refusal: impl Fn(&JobLookup) -> Option<String>) -> Preview {
         let Jobs::ById { found, .. } = &self.jobs else { return Preview::default() };
         let refusals = Vec::from_iter(found.iter().filter_map(refusal));
         let noun = if ids.len() == 1 { "job" } else { "jobs" };
@@ -125,12 +125,12 @@ impl Selected {
     fn plan_bulk(&self, selection: &Selection, after: &str) -> Result<(Bulk, Preview), Failure> {
         let query = selection.query(self.action)?;
         let mut bulk = Bulk { action: self.action, query, as_of: selection.as_of.clone(), count: None };
-        let Jobs::Counted { summary, left_out } = &self.jobs else { return Ok((bulk, Preview::default())) };
+        let Jobs::Counted { summary, unavailable_groups } = &self.jobs else { return Ok((bulk, Preview::default())) };
         bulk.count = Some(Count { jobs: summary.jobs, as_of: summary.as_of.clone() });
 
         let question = format!("{} {} with {}?", self.verb(), count_jobs(summary.jobs), bulk.query);
         let mut preview = Preview::new(question, describe(summary), after);
-        if let Some(groups) = left_out {
+        if let Some(groups) = unavailable_groups {
             preview.now += &format!("; {groups}");
         }
         // Record the count's `as_of` token, so that an equivalent command can be restricted to the jobs counted here.
@@ -156,8 +156,8 @@ async fn read_jobs(selection: &Selection, query: &Query, context: &Context) -> R
     }
     let request = ListRequest { query: query.to_string(), summary: true, ..Default::default() };
     let reply = filter::search(&client, request, &target.caller).await?;
-    let left_out = filter::describe_unavailable(&reply);
-    Ok(Jobs::Counted { summary: reply.summary.unwrap_or_default(), left_out })
+    let unavailable_groups = filter::describe_unavailable(&reply);
+    Ok(Jobs::Counted { summary: reply.summary.unwrap_or_default(), unavailable_groups })
 }
 
 /// Describes the largest error group, and counts the remaining jobs.

@@ -77,7 +77,7 @@ impl Selection {
     }
 
     /// Returns true for `--older-than 0s`, which excludes no job. Scripts use it to select all jobs.
-    pub(crate) fn has_idle_filter(&self) -> bool {
+    pub(crate) fn has_zero_age_filter(&self) -> bool {
         self.filter.older_than.is_some_and(|age| ms(age) == 0)
     }
 }

@@ -128,25 +128,26 @@ impl Report<'_> {
 }
 
 /// Width of the label column, in terminal cells.
-const LABEL: usize = 9;
+const LABEL_WIDTH: usize = 9;
 
 /// Describes a job with its history. Long payloads and outputs are cut.
 fn describe(job: &wire::Job) -> String {
     let wire::Job { id, priority, attempt, max_attempts, submit_index, .. } = job;
     let (state, handler, queue) = (job_state(job.state), plain(&job.handler), plain(&job.queue));
     let attempts = format!("attempt {attempt} of {max_attempts}, submitted at index {submit_index}");
-    let mut words = format!("job {id} {state}: handler {handler}, queue {queue}, priority {priority}, {attempts}");
-    let part = |bytes: &[u8], name: &str| excerpt(bytes, LABEL, &format!("raftdeck job {id} --{name}"));
-    let mut add = |label: &str, text: String| words += &format!("\n{label:LABEL$}{text}");
+    let mut description =
+        format!("job {id} {state}: handler {handler}, queue {queue}, priority {priority}, {attempts}");
+    let shorten = |bytes: &[u8], name: &str| excerpt(bytes, LABEL_WIDTH, &format!("raftdeck job {id} --{name}"));
+    let mut add = |label: &str, text: String| description += &format!("\n{label:LABEL_WIDTH$}{text}");
     if !job.wait_reason.is_empty() {
         add("waiting", plain(&job.wait_reason));
     }
     if let Some(at_ms) = job_due_ms(job) {
         add("runs at", Zone::Utc.whole(at_ms, now_ms()));
     }
-    add("payload", part(&job.payload, "payload"));
+    add("payload", shorten(&job.payload, "payload"));
     if let Some(bytes) = job_output(job) {
-        add("output", part(bytes, "output"));
+        add("output", shorten(bytes, "output"));
     }
     if let Some(token) = job.completed_token {
         add("token", token.to_string());
@@ -154,13 +155,13 @@ fn describe(job: &wire::Job) -> String {
     job_details(job).into_iter().for_each(|(label, text)| add(label, text));
     if !job.error.is_empty() {
         let lines = Vec::from_iter(job.error.trim_end().lines().map(|line| plain(&line.replace('\t', "    "))));
-        add("error", lines.join(&format!("\n{:LABEL$}", "")));
+        add("error", lines.join(&format!("\n{:LABEL_WIDTH$}", "")));
     }
     for wire::JobEvent { at_ms, index, attempt, what, note } in &job.history {
         let note = if note.is_empty() { String::new() } else { format!(": {}", plain(error_line(note))) };
-        words += &format!("\n{}  index {index}  attempt {attempt}  {}{note}", clock(*at_ms), plain(what));
+        description += &format!("\n{}  index {index}  attempt {attempt}  {}{note}", clock(*at_ms), plain(what));
     }
-    words
+    description
 }
 
 /// Extends a job's row with the fields for the console's detail page.
@@ -186,10 +187,10 @@ pub fn with_details(mut row: Row, job: &Job) -> Row {
         clean(&format!("+{after:<6} entry {:<7} attempt {:<3} {}  {note}", step.index, step.attempt, step.what))
     };
     // `payload_bytes` is the original size, so a shorter payload has been truncated.
-    let is_cut = job.payload_bytes > job.payload.len() as u64;
+    let is_truncated = job.payload_bytes > job.payload.len() as u64;
     row.field("history", Vec::from_iter(job.history.iter().map(step)).join("\n"))
         .toned("error", &*job.error, Tone::Bad)
-        .toned("cut", is_cut.then_some("the history keeps only the beginning of payload and output"), Tone::Warn)
+        .toned("cut", is_truncated.then_some("the history keeps only the beginning of payload and output"), Tone::Warn)
         .field("payload", Value::block(&job.payload))
         .toned("output", Value::block(&job.result), Tone::Good)
         .argument("content", Some(String::from_utf8_lossy(job_output(job).unwrap_or(&job.payload))))

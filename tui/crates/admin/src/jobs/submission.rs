@@ -24,7 +24,7 @@ use crate::{
 const ONCE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long the console's client waits, in real time, while the cluster's clock is stopped.
-const STANDSTILL_MAX: Duration = Duration::from_secs(3600);
+const STOPPED_CLOCK_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Submits a job the way an application does: follows redirects to the leader, and retries until it gets an answer or
 /// times out.
@@ -37,7 +37,7 @@ pub async fn with_retries(target: &Target, job: NewJob) -> Result<Submitted, Fai
     // In the console, the user can stop the cluster's clock. We then measure `limit` on that clock, and give the client
     // a real-time timeout that is long enough not to interfere.
     let outcome = if follows_clock(target) {
-        let submit = Box::pin(client.submit(job, STANDSTILL_MAX));
+        let submit = Box::pin(client.submit(job, STOPPED_CLOCK_TIMEOUT));
         time::timeout(target, limit, submit).await.unwrap_or_else(|| Err(no_reply(limit)))
     } else {
         client.submit(job, limit).await
@@ -126,7 +126,7 @@ impl Reporter {
 
 impl AttemptListener for Reporter {
     fn attempt_timeout_min(&self) -> Duration {
-        if follows_clock(&self.target) { STANDSTILL_MAX } else { Duration::ZERO }
+        if follows_clock(&self.target) { STOPPED_CLOCK_TIMEOUT } else { Duration::ZERO }
     }
 
     fn sent(&self, address: &str) {

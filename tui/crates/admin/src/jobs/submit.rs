@@ -142,7 +142,7 @@ impl Change for Submit {
             fence: self.fence.clone().map(Box::new),
             ..self.job.job(&self.handler, self.at.map(|at| at.unix_ms))?
         };
-        let files = files(self, &context.out)?;
+        let files = collect_files(self, &context.out)?;
         for (option, key) in [("--idempotency-key", &self.idempotency_key), ("--unique", &self.job.unique)] {
             if let (count @ 2.., Some(_)) = (files.len(), key) {
                 return Err(Failure::Usage(format!("{option} names one job, and {count} files are {count} jobs")));
@@ -151,7 +151,7 @@ impl Change for Submit {
         // Report a missing cluster before the user starts typing a payload on stdin.
         let target = context.target()?;
         template.payload = payload(self.payload.as_deref(), &context.out.caller)?;
-        let bulks = bulks(&files)?;
+        let bulks = split_into_bulks(&files)?;
         let waiting = context.for_preview(count_waiting(&target, &template, self.node.as_deref())).await?;
         Ok(Submission { template, bulks, waiting })
     }
@@ -195,9 +195,9 @@ async fn count_waiting(target: &Target, job: &NewJob, node: Option<&str>) -> Res
         return Err(format!("{node} is not reachable").into());
     }
     let health = &snapshot.health;
-    let holders = GroupSet::of_new_job(job, health.groups().len())?;
+    let candidate_groups = GroupSet::of_new_job(job, health.groups().len())?;
     // The job needs a quorum in at least one of the groups that could hold it. States are ordered from best to worst.
-    if !holders.iter().filter_map(|id| health.group(id)).any(|group| group.state < State::NoQuorum) {
+    if !candidate_groups.iter().filter_map(|id| health.group(id)).any(|group| group.state < State::NoQuorum) {
         return Err(format!("queue {} cannot accept jobs: there is no quorum", job.queue).into());
     }
     let queues =
@@ -216,7 +216,7 @@ async fn send(target: &Target, args: &Submit, submission: Submission, out: &Out)
             Some(node) => submission::once(target, node, template).await?,
             None => submission::with_retries(target, template).await?,
         };
-        return finish(&client, &[(submitted, None)], wait, out).await;
+        return print_results(&client, &[(submitted, None)], wait, out).await;
     }
     // With a single `--file`, we print only the job's id. Otherwise each id is followed by its file name.
     let is_single = args.bulk.is_empty() && file_count == 1;
@@ -224,7 +224,7 @@ async fn send(target: &Target, args: &Submit, submission: Submission, out: &Out)
     let (mut done, progress) = (0, ProgressLine::new(&target.caller));
     for bulk in bulks {
         progress.count("submitting jobs", done as u64, Some(file_count as u64));
-        let jobs = bulk.iter().map(|path| Ok(NewJob { payload: read(path)?, ..template.clone() }));
+        let jobs = bulk.iter().map(|path| Ok(NewJob { payload: read_payload_file(path)?, ..template.clone() }));
         let submitted = client.submit_bulk(jobs.collect::<Result<_, Failure>>()?, CALL_TIMEOUT).await;
         let submitted = submitted.map_err(|error| match done {
             0 => error.to_string(),
@@ -236,10 +236,10 @@ async fn send(target: &Target, args: &Submit, submission: Submission, out: &Out)
         waiting.extend(submitted.into_iter().zip(files));
         // Without `--wait`, print the ids now, so that the user has them even if a later request fails.
         if wait.is_none() {
-            finish(&client, &std::mem::take(&mut waiting), None, out).await?;
+            print_results(&client, &std::mem::take(&mut waiting), None, out).await?;
         }
     }
-    finish(&client, &waiting, wait, out).await
+    print_results(&client, &waiting, wait, out).await
 }
 
 pub(crate) fn refuse_stdin(payload: Option<&OsStr>) -> Result<(), Failure> {
@@ -278,14 +278,14 @@ fn too_large(bytes: u64) -> String {
     format!("payload is {bytes} bytes, the limit is {}", limits::PAYLOAD_BYTES_MAX)
 }
 
-fn read(path: &Path) -> Result<Bytes, Failure> {
+fn read_payload_file(path: &Path) -> Result<Bytes, Failure> {
     let read = fs::File::open(path).and_then(read_limited);
     let read = read.with_context(|| format!("cannot read {}", path.display()))?;
     read.map_err(|why| format!("{}: {why}", path.display()).into())
 }
 
 /// Returns all files to submit. A directory expands to its files, sorted by name, without recursing.
-fn files(args: &Submit, out: &Out) -> Result<Vec<PathBuf>, Failure> {
+fn collect_files(args: &Submit, out: &Out) -> Result<Vec<PathBuf>, Failure> {
     let mut files = args.file.clone();
     for path in &args.bulk {
         if !path.is_dir() {
@@ -295,16 +295,16 @@ fn files(args: &Submit, out: &Out) -> Result<Vec<PathBuf>, Failure> {
         let entries = fs::read_dir(path).and_then(Iterator::collect::<io::Result<Vec<_>>>);
         let entries = entries.with_context(|| format!("cannot read {}", path.display()))?;
         let all = entries.iter().map(fs::DirEntry::path).filter(|path| path.is_file());
-        let (mut inside, skipped): (Vec<_>, Vec<_>) = all.partition(|file| args.hidden || !is_hidden(file));
+        let (mut included, skipped): (Vec<_>, Vec<_>) = all.partition(|file| args.hidden || !is_hidden(file));
         if let Some(first) = skipped.iter().min() {
             let count = values::count(skipped.len(), "hidden file");
             out.warn(&format!("skipped {count}, such as {}; --hidden submits them", plain(&first.to_string_lossy())));
         }
-        if inside.is_empty() {
+        if included.is_empty() {
             return Err(format!("no file in {}", path.display()).into());
         }
-        inside.sort();
-        files.extend(inside);
+        included.sort();
+        files.extend(included);
     }
     // The console only reads regular files. A device could be its own terminal, and a read from a pipe cannot be
     // interrupted.
@@ -322,9 +322,9 @@ fn is_hidden(file: &Path) -> bool {
 }
 
 /// Splits the files into bulk requests, in order, making each as large as the limits allow.
-fn bulks(files: &[PathBuf]) -> Result<Vec<Vec<PathBuf>>, Failure> {
+fn split_into_bulks(files: &[PathBuf]) -> Result<Vec<Vec<PathBuf>>, Failure> {
     let mut bulks: Vec<Vec<PathBuf>> = Vec::new();
-    let mut room_bytes = 0;
+    let mut remaining_bytes = 0;
     for path in files {
         let metadata = fs::metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
         if metadata.is_dir() {
@@ -334,28 +334,28 @@ fn bulks(files: &[PathBuf]) -> Result<Vec<Vec<PathBuf>>, Failure> {
         if bytes > limits::PAYLOAD_BYTES_MAX as u64 {
             return Err(format!("{}: {}", path.display(), too_large(bytes)).into());
         }
-        // Add the file to the current request if it fits. `room_bytes` is the space that is left in that request.
+        // Add the file to the current request if it fits. `remaining_bytes` is the space that is left in that request.
         match bulks.last_mut() {
-            Some(bulk) if bulk.len() < limits::BULK_JOBS_MAX && bytes <= room_bytes => bulk.push(path.clone()),
+            Some(bulk) if bulk.len() < limits::BULK_JOBS_MAX && bytes <= remaining_bytes => bulk.push(path.clone()),
             _ => {
-                room_bytes = limits::BULK_BYTES_MAX as u64;
+                remaining_bytes = limits::BULK_BYTES_MAX as u64;
                 bulks.push(vec![path.clone()]);
             }
         }
-        room_bytes -= bytes;
+        remaining_bytes -= bytes;
     }
     Ok(bulks)
 }
 
 /// Prints the submitted jobs. With `wait`, waits for each and prints how it ended.
-async fn finish(
+async fn print_results(
     client: &Client,
     submitted: &[(Submitted, Option<PathBuf>)],
     wait: Option<Duration>,
     out: &Out,
 ) -> Result<(), Failure> {
     let deadline = wait.map(|timeout| Instant::now() + timeout);
-    let mut incomplete = None;
+    let mut first_failure = None;
     for (job, file) in submitted {
         let file = file.as_ref().map(|path| path.display().to_string());
         let label = file.as_ref().map_or_else(|| job.id.to_string(), |file| format!("{} {}", job.id, plain(file)));
@@ -381,10 +381,10 @@ async fn finish(
         })?;
         if job_output(&ended).is_none() {
             let cause = if ended.error.is_empty() { String::new() } else { format!(": {}", error_line(&ended.error)) };
-            incomplete.get_or_insert(format!("job {id} ended {state}{cause}"));
+            first_failure.get_or_insert(format!("job {id} ended {state}{cause}"));
         }
     }
-    incomplete.map_or(Ok(()), |message| Err(message.into()))
+    first_failure.map_or(Ok(()), |message| Err(message.into()))
 }
 
 #[derive(Serialize)]
@@ -469,12 +469,12 @@ mod tests {
         };
         let full: Vec<PathBuf> = (0..5).map(|i| file(&format!("full{i}"), limits::PAYLOAD_BYTES_MAX)).collect();
         let small = file("small", 1);
-        let sizes = |files: &[PathBuf]| bulks(files).unwrap().iter().map(Vec::len).collect::<Vec<_>>();
+        let sizes = |files: &[PathBuf]| split_into_bulks(files).unwrap().iter().map(Vec::len).collect::<Vec<_>>();
         assert_eq!(sizes(&full), [4, 1]);
         assert_eq!(sizes(&vec![small.clone(); 1001]), [1000, 1]);
         assert_eq!(sizes(&[&full[..4], std::slice::from_ref(&small)].concat()), [4, 1]);
         let large = file("large", limits::PAYLOAD_BYTES_MAX + 1);
         let expected = format!("{}: payload is 1048577 bytes, the limit is 1048576", large.display());
-        assert_eq!(bulks(&[small, large]).unwrap_err(), Failure::Refused(expected));
+        assert_eq!(split_into_bulks(&[small, large]).unwrap_err(), Failure::Refused(expected));
     }
 }

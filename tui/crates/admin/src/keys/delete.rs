@@ -16,8 +16,8 @@ use serde::Serialize;
 use super::range::Range;
 use crate::{
     command::{
-        ActionKind, Adjustable, Change, Chosen, Context, ForRows, Impact, Outcome, Preview, Roles, Statuses,
-        condition::changed_meanwhile, roles, words,
+        ActionKind, Adjustable, Change, Context, ForRows, Impact, Outcome, Preview, Roles, SelectedRows, Statuses,
+        condition::stale_confirmation, roles, words,
     },
     connect::InGroup,
     failure::Failure,
@@ -91,8 +91,8 @@ impl Change for Delete {
 }
 
 impl ForRows for Delete {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        let [ObjectId::Key(key)] = &chosen.objects[..] else { return Err(chosen.expected("one key")) };
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        let [ObjectId::Key(key)] = &selected_rows.objects[..] else { return Err(selected_rows.expected("one key")) };
         let key = match str::from_utf8(key) {
             Ok(text) if !text.contains('\0') => text.to_owned(),
             _ => return Err(format!("key {} is binary, so no command can name it", escaped(key)).into()),
@@ -139,7 +139,7 @@ impl Delete {
         let mut reply =
             keys.txn(pb::TxnRequest { compare: vec![is_older], success: vec![delete], failure: Vec::new() }).await?;
         if !reply.succeeded {
-            return Err(changed_meanwhile(if self.range.prefix { "the keys" } else { "the key" }));
+            return Err(stale_confirmation(if self.range.prefix { "the keys" } else { "the key" }));
         }
         match reply.responses.pop().and_then(|op| op.response) {
             Some(pb::response_op::Response::ResponseDeleteRange(done)) => Ok(done.deleted),

@@ -27,7 +27,7 @@ const GRACE: Duration = Duration::from_secs(5);
 const POLL_EVERY: Duration = Duration::from_millis(20);
 
 /// What a command holds while it runs.
-pub struct Hold<'a> {
+pub struct LockSpec<'a> {
     /// The key to hold. With a limit, the prefix of the keys of all holders and waiters.
     pub key: &'a str,
     /// Maximum number of concurrent holders; further commands wait. With `None`, we fail instead of waiting if the key
@@ -36,48 +36,51 @@ pub struct Hold<'a> {
     pub value: String,
     pub ttl: Duration,
     /// How messages to the user refer to it, such as `lock nightly`.
-    pub what: String,
+    pub description: String,
 }
 
 /// Acquires the lock or key, runs the command, and releases it again.
-pub async fn run(target: &Target, hold: &Hold<'_>, command: &[OsString]) -> Result<(), Failure> {
+pub async fn run(target: &Target, spec: &LockSpec<'_>, command: &[OsString]) -> Result<(), Failure> {
     let mut signals = Signals::listen()?;
-    let mut lock = Lock::new(&target.keys()?, hold.ttl).await?;
+    let mut lock = Lock::new(&target.keys()?, spec.ttl).await?;
     // Run the rest in an inner block, so that we release the lock below however the block ends.
-    let done = async {
-        let token = signals.or(&hold.what, take(&mut lock, hold)).await?;
-        let mut running = Running::start(command, token)?;
+    let result = async {
+        let token = signals.or(&spec.description, acquire(&mut lock, spec)).await?;
+        let mut running = RunningCommand::start(command, token)?;
         let status = tokio::select! {
             ended = running.child.wait() => ended?,
-            why = lock.lost() => return Err(format!("{} was lost: {why}", hold.what).into()),
+            why = lock.lost() => return Err(format!("{} was lost: {why}", spec.description).into()),
             why = signals.next() => {
                 // Stop the command gracefully, but kill it immediately if we lose the lock in the meantime.
                 tokio::select! { () = running.stop() => {}, _ = lock.lost() => {} }
-                return Err(format!("{}: {why}", hold.what).into());
+                return Err(format!("{}: {why}", spec.description).into());
             }
         };
         if status.success() { Ok(()) } else { Err(format!("{} ended with {status}", command[0].display()).into()) }
     };
-    let done = done.await;
+    let result = result.await;
     let _ = lock.release().await; // If this fails, the lease expires.
-    done
+    result
 }
 
 /// Acquires the lock or key, and returns the fencing token.
-async fn take(lock: &mut Lock, Hold { key, limit, value, what, .. }: &Hold<'_>) -> Result<i64, Failure> {
-    let on_wait = |keys: &[KeyValue]| print_to_stderr(&format!("waiting, {what} is held by {}", holders(keys)));
-    let taken = match limit {
+async fn acquire(
+    lock: &mut Lock,
+    LockSpec { key, limit, value, description, .. }: &LockSpec<'_>,
+) -> Result<i64, Failure> {
+    let on_wait = |keys: &[KeyValue]| print_to_stderr(&format!("waiting, {description} is held by {}", holders(keys)));
+    let acquired = match limit {
         Some(limit) => lock.acquire(key, value, *limit as usize, on_wait).await,
         None => lock.hold_key(key, value).await,
     };
-    taken.map_err(|error| match error {
+    acquired.map_err(|error| match error {
         LockError::OrdinaryKey(plain) => {
-            format!("{what} needs all keys below {key}/, but {plain} is an ordinary key").into()
+            format!("{description} needs all keys below {key}/, but {plain} is an ordinary key").into()
         }
         LockError::OtherLimit(other) => {
-            format!("{what} is held with the limit {other}, not {}", limit.unwrap_or(1)).into()
+            format!("{description} is held with the limit {other}, not {}", limit.unwrap_or(1)).into()
         }
-        LockError::Lost(why) => format!("{what} was lost: {why}").into(),
+        LockError::Lost(why) => format!("{description} was lost: {why}").into(),
         other => other.to_string().into(),
     })
 }
@@ -93,18 +96,18 @@ fn holders(keys: &[KeyValue]) -> String {
 
 /// A running command. Dropping this kills the command and all its descendants. We do not give the command its own
 /// process group, because it could then not read from the terminal.
-struct Running {
+struct RunningCommand {
     child: Child,
     /// The processes that we sent SIGTERM. We remember them because descendants cannot be found once the command has
     /// exited.
     terminated: Vec<Process>,
 }
 
-impl Running {
-    fn start(command: &[OsString], token: i64) -> Result<Running, Failure> {
+impl RunningCommand {
+    fn start(command: &[OsString], token: i64) -> Result<RunningCommand, Failure> {
         let child = Command::new(&command[0]).args(&command[1..]).env("FENCE_TOKEN", token.to_string()).spawn();
         let child = child.map_err(|error| format!("{}: {error}", command[0].display()))?;
-        Ok(Running { child, terminated: Vec::new() })
+        Ok(RunningCommand { child, terminated: Vec::new() })
     }
 
     /// Sends SIGTERM to the command and its descendants, and waits up to [`GRACE`] for them to exit.
@@ -122,10 +125,10 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningCommand {
     fn drop(&mut self) {
-        let left = self.terminated.iter().filter(|process| process.is_alive()).map(|process| process.pid);
-        with_descendants(left.chain(self.child.id())).iter().for_each(Process::kill);
+        let survivors = self.terminated.iter().filter(|process| process.is_alive()).map(|process| process.pid);
+        with_descendants(survivors.chain(self.child.id())).iter().for_each(Process::kill);
     }
 }
 

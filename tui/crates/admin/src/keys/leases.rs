@@ -4,7 +4,7 @@ use clap::Args;
 use raftdeck_shared::wire::LeaseRow;
 use serde::Serialize;
 
-use super::rows::{beyond_limit, locks_and_leases};
+use super::rows::{locks_and_leases, missing_if_truncated};
 use crate::{
     command::{Roles, roles},
     failure::Failure,
@@ -23,7 +23,7 @@ impl Resource for Leases {
 
     async fn read(&self, reader: &Reader) -> Result<Partial<Vec<Lease>>, Failure> {
         let summary = locks_and_leases(reader).await?;
-        let missing = beyond_limit("leases", summary.more_leases > 0);
+        let missing = missing_if_truncated("leases", summary.more_leases > 0);
         Ok(Partial { found: summary.leases.iter().map(Lease::of).collect(), missing })
     }
 

@@ -7,7 +7,7 @@ use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::client::KeyRange;
 use raftdeck_text::duration;
 
-use super::held::{self, Hold};
+use super::held::{self, LockSpec};
 use crate::{
     command::{ActionKind, Change, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Statuses, roles},
     connect::InGroup,
@@ -55,9 +55,9 @@ impl Change for Lock {
     async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let Lock { name, limit, ttl, group, command } = self;
         let target = &group.select(context.target()?).await?;
-        let (value, what) = (own_name(), format!("lock {name}"));
-        let hold = Hold { key: name, limit: Some(*limit), value, ttl: *ttl, what };
-        Outcome::after_handover(held::run(target, &hold, command).await)
+        let (value, description) = (own_name(), format!("lock {name}"));
+        let spec = LockSpec { key: name, limit: Some(*limit), value, ttl: *ttl, description };
+        Outcome::after_handover(held::run(target, &spec, command).await)
     }
 }
 
@@ -102,9 +102,9 @@ impl Change for Elect {
     async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let Elect { name, value, ttl, group, command } = self;
         let target = &group.select(context.target()?).await?;
-        let (value, what) = (value.clone().unwrap_or_else(own_name), format!("election {name}"));
-        let hold = Hold { key: name, limit: Some(1), value, ttl: *ttl, what };
-        Outcome::after_handover(held::run(target, &hold, command).await)
+        let (value, description) = (value.clone().unwrap_or_else(own_name), format!("election {name}"));
+        let spec = LockSpec { key: name, limit: Some(1), value, ttl: *ttl, description };
+        Outcome::after_handover(held::run(target, &spec, command).await)
     }
 }
 

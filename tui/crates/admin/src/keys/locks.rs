@@ -5,7 +5,7 @@ use raftdeck_shared::wire::LockRow;
 use raftdeck_text::tone::Tone;
 use serde::Serialize;
 
-use super::rows::{beyond_limit, key_id, locks_and_leases};
+use super::rows::{key_id, locks_and_leases, missing_if_truncated};
 use crate::{
     command::{Roles, roles},
     failure::Failure,
@@ -30,7 +30,7 @@ impl Resource for Locks {
 
     async fn read(&self, reader: &Reader) -> Result<Partial<Vec<Claim>>, Failure> {
         let summary = locks_and_leases(reader).await?;
-        let missing = beyond_limit("locks", summary.more_locks > 0 || summary.locks_unknown);
+        let missing = missing_if_truncated("locks", summary.more_locks > 0 || summary.locks_unknown);
         Ok(Partial { found: summary.locks.iter().map(Claim::of).collect(), missing })
     }
 

@@ -8,7 +8,7 @@ use raftdeck_shared::etcd::etcdserverpb::KeyValue;
 use raftdeck_text::{duration, excerpt::one_line};
 use serde::Serialize;
 
-use super::held::{self, Hold};
+use super::held::{self, LockSpec};
 use crate::{
     command::{ActionKind, Adjustable, Change, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
     connect::InGroup,
@@ -42,7 +42,7 @@ impl Put {
         Ok(keys.get(self.key.clone()).await?.unwrap_or_default())
     }
 
-    fn not_at(&self, revision: i64) -> Failure {
+    fn revision_mismatch(&self, revision: i64) -> Failure {
         format!("{} was not written: it is not at revision {revision}", self.key).into()
     }
 }
@@ -81,7 +81,7 @@ impl Change for Put {
         if let Some(wanted) = self.if_revision
             && wanted != old.mod_revision
         {
-            return Err(self.not_at(wanted));
+            return Err(self.revision_mismatch(wanted));
         }
         let exists = old.mod_revision > 0;
         if exists && !self.command.is_empty() {
@@ -95,21 +95,23 @@ impl Change for Put {
         Ok((Some(old.mod_revision), preview))
     }
 
-    async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+    async fn apply(&self, previewed_revision: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let target = self.group.select(context.target()?).await?;
         let key = &self.key;
         let value = self.value.clone();
         if !self.command.is_empty() {
-            let hold = Hold { key, limit: None, value, ttl: self.ttl, what: format!("key {key}") };
-            return Outcome::after_handover(held::run(&target, &hold, &self.command).await);
+            let spec = LockSpec { key, limit: None, value, ttl: self.ttl, description: format!("key {key}") };
+            return Outcome::after_handover(held::run(&target, &spec, &self.command).await);
         }
         let keys = target.keys()?;
         // If the user confirmed a preview, write only if the key is still at the revision that the preview showed.
         // `plan` has already checked that revision against `--if-revision`.
-        let condition = if context.is_confirmed() { shown } else { self.if_revision };
+        let condition = if context.is_confirmed() { previewed_revision } else { self.if_revision };
         let revision = match condition {
             None => keys.put(key.clone(), value).await?,
-            Some(revision) => keys.replace(key.clone(), value, revision).await?.ok_or_else(|| self.not_at(revision))?,
+            Some(revision) => {
+                keys.replace(key.clone(), value, revision).await?.ok_or_else(|| self.revision_mismatch(revision))?
+            }
         };
         Ok(Outcome::new(&Written { revision }, format!("{key} written at revision {revision}")))
     }

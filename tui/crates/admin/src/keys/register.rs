@@ -52,18 +52,18 @@ async fn send(mut node: KvClient<Channel>, call: Call) -> Result<Option<String>,
     let reply = match call {
         Call::Write(value) => {
             let put = PutRequest { key: KEY.into(), value: value.to_string().into(), ..PutRequest::default() };
-            node.put(needing_leader(put)).await?;
+            node.put(require_leader(put)).await?;
             return Ok(Some(value.to_string()));
         }
         Call::LocalRead => node.range(RangeRequest { serializable: true, ..read }).await,
-        Call::LinearizableRead => node.range(needing_leader(read)).await,
+        Call::LinearizableRead => node.range(require_leader(read)).await,
     };
     Ok(reply.map(Response::into_inner)?.kvs.pop().map(|found| plain(&String::from_utf8_lossy(&found.value))))
 }
 
 /// Marks a request so that a node without a leader refuses it. Otherwise the node would look for a leader through the
 /// API ports, bypassing any injected cut.
-fn needing_leader<T>(message: T) -> Request<T> {
+fn require_leader<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
     request

@@ -9,8 +9,8 @@ use serde::Serialize;
 use super::rows;
 use crate::{
     command::{
-        ActionKind, Adjustable, Change, Chosen, Condition, Context, ForRows, Impact, Outcome, Preview, Roles, Statuses,
-        roles,
+        ActionKind, Adjustable, Change, Condition, Context, ForRows, Impact, Outcome, Preview, Roles, SelectedRows,
+        Statuses, roles,
     },
     connect::{InGroup, Target},
     failure::Failure,
@@ -32,7 +32,7 @@ fn lease_id(text: &str) -> Result<i64, &'static str> {
 
 /// The keys of a lease.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Attached {
+pub enum LeaseKeys {
     Counted {
         keys: usize,
         first: String,
@@ -51,19 +51,21 @@ impl Change for Revoke {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const STATUSES: Statuses = Statuses::Unused;
 
-    type Facts = Option<Attached>;
-    type Plan = Option<Attached>;
+    type Facts = Option<LeaseKeys>;
+    type Plan = Option<LeaseKeys>;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        context.for_preview(async { attached(&self.group.select(context.target()?).await?, self.lease).await }).await
+        context
+            .for_preview(async { read_lease_keys(&self.group.select(context.target()?).await?, self.lease).await })
+            .await
     }
 
     fn plan(&self, _: &Snapshot, old: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let Some(old) = old else { return Ok((None, Preview::default())) };
         let now = match old {
-            Attached::Counted { keys: 0, .. } => "no keys".into(),
-            Attached::Counted { keys, first } => format!("{}; the first is {first}", count(*keys, "key")),
-            Attached::Unknown => "its keys are not counted: there are too many leases to search".into(),
+            LeaseKeys::Counted { keys: 0, .. } => "no keys".into(),
+            LeaseKeys::Counted { keys, first } => format!("{}; the first is {first}", count(*keys, "key")),
+            LeaseKeys::Unknown => "its keys are not counted: there are too many leases to search".into(),
         };
         let after = "the lease and its keys are gone; a lock that it held is free";
         Ok((Some(old.clone()), Preview::new(format!("Revoke lease {:x}?", self.lease), now, after)))
@@ -73,7 +75,7 @@ impl Change for Revoke {
         let target = self.group.select(context.target()?).await?;
         let lease = format!("{:x}", self.lease);
         let condition = Condition::if_confirmed(shown, context);
-        condition.check(&format!("the keys of lease {lease}"), attached(&target, self.lease)).await?;
+        condition.check(&format!("the keys of lease {lease}"), read_lease_keys(&target, self.lease)).await?;
         target.keys()?.revoke(self.lease).await?;
         Ok(Outcome::new(&Revoked { lease: &lease }, format!("lease {lease} revoked")))
     }
@@ -84,8 +86,10 @@ impl Change for Revoke {
 }
 
 impl ForRows for Revoke {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        let [ObjectId::Lease(lease)] = chosen.objects[..] else { return Err(chosen.expected("one lease")) };
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        let [ObjectId::Lease(lease)] = selected_rows.objects[..] else {
+            return Err(selected_rows.expected("one lease"));
+        };
         Ok(Revoke { lease, group: InGroup::default() })
     }
 
@@ -95,13 +99,13 @@ impl ForRows for Revoke {
 }
 
 /// Looks up the keys that are attached to a lease. Fails if the lease certainly does not exist.
-async fn attached(target: &Target, lease: i64) -> Result<Attached, Failure> {
+async fn read_lease_keys(target: &Target, lease: i64) -> Result<LeaseKeys, Failure> {
     let message =
         FindKeysRequest { words: vec![format!("{lease:x}")], without_keys: true, ..FindKeysRequest::default() };
     let found = rows::find(&Reader::of(target)?, target.group, message).await?;
     match found.leases.into_iter().find(|row| row.lease == lease) {
-        Some(row) => Ok(Attached::Counted { keys: usize::try_from(row.key_count)?, first: row.first_key }),
-        None if found.more_leases > 0 => Ok(Attached::Unknown),
+        Some(row) => Ok(LeaseKeys::Counted { keys: usize::try_from(row.key_count)?, first: row.first_key }),
+        None if found.more_leases > 0 => Ok(LeaseKeys::Unknown),
         None => Err(format!("there is no lease {lease:x}").into()),
     }
 }

@@ -22,8 +22,8 @@ pub async fn find(reader: &Reader, group: Option<GroupId>, message: FindKeysRequ
 }
 
 /// Returns a key's id, or `None` if the summary holds only a truncated key, which cannot identify it.
-pub(super) fn key_id(whole: &[u8]) -> Option<ObjectId> {
-    (!whole.is_empty()).then(|| ObjectId::Key(whole.to_vec()))
+pub(super) fn key_id(full_key: &[u8]) -> Option<ObjectId> {
+    (!full_key.is_empty()).then(|| ObjectId::Key(full_key.to_vec()))
 }
 
 /// Builds a key's row. `key.key` and `key.value` are shortened for display. The `whole_` fields hold the exact bytes,
@@ -43,15 +43,15 @@ pub fn key_row(key: &KeyRow) -> Row {
         .field("lease", (key.lease != 0).then(|| format!("{:x}", key.lease)))
         .field("value", value.map_or_else(|| key.value.clone(), |value| clean(&escaped(value))))
         .of(key_id(&key.whole_key))
-        .argument("key", word(&key.whole_key))
-        .argument("copy", word(&key.whole_key))
-        .argument("value", value.and_then(word))
+        .argument("key", form_text(&key.whole_key))
+        .argument("copy", form_text(&key.whole_key))
+        .argument("value", value.and_then(form_text))
         .argument("if-revision", Some(key.modified))
         .argument("not editable", refusal)
 }
 
 /// Returns the bytes as text for a form field, or `None` if they are empty or binary.
-fn word(bytes: &[u8]) -> Option<&str> {
+fn form_text(bytes: &[u8]) -> Option<&str> {
     str::from_utf8(bytes).ok().filter(|text| !text.is_empty() && !text.contains('\0'))
 }
 
@@ -61,6 +61,6 @@ pub(super) async fn locks_and_leases(reader: &Reader) -> Result<KeysSummary, Fai
 }
 
 /// Reports the remaining `things` as missing if the node truncated its list.
-pub(super) fn beyond_limit(things: &str, has_more: bool) -> Vec<Missing> {
+pub(super) fn missing_if_truncated(things: &str, has_more: bool) -> Vec<Missing> {
     Vec::from_iter(has_more.then(|| Missing::new(&format!("further {things}"), "a node lists only the first ones")))
 }

@@ -8,7 +8,7 @@ use raftdeck_cluster::snapshot::Node;
 use raftdeck_shared::wire::{KeysSummary, SummarizeKeysRequest};
 use serde::Serialize;
 
-use super::rows::beyond_limit;
+use super::rows::missing_if_truncated;
 use crate::{
     command::{Roles, roles},
     failure::Failure,
@@ -43,7 +43,7 @@ impl Resource for Watches {
                 Err(why) => missing.push(Missing::new(&node.name, why)),
             }
         }
-        missing.extend(beyond_limit("watches", summaries.iter().any(|(_, summary)| summary.more_watchers > 0)));
+        missing.extend(missing_if_truncated("watches", summaries.iter().any(|(_, summary)| summary.more_watchers > 0)));
         Ok(Partial { found: Watched::of_all(summaries), missing })
     }
 
@@ -63,13 +63,13 @@ pub struct Watched {
 impl Watched {
     /// Merges the watches from pairs of node name and summary.
     pub fn of_all<'a>(summaries: impl IntoIterator<Item = (&'a str, &'a KeysSummary)>) -> Vec<Watched> {
-        let mut spans: BTreeMap<&str, BTreeMap<String, u64>> = BTreeMap::new();
+        let mut ranges: BTreeMap<&str, BTreeMap<String, u64>> = BTreeMap::new();
         for (node, summary) in summaries {
             for row in &summary.watches {
-                spans.entry(&row.span).or_default().insert(node.to_owned(), row.watchers);
+                ranges.entry(&row.span).or_default().insert(node.to_owned(), row.watchers);
             }
         }
-        let all = spans.into_iter().map(|(span, by_node)| Watched {
+        let all = ranges.into_iter().map(|(span, by_node)| Watched {
             watched: span.to_owned(),
             watchers: by_node.values().copied().fold(0, u64::saturating_add),
             by_node,

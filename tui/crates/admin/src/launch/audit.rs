@@ -15,7 +15,7 @@ use crate::caller::Caller;
 /// Records a completed command. Only warns if the write fails.
 pub fn record(directory: &ClusterDirectory, node: &NodeEntry, command: &str, caller: &Caller) {
     let at_ms = now_ms();
-    let asked = OperatorRequest {
+    let request = OperatorRequest {
         from: format!("uid {} on its machine", rustix::process::getuid().as_raw()),
         local_command: command.into(),
         outcome: audit::DONE.into(),
@@ -23,7 +23,7 @@ pub fn record(directory: &ClusterDirectory, node: &NodeEntry, command: &str, cal
         ..Default::default()
     };
     let entry =
-        Observation { at_ms, node: node.id.0, what: Some(What::Operator(Box::new(asked))), ..Default::default() };
+        Observation { at_ms, node: node.id.0, what: Some(What::Operator(Box::new(request))), ..Default::default() };
     let line = serde_json::to_string(&entry).expect("an observation is JSON") + "\n";
     let path = directory.home(node).join(audit::FILE);
     let written = File::options().read(true).append(true).open(&path).and_then(|file| audit::append(&file, &line));

@@ -36,26 +36,31 @@ pub(super) fn text(path: &Path) -> Result<String, String> {
     path.to_str().map(str::to_owned).ok_or_else(|| format!("{} is not UTF-8", path.display()))
 }
 
-fn search(named: Option<(&str, OsString)>, own: Option<&Path>, path: Option<&OsStr>) -> Result<PathBuf, String> {
+fn search(
+    named: Option<(&str, OsString)>,
+    own_directory: Option<&Path>,
+    path: Option<&OsStr>,
+) -> Result<PathBuf, String> {
     if let Some((variable, named)) = named {
         let named = PathBuf::from(named);
         return match std::path::absolute(&named) {
-            Ok(whole) if runnable(&whole) => Ok(whole),
+            Ok(absolute) if is_executable(&absolute) => Ok(absolute),
             Ok(_) | Err(_) => Err(format!("{variable}={} is not an executable file", named.display())),
         };
     }
-    let near = [own, own.and_then(Path::parent)].into_iter().flatten().map(Path::to_owned);
+    let nearby = [own_directory, own_directory.and_then(Path::parent)].into_iter().flatten().map(Path::to_owned);
     let installed = path.into_iter().flat_map(env::split_paths).filter(|dir| dir.is_absolute());
-    if let Some(found) = near.chain(installed).map(|dir| dir.join(NAME)).find(|file| runnable(file)) {
+    if let Some(found) = nearby.chain(installed).map(|dir| dir.join(NAME)).find(|file| is_executable(file)) {
         return Ok(found);
     }
-    let near = own.map_or_else(String::new, |own| format!(" beside {}", own.join("raftdeck").display()));
-    Err(format!("{NAME} not found{near}, one folder above or in PATH; set {VARIABLE} to its path"))
+    let nearby = own_directory
+        .map_or_else(String::new, |own_directory| format!(" beside {}", own_directory.join("raftdeck").display()));
+    Err(format!("{NAME} not found{nearby}, one folder above or in PATH; set {VARIABLE} to its path"))
 }
 
-fn runnable(file: &Path) -> bool {
+fn is_executable(file: &Path) -> bool {
     use std::os::unix::fs::PermissionsExt as _;
-    file.metadata().is_ok_and(|about| about.is_file() && about.permissions().mode() & 0o111 != 0)
+    file.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.permissions().mode() & 0o111 != 0)
 }
 
 #[cfg(test)]
@@ -76,13 +81,13 @@ mod tests {
             file
         };
         let named = place("named", 0o755);
-        let near = place("target", 0o755);
+        let nearby = place("target", 0o755);
         let installed = place("bin", 0o755);
         let own = dir.path().join("target/deps");
         let bin = dir.path().join("bin");
         let path = Some(bin.as_os_str());
         assert_eq!(search(Some((VARIABLE, named.clone().into())), Some(&own), path), Ok(named.clone()));
-        assert_eq!(search(None, Some(&own), path), Ok(near.clone()));
+        assert_eq!(search(None, Some(&own), path), Ok(nearby.clone()));
         place("target", 0o644);
         assert_eq!(search(None, Some(&own), path), Ok(installed));
         place("named", 0o644);

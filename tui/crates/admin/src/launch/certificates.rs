@@ -37,13 +37,13 @@ pub const CA_LASTS: Duration = DAY.saturating_mul(3650);
 pub const CERTIFICATE_LASTS: Duration = DAY.saturating_mul(365);
 
 /// `up` replaces a certificate that expires within this time.
-const RENEWED_BEFORE: Duration = DAY.saturating_mul(30);
+const RENEWAL_WINDOW: Duration = DAY.saturating_mul(30);
 
 /// The name of the client certificate that commands use for a local cluster.
 pub const OWN_CLIENT: &str = "admin";
 
 /// We backdate certificates by this much, in case the clocks of other machines are behind.
-const CLOCKS_DIFFER: Duration = Duration::from_secs(60 * 60);
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// The hosts added to every node certificate, for local clients that verify host names.
 const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
@@ -53,7 +53,7 @@ pub struct CertificateAuthority {
     directory: PathBuf,
     issuer: Issuer<'static, KeyPair>,
     /// The CA's own certificate, in PEM.
-    own: String,
+    certificate_pem: String,
     /// If set, we append the CA's certificate to every certificate that it signs.
     is_intermediate: bool,
     /// When the CA expires. The certificates that it signs expire no later.
@@ -63,12 +63,12 @@ pub struct CertificateAuthority {
 impl CertificateAuthority {
     /// Creates a new CA. Existing CAs remain trusted until [`CertificateAuthority::trust_only`] is called. The previous
     /// CA's key is kept under another name.
-    pub fn create(directory: &Path, lasts: Duration) -> Result<CertificateAuthority, String> {
+    pub fn create(directory: &Path, lifetime: Duration) -> Result<CertificateAuthority, String> {
         create_directory(directory)?;
         let (path, key_path) = (directory.join(AUTHORITIES), directory.join(AUTHORITY_KEY));
         CertificateAuthority::check_creatable(directory)?;
         let key = KeyPair::generate().map_err(|error| error.to_string())?;
-        let mut certificate = params("Raftdeck CA", lasts)?;
+        let mut certificate = params("Raftdeck CA", lifetime)?;
         certificate.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         certificate.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let signed = certificate.self_signed(&key).map_err(|error| error.to_string())?;
@@ -77,7 +77,8 @@ impl CertificateAuthority {
             write_private(&names.find(|name| !name.exists()).expect("the numbers do not end"), &old)?;
         }
         // The new CA goes first in the file, followed by the CAs that were already trusted.
-        let others = if path.exists() { fs::read_to_string(&path).map_err(|e| at(&path, &e))? } else { String::new() };
+        let others =
+            if path.exists() { fs::read_to_string(&path).map_err(|e| path_error(&path, &e))? } else { String::new() };
         write_private(&key_path, &pem("PRIVATE KEY", key.serialized_der()))?;
         write_public(&path, &(pem("CERTIFICATE", signed.der()) + &others))?;
         CertificateAuthority::open(directory)
@@ -100,42 +101,44 @@ impl CertificateAuthority {
         }
         let convert = "`openssl pkcs8 -topk8 -nocrypt` converts other forms";
         let key = KeyPair::try_from(&read_key(&path)?);
-        let key = key.map_err(|_| at(&path, &format!("expected a key of {KEY_KINDS} in PKCS #8; {convert}")))?;
+        let key =
+            key.map_err(|_| path_error(&path, &format!("expected a key of {KEY_KINDS} in PKCS #8; {convert}")))?;
         let authorities = directory.join(AUTHORITIES);
         // The file may list several CAs. Find the one that belongs to the key.
         for certificate in read_certificates(&authorities)? {
-            let (_, read) = parse_x509_certificate(&certificate).map_err(|e| at(&authorities, &e))?;
+            let (_, read) = parse_x509_certificate(&certificate).map_err(|e| path_error(&authorities, &e))?;
             if *read.public_key().subject_public_key.data == *key.public_key_raw() {
-                let (own, is_intermediate) = (pem("CERTIFICATE", &certificate), read.subject() != read.issuer());
-                let expires = expires(&certificate).map_err(|e| at(&authorities, &e))?;
-                let issuer = Issuer::from_ca_cert_der(&certificate, key).map_err(|e| at(&authorities, &e))?;
+                let (certificate_pem, is_intermediate) =
+                    (pem("CERTIFICATE", &certificate), read.subject() != read.issuer());
+                let expires = expires(&certificate).map_err(|e| path_error(&authorities, &e))?;
+                let issuer = Issuer::from_ca_cert_der(&certificate, key).map_err(|e| path_error(&authorities, &e))?;
                 return Ok(CertificateAuthority {
                     directory: directory.to_owned(),
                     issuer,
-                    own,
+                    certificate_pem,
                     is_intermediate,
                     expires,
                 });
             }
         }
-        Err(at(&path, &format!("it is the key of no certificate in {}", authorities.display())))
+        Err(path_error(&path, &format!("it is the key of no certificate in {}", authorities.display())))
     }
 
     /// Returns the signing CA in PEM, or the first CA if there is no key. Fails if a node still depends on another CA.
     pub fn newest(directory: &Path, nodes: &[NodeEntry]) -> Result<String, String> {
         let path = directory.join(AUTHORITIES);
         let kept = match directory.join(AUTHORITY_KEY).exists() {
-            true => CertificateAuthority::open(directory)?.own,
+            true => CertificateAuthority::open(directory)?.certificate_pem,
             false => pem("CERTIFICATE", &read_certificates(&path)?[0]),
         };
         // Check that every node certificate that is valid now would still be valid if we trusted only this CA.
-        let draft = tempfile::NamedTempFile::new_in(directory).map_err(|e| at(directory, &e))?;
-        fs::write(&draft, &kept).map_err(|e| at(directory, &e))?;
-        let (before, after) = (read_authorities(&path)?, read_authorities(draft.path())?);
+        let temp_file = tempfile::NamedTempFile::new_in(directory).map_err(|e| path_error(directory, &e))?;
+        fs::write(&temp_file, &kept).map_err(|e| path_error(directory, &e))?;
+        let (before, after) = (read_authorities(&path)?, read_authorities(temp_file.path())?);
         for file in nodes.iter().map(|node| Files::of_node(directory, &node.name).certificate) {
             let Ok(chain) = read_certificates(&file) else { continue };
             if verify(&chain, &before, &path).is_ok() && verify(&chain, &after, &path).is_err() {
-                return Err(at(&file, &"it was signed by an old authority; run `raftdeck cert renew` first"));
+                return Err(path_error(&file, &"it was signed by an old authority; run `raftdeck cert renew` first"));
             }
         }
         Ok(kept)
@@ -152,7 +155,7 @@ impl CertificateAuthority {
         cluster: &ClusterFile,
         node: &NodeEntry,
         hosts: &[String],
-        lasts: Duration,
+        lifetime: Duration,
     ) -> Result<(), String> {
         let files = Files::of_node(&self.directory, &node.name);
         let mut all = hosts_of_node(node);
@@ -165,7 +168,7 @@ impl CertificateAuthority {
         }
         all.extend(LOCAL_HOSTS.map(str::to_owned));
         let identity = Identity { cluster: cluster.cluster_id.clone(), owner: Owner::Node(node.id) };
-        self.sign(&files, &node.name, &identity, &Vec::from_iter(all), lasts)
+        self.sign(&files, &node.name, &identity, &Vec::from_iter(all), lifetime)
     }
 
     /// Returns the extra host names that all existing node certificates share, such as that of a load balancer.
@@ -185,19 +188,19 @@ impl CertificateAuthority {
     }
 
     /// Issues a client certificate.
-    pub fn sign_client(&self, cluster: &str, name: &str, role: Role, lasts: Duration) -> Result<(), String> {
+    pub fn sign_client(&self, cluster: &str, name: &str, role: Role, lifetime: Duration) -> Result<(), String> {
         let identity = Identity { cluster: cluster.to_owned(), owner: Owner::Client { name: name.to_owned(), role } };
         let files = Files::of_client(&self.directory, name);
-        self.keep_replaced(&files.certificate, name, role, lasts.min(self.time_left()?))?;
-        self.sign(&files, name, &identity, &[], lasts)
+        self.archive_replaced(&files.certificate, name, role, lifetime.min(self.time_left()?))?;
+        self.sign(&files, name, &identity, &[], lifetime)
     }
 
     /// Archives a client certificate that is about to be replaced, without its key, because copies of it remain valid.
     /// This is skipped if the new certificate has the same owner and role, and lasts at least as long.
-    fn keep_replaced(&self, path: &Path, name: &str, role: Role, lasts: Duration) -> Result<(), String> {
+    fn archive_replaced(&self, path: &Path, name: &str, role: Role, lifetime: Duration) -> Result<(), String> {
         let Some(old) = valid_client(&self.directory, path).map(|client| client.record) else { return Ok(()) };
         // Allow an extra second, since certificates store whole seconds.
-        let new_expires_ms = now_ms() + ms(lasts + Duration::from_secs(1));
+        let new_expires_ms = now_ms() + ms(lifetime + Duration::from_secs(1));
         if old.name == name && old.role == role.as_str() && old.expires_ms <= new_expires_ms {
             return Ok(());
         }
@@ -208,13 +211,13 @@ impl CertificateAuthority {
             return Ok(());
         }
         create_directory(&replaced)?;
-        write_public(&copy, &fs::read_to_string(path).map_err(|error| at(path, &error))?)
+        write_public(&copy, &fs::read_to_string(path).map_err(|error| path_error(path, &error))?)
     }
 
     /// Returns the CA's remaining lifetime. Fails if it has expired.
     pub fn time_left(&self) -> Result<Duration, String> {
         let why = "the authority has expired; `raftdeck cert ca --replace` makes a new one";
-        self.expires.duration_since(SystemTime::now()).map_err(|_| at(&self.directory.join(AUTHORITIES), &why))
+        self.expires.duration_since(SystemTime::now()).map_err(|_| path_error(&self.directory.join(AUTHORITIES), &why))
     }
 
     /// Generates a key, signs a certificate for it, and writes both files.
@@ -224,7 +227,7 @@ impl CertificateAuthority {
         name: &str,
         identity: &Identity,
         hosts: &[String],
-        lasts: Duration,
+        lifetime: Duration,
     ) -> Result<(), String> {
         let text = |text: &str| text.try_into().map_err(|_| format!("{text:?} cannot be in a certificate"));
         let mut names = vec![SanType::URI(text(&identity.to_string())?)];
@@ -236,7 +239,7 @@ impl CertificateAuthority {
         if matches!(identity.owner, Owner::Node(_)) {
             usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
-        let mut certificate = params(name, lasts.min(self.time_left()?))?;
+        let mut certificate = params(name, lifetime.min(self.time_left()?))?;
         certificate.subject_alt_names = names;
         certificate.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         certificate.extended_key_usages = usages;
@@ -245,12 +248,12 @@ impl CertificateAuthority {
         let signed = certificate.signed_by(&key, &self.issuer).map_err(|error| error.to_string())?;
         verify(&[signed.der().clone()], &*read_authorities(&files.authorities)?, &files.authorities).map_err(|_| {
             let why = "`cert` cannot sign with this authority, possibly because its name repeats a part such as DC";
-            at(&files.authorities, &format!("{why}; use its own tools"))
+            path_error(&files.authorities, &format!("{why}; use its own tools"))
         })?;
         write_private(&files.key, &pem("PRIVATE KEY", key.serialized_der()))?;
         write_public(
             &files.certificate,
-            &(pem("CERTIFICATE", signed.der()) + if self.is_intermediate { &self.own } else { "" }),
+            &(pem("CERTIFICATE", signed.der()) + if self.is_intermediate { &self.certificate_pem } else { "" }),
         )
     }
 }
@@ -258,34 +261,34 @@ impl CertificateAuthority {
 /// Creates whatever a local cluster lacks: the CA, the node certificates and the admin certificate. Also replaces
 /// certificates that are no longer usable or will expire soon.
 pub fn complete(directory: &Path, file: &ClusterFile) -> Result<(), String> {
-    Needed::find(directory, file)?.issue(directory, file)
+    PendingCertificates::find(directory, file)?.issue(directory, file)
 }
 
 /// The certificates that [`complete`] would issue.
 #[derive(Clone, Debug, Default)]
-pub struct Needed {
+pub struct PendingCertificates {
     ca: bool,
     nodes: Vec<NodeEntry>,
     own_client: bool,
 }
 
-impl Needed {
-    pub fn find(directory: &Path, file: &ClusterFile) -> Result<Needed, String> {
+impl PendingCertificates {
+    pub fn find(directory: &Path, file: &ClusterFile) -> Result<PendingCertificates, String> {
         if !directory.join(AUTHORITIES).exists() {
             CertificateAuthority::check_creatable(directory)?;
-            return Ok(Needed { ca: true, nodes: file.nodes.clone(), own_client: true });
+            return Ok(PendingCertificates { ca: true, nodes: file.nodes.clone(), own_client: true });
         }
         let identity = |owner| Identity { cluster: file.cluster_id.clone(), owner };
-        let mut needed = Needed::default();
+        let mut pending = PendingCertificates::default();
         for node in &file.nodes {
             let files = Files::of_node(directory, &node.name);
             if is_needed(directory, &files, &identity(Owner::Node(node.id)), &hosts_of_node(node))? {
-                needed.nodes.push(node.clone());
+                pending.nodes.push(node.clone());
             }
         }
         let admin = identity(Owner::Client { name: OWN_CLIENT.to_owned(), role: Role::Admin });
-        needed.own_client = is_needed(directory, &Files::of_client(directory, OWN_CLIENT), &admin, &BTreeSet::new())?;
-        Ok(needed)
+        pending.own_client = is_needed(directory, &Files::of_client(directory, OWN_CLIENT), &admin, &BTreeSet::new())?;
+        Ok(pending)
     }
 
     /// Returns the file names of the certificates.
@@ -325,9 +328,9 @@ fn is_needed(directory: &Path, files: &Files, wanted: &Identity, hosts: &BTreeSe
     let has_ca = directory.join(AUTHORITY_KEY).exists();
     match Certificate::load(files) {
         Ok(found) if found.identity == *wanted => {
-            let lasts = found.expires > SystemTime::now() + RENEWED_BEFORE;
+            let is_fresh = found.expires > SystemTime::now() + RENEWAL_WINDOW;
             // If the CA's key is kept elsewhere, renewing is up to whoever has it.
-            if !has_ca || (lasts && hosts.is_subset(&hosts_in(&files.certificate))) {
+            if !has_ca || (is_fresh && hosts.is_subset(&hosts_in(&files.certificate))) {
                 return Ok(false);
             }
         }
@@ -344,8 +347,13 @@ pub fn hosts_of_node(node: &NodeEntry) -> BTreeSet<String> {
     let mut hosts = BTreeSet::new();
     for host in node.addresses().map(|address| address.host()) {
         hosts.insert(host.to_owned());
-        if let [pod, service, space, "svc", ..] = Vec::from_iter(host.split('.'))[..] {
-            let domains = ["", &format!(".{space}"), &format!(".{space}.svc"), &format!(".{space}.svc.cluster.local")];
+        if let [pod, service, namespace, "svc", ..] = Vec::from_iter(host.split('.'))[..] {
+            let domains = [
+                "",
+                &format!(".{namespace}"),
+                &format!(".{namespace}.svc"),
+                &format!(".{namespace}.svc.cluster.local"),
+            ];
             hosts.extend(
                 domains.iter().flat_map(|domain| [format!("{service}{domain}"), format!("{pod}.{service}{domain}")]),
             );
@@ -376,9 +384,9 @@ pub fn hosts_in(certificate: &Path) -> BTreeSet<String> {
     read().unwrap_or_default()
 }
 
-/// Returns the parameters for a certificate with this common name that is valid for `lasts` from now.
-fn params(name: &str, lasts: Duration) -> Result<CertificateParams, String> {
-    let moment = |at: SystemTime| {
+/// Returns the parameters for a certificate with this common name that is valid for `lifetime` from now.
+fn params(name: &str, lifetime: Duration) -> Result<CertificateParams, String> {
+    let to_date_time = |at: SystemTime| {
         let seconds = at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         OffsetDateTime::from_unix_timestamp(seconds.try_into().unwrap_or(i64::MAX)).map_err(|e| e.to_string())
     };
@@ -386,8 +394,8 @@ fn params(name: &str, lasts: Duration) -> Result<CertificateParams, String> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
-    params.not_before = moment(now - CLOCKS_DIFFER)?;
-    params.not_after = moment(now + lasts)?;
+    params.not_before = to_date_time(now - CLOCK_SKEW_MAX)?;
+    params.not_after = to_date_time(now + lifetime)?;
     Ok(params)
 }
 
@@ -397,7 +405,7 @@ fn pem(what: &str, bytes: &[u8]) -> String {
     format!("-----BEGIN {what}-----\n{}-----END {what}-----\n", lines.collect::<String>())
 }
 
-fn at(path: &Path, error: &dyn std::fmt::Display) -> String {
+fn path_error(path: &Path, error: &dyn std::fmt::Display) -> String {
     format!("{}: {error}", path.display())
 }
 
@@ -406,7 +414,7 @@ pub(super) fn create_directory(directory: &Path) -> Result<(), String> {
     if directory.exists() {
         return Ok(());
     }
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(|e| at(directory, &e))?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(|e| path_error(directory, &e))?;
     write_public(&directory.join(".gitignore"), "*\n")
 }
 
@@ -421,11 +429,11 @@ fn write_public(path: &Path, text: &str) -> Result<(), String> {
 /// Replaces a file atomically, and gives it these permissions.
 pub(super) fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
     let directory = path.parent().unwrap_or(Path::new("."));
-    let written = tempfile::NamedTempFile::new_in(directory).and_then(|mut draft| {
-        draft.write_all(text.as_bytes())?;
-        draft.as_file().set_permissions(Permissions::from_mode(mode))?;
-        draft.as_file().sync_all()?;
-        Ok(draft.persist(path)?)
+    let written = tempfile::NamedTempFile::new_in(directory).and_then(|mut temp_file| {
+        temp_file.write_all(text.as_bytes())?;
+        temp_file.as_file().set_permissions(Permissions::from_mode(mode))?;
+        temp_file.as_file().sync_all()?;
+        Ok(temp_file.persist(path)?)
     });
-    written.map(drop).map_err(|e| at(path, &e))
+    written.map(drop).map_err(|e| path_error(path, &e))
 }

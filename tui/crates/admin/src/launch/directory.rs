@@ -57,13 +57,13 @@ pub const CLUSTER_FILE: &str = "cluster.toml";
 const LOG_DATABASE: &str = "log.db";
 
 /// The delay before repeating SIGTERM. The second signal makes a node abort its running jobs.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(150);
+const SIGTERM_REPEAT_INTERVAL: Duration = Duration::from_millis(150);
 
 /// How long a stopping node gets after its jobs' drain period, before we kill it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long we wait for running jobs before telling the user about the delay.
-const SILENT_WAIT_MAX: Duration = Duration::from_secs(2);
+const DRAIN_NOTICE_DELAY: Duration = Duration::from_secs(2);
 
 /// How long to wait for a killed process to exit.
 const KILL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -140,7 +140,7 @@ impl ClusterDirectory {
     /// Modifies the cluster file under a lock. Rereads the file first, since it may be newer than `self.file`.
     pub fn change(&self, change: impl FnOnce(&mut ClusterFile)) -> Result<ClusterDirectory, String> {
         let lock = fs::File::open(&self.dir).and_then(|dir| dir.lock().map(|()| dir));
-        let _held = lock.map_err(|e| format!("cannot lock {}: {e}", self.dir.display()))?;
+        let _guard = lock.map_err(|e| format!("cannot lock {}: {e}", self.dir.display()))?;
         let mut file = ClusterDirectory::open(&self.dir)?.file;
         change(&mut file);
         write(&self.dir, &file)?;
@@ -165,9 +165,9 @@ impl ClusterDirectory {
         let _ = fs::remove_file(self.storage_id(&node.name));
     }
 
-    /// Deletes the data directory of a stopped node. With `id`, also deletes its storage id, simulating a new disk.
-    pub fn wipe(&self, node: &NodeEntry, id: bool) -> Result<(), String> {
-        let removed = fs::remove_dir_all(self.home(node)).and_then(|()| match id {
+    /// Deletes the data directory of a stopped node. With `with_storage_id`, also deletes its storage id, simulating a new disk.
+    pub fn wipe(&self, node: &NodeEntry, with_storage_id: bool) -> Result<(), String> {
+        let removed = fs::remove_dir_all(self.home(node)).and_then(|()| match with_storage_id {
             true => fs::remove_file(self.storage_id(&node.name)),
             false => Ok(()),
         });
@@ -193,12 +193,12 @@ impl ClusterDirectory {
 
     /// Returns the process of a node, if it runs.
     pub fn process(&self, node: &NodeEntry) -> Option<Process> {
-        self.recorded_process(node).filter(|process| self.other_home(node, process.pid).is_none())
+        self.recorded_process(node).filter(|process| self.other_data_directory(node, process.pid).is_none())
     }
 
     /// Returns the data directory that process `pid` is using, if it differs from this directory's one for the node.
     /// This happens when a cluster directory has been copied.
-    pub fn other_home(&self, node: &NodeEntry, pid: u32) -> Option<PathBuf> {
+    pub fn other_data_directory(&self, node: &NodeEntry, pid: u32) -> Option<PathBuf> {
         let own = fs::metadata(self.home(node).join(LOG_DATABASE)).ok()?;
         let (path, open) = system::files_of(pid, |name| name == LOG_DATABASE).pop()?;
         // Compare the log database that the process has open with ours. A deleted file has no links and doesn't count.
@@ -359,10 +359,10 @@ impl ClusterDirectory {
     }
 
     /// After a short delay, tells the caller that we are waiting for jobs. Dropping the sender cancels the message.
-    pub fn tell_if_jobs_take_long(&self, caller: Caller) -> mpsc::Sender<()> {
+    pub fn notify_if_draining_is_slow(&self, caller: Caller) -> mpsc::Sender<()> {
         let ((notice, ended), seconds) = (mpsc::channel(), self.file.executor.drain_ms.div_ceil(1000));
         thread::spawn(move || {
-            if ended.recv_timeout(SILENT_WAIT_MAX) == Err(mpsc::RecvTimeoutError::Timeout) {
+            if ended.recv_timeout(DRAIN_NOTICE_DELAY) == Err(mpsc::RecvTimeoutError::Timeout) {
                 caller.tell(&format!("waiting, up to {seconds} s for running jobs to finish"));
             }
         });
@@ -377,13 +377,13 @@ impl ClusterDirectory {
     /// Stops nodes, giving their running jobs `drain` to finish.
     fn stop_with(&self, nodes: &[&NodeEntry], drain: Duration) -> Vec<Stopped> {
         let running: Vec<Option<Process>> = nodes.iter().map(|node| self.process(node)).collect();
-        let mut ask_at = Instant::now() + drain.max(ASK_AGAIN_AFTER);
-        let deadline = ask_at + self.file.timing.stretch(STOP_TIMEOUT);
+        let mut next_sigterm_at = Instant::now() + drain.max(SIGTERM_REPEAT_INTERVAL);
+        let deadline = next_sigterm_at + self.file.timing.stretch(STOP_TIMEOUT);
         // The first SIGTERM starts a graceful shutdown. After the drain period, repeat it to abort the remaining jobs.
         running.iter().flatten().for_each(Process::terminate);
-        while ask_at < deadline && !running.iter().flatten().all(|process| process.ended_by(ask_at)) {
+        while next_sigterm_at < deadline && !running.iter().flatten().all(|process| process.ended_by(next_sigterm_at)) {
             running.iter().flatten().for_each(Process::terminate);
-            ask_at += ASK_AGAIN_AFTER;
+            next_sigterm_at += SIGTERM_REPEAT_INTERVAL;
         }
         let stopped = running.into_iter().zip(nodes).map(|(process, node)| {
             let Some(process) = process else { return Stopped::NotRunning };
@@ -447,16 +447,16 @@ pub fn credentials(file: &ClusterFile, path: &Path) -> Credentials {
 
 /// Validates a cluster file, issues any certificates that it needs, and atomically writes it.
 fn write(dir: &Path, file: &ClusterFile) -> Result<(), String> {
-    let draft = dir.join(format!("{CLUSTER_FILE}.new"));
-    fs::write(&draft, file.to_toml()).map_err(|e| cannot_write(dir, &e))?;
-    if let Err(error) = ClusterFile::load(&draft) {
-        let _ = fs::remove_file(&draft);
+    let temp_path = dir.join(format!("{CLUSTER_FILE}.new"));
+    fs::write(&temp_path, file.to_toml()).map_err(|e| cannot_write(dir, &e))?;
+    if let Err(error) = ClusterFile::load(&temp_path) {
+        let _ = fs::remove_file(&temp_path);
         return Err(error.message);
     }
     if let Some(tls) = &file.tls {
-        certificates::complete(&tls.folder(&draft), file)?;
+        certificates::complete(&tls.folder(&temp_path), file)?;
     }
-    fs::rename(&draft, dir.join(CLUSTER_FILE)).map_err(|e| cannot_write(dir, &e))
+    fs::rename(&temp_path, dir.join(CLUSTER_FILE)).map_err(|e| cannot_write(dir, &e))
 }
 
 #[cfg(test)]

@@ -31,19 +31,19 @@ impl Log {
             opened => opened?,
         };
         let length = file.metadata()?.len();
-        let is_new = length < self.read_bytes;
-        let from = if is_new { 0 } else { self.read_bytes };
+        let has_shrunk = length < self.read_bytes;
+        let from = if has_shrunk { 0 } else { self.read_bytes };
         let is_skipping = length - from > self.max_bytes;
         let from = if is_skipping { length - self.max_bytes } else { from };
-        if is_new || is_skipping {
+        if has_shrunk || is_skipping {
             self.partial.clear();
         }
         file.seek(SeekFrom::Start(from))?;
         self.read_bytes = from + file.take(self.max_bytes).read_to_end(&mut self.partial)? as u64;
         // Return the complete lines, and keep the rest for the next call.
         let end = self.partial.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
-        let whole: Vec<u8> = self.partial.drain(..end).collect();
+        let complete_lines: Vec<u8> = self.partial.drain(..end).collect();
         // After a skip, the first line is incomplete.
-        Ok(String::from_utf8_lossy(&whole).lines().skip(is_skipping.into()).map(str::to_owned).collect())
+        Ok(String::from_utf8_lossy(&complete_lines).lines().skip(is_skipping.into()).map(str::to_owned).collect())
     }
 }

@@ -48,7 +48,7 @@ pub fn free_except(nodes: usize, reserved: &[u16]) -> Result<Vec<Pair>, String> 
 
 /// Returns consecutive API ports starting at `base`, each with a peer port 100 higher. Fails if any is in use.
 pub fn from_base(base: u16, nodes: u8) -> Result<Vec<Pair>, String> {
-    let pairs = (0..u16::from(nodes)).map(|place| (loopback(base + place), loopback(base + PEER_STEP + place)));
+    let pairs = (0..u16::from(nodes)).map(|index| (loopback(base + index), loopback(base + PEER_STEP + index)));
     let pairs: Vec<Pair> = pairs.collect();
     for address in pairs.iter().flat_map(|(api, peer)| [api, peer]) {
         TcpListener::bind(address).map_err(|e| format!("port {} (--base-port {base}): {e}", address.port()))?;
@@ -58,7 +58,7 @@ pub fn from_base(base: u16, nodes: u8) -> Result<Vec<Pair>, String> {
 
 /// An optional port, which nodes only get on request.
 #[derive(Clone, Copy, Debug)]
-pub struct Extra {
+pub struct OptionalPort {
     /// What the port serves, for use in messages.
     pub serves: &'static str,
     pub option: &'static str,
@@ -70,7 +70,7 @@ pub struct Extra {
 }
 
 /// The etcd ports are 10 apart, as in etcd's own documentation.
-pub const ETCD: Extra = Extra {
+pub const ETCD: OptionalPort = OptionalPort {
     serves: "clients of etcd",
     option: "--etcd-port",
     step: 10,
@@ -78,7 +78,7 @@ pub const ETCD: Extra = Extra {
     set: |node, address| node.etcd = address,
 };
 
-pub const HTTP: Extra = Extra {
+pub const HTTP: OptionalPort = OptionalPort {
     serves: "jobs over HTTP",
     option: "--http-port",
     step: 1,
@@ -86,19 +86,19 @@ pub const HTTP: Extra = Extra {
     set: |node, address| node.http = address,
 };
 
-impl Extra {
+impl OptionalPort {
     /// Assigns this kind of port to each node, starting at `first`.
     pub fn add(&self, nodes: &mut [NodeEntry], first: u16) -> Result<(), String> {
         let given = format!("{} {first}", self.option);
-        for (place, steps) in (0..nodes.len()).zip(0_u16..) {
+        for (index, steps) in (0..nodes.len()).zip(0_u16..) {
             let port = steps.checked_mul(self.step).and_then(|above| first.checked_add(above));
             let port =
-                port.ok_or_else(|| format!("{given}: the port of {} would be above 65535", nodes[place].name))?;
+                port.ok_or_else(|| format!("{given}: the port of {} would be above 65535", nodes[index].name))?;
             if let Some(other) = nodes.iter().find(|node| node.addresses().any(|address| address.port() == port)) {
                 return Err(format!("port {port} ({given}) is already used by {}", other.name));
             }
             TcpListener::bind(loopback(port)).map_err(|e| format!("port {port} ({given}): {e}"))?;
-            (self.set)(&mut nodes[place], Some(loopback(port).into()));
+            (self.set)(&mut nodes[index], Some(loopback(port).into()));
         }
         Ok(())
     }

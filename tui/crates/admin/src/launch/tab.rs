@@ -18,7 +18,7 @@ use super::{
     binary,
     keeper::{self, Launch, Launched, Opened},
     process::Process,
-    terminal::{Column, Shape, Terminal, Values},
+    terminal::{Column, Placeholders, Shape, Terminal},
 };
 
 /// The file in a node's data directory that describes its tab.
@@ -62,13 +62,13 @@ impl Tab {
         let command = keeper_command(home)?;
         let report = home.join(keeper::OPENED);
         let _ = fs::remove_file(&report); // It may be left from an earlier tab.
-        let values = Values { name: &name, command: &command, id: "", column };
+        let values = Placeholders { name: &name, command: &command, id: "", column };
         let mut opened: Opened =
             terminal.open(values, || keeper::read(&report)).map_err(|why| format!("{name}: {why}"))?;
         let id = terminal.id_variable().and_then(|variable| opened.ids.remove(variable)).unwrap_or_default();
         let tab = Tab { terminal: terminal.clone(), keeper: opened.keeper, id, home: home.to_owned() };
         keeper::write(&home.join(RECORD), &tab).inspect_err(|_| tab.close())?;
-        terminal.arrange(Values { id: &tab.id, ..values });
+        terminal.arrange(Placeholders { id: &tab.id, ..values });
         Ok(tab)
     }
 
@@ -82,7 +82,7 @@ impl Tab {
         const NEW_ID: &str = "<ID>";
         let column = Column { above: if is_first { "" } else { NEW_ID }, remaining };
         let name = keeper::node_name(home);
-        terminal.plan(Values { name: &name, command: &keeper_command(home)?, id: NEW_ID, column }, is_first)
+        terminal.plan(Placeholders { name: &name, command: &keeper_command(home)?, id: NEW_ID, column }, is_first)
     }
 
     /// Starts a node in this tab, once the previous node process has exited.
@@ -95,11 +95,11 @@ impl Tab {
         let deadline = Instant::now() + LAUNCH_TIMEOUT;
         loop {
             // Check this before reading the reply, so that we don't miss a reply written just before the keeper exited.
-            let is_over = !self.keeper.is_alive() || Instant::now() > deadline;
+            let should_give_up = !self.keeper.is_alive() || Instant::now() > deadline;
             if let Some(launched) = keeper::read::<Launched>(&reply) {
                 return launched;
             }
-            if is_over {
+            if should_give_up {
                 let _ = fs::remove_file(&request); // The node must not start after this error.
                 return Err(format!("{} did not start in its tab", keeper::node_name(&self.home)));
             }
@@ -108,7 +108,11 @@ impl Tab {
     }
 
     pub(super) fn focus(&self) -> Result<(), String> {
-        self.terminal.focus(Values { name: &keeper::node_name(&self.home), id: &self.id, ..Values::default() })
+        self.terminal.focus(Placeholders {
+            name: &keeper::node_name(&self.home),
+            id: &self.id,
+            ..Placeholders::default()
+        })
     }
 
     pub(super) fn close(&self) {

@@ -55,7 +55,7 @@ impl Temporary {
         if let Some(memory) = memory_directory() {
             remove_abandoned_demos(memory);
         }
-        let parent = memory_directory().filter(|directory| has_room(directory, DEMO_BYTES_MIN));
+        let parent = memory_directory().filter(|directory| has_free_space(directory, DEMO_BYTES_MIN));
         Temporary::create("demo", parent, file)
     }
 
@@ -79,7 +79,7 @@ impl Temporary {
         }
         let start = async {
             ready::start(&self.directory, &nodes).await?;
-            ready::connected(&self.directory).await;
+            ready::wait_for_links(&self.directory).await;
             Ok(())
         };
         time::stopped_during(&Target::of_directory(&self.directory), start).await
@@ -129,7 +129,7 @@ fn remove_abandoned_demos(parent: &Path) {
     }
 }
 
-fn has_room(directory: &Path, bytes: u64) -> bool {
+fn has_free_space(directory: &Path, bytes: u64) -> bool {
     let is_writable = access(directory, Access::WRITE_OK).is_ok();
     is_writable && statvfs(directory).is_ok_and(|space| space.f_bavail * space.f_frsize >= bytes)
 }
@@ -173,9 +173,9 @@ mod tests {
     #[test]
     fn a_directory_that_is_too_small_or_missing_has_no_room() {
         let directory = tempfile::tempdir().unwrap();
-        assert!(has_room(directory.path(), 1));
-        assert!(!has_room(directory.path(), u64::MAX));
-        assert!(!has_room(&directory.path().join("missing"), 1));
+        assert!(has_free_space(directory.path(), 1));
+        assert!(!has_free_space(directory.path(), u64::MAX));
+        assert!(!has_free_space(&directory.path().join("missing"), 1));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use raftdeck_shared::system;
 use raftdeck_text::shell_line;
 use serde::{Deserialize, Serialize};
 
-use super::terminals::{Address, KINDS, Kind, OWN_TMUX, Opening, Sign, TEMPLATE};
+use super::terminals::{Address, Detection, KINDS, Kind, OWN_TMUX, OpenCommands, TEMPLATE};
 use crate::terminal_input;
 
 /// How long a terminal may take to open a tab. A graphical one may have to start first.
@@ -45,7 +45,7 @@ pub enum Shape {
 
 /// The values for the placeholders of a command.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Values<'a> {
+pub(super) struct Placeholders<'a> {
     pub(super) name: &'a str,
     pub(super) command: &'a [String],
     pub(super) id: &'a str,
@@ -79,7 +79,7 @@ impl Terminal {
             Some("background") => return Ok(None),
             Some(template) if template.contains("{command}") || template.contains("{line}") => {
                 let terminal = Terminal { kind: &TEMPLATE, shape: Shape::Tab, address: template.to_owned() };
-                terminal.words(template, Values::default())?;
+                terminal.words(template, Placeholders::default())?;
                 return Ok(Some(terminal));
             }
             Some(name) => {
@@ -91,17 +91,19 @@ impl Terminal {
         }
         let kinds = if shape.is_some() { &KINDS[..] } else { &KINDS[..1] };
         for kind in kinds {
-            let passed_over = match kind.sign {
-                Sign::Variable(variable) if env(variable).is_some() => format!("{variable} is set, but {}", kind.name),
-                Sign::Ancestor(program) if has_ancestor(program) => kind.name.to_owned(),
-                Sign::Variable(_) | Sign::Ancestor(_) => continue,
-                Sign::Unneeded => String::new(),
+            let skipped = match kind.detection {
+                Detection::Variable(variable) if env(variable).is_some() => {
+                    format!("{variable} is set, but {}", kind.name)
+                }
+                Detection::Ancestor(program) if has_ancestor(program) => kind.name.to_owned(),
+                Detection::Variable(_) | Detection::Ancestor(_) => continue,
+                Detection::Unneeded => String::new(),
             };
             let terminal = new(kind);
             let Err(why) = terminal.probe() else { return Ok(Some(terminal)) };
-            notes.push(match kind.sign {
-                Sign::Unneeded => format!("no terminal for tabs, and {why}: the nodes run in the background"),
-                Sign::Variable(_) | Sign::Ancestor(_) => format!("{passed_over} cannot be used: {why}"),
+            notes.push(match kind.detection {
+                Detection::Unneeded => format!("no terminal for tabs, and {why}: the nodes run in the background"),
+                Detection::Variable(_) | Detection::Ancestor(_) => format!("{skipped} cannot be used: {why}"),
             });
         }
         Ok(None)
@@ -113,7 +115,7 @@ impl Terminal {
             Address::Implied | Address::Template => String::new(),
             Address::Own => format!("raftdeck-{cluster_id}"),
             Address::Variable(variable) => value(variable),
-            Address::Word(variable) => value(variable).split(',').next().unwrap_or_default().to_owned(),
+            Address::FirstField(variable) => value(variable).split(',').next().unwrap_or_default().to_owned(),
         };
         Terminal { kind, shape, address }
     }
@@ -124,7 +126,7 @@ impl Terminal {
             return Err("it has tabs, but no panes".into());
         }
         let Some(probe) = self.kind.probe else { return Ok(()) };
-        self.run(probe, Values::default()).map_err(|why| match self.kind.minimum_version {
+        self.run(probe, Placeholders::default()).map_err(|why| match self.kind.minimum_version {
             Some(version) => format!("expected a running {} {version} or newer ({why})", self.kind.name),
             None => why,
         })
@@ -157,7 +159,7 @@ impl Terminal {
     }
 
     /// Returns the commands for opening a tab or a pane, whichever we use.
-    fn opening(&self) -> &'static Opening {
+    fn commands(&self) -> &'static OpenCommands {
         match (self.shape, &self.kind.pane) {
             (Shape::Pane, Some(pane)) => pane,
             _ => &self.kind.tab,
@@ -168,14 +170,14 @@ impl Terminal {
     fn open_commands(&self) -> Vec<&str> {
         match self.kind.address {
             Address::Template => vec![&self.address],
-            _ => self.opening().open.to_vec(),
+            _ => self.commands().open.to_vec(),
         }
     }
 
     /// Opens a tab or pane that runs a command, and waits until `opened` reports that the command is running.
-    pub(super) fn open<T>(&self, values: Values<'_>, opened: impl Fn() -> Option<T>) -> Result<T, String> {
+    pub(super) fn open<T>(&self, values: Placeholders<'_>, opened: impl Fn() -> Option<T>) -> Result<T, String> {
         let mut failures = Vec::new();
-        for command in self.usable(self.open_commands(), values)? {
+        for command in self.usable_commands(self.open_commands(), values)? {
             match self.open_with(command, values, &opened) {
                 Ok(Some(found)) => return Ok(found),
                 Ok(None) => return Err(format!("{} opened no tab within {} s", self.name(), OPEN_TIMEOUT.as_secs())),
@@ -189,40 +191,40 @@ impl Terminal {
     fn open_with<T>(
         &self,
         command: &str,
-        values: Values<'_>,
+        values: Placeholders<'_>,
         opened: impl Fn() -> Option<T>,
     ) -> Result<Option<T>, String> {
-        let mut call = self.call(command, values)?;
+        let mut running = self.spawn(command, values)?;
         let deadline = Instant::now() + OPEN_TIMEOUT;
         loop {
             let found = opened();
             if found.is_some() || Instant::now() > deadline {
-                call.leave();
+                running.detach();
                 return Ok(found);
             }
-            call.check()?;
+            running.check()?;
             thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Runs the follow-up commands that arrange a newly opened tab.
-    pub(super) fn arrange(&self, values: Values<'_>) {
-        for command in self.usable(self.opening().then.to_vec(), values).unwrap_or_default() {
+    pub(super) fn arrange(&self, values: Placeholders<'_>) {
+        for command in self.usable_commands(self.commands().then.to_vec(), values).unwrap_or_default() {
             let _ = self.run(command, values); // An older version may lack an option.
         }
     }
 
     /// Returns the command lines that open and arrange a tab. `is_first` means that there is no session with tabs yet.
-    pub(super) fn plan(&self, values: Values<'_>, is_first: bool) -> Result<Vec<Vec<String>>, String> {
-        let alternatives = self.usable(self.open_commands(), values)?;
+    pub(super) fn plan(&self, values: Placeholders<'_>, is_first: bool) -> Result<Vec<Vec<String>>, String> {
+        let alternatives = self.usable_commands(self.open_commands(), values)?;
         // The last alternative starts a new tmux session, which only the first node needs.
         let open = if is_first && self.is_own_tmux() { alternatives.last() } else { alternatives.first() };
-        let then = self.usable(self.opening().then.to_vec(), values)?;
+        let then = self.usable_commands(self.commands().then.to_vec(), values)?;
         open.into_iter().chain(&then).map(|command| self.words(command, values)).collect()
     }
 
     /// Filters out commands with an empty placeholder. A user-provided template is always kept.
-    fn usable<'a>(&self, commands: Vec<&'a str>, values: Values<'_>) -> Result<Vec<&'a str>, String> {
+    fn usable_commands<'a>(&self, commands: Vec<&'a str>, values: Placeholders<'_>) -> Result<Vec<&'a str>, String> {
         let mut usable = Vec::new();
         for command in commands {
             if self.kind.address == Address::Template || !self.words(command, values)?.iter().any(String::is_empty) {
@@ -232,7 +234,7 @@ impl Terminal {
         Ok(usable)
     }
 
-    pub(super) fn focus(&self, values: Values<'_>) -> Result<(), String> {
+    pub(super) fn focus(&self, values: Placeholders<'_>) -> Result<(), String> {
         if self.kind.focus.is_empty() {
             return Err(format!(
                 "{} cannot switch tabs on request; select the tab {} yourself",
@@ -244,7 +246,7 @@ impl Terminal {
     }
 
     /// Returns the words of a command, with its placeholders filled in.
-    fn words(&self, command: &str, values: Values<'_>) -> Result<Vec<String>, String> {
+    fn words(&self, command: &str, values: Placeholders<'_>) -> Result<Vec<String>, String> {
         let special = self.kind.special_characters();
         if let Some(path) = values.command.iter().find(|word| word.contains(|letter| special.contains(letter))) {
             return Err(format!("{} cannot run a command with one of {special} in a path: {path}", self.name()));
@@ -275,20 +277,20 @@ impl Terminal {
             } else if word.contains("{command}") {
                 return Err(format!("{{command}} must be a word of its own; within {word:?}, use {{line}}"));
             } else {
-                words.push(filled(&word, &placeholders));
+                words.push(substitute(&word, &placeholders));
             }
         }
         Ok(words)
     }
 
-    fn run(&self, command: &str, values: Values<'_>) -> Result<(), String> {
-        let mut call = self.call(command, values)?;
-        let _ = call.child.wait(); // `check` reports the result.
-        call.check()
+    fn run(&self, command: &str, values: Placeholders<'_>) -> Result<(), String> {
+        let mut running = self.spawn(command, values)?;
+        let _ = running.child.wait(); // `check` reports the result.
+        running.check()
     }
 
     /// Starts a terminal command without waiting for it.
-    fn call(&self, command: &str, values: Values<'_>) -> Result<Call, String> {
+    fn spawn(&self, command: &str, values: Placeholders<'_>) -> Result<RunningCommand, String> {
         let words = self.words(command, values)?;
         let (program, arguments) = words.split_first().ok_or("the command for the terminal is empty")?;
         let cannot_run = |error: io::Error| match error.kind() {
@@ -308,7 +310,7 @@ impl Terminal {
         if !reads_terminal {
             // The program may become a new terminal, which must survive Ctrl-C in this one.
             command.process_group(0);
-        } else if std::env::var_os(terminal_input::TAKEN_VARIABLE).is_some() {
+        } else if std::env::var_os(terminal_input::IN_CONSOLE_VARIABLE).is_some() {
             return Err("kitty has no socket: set listen_on in kitty.conf, or run this command in a shell".into());
         }
         let input = reads_terminal.then(terminal_input::lock);
@@ -316,12 +318,12 @@ impl Terminal {
         let errors = tempfile::tempfile().map_err(|error| format!("cannot create a temporary file: {error}"))?;
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(errors.try_clone().map_err(cannot_run)?);
         let child = command.spawn().map_err(cannot_run)?;
-        Ok(Call { program: program.clone(), child, errors, input })
+        Ok(RunningCommand { program: program.clone(), child, errors, input })
     }
 }
 
 /// A running terminal command.
-struct Call {
+struct RunningCommand {
     program: String,
     child: Child,
     errors: std::fs::File,
@@ -329,7 +331,7 @@ struct Call {
     input: Option<MutexGuard<'static, ()>>,
 }
 
-impl Call {
+impl RunningCommand {
     /// If the command has failed, returns the first line of its stderr as an error.
     fn check(&mut self) -> Result<(), String> {
         let status = match self.child.try_wait() {
@@ -344,8 +346,8 @@ impl Call {
     }
 
     /// Leaves the command running in the background. If it reads from our terminal, waits for it to finish instead.
-    fn leave(self) {
-        let Call { mut child, input, .. } = self;
+    fn detach(self) {
+        let RunningCommand { mut child, input, .. } = self;
         if input.is_some() {
             let _ = child.wait();
         } else {
@@ -355,7 +357,7 @@ impl Call {
 }
 
 /// Replaces the placeholders in a word. Substituted values are not searched for further placeholders.
-fn filled(word: &str, placeholders: &[(&str, &str)]) -> String {
+fn substitute(word: &str, placeholders: &[(&str, &str)]) -> String {
     let mut filled = String::new();
     for part in word.split_inclusive('}') {
         match placeholders.iter().find_map(|(placeholder, value)| Some((part.strip_suffix(placeholder)?, value))) {
@@ -399,7 +401,9 @@ mod tests {
 
     fn planned(terminal: &Terminal, path: &str) -> Result<Vec<String>, String> {
         let command = ["raftdeck".to_owned(), path.to_owned()];
-        Ok(terminal.plan(Values { name: "n1", command: &command, id: "7", ..Values::default() }, false)?.remove(0))
+        Ok(terminal
+            .plan(Placeholders { name: "n1", command: &command, id: "7", ..Placeholders::default() }, false)?
+            .remove(0))
     }
 
     fn named(name: &str) -> Result<Terminal, String> {
@@ -463,7 +467,7 @@ mod tests {
         let refusal = Terminal::find(Some("konsole"), Some(Shape::Pane), "x", &|_| None, &mut Vec::new());
         assert_eq!(refusal.unwrap_err(), "konsole cannot be used: it has tabs, but no panes");
         let konsole = Terminal::new(Kind::named("konsole").unwrap(), Shape::Tab, "x", &|_| None);
-        let refusal = konsole.focus(Values { name: "n2", ..Values::default() }).unwrap_err();
+        let refusal = konsole.focus(Placeholders { name: "n2", ..Placeholders::default() }).unwrap_err();
         assert_eq!(refusal, "konsole cannot switch tabs on request; select the tab n2 yourself");
     }
 }

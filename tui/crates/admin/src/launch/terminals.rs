@@ -25,7 +25,7 @@
 pub struct Kind {
     /// The value of `--terminal`.
     pub name: &'static str,
-    pub sign: Sign,
+    pub detection: Detection,
     pub address: Address,
     /// The prefix of every command.
     pub program: &'static str,
@@ -33,9 +33,9 @@ pub struct Kind {
     pub probe: Option<&'static str>,
     /// The oldest version that passes the probe, for error messages.
     pub minimum_version: Option<&'static str>,
-    pub tab: Opening,
+    pub tab: OpenCommands,
     /// `None` if the terminal cannot be split.
-    pub pane: Option<Opening>,
+    pub pane: Option<OpenCommands>,
     /// The environment variable that tells a program the id of its tab.
     pub id_variable: Option<&'static str>,
     /// The commands that bring a tab to the front. Empty if the terminal has none.
@@ -44,7 +44,7 @@ pub struct Kind {
 
 /// How to detect that we are running in a given terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sign {
+pub enum Detection {
     /// This environment variable is set.
     Variable(&'static str),
     /// This program is one of our ancestor processes.
@@ -59,7 +59,7 @@ pub enum Address {
     /// The terminal's own program works it out.
     Implied,
     /// The value of a variable up to its first comma, used as `{at}`.
-    Word(&'static str),
+    FirstField(&'static str),
     /// The value of an environment variable, which we pass to every command.
     Variable(&'static str),
     /// A dedicated instance, named after the cluster.
@@ -70,21 +70,21 @@ pub enum Address {
 
 /// The commands that open a tab or a pane.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Opening {
+pub struct OpenCommands {
     /// Alternative commands. The next one is tried if a command fails.
     pub open: &'static [&'static str],
     /// Commands that arrange the new tab. The node starts even if they fail.
     pub then: &'static [&'static str],
 }
 
-const fn opens_with(open: &'static [&'static str]) -> Opening {
-    Opening { open, then: &[] }
+const fn opens_with(open: &'static [&'static str]) -> OpenCommands {
+    OpenCommands { open, then: &[] }
 }
 
 /// The defaults for a terminal that can only open tabs.
 const BASIC: Kind = Kind {
     name: "",
-    sign: Sign::Unneeded,
+    detection: Detection::Unneeded,
     address: Address::Implied,
     program: "",
     probe: None,
@@ -101,13 +101,13 @@ const TMUX_WINDOW_OPTIONS: &[&str] =
 
 pub const TMUX: Kind = Kind {
     name: "tmux",
-    sign: Sign::Variable("TMUX"),
-    address: Address::Word("TMUX"),
+    detection: Detection::Variable("TMUX"),
+    address: Address::FirstField("TMUX"),
     program: "tmux -S {at}",
     probe: Some("display-message -p x"),
     minimum_version: None,
-    tab: Opening { open: &["new-window -n {name} -d -- {command}"], then: TMUX_WINDOW_OPTIONS },
-    pane: Some(Opening {
+    tab: OpenCommands { open: &["new-window -n {name} -d -- {command}"], then: TMUX_WINDOW_OPTIONS },
+    pane: Some(OpenCommands {
         // Split the nodes' column off the caller's pane, so that the user's other panes stay in place.
         open: &["split-window -v -d -t {above} -l {rows} -- {command}", "split-window -h -d -l {columns} -- {command}"],
         then: &["set-option -p -t {id} remain-on-exit off"],
@@ -121,15 +121,15 @@ const NEW_TMUX_SESSION: &str = "new-session -s raftdeck -n {name} -x 200 -y 50 -
 
 pub const OWN_TMUX: Kind = Kind {
     name: "own-tmux",
-    sign: Sign::Unneeded,
+    detection: Detection::Unneeded,
     address: Address::Own,
     program: "tmux -L {at}",
     probe: Some("-V"),
-    tab: Opening {
+    tab: OpenCommands {
         open: &["new-window -n {name} -t raftdeck: -d -- {command}", NEW_TMUX_SESSION],
         then: TMUX_WINDOW_OPTIONS,
     },
-    pane: Some(Opening {
+    pane: Some(OpenCommands {
         open: &["split-window -f -h -t raftdeck: -d -- {command}", NEW_TMUX_SESSION],
         then: &["select-layout -t {id} tiled", "set-option -p -t {id} remain-on-exit off"],
     }),
@@ -143,7 +143,7 @@ pub const KINDS: [Kind; 11] = [
     TMUX,
     Kind {
         name: "zellij",
-        sign: Sign::Variable("ZELLIJ"),
+        detection: Detection::Variable("ZELLIJ"),
         address: Address::Variable("ZELLIJ_SESSION_NAME"),
         program: "zellij action",
         probe: Some("list-tabs"),
@@ -156,19 +156,19 @@ pub const KINDS: [Kind; 11] = [
     },
     Kind {
         name: "screen",
-        sign: Sign::Variable("STY"),
+        detection: Detection::Variable("STY"),
         address: Address::Variable("STY"),
         program: "screen",
         probe: Some("-X select ."),
         // A new window steals the focus, so switch back.
-        tab: Opening { open: &["-t {name} {command}"], then: &["-X select {caller}"] },
+        tab: OpenCommands { open: &["-t {name} {command}"], then: &["-X select {caller}"] },
         id_variable: Some("WINDOW"),
         focus: &["-X select {id}"],
         ..BASIC
     },
     Kind {
         name: "kitty",
-        sign: Sign::Variable("KITTY_WINDOW_ID"),
+        detection: Detection::Variable("KITTY_WINDOW_ID"),
         address: Address::Variable("KITTY_LISTEN_ON"),
         program: "kitty @",
         probe: Some("ls"),
@@ -180,19 +180,22 @@ pub const KINDS: [Kind; 11] = [
     },
     Kind {
         name: "wezterm",
-        sign: Sign::Variable("WEZTERM_PANE"),
+        detection: Detection::Variable("WEZTERM_PANE"),
         address: Address::Variable("WEZTERM_UNIX_SOCKET"),
         program: "wezterm cli",
         probe: Some("list"),
-        tab: Opening { open: &["spawn -- {command}"], then: &["activate-pane --pane-id {caller}"] },
-        pane: Some(Opening { open: &["split-pane --right -- {command}"], then: &["activate-pane --pane-id {caller}"] }),
+        tab: OpenCommands { open: &["spawn -- {command}"], then: &["activate-pane --pane-id {caller}"] },
+        pane: Some(OpenCommands {
+            open: &["split-pane --right -- {command}"],
+            then: &["activate-pane --pane-id {caller}"],
+        }),
         id_variable: Some("WEZTERM_PANE"),
         focus: &["activate-pane --pane-id {id}"],
         ..BASIC
     },
     Kind {
         name: "xfce4-terminal",
-        sign: Sign::Ancestor("xfce4-terminal"),
+        detection: Detection::Ancestor("xfce4-terminal"),
         program: "xfce4-terminal",
         probe: Some("--version"),
         tab: opens_with(&["--tab --initial-title {name} --execute {command}"]),
@@ -200,7 +203,7 @@ pub const KINDS: [Kind; 11] = [
     },
     Kind {
         name: "gnome-terminal",
-        sign: Sign::Variable("GNOME_TERMINAL_SCREEN"),
+        detection: Detection::Variable("GNOME_TERMINAL_SCREEN"),
         program: "gnome-terminal",
         probe: Some("--version"),
         tab: opens_with(&["--tab -- {command}"]),
@@ -208,8 +211,8 @@ pub const KINDS: [Kind; 11] = [
     },
     Kind {
         name: "konsole",
-        sign: Sign::Variable("KONSOLE_VERSION"),
-        address: Address::Word("KONSOLE_DBUS_SERVICE"),
+        detection: Detection::Variable("KONSOLE_VERSION"),
+        address: Address::FirstField("KONSOLE_DBUS_SERVICE"),
         probe: Some("konsole --version"),
         // `--new-tab` opens a window unless Konsole is configured to use a single process, so we first try sending the
         // same eight arguments to the running instance. Without `tabtitle`, a tab would show its directory instead of
@@ -223,7 +226,7 @@ pub const KINDS: [Kind; 11] = [
     },
     Kind {
         name: "iterm2",
-        sign: Sign::Variable("ITERM_SESSION_ID"),
+        detection: Detection::Variable("ITERM_SESSION_ID"),
         program: "osascript",
         probe: Some("-e 'version of application \"iTerm2\"'"),
         tab: opens_with(&["-e 'on run argv' \
@@ -233,8 +236,8 @@ pub const KINDS: [Kind; 11] = [
     },
     Kind {
         name: WINDOWS_TERMINAL,
-        sign: Sign::Variable("WT_SESSION"),
-        address: Address::Word("WSL_DISTRO_NAME"),
+        detection: Detection::Variable("WT_SESSION"),
+        address: Address::FirstField("WSL_DISTRO_NAME"),
         program: "cmd.exe /c",
         probe: Some("where wt.exe"),
         tab: opens_with(&["wt.exe -w 0 new-tab wsl.exe -d {at} -e {command}"]),

@@ -119,8 +119,8 @@ impl Reader {
     ) -> Result<T, Status> {
         let admin = client::admin(self.channel(address).map_err(Status::unauthenticated)?);
         let reply = tokio::time::timeout(self.timeout, call(admin, for_group(Request::new(message), group))).await;
-        let silent = |_| Status::deadline_exceeded(format!("no answer within {} s", self.timeout.as_secs()));
-        reply.map_err(silent)?.map(Response::into_inner)
+        let timed_out = |_| Status::deadline_exceeded(format!("no answer within {} s", self.timeout.as_secs()));
+        reply.map_err(timed_out)?.map(Response::into_inner)
     }
 
     /// Returns the cached connection to a node, creating it on first use.
@@ -134,7 +134,7 @@ impl Reader {
 
     /// Reads all groups through a single node. If some group has no leader, falls back to reading the other groups
     /// separately.
-    pub(crate) async fn of_all_groups<T: Default, F: Future<Output = Result<T, ClientError>>>(
+    pub(crate) async fn read_all_groups<T: Default, F: Future<Output = Result<T, ClientError>>>(
         &self,
         read: impl Fn(Arc<Client>, Duration) -> F,
         append: fn(&mut T, T),
@@ -152,24 +152,25 @@ impl Reader {
                 return Err(error.into());
             }
         }
-        self.of_each_group(read, append).await
+        self.read_each_group(read, append).await
     }
 
     /// Reads each group separately, and reports the groups that fail as missing.
-    pub(crate) async fn of_each_group<T: Default, F: Future<Output = Result<T, ClientError>>>(
+    pub(crate) async fn read_each_group<T: Default, F: Future<Output = Result<T, ClientError>>>(
         &self,
         read: impl Fn(Arc<Client>, Duration) -> F,
         append: fn(&mut T, T),
     ) -> Result<Partial<T>, Failure> {
         let snapshot = self.snapshot().await?;
-        let (leaderless, led): (Vec<GroupId>, Vec<GroupId>) =
+        let (leaderless, with_leader): (Vec<GroupId>, Vec<GroupId>) =
             GroupSet::all(snapshot.group_count()).iter().partition(|group| leaderless(snapshot).contains(group));
         let missing = leaderless.iter().map(|group| Missing::new(group, "it has no leader")).collect();
         let mut all = Partial { found: T::default(), missing };
-        let reads = Vec::from_iter(led.iter().map(|group| read(Arc::new(self.client.in_group(*group)), self.timeout)));
-        for (group, reply) in led.iter().zip(join_all(reads).await) {
+        let reads =
+            Vec::from_iter(with_leader.iter().map(|group| read(Arc::new(self.client.in_group(*group)), self.timeout)));
+        for (group, reply) in with_leader.iter().zip(join_all(reads).await) {
             match reply {
-                Ok(part) => append(&mut all.found, part),
+                Ok(rows) => append(&mut all.found, rows),
                 Err(error) => all.missing.push(Missing { source: group.to_string(), why: error.to_string() }),
             }
         }

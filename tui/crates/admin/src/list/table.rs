@@ -48,34 +48,34 @@ impl Column {
 pub fn table(columns: &[Column], width: Option<usize>, rows: &[Row]) -> String {
     let rows: &Vec<Vec<String>> =
         &rows.iter().map(|row| columns.iter().map(|column| row.cell(column.field)).collect()).collect();
-    let room = width.unwrap_or(usize::MAX);
-    let mut kept: Vec<usize> = (0..columns.len()).collect();
-    let heads: Vec<String> = columns.iter().map(Column::heading).collect();
-    let whole = widths(&heads, rows);
-    if total(&whole, &kept) <= room {
-        return draw(&heads, rows, &kept, &whole);
+    let max_width = width.unwrap_or(usize::MAX);
+    let mut visible: Vec<usize> = (0..columns.len()).collect();
+    let headings: Vec<String> = columns.iter().map(Column::heading).collect();
+    let full_widths = widths(&headings, rows);
+    if table_width(&full_widths, &visible) <= max_width {
+        return draw(&headings, rows, &visible, &full_widths);
     }
     // The table is too wide. Switch to the short headings, and drop optional columns, heaviest first, until it fits.
-    let short: Vec<String> = columns.iter().map(Column::short_heading).collect();
-    let mut widths = widths(&short, rows);
-    let mut optional: Vec<usize> = (0..columns.len()).filter(|at| columns[*at].weight > 0).collect();
-    optional.sort_by_key(|at| std::cmp::Reverse(columns[*at].weight));
+    let short_headings: Vec<String> = columns.iter().map(Column::short_heading).collect();
+    let mut widths = widths(&short_headings, rows);
+    let mut optional: Vec<usize> = (0..columns.len()).filter(|index| columns[*index].weight > 0).collect();
+    optional.sort_by_key(|index| std::cmp::Reverse(columns[*index].weight));
     let mut hidden = Vec::new();
     for column in optional {
-        if total(&widths, &kept) <= room {
+        if table_width(&widths, &visible) <= max_width {
             break;
         }
-        kept.retain(|one| *one != column);
-        hidden.push(heads[column].as_str());
+        visible.retain(|one| *one != column);
+        hidden.push(headings[column].as_str());
     }
     // If the table is still too wide, shrink the widest text column one cell at a time.
-    for _ in room..total(&widths, &kept) {
-        let texts = kept.iter().copied().filter(|column| !is_numeric(rows, *column));
+    for _ in max_width..table_width(&widths, &visible) {
+        let texts = visible.iter().copied().filter(|column| !is_numeric(rows, *column));
         if let Some(widest) = texts.max_by_key(|column| widths[*column]) {
             widths[widest] = (widths[widest] - 1).max(1);
         }
     }
-    let mut text = draw(&short, rows, &kept, &widths);
+    let mut text = draw(&short_headings, rows, &visible, &widths);
     if !hidden.is_empty() {
         text += &format!("\n({} hidden: terminal too narrow)", hidden.join(", "));
     }
@@ -83,14 +83,15 @@ pub fn table(columns: &[Column], width: Option<usize>, rows: &[Row]) -> String {
 }
 
 /// Returns the width that each column needs for its heading and all its cells.
-fn widths(heads: &[String], rows: &[Vec<String>]) -> Vec<usize> {
-    let width = |column: usize| rows.iter().map(|row| cells::width(&row[column])).fold(heads[column].len(), usize::max);
-    (0..heads.len()).map(width).collect()
+fn widths(headings: &[String], rows: &[Vec<String>]) -> Vec<usize> {
+    let width =
+        |column: usize| rows.iter().map(|row| cells::width(&row[column])).fold(headings[column].len(), usize::max);
+    (0..headings.len()).map(width).collect()
 }
 
-/// Returns the width of a table with the `kept` columns, including the gaps between them.
-fn total(widths: &[usize], kept: &[usize]) -> usize {
-    kept.iter().map(|column| widths[*column]).sum::<usize>() + GAP * kept.len().saturating_sub(1)
+/// Returns the width of a table with the `visible` columns, including the gaps between them.
+fn table_width(widths: &[usize], visible: &[usize]) -> usize {
+    visible.iter().map(|column| widths[*column]).sum::<usize>() + GAP * visible.len().saturating_sub(1)
 }
 
 fn is_numeric(rows: &[Vec<String>], column: usize) -> bool {
@@ -98,15 +99,15 @@ fn is_numeric(rows: &[Vec<String>], column: usize) -> bool {
     !rows.is_empty() && rows.iter().all(|row| is_number(&row[column]))
 }
 
-/// Formats the headings and rows of the `kept` columns, padding or abbreviating each cell to its column's width.
-fn draw(heads: &[String], rows: &[Vec<String>], kept: &[usize], widths: &[usize]) -> String {
+/// Formats the headings and rows of the `visible` columns, padding or abbreviating each cell to its column's width.
+fn draw(headings: &[String], rows: &[Vec<String>], visible: &[usize], widths: &[usize]) -> String {
     let mut lines = vec![String::new(); 1 + rows.len()];
-    for &column in kept {
-        let right = is_numeric(rows, column);
+    for &column in visible {
+        let is_right_aligned = is_numeric(rows, column);
         let texts = Vec::from_iter(rows.iter().map(|row| &*row[column]));
         let body = texts.iter().map(|text| abbreviate(text, &texts, widths[column], '…'));
-        for (line, text) in lines.iter_mut().zip([heads[column].clone()].into_iter().chain(body)) {
-            *line += &(cells::fit(&text, widths[column], right, '…') + &" ".repeat(GAP));
+        for (line, text) in lines.iter_mut().zip([headings[column].clone()].into_iter().chain(body)) {
+            *line += &(cells::fit(&text, widths[column], is_right_aligned, '…') + &" ".repeat(GAP));
         }
     }
     Vec::from_iter(lines.iter().map(|line| line.trim_end())).join("\n")
@@ -135,13 +136,13 @@ mod tests {
     fn a_narrow_table_shortens_headings_then_drops_columns_then_cuts_names() {
         let rows = [["a-long-name", "7", "x"]].map(|cells| row(["NODE", "RUNNING", "WHY"], cells));
         let columns = [column("NODE", 0), column("RUNNING", 0).short("RUN"), column("WHY", 1)];
-        let at = |width| table(&columns, width, &rows);
-        assert_eq!(at(None), "NODE         RUNNING  WHY\na-long-name        7  x");
-        assert_eq!(at(Some(25)), at(None));
-        assert_eq!(at(Some(24)), "NODE         RUN  WHY\na-long-name    7  x");
+        let index = |width| table(&columns, width, &rows);
+        assert_eq!(index(None), "NODE         RUNNING  WHY\na-long-name        7  x");
+        assert_eq!(index(Some(25)), index(None));
+        assert_eq!(index(Some(24)), "NODE         RUN  WHY\na-long-name    7  x");
         let hint = "(WHY hidden: terminal too narrow)";
-        assert_eq!(at(Some(20)), format!("NODE         RUN\na-long-name    7\n{hint}"));
-        assert_eq!(at(Some(12)), format!("NODE     RUN\na-long…    7\n{hint}"));
-        assert_eq!(at(Some(1)).lines().next(), Some("…  RUN"));
+        assert_eq!(index(Some(20)), format!("NODE         RUN\na-long-name    7\n{hint}"));
+        assert_eq!(index(Some(12)), format!("NODE     RUN\na-long…    7\n{hint}"));
+        assert_eq!(index(Some(1)).lines().next(), Some("…  RUN"));
     }
 }

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Repeat the table header after this many rows.
-const ROWS_PER_HEAD: u64 = 20;
+const ROWS_PER_HEADER: u64 = 20;
 
 #[derive(Clone, Debug, Args)]
 pub struct LoadArgs {
@@ -82,7 +82,7 @@ impl Change for LoadArgs {
 
 /// What happened in one second.
 #[derive(Debug, Default, Serialize)]
-struct Second {
+struct SecondStats {
     at_ms: u64,
     submitted: u64,
     ended: u64,
@@ -95,9 +95,9 @@ struct Second {
     latencies: Vec<Duration>,
 }
 
-impl Second {
-    fn add(&mut self, news: &News) {
-        match news {
+impl SecondStats {
+    fn add(&mut self, event: &News) {
+        match event {
             News::Acknowledged { after, .. } => {
                 self.submitted += 1;
                 self.latencies.push(*after);
@@ -109,7 +109,7 @@ impl Second {
     }
 
     /// Completes the second's statistics with the time, the number of unfinished jobs, and the latency figures.
-    fn finish(mut self, open: usize) -> Second {
+    fn finish(mut self, open: usize) -> SecondStats {
         (self.at_ms, self.open) = (now_ms(), open);
         self.latencies.sort_unstable();
         // Convert to milliseconds, rounded to one decimal place.
@@ -120,10 +120,10 @@ impl Second {
     }
 
     fn print(&self, row: u64, out: &Out) -> Result<(), Failure> {
-        if row.is_multiple_of(ROWS_PER_HEAD) {
+        if row.is_multiple_of(ROWS_PER_HEADER) {
             out.note("TIME (UTC)    SUBMITTED  ENDED   OPEN  UNANSWERED  SUBMIT MEDIAN   SLOWEST")?;
         }
-        let Second { at_ms, submitted, ended, unanswered, open, .. } = self;
+        let SecondStats { at_ms, submitted, ended, unanswered, open, .. } = self;
         let ms = |ms: Option<f64>| ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.1} ms"));
         let (p50, max) = (ms(self.submit_p50_ms), ms(self.submit_max_ms));
         out.print(self, || {
@@ -139,10 +139,10 @@ async fn watch(load: &mut Load, until: impl Future<Output = ()>, out: &Out) -> R
     seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // An interval's first tick completes immediately, so skip it.
     seconds.tick().await;
-    let (mut second, mut rows) = (Second::default(), 0);
+    let (mut second, mut rows) = (SecondStats::default(), 0);
     loop {
         tokio::select! {
-            Some(news) = load.next() => second.add(&news),
+            Some(event) = load.next() => second.add(&event),
             _ = seconds.tick() => {
                 std::mem::take(&mut second).finish(load.open()).print(rows, out)?;
                 rows += 1;

@@ -39,7 +39,7 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum number of unfinished and of finished jobs to check per round.
-const OPEN_PER_ROUND: usize = 64;
+const UNFINISHED_PER_ROUND: usize = 64;
 const FINISHED_PER_ROUND: usize = 5;
 
 /// How many finished jobs we keep rechecking. Older ones only count towards the tally.
@@ -110,7 +110,7 @@ struct Entry {
 
 /// The result of looking up a job in the cluster.
 #[derive(Debug)]
-enum Finding {
+enum JobLookup {
     Found(Box<Job>),
     Missing,
     /// The job is missing, but doesn't count as lost because the operator may have deleted it.
@@ -119,7 +119,7 @@ enum Finding {
 
 /// The ledger's state: the jobs that we still check, by id, and the totals of all others.
 #[derive(Debug, Default)]
-struct Book {
+struct Records {
     entries: BTreeMap<u64, Entry>,
     /// The tally of the jobs that we no longer check.
     closed: Tally,
@@ -127,7 +127,7 @@ struct Book {
     checks: u64,
 }
 
-impl Book {
+impl Records {
     fn add(&mut self, id: u64, index: u64, acknowledged_ms: u64) {
         let state = State::Open;
         let entry =
@@ -139,15 +139,15 @@ impl Book {
     }
 
     /// Records the result of a check. If the job no longer exists, we stop checking it.
-    fn take(&mut self, id: u64, finding: &Finding) {
+    fn record_check(&mut self, id: u64, lookup: &JobLookup) {
         let Some(entry) = self.entries.get_mut(&id) else { return };
         self.checks += 1;
         entry.last_check = self.checks;
-        match finding {
-            Finding::Found(job) => return entry.compare(job),
-            Finding::Missing => entry.state = State::Lost,
-            Finding::Deleted if entry.state == State::Open => entry.state = State::EndedOtherwise,
-            Finding::Deleted => {}
+        match lookup {
+            JobLookup::Found(job) => return entry.update_from(job),
+            JobLookup::Missing => entry.state = State::Lost,
+            JobLookup::Deleted if entry.state == State::Open => entry.state = State::EndedOtherwise,
+            JobLookup::Deleted => {}
         }
         self.close(id);
     }
@@ -185,7 +185,7 @@ impl Book {
 
 impl Entry {
     /// Updates the entry from the job's current state in the cluster, and detects a second completion.
-    fn compare(&mut self, job: &Job) {
+    fn update_from(&mut self, job: &Job) {
         self.state = match states::from_number(job.state) {
             Some(JobState::Completed) => State::Completed,
             Some(state) if state.is_final() => State::EndedOtherwise,
@@ -207,25 +207,25 @@ impl Entry {
 
 #[derive(Debug, Default)]
 pub struct Ledger {
-    book: Mutex<Book>,
+    records: Mutex<Records>,
     tally: watch::Sender<Tally>,
 }
 
 impl Ledger {
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().expect("no holder panics")
+    fn records(&self) -> MutexGuard<'_, Records> {
+        self.records.lock().expect("no holder panics")
     }
 
     /// Records a new job that the cluster has acknowledged.
     pub fn add(&self, id: u64, index: u64) {
-        self.book().add(id, index, now_ms());
+        self.records().add(id, index, now_ms());
     }
 
     /// Records a job unless it is already known. A submit with a unique key may return an existing job.
     pub fn add_unless_known(&self, id: u64, index: u64) {
-        let mut book = self.book();
-        if !book.entries.contains_key(&id) {
-            book.add(id, index, now_ms());
+        let mut records = self.records();
+        if !records.entries.contains_key(&id) {
+            records.add(id, index, now_ms());
         }
     }
 
@@ -237,7 +237,7 @@ impl Ledger {
     /// Checks a batch of jobs every second, until the future is dropped.
     pub async fn keep_checking(&self, cluster: &Reader) {
         loop {
-            let due = self.book().due(OPEN_PER_ROUND, FINISHED_PER_ROUND);
+            let due = self.records().due(UNFINISHED_PER_ROUND, FINISHED_PER_ROUND);
             self.check(cluster, due, READ_TIMEOUT).await;
             sleep(ROUND_INTERVAL).await;
         }
@@ -245,51 +245,51 @@ impl Ledger {
 
     /// Checks all the newest jobs once more, and returns the tally. `read_timeout` applies to each read.
     pub async fn final_check(&self, cluster: &Reader, read_timeout: Duration) -> Tally {
-        let due = self.book().due(FINISHED_MAX, FINISHED_MAX);
+        let due = self.records().due(FINISHED_MAX, FINISHED_MAX);
         self.check(cluster, due, read_timeout).await
     }
 
     /// Checks the given jobs and publishes the tally. Stops at the first read that gets no answer.
     async fn check(&self, cluster: &Reader, jobs: Vec<(u64, Entry)>, read_timeout: Duration) -> Tally {
         let read = |(id, entry): (u64, Entry)| async move { (id, find(cluster, id, entry, read_timeout).await) };
-        let mut findings = stream::iter(jobs).map(read).buffer_unordered(CONCURRENT_READS);
+        let mut lookups = stream::iter(jobs).map(read).buffer_unordered(CONCURRENT_READS);
         let mut is_unconfirmed = false;
-        while let Some((id, finding)) = findings.next().await {
-            let Some(finding) = finding else {
+        while let Some((id, lookup)) = lookups.next().await {
+            let Some(lookup) = lookup else {
                 is_unconfirmed = true;
                 break;
             };
-            self.book().take(id, &finding);
+            self.records().record_check(id, &lookup);
         }
-        let mut book = self.book();
-        book.close_oldest();
-        let tally = Tally { is_unconfirmed, ..book.tally() };
+        let mut records = self.records();
+        records.close_oldest();
+        let tally = Tally { is_unconfirmed, ..records.tally() };
         self.tally.send_if_modified(|before| std::mem::replace(before, tally) != tally);
         tally
     }
 }
 
 /// Looks up a job with a linearizable read. Returns `None` if there is no answer.
-async fn find(cluster: &Reader, id: u64, entry: Entry, read_timeout: Duration) -> Option<Finding> {
+async fn find(cluster: &Reader, id: u64, entry: Entry, read_timeout: Duration) -> Option<JobLookup> {
     match cluster.client.get(JobId(id), entry.index, read_timeout).await {
-        Ok(reply) => Some(Finding::Found(Box::new(reply.job?))),
+        Ok(reply) => Some(JobLookup::Found(Box::new(reply.job?))),
         Err(ClientError::Refused { code: Code::NotFound, .. }) => {
             // The job is gone. It only counts as lost if the audit log shows no request that may have deleted it.
             let request =
                 SearchAuditRequest { limit: REQUESTS_MAX, since_ms: entry.acknowledged_ms, ..Default::default() };
             let log = timeout(read_timeout, search(cluster, &request)).await.ok()?.ok()?.found;
             let was_deleted = log.requests.iter().filter_map(audit::request).any(may_delete_jobs);
-            Some(if was_deleted { Finding::Deleted } else { Finding::Missing })
+            Some(if was_deleted { JobLookup::Deleted } else { JobLookup::Missing })
         }
         Err(_) => None,
     }
 }
 
 /// Returns true if a request may have deleted jobs. Besides deletions, any config change may have lowered retention.
-fn may_delete_jobs(asked: &OperatorRequest) -> bool {
-    matches!(asked.request, Some(Request::Purge(_) | Request::DeleteJobs(_)))
-        || asked.bulk.as_ref().is_some_and(|bulk| matches!(bulk.action.parse(), Ok(BulkAction::Purge)))
-        || !asked.config_change.is_empty()
+fn may_delete_jobs(operator: &OperatorRequest) -> bool {
+    matches!(operator.request, Some(Request::Purge(_) | Request::DeleteJobs(_)))
+        || operator.bulk.as_ref().is_some_and(|bulk| matches!(bulk.action.parse(), Ok(BulkAction::Purge)))
+        || !operator.config_change.is_empty()
 }
 
 #[cfg(test)]
@@ -298,20 +298,20 @@ mod tests {
 
     use super::*;
 
-    fn found(state: JobState, completed_token: Option<u64>, history: &str) -> Finding {
+    fn found(state: JobState, completed_token: Option<u64>, history: &str) -> JobLookup {
         let event = |what: &str| JobEvent { what: what.into(), ..JobEvent::default() };
         let history = history.split(' ').map(event).collect();
-        Finding::Found(Box::new(Job { state: state.number().into(), completed_token, history, ..Job::default() }))
+        JobLookup::Found(Box::new(Job { state: state.number().into(), completed_token, history, ..Job::default() }))
     }
 
-    fn tally_after(findings: &[Finding]) -> Tally {
-        let mut book = Book::default();
-        book.add(7, 3, 0);
-        findings.iter().for_each(|finding| book.take(7, finding));
-        book.tally()
+    fn tally_after(lookups: &[JobLookup]) -> Tally {
+        let mut records = Records::default();
+        records.add(7, 3, 0);
+        lookups.iter().for_each(|lookup| records.record_check(7, lookup));
+        records.tally()
     }
 
-    fn completed(token: u64) -> Finding {
+    fn completed(token: u64) -> JobLookup {
         found(JobState::Completed, Some(token), "submitted claimed completed")
     }
 
@@ -324,12 +324,12 @@ mod tests {
     #[test]
     fn a_job_is_lost_if_it_vanishes_before_or_after_its_end_or_if_its_id_is_used_again() {
         let lost = Tally { acknowledged: 1, lost: 1, ..Tally::default() };
-        assert_eq!(tally_after(&[Finding::Missing]), lost);
-        assert_eq!(tally_after(&[completed(4), Finding::Missing, completed(4)]), lost);
-        let mut book = Book::default();
-        book.add(7, 3, 0);
-        book.add(7, 3, 0);
-        assert_eq!(book.tally(), Tally { acknowledged: 2, ..lost });
+        assert_eq!(tally_after(&[JobLookup::Missing]), lost);
+        assert_eq!(tally_after(&[completed(4), JobLookup::Missing, completed(4)]), lost);
+        let mut records = Records::default();
+        records.add(7, 3, 0);
+        records.add(7, 3, 0);
+        assert_eq!(records.tally(), Tally { acknowledged: 2, ..lost });
     }
 
     #[test]
@@ -347,22 +347,22 @@ mod tests {
         let retried = found(JobState::Completed, Some(9), "submitted claimed completed retried claimed completed");
         assert!(!tally_after(&[completed(4), retried]).is_broken());
         assert_eq!(
-            tally_after(&[completed(4), Finding::Deleted]),
+            tally_after(&[completed(4), JobLookup::Deleted]),
             Tally { acknowledged: 1, completed: 1, ..Tally::default() }
         );
     }
 
     #[test]
     fn a_long_demo_keeps_few_jobs_and_checks_them_in_turn() {
-        let mut book = Book::default();
+        let mut records = Records::default();
         for id in 0..1_000 {
-            book.add(id, id, 0);
-            book.take(id, &completed(id));
-            book.close_oldest();
+            records.add(id, id, 0);
+            records.record_check(id, &completed(id));
+            records.close_oldest();
         }
-        assert_eq!((book.entries.len(), book.tally().completed), (FINISHED_MAX, 1_000));
-        let (first, _) = book.due(0, 1)[0];
-        book.take(first, &completed(first));
-        assert_eq!(book.due(0, 1)[0].0, first + 1);
+        assert_eq!((records.entries.len(), records.tally().completed), (FINISHED_MAX, 1_000));
+        let (first, _) = records.due(0, 1)[0];
+        records.record_check(first, &completed(first));
+        assert_eq!(records.due(0, 1)[0].0, first + 1);
     }
 }

@@ -37,9 +37,9 @@ use crate::{connect::CALL_TIMEOUT, jobs::text::job_state};
 pub const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The initial pause between polls of a job.
-const LOOK_MIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// The maximum pause between polls of a job.
-const LOOK_MAX: Duration = Duration::from_secs(2);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 /// Maximum number of violation messages to keep.
 pub const VIOLATIONS_MAX: usize = 100;
@@ -48,9 +48,9 @@ pub const VIOLATIONS_MAX: usize = 100;
 const PARENT_DELAY_MS: u64 = 2_000;
 
 /// Backpressure for `chaos`: at most this many seconds' worth of jobs may be unfinished.
-const OPEN_SECONDS: usize = 4;
+const UNFINISHED_SECONDS_MAX: usize = 4;
 /// The lower bound on that limit, for low rates.
-const OPEN_MIN: usize = 16;
+const UNFINISHED_LIMIT_MIN: usize = 16;
 
 /// The current client, which is replaced whenever the cluster's membership changes.
 pub type Clients = watch::Receiver<Arc<Client>>;
@@ -59,7 +59,7 @@ pub type Clients = watch::Receiver<Arc<Client>>;
 #[derive(Debug)]
 pub struct Load {
     submitting: JoinSet<()>,
-    news: mpsc::UnboundedReceiver<News>,
+    events: mpsc::UnboundedReceiver<News>,
     /// The ids of the acknowledged jobs that have not finished yet.
     open: BTreeSet<u64>,
     pub totals: Totals,
@@ -121,20 +121,27 @@ impl Load {
     }
 
     fn begin(clients: Clients, rate: u32, queues: Option<Vec<String>>) -> Load {
-        let (sender, news) = mpsc::unbounded_channel();
+        let (sender, events) = mpsc::unbounded_channel();
         let mut submitting = JoinSet::new();
         submitting.spawn(submit_steadily(clients, rate, queues, sender));
-        Load { submitting, news, open: BTreeSet::new(), totals: Totals::default(), children: 0, violations: Vec::new() }
+        Load {
+            submitting,
+            events,
+            open: BTreeSet::new(),
+            totals: Totals::default(),
+            children: 0,
+            violations: Vec::new(),
+        }
     }
 
     /// Waits for the next event and counts it. Returns `None` once all jobs have finished after [`Load::stop`].
     pub async fn next(&mut self) -> Option<News> {
-        let news = self.news.recv().await?;
-        match &news {
+        let event = self.events.recv().await?;
+        match &event {
             News::Acknowledged { id, .. } => {
                 self.totals.submitted += 1;
                 if !self.open.insert(*id) {
-                    self.violated(format!("job {id} was given to two submits"));
+                    self.record_violation(format!("job {id} was given to two submits"));
                 }
             }
             News::Unanswered => self.totals.unanswered += 1,
@@ -145,19 +152,19 @@ impl Load {
                     Ok(_) => self.totals.discarded += 1,
                     Err(why) => {
                         self.totals.wrong += 1;
-                        self.violated(why.clone());
+                        self.record_violation(why.clone());
                     }
                 }
             }
             News::Gone { id } => {
                 self.open.remove(id);
                 self.totals.lost += 1;
-                self.violated(format!("job {id} was acknowledged and is gone"));
+                self.record_violation(format!("job {id} was acknowledged and is gone"));
             }
             News::Waited => self.children += 1,
-            News::Violation(what) => self.violated(what.clone()),
+            News::Violation(what) => self.record_violation(what.clone()),
         }
-        Some(news)
+        Some(event)
     }
 
     /// Returns the number of acknowledged jobs that haven't finished yet.
@@ -183,11 +190,11 @@ impl Load {
         self.totals.lost += open.len() as u64;
         if !open.is_empty() {
             let first = open[..open.len().min(10)].join(", ");
-            self.violated(format!("{} did not end: {first}", count(open.len(), "acknowledged job")));
+            self.record_violation(format!("{} did not end: {first}", count(open.len(), "acknowledged job")));
         }
     }
 
-    fn violated(&mut self, what: String) {
+    fn record_violation(&mut self, what: String) {
         if self.violations.len() < VIOLATIONS_MAX {
             self.violations.push(what);
         }
@@ -195,13 +202,20 @@ impl Load {
 }
 
 /// Submits jobs at a steady rate. Each gets its own task, so that one waiting for a leader doesn't delay the next.
-async fn submit_steadily(clients: Clients, rate: u32, queues: Option<Vec<String>>, news: mpsc::UnboundedSender<News>) {
+async fn submit_steadily(
+    clients: Clients,
+    rate: u32,
+    queues: Option<Vec<String>>,
+    events: mpsc::UnboundedSender<News>,
+) {
     let mut interval = interval(Duration::from_secs(1) / rate.max(1));
     // Each job, or parent and child pair, holds a semaphore permit (a slot) until it finishes. The number of slots is
     // only limited if we submit pairs.
-    let slots = queues.as_ref().map_or(Semaphore::MAX_PERMITS, |_| (OPEN_SECONDS * rate as usize).max(OPEN_MIN));
+    let slots = queues
+        .as_ref()
+        .map_or(Semaphore::MAX_PERMITS, |_| (UNFINISHED_SECONDS_MAX * rate as usize).max(UNFINISHED_LIMIT_MIN));
     let (slots, queues) = (Arc::new(Semaphore::new(slots)), queues.unwrap_or_default());
-    let submitter = Arc::new(Submitter { clients, news, newest: Mutex::default() });
+    let submitter = Arc::new(Submitter { clients, events, newest: Mutex::default() });
     for number in 0_u64.. {
         interval.tick().await;
         let slot = loop {
@@ -210,18 +224,18 @@ async fn submit_steadily(clients: Clients, rate: u32, queues: Option<Vec<String>
                 Err(_) => _ = interval.tick().await,
             }
         };
-        let (submitter, (job, meant)) = (Arc::clone(&submitter), job(number));
-        // If `queues` is given, every fifth job becomes a parent and a child. `turn` counts these pairs. The parent's
+        let (submitter, (job, expected)) = (Arc::clone(&submitter), job(number));
+        // If `queues` is given, every fifth job becomes a parent and a child. `pair_number` counts these pairs. The parent's
         // queue rotates with each pair, and the distance to the child's queue grows by one after each full rotation.
         // This covers all combinations of queues.
-        let (turn, all) = (number as usize / 5, queues.len());
-        let pair =
-            (all > 0 && number % 5 == 1).then(|| [turn, turn + 1 + turn / all].map(|at| queues[at % all].clone()));
+        let (pair_number, all) = (number as usize / 5, queues.len());
+        let pair = (all > 0 && number % 5 == 1)
+            .then(|| [pair_number, pair_number + 1 + pair_number / all].map(|at| queues[at % all].clone()));
         // Use a detached task, so that we keep tracking this job after the submit loop is aborted.
         task::spawn(async move {
             match pair {
                 Some(queues) => submitter.run_pair(job, queues).await,
-                None => submitter.run(job, meant, None).await,
+                None => submitter.run(job, expected, None).await,
             }
             drop(slot);
         });
@@ -231,22 +245,22 @@ async fn submit_steadily(clients: Clients, rate: u32, queues: Option<Vec<String>
 /// Submits and tracks individual jobs, and reports their events to the [`Load`].
 struct Submitter {
     clients: Clients,
-    news: mpsc::UnboundedSender<News>,
+    events: mpsc::UnboundedSender<News>,
     /// The highest id that each group has acknowledged.
     newest: Mutex<BTreeMap<GroupId, u64>>,
 }
 
 impl Submitter {
-    fn tell(&self, news: News) {
-        let _ = self.news.send(news); // The reader may have gone.
+    fn send_event(&self, event: News) {
+        let _ = self.events.send(event); // The reader may have gone.
     }
 
-    /// Submits a job and tracks it until it finishes. `meant` is its expected final state.
-    async fn run(&self, job: NewJob, meant: JobState, parent: Option<&Submitted>) {
+    /// Submits a job and tracks it until it finishes. `expected` is its expected final state.
+    async fn run(&self, job: NewJob, expected: JobState, parent: Option<&Submitted>) {
         let due = Duration::from_millis(job.delay_ms);
         if let Some(submitted) = self.submit(job).await {
             sleep(due).await;
-            self.follow(&submitted, meant, parent).await;
+            self.track(&submitted, expected, parent).await;
         }
     }
 
@@ -257,20 +271,21 @@ impl Submitter {
         };
         let child = NewJob { queue: second, after: vec![After { job: parent.id, ..After::default() }], ..job };
         self.run(child, JobState::Completed, Some(&parent)).await;
-        self.follow(&parent, JobState::Completed, None).await;
+        self.track(&parent, JobState::Completed, None).await;
     }
 
     /// Submits a job and reports whether it was acknowledged. Returns `None` if it was not.
     async fn submit(&self, job: NewJob) -> Option<Submitted> {
         let (client, before) = (self.clients.borrow().clone(), self.newest.lock().expect("no holder panics").clone());
-        let asked = Instant::now();
-        let submitted = client.submit(job, CALL_TIMEOUT).await.inspect_err(|_| self.tell(News::Unanswered)).ok()?;
+        let sent_at = Instant::now();
+        let submitted =
+            client.submit(job, CALL_TIMEOUT).await.inspect_err(|_| self.send_event(News::Unanswered)).ok()?;
         let (id, group) = (submitted.id, group_of_job(submitted.id));
-        self.tell(News::Acknowledged { id, after: asked.elapsed() });
+        self.send_event(News::Acknowledged { id, after: sent_at.elapsed() });
         // Concurrent submits may be acknowledged in any order, so we compare the id only with those that had been
         // acknowledged before this submit was sent.
         if let Some(before) = before.get(&group).filter(|before| **before >= id) {
-            self.tell(News::Violation(format!("job {id} got its id after job {before}: ids are used again")));
+            self.send_event(News::Violation(format!("job {id} got its id after job {before}: ids are used again")));
         }
         let mut newest = self.newest.lock().expect("no holder panics");
         newest.entry(group).and_modify(|newest| *newest = id.max(*newest)).or_insert(id);
@@ -278,22 +293,22 @@ impl Submitter {
     }
 
     /// Polls a job until it finishes, or until the event receiver is dropped.
-    async fn follow(&self, submitted: &Submitted, meant: JobState, mut parent: Option<&Submitted>) {
-        let (id, mut pause) = (submitted.id, LOOK_MIN);
-        while !self.news.is_closed() {
+    async fn track(&self, submitted: &Submitted, expected: JobState, mut parent: Option<&Submitted>) {
+        let (id, mut pause) = (submitted.id, POLL_INTERVAL_MIN);
+        while !self.events.is_closed() {
             sleep(pause).await;
-            pause = (2 * pause).min(LOOK_MAX);
+            pause = (2 * pause).min(POLL_INTERVAL_MAX);
             let Ok(job) = self.read(submitted).await else { continue };
-            let Some(job) = job else { return self.tell(News::Gone { id }) };
+            let Some(job) = job else { return self.send_event(News::Gone { id }) };
             // Reading the parent after the child has started proves their order without comparing clocks.
             if let Some(awaited) = parent.filter(|_| job.attempt > 0) {
                 let Ok(found) = self.read(awaited).await else { continue };
-                self.tell(judge_order(id, found.as_ref()));
+                self.send_event(check_order(id, found.as_ref()));
                 parent = None;
             }
             if states::from_number(job.state).is_some_and(JobState::is_final) {
-                let (finished_at_ms, verdict) = (job.finished_at_ms.unwrap_or_default(), judge(&job, meant));
-                return self.tell(News::Ended { id, finished_at_ms, verdict });
+                let (finished_at_ms, verdict) = (job.finished_at_ms.unwrap_or_default(), check_outcome(&job, expected));
+                return self.send_event(News::Ended { id, finished_at_ms, verdict });
             }
         }
     }
@@ -308,7 +323,7 @@ impl Submitter {
 }
 
 /// Checks that a parent has completed, given that its child has started. A missing parent is reported separately.
-fn judge_order(child: u64, parent: Option<&Job>) -> News {
+fn check_order(child: u64, parent: Option<&Job>) -> News {
     match parent.filter(|parent| states::from_number(parent.state) != Some(JobState::Completed)) {
         Some(Job { id, state, .. }) => {
             News::Violation(format!("job {child} began while job {id}, which it waits for, was {}", job_state(*state)))
@@ -320,7 +335,7 @@ fn judge_order(child: u64, parent: Option<&Job>) -> News {
 /// Returns the job with the given number, and its expected final state.
 fn job(number: u64) -> (NewJob, JobState) {
     // Of every 20 jobs, one fails on purpose, three sleep for a while, and the others just echo their payload.
-    let (handler, payload, meant) = match number % 20 {
+    let (handler, payload, expected) = match number % 20 {
         19 => ("fail", format!("job {number} fails on purpose"), JobState::Discarded),
         4 | 9 | 14 => ("sleep", "300".to_owned(), JobState::Completed),
         _ => ("echo", format!("job {number}"), JobState::Completed),
@@ -331,25 +346,25 @@ fn job(number: u64) -> (NewJob, JobState) {
         payload: payload.into(),
         priority: Some([5, 5, 2, 8, 5][number as usize % 5]),
         delay_ms: if number % 10 == 7 { 2_000 } else { 0 },
-        max_attempts: (meant == JobState::Discarded).then_some(2),
+        max_attempts: (expected == JobState::Discarded).then_some(2),
         retry_delay_ms: Some(300),
         ..NewJob::default()
     };
-    (job, meant)
+    (job, expected)
 }
 
 /// Checks that a job finished exactly once, and in the expected state.
-fn judge(job: &Job, meant: JobState) -> Result<JobState, String> {
+fn check_outcome(job: &Job, expected: JobState) -> Result<JobState, String> {
     let (id, state) = (job.id, job_state(job.state));
-    if state != meant.as_str() {
+    if state != expected.as_str() {
         let cause = if job.error.is_empty() { String::new() } else { format!(": {}", error_line(&job.error)) };
-        return Err(format!("job {id} ended {state}, not {meant}{cause}"));
+        return Err(format!("job {id} ended {state}, not {expected}{cause}"));
     }
     let ends = job.history.iter().filter(|event| event.what.parse().is_ok_and(JobState::is_final)).count();
     if ends != 1 {
         return Err(format!("job {id} ended {ends} times"));
     }
-    Ok(meant)
+    Ok(expected)
 }
 
 #[cfg(test)]
@@ -368,19 +383,19 @@ mod tests {
             ..Job::default()
         };
         let completed = job(JobState::Completed, &["submitted", "claimed", "completed"]);
-        assert_eq!(judge(&completed, JobState::Completed), Ok(JobState::Completed));
-        assert_eq!(judge(&completed, JobState::Discarded), Err("job 7 ended completed, not discarded".into()));
+        assert_eq!(check_outcome(&completed, JobState::Completed), Ok(JobState::Completed));
+        assert_eq!(check_outcome(&completed, JobState::Discarded), Err("job 7 ended completed, not discarded".into()));
         let twice = job(JobState::Completed, &["submitted", "claimed", "completed", "completed"]);
-        assert_eq!(judge(&twice, JobState::Completed), Err("job 7 ended 2 times".into()));
+        assert_eq!(check_outcome(&twice, JobState::Completed), Err("job 7 ended 2 times".into()));
         let failed = job(JobState::Discarded, &["submitted", "claimed", "failed", "discarded"]);
-        assert_eq!(judge(&failed, JobState::Discarded), Ok(JobState::Discarded));
+        assert_eq!(check_outcome(&failed, JobState::Discarded), Ok(JobState::Discarded));
     }
 
     #[test]
     fn a_child_must_not_begin_before_its_parent_has_completed() {
         let parent = |state: JobState| Job { id: 7, state: state.number().into(), ..Job::default() };
-        assert!(matches!(judge_order(8, Some(&parent(JobState::Completed))), News::Waited));
-        let early = judge_order(8, Some(&parent(JobState::Running)));
+        assert!(matches!(check_order(8, Some(&parent(JobState::Completed))), News::Waited));
+        let early = check_order(8, Some(&parent(JobState::Running)));
         assert!(
             matches!(early, News::Violation(why) if why == "job 8 began while job 7, which it waits for, was running")
         );
@@ -388,10 +403,10 @@ mod tests {
 
     #[tokio::test]
     async fn jobs_that_did_not_end_are_lost() {
-        let (sender, news) = mpsc::unbounded_channel();
+        let (sender, events) = mpsc::unbounded_channel();
         let mut load = Load {
             submitting: JoinSet::new(),
-            news,
+            events,
             open: BTreeSet::new(),
             totals: Totals::default(),
             children: 0,
@@ -399,8 +414,9 @@ mod tests {
         };
         let acknowledged = |id| News::Acknowledged { id, after: Duration::ZERO };
         let ended = News::Ended { id: 1, finished_at_ms: 0, verdict: Ok(JobState::Completed) };
-        for news in [acknowledged(1), acknowledged(2), acknowledged(3), News::Unanswered, ended, News::Gone { id: 3 }] {
-            sender.send(news).unwrap();
+        for event in [acknowledged(1), acknowledged(2), acknowledged(3), News::Unanswered, ended, News::Gone { id: 3 }]
+        {
+            sender.send(event).unwrap();
         }
         drop(sender);
         load.finish().await;

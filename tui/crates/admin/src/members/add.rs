@@ -185,34 +185,34 @@ impl Change for Add {
         let target = &context.target()?;
         let client = target.client_of_caller()?;
         let has_groups = addition.has_groups;
-        let (request, own) = match addition.newcomer {
+        let (request, local) = match addition.newcomer {
             Newcomer::Remote(request) => (*request, None),
             Newcomer::Local => {
-                let own = OwnNode::start(target.directory.as_ref().ok_or(NOT_LOCAL)?, self, addition.id).await?;
-                (request_for(&own.node, self.learner || has_groups), Some(own))
+                let local = LocalNode::start(target.directory.as_ref().ok_or(NOT_LOCAL)?, self, addition.id).await?;
+                (request_for(&local.node, self.learner || has_groups), Some(local))
             }
         };
         let start = Instant::now();
         if !addition.is_begun {
-            let add = async |left| client.add_member(request.clone(), left).await;
+            let add = async |timeout| client.add_member(request.clone(), timeout).await;
             let begun = begin(&client, self.within, |members| is_begun(members, &request), add).await;
             // Undo the local node only if the request certainly failed. If its outcome is unknown, the node may have
             // become a member, and must keep running.
-            if let (Some(own), Err(ClientError::Refused { .. } | ClientError::NotDone(_))) = (&own, &begun) {
-                own.undo();
+            if let (Some(local), Err(ClientError::Refused { .. } | ClientError::NotDone(_))) = (&local, &begun) {
+                local.undo();
             }
             begun?;
         }
-        let role = joined(&client, &request, own.as_ref(), self.within).await?;
+        let role = wait_until_joined(&client, &request, local.as_ref(), self.within).await?;
         let AddMemberRequest { node: id, name, peer, api, .. } = request;
         let replicas = match has_groups {
-            true => Some(filled(target, NodeId(id), self.within).await?),
+            true => Some(wait_for_replicas(target, NodeId(id), self.within).await?),
             false => None,
         };
         let how =
             replicas.map_or_else(|| format!("as {role}"), |replicas| format!("with {}", count(replicas, "replica")));
         let took_ms = ms(start.elapsed());
-        let pid = own.and_then(|own| own.directory.process(&own.node)).map(|process| process.pid);
+        let pid = local.and_then(|local| local.directory.process(&local.node)).map(|process| process.pid);
         let process = pid.map_or_else(String::new, |pid| format!(", pid {pid}"));
         let text = format!("{name} added {how} in {took_ms} ms (api {api}, peer {peer}{process})");
         Ok(Outcome::new(&Added { node: name, id, role, api, peer, pid, took_ms, replicas }, text))
@@ -243,31 +243,32 @@ impl Add {
         }
         let member = members.members.iter().find(|m| m.node == status.node);
         if member.is_none() && status.role() == Role::Leader {
-            let how = "its cluster file must say `joins = true` for it";
-            return Err(format!("{name} leads a cluster of its own: {how}").into());
+            let advice = "its cluster file must say `joins = true` for it";
+            return Err(format!("{name} leads a cluster of its own: {advice}").into());
         }
         // The node reports its other addresses from its own cluster file.
-        let own = status.known.iter().find(|known| known.node == status.node);
-        let wire::MemberAddress { peer: own_peer, etcd, http, .. } = own.cloned().unwrap_or_default();
+        let reported = status.known.iter().find(|known| known.node == status.node);
+        let wire::MemberAddress { peer: reported_peer, etcd, http, .. } = reported.cloned().unwrap_or_default();
         // Choose the peer address: `--peer` if given, then the address at which the leader has already reached the
         // node, and finally the address that the node reports.
-        let working_peer = member.filter(|member| !is_unreached(member)).map(|member| member.peer.clone());
-        let peer = self.peer.clone().or(working_peer).unwrap_or_else(|| own_peer.clone());
+        let working_peer = member.filter(|member| !has_never_answered(member)).map(|member| member.peer.clone());
+        let peer = self.peer.clone().or(working_peer).unwrap_or_else(|| reported_peer.clone());
         if peer.is_empty() {
             return Err(format!("{name} does not report its peer address: name it with --peer").into());
         }
         // Only warn about a different address, since it may go through a proxy or NAT.
-        if self.peer.is_some() && !own_peer.is_empty() && peer != own_peer {
-            target
-                .caller
-                .tell(&format!("warning: --peer is {peer}, but the cluster file of {name} says {}", plain(&own_peer)));
+        if self.peer.is_some() && !reported_peer.is_empty() && peer != reported_peer {
+            target.caller.tell(&format!(
+                "warning: --peer is {peer}, but the cluster file of {name} says {}",
+                plain(&reported_peer)
+            ));
         }
         Ok(AddMemberRequest { node: status.node, name, peer, api, learner_only: self.learner, etcd, http })
     }
 }
 
 /// A node in the local cluster directory.
-struct OwnNode {
+struct LocalNode {
     directory: ClusterDirectory,
     node: NodeEntry,
     /// Whether this command added the node to the cluster file.
@@ -276,21 +277,21 @@ struct OwnNode {
     started: Option<Started>,
 }
 
-impl OwnNode {
+impl LocalNode {
     /// Adds the node to the cluster file and starts it, skipping any step that is already done. Waits until a newly
     /// started node answers.
-    async fn start(directory: &ClusterDirectory, add: &Add, id: NodeId) -> Result<OwnNode, Failure> {
+    async fn start(directory: &ClusterDirectory, add: &Add, id: NodeId) -> Result<LocalNode, Failure> {
         let known = directory.file.node(&add.node);
         let (directory, node) = match known {
             Some(node) => (directory.clone(), node.clone()),
             None => add_to_file(directory, add, id)?,
         };
-        let mut own = OwnNode { directory, node, is_new: known.is_none(), started: None };
-        ready::adopt(&own.directory, &own.node).await;
-        if own.directory.process(&own.node).is_none() {
-            own.started = Some(own.start_process().await.inspect_err(|_| own.undo())?);
+        let mut local = LocalNode { directory, node, is_new: known.is_none(), started: None };
+        ready::adopt(&local.directory, &local.node).await;
+        if local.directory.process(&local.node).is_none() {
+            local.started = Some(local.start_process().await.inspect_err(|_| local.undo())?);
         }
-        Ok(own)
+        Ok(local)
     }
 
     async fn start_process(&self) -> Result<Started, String> {
@@ -301,7 +302,7 @@ impl OwnNode {
 
     /// Removes every trace of a new node that did not become a member.
     fn undo(&self) {
-        let OwnNode { directory, node, .. } = self;
+        let LocalNode { directory, node, .. } = self;
         if self.is_new {
             let _ = directory.stop(&[node]);
             directory.close_tab(node);
@@ -380,7 +381,7 @@ fn add_to_file(
 }
 
 /// Returns true if a learner has never answered a leader. The leader learns its storage id from its first answer.
-fn is_unreached(member: &wire::Member) -> bool {
+fn has_never_answered(member: &wire::Member) -> bool {
     member.role() == MemberRole::Learner && member.storage_id.is_empty()
 }
 
@@ -389,7 +390,7 @@ fn is_unreached(member: &wire::Member) -> bool {
 /// request. This lets the user correct a mistyped address by repeating the command.
 fn is_begun(members: &MembersReply, request: &AddMemberRequest) -> bool {
     let Some(member) = members.members.iter().find(|member| member.node == request.node) else { return false };
-    let is_mistyped = is_unreached(member) && (member.peer != request.peer || member.api != request.api);
+    let is_mistyped = has_never_answered(member) && (member.peer != request.peer || member.api != request.api);
     !is_mistyped && (request.learner_only || member.promote || member.role() != MemberRole::Learner)
 }
 
@@ -407,21 +408,21 @@ fn check_role(members: &MembersReply, request: &AddMemberRequest) -> Result<(), 
 }
 
 /// Waits until the node is a learner or a voter, as requested, and returns its role.
-async fn joined(
+async fn wait_until_joined(
     client: &Client,
     request: &AddMemberRequest,
-    own: Option<&OwnNode>,
+    local: Option<&LocalNode>,
     timeout: Duration,
 ) -> Result<&'static str, Failure> {
-    let (name, after) = (&request.name, format_duration(timeout));
+    let (name, waited) = (&request.name, format_duration(timeout));
     until(client, timeout, |members| {
-        if let Some(OwnNode { directory, node, started: Some(started), .. }) = own
+        if let Some(LocalNode { directory, node, started: Some(started), .. }) = local
             && !started.process.is_alive()
         {
             return Err(directory.end_reason(node, started).into());
         }
         let Some(member) = members.members.iter().find(|m| m.node == request.node) else {
-            return Ok(Seen::NotYet(format!("{name} is not a member after {after}: run the command again")));
+            return Ok(Seen::NotYet(format!("{name} is not a member after {waited}: run the command again")));
         };
         // A voter is done once the membership change has settled. A learner is done once it has answered the leader.
         let is_done = match member.role() {
@@ -432,29 +433,29 @@ async fn joined(
         if is_done {
             return Ok(Seen::Done(role(member)));
         }
-        if is_unreached(member) && member.match_index == 0 {
-            let how = "if that address is wrong, run the command again with the right --peer";
+        if has_never_answered(member) && member.match_index == 0 {
+            let advice = "if that address is wrong, run the command again with the right --peer";
             return Ok(Seen::NotYet(format!(
-                "{name} has not answered the leader at {} after {after}: {how}",
+                "{name} has not answered the leader at {} after {waited}: {advice}",
                 plain(&member.peer)
             )));
         }
         let goal = if request.learner_only { "learner" } else { "voter" };
         let progress = format!("its log is at {} of {}", member.match_index, members.last);
         let why =
-            format!("{name} is not a {goal} after {after}: {progress}; the cluster continues without this command");
+            format!("{name} is not a {goal} after {waited}: {progress}; the cluster continues without this command");
         Ok(Seen::NotYet(why))
     })
     .await
 }
 
 /// Waits until the controller has moved replicas to a new node, and returns their number.
-async fn filled(target: &Target, node: NodeId, timeout: Duration) -> Result<usize, Failure> {
+async fn wait_for_replicas(target: &Target, node: NodeId, timeout: Duration) -> Result<usize, Failure> {
     let start = Instant::now();
     placing::until(target, 0, timeout, |snapshot| {
         // We are done once no replica is moving. If the node has no replicas yet, give the controller time to start.
         let moves = snapshot.health.groups().iter().filter(|group| group.moving.is_some()).count();
-        Ok(match drain::replicas(snapshot, node) {
+        Ok(match drain::count_replicas(snapshot, node) {
             replicas if moves == 0 && (replicas > 0 || start.elapsed() >= FIRST_MOVE_TIMEOUT.min(timeout)) => {
                 Seen::Done(replicas)
             }

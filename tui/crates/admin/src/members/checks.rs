@@ -8,7 +8,7 @@ use raftdeck_shared::{
     client::{Client, ClientError},
     wire::{
         CheckMemberChangeRequest, CheckPlaceReply, MembersReply, check_member_change_request::Change as MemberChange,
-        place_request::Change as Placing,
+        place_request::Change as PlacementChange,
     },
 };
 use tonic::Code;
@@ -28,23 +28,27 @@ pub(super) async fn member_change(
         Some(MemberChange::Remove(node)) => Some(node),
         Some(MemberChange::Add(_)) | None => None,
     };
-    let verdict = match client.check_member_change(CheckMemberChangeRequest { change }, CALL_TIMEOUT).await {
+    let reply = match client.check_member_change(CheckMemberChangeRequest { change }, CALL_TIMEOUT).await {
         Err(ClientError::Refused { code: Code::Unimplemented, .. }) => {
             older_leader::member_change(snapshot, members, leaving)?
         }
-        verdict => verdict?,
+        reply => reply?,
     };
     // Unless the leader promises that the change leaves the settings alone, compare the members' files ourselves.
-    if !verdict.keeps_settings {
+    if !reply.keeps_settings {
         older_leader::check_files(client, leaving).await?;
     }
-    Ok(verdict.no_quorum)
+    Ok(reply.no_quorum)
 }
 
 /// Fails if the leader would refuse a change to the placement table.
-pub(super) async fn placing(client: &Client, snapshot: &Snapshot, change: Placing) -> Result<CheckPlaceReply, Failure> {
+pub(super) async fn placement_change(
+    client: &Client,
+    snapshot: &Snapshot,
+    change: PlacementChange,
+) -> Result<CheckPlaceReply, Failure> {
     match client.check_place(change, CALL_TIMEOUT).await {
-        Err(ClientError::Refused { code: Code::Unimplemented, .. }) => older_leader::placing(snapshot, change),
-        verdict => Ok(verdict?),
+        Err(ClientError::Refused { code: Code::Unimplemented, .. }) => older_leader::placement_change(snapshot, change),
+        reply => Ok(reply?),
     }
 }

@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
-use raftdeck_shared::{ids::NodeId, wire::place_request::Change as Placing};
+use raftdeck_shared::{ids::NodeId, wire::place_request::Change as PlacementChange};
 use raftdeck_text::{count, duration, ms};
 use serde::Serialize;
 
 use super::checks;
 use crate::{
     command::{
-        Adjustable, Chosen, ForRows,
+        Adjustable, ForRows, SelectedRows,
         change::{Change, Statuses},
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
@@ -64,18 +64,18 @@ impl Change for Drain {
 
     async fn read(&self, context: &Context) -> Result<CheckedNode, Failure> {
         let target = &context.target()?;
-        let snapshot = placing::gather(target).await?;
+        let snapshot = placing::multi_group_snapshot(target).await?;
         let (id, name) = placing::node(&snapshot, &self.node)?;
-        let change = if self.undo { Placing::Undrain(id.0) } else { Placing::Drain(id.0) };
-        let verdict = checks::placing(&target.client_of_caller()?, &snapshot, change).await?;
-        if let Some(why) = verdict.no_spare {
+        let change = if self.undo { PlacementChange::Undrain(id.0) } else { PlacementChange::Drain(id.0) };
+        let reply = checks::placement_change(&target.client_of_caller()?, &snapshot, change).await?;
+        if let Some(why) = reply.no_spare {
             return Err(why.into());
         }
         Ok(CheckedNode {
             id,
             name,
             is_draining: snapshot.draining().contains(&id.0),
-            replicas: replicas(&snapshot, id),
+            replicas: count_replicas(&snapshot, id),
         })
     }
 
@@ -97,10 +97,10 @@ impl Change for Drain {
         let name = node.name;
         let start = Instant::now();
         let moved = if self.undo {
-            placing::change(target, Placing::Undrain(node.id.0)).await?;
+            placing::change(target, PlacementChange::Undrain(node.id.0)).await?;
             0
         } else {
-            empty(target, node.id, self.within).await?;
+            drain_and_wait(target, node.id, self.within).await?;
             node.replicas
         };
         let took_ms = ms(start.elapsed());
@@ -118,8 +118,8 @@ impl Change for Drain {
 }
 
 impl ForRows for Drain {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Ok(Drain { node: chosen.node()?, undo: chosen.are_held, within: duration(WITHIN_DEFAULT)? })
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        Ok(Drain { node: selected_rows.node()?, undo: selected_rows.are_paused, within: duration(WITHIN_DEFAULT)? })
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -128,14 +128,14 @@ impl ForRows for Drain {
 }
 
 /// Counts the replicas that are on a node or moving to it.
-pub(super) fn replicas(snapshot: &Snapshot, node: NodeId) -> usize {
+pub(super) fn count_replicas(snapshot: &Snapshot, node: NodeId) -> usize {
     snapshot.health.groups().iter().filter(|group| group.uses(node)).count()
 }
 
 /// Drains a node, and waits until it has no replicas.
-pub(super) async fn empty(target: &Target, node: NodeId, timeout: Duration) -> Result<(), Failure> {
-    let index = placing::change(target, Placing::Drain(node.0)).await?;
-    placing::until(target, index, timeout, |snapshot| match (replicas(snapshot, node), snapshot.name(node)) {
+pub(super) async fn drain_and_wait(target: &Target, node: NodeId, timeout: Duration) -> Result<(), Failure> {
+    let index = placing::change(target, PlacementChange::Drain(node.0)).await?;
+    placing::until(target, index, timeout, |snapshot| match (count_replicas(snapshot, node), snapshot.name(node)) {
         (0, _) => Ok(Seen::Done(())),
         (_, name) if !snapshot.draining().contains(&node.0) => Err(format!("the drain of {name} was undone").into()),
         (left, name) => Ok(Seen::NotYet(format!("{name} still has {}", count(left, "replica")))),

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// How many characters of a storage id to print.
-const STORAGE_SHORT: usize = 8;
+const STORAGE_ID_CHARS: usize = 8;
 
 /// How long to wait for an election before falling back to the last known members.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -108,7 +108,8 @@ impl Member {
             leader: member.node == reply.leader,
             peer: plain(&member.peer),
             api: plain(&member.api),
-            storage: (!member.storage_id.is_empty()).then(|| member.storage_id.chars().take(STORAGE_SHORT).collect()),
+            storage: (!member.storage_id.is_empty())
+                .then(|| member.storage_id.chars().take(STORAGE_ID_CHARS).collect()),
             r#match: member.match_index,
             lag: reply.last.saturating_sub(member.match_index),
             heard_ms: member.heard_ms,
@@ -161,11 +162,11 @@ fn last_known(snapshot: &Snapshot, status: &Status) -> MembersReply {
 }
 
 /// Members answer every heartbeat, so one that has been silent for longer than this is probably down.
-const SILENT_MS: u64 = 1_500;
+const SILENCE_MAX_MS: u64 = 1_500;
 
 /// Returns the remarks for a member's `note` column. `leader` is the leader's id, or 0 if there is none.
 fn notes(member: &wire::Member, leader: u64) -> String {
-    let is_silent = member.heard_ms.is_none_or(|ago| ago > SILENT_MS);
+    let is_silent = member.heard_ms.is_none_or(|ago| ago > SILENCE_MAX_MS);
     let notes = [
         (member.node == leader).then(|| "leader".to_owned()),
         (is_silent && leader != 0).then(|| "no contact with the leader".to_owned()),

@@ -6,7 +6,7 @@ use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     ids::{GroupId, NodeId},
-    wire::{ReplicaMove, place_request::Change as Placing},
+    wire::{ReplicaMove, place_request::Change as PlacementChange},
 };
 use raftdeck_text::{duration, ms};
 use serde::Serialize;
@@ -64,12 +64,12 @@ impl Change for Move {
 
     async fn read(&self, context: &Context) -> Result<CheckedMove, Failure> {
         let target = &context.target()?;
-        let snapshot = placing::gather(target).await?;
+        let snapshot = placing::multi_group_snapshot(target).await?;
         select::check(&snapshot, GroupId(self.group))?;
         let (old, from) = placing::node(&snapshot, &self.from)?;
         let (new, to) = placing::node(&snapshot, &self.to)?;
         let request = ReplicaMove { group: self.group, from: old.0, to: new.0 };
-        checks::placing(&target.client_of_caller()?, &snapshot, Placing::Replica(request)).await?;
+        checks::placement_change(&target.client_of_caller()?, &snapshot, PlacementChange::Replica(request)).await?;
         Ok(CheckedMove { request, from, to })
     }
 
@@ -92,7 +92,7 @@ impl Change for Move {
         let group = self.group;
         let new = NodeId(request.to);
         let start = Instant::now();
-        let index = placing::change(target, Placing::Replica(request)).await?;
+        let index = placing::change(target, PlacementChange::Replica(request)).await?;
         // Wait until the new node has the replica. `stays` is false if the controller is already moving it away again.
         let stays =
             placing::until(target, index, self.within, |snapshot| match snapshot.health.group(GroupId(group)) {

@@ -48,7 +48,7 @@ pub(super) fn member_change(
 }
 
 /// Checks a change to the placement table. For a drain, also checks that other nodes can take over the replicas.
-pub(super) fn placing(snapshot: &Snapshot, change: Change) -> Result<CheckPlaceReply, Failure> {
+pub(super) fn placement_change(snapshot: &Snapshot, change: Change) -> Result<CheckPlaceReply, Failure> {
     let roll_call = roll_call(snapshot);
     let describe = |blocker: Blocker| blocker.describe(|node| snapshot.name(node));
     match change {

@@ -59,44 +59,44 @@ pub async fn begin(
     client: &Client,
     timeout: Duration,
     is_begun: impl Fn(&MembersReply) -> bool,
-    ask: impl AsyncFn(Duration) -> Result<wire::ChangeReply, ClientError>,
+    send_request: impl AsyncFn(Duration) -> Result<wire::ChangeReply, ClientError>,
 ) -> Result<(), ClientError> {
     let deadline = Instant::now() + timeout;
-    let left = || deadline.saturating_duration_since(Instant::now()).min(CALL_TIMEOUT);
-    let mut unknown = None;
+    let time_left = || deadline.saturating_duration_since(Instant::now()).min(CALL_TIMEOUT);
+    let mut unknown_outcome = None;
     loop {
-        match ask(left()).await {
+        match send_request(time_left()).await {
             Ok(_) => return Ok(()),
-            Err(error @ ClientError::Unknown(_)) => unknown = Some(error),
-            Err(error) => return Err(unknown.unwrap_or(error)),
+            Err(error @ ClientError::Unknown(_)) => unknown_outcome = Some(error),
+            Err(error) => return Err(unknown_outcome.unwrap_or(error)),
         }
-        match client.members(left()).await {
+        match client.members(time_left()).await {
             Ok(members) if is_begun(&members) => return Ok(()),
-            Err(error) if left().is_zero() => return Err(unknown.unwrap_or(error)),
+            Err(error) if time_left().is_zero() => return Err(unknown_outcome.unwrap_or(error)),
             Ok(_) | Err(_) => {}
         }
     }
 }
 
-/// Polls the membership until `look` returns [`Seen::Done`].
+/// Polls the membership until `check` returns [`Seen::Done`].
 pub async fn until<T>(
     client: &Client,
     timeout: Duration,
-    mut look: impl FnMut(&MembersReply) -> Result<Seen<T>, Failure>,
+    mut check: impl FnMut(&MembersReply) -> Result<Seen<T>, Failure>,
 ) -> Result<T, Failure> {
-    let (deadline, mut last) = (Instant::now() + timeout, None);
+    let (deadline, mut last_reason) = (Instant::now() + timeout, None);
     poll::until(timeout, async || {
         let left = deadline.saturating_duration_since(Instant::now());
-        let seen = match client.members(left.min(CALL_TIMEOUT)).await {
-            Ok(members) => look(&members)?,
+        let state = match client.members(left.min(CALL_TIMEOUT)).await {
+            Ok(members) => check(&members)?,
             Err(refused @ ClientError::Refused { .. }) => return Err(refused.into()),
             // The members cannot be read during an election. The last state that we saw is more useful than that error.
-            Err(error) => Seen::NotYet(last.clone().unwrap_or_else(|| error.to_string())),
+            Err(error) => Seen::NotYet(last_reason.clone().unwrap_or_else(|| error.to_string())),
         };
-        if let Seen::NotYet(why) = &seen {
-            last = Some(why.clone());
+        if let Seen::NotYet(why) = &state {
+            last_reason = Some(why.clone());
         }
-        Ok(seen)
+        Ok(state)
     })
     .await
 }

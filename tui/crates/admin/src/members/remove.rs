@@ -21,7 +21,8 @@ use raftdeck_shared::{
     cluster::NodeEntry,
     ids::NodeId,
     wire::{
-        MemberRole, MembersReply, check_member_change_request::Change as MemberChange, place_request::Change as Placing,
+        MemberRole, MembersReply, check_member_change_request::Change as MemberChange,
+        place_request::Change as PlacementChange,
     },
 };
 use raftdeck_text::{count, duration, format_duration, ms};
@@ -33,7 +34,7 @@ use super::{
 };
 use crate::{
     command::{
-        Adjustable, Chosen, ForRows,
+        Adjustable, ForRows, SelectedRows,
         change::{Change, Statuses},
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
@@ -157,7 +158,7 @@ impl Change for Remove {
                 Some(groups) => format!("Its replicas of {groups} move to other nodes first."),
                 None => "It has no replicas.".into(),
             },
-            Departure::Unreplaced { replicas, .. } => format!("{}.", lacking(*replicas)),
+            Departure::Unreplaced { replicas, .. } => format!("{}.", describe_missing_replicas(*replicas)),
         };
         Ok((removal.clone(), preview))
     }
@@ -171,12 +172,12 @@ impl Change for Remove {
             Departure::AlreadyRemoved => {}
             Departure::KeepsQuorum | Departure::LosesQuorum(_) => self.remove(&client, &removal).await?,
             Departure::AfterDrain => {
-                drain::empty(target, *id, self.within).await?;
+                drain::drain_and_wait(target, *id, self.within).await?;
                 self.remove(&client, &removal).await?;
             }
             // No node can take over the replicas, so mark the node as draining but don't wait for the drain.
             Departure::Unreplaced { .. } => {
-                placing::change(target, Placing::Drain(id.0)).await?;
+                placing::change(target, PlacementChange::Drain(id.0)).await?;
                 self.remove(&client, &removal).await?;
             }
         }
@@ -197,7 +198,7 @@ impl Change for Remove {
         let report = Removed { node: name, id: id.0, led: *leads, took_ms, stopped: pid, data };
         let mut text = format!("{name} removed in {took_ms} ms{stopped}{kept}");
         if let Departure::Unreplaced { replicas, .. } = departure {
-            text += &format!("\n{}", lacking(*replicas));
+            text += &format!("\n{}", describe_missing_replicas(*replicas));
         }
         Ok(Outcome::new(&report, text))
     }
@@ -208,8 +209,8 @@ impl Change for Remove {
 }
 
 impl ForRows for Remove {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Ok(Remove { node: chosen.node()?, force: false, within: duration(WITHIN_DEFAULT)? })
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        Ok(Remove { node: selected_rows.node()?, force: false, within: duration(WITHIN_DEFAULT)? })
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -231,16 +232,16 @@ async fn departure(
     if !snapshot.health.has_several_groups() {
         return Ok(Departure::KeepsQuorum);
     }
-    let verdict = checks::placing(client, snapshot, Placing::Drain(node.0)).await?;
-    match verdict.no_spare {
+    let reply = checks::placement_change(client, snapshot, PlacementChange::Drain(node.0)).await?;
+    match reply.no_spare {
         None => Ok(Departure::AfterDrain),
-        Some(why) if verdict.node_responds => Err(why.into()),
-        Some(why) => Ok(Departure::Unreplaced { why, replicas: drain::replicas(snapshot, node) }),
+        Some(why) if reply.node_responds => Err(why.into()),
+        Some(why) => Ok(Departure::Unreplaced { why, replicas: drain::count_replicas(snapshot, node) }),
     }
 }
 
 /// Describes how many groups will be a replica short after a forced removal.
-fn lacking(replicas: usize) -> String {
+fn describe_missing_replicas(replicas: usize) -> String {
     format!("{} will lack a replica until you add a node", count(replicas, "group"))
 }
 
@@ -250,24 +251,24 @@ impl Remove {
         let id = removal.id.0;
         let name = &removal.name;
         let is_drained = matches!(removal.departure, Departure::AfterDrain | Departure::Unreplaced { .. });
-        let request = async |left| {
+        let request = async |timeout| {
             // For a drained node, `--force` only allows groups to end up a replica short. It does not skip the quorum
             // check.
             if self.force && !is_drained {
-                client.force_remove_member(id, left).await
+                client.force_remove_member(id, timeout).await
             } else {
-                client.remove_member(id, left).await
+                client.remove_member(id, timeout).await
             }
         };
-        let unfinished = |why: &str| {
-            let how = format!("the cluster may still finish this, `raftdeck remove {name}` continues it");
-            format!("{name} is not removed yet: {why}; {how}")
+        let unfinished_error = |why: &str| {
+            let advice = format!("the cluster may still finish this, `raftdeck remove {name}` continues it");
+            format!("{name} is not removed yet: {why}; {advice}")
         };
         // The removal has begun if the node is either no longer listed, or listed as outgoing.
         let is_begun =
             |members: &MembersReply| members.members.iter().all(|m| m.node != id || m.role() == MemberRole::Outgoing);
         match begin(client, self.within, is_begun, request).await {
-            Err(ClientError::Unknown(why)) => return Err(unfinished(&why).into()),
+            Err(ClientError::Unknown(why)) => return Err(unfinished_error(&why).into()),
             Err(error) if is_drained => {
                 let state = format!("it is drained, which `raftdeck drain {name} --undo` takes back");
                 return Err(format!("{name} is not removed: {error}; {state}").into());
@@ -277,7 +278,7 @@ impl Remove {
         until(client, self.within, |members| {
             Ok(match members.settled && members.members.iter().all(|m| m.node != id) {
                 true => Seen::Done(()),
-                false => Seen::NotYet(unfinished(&format!("waited {}", format_duration(self.within)))),
+                false => Seen::NotYet(unfinished_error(&format!("waited {}", format_duration(self.within)))),
             })
         })
         .await

@@ -29,7 +29,7 @@ use serde::Serialize;
 
 use crate::{
     command::{
-        Adjustable, Chosen, ForRows,
+        Adjustable, ForRows, SelectedRows,
         change::{Change, Risk, Statuses},
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
@@ -69,7 +69,7 @@ pub enum Plan {
     One(String),
     Rolling {
         /// The groups that have too few voters to stay available during a restart. The preview warns about them.
-        pausing: Vec<GroupId>,
+        losing_quorum: Vec<GroupId>,
     },
 }
 
@@ -126,13 +126,13 @@ impl Change for Restart {
         let Some(name) = &self.node else { return Ok(plan_rolling(cluster, self.within)) };
         let id = cluster.id(name)?;
         let name = cluster.name(id);
-        let meanwhile = cluster.health.after(&[Disruption::Stop(id)]);
+        let while_down = cluster.health.after(&[Disruption::Stop(id)]);
         let mut preview =
             Preview::new(format!("Restart {name}?"), cluster.quorum(), format!("{name} runs as a new process"));
-        preview.note = format!("Meanwhile: {}.", cluster.describe_quorum(&meanwhile));
+        preview.note = format!("Meanwhile: {}.", cluster.describe_quorum(&while_down));
         if cluster.health.needs(id) {
             preview.loses_quorum = true;
-            preview.warnings.extend(cluster.quorum_warning(&format!("stopping {name}"), &meanwhile));
+            preview.warnings.extend(cluster.quorum_warning(&format!("stopping {name}"), &while_down));
         }
         Ok((Plan::One(name), preview))
     }
@@ -143,11 +143,11 @@ impl Change for Restart {
         match plan {
             Plan::One(name) => {
                 let pid = restart(target, directory, directory.node(&name)?).await?;
-                ready::connected(directory).await;
+                ready::wait_for_links(directory).await;
                 let report = Restarted { node: &name, pid };
                 Ok(Outcome::new(&report, report.line()))
             }
-            Plan::Rolling { pausing } => rolling(target, directory, &pausing, self.within).await,
+            Plan::Rolling { losing_quorum } => restart_rolling(target, directory, &losing_quorum, self.within).await,
         }
     }
 
@@ -157,8 +157,8 @@ impl Change for Restart {
 }
 
 impl ForRows for Restart {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Ok(Restart { node: Some(chosen.node()?), rolling: false, within: duration(WITHIN_DEFAULT)? })
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        Ok(Restart { node: Some(selected_rows.node()?), rolling: false, within: duration(WITHIN_DEFAULT)? })
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -174,8 +174,8 @@ fn plan_rolling(cluster: &Snapshot, timeout: Duration) -> (Plan, Preview) {
     preview.note = "Nodes that are down start first. A node stops only while no quorum needs it.".into();
 
     // A group with only one or two voters loses its quorum, and so pauses, whenever one of them restarts.
-    let pauses = |group: &Group| (1..VOTERS_WITH_SPARE).contains(&group.replicas.len());
-    if let Some(groups) = cluster.group_names(pauses) {
+    let loses_quorum = |group: &Group| (1..VOTERS_WITH_SPARE).contains(&group.replicas.len());
+    if let Some(groups) = cluster.group_names(loses_quorum) {
         let affected = if health.has_several_groups() { &groups } else { "the cluster" };
         preview.note = "Nodes that are down start first.".into();
         preview.loses_quorum = true;
@@ -185,14 +185,15 @@ fn plan_rolling(cluster: &Snapshot, timeout: Duration) -> (Plan, Preview) {
     }
     // If a node is down, starting it may provide the spare vote. If all nodes run, we can only wait.
     let all_run = health.groups().iter().all(|group| group.network.down().is_empty());
-    if all_run && health.after(&[]).groups().iter().any(|group| !pauses(group) && !group.network.has_spare_vote()) {
+    if all_run && health.after(&[]).groups().iter().any(|group| !loses_quorum(group) && !group.network.has_spare_vote())
+    {
         preview.hints.push(format!(
             "a quorum has no vote to spare: the restart fails if that lasts for {}",
             format_duration(timeout)
         ));
     }
-    let pausing = health.groups().iter().filter(|group| pauses(group)).map(|group| group.id).collect();
-    (Plan::Rolling { pausing }, preview)
+    let losing_quorum = health.groups().iter().filter(|group| loses_quorum(group)).map(|group| group.id).collect();
+    (Plan::Rolling { losing_quorum }, preview)
 }
 
 /// Returns true if the node answers us, or if a quorum depends on it even though only its peers can reach it.
@@ -204,7 +205,7 @@ fn is_in_use(cluster: &Snapshot, name: &str) -> Result<bool, String> {
 /// Restarts a node, waits until it answers, and returns its new pid.
 async fn restart(target: &Target, directory: &ClusterDirectory, node: &NodeEntry) -> Result<u32, Failure> {
     ready::adopt(directory, node).await;
-    let _notice = directory.tell_if_jobs_take_long(target.caller.clone());
+    let _notice = directory.notify_if_draining_is_slow(target.caller.clone());
     let started = directory.restart_node(&node.name)?;
     crate::launch::audit::record(directory, node, "restart", &target.caller);
     ready::one(directory, node, &started).await?;
@@ -212,21 +213,21 @@ async fn restart(target: &Target, directory: &ClusterDirectory, node: &NodeEntry
 }
 
 /// Restarts all local nodes, one at a time. If a step fails, the outcome still lists the nodes restarted so far.
-async fn rolling(
+async fn restart_rolling(
     target: &Target,
     directory: &ClusterDirectory,
-    pausing: &[GroupId],
+    losing_quorum: &[GroupId],
     timeout: Duration,
 ) -> Result<Outcome, Failure> {
     join_all(directory.file.nodes.iter().map(|node| ready::adopt(directory, node))).await;
     let (mut restarted, mut nodes) = (Nodes::new(), Vec::new());
     let failed = loop {
-        let done = match next(target, directory, &restarted, pausing, timeout).await {
+        let done = match wait_for_next_node(target, directory, &restarted, losing_quorum, timeout).await {
             Ok(Some(node)) => {
-                let left =
+                let remaining =
                     directory.file.nodes.iter().filter(|other| other.id != node.id && !restarted.contains(&other.id));
-                let left = String::from_iter(left.map(|other| format!(", then {}", other.name)));
-                target.caller.begin_step(format!("restarting {}{left}", node.name));
+                let remaining = String::from_iter(remaining.map(|other| format!(", then {}", other.name)));
+                target.caller.begin_step(format!("restarting {}{remaining}", node.name));
                 restart(target, directory, node).await.map(|pid| (node, pid))
             }
             Ok(None) => break None,
@@ -246,28 +247,29 @@ async fn rolling(
 }
 
 /// Waits until some node can be restarted, and returns it. Returns `None` once all nodes have restarted and caught up.
-async fn next<'a>(
+async fn wait_for_next_node<'a>(
     target: &Target,
     directory: &'a ClusterDirectory,
     restarted: &Nodes,
-    pausing: &[GroupId],
+    losing_quorum: &[GroupId],
     timeout: Duration,
 ) -> Result<Option<&'a NodeEntry>, Failure> {
-    let own = || directory.file.nodes.iter();
-    // `left` holds the nodes that still need a restart, and `down` the nodes that have no running process.
-    let left: Nodes = own().map(|node| node.id).filter(|id| !restarted.contains(id)).collect();
+    let local_nodes = || directory.file.nodes.iter();
+    // `remaining` holds the nodes that still need a restart, and `down` the nodes that have no running process.
+    let remaining: Nodes = local_nodes().map(|node| node.id).filter(|id| !restarted.contains(id)).collect();
     let mut commits = BTreeMap::new();
     poll::until(timeout, async || {
-        let down = own().filter(|node| directory.process(node).is_none()).map(|node| node.id).collect::<BTreeSet<_>>();
+        let down =
+            local_nodes().filter(|node| directory.process(node).is_none()).map(|node| node.id).collect::<BTreeSet<_>>();
         let snapshot = target.ask().await.snapshot();
         let health = &snapshot.health;
         let groups: Vec<Readiness> =
             health.groups().iter().map(|group| readiness(&snapshot, group, &mut commits)).collect();
         // If no node answers, the only safe step is to start a node that is already down.
-        if snapshot.statuses().next().is_none() && left.is_disjoint(&down) {
+        if snapshot.statuses().next().is_none() && remaining.is_disjoint(&down) {
             return Ok(Seen::NotYet("no node answers, so it is unknown which one can be stopped safely".into()));
         }
-        match next_restart(&left, restarted, &down, &groups) {
+        match next_restart(&remaining, restarted, &down, &groups) {
             // Ready followers can reach their leader, but they may not reach each other once this node is down.
             RestartStep::Restart(node) if !down.contains(&node) && health.needs(node) => Ok(Seen::NotYet(format!(
                 "{} cannot be stopped: a fault or a broken link leaves the others no quorum",
@@ -276,7 +278,7 @@ async fn next<'a>(
             RestartStep::Restart(node) => Ok(Seen::Done(directory.file.by_id(node))),
             RestartStep::Done => Ok(Seen::Done(None)),
             // `Interrupt` means that the restart costs the group its quorum. Go ahead if the preview warned of that.
-            RestartStep::Interrupt(obstacle) if pausing.contains(&obstacle.group) => {
+            RestartStep::Interrupt(obstacle) if losing_quorum.contains(&obstacle.group) => {
                 Ok(Seen::Done(directory.file.by_id(obstacle.node)))
             }
             // The preview did not mention this outage, so the console's user has not agreed to it.

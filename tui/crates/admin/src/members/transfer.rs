@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use crate::{
     command::{
-        Adjustable, Chosen, ForRows,
+        Adjustable, ForRows, SelectedRows,
         change::{Change, Statuses},
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
@@ -77,12 +77,12 @@ impl Change for Transfer {
         let to = cluster.id(&self.node)?;
         let name = cluster.name(to);
         let changes_table = health.has_several_groups();
-        let of_group = self.of_group(changes_table);
+        let group_suffix = self.group_suffix(changes_table);
         if group.leader == Some(to) {
-            return Err(format!("{name} is already the leader{of_group}").into());
+            return Err(format!("{name} is already the leader{group_suffix}").into());
         }
         if !group.network.voters.current.contains(&to) {
-            return Err(format!("{name} is not a voter{of_group}: only a voter can lead").into());
+            return Err(format!("{name} is not a voter{group_suffix}: only a voter can lead").into());
         }
         // The placement table is stored in the first group, so that group needs a quorum too.
         if !group.has_quorum() || !health.first().has_quorum() {
@@ -91,14 +91,14 @@ impl Change for Transfer {
         // If no fault is active, a running node without links may simply have just started. Allow it: the leader waits
         // for it.
         let may_be_connecting = health.is_up(to) && !health.has_faults() && !group.network.resyncing.contains(&to);
-        let is_unfit = !group.network.can_lead(to) && !may_be_connecting;
-        if is_unfit || (changes_table && group.missing.contains(&to)) {
-            return Err(format!("{name} cannot lead: its replica{of_group} is down, cut off or damaged").into());
+        let cannot_lead = !group.network.can_lead(to) && !may_be_connecting;
+        if cannot_lead || (changes_table && group.missing.contains(&to)) {
+            return Err(format!("{name} cannot lead: its replica{group_suffix} is down, cut off or damaged").into());
         }
 
         let from = group.leader.map(|leader| cluster.name(leader));
         let now = format!("{} leads", from.as_deref().unwrap_or("no node"));
-        let question = format!("Make {name} the leader{of_group}?");
+        let question = format!("Make {name} the leader{group_suffix}?");
         let mut preview =
             Preview { note: NOTE.into(), hits_leader: true, ..Preview::new(question, now, format!("{name} leads")) };
         if changes_table {
@@ -122,8 +122,8 @@ impl Change for Transfer {
         };
         let took_ms = ms(start.elapsed());
         let report = Transferred { node: &name, from, term, took_ms };
-        let of_group = self.of_group(changes_table);
-        Ok(Outcome::new(&report, format!("{name} is the leader{of_group} in term {term} ({took_ms} ms)")))
+        let group_suffix = self.group_suffix(changes_table);
+        Ok(Outcome::new(&report, format!("{name} is the leader{group_suffix} in term {term} ({took_ms} ms)")))
     }
 
     fn adjustable(&mut self) -> Adjustable<'_> {
@@ -132,8 +132,8 @@ impl Change for Transfer {
 }
 
 impl ForRows for Transfer {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Ok(Transfer { node: chosen.node()?, group: InGroup::default() })
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        Ok(Transfer { node: selected_rows.node()?, group: InGroup::default() })
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -142,7 +142,7 @@ impl ForRows for Transfer {
 }
 
 impl Transfer {
-    fn of_group(&self, has_several: bool) -> String {
+    fn group_suffix(&self, has_several: bool) -> String {
         if has_several { format!(" of group {}", self.group.id().0) } else { String::new() }
     }
 }

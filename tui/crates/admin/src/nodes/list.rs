@@ -106,8 +106,8 @@ impl Listed {
             clock_ahead_ms: status.map(|s| s.clock_ahead_ms),
             memory: status.and_then(|s| s.memory),
             disk_space: status.and_then(|s| s.disk_space),
-            fsync_p50_ms: status.and_then(|s| Some(ms_of(s.fsync_latency?.p50_us))),
-            fsync_p99_ms: status.and_then(|s| Some(ms_of(s.fsync_latency?.p99_us))),
+            fsync_p50_ms: status.and_then(|s| Some(micros_to_ms(s.fsync_latency?.p50_us))),
+            fsync_p99_ms: status.and_then(|s| Some(micros_to_ms(s.fsync_latency?.p99_us))),
         }
     }
 
@@ -175,6 +175,6 @@ pub fn row(snapshot: &Snapshot, node: &Node, findings: &[Finding]) -> Row {
 }
 
 /// Converts microseconds to milliseconds, rounded up to one decimal place.
-pub fn ms_of(us: u64) -> f64 {
+pub fn micros_to_ms(us: u64) -> f64 {
     us.div_ceil(100) as f64 / 10.0
 }

@@ -45,7 +45,7 @@ impl Execute for Logs {
 const TAIL_BYTES: u64 = 4 << 20;
 
 /// How often `--follow` polls the logs.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// ANSI colours, assigned to the nodes in turn. They are readable on dark and light backgrounds.
 const COLORS: [&str; 6] = ["36", "33", "35", "32", "34", "31"];
@@ -78,7 +78,7 @@ impl Tail {
 
     /// Tags a line with its node and time. A line without a timestamp inherits the time of the previous line.
     fn line(&mut self, line: &str) -> Line {
-        if let Some(time) = line.split_whitespace().next().filter(|word| is_time(word)) {
+        if let Some(time) = line.split_whitespace().next().filter(|word| is_timestamp(word)) {
             time.clone_into(&mut self.time);
         }
         Line { node: self.node.clone(), line: plain(line), time: self.time.clone() }
@@ -86,14 +86,14 @@ impl Tail {
 }
 
 /// Whether a word starts like `2026-01-31T12:00:00`.
-fn is_time(word: &str) -> bool {
-    let shape = |(place, byte): (usize, u8)| match place {
+fn is_timestamp(word: &str) -> bool {
+    let fits_format = |(index, byte): (usize, u8)| match index {
         4 | 7 => byte == b'-',
         10 => byte == b'T',
         13 | 16 => byte == b':',
         _ => byte.is_ascii_digit(),
     };
-    word.len() >= 19 && word.bytes().take(19).enumerate().all(shape)
+    word.len() >= 19 && word.bytes().take(19).enumerate().all(fits_format)
 }
 
 /// Sorts lines from several logs by time. The sort is stable, so lines with equal times keep their order.
@@ -111,16 +111,16 @@ async fn run(cluster_args: &ClusterArgs, args: &Logs, out: &Out) -> Result<Outco
     let mut tails: Vec<Tail> = nodes.iter().map(|node| Tail::new(&node.name, directory.log(node))).collect();
     let width = tails.iter().map(|tail| tail.node.len()).max().unwrap_or(0);
     let report = |lines: &[Line]| {
-        let of_line = |line: &Line| {
+        let format_line = |line: &Line| {
             let (node, text) = (format!("{:width$}", line.node), &line.line);
-            let place = directory.file.nodes.iter().position(|node| node.name == line.node).unwrap_or(0);
+            let index = directory.file.nodes.iter().position(|node| node.name == line.node).unwrap_or(0);
             let text = match out.color {
-                true => format!("\x1b[{}m{node}\x1b[0m | {text}", COLORS[place % COLORS.len()]),
+                true => format!("\x1b[{}m{node}\x1b[0m | {text}", COLORS[index % COLORS.len()]),
                 false => format!("{node} | {text}"),
             };
             Ok(Outcome::new(line, text))
         };
-        Outcome::of_each(lines.iter().map(of_line).collect())
+        Outcome::of_each(lines.iter().map(format_line).collect())
     };
     let lines = merge(read_all(&mut tails)?);
     let latest = report(&lines[lines.len().saturating_sub(args.lines)..]);
@@ -129,7 +129,7 @@ async fn run(cluster_args: &ClusterArgs, args: &Logs, out: &Out) -> Result<Outco
     }
     latest.print(out)?;
     loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         report(&merge(read_all(&mut tails)?)).print(out)?;
     }
 }

@@ -45,20 +45,20 @@ impl Change for Reload {
     }
 
     fn plan(&self, _: &Snapshot, snapshot: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
-        let rows = self.select(snapshot)?;
-        let names = Vec::from_iter(rows.iter().map(|row| row.name.clone()));
-        let silent = Vec::from_iter(rows.iter().filter(|row| !row.answers()).map(|row| row.name.clone()));
+        let selected = self.select(snapshot)?;
+        let names = Vec::from_iter(selected.iter().map(|node| node.name.clone()));
+        let unreachable = Vec::from_iter(selected.iter().filter(|node| !node.answers()).map(|node| node.name.clone()));
         let nodes = if self.nodes.is_empty() { "all nodes".to_owned() } else { names.join(", ") };
-        let now = format!("{} of {} answer", rows.len() - silent.len(), rows.len());
+        let now = format!("{} of {} answer", selected.len() - unreachable.len(), selected.len());
         let after = "each has the handlers and certificates of its own files";
         let mut preview = Preview::new(format!("Reload {nodes}?"), now, after);
         preview.note =
             "Until the first `config apply`, a lower retention in a majority of the files deletes finished jobs."
                 .into();
-        if !silent.is_empty() {
-            preview.partial_failure = Some(format!("not reachable: {}", silent.join(", ")));
+        if !unreachable.is_empty() {
+            preview.partial_failure = Some(format!("not reachable: {}", unreachable.join(", ")));
         }
-        Ok((rows.iter().map(|row| (row.name.clone(), row.api.clone())).collect(), preview))
+        Ok((selected.iter().map(|node| (node.name.clone(), node.api.clone())).collect(), preview))
     }
 
     async fn apply(&self, members: Self::Plan, context: &Context) -> Result<Outcome, Failure> {

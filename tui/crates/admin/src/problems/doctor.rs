@@ -83,10 +83,10 @@ async fn run(target: &Target, args: &Doctor) -> Result<Outcome, Failure> {
     }
     let snapshot = target.ask().await.snapshot();
     let findings = diagnose(&snapshot);
-    let found: String = findings.iter().map(|finding| finding.text(now) + "\n").collect();
+    let problems_text: String = findings.iter().map(|finding| finding.text(now) + "\n").collect();
     let builds = sqlite_builds(&snapshot);
     let sqlite: String = builds.iter().map(|build| format!("{build}\n")).collect();
-    let mut files = vec![("machine.txt", machine() + &sqlite), ("problems.txt", found.clone())];
+    let mut files = vec![("machine.txt", machine() + &sqlite), ("problems.txt", problems_text.clone())];
     if let Some(file) = &target.file {
         files.push(("cluster.toml", without_secrets(file.clone()).to_toml()));
     }
@@ -115,7 +115,7 @@ async fn run(target: &Target, args: &Doctor) -> Result<Outcome, Failure> {
     }
     let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
     let advice = "They have no payloads, keys and passwords. Look at them before you send them.";
-    let text = format!("{found}{sqlite}{}: {}\n{advice}", directory.display(), names.join(", "));
+    let text = format!("{problems_text}{sqlite}{}: {}\n{advice}", directory.display(), names.join(", "));
     Ok(Outcome::new(&report(Files::Written { folder: directory, files: names }), text))
 }
 
@@ -180,9 +180,8 @@ fn without_secrets(mut file: ClusterFile) -> ClusterFile {
         // `user:password@` before the host.
         for url in handler.url.iter_mut().chain(&mut handler.proxy) {
             let Some((scheme, rest)) = url.split_once("://") else { continue };
-            let place =
-                rest.split(['/', '?', '#']).next().and_then(|place| place.rsplit('@').next()).unwrap_or_default();
-            *url = format!("{scheme}://{place}/{REMOVED}");
+            let host = rest.split(['/', '?', '#']).next().and_then(|host| host.rsplit('@').next()).unwrap_or_default();
+            *url = format!("{scheme}://{host}/{REMOVED}");
         }
     }
     file

@@ -11,12 +11,12 @@ use raftdeck_types::{Subject, queue_name};
 use serde::Serialize;
 
 use super::{
-    limits::{PPM_PER_PERCENT, UNLIMITED, describe_limits, limit_values, of_partitions},
+    limits::{PPM_PER_PERCENT, UNLIMITED, describe_limits, limit_values, partition_limits},
     undo,
 };
 use crate::{
     command::{
-        Change, Chosen, Context, ForRows, Merge, Preview, Statuses,
+        Change, Context, ForRows, Merge, Preview, SelectedRows, Statuses,
         condition::Condition,
         execute::{ActionKind, Impact, Outcome, Roles, roles},
         preview::Difference,
@@ -63,24 +63,24 @@ pub struct Limit {
 impl Limit {
     /// Returns the queue's limits as they will be after this command.
     fn applied_to(&self, old: &QueueLimits) -> Result<QueueLimits, Failure> {
-        let named = self.named()?;
+        let given_limits = self.given_limits()?;
         if !self.merge.is_set {
-            return Ok(named);
+            return Ok(given_limits);
         }
         Ok(QueueLimits {
-            queue: named.queue,
-            running: named.running.or(old.running),
-            rate: named.rate.or(old.rate),
-            running_per_key: named.running_per_key.or(old.running_per_key),
-            rate_per_key: named.rate_per_key.or(old.rate_per_key),
-            waiting: named.waiting.or(old.waiting),
-            max_wait_ms: named.max_wait_ms.or(old.max_wait_ms),
-            max_discarded_ppm: named.max_discarded_ppm.or(old.max_discarded_ppm),
+            queue: given_limits.queue,
+            running: given_limits.running.or(old.running),
+            rate: given_limits.rate.or(old.rate),
+            running_per_key: given_limits.running_per_key.or(old.running_per_key),
+            rate_per_key: given_limits.rate_per_key.or(old.rate_per_key),
+            waiting: given_limits.waiting.or(old.waiting),
+            max_wait_ms: given_limits.max_wait_ms.or(old.max_wait_ms),
+            max_discarded_ppm: given_limits.max_discarded_ppm.or(old.max_discarded_ppm),
         })
     }
 
     /// Returns the limits given on the command line, after validating them.
-    fn named(&self) -> Result<QueueLimits, Failure> {
+    fn given_limits(&self) -> Result<QueueLimits, Failure> {
         let limits = QueueLimits {
             queue: self.queue.clone(),
             running: self.running,
@@ -100,7 +100,7 @@ impl Limit {
 
     /// Reads the limits that each of the queue's partitions has stored.
     async fn stored(&self, client: &Client) -> Result<Vec<QueueLimits>, Failure> {
-        of_partitions(client, &self.queue, client.group_count(CALL_TIMEOUT).await?).await
+        partition_limits(client, &self.queue, client.group_count(CALL_TIMEOUT).await?).await
     }
 }
 
@@ -177,14 +177,15 @@ impl Change for Limit {
 
     async fn read(&self, context: &Context) -> Result<Facts, Failure> {
         // Validate the arguments first, so that they are rejected even if the cluster is down.
-        let named = self.named()?;
+        let given_limits = self.given_limits()?;
         // Older releases don't support these two limits, so a preview checks the nodes' releases first.
-        if named.max_wait_ms.is_some() || named.max_discarded_ppm.is_some() {
-            let request = call::Request::SetLimits(SetLimitsRequest { limits: Some(named), session: None });
+        if given_limits.max_wait_ms.is_some() || given_limits.max_discarded_ppm.is_some() {
+            let request = call::Request::SetLimits(SetLimitsRequest { limits: Some(given_limits), session: None });
             context.for_preview(releases::check(&context.target()?, request)).await?;
         }
         let reader = Reader::of(&context.target()?)?;
-        let read = async { of_partitions(&reader.client, &self.queue, reader.snapshot().await?.group_count()).await };
+        let read =
+            async { partition_limits(&reader.client, &self.queue, reader.snapshot().await?.group_count()).await };
         // `--merge` cannot work without the old limits. Otherwise we only need them to warn about limits being lifted.
         let old = async { if self.merge.is_set { read.await.map(Some) } else { context.for_warning(read).await } };
         let (old, unknown_queue) = tokio::join!(old, names::unknown_queue(context, &self.queue));
@@ -193,7 +194,7 @@ impl Change for Limit {
 
     fn plan(&self, _: &Snapshot, facts: &Facts) -> Result<(Plan, Preview), Failure> {
         let Some([old, other_partitions @ ..]) = facts.old.as_deref() else {
-            return Ok((Plan { old: None, new: self.named()? }, Preview::default()));
+            return Ok((Plan { old: None, new: self.given_limits()? }, Preview::default()));
         };
         let new = self.applied_to(old)?;
         let question = format!("{} the limits of queue {}?", if self.none { "Remove" } else { "Set" }, self.queue);
@@ -204,11 +205,11 @@ impl Change for Limit {
             preview.changes = Difference::between(limit_values(old), limit_values(&new));
         }
         if !self.none {
-            preview.warnings = Merge::lifted_limits(&preview.changes);
+            preview.warnings = Merge::removed_limit_warnings(&preview.changes);
         }
         // An undo sets the same limits on all partitions, so only offer one if they all have the same limits now.
         if new != *old && other_partitions.iter().all(|other| other == old) {
-            preview = preview.with_undo(&undo::on_name("limit", &self.queue, &options_for(old)));
+            preview = preview.with_undo(&undo::command_words("limit", &self.queue, &options_for(old)));
         }
         Ok((Plan { old: facts.old.clone(), new }, preview))
     }
@@ -233,9 +234,9 @@ impl Change for Limit {
 }
 
 impl ForRows for Limit {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
         // The console sets limits through a form, so the only row action is to remove them.
-        Ok(Limit { queue: chosen.queue()?, none: true, ..Limit::default() })
+        Ok(Limit { queue: selected_rows.queue()?, none: true, ..Limit::default() })
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -271,9 +272,9 @@ fn describe_stored(sent: &QueueLimits, stored: &[QueueLimits], has_changed: bool
     };
     let limits = describe_limits(other);
     // Older releases drop only these two limits. Any other difference means that someone changed the limits after us.
-    let as_of_0_5 = QueueLimits { max_discarded_ppm: None, ..sent.clone() };
-    let as_of_0_4 = QueueLimits { max_wait_ms: None, ..as_of_0_5.clone() };
-    for (option, without) in [("--max-discarded", as_of_0_5), ("--max-wait", as_of_0_4)] {
+    let stored_by_0_5 = QueueLimits { max_discarded_ppm: None, ..sent.clone() };
+    let stored_by_0_4 = QueueLimits { max_wait_ms: None, ..stored_by_0_5.clone() };
+    for (option, without) in [("--max-discarded", stored_by_0_5), ("--max-wait", stored_by_0_4)] {
         if *other == without {
             let remedy = "a node runs a release without it; repeat this after the upgrade";
             return Err(format!("{option} was not stored, and queue {queue} has {limits}: {remedy}").into());

@@ -73,7 +73,7 @@ impl Resource for Limits {
 /// Reads the limits of all queues, and the jobs that they hold back.
 pub async fn read(reader: &Reader) -> Result<Partial<LimitsReply>, Failure> {
     let all = reader
-        .of_all_groups(|client, timeout| async move { client.limits(timeout).await }, LimitsReply::append)
+        .read_all_groups(|client, timeout| async move { client.limits(timeout).await }, LimitsReply::append)
         .await?;
     // A queue with `@` in its name is partitioned over several groups, each of which stores its own copy of the limits.
     let has_partitions = all.found.queues.iter().any(|limits| limits.queue.contains('@'));
@@ -87,21 +87,22 @@ pub async fn read(reader: &Reader) -> Result<Partial<LimitsReply>, Failure> {
 /// Reads each group separately, and reports partitions whose limits differ. A failed `limit` command may have reached
 /// only some of a queue's partitions.
 async fn compare_partitions(reader: &Reader) -> Result<Partial<LimitsReply>, Failure> {
-    let gather = |all: &mut LimitsReply, next: LimitsReply| {
+    let append = |all: &mut LimitsReply, next: LimitsReply| {
         all.queues.extend(next.queues);
         all.waits.extend(next.waits);
     };
-    let mut read = reader.of_each_group(|client, timeout| async move { client.limits(timeout).await }, gather).await?;
+    let mut read =
+        reader.read_each_group(|client, timeout| async move { client.limits(timeout).await }, append).await?;
     let group_count = reader.snapshot().await?.group_count();
     let have_all_answered = read.missing.is_empty();
     read.found.queues.sort_by(|a, b| a.queue.cmp(&b.queue));
-    for parts in read.found.queues.chunk_by(|a, b| a.queue == b.queue) {
+    for partitions in read.found.queues.chunk_by(|a, b| a.queue == b.queue) {
         // A partition without limits is not listed at all. We can only detect that if every group has answered.
-        let lacks_one =
-            have_all_answered && parts.len() < GroupSet::of_queue(&parts[0].queue, group_count).iter().count();
-        if lacks_one || parts.iter().any(|part| *part != parts[0]) {
+        let is_one_missing = have_all_answered
+            && partitions.len() < GroupSet::of_queue(&partitions[0].queue, group_count).iter().count();
+        if is_one_missing || partitions.iter().any(|partition| *partition != partitions[0]) {
             let why = "they have other limits; repeat `raftdeck limit`".to_owned();
-            read.missing.push(Missing { source: format!("some partitions of {}", parts[0].queue), why });
+            read.missing.push(Missing { source: format!("some partitions of {}", partitions[0].queue), why });
         }
     }
     read.found.queues.dedup_by(|a, b| a.queue == b.queue);
@@ -117,13 +118,13 @@ pub async fn of_queue(reader: &Reader, queue: &str) -> Result<QueueLimits, Failu
 }
 
 /// Reads the limits of a queue from the leader of each group that has a part of it. The result is never empty.
-pub async fn of_partitions(client: &Client, queue: &str, group_count: usize) -> Result<Vec<QueueLimits>, Failure> {
-    let of_group = |group| async move {
+pub async fn partition_limits(client: &Client, queue: &str, group_count: usize) -> Result<Vec<QueueLimits>, Failure> {
+    let read_group = |group| async move {
         let all = client.in_group(group).limits(CALL_TIMEOUT).await?.queues;
         let own = all.into_iter().find(|limits| limits.queue == queue);
         Ok::<_, Failure>(own.unwrap_or_else(|| QueueLimits { queue: queue.to_owned(), ..QueueLimits::default() }))
     };
-    try_join_all(GroupSet::of_queue(queue, group_count).iter().map(of_group)).await
+    try_join_all(GroupSet::of_queue(queue, group_count).iter().map(read_group)).await
 }
 
 #[derive(Debug, Serialize)]

@@ -66,9 +66,8 @@ impl Resource for Queues {
         let counts = counts_table(queues, width);
         let mut handlers = Vec::new();
         for queue in queues {
-            handlers.extend(
-                queue.handlers().map(|(group, figures)| queue.handler(group, figures).row(queue.label(&[group]))),
-            );
+            handlers
+                .extend(queue.handlers().map(|(group, stats)| queue.handler(group, stats).row(queue.label(&[group]))));
         }
         if handlers.is_empty() { counts } else { format!("{counts}\n\n{}", table(HANDLERS, width, &handlers)) }
     }
@@ -79,11 +78,11 @@ impl Resource for Queues {
 pub struct Queue {
     pub name: String,
     /// The queue's status in each group that holds one of its partitions.
-    parts: BTreeMap<GroupId, QueueStatus>,
+    partitions: BTreeMap<GroupId, QueueStatus>,
     /// Whether the cluster has several groups. If so, the output names them.
     has_groups: bool,
     /// Whether some partition is missing from its group's list, which means that it is unused and not paused.
-    has_unused_part: bool,
+    has_unused_partition: bool,
     /// When the status was taken, by the reporting node's clock.
     at_ms: u64,
 }
@@ -92,10 +91,10 @@ pub struct Queue {
 pub async fn read(reader: &Reader, pages_max: usize) -> Result<Partial<Vec<Queue>>, Failure> {
     let count = reader.snapshot().await?.group_count();
     let groups = Vec::from_iter(GroupSet::all(count).iter());
-    let reads = Vec::from_iter(groups.iter().map(|group| of_group(reader, *group, pages_max)));
+    let reads = Vec::from_iter(groups.iter().map(|group| read_group(reader, *group, pages_max)));
     let mut queues: BTreeMap<String, Queue> = BTreeMap::new();
     let mut missing = Vec::new();
-    let mut complete = Vec::new();
+    let mut complete_groups = Vec::new();
     for (group, read) in groups.iter().zip(join_all(reads).await) {
         let status = match read {
             Ok(status) => status,
@@ -109,25 +108,30 @@ pub async fn read(reader: &Reader, pages_max: usize) -> Result<Partial<Vec<Queue
         if status.other_queue_count > 0 {
             missing.push(Missing::new(&format!("a part of {group}"), "`raftdeck queues` lists all"));
         } else {
-            complete.push(*group);
+            complete_groups.push(*group);
         }
-        for part in status.queues {
-            let new =
-                || Queue { name: part.name.clone(), has_groups: count > 1, at_ms: status.at_ms, ..Queue::default() };
-            queues.entry(part.name.clone()).or_insert_with(new).parts.insert(*group, part);
+        for partition in status.queues {
+            let new = || Queue {
+                name: partition.name.clone(),
+                has_groups: count > 1,
+                at_ms: status.at_ms,
+                ..Queue::default()
+            };
+            queues.entry(partition.name.clone()).or_insert_with(new).partitions.insert(*group, partition);
         }
     }
     // A group does not list a partition that has never been used. If its list is complete, we can conclude that the
     // partition is not paused.
     for queue in queues.values_mut() {
-        let mut holders = GroupSet::of_queue(&queue.name, count).iter();
-        queue.has_unused_part = holders.any(|group| complete.contains(&group) && !queue.parts.contains_key(&group));
+        let mut queue_groups = GroupSet::of_queue(&queue.name, count).iter();
+        queue.has_unused_partition =
+            queue_groups.any(|group| complete_groups.contains(&group) && !queue.partitions.contains_key(&group));
     }
     Ok(Partial { found: queues.into_values().collect(), missing })
 }
 
 /// Returns a group's status with further pages of queues appended. A queue may appear twice.
-async fn of_group(reader: &Reader, group: GroupId, pages_max: usize) -> Result<NodeStatus, Failure> {
+async fn read_group(reader: &Reader, group: GroupId, pages_max: usize) -> Result<NodeStatus, Failure> {
     let to = (&*reader.snapshot().await?.server(group)?.api, Some(group));
     let ask = |queues_after| {
         reader.admin(
@@ -155,32 +159,33 @@ async fn of_group(reader: &Reader, group: GroupId, pages_max: usize) -> Result<N
 impl Queue {
     /// Builds a queue from one node's status. Pass the status's `group` if the output should name it.
     pub fn of_status(status: &QueueStatus, group: Option<GroupId>, at_ms: u64) -> Queue {
-        let parts = [(group.unwrap_or(GroupId::FIRST), status.clone())].into();
-        Queue { name: status.name.clone(), parts, has_groups: group.is_some(), has_unused_part: false, at_ms }
+        let partitions = [(group.unwrap_or(GroupId::FIRST), status.clone())].into();
+        Queue { name: status.name.clone(), partitions, has_groups: group.is_some(), has_unused_partition: false, at_ms }
     }
 
     /// Adds up the counts of the queue's partitions. The queue counts as paused only if all its partitions are.
     pub fn sum(&self) -> QueueStatus {
-        let count = |state| self.parts.values().fold(0, |sum: u64, part| sum.saturating_add(part.count(state)));
-        let is_running = self.has_unused_part || self.parts.values().any(|part| !part.paused);
-        QueueStatus::new(self.name.clone(), self.has_paused_part() && !is_running, count)
+        let count =
+            |state| self.partitions.values().fold(0, |sum: u64, partition| sum.saturating_add(partition.count(state)));
+        let is_running = self.has_unused_partition || self.partitions.values().any(|partition| !partition.paused);
+        QueueStatus::new(self.name.clone(), self.has_paused_partition() && !is_running, count)
     }
 
     /// Returns true if any partition is paused. A failed `pause` or `resume` may have reached only some groups.
-    pub(crate) fn has_paused_part(&self) -> bool {
-        self.parts.values().any(|part| part.paused)
+    pub(crate) fn has_paused_partition(&self) -> bool {
+        self.partitions.values().any(|partition| partition.paused)
     }
 
     /// Returns the handler statistics of each partition separately, because percentiles cannot be summed.
     pub fn handlers(&self) -> impl Iterator<Item = (GroupId, &HandlerFigures)> {
-        self.parts.iter().flat_map(|(group, part)| part.handlers.iter().map(|figures| (*group, figures)))
+        self.partitions.iter().flat_map(|(group, partition)| partition.handlers.iter().map(|stats| (*group, stats)))
     }
 
     pub fn row(&self) -> Row {
         let all = self.sum();
         let count = |state| all.count(state);
-        let handlers = || self.handlers().map(|(_, figures)| figures);
-        let groups = self.has_groups.then(|| Vec::from_iter(self.parts.keys().map(GroupId::to_string)).join(","));
+        let handlers = || self.handlers().map(|(_, stats)| stats);
+        let groups = self.has_groups.then(|| Vec::from_iter(self.partitions.keys().map(GroupId::to_string)).join(","));
         let mut row = Row::new(&self.name)
             .of(ObjectId::Queue(self.name.clone()))
             .leading_to(Query::default().in_queues([self.name.as_str()]))
@@ -203,23 +208,27 @@ impl Queue {
             row = row.toned(title, is_shown.then_some(count(state)), if count(state) == 0 { Tone::Dim } else { tone });
         }
 
-        row.field("oldest", handlers().filter_map(|figures| figures.waiting_since_ms).min().map(Value::Age))
-            .field("jobs/s", handlers().map(|figures| figures.completed_per_s(self.at_ms)).sum::<f64>().round() as u64)
-            .toned("paused", self.has_paused_part().then_some(if all.paused { "paused" } else { "partly" }), Tone::Bad)
-            .field("handlers", Vec::from_iter(handlers().map(|figures| self.describe(figures))).join("\n"))
-            .argument("handler", Some(Vec::from_iter(handlers().map(|figures| &*figures.handler)).join(" ")))
+        row.field("oldest", handlers().filter_map(|stats| stats.waiting_since_ms).min().map(Value::Age))
+            .field("jobs/s", handlers().map(|stats| stats.completed_per_s(self.at_ms)).sum::<f64>().round() as u64)
+            .toned(
+                "paused",
+                self.has_paused_partition().then_some(if all.paused { "paused" } else { "partly" }),
+                Tone::Bad,
+            )
+            .field("handlers", Vec::from_iter(handlers().map(|stats| self.describe(stats))).join("\n"))
+            .argument("handler", Some(Vec::from_iter(handlers().map(|stats| &*stats.handler)).join(" ")))
     }
 
     /// Formats one handler's statistics as a line of text.
-    fn describe(&self, figures: &HandlerFigures) -> String {
+    fn describe(&self, stats: &HandlerFigures) -> String {
         let percentiles = |p50, p99| format!("{} (p99 {})", span_ms(p50), span_ms(p99));
-        let wait = percentiles(figures.wait_p50_ms, figures.wait_p99_ms);
-        let run = percentiles(figures.run_p50_ms, figures.run_p99_ms);
+        let wait = percentiles(stats.wait_p50_ms, stats.wait_p99_ms);
+        let run = percentiles(stats.run_p50_ms, stats.run_p99_ms);
         format!(
             "{}: {}/s, {} errors, wait {wait}, run {run}",
-            figures.handler,
-            figures.completed_per_s(self.at_ms),
-            figures.failed
+            stats.handler,
+            stats.completed_per_s(self.at_ms),
+            stats.failed
         )
     }
 
@@ -236,24 +245,24 @@ impl Queue {
     /// Returns the row for the command line, which has no group column and appends the groups to the name instead.
     fn table_row(&self) -> Row {
         let mut row = self.row();
-        row.set("queue", self.label(&Vec::from_iter(self.parts.keys().copied())));
+        row.set("queue", self.label(&Vec::from_iter(self.partitions.keys().copied())));
         if row.is_paused {
             row.set("paused", "yes".to_owned());
         }
         row
     }
 
-    fn handler(&self, group: GroupId, figures: &HandlerFigures) -> Handler {
+    fn handler(&self, group: GroupId, stats: &HandlerFigures) -> Handler {
         Handler {
-            handler: figures.handler.clone(),
-            oldest_waits_ms: figures.waiting_since_ms.map(|since_ms| self.at_ms.saturating_sub(since_ms)),
-            completed_per_s: figures.completed_per_s(self.at_ms),
-            completed: figures.completed,
-            failed: figures.failed,
-            wait_p50_ms: figures.wait_p50_ms,
-            wait_p99_ms: figures.wait_p99_ms,
-            run_p50_ms: figures.run_p50_ms,
-            run_p99_ms: figures.run_p99_ms,
+            handler: stats.handler.clone(),
+            oldest_waits_ms: stats.waiting_since_ms.map(|since_ms| self.at_ms.saturating_sub(since_ms)),
+            completed_per_s: stats.completed_per_s(self.at_ms),
+            completed: stats.completed,
+            failed: stats.failed,
+            wait_p50_ms: stats.wait_p50_ms,
+            wait_p99_ms: stats.wait_p99_ms,
+            run_p50_ms: stats.run_p50_ms,
+            run_p99_ms: stats.run_p99_ms,
             group: self.has_groups.then_some(group.0),
         }
     }
@@ -269,8 +278,8 @@ impl Serialize for Queue {
             #[serde(skip_serializing_if = "Option::is_none")]
             groups: Option<Vec<u64>>,
         }
-        let handlers = self.handlers().map(|(group, figures)| self.handler(group, figures)).collect();
-        let groups = self.has_groups.then(|| self.parts.keys().map(|group| group.0).collect());
+        let handlers = self.handlers().map(|(group, stats)| self.handler(group, stats)).collect();
+        let groups = self.has_groups.then(|| self.partitions.keys().map(|group| group.0).collect());
         Listed { counts: Counts::of(&self.sum()), handlers, groups }.serialize(serializer)
     }
 }
@@ -357,9 +366,9 @@ mod tests {
 
     #[test]
     fn a_partitioned_queue_names_its_groups() {
-        let part = QueueStatus { handlers: vec![HandlerFigures::default()], ..QueueStatus::default() };
-        let parts = [(GroupId(2), part.clone()), (GroupId(3), part)].into();
-        let queue = Queue { has_unused_part: false, name: "hot".into(), parts, has_groups: true, at_ms: 0 };
+        let partition = QueueStatus { handlers: vec![HandlerFigures::default()], ..QueueStatus::default() };
+        let partitions = [(GroupId(2), partition.clone()), (GroupId(3), partition)].into();
+        let queue = Queue { has_unused_partition: false, name: "hot".into(), partitions, has_groups: true, at_ms: 0 };
         assert_eq!(json!(queue)["groups"], json!([2, 3]));
         let text = Queues::text(&vec![queue.clone()], None);
         assert!(["hot (g2,g3)", "hot (g2)", "hot (g3)"].into_iter().all(|label| text.contains(label)), "{text}");

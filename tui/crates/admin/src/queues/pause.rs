@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     command::{
-        Change, Chosen, Context, ForRows, Preview, Statuses,
+        Change, Context, ForRows, Preview, SelectedRows, Statuses,
         execute::{ActionKind, Impact, Outcome, Roles, roles},
         words,
     },
@@ -38,7 +38,7 @@ pub struct Resume {
 
 /// What we know about the queue named in the command.
 #[derive(Debug)]
-pub enum Named {
+pub enum QueueLookup {
     Exists(Queue),
     /// The queue has never had a job. The warning suggests a similar name, and is omitted if the queue has limits.
     Absent {
@@ -48,40 +48,40 @@ pub enum Named {
     Unknown,
 }
 
-impl Named {
-    async fn read(name: &str, reader: &Reader, context: &Context) -> Result<Named, Failure> {
+impl QueueLookup {
+    async fn read(name: &str, reader: &Reader, context: &Context) -> Result<QueueLookup, Failure> {
         queue_name(Subject::QueueName, name)?;
         let with_leaders = async {
             // Any replica can serve the list, but the change needs a leader in each of the queue's groups. Read the
             // limits too, so that the preview fails if a leader is missing.
-            limits::of_partitions(&reader.client, name, reader.snapshot().await?.group_count()).await?;
+            limits::partition_limits(&reader.client, name, reader.snapshot().await?.group_count()).await?;
             list::read(reader, usize::MAX).await
         };
         let listed = match context.for_preview(with_leaders).await? {
             Some(listed) => Some(listed),
             None => context.for_hint(list::read(reader, usize::MAX)).await,
         };
-        let Some(Partial { found, missing }) = listed else { return Ok(Named::Unknown) };
+        let Some(Partial { found, missing }) = listed else { return Ok(QueueLookup::Unknown) };
         if let Some(queue) = found.iter().find(|queue| queue.name == name) {
-            return Ok(Named::Exists(queue.clone()));
+            return Ok(QueueLookup::Exists(queue.clone()));
         }
         if !missing.is_empty() {
-            return Ok(Named::Unknown);
+            return Ok(QueueLookup::Unknown);
         }
-        Ok(Named::Absent { warning: names::unknown_queue(context, name).await })
+        Ok(QueueLookup::Absent { warning: names::unknown_queue(context, name).await })
     }
 
     fn count(&self, state: JobState) -> u64 {
         match self {
-            Named::Exists(queue) => queue.sum().count(state),
-            Named::Absent { .. } | Named::Unknown => 0,
+            QueueLookup::Exists(queue) => queue.sum().count(state),
+            QueueLookup::Absent { .. } | QueueLookup::Unknown => 0,
         }
     }
 
     /// Builds a preview that describes the queue's current state.
     fn preview(&self, question: String, after: String) -> Preview {
         match self {
-            Named::Exists(queue) => {
+            QueueLookup::Exists(queue) => {
                 let status = queue.sum();
                 let paused = if status.paused { "paused; " } else { "" };
                 let waiting = count_jobs(status.waiting());
@@ -90,11 +90,11 @@ impl Named {
                 let now = format!("{paused}{waiting} waiting ({available} available), {running} running");
                 Preview::new(question, now, after)
             }
-            Named::Absent { warning } => Preview {
+            QueueLookup::Absent { warning } => Preview {
                 hints: Vec::from_iter(warning.clone()),
                 ..Preview::new(question, "it has never had a job", after)
             },
-            Named::Unknown => Preview::new(question, "not known, because not all queues could be read", ""),
+            QueueLookup::Unknown => Preview::new(question, "not known, because not all queues could be read", ""),
         }
     }
 }
@@ -117,10 +117,10 @@ impl Change for Pause {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const STATUSES: Statuses = Statuses::Unused;
 
-    type Facts = Named;
+    type Facts = QueueLookup;
     type Plan = ();
 
-    async fn read(&self, context: &Context) -> Result<Named, Failure> {
+    async fn read(&self, context: &Context) -> Result<QueueLookup, Failure> {
         let name = &self.queue;
         let reader = Reader::of(&context.target()?)?;
         let is_node = reader.snapshot().await?.present().any(|node| node.name == *name);
@@ -129,22 +129,23 @@ impl Change for Pause {
             let freeze = format!("to freeze the node, use `raftdeck freeze {name}`");
             return Err(format!("{name} is a node, and no queue has this name; {freeze}").into());
         }
-        Named::read(name, &reader, context).await
+        QueueLookup::read(name, &reader, context).await
     }
 
-    fn plan(&self, _: &Snapshot, named: &Named) -> Result<((), Preview), Failure> {
+    fn plan(&self, _: &Snapshot, lookup: &QueueLookup) -> Result<((), Preview), Failure> {
         let question = format!("Pause queue {}? No new jobs will start.", self.queue);
-        let after = format!("{} running jobs finish; the others wait until you resume", named.count(JobState::Running));
-        let mut preview = named.preview(question, after);
+        let after =
+            format!("{} running jobs finish; the others wait until you resume", lookup.count(JobState::Running));
+        let mut preview = lookup.preview(question, after);
         preview.note = "The queue still accepts submits.".into();
         // Only offer `resume` as an undo if we know that no part of the queue is paused already.
-        let is_running = match named {
-            Named::Exists(queue) => !queue.has_paused_part(),
-            Named::Absent { .. } => true,
-            Named::Unknown => false,
+        let is_running = match lookup {
+            QueueLookup::Exists(queue) => !queue.has_paused_partition(),
+            QueueLookup::Absent { .. } => true,
+            QueueLookup::Unknown => false,
         };
         if is_running {
-            preview = preview.with_undo(&undo::on_name("resume", &self.queue, &[]));
+            preview = preview.with_undo(&undo::command_words("resume", &self.queue, &[]));
         }
         Ok(((), preview))
     }
@@ -157,8 +158,8 @@ impl Change for Pause {
 }
 
 impl ForRows for Pause {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Ok(Pause { queue: chosen.queue()? })
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        Ok(Pause { queue: selected_rows.queue()? })
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -171,21 +172,21 @@ impl Change for Resume {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const STATUSES: Statuses = Statuses::Unused;
 
-    type Facts = Named;
+    type Facts = QueueLookup;
     type Plan = ();
 
-    async fn read(&self, context: &Context) -> Result<Named, Failure> {
-        Named::read(&self.queue, &Reader::of(&context.target()?)?, context).await
+    async fn read(&self, context: &Context) -> Result<QueueLookup, Failure> {
+        QueueLookup::read(&self.queue, &Reader::of(&context.target()?)?, context).await
     }
 
-    fn plan(&self, _: &Snapshot, named: &Named) -> Result<((), Preview), Failure> {
-        let available = named.count(JobState::Available);
+    fn plan(&self, _: &Snapshot, lookup: &QueueLookup) -> Result<((), Preview), Failure> {
+        let available = lookup.count(JobState::Available);
         let mut preview =
-            named.preview(format!("Resume queue {}?", self.queue), format!("{} can start", count_jobs(available)));
+            lookup.preview(format!("Resume queue {}?", self.queue), format!("{} can start", count_jobs(available)));
         preview.note = "They start by priority, then by time.".into();
         // Only offer an undo if no job can start, since pausing again does not stop running jobs.
-        if available == 0 && matches!(named, Named::Exists(queue) if queue.sum().paused) {
-            preview = preview.with_undo(&undo::on_name("pause", &self.queue, &[]));
+        if available == 0 && matches!(lookup, QueueLookup::Exists(queue) if queue.sum().paused) {
+            preview = preview.with_undo(&undo::command_words("pause", &self.queue, &[]));
         }
         Ok(((), preview))
     }
@@ -197,8 +198,8 @@ impl Change for Resume {
 }
 
 impl ForRows for Resume {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Ok(Resume { queue: chosen.queue()? })
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        Ok(Resume { queue: selected_rows.queue()? })
     }
 
     fn arguments(&self) -> Vec<String> {

@@ -35,7 +35,7 @@ type Leases = BTreeMap<String, Option<LeaseRef>>;
 
 /// The state that background requests update when their answers arrive.
 #[derive(Debug, Default)]
-struct Known {
+struct Responses {
     /// Answers and their arrival times, by request serial number.
     answers: BTreeMap<u64, (Answer, Instant)>,
     /// Session ids by client name.
@@ -55,7 +55,7 @@ pub(super) struct ClientsCheckpoint {
 pub(super) struct Clients {
     runtime: Handle,
     credentials: ClusterCredentials,
-    known: Arc<Mutex<Known>>,
+    responses: Arc<Mutex<Responses>>,
     /// The total number of requests sent, including those that a rewind has discarded.
     sent: u64,
     /// The serial number of each request, in the order of the scenario.
@@ -90,27 +90,27 @@ type Reply = Result<String, Status>;
 impl Clients {
     pub(super) fn new(runtime: Handle, credentials: ClusterCredentials) -> Clients {
         let (running, ended) = mpsc::channel();
-        let (known, calls, nodes) = (Arc::default(), BTreeMap::new(), BTreeMap::new());
+        let (responses, calls, nodes) = (Arc::default(), BTreeMap::new(), BTreeMap::new());
         let (sent, requests, running) = (0, Vec::new(), Some(running));
-        Clients { runtime, credentials, known, sent, requests, calls, nodes, running, ended }
+        Clients { runtime, credentials, responses, sent, requests, calls, nodes, running, ended }
     }
 
     /// Returns a checkpoint that [`Clients::go_back`] can rewind to.
     pub(super) fn mark(&self) -> ClientsCheckpoint {
-        ClientsCheckpoint { requests: self.requests.len(), leases: self.known().leases.clone() }
+        ClientsCheckpoint { requests: self.requests.len(), leases: self.responses().leases.clone() }
     }
 
     /// Discards the requests made after a checkpoint, and returns the leases that workers have claimed since. Serial
     /// numbers aren't reused, so a late answer to a discarded request can't be mistaken for the answer to a new one.
     pub(super) fn go_back(&mut self, mark: &ClientsCheckpoint) -> Vec<LeaseRef> {
         self.requests.truncate(mark.requests);
-        let later = std::mem::replace(&mut self.known().leases, mark.leases.clone());
-        let is_new = |(who, lease): &(String, Option<LeaseRef>)| mark.leases.get(who) != Some(lease);
+        let later = std::mem::replace(&mut self.responses().leases, mark.leases.clone());
+        let is_new = |(name, lease): &(String, Option<LeaseRef>)| mark.leases.get(name) != Some(lease);
         later.into_iter().filter(is_new).filter_map(|(_, lease)| lease).collect()
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().expect("no holder panics")
+    fn responses(&self) -> MutexGuard<'_, Responses> {
+        self.responses.lock().expect("no holder panics")
     }
 
     fn node(&mut self, api: &str) -> Result<Channel, Status> {
@@ -124,23 +124,23 @@ impl Clients {
 
     /// Returns true if the most recent request has been answered.
     pub(super) fn is_answered(&self) -> bool {
-        self.requests.last().is_some_and(|request| self.known().answers.contains_key(request))
+        self.requests.last().is_some_and(|request| self.responses().answers.contains_key(request))
     }
 
     /// Returns the answer to the given request, counting from 1, and its arrival time.
     pub(super) fn answer(&self, client: u64) -> Option<(Answer, Instant)> {
-        let place = usize::try_from(client).ok()?.checked_sub(1)?;
-        self.known().answers.get(self.requests.get(place)?).cloned()
+        let index = usize::try_from(client).ok()?.checked_sub(1)?;
+        self.responses().answers.get(self.requests.get(index)?).cloned()
     }
 
     /// Sends a request in the background, and stores its answer under the next serial number.
     fn send(&mut self, request: impl Future<Output = Reply> + Send + 'static) {
         self.sent += 1;
         self.requests.push(self.sent);
-        let (number, known) = (self.sent, Arc::clone(&self.known));
+        let (number, responses) = (self.sent, Arc::clone(&self.responses));
         self.runtime.spawn(async move {
             let answer = answer(request.await);
-            known.lock().expect("no holder panics").answers.insert(number, (answer, Instant::now()));
+            responses.lock().expect("no holder panics").answers.insert(number, (answer, Instant::now()));
         });
     }
 
@@ -152,55 +152,55 @@ impl Clients {
         });
     }
 
-    pub(super) fn open_session(&mut self, api: &str, who: &str) {
-        let (who, known) = (who.to_owned(), Arc::clone(&self.known));
-        self.calls.insert(who.clone(), 0);
-        self.known().sessions.remove(&who);
+    pub(super) fn open_session(&mut self, api: &str, name: &str) {
+        let (name, responses) = (name.to_owned(), Arc::clone(&self.responses));
+        self.calls.insert(name.clone(), 0);
+        self.responses().sessions.remove(&name);
         let node = self.node(api);
         self.send(async move {
             let session = jobs(node?).open_session(OpenSessionRequest {}).await?.into_inner().session;
-            known.lock().expect("no holder panics").sessions.insert(who, session);
+            responses.lock().expect("no holder panics").sessions.insert(name, session);
             Ok(format!("session {session}"))
         });
     }
 
-    /// Submits a job in the session of the client `who`. Returns false if the session isn't open yet.
+    /// Submits a job in the session of the client `name`. Returns false if the session isn't open yet.
     ///
     /// `again` selects the sequence number: `None` makes a new call, `Some(None)` repeats the latest call, and
     /// `Some(Some(seq))` uses the number `seq`.
-    pub(super) fn call(&mut self, api: &str, who: &str, again: Option<Option<u64>>) -> Result<bool, String> {
-        let Some(calls) = self.calls.get_mut(who) else { return Err(format!("{who} has no session")) };
-        let Some(id) = self.known.lock().expect("no holder panics").sessions.get(who).copied() else {
+    pub(super) fn call(&mut self, api: &str, name: &str, again: Option<Option<u64>>) -> Result<bool, String> {
+        let Some(calls) = self.calls.get_mut(name) else { return Err(format!("{name} has no session")) };
+        let Some(id) = self.responses.lock().expect("no holder panics").sessions.get(name).copied() else {
             return Ok(false);
         };
         let seq = again.map_or(*calls + 1, |seq| seq.unwrap_or(*calls));
         if seq == 0 || seq > *calls + 1 {
-            return Err(format!("{who} has made {calls} calls"));
+            return Err(format!("{name} has made {calls} calls"));
         }
         *calls = seq.max(*calls);
-        self.submit(api, format!("{who}{seq}"), Some(SessionCall { id, seq }));
+        self.submit(api, format!("{name}{seq}"), Some(SessionCall { id, seq }));
         Ok(true)
     }
 
-    /// Claims one job for the worker `who`, and remembers the lease for a later [`Clients::ack`].
-    pub(super) fn claim(&mut self, api: &str, who: &str, lease_ms: u64) {
-        let (who, known) = (who.to_owned(), Arc::clone(&self.known));
-        self.known().leases.remove(&who);
+    /// Claims one job for the worker `name`, and remembers the lease for a later [`Clients::ack`].
+    pub(super) fn claim(&mut self, api: &str, name: &str, lease_ms: u64) {
+        let (name, responses) = (name.to_owned(), Arc::clone(&self.responses));
+        self.responses().leases.remove(&name);
         let handlers = vec![HANDLER.to_owned()];
-        let claim = ClaimRequest { worker: who.clone(), handlers, max_jobs: 1, lease_ms, ..ClaimRequest::default() };
+        let claim = ClaimRequest { worker: name.clone(), handlers, max_jobs: 1, lease_ms, ..ClaimRequest::default() };
         let node = self.node(api);
         self.send(async move {
             let reply = jobs(node?).claim(claim).await?.into_inner();
             let lease = reply.jobs.first().map(|job| LeaseRef { job: job.id, token: job.token });
-            known.lock().expect("no holder panics").leases.insert(who, lease);
+            responses.lock().expect("no holder panics").leases.insert(name, lease);
             Ok(format!("{reply:?}"))
         });
     }
 
     /// Acknowledges a worker's job. Returns false if the worker's claim hasn't been answered yet.
-    pub(super) fn ack(&mut self, api: &str, who: &str) -> Result<bool, String> {
-        let Some(claimed) = self.known().leases.get(who).copied() else { return Ok(false) };
-        let lease = claimed.ok_or_else(|| format!("{who} has no job"))?;
+    pub(super) fn ack(&mut self, api: &str, name: &str) -> Result<bool, String> {
+        let Some(claimed) = self.responses().leases.get(name).copied() else { return Ok(false) };
+        let lease = claimed.ok_or_else(|| format!("{name} has no job"))?;
         let acks = vec![Ack { lease: Some(lease), ..Ack::default() }];
         let node = self.node(api);
         self.send(async move {
@@ -241,11 +241,11 @@ impl Clients {
 
     /// Runs `raftdeck submit` as a request, whose outcome may be unknown.
     pub(super) fn submit_command(&mut self, command: Command, target: Target) {
-        let ending = Arc::new(Ending::default());
-        let run = self.run(command, Target { caller: Caller::Capturing(ending.clone()), ..target });
+        let sink = Arc::new(OutcomeSink::default());
+        let run = self.run(command, Target { caller: Caller::Capturing(sink.clone()), ..target });
         self.send(async move {
             let reply = run.await;
-            match ending.0.get() {
+            match sink.0.get() {
                 Some(Told::Unknown(why)) => Err(Status::unknown(why)),
                 Some(done @ Told::Done { .. }) => Ok(format!("{done:?}")),
                 Some(Told::Refused(_)) | None => reply,
@@ -271,16 +271,16 @@ impl Clients {
 
 /// A sink that records how a submit ended, and discards its output.
 #[derive(Debug, Default)]
-struct Ending(OnceLock<Told>);
+struct OutcomeSink(OnceLock<Told>);
 
-impl Sink for Ending {
+impl Sink for OutcomeSink {
     fn write(&self, _: &[u8]) {}
 
     fn progress(&self, _: String) {}
 
     fn submit_step(&self, step: Step) {
-        if let Step::Ended(told) = step {
-            self.0.get_or_init(|| told);
+        if let Step::Ended(outcome) = step {
+            self.0.get_or_init(|| outcome);
         }
     }
 }

@@ -128,10 +128,11 @@ pub fn sections() -> Result<Vec<Section>, Failure> {
 pub fn find(wanted: &str) -> Result<Entry, Failure> {
     let mut lessons = lessons()?;
     let exact = |entry: &Entry| entry.name == wanted || entry.number.to_string() == wanted;
-    let begins: Vec<usize> = (0..lessons.len()).filter(|at| lessons[*at].name.starts_with(wanted)).collect();
-    let found = lessons.iter().position(exact).or(if let [one] = begins[..] { Some(one) } else { None });
+    let prefix_matches: Vec<usize> =
+        (0..lessons.len()).filter(|index| lessons[*index].name.starts_with(wanted)).collect();
+    let found = lessons.iter().position(exact).or(if let [one] = prefix_matches[..] { Some(one) } else { None });
     match found {
-        Some(at) => Ok(lessons.swap_remove(at)),
+        Some(index) => Ok(lessons.swap_remove(index)),
         None => Err(format!("no lesson {wanted:?}: `raftdeck learn` lists them").into()),
     }
 }

@@ -46,7 +46,7 @@ use crate::{
 const LABEL: &str = "scenario";
 
 /// How often to poll the nodes.
-const LOOK_EVERY: Duration = Duration::from_millis(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(30);
 
 /// A node counts as down if it doesn't respond for this long. A node that has exited refuses connections immediately.
 const DOWN_AFTER: Duration = Duration::from_secs(5);
@@ -116,7 +116,7 @@ impl Real {
             if left.is_zero() {
                 return Ok(());
             }
-            std::thread::sleep(left.min(LOOK_EVERY));
+            std::thread::sleep(left.min(POLL_INTERVAL));
         }
     }
 
@@ -159,11 +159,11 @@ impl Real {
     /// Runs an operator command, given as command-line words.
     fn operate(&self, words: &[&str]) -> Result<(), Stop> {
         let mut command = self.verbs.parse(words).map_err(Stop::Unexpected)?;
-        let target = self.target_now()?;
+        let target = self.current_target()?;
         if command.names_leader() {
             let until = self.elapsed() + LEADER_TIMEOUT;
             while self.snapshot().leader().is_none() && self.elapsed() < until {
-                self.sleep(LOOK_EVERY)?;
+                self.sleep(POLL_INTERVAL)?;
             }
             let cluster = self.runtime.block_on(target.snapshot());
             let resolved = cluster.and_then(|cluster| command.with_leader(&cluster, None));
@@ -181,20 +181,20 @@ impl Real {
         }
         let node = line.value("--node").map(|name| self.snapshot().node(name).map(|node| Some(node.id?.0))).transpose();
         let node = node.map_err(Stop::Unexpected)?.flatten().map(NodeId);
-        let before = node.and_then(|node| self.last(node));
+        let before = node.and_then(|node| self.last_index(node));
         let command = self.verbs.parse(&line.words()).map_err(Stop::Unexpected)?;
-        self.clients.submit_command(command, self.target_now()?);
+        self.clients.submit_command(command, self.current_target()?);
         if let Some(node) = node {
-            return self.wait_until_taken(node, before);
+            return self.wait_until_accepted(node, before);
         }
         while !self.clients.is_answered() {
-            self.sleep(LOOK_EVERY)?;
+            self.sleep(POLL_INTERVAL)?;
         }
         Ok(())
     }
 
     /// Returns the target with the current cluster file, since the scenario may have added or removed nodes.
-    fn target_now(&self) -> Result<Target, Stop> {
+    fn current_target(&self) -> Result<Target, Stop> {
         match &self.target.directory {
             Some(_) => {
                 let (caller, credentials) = (self.target.caller.clone(), self.target.credentials.clone());
@@ -215,18 +215,18 @@ impl Real {
         self.runtime.block_on(join_all(set)).into_iter().collect()
     }
 
-    /// Heals the faults that match `is_meant` on the given nodes, or on all nodes if `nodes` is empty.
-    pub(super) fn heal(&self, nodes: &[NodeId], is_meant: impl Fn(&Fault) -> bool) -> Result<(), Stop> {
-        self.heal_listed(nodes, |fault| fault.spec.and_then(|spec| spec.fault).as_ref().is_some_and(&is_meant))
+    /// Heals the faults that match `should_heal` on the given nodes, or on all nodes if `nodes` is empty.
+    pub(super) fn heal(&self, nodes: &[NodeId], should_heal: impl Fn(&Fault) -> bool) -> Result<(), Stop> {
+        self.heal_listed(nodes, |fault| fault.spec.and_then(|spec| spec.fault).as_ref().is_some_and(&should_heal))
     }
 
-    /// Like [`Real::heal`], but `is_meant` sees the whole fault record, including its label.
-    fn heal_listed(&self, nodes: &[NodeId], is_meant: impl Fn(&wire::Fault) -> bool) -> Result<(), Stop> {
+    /// Like [`Real::heal`], but `should_heal` sees the whole fault record, including its label.
+    fn heal_listed(&self, nodes: &[NodeId], should_heal: impl Fn(&wire::Fault) -> bool) -> Result<(), Stop> {
         let snapshot = self.snapshot();
         let is_named = |row: &&Node| nodes.is_empty() || nodes.iter().any(|node| row.id == Some(*node));
         let heal = snapshot.nodes.iter().filter(is_named).filter_map(|row| {
             let faults = &row.status()?.faults;
-            let ids: Vec<u64> = faults.iter().filter(|fault| is_meant(fault)).map(|fault| fault.id).collect();
+            let ids: Vec<u64> = faults.iter().filter(|fault| should_heal(fault)).map(|fault| fault.id).collect();
             (!ids.is_empty()).then(|| one_node::heal(&self.target.credentials, &row.api, ids))
         });
         let healed: Result<Vec<_>, _> = self.runtime.block_on(join_all(heal)).into_iter().collect();
@@ -242,22 +242,22 @@ impl Real {
                 (0..*count).for_each(|_| self.clients.submit(&api, String::new(), None));
             }
             Request::Read => self.clients.read(&api),
-            Request::Session(who) => self.clients.open_session(&api, who),
-            Request::Call(who) => self.when_answered(|clients| clients.call(&api, who, None))?,
-            Request::Again(who, seq) => self.when_answered(|clients| clients.call(&api, who, Some(*seq)))?,
-            Request::Claim(who, lease_ms) => self.clients.claim(&api, who, *lease_ms),
-            Request::Ack(who) => self.when_answered(|clients| clients.ack(&api, who))?,
+            Request::Session(name) => self.clients.open_session(&api, name),
+            Request::Call(name) => self.when_answered(|clients| clients.call(&api, name, None))?,
+            Request::Again(name, seq) => self.when_answered(|clients| clients.call(&api, name, Some(*seq)))?,
+            Request::Claim(name, lease_ms) => self.clients.claim(&api, name, *lease_ms),
+            Request::Ack(name) => self.when_answered(|clients| clients.ack(&api, name))?,
             Request::Transfer(target) => self.clients.transfer(api, target.0),
             Request::Compact => self.clients.compact(api),
             Request::Add { node: new, learner } => {
                 let name = new.to_string();
                 let words = ["add", &name, "--learner"];
                 let command = operate(&words[..if *learner { 3 } else { 2 }])?;
-                self.clients.operate(command, self.target_now()?);
+                self.clients.operate(command, self.current_target()?);
             }
             Request::Remove(old) => {
                 let command = operate(&["remove", &self.row(*old)?.name, "--force"])?;
-                self.clients.operate(command, self.target_now()?);
+                self.clients.operate(command, self.current_target()?);
             }
             Request::Voters(_) => return Err(unexpected("real nodes are added and removed one at a time")),
         }
@@ -265,16 +265,16 @@ impl Real {
     }
 
     /// Returns a node's last log index.
-    fn last(&mut self, node: NodeId) -> Option<u64> {
+    fn last_index(&mut self, node: NodeId) -> Option<u64> {
         self.nodes().get(&node)?.as_ref().map(|status| status.last)
     }
 
     /// Waits until a node has answered the latest request, or its log has grown beyond the index `before`. In the
     /// simulator, this happens instantly.
-    fn wait_until_taken(&mut self, node: NodeId, before: Option<u64>) -> Result<(), Stop> {
+    fn wait_until_accepted(&mut self, node: NodeId, before: Option<u64>) -> Result<(), Stop> {
         let until = self.elapsed() + ACCEPT_TIMEOUT;
-        while !self.clients.is_answered() && self.last(node) <= before && self.elapsed() < until {
-            self.sleep(LOOK_EVERY)?;
+        while !self.clients.is_answered() && self.last_index(node) <= before && self.elapsed() < until {
+            self.sleep(POLL_INTERVAL)?;
         }
         Ok(())
     }
@@ -286,7 +286,7 @@ impl Real {
             if self.elapsed() >= until {
                 return Err(unexpected("the request before it has no answer"));
             }
-            self.sleep(LOOK_EVERY)?;
+            self.sleep(POLL_INTERVAL)?;
         }
         Ok(())
     }
@@ -386,12 +386,12 @@ impl Real {
         if let Some((_, load)) = self.load.take() {
             load.abort();
         }
-        // `each` is the interval between submits. The division fails if `jobs` is zero, which leaves the load stopped.
-        let Some(each) = Duration::from_secs(1).checked_div(u32::try_from(jobs).unwrap_or(u32::MAX)) else {
+        // `interval` is the interval between submits. The division fails if `jobs` is zero, which leaves the load stopped.
+        let Some(interval) = Duration::from_secs(1).checked_div(u32::try_from(jobs).unwrap_or(u32::MAX)) else {
             return Ok(());
         };
         let stopwatch = Stopwatch::new(self.target.clone());
-        let load = self.runtime.spawn(submit_load(Arc::new(self.client()?), stopwatch, each));
+        let load = self.runtime.spawn(submit_load(Arc::new(self.client()?), stopwatch, interval));
         self.load = Some((jobs, load.abort_handle()));
         Ok(())
     }
@@ -406,11 +406,11 @@ impl Real {
     }
 }
 
-async fn submit_load(client: Arc<Client>, mut stopwatch: Stopwatch, each: Duration) {
+async fn submit_load(client: Arc<Client>, mut stopwatch: Stopwatch, interval: Duration) {
     let mut due = Duration::ZERO;
     loop {
         stopwatch.sleep_until(due).await;
-        due += each;
+        due += interval;
         let job = wire::NewJob { handler: "echo".into(), payload: "load".into(), ..wire::NewJob::default() };
         let client = Arc::clone(&client);
         // Spawn each submit, so that one waiting for a leader doesn't delay the next.
@@ -447,9 +447,9 @@ impl World for Real {
                 placed.map_err(|error| unexpected(error.to_string()))?;
             }
             Statement::Ask(node, request) => {
-                let before = self.last(*node);
+                let before = self.last_index(*node);
                 self.ask(*node, request)?;
-                self.wait_until_taken(*node, before)?;
+                self.wait_until_accepted(*node, before)?;
             }
             Statement::Cut { left, right, one_way, traffic: _ } => self.cut(left, right, *one_way)?,
             Statement::Shell(line) => self.shell(line)?,
@@ -493,7 +493,7 @@ impl World for Real {
 
     fn pass(&mut self, until_us: u64) -> Result<Vec<String>, Stop> {
         let left = Duration::from_micros(until_us.saturating_sub(self.now_us()));
-        self.sleep(left.min(LOOK_EVERY)).map(|()| Vec::new())
+        self.sleep(left.min(POLL_INTERVAL)).map(|()| Vec::new())
     }
 
     fn now_us(&self) -> u64 {

@@ -104,7 +104,7 @@ impl State {
         // `missing` returns the nodes that are up in `from` but down in `to`.
         let missing = |from: &State, to: &State| from.up.difference(&to.up).copied().collect::<Vec<_>>();
         world.do_to(NodeAction::Start, &missing(self, &now))?;
-        self.lead(player)?;
+        self.restore_leader(player)?;
         if State::of_nodes(&player.world.nodes()).voters != self.voters && !self.voters.is_empty() {
             return Err(Stop::Unexpected("the cluster has other members; leave the lesson, and start it again".into()));
         }
@@ -114,21 +114,21 @@ impl State {
         world.do_to(NodeAction::Crash, &missing(&now, self))?;
         world.inject(self.faults.clone())?;
         world.load(self.load)?;
-        self.lead(player)
+        self.restore_leader(player)
     }
 
     /// Makes the recorded leader, if any, the leader again.
-    fn lead(&self, player: &mut Player<Real>) -> Result<(), Stop> {
+    fn restore_leader(&self, player: &mut Player<Real>) -> Result<(), Stop> {
         self.leader.map_or(Ok(()), |leader| player.run(&Statement::Lead(leader)).map(drop))
     }
 
     /// Releases jobs claimed since the checkpoint, then cancels or submits jobs until their number matches.
     fn restore_jobs(&self, world: &mut Real) -> Result<(), Stop> {
-        let taken = world.clients.go_back(&self.clients);
+        let claimed_leases = world.clients.go_back(&self.clients);
         let Some(wanted) = self.jobs else { return Ok(()) };
         let client = world.client()?;
         let restore = async {
-            for lease in taken {
+            for lease in claimed_leases {
                 client.release(lease, 0, CALL_TIMEOUT).await?; // An expired lease doesn't fail the call.
             }
             let states = JobState::ALL.iter().filter(|state| !state.is_final()).map(|state| state.number().into());

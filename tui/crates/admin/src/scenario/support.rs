@@ -7,8 +7,8 @@ use raftdeck_scenario::{
 
 /// Checks that a real cluster can run every line.
 pub fn check(scenario: &Scenario) -> Result<(), ParseError> {
-    let unable = scenario.lines.iter().find_map(|line| Some((line, why_not(line.command.as_ref()?)?)));
-    unable.map_or(Ok(()), |(line, why)| {
+    let unsupported = scenario.lines.iter().find_map(|line| Some((line, unsupported_reason(line.command.as_ref()?)?)));
+    unsupported.map_or(Ok(()), |(line, why)| {
         Err(ParseError { line: line.number, message: format!("{}: {why}", line.text.trim()) })
     })
 }
@@ -26,7 +26,7 @@ const RUN_US_MIN: u64 = 5_000;
 
 const ONLY_SIMULATED: &str = "only the simulator can do this";
 
-fn why_not(command: &Statement) -> Option<&'static str> {
+fn unsupported_reason(command: &Statement) -> Option<&'static str> {
     match command {
         Statement::Cluster { batch: Some(_), .. } => Some("only the simulator can limit the size of an append"),
         Statement::Cut { traffic, .. } if *traffic != Traffic::All => {

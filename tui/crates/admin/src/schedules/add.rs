@@ -15,7 +15,7 @@ use raftdeck_text::{ms, values};
 
 use super::{
     output::{describe, outcome},
-    stored::{Definition, Stored, checked_client, find},
+    stored::{Definition, ScheduleLookup, checked_client, find},
 };
 use crate::{
     command::{ActionKind, Change, Context, Difference, Impact, Merge, Outcome, Preview, Roles, Statuses, roles},
@@ -23,7 +23,7 @@ use crate::{
     failure::Failure,
     jobs::{
         moment::Moment,
-        named::Named,
+        named::GivenArgs,
         options::{JobArgs, merge_job},
         submit::{payload, refuse_stdin},
     },
@@ -37,7 +37,7 @@ use crate::{
 pub struct Add {
     // This field must come first, because parsing each of the other fields removes its argument from clap's matches.
     #[command(flatten)]
-    named: Named,
+    named: GivenArgs,
     /// Name of the schedule
     name: String,
     /// Handler that runs the jobs
@@ -102,10 +102,10 @@ impl Add {
     }
 
     /// Describes the change. Fails if a different schedule of this name exists and the user did not ask to replace it.
-    fn preview(&self, stored: &Stored, new: &wire::Schedule) -> Result<Preview, Failure> {
+    fn preview(&self, stored: &ScheduleLookup, new: &wire::Schedule) -> Result<Preview, Failure> {
         let job = new.job.clone().unwrap_or_default();
         let after = format!("{} at {}, queue {}", job.handler, new.cron, job.queue);
-        let Stored::Schedule(status) = stored else {
+        let ScheduleLookup::Schedule(status) = stored else {
             return Ok(Preview::new(format!("Add schedule {}?", self.name), "there is no such schedule", after));
         };
         let old = stored.definition().unwrap_or_default();
@@ -119,11 +119,11 @@ impl Add {
         let mut preview = Preview::new(format!("{verb} schedule {}?", self.name), describe(status), after);
         if self.replaces() {
             preview.changes = Difference::between(settings(&old), settings(new));
-        } else if surely_differ(&old, new) {
+        } else if certainly_differ(&old, new) {
             return Err(ScheduleRefusal::Exists { name: self.name.as_str().into() }.into());
         }
         if !self.merge.is_set {
-            preview.warnings = preview.changes.iter().filter_map(omission).collect();
+            preview.warnings = preview.changes.iter().filter_map(omitted_option_warning).collect();
         }
         Ok(preview)
     }
@@ -146,28 +146,28 @@ impl Add {
 }
 
 /// Takes the settings that the user gave from `new`, and all others from `old`.
-fn merge(named: &Named, new: wire::Schedule, old: wire::Schedule) -> Result<wire::Schedule, Failure> {
+fn merge(given: &GivenArgs, new: wire::Schedule, old: wire::Schedule) -> Result<wire::Schedule, Failure> {
     // The time zone can be given either with `--time-zone` or as part of the cron expression.
-    let names_zone = named.has("time_zone") || Timing::parse(&new.cron).is_ok_and(|timing| timing.zone.is_some());
+    let is_zone_given = given.has("time_zone") || Timing::parse(&new.cron).is_ok_and(|timing| timing.zone.is_some());
     Ok(wire::Schedule {
         name: new.name,
-        time_zone: if names_zone { new.time_zone } else { old.time_zone },
-        job: Some(merge_job(named, new.job.unwrap_or_default(), old.job.unwrap_or_default())?),
-        cron: named.pick("cron", new.cron, old.cron),
-        overlap: named.pick("overlap", new.overlap, old.overlap),
-        catch_up: named.pick("catch_up", new.catch_up, old.catch_up),
-        catch_up_ms: named.pick("catch_up_within", new.catch_up_ms, old.catch_up_ms),
-        jitter_ms: named.pick("jitter", new.jitter_ms, old.jitter_ms),
-        clock_change: named.pick("clock_change", new.clock_change, old.clock_change),
-        start_ms: named.pick("start", new.start_ms, old.start_ms),
-        end_ms: named.pick("end", new.end_ms, old.end_ms),
+        time_zone: if is_zone_given { new.time_zone } else { old.time_zone },
+        job: Some(merge_job(given, new.job.unwrap_or_default(), old.job.unwrap_or_default())?),
+        cron: given.pick("cron", new.cron, old.cron),
+        overlap: given.pick("overlap", new.overlap, old.overlap),
+        catch_up: given.pick("catch_up", new.catch_up, old.catch_up),
+        catch_up_ms: given.pick("catch_up_within", new.catch_up_ms, old.catch_up_ms),
+        jitter_ms: given.pick("jitter", new.jitter_ms, old.jitter_ms),
+        clock_change: given.pick("clock_change", new.clock_change, old.clock_change),
+        start_ms: given.pick("start", new.start_ms, old.start_ms),
+        end_ms: given.pick("end", new.end_ms, old.end_ms),
     })
 }
 
 #[derive(Debug)]
 pub struct AddFacts {
     payload: Bytes,
-    stored: Option<Stored>,
+    stored: Option<ScheduleLookup>,
 }
 
 #[derive(Debug)]
@@ -175,7 +175,7 @@ pub struct AddPlan {
     schedule: wire::Schedule,
     is_merged: bool,
     /// The definition that the preview was based on, or `None` if we did not read it.
-    shown: Option<Definition>,
+    previewed: Option<Definition>,
 }
 
 impl Change for Add {
@@ -211,8 +211,8 @@ impl Change for Add {
     }
 
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
-        let shown = facts.stored.as_ref().map(Stored::definition);
-        let old = shown.clone().flatten();
+        let previewed = facts.stored.as_ref().map(ScheduleLookup::definition);
+        let old = previewed.clone().flatten();
         let is_merged = self.merge.is_set && old.is_some();
         let schedule = self.applied_to(old, facts.payload.clone())?;
         let timing = Timing::parse(&schedule.cron)?;
@@ -227,11 +227,11 @@ impl Change for Add {
         }
         preview.hints.extend(self.start.and_then(|start| start.warning("--start")));
         preview.hints.extend(self.end.and_then(|end| end.warning("--end")));
-        Ok((AddPlan { schedule, is_merged, shown }, preview))
+        Ok((AddPlan { schedule, is_merged, previewed }, preview))
     }
 
     async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        let client = checked_client(context, &self.name, plan.shown.clone()).await?;
+        let client = checked_client(context, &self.name, plan.previewed.clone()).await?;
         // Print the reply here so that it appears before the list of changed settings. A returned outcome would appear
         // after it.
         add(&client, self, plan).await?.print(&context.out)?;
@@ -241,7 +241,7 @@ impl Change for Add {
 
 /// Returns true if the definitions certainly differ. Ignores spellings that the node normalises, since only the node
 /// can tell whether those are equal.
-fn surely_differ(old: &wire::Schedule, new: &wire::Schedule) -> bool {
+fn certainly_differ(old: &wire::Schedule, new: &wire::Schedule) -> bool {
     let times =
         |schedule: &wire::Schedule| Timing::parse(&schedule.cron).ok().map(|timing| (timing.cron, timing.every_s));
     let payload = |schedule: &wire::Schedule| schedule.job.as_ref().map(|job| job.payload.clone());
@@ -252,7 +252,7 @@ fn surely_differ(old: &wire::Schedule, new: &wire::Schedule) -> bool {
 }
 
 /// Returns a warning if the change looks like the result of omitting an option.
-fn omission(change: &Difference) -> Option<String> {
+fn omitted_option_warning(change: &Difference) -> Option<String> {
     let name = &change.name;
     let Some(new) = &change.new else {
         return Some(format!("{name} is left out, so the schedule loses it; --merge keeps it"));
@@ -306,7 +306,7 @@ fn settings(schedule: &wire::Schedule) -> Values<29> {
 /// Stores the schedule, then reads it back to report its next run times.
 async fn add(client: &Client, args: &Add, plan: AddPlan) -> Result<Outcome, Failure> {
     let AddPlan { schedule, is_merged, .. } = plan;
-    let is_over = schedule.end_ms.is_some_and(|end_ms| end_ms < values::now_ms());
+    let has_ended = schedule.end_ms.is_some_and(|end_ms| end_ms < values::now_ms());
     let request = SetScheduleRequest { schedule: Some(schedule), replace: args.replaces(), session: None };
     let reply = client.call(request, CALL_TIMEOUT).await?;
     let what = match (is_merged, reply.changed) {
@@ -315,7 +315,7 @@ async fn add(client: &Client, args: &Add, plan: AddPlan) -> Result<Outcome, Fail
         (false, true) => "added",
         (false, false) => "exists already",
     };
-    let what = format!("{what}{}", if is_over { "; its end has passed" } else { "" });
+    let what = format!("{what}{}", if has_ended { "; its end has passed" } else { "" });
     // The schedule is already stored, so ignore a failure to read it back.
     let read = client.schedules(&args.name, CALL_TIMEOUT).await.map(|reply| reply.schedules).unwrap_or_default();
     let what = match read.first().filter(|status| status.last_superseded) {

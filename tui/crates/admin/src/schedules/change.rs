@@ -16,7 +16,8 @@ use super::{
 };
 use crate::{
     command::{
-        ActionKind, Change, Chosen, Context, ForRows, Impact, Outcome, Preview, Risk, Roles, Statuses, roles, words,
+        ActionKind, Change, Context, ForRows, Impact, Outcome, Preview, Risk, Roles, SelectedRows, Statuses, roles,
+        words,
     },
     connect::{CALL_TIMEOUT, releases},
     failure::Failure,
@@ -51,15 +52,15 @@ impl Change for Pause {
         Ok((Some(status.schedule.clone()), preview))
     }
 
-    async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        let reply = change(context, &self.name, shown, ScheduleChange::Pause(self.note.clone())).await?;
-        Ok(done(&self.name, &reply, if reply.changed { "paused" } else { "is already paused" }))
+    async fn apply(&self, previewed: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let reply = change(context, &self.name, previewed, ScheduleChange::Pause(self.note.clone())).await?;
+        Ok(change_outcome(&self.name, &reply, if reply.changed { "paused" } else { "is already paused" }))
     }
 }
 
 impl ForRows for Pause {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Ok(Pause { name: chosen.schedule()?, note: String::new() })
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        Ok(Pause { name: selected_rows.schedule()?, note: String::new() })
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -96,15 +97,15 @@ impl Change for Resume {
         Ok((Some(status.schedule.clone()), preview))
     }
 
-    async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        let reply = change(context, &self.name, shown, ScheduleChange::Resume(true)).await?;
-        Ok(done(&self.name, &reply, if reply.changed { "resumed" } else { "is not paused" }))
+    async fn apply(&self, previewed: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let reply = change(context, &self.name, previewed, ScheduleChange::Resume(true)).await?;
+        Ok(change_outcome(&self.name, &reply, if reply.changed { "resumed" } else { "is not paused" }))
     }
 }
 
 impl ForRows for Resume {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Ok(Resume { name: chosen.schedule()? })
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        Ok(Resume { name: selected_rows.schedule()? })
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -137,15 +138,15 @@ impl Change for Remove {
         Ok((Some(status.schedule.clone()), preview))
     }
 
-    async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        let reply = change(context, &self.name, shown, ScheduleChange::Remove(true)).await?;
-        Ok(done(&self.name, &reply, "removed"))
+    async fn apply(&self, previewed: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let reply = change(context, &self.name, previewed, ScheduleChange::Remove(true)).await?;
+        Ok(change_outcome(&self.name, &reply, "removed"))
     }
 }
 
 impl ForRows for Remove {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Ok(Remove { name: chosen.schedule()? })
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        Ok(Remove { name: selected_rows.schedule()? })
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -181,18 +182,18 @@ impl Change for RunNow {
         Ok((Some(status.schedule.clone()), preview))
     }
 
-    async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+    async fn apply(&self, previewed: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let request = ChangeScheduleRequest { name: self.name.clone(), run: true, ..Default::default() };
-        let reply = send(context, shown, request).await?;
+        let reply = send(context, previewed, request).await?;
         // If the schedule's last job was waiting for a retry, the node may retry it instead of submitting a new job.
         let verb = if reply.submitted == 0 { "retried" } else { "submitted" };
-        Ok(done(&self.name, &reply, &format!("{verb} job {}", reply.job())))
+        Ok(change_outcome(&self.name, &reply, &format!("{verb} job {}", reply.job())))
     }
 }
 
 impl ForRows for RunNow {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Ok(RunNow { name: chosen.schedule()? })
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        Ok(RunNow { name: selected_rows.schedule()? })
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -233,9 +234,9 @@ pub struct BackfillFacts {
 #[derive(Debug)]
 pub struct BackfillPlan {
     range: TimeRange,
-    shown: Option<Definition>,
+    previewed: Option<Definition>,
     /// The end of the range as the preview shows it, which is never later than the time of the preview.
-    shown_until_ms: u64,
+    previewed_until_ms: u64,
 }
 
 impl Change for Backfill {
@@ -256,49 +257,49 @@ impl Change for Backfill {
         if range.from_ms > range.until_ms {
             return Err("the start of the backfill is after its end".into());
         }
-        let shown_until_ms = range.until_ms.min(facts.read_at_ms);
+        let previewed_until_ms = range.until_ms.min(facts.read_at_ms);
         let mut preview = Preview::default();
         if let Some(status) = &facts.status {
-            let [from, until] = [range.from_ms, shown_until_ms].map(values::date_time);
+            let [from, until] = [range.from_ms, previewed_until_ms].map(values::date_time);
             let after = format!("each of its times from {from} to {until} UTC has a job");
             preview = Preview::new(format!("Backfill schedule {}?", self.name), describe(status), after);
         }
         preview.hints.extend(self.from.warning("--from"));
         preview.hints.extend(self.to.and_then(|to| to.warning("--to")));
-        let shown = facts.status.as_ref().map(|status| status.schedule.clone());
-        Ok((BackfillPlan { range, shown, shown_until_ms }, preview))
+        let previewed = facts.status.as_ref().map(|status| status.schedule.clone());
+        Ok((BackfillPlan { range, previewed, previewed_until_ms }, preview))
     }
 
     async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let mut range = plan.range;
         // Stop at the time shown in the preview, so that runs that came due while the user was confirming get no job.
         if context.is_confirmed() {
-            range.until_ms = plan.shown_until_ms;
+            range.until_ms = plan.previewed_until_ms;
         }
-        let reply = change(context, &self.name, plan.shown, ScheduleChange::Backfill(range)).await?;
-        Ok(done(&self.name, &reply, &format!("submitted {}", count_jobs(reply.submitted))))
+        let reply = change(context, &self.name, plan.previewed, ScheduleChange::Backfill(range)).await?;
+        Ok(change_outcome(&self.name, &reply, &format!("submitted {}", count_jobs(reply.submitted))))
     }
 }
 
 async fn change(
     context: &Context,
     name: &str,
-    shown: Option<Definition>,
+    previewed: Option<Definition>,
     change: ScheduleChange,
 ) -> Result<ScheduleReply, Failure> {
     let request = ChangeScheduleRequest { name: name.to_owned(), change: Some(change), ..Default::default() };
-    send(context, shown, request).await
+    send(context, previewed, request).await
 }
 
-/// Sends the request. `shown` is the definition that the preview was based on. If the user confirmed that preview and
+/// Sends the request. `previewed` is the definition that the preview was based on. If the user confirmed that preview and
 /// the schedule has changed since, this fails instead.
 async fn send(
     context: &Context,
-    shown: Option<Definition>,
+    previewed: Option<Definition>,
     request: ChangeScheduleRequest,
 ) -> Result<ScheduleReply, Failure> {
     let name = request.name.clone();
-    let client = checked_client(context, &name, shown).await?;
+    let client = checked_client(context, &name, previewed).await?;
     match client.call(request, CALL_TIMEOUT).await {
         // An older node ignores a kind of change that it does not know, and sees an empty request.
         Err(error) if error.to_string().ends_with("the request has no change") => {
@@ -309,6 +310,6 @@ async fn send(
     }
 }
 
-fn done(name: &str, reply: &ScheduleReply, what: &str) -> Outcome {
+fn change_outcome(name: &str, reply: &ScheduleReply, what: &str) -> Outcome {
     outcome(name, reply, what, reply.next_ms.as_slice())
 }

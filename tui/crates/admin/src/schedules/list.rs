@@ -41,7 +41,10 @@ impl Resource for List {
 
     async fn read(&self, reader: &Reader) -> Result<Partial<Report>, Failure> {
         let read = reader
-            .of_all_groups(|client, timeout| async move { client.schedules("", timeout).await }, SchedulesReply::append)
+            .read_all_groups(
+                |client, timeout| async move { client.schedules("", timeout).await },
+                SchedulesReply::append,
+            )
             .await?;
         Ok(read.map(|reply| Report {
             schedules: reply.schedules.iter().map(Schedule::of).collect(),
@@ -56,8 +59,8 @@ impl Resource for List {
     fn text(report: &Report, width: Option<usize>) -> String {
         let mut text = table(Self::COLUMNS, width, &Vec::from_iter(report.schedules.iter().map(Schedule::table_row)));
         for schedule in &report.schedules {
-            if let Some(trouble) = &schedule.trouble {
-                text += &format!("\n{}: {trouble}", plain(&schedule.name));
+            if let Some(last_job_problem) = &schedule.last_job_problem {
+                text += &format!("\n{}: {last_job_problem}", plain(&schedule.name));
             }
         }
         text
@@ -88,7 +91,7 @@ pub struct Schedule {
     #[serde(flatten)]
     payload: Option<BytesField>,
     #[serde(skip)]
-    trouble: Option<String>,
+    last_job_problem: Option<String>,
 }
 
 impl Schedule {
@@ -115,7 +118,7 @@ impl Schedule {
             start_ms: schedule.start_ms,
             end_ms: schedule.end_ms,
             payload: (!job.payload.is_empty()).then(|| BytesField::new("payload", Some(&job.payload))),
-            trouble: trouble(status),
+            last_job_problem: describe_last_job_problem(status),
         }
     }
 
@@ -123,7 +126,7 @@ impl Schedule {
         let (state, tone) = match (&self.note, self.next_ms) {
             (Some(note), _) => (format!("paused {note}"), Tone::Warn),
             (None, Some(_)) if self.last_error.is_some() => ("failing".into(), Tone::Warn),
-            (None, Some(_)) if self.trouble.is_some() => ("waiting".into(), Tone::Warn),
+            (None, Some(_)) if self.last_job_problem.is_some() => ("waiting".into(), Tone::Warn),
             (None, Some(_)) => ("active".into(), Tone::Good),
             (None, None) => ("ended".into(), Tone::Dim),
         };
@@ -137,7 +140,7 @@ impl Schedule {
             .field("due", self.next_ms.map(Value::Age))
             .field("next", self.next_ms.map(Value::Time))
             .field("last job", self.last_job)
-            .field("trouble", self.trouble.as_deref())
+            .field("trouble", self.last_job_problem.as_deref())
             .field("overlap", &*self.overlap)
             .field("catch up", &*self.catch_up)
             .field("payload", self.payload.as_ref().and_then(|payload| payload.bytes.as_deref()).map(Value::block))
@@ -162,14 +165,14 @@ impl Schedule {
 }
 
 /// Describes the schedule's last job if it has an error, is blocked or suspended, or belongs to a replaced definition.
-fn trouble(status: &ScheduleStatus) -> Option<String> {
+fn describe_last_job_problem(status: &ScheduleStatus) -> Option<String> {
     let (id, state) = (status.last_job?, states::from_number(status.last_state)?);
     let is_stuck = matches!(state, JobState::Blocked | JobState::Suspended);
     let error = (!status.last_error.is_empty())
         .then(|| format!(" (attempt {}: {})", status.last_attempt, plain(&status.last_error)));
     // With `--overlap skip`, an unfinished job also holds up the schedule's future runs, so we point that out.
     let skips = status.schedule.as_ref().is_some_and(|schedule| schedule.overlap == "skip") && status.next_ms.is_some();
-    let blocks = if status.last_superseded {
+    let consequence = if status.last_superseded {
         "; its definition was replaced, so the next run cancels it"
     } else if skips && !state.is_final() {
         "; times are left out until it has finished"
@@ -177,5 +180,5 @@ fn trouble(status: &ScheduleStatus) -> Option<String> {
         ""
     };
     (is_stuck || status.last_superseded || error.is_some())
-        .then(|| format!("job {id} is {state}{}{blocks}", error.unwrap_or_default()))
+        .then(|| format!("job {id} is {state}{}{consequence}", error.unwrap_or_default()))
 }

@@ -16,40 +16,40 @@ use crate::{
 
 /// The result of looking up a schedule by name.
 #[derive(Debug)]
-pub(super) enum Stored {
+pub(super) enum ScheduleLookup {
     Schedule(Box<wire::ScheduleStatus>),
-    Nothing,
+    Absent,
 }
 
 /// The part of a schedule that must not change between confirmation and apply, or `None` if there is no such schedule.
 /// It excludes the history, which grows on its own.
 pub(super) type Definition = Option<wire::Schedule>;
 
-impl Stored {
+impl ScheduleLookup {
     pub(super) fn definition(&self) -> Definition {
         match self {
-            Stored::Schedule(status) => status.schedule.clone(),
-            Stored::Nothing => None,
+            ScheduleLookup::Schedule(status) => status.schedule.clone(),
+            ScheduleLookup::Absent => None,
         }
     }
 }
 
-pub(super) async fn find(client: &Client, name: &str) -> Result<Stored, Failure> {
+pub(super) async fn find(client: &Client, name: &str) -> Result<ScheduleLookup, Failure> {
     let all = match client.schedules(name, CALL_TIMEOUT).await {
         Ok(reply) => reply.schedules,
         Err(ClientError::Refused { code: Code::NotFound, .. }) => Vec::new(),
         Err(error) => return Err(error.into()),
     };
     let found = all.into_iter().find(|status| status.schedule.as_ref().is_some_and(|found| found.name == name));
-    Ok(found.map_or(Stored::Nothing, |status| Stored::Schedule(Box::new(status))))
+    Ok(found.map_or(ScheduleLookup::Absent, |status| ScheduleLookup::Schedule(Box::new(status))))
 }
 
 /// Reads a schedule, and fails if it does not exist.
 pub(super) async fn existing(context: &Context, name: &str) -> Result<wire::ScheduleStatus, Failure> {
     let client = context.target()?.client_of_caller()?;
     match find(&client, name).await? {
-        Stored::Schedule(status) => Ok(*status),
-        Stored::Nothing => Err(no_such_schedule(context, &client, name).await),
+        ScheduleLookup::Schedule(status) => Ok(*status),
+        ScheduleLookup::Absent => Err(no_such_schedule(context, &client, name).await),
     }
 }
 
@@ -65,10 +65,10 @@ pub(super) async fn no_such_schedule(context: &Context, client: &Client, name: &
 pub(super) async fn checked_client(
     context: &Context,
     name: &str,
-    shown: Option<Definition>,
+    previewed: Option<Definition>,
 ) -> Result<Client, Failure> {
     let client = context.target()?.client_of_caller()?;
     let current = async { Ok(find(&client, name).await?.definition()) };
-    Condition::if_confirmed(shown, context).check(&format!("schedule {name}"), current).await?;
+    Condition::if_confirmed(previewed, context).check(&format!("schedule {name}"), current).await?;
     Ok(client)
 }

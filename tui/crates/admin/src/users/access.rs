@@ -49,7 +49,7 @@ struct Validity {
 impl AccessList {
     pub async fn read(reader: &Reader) -> Result<AccessList, Failure> {
         let mut reply = reader.client.users(reader.timeout).await?;
-        reply.certificates.extend(issued_here(&reader.target).await?);
+        reply.certificates.extend(local_certificates(&reader.target).await?);
         Ok(AccessList::of(reply))
     }
 
@@ -249,12 +249,12 @@ impl Account {
 }
 
 /// Returns the valid client certificates in the directory that the cluster file names.
-pub async fn issued_here(target: &Target) -> Result<Vec<ClientCertificate>, Failure> {
+pub async fn local_certificates(target: &Target) -> Result<Vec<ClientCertificate>, Failure> {
     let Some(file) = &target.file else { return Ok(Vec::new()) };
     let Some(tls) = &file.tls else { return Ok(Vec::new()) };
     let directory = tls.folder(&target.location.cluster_file("certificates")?);
     let cluster_id = file.cluster_id.clone();
-    Ok(task::spawn_blocking(move || certificates::rows::issued(&directory, &cluster_id)).await?)
+    Ok(task::spawn_blocking(move || certificates::rows::issued_clients(&directory, &cluster_id)).await?)
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use raftdeck_shared::{
     cluster::check_name,
     identity::Role,
     plain::plain,
-    wire::{self, change_user_request::Change as Asked},
+    wire::{self, change_user_request::Change as UserChange},
 };
 use raftdeck_text::{
     day, duration, ms,
@@ -36,8 +36,8 @@ use self::{
 };
 use crate::{
     command::{
-        ActionKind, Change, Chosen, Context, Difference, ForRows, Impact, Merge, Outcome, Preview, Risk, Roles, Shown,
-        Statuses, roles, words,
+        ActionKind, Change, Context, Difference, ForRows, Impact, Merge, Outcome, Preview, Risk, Roles, SelectedRows,
+        Shown, Statuses, roles, words,
     },
     failure::Failure,
     list::ObjectId,
@@ -64,15 +64,15 @@ impl Set {
     /// Returns the user's rights as they will be after this command.
     fn applied_to(&self, list: Option<&AccessList>) -> Result<wire::Grant, Failure> {
         let kept = match list {
-            Some(list) if self.merge.is_set => self.merged_with(list)?,
+            Some(list) if self.merge.is_set => self.merge_base(list)?,
             Some(_) | None => wire::Grant::default(),
         };
         // Each option that was given replaces its whole list. The other lists come from `kept`.
-        let named_or = |named: &[String], kept: &[String]| if named.is_empty() { kept } else { named }.to_vec();
-        let roles = named_or(&Vec::from_iter(self.role.iter().map(Role::to_string)), kept.all_roles());
+        let given_or = |given: &[String], kept: &[String]| if given.is_empty() { kept } else { given }.to_vec();
+        let roles = given_or(&Vec::from_iter(self.role.iter().map(Role::to_string)), kept.all_roles());
         let mut grant = wire::Grant {
-            queues: named_or(&self.queue, &kept.queues),
-            key_prefixes: named_or(&self.key_prefix, &kept.key_prefixes),
+            queues: given_or(&self.queue, &kept.queues),
+            key_prefixes: given_or(&self.key_prefix, &kept.key_prefixes),
             ..Default::default()
         };
         match &roles[..] {
@@ -85,7 +85,7 @@ impl Set {
     }
 
     /// Returns the rights that `--merge` starts from.
-    fn merged_with(&self, list: &AccessList) -> Result<wire::Grant, Failure> {
+    fn merge_base(&self, list: &AccessList) -> Result<wire::Grant, Failure> {
         let name = &self.name;
         match list.user(name) {
             Some(user) if user.disabled => {
@@ -106,7 +106,7 @@ pub(crate) fn similar_name<'a>(name: &str, known: impl Iterator<Item = &'a str>)
 
 /// Returns warnings about rights that the user loses even with `--merge`, where each given option still replaces its
 /// whole list.
-fn dropped_by_merge(name: &str, old: &wire::Grant, new: &wire::Grant) -> Vec<String> {
+fn lost_rights_warnings(name: &str, old: &wire::Grant, new: &wire::Grant) -> Vec<String> {
     let mut lists = vec![
         ("--queue", &old.queues[..], &new.queues[..]),
         ("--key-prefix", &old.key_prefixes[..], &new.key_prefixes[..]),
@@ -136,7 +136,7 @@ fn dropped_by_merge(name: &str, old: &wire::Grant, new: &wire::Grant) -> Vec<Str
 }
 
 /// Returns warnings about rights that the user gains, by being re-enabled or because an option was omitted.
-fn widened(user: &wire::User, new: &wire::Grant) -> Vec<String> {
+fn gained_rights_warnings(user: &wire::User, new: &wire::Grant) -> Vec<String> {
     let name = &user.name;
     if user.disabled {
         return vec![format!("user {name} was disabled, and its certificates work again")];
@@ -190,7 +190,7 @@ impl Change for Set {
             context.for_warning(read_list(context)).await?
         };
         let grant = self.applied_to(list.as_ref())?;
-        Facts::with_list(context, &self.name, Asked::Set(grant), list).await
+        Facts::with_list(context, &self.name, UserChange::Set(grant), list).await
     }
 
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
@@ -203,7 +203,11 @@ impl Change for Set {
             if !user.disabled {
                 preview.changes = Difference::between(grant_values(&old), grant_values(&new));
             }
-            preview.warnings = if self.merge.is_set { dropped_by_merge(name, &old, &new) } else { widened(user, &new) };
+            preview.warnings = if self.merge.is_set {
+                lost_rights_warnings(name, &old, &new)
+            } else {
+                gained_rights_warnings(user, &new)
+            };
             if !user.disabled {
                 preview.warnings.extend(lost_celery_keys(name, &old, &new));
             }
@@ -233,7 +237,7 @@ impl Change for Disable {
     type Plan = Plan;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        Facts::read(context, &self.name, Asked::Disable(true)).await
+        Facts::read(context, &self.name, UserChange::Disable(true)).await
     }
 
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
@@ -258,8 +262,8 @@ impl Change for Disable {
 }
 
 impl ForRows for Disable {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Ok(Disable { name: chosen.user()? })
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        Ok(Disable { name: selected_rows.user()? })
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -281,14 +285,14 @@ impl Change for Remove {
     type Plan = Plan;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        Facts::read(context, &self.name, Asked::Remove(true)).await
+        Facts::read(context, &self.name, UserChange::Remove(true)).await
     }
 
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         facts.require_user()?;
         let after = "its tokens are revoked, and its certificates have their own role";
         let (plan, mut preview) = facts.plan(format!("Remove user {}?", self.name), after)?;
-        preview.warnings.extend(facts.account().and_then(gained_by_removal));
+        preview.warnings.extend(facts.account().and_then(regained_rights_warning));
         Ok((plan, preview))
     }
 
@@ -298,8 +302,8 @@ impl Change for Remove {
 }
 
 impl ForRows for Remove {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Ok(Remove { name: chosen.user()? })
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        Ok(Remove { name: selected_rows.user()? })
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -308,7 +312,7 @@ impl ForRows for Remove {
 }
 
 /// Returns a warning about the rights that certificates regain when the user with their name is removed.
-fn gained_by_removal(account: &Account) -> Option<String> {
+fn regained_rights_warning(account: &Account) -> Option<String> {
     let user = account.user.as_ref()?;
     let grant = user.grant.clone().unwrap_or_default();
     // An enabled admin without limits already has every right, so its certificates cannot gain any.
@@ -346,7 +350,7 @@ impl Change for CreateToken {
     }
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        Facts::read(context, &self.user, Asked::CreateTokenMs(ms(self.valid_for))).await
+        Facts::read(context, &self.user, UserChange::CreateTokenMs(ms(self.valid_for))).await
     }
 
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
@@ -391,7 +395,7 @@ impl Change for RevokeToken {
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
         // Do not echo an invalid id: the user may have passed the secret token by mistake.
         check_name("token", &self.id).map_err(|_| "expected the id of a token, as `user list` shows it")?;
-        Facts::read(context, &self.user, Asked::RevokeToken(self.id.clone())).await
+        Facts::read(context, &self.user, UserChange::RevokeToken(self.id.clone())).await
     }
 
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
@@ -414,8 +418,10 @@ impl Change for RevokeToken {
 }
 
 impl ForRows for RevokeToken {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        let [ObjectId::Token { user, id }] = &chosen.objects[..] else { return Err(chosen.expected("one token")) };
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        let [ObjectId::Token { user, id }] = &selected_rows.objects[..] else {
+            return Err(selected_rows.expected("one token"));
+        };
         Ok(RevokeToken { user: user.clone(), id: id.clone() })
     }
 

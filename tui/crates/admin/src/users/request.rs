@@ -36,7 +36,7 @@ pub struct Facts {
 pub struct Plan {
     request: wire::ChangeUserRequest,
     /// The user as the preview shows it.
-    shown: Condition<Option<wire::User>>,
+    previewed: Condition<Option<wire::User>>,
 }
 
 pub(super) async fn read_list(context: &Context) -> Result<AccessList, Failure> {
@@ -74,7 +74,7 @@ impl Facts {
         list: Option<AccessList>,
     ) -> Result<Facts, Failure> {
         let request = wire::ChangeUserRequest { name: name.to_owned(), change: Some(change) };
-        let refusal = context.for_preview(ask_leader(context, &request)).await?.flatten();
+        let refusal = context.for_preview(leader_refusal(context, &request)).await?.flatten();
         Ok(Facts { request, list, refusal })
     }
 
@@ -102,15 +102,18 @@ impl Facts {
         }
         let request = self.request.clone();
         if self.list.is_none() {
-            return Ok((Plan { request, shown: Condition::Always }, Preview::default()));
+            return Ok((Plan { request, previewed: Condition::Always }, Preview::default()));
         }
         let now = self.account().map_or_else(|| "there is no such user".to_owned(), Account::summary);
-        Ok((Plan { request, shown: Condition::Unchanged(self.user().cloned()) }, Preview::new(question, now, after)))
+        Ok((
+            Plan { request, previewed: Condition::Unchanged(self.user().cloned()) },
+            Preview::new(question, now, after),
+        ))
     }
 }
 
 /// Returns why the leader would refuse a request.
-async fn ask_leader(context: &Context, request: &wire::ChangeUserRequest) -> Result<Option<String>, Failure> {
+async fn leader_refusal(context: &Context, request: &wire::ChangeUserRequest) -> Result<Option<String>, Failure> {
     match context.target()?.client_of_caller()?.check_user_change(request.clone(), CALL_TIMEOUT).await {
         // Older nodes lack this RPC, and only validate the request when it is really sent.
         Ok(()) | Err(ClientError::Refused { code: Code::Unimplemented, .. }) => Ok(None),
@@ -131,7 +134,7 @@ impl Plan {
         let name = self.request.name.clone();
         if context.is_confirmed() {
             let current = async { Ok(read_list(context).await?.user(&name).cloned()) };
-            self.shown.check(&format!("user {name}"), current).await?;
+            self.previewed.check(&format!("user {name}"), current).await?;
         }
         let typed = match &self.request.change {
             Some(Change::Set(grant)) => grant.clone(),

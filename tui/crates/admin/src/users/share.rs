@@ -52,7 +52,7 @@ impl Set {
 }
 
 /// Reads a user's usage in each group.
-async fn usage(context: &Context, user: &str) -> Result<Vec<ShareUsage>, Failure> {
+async fn read_usage(context: &Context, user: &str) -> Result<Vec<ShareUsage>, Failure> {
     let mut all = context.target()?.client_of_caller()?.shares(CALL_TIMEOUT).await?;
     all.retain(|usage| usage.share.as_ref().is_some_and(|share| share.user == user));
     Ok(all)
@@ -75,12 +75,12 @@ async fn unknown_user(context: &Context, name: &str) -> Option<String> {
 #[derive(Debug)]
 pub struct UserFacts<T> {
     read: Option<T>,
-    unknown: Option<String>,
+    unknown_name_warning: Option<String>,
 }
 
 /// Reads a user's share. Returns an empty share if the user has no limits in any group.
-async fn current(context: &Context, user: &str) -> Result<Share, Failure> {
-    let mut shares = usage(context, user).await?.into_iter().filter_map(|usage| usage.share);
+async fn read_share(context: &Context, user: &str) -> Result<Share, Failure> {
+    let mut shares = read_usage(context, user).await?.into_iter().filter_map(|usage| usage.share);
     Ok(shares.find(|share| share.memory_bytes.is_some() || share.jobs.is_some()).unwrap_or_default())
 }
 
@@ -108,23 +108,23 @@ impl Change for Set {
     type Plan = (Share, Option<Share>);
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        let old = current(context, &self.user);
+        let old = read_share(context, &self.user);
         let read = if self.merge.is_set { Some(old.await?) } else { context.for_warning(old).await? };
-        Ok(UserFacts { read, unknown: unknown_user(context, &self.user).await })
+        Ok(UserFacts { read, unknown_name_warning: unknown_user(context, &self.user).await })
     }
 
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let new = self.applied_to(&facts.read.clone().unwrap_or_default());
         let question = format!("Set the share of user {}?", self.user);
         let mut preview = facts.read.as_ref().map(|old| preview(question, old, &new)).unwrap_or_default();
-        preview.warnings = Merge::lifted_limits(&preview.changes);
-        preview.warnings.extend(facts.unknown.clone());
+        preview.warnings = Merge::removed_limit_warnings(&preview.changes);
+        preview.warnings.extend(facts.unknown_name_warning.clone());
         Ok(((new, facts.read.clone()), preview))
     }
 
     async fn apply(&self, (new, shown): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let condition = Condition::if_confirmed(shown, context);
-        condition.check(&format!("the share of user {}", self.user), current(context, &self.user)).await?;
+        condition.check(&format!("the share of user {}", self.user), read_share(context, &self.user)).await?;
         set(context, new).await
     }
 }
@@ -144,15 +144,15 @@ impl Change for Remove {
     type Plan = Share;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        let read = context.for_preview(current(context, &self.user)).await?;
-        Ok(UserFacts { read, unknown: unknown_user(context, &self.user).await })
+        let read = context.for_preview(read_share(context, &self.user)).await?;
+        Ok(UserFacts { read, unknown_name_warning: unknown_user(context, &self.user).await })
     }
 
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let new = Share { user: self.user.clone(), ..Share::default() };
         let question = format!("Remove the share of user {}?", self.user);
         let mut preview = facts.read.as_ref().map(|old| preview(question, old, &new)).unwrap_or_default();
-        preview.hints.extend(facts.unknown.clone());
+        preview.hints.extend(facts.unknown_name_warning.clone());
         Ok((new, preview))
     }
 
@@ -201,18 +201,18 @@ impl Change for Free {
     type Plan = FreeShareRequest;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        let read = context.for_preview(usage(context, &self.user)).await?;
-        Ok(UserFacts { read, unknown: unknown_user(context, &self.user).await })
+        let read = context.for_preview(read_usage(context, &self.user)).await?;
+        Ok(UserFacts { read, unknown_name_warning: unknown_user(context, &self.user).await })
     }
 
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let request = FreeShareRequest { user: self.user.clone(), jobs: self.jobs, ..Default::default() };
-        let hints = Vec::from_iter(facts.unknown.clone());
+        let hints = Vec::from_iter(facts.unknown_name_warning.clone());
         let Some(usage) = &facts.read else { return Ok((request, Preview { hints, ..Preview::default() })) };
         let memory = size::format(usage.iter().map(|group| group.memory_bytes).sum());
         let jobs = count(usage.iter().map(|group| group.jobs as usize).sum(), "unfinished job");
-        let fate = if self.jobs { "are terminated, and so are their dependents" } else { "stay" };
-        let after = format!("its idempotency keys and unique periods are forgotten; its unfinished jobs {fate}");
+        let job_effect = if self.jobs { "are terminated, and so are their dependents" } else { "stay" };
+        let after = format!("its idempotency keys and unique periods are forgotten; its unfinished jobs {job_effect}");
         let preview = Preview {
             note: "A repeated submit then makes a second job.".into(),
             hints,

@@ -35,7 +35,7 @@ impl Resource for Workers {
 
     async fn read(&self, reader: &Reader) -> Result<Partial<Report>, Failure> {
         let read = reader
-            .of_all_groups(|client, timeout| async move { client.workers(timeout).await }, WorkersReply::append)
+            .read_all_groups(|client, timeout| async move { client.workers(timeout).await }, WorkersReply::append)
             .await?;
         Ok(read.map(|reply| Report {
             workers: reply.workers.into_iter().map(|worker| Worker::of(worker, now_ms())).collect(),

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::{
     command::{
-        Change, Chosen, Context, ForRows, Preview, Statuses,
+        Change, Context, ForRows, Preview, SelectedRows, Statuses,
         execute::{ActionKind, Impact, Outcome, Roles, roles},
         words,
     },
@@ -59,19 +59,19 @@ impl Change for Quiet {
         let request = QuietRequest { worker: self.worker.clone(), quiet, session: None };
         let Some(listed) = listed else { return Ok((request, Preview::default())) };
 
-        let question = format!("Give worker {} {}?", self.worker, gets(quiet));
-        let mut preview = Preview::new(question, "it is not listed", format!("it gets {}", gets(quiet)));
+        let question = format!("Give worker {} {}?", self.worker, job_supply(quiet));
+        let mut preview = Preview::new(question, "it is not listed", format!("it gets {}", job_supply(quiet)));
         preview.note = "Running jobs continue.".into();
         let worker = match listed.workers.iter().find(|worker| worker.name == self.worker) {
             Some(worker) if !worker.stopping => worker,
             None if listed.workers.len() >= LISTED_MAX => return Ok((request, preview)),
-            _ => return Err(self.unregistered(listed)),
+            _ => return Err(self.unregistered_error(listed)),
         };
         preview.now =
             format!("it runs {}, and gets {}", worker.running, if worker.quiet { "no new jobs" } else { "jobs" });
         if worker.quiet != quiet {
             let options = if quiet { vec!["--off".to_owned()] } else { Vec::new() };
-            preview = preview.with_undo(&undo::on_name("quiet", &self.worker, &options));
+            preview = preview.with_undo(&undo::command_words("quiet", &self.worker, &options));
         }
         Ok((request, preview))
     }
@@ -79,13 +79,13 @@ impl Change for Quiet {
     async fn apply(&self, request: QuietRequest, context: &Context) -> Result<Outcome, Failure> {
         let reply = context.target()?.client_of_caller()?.call(request, CALL_TIMEOUT).await?;
         let report = QuietReport { worker: &self.worker, quiet: reply.quiet, index: reply.index };
-        Ok(Outcome::new(&report, format!("worker {} gets {}", self.worker, gets(reply.quiet))))
+        Ok(Outcome::new(&report, format!("worker {} gets {}", self.worker, job_supply(reply.quiet))))
     }
 }
 
 impl ForRows for Quiet {
-    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Ok(Quiet { worker: chosen.worker()?, off: chosen.are_held })
+    fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
+        Ok(Quiet { worker: selected_rows.worker()?, off: selected_rows.are_paused })
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -95,20 +95,20 @@ impl ForRows for Quiet {
 
 impl Quiet {
     /// Builds the error for a worker that is not registered, suggesting a similar name if there is one.
-    fn unregistered(&self, listed: &WorkersReply) -> Failure {
+    fn unregistered_error(&self, listed: &WorkersReply) -> Failure {
         let refusal = WorkerRefusal::Unknown(self.worker.as_str().into());
         let names = Vec::from_iter(listed.workers.iter().filter(|worker| !worker.stopping).map(|worker| &worker.name));
         // With TLS, worker names have the form `USER/WORKER`, and it is easy to forget the user.
         let suffix = format!("/{}", self.worker);
         let with_user = names.iter().copied().find(|name| name.ends_with(&suffix)).cloned();
         match with_user.or_else(|| nearest(&self.worker, names)) {
-            Some(meant) => format!("{refusal}; did you mean {meant:?}?").into(),
+            Some(suggestion) => format!("{refusal}; did you mean {suggestion:?}?").into(),
             None => refusal.into(),
         }
     }
 }
 
 /// Returns the words that complete "the worker gets ...".
-fn gets(is_quiet: bool) -> &'static str {
+fn job_supply(is_quiet: bool) -> &'static str {
     if is_quiet { "no new jobs" } else { "jobs again" }
 }
