@@ -25,18 +25,23 @@ impl Out {
         let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
             || std::env::var_os("TERM").is_some_and(|terminal| terminal == "dumb");
         let is_terminal = caller.is_command_line() && io::stdout().is_terminal();
-        let columns = is_terminal.then(crossterm::terminal::size).and_then(Result::ok).map(|(columns, _)| columns);
-        // A terminal that does not know its size reports 0.
-        let columns = columns.filter(|columns| *columns > 0).map(usize::from);
-        let columns = if let Caller::Capturing(sink) = &caller { sink.columns() } else { columns };
+        let columns = match &caller {
+            Caller::Capturing(sink) => sink.columns(),
+            // A terminal that does not know its size reports 0.
+            _ if is_terminal => {
+                crossterm::terminal::size().ok().map(|(columns, _)| usize::from(columns)).filter(|columns| *columns > 0)
+            }
+            _ => None,
+        };
         Out { caller, json, color: !json && !no_color && is_terminal, columns }
     }
 
-    /// Prints `value` as JSON if `--json` was given, and otherwise the text from `text`.
+    /// Prints `value` as JSON if `--json` was given, and otherwise the result of `text`.
     pub fn print(&self, value: &impl Serialize, text: impl FnOnce() -> String) -> Result<(), Failure> {
-        self.line(&match self.json {
-            true => serde_json::to_string(value).map_err(|e| format!("cannot write JSON: {e}"))?,
-            false => text(),
+        self.line(&if self.json {
+            serde_json::to_string(value).map_err(|e| format!("cannot write JSON: {e}"))?
+        } else {
+            text()
         })
     }
 

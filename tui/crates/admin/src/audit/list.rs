@@ -127,7 +127,10 @@ async fn run(target: &Target, args: &Audit, out: &Out) -> Result<Outcome, Failur
     // A removed node that is still running refuses the search. Do not report it as missing.
     missing.retain(|name| !snapshot.node(name).is_ok_and(|row| snapshot.is_removed(row.id)));
     // The page is sorted oldest first, so the id of its first request is the cursor for the next, older page.
-    if let Some(oldest) = page.requests.first().and_then(audit::request).filter(|_| page.more && !out.json) {
+    if let Some(oldest) = page.requests.first().and_then(audit::request)
+        && page.more
+        && !out.json
+    {
         target.caller.tell(&format!("for older requests, add --before {}", plain(&oldest.id)));
     }
     let mut lines = Vec::new();

@@ -79,10 +79,10 @@ pub async fn latest(reader: &Reader, text: &str) -> Result<Partial<Vec<Entry>>, 
     let snapshot = reader.snapshot().await?;
     let mut requests = found.requests;
     requests.reverse();
-    // A backup sends one request per group, so we collapse those requests into one entry. The list is sorted newest
-    // first, and `dedup_by` passes the later element as `a`, so `b` is the newer request.
-    requests.dedup_by(|a, b| {
-        backup_user(a).is_some() && backup_user(a) == backup_user(b) && b.at_ms - a.at_ms < SAME_BACKUP_WITHIN_MS
+    // A backup sends one request per group, so we collapse those requests into one entry.
+    requests.dedup_by(|older, newer| {
+        let is_same_user = backup_user(older).is_some() && backup_user(older) == backup_user(newer);
+        is_same_user && newer.at_ms - older.at_ms < SAME_BACKUP_WITHIN_MS
     });
     let entry = |observation: &Observation| {
         let operator = audit::request(observation)?;

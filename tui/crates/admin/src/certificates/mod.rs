@@ -1,7 +1,7 @@
 //! `cert`: creates, renews, checks and lists the certificates of a cluster with TLS.
 //!
-//! The commands work on the files in a local certificate directory (see [`CertificateStore`]), which holds the certificate
-//! authority (CA) and the node and client certificates that the CA has signed.
+//! The commands work on the files in a local certificate directory (see [`CertificateStore`]), which holds the
+//! certificate authority (CA) and the node and client certificates that the CA has signed.
 
 mod client;
 pub mod rows;
@@ -324,7 +324,6 @@ impl CertificateStore {
         preview
     }
 
-    /// Returns an outcome that lists the files that were written.
     fn report_written(&self, files: &[String]) -> Outcome {
         let text = format!("{}: {}", self.directory.display(), files.join(", "));
         Outcome::new(&Written { folder: &self.directory, files }, text)
@@ -386,7 +385,8 @@ pub fn client_in(directory: &Path, path: &Path, cluster_id: &str) -> Option<(Str
 
 /// Reissues all node and client certificates, and returns the names of the files written.
 fn renew(directory: &Path, file: &ClusterFile, lifetime: Duration, out: &Out) -> Result<Vec<String>, Failure> {
-    let (ca, mut written_files) = (CertificateAuthority::open(directory)?, Vec::new());
+    let ca = CertificateAuthority::open(directory)?;
+    let mut written_files = Vec::new();
     for node in &file.nodes {
         ca.sign_node(file, node, &[], lifetime)?;
         written_files.push(format!("node.{}", node.name));
@@ -420,18 +420,21 @@ fn check_certificates(directory: &Path, file: &ClusterFile) -> Result<Vec<CheckR
                 hosts.iter().any(|known| known.eq_ignore_ascii_case(host) || Some(known) == wildcard.as_ref())
             };
             if !covers(node.api.host()) {
-                let (path, host) = (path.display(), node.api.host());
+                let path = path.display();
+                let host = node.api.host();
                 return Err(format!(
                     "{path}: it lacks the name {host}, so clients such as grpcurl, etcdctl and Python refuse the node"
                 ));
             }
         }
-        match cluster == file.cluster_id {
-            true => Ok(()),
-            false => {
-                Err(format!("{}: the certificate is for cluster {cluster}, not {}", path.display(), file.cluster_id))
-            }
+        if cluster != file.cluster_id {
+            return Err(format!(
+                "{}: the certificate is for cluster {cluster}, not {}",
+                path.display(),
+                file.cluster_id
+            ));
         }
+        Ok(())
     };
     let check_authorities = |path: &Path| {
         let expiries: Result<Vec<_>, _> = read_certificates(path)?.iter().map(expires).collect();
@@ -445,8 +448,10 @@ fn check_certificates(directory: &Path, file: &ClusterFile) -> Result<Vec<CheckR
     if directory.join(AUTHORITY_KEY).exists() || nodes.iter().filter(|path| path.exists()).count() > 1 {
         paths.extend(nodes);
     }
-    let problem =
-        |path: &Path| if path.ends_with(AUTHORITIES) { check_authorities(path) } else { check_certificate(path) }.err();
+    let problem = |path: &Path| {
+        let result = if path.ends_with(AUTHORITIES) { check_authorities(path) } else { check_certificate(path) };
+        result.err()
+    };
     Ok(paths
         .iter()
         .map(|path| CheckResult {

@@ -214,7 +214,8 @@ impl Report {
         if self.is_time_stopped {
             output += "\ntime stands: a console has stopped the clock, and nothing commits until it runs again";
         }
-        if let all @ 1.. = self.groups.len() {
+        if !self.groups.is_empty() {
+            let all = self.groups.len();
             let ok = all - self.group_lines.len();
             output += &format!("\n{ok} of {all} groups are ok (above: group 1; all: `raftdeck groups`)");
             output += &self.group_lines.concat();

@@ -139,24 +139,28 @@ struct UpReport {
 async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<Outcome, Failure> {
     let dir = cluster_args.local_dir("up")?;
     let is_new = !ClusterDirectory::exists(&dir);
-    let directory = match is_new {
-        true => ClusterDirectory::planned(&dir, args.new.file(NODES_DEFAULT, GroupSettings::default())?)?,
-        false => existing(&dir, &args.new, args.dry_run)?,
+    let directory = if is_new {
+        ClusterDirectory::planned(&dir, args.new.file(NODES_DEFAULT, GroupSettings::default())?)?
+    } else {
+        existing(&dir, &args.new, args.dry_run)?
     };
     let terminal_name = if args.bg { Some("background".to_owned()) } else { args.place.chosen() };
     let terminal = args.place.find(terminal_name.as_deref(), &directory.file.cluster_id, out)?;
     if is_new {
         warn_of_few_replicas(&directory.file, out);
     }
-    let directory = match is_new {
-        _ if args.dry_run => directory,
-        true => ClusterDirectory::create(&dir, &directory.file)?,
-        false => directory.with_certificates()?,
+    let directory = if args.dry_run {
+        directory
+    } else if is_new {
+        ClusterDirectory::create(&dir, &directory.file)?
+    } else {
+        directory.with_certificates()?
     };
     // Find out which nodes already run. A node that does not answer may still have a live process.
     let nodes = &directory.file.nodes;
     let answers = join_all(nodes.iter().map(|node| ready::identify(&directory, node))).await;
-    let (mut running, mut stopped_nodes) = (Vec::new(), Vec::new());
+    let mut running = Vec::new();
+    let mut stopped_nodes = Vec::new();
     for (node, answer) in nodes.iter().zip(answers) {
         match answer {
             Answer::Other(description) => return Err(description.into()),
@@ -245,11 +249,14 @@ impl NewCluster {
             });
         }
         // The cluster has a single group, so reject the options that only make sense with several groups.
-        let option = match () {
-            () if self.replicas.is_some_and(|replicas| replicas != nodes) => "--replicas",
-            () if self.zones.is_some() => "--zones",
-            () if self.replace_after.is_some() => "--replace-after",
-            () => return Ok(GroupSettings::default()),
+        let option = if self.replicas.is_some_and(|replicas| replicas != nodes) {
+            "--replicas"
+        } else if self.zones.is_some() {
+            "--zones"
+        } else if self.replace_after.is_some() {
+            "--replace-after"
+        } else {
+            return Ok(GroupSettings::default());
         };
         Err(Failure::Usage(format!("{option} needs --groups of 2 or more: a single group has a replica on every node")))
     }
@@ -277,22 +284,24 @@ fn resolved_handlers(path: &Path) -> Result<BTreeMap<String, Handler>, Failure> 
 pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterDirectory, Failure> {
     let directory = ClusterDirectory::open(dir)?;
     let file = &directory.file;
-    let has = file.nodes.len();
-    if let Some(nodes) = args.nodes.map(usize::from).filter(|nodes| *nodes != has) {
-        let advice = match nodes > has {
-            true => format!("use `raftdeck add n{}` to grow it", has + 1),
-            false => "use `raftdeck remove` to shrink it".into(),
+    let actual = file.nodes.len();
+    if let Some(nodes) = args.nodes.map(usize::from).filter(|nodes| *nodes != actual) {
+        let advice = if nodes > actual {
+            format!("use `raftdeck add n{}` to grow it", actual + 1)
+        } else {
+            "use `raftdeck remove` to shrink it".into()
         };
-        return Err(format!("this cluster was created with {}; {advice}", count(has, "node")).into());
+        return Err(format!("this cluster was created with {}; {advice}", count(actual, "node")).into());
     }
-    // `edit_file_error` builds an error that ends with the path of the cluster file, which the user has to edit.
     let edit_file_error = |why: &str| Err(format!("this cluster {why} {}", dir.join(CLUSTER_FILE).display()).into());
-    let replicas = if file.groups.count == 1 { has } else { file.groups.replicas };
-    for (noun, wanted, has) in [("group", args.groups, file.groups.count), ("replica", args.replicas, replicas)] {
-        if let Some(wanted) = wanted.filter(|wanted| usize::from(*wanted) != has) {
-            return Err(
-                format!("this cluster has {}, not {wanted}; --{noun}s is for a new cluster", count(has, noun)).into()
-            );
+    let replicas = if file.groups.count == 1 { actual } else { file.groups.replicas };
+    for (noun, wanted, actual) in [("group", args.groups, file.groups.count), ("replica", args.replicas, replicas)] {
+        if let Some(wanted) = wanted.filter(|wanted| usize::from(*wanted) != actual) {
+            return Err(format!(
+                "this cluster has {}, not {wanted}; --{noun}s is for a new cluster",
+                count(actual, noun)
+            )
+            .into());
         }
     }
     let zones = file.nodes.iter().map(|node| &node.zone).collect::<BTreeSet<_>>().len();
@@ -339,12 +348,14 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterD
             None => added.push((optional_port, wanted)),
         }
     }
-    let missing = match () {
-        () if args.enable_faults && !file.enable_faults => Some(("fault injection".into(), "--enable-faults".into())),
-        () if args.tls && file.tls.is_none() => Some(("TLS".into(), "--tls".into())),
-        () => added.first().map(|(optional_port, _)| {
+    let missing = if args.enable_faults && !file.enable_faults {
+        Some(("fault injection".into(), "--enable-faults".into()))
+    } else if args.tls && file.tls.is_none() {
+        Some(("TLS".into(), "--tls".into()))
+    } else {
+        added.first().map(|(optional_port, _)| {
             (format!("a port for {}", optional_port.serves), format!("{} P", optional_port.option))
-        }),
+        })
     };
     let Some((what, option)) = missing else { return Ok(directory) };
     if file.nodes.iter().any(|node| directory.process(node).is_some()) {
@@ -357,7 +368,8 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterD
         file.enable_faults |= args.enable_faults;
         file.tls = file.tls.take().or(args.tls_settings());
         for (node, with_port) in file.nodes.iter_mut().zip(nodes) {
-            (node.etcd, node.http) = (with_port.etcd, with_port.http);
+            node.etcd = with_port.etcd;
+            node.http = with_port.http;
         }
     };
     let mut planned = file.clone();
@@ -470,7 +482,8 @@ impl Change for Down {
         let stopped = if self.now { directory.stop_now(&nodes) } else { directory.stop(&nodes) };
         drop(notice);
         nodes.iter().for_each(|node| directory.close_tab(node));
-        let (mut reports, mut lines) = (Vec::new(), Vec::new());
+        let mut reports = Vec::new();
+        let mut lines = Vec::new();
         for (stopped, NodeEntry { name, .. }) in stopped.into_iter().zip(nodes) {
             let (pid, ended) = match stopped {
                 Stopped::NotRunning => (None, "was not running"),

@@ -36,7 +36,8 @@ pub async fn run(target: &Target, words: &[String]) -> Result<(), Failure> {
     }
     let mut child = command.spawn().map_err(|error| format!("cannot start this program again: {error}"))?;
     let _terminate = Terminate(child.id().and_then(Process::of));
-    let (stdout, stderr) = (child.stdout.take().expect("it is a pipe"), child.stderr.take().expect("it is a pipe"));
+    let stdout = child.stdout.take().expect("it is a pipe");
+    let stderr = child.stderr.take().expect("it is a pipe");
     let out = Out::new(target.caller.clone(), false);
     let (status, (), ()) = tokio::join!(child.wait(), forward(stdout, &out), forward(stderr, &out));
     let status = status?;
@@ -51,7 +52,10 @@ pub async fn run(target: &Target, words: &[String]) -> Result<(), Failure> {
 async fn forward(pipe: impl AsyncRead + Unpin, out: &Out) {
     let mut pipe = BufReader::new(pipe);
     let mut line = Vec::new();
-    while matches!(pipe.read_until(b'\n', &mut line).await, Ok(1..)) && out.bytes(&line).is_ok() {
+    while let Ok(1..) = pipe.read_until(b'\n', &mut line).await {
+        if out.bytes(&line).is_err() {
+            break;
+        }
         line.clear();
     }
 }

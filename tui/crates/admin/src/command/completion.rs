@@ -43,7 +43,7 @@ fn last_word(line: &str) -> (&str, &str) {
 pub fn hints(verbs: &Verbs, line: &str, names: &dyn Fn(&str) -> Vec<String>) -> Hints {
     let (before, typed) = line.split_at(line.rfind(' ').map_or(0, |at| at + 1));
     let words = split(before).unwrap_or_else(|_| before.split_whitespace().map(str::to_owned).collect());
-    // `name_words` is the number of words in the command's name. Its arguments follow them.
+    // The first words are the command's name. Its arguments follow them.
     let Some((parser, name_words)) = verbs.find(words.iter().map(String::as_str)) else { return Hints::default() };
     let text = |text: Option<&clap::builder::StyledStr>| text.map(ToString::to_string).unwrap_or_default();
     let usage = parser.clone().render_usage().to_string();
@@ -51,11 +51,14 @@ pub fn hints(verbs: &Verbs, line: &str, names: &dyn Fn(&str) -> Vec<String>) -> 
         vec![usage.replace("Usage: ", "").replace("raftdeck ", "").replace('\n', " or"), text(parser.get_about())];
 
     // Count the positional arguments so far, and check whether the last option still awaits its value.
-    let (mut pending_option, mut positional_count) = (None, 0);
+    let mut pending_option = None;
+    let mut positional_count = 0;
     for word in &words[name_words..] {
         let option =
             word.strip_prefix("--").and_then(|long| parser.get_arguments().find(|arg| arg.get_long() == Some(long)));
-        positional_count += usize::from(pending_option.is_none() && !word.starts_with('-'));
+        if pending_option.is_none() && !word.starts_with('-') {
+            positional_count += 1;
+        }
         pending_option = option.filter(|option| option.get_action().takes_values());
     }
     // If the last positional argument takes several values, we keep offering it after its first value.

@@ -30,8 +30,8 @@ pub(crate) enum Need {
     Required,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 /// How much the caller needs the facts for warnings, and the facts for the preview.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Needs {
     pub(crate) warning: Need,
     pub(crate) preview: Need,

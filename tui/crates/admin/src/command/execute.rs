@@ -117,7 +117,8 @@ impl Outcome {
 
     /// Combines the outcomes for several objects, some of which may have failed.
     pub fn of_each(outcomes: Vec<Result<Outcome, String>>) -> Outcome {
-        let (mut done, mut failed) = (Vec::new(), Vec::new());
+        let mut done = Vec::new();
+        let mut failed = Vec::new();
         for outcome in outcomes {
             match outcome {
                 Ok(mut outcome) => {

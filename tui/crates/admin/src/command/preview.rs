@@ -71,7 +71,7 @@ impl Preview {
         self.loses_quorum || self.deletes_all
     }
 
-    /// Formats everything but the question as terminal lines. `before_label` is the label for the state before the change.
+    /// Formats everything but the question as terminal lines. `before_label` labels the state before the change.
     pub fn lines(&self, cluster: Option<&str>, before_label: &str) -> Vec<String> {
         let mut labelled_lines = vec![
             ("cluster", cluster.unwrap_or_default().to_owned()),

@@ -83,12 +83,14 @@ impl Verbs {
 
     /// Returns the parser for the verb at the start of `words`, and the number of words in the verb's name.
     pub fn find<'a>(&self, words: impl IntoIterator<Item = &'a str>) -> Option<(&clap::Command, usize)> {
-        let mut found = (self.parser(), 0);
+        let mut parser = self.parser();
+        let mut name_words = 0;
         for word in words {
-            let Some(next) = found.0.find_subcommand(word) else { break };
-            found = (next, found.1 + 1);
+            let Some(next) = parser.find_subcommand(word) else { break };
+            parser = next;
+            name_words += 1;
         }
-        Some(found).filter(|(_, words)| *words > 0)
+        (name_words > 0).then_some((parser, name_words))
     }
 
     /// Parses a line that does not come from a shell.

@@ -70,6 +70,9 @@ pub(crate) fn from_matches(verb: &Verb, matches: &ArgMatches) -> Vec<String> {
             }
         }
     }
-    words.extend((!after_dashes.is_empty()).then(|| "--".to_owned()).into_iter().chain(after_dashes));
+    if !after_dashes.is_empty() {
+        words.push("--".to_owned());
+        words.extend(after_dashes);
+    }
     words
 }

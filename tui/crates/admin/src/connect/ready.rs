@@ -163,7 +163,8 @@ pub async fn one(directory: &ClusterDirectory, node: &NodeEntry, started: &Start
 pub async fn caught_up(directory: &ClusterDirectory, name: &str) -> Result<(), String> {
     let target = Target::of_directory(directory);
     // Fix the commit indexes to reach when we first see them, so that new writes don't keep moving the goal.
-    let (mut committed, mut group_commits) = (None, BTreeMap::new());
+    let mut committed = None;
+    let mut group_commits = BTreeMap::new();
     poll_while_alive(directory, &[], async || {
         let snapshot = target.ask().await.snapshot();
         committed = committed.or_else(|| snapshot.leader().map(|leader| leader.commit));
@@ -178,10 +179,7 @@ pub async fn caught_up(directory: &ClusterDirectory, name: &str) -> Result<(), S
                     works && commit >= *group_commits.entry(group.id).or_insert(group.commit)
                 })
         });
-        match has_caught_up {
-            true => Seen::Done(()),
-            false => Seen::NotYet(format!("{name} did not catch up")),
-        }
+        if has_caught_up { Seen::Done(()) } else { Seen::NotYet(format!("{name} did not catch up")) }
     })
     .await
 }

@@ -80,7 +80,8 @@ pub struct Member {
 impl Member {
     /// Creates a member from an address reported by another node.
     pub fn of_address(known: &MemberAddress) -> Member {
-        let (name, peer) = (Some(plain(&known.name)), Some(plain(&known.peer)));
+        let name = Some(plain(&known.name));
+        let peer = Some(plain(&known.peer));
         Member { name, id: Some(known.node), api: plain(&known.api), peer }
     }
 }
@@ -133,8 +134,13 @@ impl ClusterArgs {
 
     /// Returns true if the options or the environment provide a certificate or a token.
     fn names_credentials(&self) -> bool {
-        let is_in_environment = env_var("RAFTDECK_CERT").is_some() || env_var("RAFTDECK_TOKEN").is_some();
-        self.cert.is_some() || self.token_file.is_some() || (is_in_environment && !self.ignores_environment)
+        let is_in_environment =
+            self.credential_var("RAFTDECK_CERT").is_some() || self.credential_var("RAFTDECK_TOKEN").is_some();
+        self.cert.is_some() || self.token_file.is_some() || is_in_environment
+    }
+
+    fn credential_var(&self, name: &str) -> Option<String> {
+        if self.ignores_environment { None } else { env_var(name) }
     }
 
     /// Locates the cluster, in the order of precedence given in the module header.
@@ -219,7 +225,6 @@ impl Target {
     pub fn find_named(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
         let mut target = Target::without_certificate(cluster_args)?;
         target.ignores_environment = cluster_args.ignores_environment;
-        let env_var = |name| env_var(name).filter(|_| !cluster_args.ignores_environment);
         // There is no option for the token itself, because other users of the machine can see a process's arguments.
         let token = match &cluster_args.token_file {
             Some(path) => {
@@ -228,7 +233,8 @@ impl Target {
                     raftdeck_shared::text_file::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
                 Some(text.trim().to_owned())
             }
-            None => env_var("RAFTDECK_TOKEN").filter(|_| cluster_args.cert.is_none()),
+            None if cluster_args.cert.is_some() => None,
+            None => cluster_args.credential_var("RAFTDECK_TOKEN"),
         };
         let mut credentials = target.credentials.unbound().clone();
         if let Some(token) = token {
@@ -237,7 +243,9 @@ impl Target {
             target.flags.extend(["--ca".to_owned(), absolute_text(&authorities)]);
         } else if cluster_args.ca.is_some() {
             return Err(Failure::Usage("--ca needs a token in RAFTDECK_TOKEN or --token-file".into()));
-        } else if let Some(path) = cluster_args.cert.clone().or_else(|| env_var("RAFTDECK_CERT").map(PathBuf::from)) {
+        } else if let Some(path) =
+            cluster_args.cert.clone().or_else(|| cluster_args.credential_var("RAFTDECK_CERT").map(PathBuf::from))
+        {
             credentials = Credentials::load(&Files::beside(&path));
             target.flags.extend(["--cert".to_owned(), absolute_text(&path)]);
         }
@@ -257,7 +265,7 @@ impl Target {
 
     /// Returns the file of CA certificates to trust when authenticating with a token.
     fn authorities(&self, cluster_args: &ClusterArgs) -> Result<PathBuf, Failure> {
-        let from_environment = env_var("RAFTDECK_CA").filter(|_| !cluster_args.ignores_environment);
+        let from_environment = cluster_args.credential_var("RAFTDECK_CA");
         if let Some(path) = cluster_args.ca.clone().or(from_environment.map(PathBuf::from)) {
             return Ok(path);
         }
@@ -411,7 +419,10 @@ fn not_local(command: &str) -> Failure {
 
 /// Returns the cluster directory that contains `file`, if node data next to the file shows that nodes run there.
 fn directory_of(file: &Path) -> Option<ClusterDirectory> {
-    let dir = file.parent().filter(|_| file.file_name().is_some_and(|name| name == CLUSTER_FILE))?;
+    if file.file_name()? != CLUSTER_FILE {
+        return None;
+    }
+    let dir = file.parent()?;
     let directory = ClusterDirectory::open(if dir.as_os_str().is_empty() { Path::new(".") } else { dir }).ok()?;
     directory.file.nodes.iter().any(|node| directory.dir.join(&node.name).is_dir()).then_some(directory)
 }

@@ -75,16 +75,18 @@ impl FaultArgs for Cut {
         let mut faults = Vec::new();
         for (a, b) in sides.links() {
             let cut = |peer: NodeId| Fault::Cut(CutFault { peer: peer.0 });
-            let ends = match self.one_way {
-                true => vec![(a, Fault::OneWayCut(OneWayCutFault { peer: b.0 }))],
-                false => vec![(a, cut(b)), (b, cut(a))],
+            let ends = if self.one_way {
+                vec![(a, Fault::OneWayCut(OneWayCutFault { peer: b.0 }))]
+            } else {
+                vec![(a, cut(b)), (b, cut(a))]
             };
             // Inject the cut at every end that we can reach. A single end is enough to block the link, but if we can
             // reach no end of some link, we refuse the whole cut.
             let before = faults.len();
             faults.extend(ends.into_iter().filter(|(node, _)| answers(*node)));
             if faults.len() == before {
-                let (a, b) = (cluster.name(a), cluster.name(b));
+                let a = cluster.name(a);
+                let b = cluster.name(b);
                 let ends = if self.one_way { format!("{a} is not") } else { format!("neither {a} nor {b} is") };
                 return Err(format!("{ends} reachable: nothing was cut").into());
             }
@@ -188,9 +190,11 @@ impl Sides {
         let cut = self.0.concat();
         // Voters that are on no side keep all their links, and get a line of their own.
         let unaffected: Vec<NodeId> = after.voters.all().into_iter().filter(|id| !cut.contains(id)).collect();
-        let rest =
-            (!unaffected.is_empty()).then(|| format!("{} still reaches every side", cluster.names(&unaffected, ",")));
-        self.0.iter().map(describe_side).chain(rest).collect()
+        let mut lines = Vec::from_iter(self.0.iter().map(describe_side));
+        if !unaffected.is_empty() {
+            lines.push(format!("{} still reaches every side", cluster.names(&unaffected, ",")));
+        }
+        lines
     }
 }
 

@@ -45,14 +45,17 @@ impl Heal {
             });
         }
         // Group the arguments by node, so that we send each node a single request.
-        let node_faults = |node: &'a Node| {
-            let ids = named.iter().filter(|(one, _)| one.api == node.api).map(|(_, id)| *id);
-            let ids: Vec<Option<u64>> = ids.collect();
-            // If the node was also named without an id, collecting into an `Option` gives `None`. That becomes the
-            // empty list, which heals all of the node's faults.
-            (!ids.is_empty()).then(|| (node, ids.into_iter().collect::<Option<_>>().unwrap_or_default()))
-        };
-        Ok(cluster.nodes.iter().filter_map(node_faults).collect())
+        let mut by_node = Vec::new();
+        for node in &cluster.nodes {
+            let ids = Vec::from_iter(named.iter().filter(|(other, _)| other.api == node.api).map(|(_, id)| *id));
+            if ids.contains(&None) {
+                // A node that is named without an id has all its faults healed.
+                by_node.push((node, Vec::new()));
+            } else if !ids.is_empty() {
+                by_node.push((node, ids.into_iter().flatten().collect()));
+            }
+        }
+        Ok(by_node)
     }
 }
 
@@ -110,7 +113,9 @@ impl Change for Heal {
             faults_by_node.iter().map(|(node, ids)| one_node::heal(&target.credentials, &node.api, ids.clone())),
         )
         .await;
-        let (mut healed, mut unreachable, mut lines) = (Vec::new(), Vec::new(), Vec::new());
+        let mut healed = Vec::new();
+        let mut unreachable = Vec::new();
+        let mut lines = Vec::new();
         for ((node, _), answer) in faults_by_node.iter().zip(answers) {
             let name = &node.name;
             match answer {

@@ -178,10 +178,12 @@ async fn end_process(target: &Target, name: &str, api: &str, before: Option<&Sta
             // A timeout proves nothing, since a suspended process does not answer either. We need a failed connection.
             Err(status) => status.code() != Code::DeadlineExceeded,
         };
-        let (pid, waited) = (before.pid, EXIT_TIMEOUT.as_millis());
-        Ok(match is_gone {
-            true => Seen::Done(pid),
-            false => Seen::NotYet(format!("{name}: pid {pid} has not ended {waited} ms after the kill")),
+        let pid = before.pid;
+        let waited = EXIT_TIMEOUT.as_millis();
+        Ok(if is_gone {
+            Seen::Done(pid)
+        } else {
+            Seen::NotYet(format!("{name}: pid {pid} has not ended {waited} ms after the kill"))
         })
     })
     .await

@@ -63,20 +63,25 @@ impl FaultArgs for Link {
     fn confirmation_prompt(&self, _: &Snapshot) -> Result<String, Failure> {
         // The description does not mention the peer, so any node id will do.
         let what = faults::words(&self.towards(NodeId(0)));
-        Ok(match self.one_way {
-            true => format!("Disturb messages from {} to {}: {what}?", self.a, self.b),
-            false => format!("Disturb messages between {} and {}: {what}?", self.a, self.b),
+        Ok(if self.one_way {
+            format!("Disturb messages from {} to {}: {what}?", self.a, self.b)
+        } else {
+            format!("Disturb messages between {} and {}: {what}?", self.a, self.b)
         })
     }
 
     fn faults(&self, cluster: &Snapshot) -> Result<Faults, Failure> {
-        let (a, b) = (cluster.id(&self.a)?, cluster.id(&self.b)?);
+        let a = cluster.id(&self.a)?;
+        let b = cluster.id(&self.b)?;
         if a == b {
             return Err(Failure::Usage(format!("{} has no link to itself", self.a)));
         }
+        let mut faults = vec![(a, self.towards(b))];
         // Each node disturbs only the messages that it sends, so the reverse direction needs a second fault on `b`.
-        let back = (!self.one_way).then(|| (b, self.towards(a)));
-        Ok(std::iter::once((a, self.towards(b))).chain(back).collect())
+        if !self.one_way {
+            faults.push((b, self.towards(a)));
+        }
+        Ok(faults)
     }
 
     fn nodes_mut(&mut self) -> Vec<&mut String> {

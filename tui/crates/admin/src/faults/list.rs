@@ -45,10 +45,9 @@ impl Resource for Faults {
         // List the active faults of all nodes first, and then the faults that have ended.
         for has_ended in [false, true] {
             for status in snapshot.statuses() {
+                let reported = if has_ended { &status.ended_faults } else { &status.faults };
                 // Skip faults from newer releases, for which we have no kind to report to scripts.
-                let known = if has_ended { &status.ended_faults } else { &status.faults }
-                    .iter()
-                    .filter(|fault| fault.spec.is_some_and(|spec| spec.fault.is_some()));
+                let known = reported.iter().filter(|fault| fault.spec.is_some_and(|spec| spec.fault.is_some()));
                 faults.extend(
                     known.map(|fault| Listed::of(NodeId(status.node), fault, has_ended, &|id| snapshot.name(id))),
                 );

@@ -78,7 +78,6 @@ pub(super) trait FaultArgs: Args + Clone + Debug + Send + Sync + 'static {
     /// Returns the question that asks the user to confirm the command.
     fn confirmation_prompt(&self, cluster: &Snapshot) -> Result<String, Failure>;
 
-    /// Returns the faults to inject.
     fn faults(&self, cluster: &Snapshot) -> Result<Faults, Failure>;
 
     /// Reports the faults that were injected. By default, this prints a line for each fault.
@@ -238,7 +237,7 @@ fn ends_process(fault: &Fault) -> bool {
 /// depends on it.
 fn describe_slowdown(cluster: &Snapshot, faults: &Faults) -> String {
     let group = cluster.health.first();
-    // Remove the slow links and disks from a copy of the network. If the remainder (`fast_network`) still has a quorum,
+    // Remove the slow links and disks from a copy of the network. If the remainder still has a quorum,
     // commits do not have to wait for them.
     let mut fast_network = group.network.clone();
     for (node, fault) in faults {
@@ -253,12 +252,12 @@ fn describe_slowdown(cluster: &Snapshot, faults: &Faults) -> String {
         }
     }
     // If the stalled disk is the leader's own, the other nodes must form a majority without it.
-    let commits_stay_fast = group.leader.is_some_and(|leader| match fast_network.up.contains(&leader) {
-        true => fast_network.can_lead(leader),
-        false => fast_network.has_quorum(),
+    let commits_stay_fast = group.leader.is_some_and(|leader| {
+        if fast_network.up.contains(&leader) { fast_network.can_lead(leader) } else { fast_network.has_quorum() }
     });
-    match commits_stay_fast {
-        true => "The other nodes still form a majority, so commits stay fast.".into(),
-        false => "Every commit has to wait for this: jobs become slower.".into(),
+    if commits_stay_fast {
+        "The other nodes still form a majority, so commits stay fast.".into()
+    } else {
+        "Every commit has to wait for this: jobs become slower.".into()
     }
 }

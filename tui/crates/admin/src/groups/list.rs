@@ -108,12 +108,17 @@ fn names(name: NameOf<'_>, nodes: &Nodes) -> Vec<String> {
 
 /// Formats a group's state with its reasons, such as `degraded, n3 missing, moving from n3 to n5`.
 pub fn state(name: NameOf<'_>, group: &Group) -> String {
-    let parts = [
-        (group.state != State::Moving).then(|| group.state.to_string()),
-        (!group.missing.is_empty()).then(|| format!("{} missing", names(name, &group.missing).join(" "))),
-        group.moving.map(|(from, to)| format!("moving from {} to {}", name(from), name(to))),
-    ];
-    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    let mut parts = Vec::new();
+    if group.state != State::Moving {
+        parts.push(group.state.to_string());
+    }
+    if !group.missing.is_empty() {
+        parts.push(format!("{} missing", names(name, &group.missing).join(" ")));
+    }
+    if let Some((from, to)) = group.moving {
+        parts.push(format!("moving from {} to {}", name(from), name(to)));
+    }
+    parts.join(", ")
 }
 
 /// Returns the colour for a group's state. A working group gets a warning colour if it cannot afford to lose a vote.

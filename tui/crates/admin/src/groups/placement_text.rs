@@ -3,7 +3,6 @@
 
 use raftdeck_placement::{Change, Comparison};
 
-/// The length of the longest bar.
 const BAR_LENGTH_MAX: usize = 16;
 
 const LEGEND: &str = "\
@@ -12,7 +11,7 @@ minimum: no fewer moves can give each node its new number of replicas
 Ring and rendezvous show one draw: another hash function gives other figures.";
 
 /// Formats a row for each node, followed by the effect of one node joining and of one node leaving. `nodes` yields the
-/// row labels, `joining_node` and `leaving_node` name those two nodes, and `column_width` is the width of a scheme's column.
+/// row labels.
 pub fn text(
     schemes: &[Comparison; 3],
     nodes: impl Iterator<Item = String>,

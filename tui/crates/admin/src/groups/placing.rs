@@ -48,14 +48,19 @@ pub async fn until<T>(
     timeout: Duration,
     mut check: impl FnMut(&Snapshot) -> Result<Seen<T>, Failure>,
 ) -> Result<T, Failure> {
-    let (mut printed, mut printed_at, progress) = (String::new(), Instant::now(), ProgressLine::new(&target.caller));
+    let mut printed = String::new();
+    let mut printed_at = Instant::now();
+    let progress = ProgressLine::new(&target.caller);
     poll::until(timeout, async || {
         let snapshot = target.ask().await.snapshot();
         let is_current = snapshot.statuses().any(|status| status.applied >= index);
-        let why = match is_current.then(|| check(&snapshot)).transpose()? {
-            Some(Seen::NotYet(why)) => why,
-            Some(done) => return Ok(done),
-            None => "no node with the new placement answers".into(),
+        let why = if is_current {
+            match check(&snapshot)? {
+                Seen::NotYet(why) => why,
+                done => return Ok(done),
+            }
+        } else {
+            "no node with the new placement answers".into()
         };
         // If there is a progress line, update it in place. Otherwise print a new line, but only when the reason for
         // waiting has changed, and at most once per `PROGRESS_EVERY`.
@@ -63,7 +68,8 @@ pub async fn until<T>(
             progress.show(|| format!("waiting, {why}"));
         } else if why != printed && printed_at.elapsed() >= PROGRESS_EVERY {
             target.caller.tell(&format!("waiting, {why}"));
-            (printed, printed_at) = (why.clone(), Instant::now());
+            printed.clone_from(&why);
+            printed_at = Instant::now();
         }
         Ok(Seen::NotYet(format!(
             "after {}, {why}; the cluster continues without this command",

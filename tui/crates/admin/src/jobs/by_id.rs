@@ -18,7 +18,6 @@ use crate::{command::Outcome, connect::CALL_TIMEOUT};
 /// Maximum number of concurrent job lookups.
 const PARALLEL_MAX: usize = 16;
 
-/// The result of looking up a job by its id.
 #[derive(Debug)]
 pub(crate) enum JobLookup {
     /// The job, with its payload and result removed.

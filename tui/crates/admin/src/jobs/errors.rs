@@ -47,7 +47,8 @@ impl Resource for Errors {
         let summary = reply.summary.unwrap_or_default();
         self.filter.warn_of_mistakes(summary.jobs, &Context::of_target(&reader.target, false)).await;
         // The node returns only the largest error groups. Tell the user how many jobs are in none of those.
-        if let others @ 1.. = summary.jobs_beyond(usize::MAX) {
+        let others = summary.jobs_beyond(usize::MAX);
+        if others > 0 {
             reader.target.caller.tell(&format!("{others} more jobs are in smaller groups"));
         }
         let rows = summary.groups.iter().filter_map(|group| row(group, &query)).collect();

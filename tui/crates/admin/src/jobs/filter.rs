@@ -206,7 +206,8 @@ pub fn describe_summary(summary: &JobSummary) -> String {
     for group in summary.groups.iter().take(GROUPS_SHOWN) {
         text += &format!("\n{:>8}  {}  (such as job {})", group.jobs, describe_group(group), group.newest);
     }
-    if let others @ 1.. = summary.jobs_beyond(GROUPS_SHOWN) {
+    let others = summary.jobs_beyond(GROUPS_SHOWN);
+    if others > 0 {
         text += &format!("\n{others:>8}  in smaller groups");
     }
     text

@@ -168,7 +168,7 @@ pub fn row(job: &Job, now_ms: u64) -> Row {
 /// Summarises a job's progress, its worker, what it waits for, and its latest log line or error.
 fn status_summary(job: &Job) -> String {
     // Show progress only while the job is running, which we can tell from its lease token.
-    let progress = job.progress.clone().filter(|_| job.token.is_some()).unwrap_or_default();
+    let progress = if job.token.is_some() { job.progress.clone().unwrap_or_default() } else { Default::default() };
     let after = match job_state(job.state) {
         "blocked" => format!("after {}", job.waits_for.join(", ")),
         "available" if !job.needs.is_empty() => format!("needs {}", job.needs.join(", ")),

@@ -37,7 +37,7 @@ impl FromStr for Moment {
 }
 
 impl Moment {
-    /// Returns a warning if the value of this option is doubtful.
+    /// Returns a warning if the value of this option is ambiguous.
     pub(crate) fn warning(self, option: &str) -> Option<String> {
         if !self.is_ambiguous {
             return None;

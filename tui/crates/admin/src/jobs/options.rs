@@ -138,7 +138,9 @@ fn check_runnable(job: NewJob) -> Result<NewJob, Failure> {
 /// Merges a schedule's job: takes the options that the user gave from `new`, and all others from `old`.
 pub(crate) fn merge_job(given: &GivenArgs, mut new: NewJob, old: NewJob) -> Result<NewJob, Failure> {
     // Unless the user gave `--if-failed`, the new dependencies inherit the policy of the old ones.
-    if let Some(old_dependency) = old.after.first().filter(|_| !given.has("if_failed")) {
+    if let Some(old_dependency) = old.after.first()
+        && !given.has("if_failed")
+    {
         for after in &mut new.after {
             after.if_failed.clone_from(&old_dependency.if_failed);
         }

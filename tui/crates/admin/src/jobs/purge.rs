@@ -81,7 +81,6 @@ impl ForRows for Purge {
 }
 
 impl Purge {
-    /// Deletes all jobs that match the filter.
     async fn purge_matching(&self, bulk: &Bulk, client: &Client, context: &Context) -> Result<Outcome, Failure> {
         let request = bulk.request(context);
         // A plain purge cannot be restricted to the jobs that the preview counted, so `as_of` rules it out.

@@ -143,7 +143,6 @@ impl Retry {
         Ok((client.call(request, CALL_TIMEOUT).await?, Revived::default()))
     }
 
-    /// Retries a single job by its id, and describes the result.
     async fn retry_one(&self, client: &Client, id: u64) -> Result<Outcome, String> {
         let failed = |error| job_error(id, &error);
         let (reply, revived) = self.call(client, id).await.map_err(failed)?;
@@ -194,7 +193,8 @@ impl Retry {
 
     /// Tells the user how long the retry will take at this rate, if that is a second or more.
     fn print_duration_estimate(&self, jobs: u64, context: &Context) {
-        if let seconds @ 1.. = jobs / u64::from(self.rate) {
+        let seconds = jobs / u64::from(self.rate);
+        if seconds > 0 {
             let duration = format_duration(Duration::from_secs(seconds));
             context
                 .out

@@ -164,7 +164,8 @@ async fn read_jobs(selection: &Selection, query: &Query, context: &Context) -> R
 fn describe(summary: &JobSummary) -> String {
     let Some((largest, others)) = summary.groups.split_first() else { return "no job matches".to_owned() };
     let mut text = format!("{} {}", largest.jobs, filter::describe_group(largest));
-    if let more @ 1.. = summary.jobs_beyond(1) {
+    let more = summary.jobs_beyond(1);
+    if more > 0 {
         text += &format!(", and {more} more");
     }
     // If the remaining groups include other states, break their jobs down by state.

@@ -133,7 +133,9 @@ const LABEL_WIDTH: usize = 9;
 /// Describes a job with its history. Long payloads and outputs are cut.
 fn describe(job: &wire::Job) -> String {
     let wire::Job { id, priority, attempt, max_attempts, submit_index, .. } = job;
-    let (state, handler, queue) = (job_state(job.state), plain(&job.handler), plain(&job.queue));
+    let state = job_state(job.state);
+    let handler = plain(&job.handler);
+    let queue = plain(&job.queue);
     let attempts = format!("attempt {attempt} of {max_attempts}, submitted at index {submit_index}");
     let mut description =
         format!("job {id} {state}: handler {handler}, queue {queue}, priority {priority}, {attempts}");

@@ -144,7 +144,8 @@ impl Change for Submit {
         };
         let files = collect_files(self, &context.out)?;
         for (option, key) in [("--idempotency-key", &self.idempotency_key), ("--unique", &self.job.unique)] {
-            if let (count @ 2.., Some(_)) = (files.len(), key) {
+            let count = files.len();
+            if count > 1 && key.is_some() {
                 return Err(Failure::Usage(format!("{option} names one job, and {count} files are {count} jobs")));
             }
         }
@@ -221,7 +222,8 @@ async fn send(target: &Target, args: &Submit, submission: Submission, out: &Out)
     // With a single `--file`, we print only the job's id. Otherwise each id is followed by its file name.
     let is_single = args.bulk.is_empty() && file_count == 1;
     let mut waiting = Vec::new();
-    let (mut done, progress) = (0, ProgressLine::new(&target.caller));
+    let mut done = 0;
+    let progress = ProgressLine::new(&target.caller);
     for bulk in bulks {
         progress.count("submitting jobs", done as u64, Some(file_count as u64));
         let jobs = bulk.iter().map(|path| Ok(NewJob { payload: read_payload_file(path)?, ..template.clone() }));
@@ -334,7 +336,7 @@ fn split_into_bulks(files: &[PathBuf]) -> Result<Vec<Vec<PathBuf>>, Failure> {
         if bytes > limits::PAYLOAD_BYTES_MAX as u64 {
             return Err(format!("{}: {}", path.display(), too_large(bytes)).into());
         }
-        // Add the file to the current request if it fits. `remaining_bytes` is the space that is left in that request.
+        // Add the file to the current request if it fits.
         match bulks.last_mut() {
             Some(bulk) if bulk.len() < limits::BULK_JOBS_MAX && bytes <= remaining_bytes => bulk.push(path.clone()),
             _ => {
@@ -361,9 +363,10 @@ async fn print_results(
         let label = file.as_ref().map_or_else(|| job.id.to_string(), |file| format!("{} {}", job.id, plain(file)));
         let Some(deadline) = deadline else {
             // A duplicate refers to an earlier job with the same key, which may have run by now.
-            let known = match job.duplicate {
-                true => client.get(JobId(job.id), job.index, CALL_TIMEOUT).await.ok().and_then(|reply| reply.job),
-                false => None,
+            let known = if job.duplicate {
+                client.get(JobId(job.id), job.index, CALL_TIMEOUT).await.ok().and_then(|reply| reply.job)
+            } else {
+                None
             };
             // Scripts read the bare id.
             let text = if out.caller.is_command_line() { label } else { format!("job {label} submitted") };
@@ -371,7 +374,8 @@ async fn print_results(
             continue;
         };
         let ended = wait_final(client, job, deadline).await?;
-        let (id, state) = (job.id, job_state(ended.state));
+        let id = job.id;
+        let state = job_state(ended.state);
         out.print(&report(job, Some(&ended), file), || match job_output(&ended) {
             Some(bytes) => {
                 let shown = excerpt(bytes, 0, &format!("raftdeck job {id} --output"));

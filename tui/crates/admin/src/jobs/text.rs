@@ -47,9 +47,12 @@ pub fn job_details(job: &wire::Job) -> Vec<(&'static str, String)> {
     let dependents = job.dependents.iter().map(|id| format!("job {id}"));
     let dropped = (job.history_dropped > 0).then(|| format!("older events not kept: {}", job.history_dropped));
     // When a program fails, its error ends with its log. Avoid printing the log twice.
-    let output = job.error.split_once('\n').filter(|_| job.token.is_none() && job_output(job).is_none());
-    let is_log_in_error =
-        output.is_some_and(|(_, output)| progress.log.iter().all(|line| output.contains(plain(line).trim())));
+    let is_running_or_completed = job.token.is_some() || job_output(job).is_some();
+    let is_log_in_error = !is_running_or_completed
+        && job
+            .error
+            .split_once('\n')
+            .is_some_and(|(_, output)| progress.log.iter().all(|line| output.contains(plain(line).trim())));
     let parts = [
         ("unique", vec![job.unique_key.clone()]),
         ("key", vec![job.key.clone() + &weight]),
@@ -68,10 +71,11 @@ pub fn job_details(job: &wire::Job) -> Vec<(&'static str, String)> {
         ("history", Vec::from_iter(dropped)),
     ];
     let mut lines = Vec::new();
-    // Only the first line of each detail gets the label. `take` leaves an empty label for the following lines.
-    for (mut label, texts) in parts {
-        lines
-            .extend(texts.iter().filter(|text| !text.is_empty()).map(|text| (std::mem::take(&mut label), plain(text))));
+    for (label, texts) in parts {
+        for (index, text) in texts.iter().filter(|text| !text.is_empty()).enumerate() {
+            // Only the first line of each detail gets the label.
+            lines.push((if index == 0 { label } else { "" }, plain(text)));
+        }
     }
     lines
 }

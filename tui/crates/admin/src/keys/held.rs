@@ -87,9 +87,12 @@ async fn acquire(
 
 /// Lists the holders of a lock. A holder is named by the value of its key, or by the key if the value is empty.
 fn holders(keys: &[KeyValue]) -> String {
-    let names = keys.iter().map(|key| match key.value.is_empty() {
-        true => String::from_utf8_lossy(&key.key).into_owned(),
-        false => String::from_utf8_lossy(&key.value).into_owned(),
+    let names = keys.iter().map(|key| {
+        if key.value.is_empty() {
+            String::from_utf8_lossy(&key.key).into_owned()
+        } else {
+            String::from_utf8_lossy(&key.value).into_owned()
+        }
     });
     names.collect::<Vec<_>>().join(", ")
 }

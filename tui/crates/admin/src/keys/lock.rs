@@ -55,7 +55,8 @@ impl Change for Lock {
     async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let Lock { name, limit, ttl, group, command } = self;
         let target = &group.select(context.target()?).await?;
-        let (value, description) = (own_name(), format!("lock {name}"));
+        let value = own_name();
+        let description = format!("lock {name}");
         let spec = LockSpec { key: name, limit: Some(*limit), value, ttl: *ttl, description };
         Outcome::after_handover(held::run(target, &spec, command).await)
     }
@@ -102,7 +103,8 @@ impl Change for Elect {
     async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let Elect { name, value, ttl, group, command } = self;
         let target = &group.select(context.target()?).await?;
-        let (value, description) = (value.clone().unwrap_or_else(own_name), format!("election {name}"));
+        let value = value.clone().unwrap_or_else(own_name);
+        let description = format!("election {name}");
         let spec = LockSpec { key: name, limit: Some(1), value, ttl: *ttl, description };
         Outcome::after_handover(held::run(target, &spec, command).await)
     }

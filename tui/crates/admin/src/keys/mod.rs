@@ -120,9 +120,8 @@ async fn get(keys: &Keys, range: &Range, out: &Out) -> Result<Outcome, Failure> 
     if found.is_empty() && !range.prefix {
         return Err(format!("there is no key {:?}", range.key).into());
     }
-    let line = |key: &KeyValue| match range.prefix {
-        true => format!("{} = {}", text(&key.key), text(&key.value)),
-        false => text(&key.value),
+    let line = |key: &KeyValue| {
+        if range.prefix { format!("{} = {}", text(&key.key), text(&key.value)) } else { text(&key.value) }
     };
     let lines = found.iter().map(line).collect::<Vec<_>>().join("\n");
     // An outcome without text prints nothing, but scripts expect a line even for an empty value.
@@ -153,9 +152,12 @@ async fn watch(keys: &Keys, range: &Range, mut from: i64, out: &Out) -> Result<(
             for event in response.events {
                 let is_deleted = event.r#type() == EventType::Delete;
                 let key = event.kv.unwrap_or_default();
-                out.print(&Key { deleted: Some(is_deleted), ..Key::of(&key) }, || match is_deleted {
-                    true => format!("{} {} deleted", key.mod_revision, text(&key.key)),
-                    false => format!("{} {} = {}", key.mod_revision, text(&key.key), text(&key.value)),
+                out.print(&Key { deleted: Some(is_deleted), ..Key::of(&key) }, || {
+                    if is_deleted {
+                        format!("{} {} deleted", key.mod_revision, text(&key.key))
+                    } else {
+                        format!("{} {} = {}", key.mod_revision, text(&key.key), text(&key.value))
+                    }
                 })?;
             }
         }

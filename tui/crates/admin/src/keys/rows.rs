@@ -62,5 +62,8 @@ pub(super) async fn locks_and_leases(reader: &Reader) -> Result<KeysSummary, Fai
 
 /// Reports the remaining `things` as missing if the node truncated its list.
 pub(super) fn missing_if_truncated(things: &str, has_more: bool) -> Vec<Missing> {
-    Vec::from_iter(has_more.then(|| Missing::new(&format!("further {things}"), "a node lists only the first ones")))
+    if !has_more {
+        return Vec::new();
+    }
+    vec![Missing::new(&format!("further {things}"), "a node lists only the first ones")]
 }

@@ -65,7 +65,8 @@ impl CertificateAuthority {
     /// CA's key is kept under another name.
     pub fn create(directory: &Path, lifetime: Duration) -> Result<CertificateAuthority, String> {
         create_directory(directory)?;
-        let (path, key_path) = (directory.join(AUTHORITIES), directory.join(AUTHORITY_KEY));
+        let path = directory.join(AUTHORITIES);
+        let key_path = directory.join(AUTHORITY_KEY);
         CertificateAuthority::check_creatable(directory)?;
         let key = KeyPair::generate().map_err(|error| error.to_string())?;
         let mut certificate = params("Raftdeck CA", lifetime)?;
@@ -108,8 +109,8 @@ impl CertificateAuthority {
         for certificate in read_certificates(&authorities)? {
             let (_, read) = parse_x509_certificate(&certificate).map_err(|e| path_error(&authorities, &e))?;
             if *read.public_key().subject_public_key.data == *key.public_key_raw() {
-                let (certificate_pem, is_intermediate) =
-                    (pem("CERTIFICATE", &certificate), read.subject() != read.issuer());
+                let certificate_pem = pem("CERTIFICATE", &certificate);
+                let is_intermediate = read.subject() != read.issuer();
                 let expires = expires(&certificate).map_err(|e| path_error(&authorities, &e))?;
                 let issuer = Issuer::from_ca_cert_der(&certificate, key).map_err(|e| path_error(&authorities, &e))?;
                 return Ok(CertificateAuthority {
@@ -127,14 +128,16 @@ impl CertificateAuthority {
     /// Returns the signing CA in PEM, or the first CA if there is no key. Fails if a node still depends on another CA.
     pub fn newest(directory: &Path, nodes: &[NodeEntry]) -> Result<String, String> {
         let path = directory.join(AUTHORITIES);
-        let kept = match directory.join(AUTHORITY_KEY).exists() {
-            true => CertificateAuthority::open(directory)?.certificate_pem,
-            false => pem("CERTIFICATE", &read_certificates(&path)?[0]),
+        let kept = if directory.join(AUTHORITY_KEY).exists() {
+            CertificateAuthority::open(directory)?.certificate_pem
+        } else {
+            pem("CERTIFICATE", &read_certificates(&path)?[0])
         };
         // Check that every node certificate that is valid now would still be valid if we trusted only this CA.
         let temp_file = tempfile::NamedTempFile::new_in(directory).map_err(|e| path_error(directory, &e))?;
         fs::write(&temp_file, &kept).map_err(|e| path_error(directory, &e))?;
-        let (before, after) = (read_authorities(&path)?, read_authorities(temp_file.path())?);
+        let before = read_authorities(&path)?;
+        let after = read_authorities(temp_file.path())?;
         for file in nodes.iter().map(|node| Files::of_node(directory, &node.name).certificate) {
             let Ok(chain) = read_certificates(&file) else { continue };
             if verify(&chain, &before, &path).is_ok() && verify(&chain, &after, &path).is_err() {
@@ -187,7 +190,6 @@ impl CertificateAuthority {
         additional.into_iter().reduce(|shared, hosts| &shared & &hosts).unwrap_or_default()
     }
 
-    /// Issues a client certificate.
     pub fn sign_client(&self, cluster: &str, name: &str, role: Role, lifetime: Duration) -> Result<(), String> {
         let identity = Identity { cluster: cluster.to_owned(), owner: Owner::Client { name: name.to_owned(), role } };
         let files = Files::of_client(&self.directory, name);

@@ -165,13 +165,14 @@ impl ClusterDirectory {
         let _ = fs::remove_file(self.storage_id(&node.name));
     }
 
-    /// Deletes the data directory of a stopped node. With `with_storage_id`, also deletes its storage id, simulating a new disk.
+    /// Deletes the data directory of a stopped node. Deleting its storage id as well simulates a new disk.
     pub fn wipe(&self, node: &NodeEntry, with_storage_id: bool) -> Result<(), String> {
-        let removed = fs::remove_dir_all(self.home(node)).and_then(|()| match with_storage_id {
-            true => fs::remove_file(self.storage_id(&node.name)),
-            false => Ok(()),
-        });
-        removed.map_err(|e| format!("{}: cannot remove its data: {e}", node.name))
+        let cannot_remove = |e: io::Error| format!("{}: cannot remove its data: {e}", node.name);
+        fs::remove_dir_all(self.home(node)).map_err(cannot_remove)?;
+        if with_storage_id {
+            fs::remove_file(self.storage_id(&node.name)).map_err(cannot_remove)?;
+        }
+        Ok(())
     }
 
     fn storage_id(&self, name: &str) -> PathBuf {
@@ -290,7 +291,9 @@ impl ClusterDirectory {
         let mut arguments = vec!["--cluster".to_owned(), binary::text(&self.dir.join(CLUSTER_FILE))?];
         arguments.extend(["--node".to_owned(), node.name.clone()]);
         arguments.extend(["--data".to_owned(), binary::text(&self.home(node))?]);
-        arguments.extend(self.file.enable_faults.then(|| "--enable-faults".to_owned()));
+        if self.file.enable_faults {
+            arguments.push("--enable-faults".to_owned());
+        }
         // A tab inherits its terminal's environment, not ours. Forward only settings, as other variables may be secret.
         let settings = SETTINGS.into_iter().filter_map(|(option, ..)| Given::from_environment(option));
         let mut variables = BTreeMap::from_iter(settings.map(|given| (given.origin, given.value)));
@@ -332,7 +335,6 @@ impl ClusterDirectory {
         Ok("closed".into())
     }
 
-    /// Closes the tab of a node, if it has one.
     pub fn close_tab(&self, node: &NodeEntry) {
         if let Some(tab) = self.tab(node) {
             tab.close();
@@ -360,7 +362,8 @@ impl ClusterDirectory {
 
     /// After a short delay, tells the caller that we are waiting for jobs. Dropping the sender cancels the message.
     pub fn notify_if_draining_is_slow(&self, caller: Caller) -> mpsc::Sender<()> {
-        let ((notice, ended), seconds) = (mpsc::channel(), self.file.executor.drain_ms.div_ceil(1000));
+        let (notice, ended) = mpsc::channel();
+        let seconds = self.file.executor.drain_ms.div_ceil(1000);
         thread::spawn(move || {
             if ended.recv_timeout(DRAIN_NOTICE_DELAY) == Err(mpsc::RecvTimeoutError::Timeout) {
                 caller.tell(&format!("waiting, up to {seconds} s for running jobs to finish"));
@@ -387,7 +390,8 @@ impl ClusterDirectory {
         }
         let stopped = running.into_iter().zip(nodes).map(|(process, node)| {
             let Some(process) = process else { return Stopped::NotRunning };
-            let (pid, has_ended) = (process.pid, process.ended_by(deadline));
+            let pid = process.pid;
+            let has_ended = process.ended_by(deadline);
             if !has_ended {
                 process.kill();
                 let _ = process.ended_by(Instant::now() + KILL_TIMEOUT);

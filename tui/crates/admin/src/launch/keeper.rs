@@ -152,7 +152,11 @@ fn describe(status: ExitStatus) -> String {
 fn entered_lines() -> mpsc::UnboundedReceiver<()> {
     let (sender, lines) = mpsc::unbounded_channel();
     thread::spawn(move || {
-        while io::stdin().read_line(&mut String::new()).is_ok_and(|bytes| bytes > 0) && sender.send(()).is_ok() {}
+        while let Ok(1..) = io::stdin().read_line(&mut String::new()) {
+            if sender.send(()).is_err() {
+                break;
+            }
+        }
     });
     lines
 }

@@ -30,8 +30,8 @@ pub fn fill(path: &Path, file: &ClusterFile) -> Result<(), String> {
     create_directory(&directory(path))?;
     for node in &file.nodes {
         let copy = directory(path).join(&node.name).join(CLUSTER_FILE);
-        let (from, to) =
-            (Files::of_node(&tls.folder(path), &node.name), Files::of_node(&tls.folder(&copy), &node.name));
+        let from = Files::of_node(&tls.folder(path), &node.name);
+        let to = Files::of_node(&tls.folder(&copy), &node.name);
         create_directory(&tls.folder(&copy))?;
         let files = [
             (path, &copy, 0o644),

@@ -22,7 +22,6 @@ fn loopback(port: u16) -> SocketAddr {
     SocketAddrV4::new(Ipv4Addr::LOCALHOST, port).into()
 }
 
-/// Finds free addresses for a number of nodes.
 pub fn free(nodes: usize) -> Result<Vec<Pair>, String> {
     free_except(nodes, &[])
 }

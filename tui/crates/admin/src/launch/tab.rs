@@ -1,4 +1,5 @@
-//! A handle that commands use to control a node's tab or pane. The process inside the tab is its [`keeper`].
+//! A handle that commands use to control a node's tab or pane. Each tab runs a [`keeper`]: a small
+//! supervisor process that starts the node on request, and holds the tab open while the node is down.
 //!
 //! Invariants:
 //! - A tab exists for as long as its keeper runs. Terminals reuse tab ids, so we only use an id while the keeper is

@@ -55,7 +55,10 @@ impl Row {
 
     /// Adds a field with the given colour. A missing value or an empty text adds nothing.
     pub fn toned(mut self, name: &'static str, value: impl Into<Value>, tone: Tone) -> Row {
-        self.fields.extend(Some((name, value.into(), tone)).filter(|(_, value, _)| *value != Value::None));
+        let value = value.into();
+        if value != Value::None {
+            self.fields.push((name, value, tone));
+        }
         self
     }
 
@@ -189,29 +192,38 @@ pub fn lines(bytes: &[u8]) -> Vec<String> {
         let parts = Vec::from_iter(line.split(|byte| *byte == b'\t').map(escaped));
         let characters = Vec::from_iter(parts.join("    ").chars());
         all.extend(characters.chunks(CHARS_MAX).map(|part| clean(&String::from_iter(part))));
-        all.extend(characters.is_empty().then(String::new));
+        if characters.is_empty() {
+            all.push(String::new());
+        }
     }
     all
 }
 
 /// Pretty-prints a JSON object or array. Works on the text, to preserve number formats and field order.
 fn indented(bytes: &[u8]) -> Option<String> {
+    const INDENT_LEVELS_MAX: usize = 20;
     let text = str::from_utf8(bytes).ok().filter(|text| text.trim_start().starts_with(['{', '[']))?;
     serde_json::from_str::<serde::de::IgnoredAny>(text).ok()?;
-    let (mut out, mut depth, mut is_quoted, mut is_escaped) = (String::new(), 0_usize, false, false);
-    let line = |depth: usize| format!("\n{}", "  ".repeat(depth.min(20)));
+    let mut out = String::new();
+    let mut depth = 0_usize;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
+    let line = |depth: usize| format!("\n{}", "  ".repeat(depth.min(INDENT_LEVELS_MAX)));
     // Copy the text character by character. The first match updates the state and breaks the line before a closing
     // bracket, unless the brackets are empty. The second adds the whitespace that follows a character.
     for c in text.chars() {
         match c {
-            // A string ends at an unescaped quote. A backslash escapes the next character, unless it is itself escaped.
-            _ if is_quoted => (is_quoted, is_escaped) = (is_escaped || c != '"', !is_escaped && c == '\\'),
+            _ if is_escaped => is_escaped = false,
+            '\\' if is_quoted => is_escaped = true,
+            _ if is_quoted => is_quoted = c != '"',
             '"' => is_quoted = true,
             '{' | '[' => depth += 1,
             '}' | ']' => {
                 depth -= 1;
                 out.truncate(out.trim_end().len());
-                out.extend((!out.ends_with(['{', '['])).then(|| line(depth)));
+                if !out.ends_with(['{', '[']) {
+                    out += &line(depth);
+                }
             }
             _ if c.is_whitespace() => continue,
             _ => {}

@@ -59,7 +59,8 @@ impl Change for LoadArgs {
     }
 
     async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        let (target, out) = (context.target()?, &context.out);
+        let target = context.target()?;
+        let out = &context.out;
         let mut signals = Signals::of(&target.caller).context("load")?;
         // Make one call first, so that we fail at once if the cluster is unreachable or refuses us.
         target.client_of_caller()?.members(CALL_TIMEOUT).await?;
@@ -110,7 +111,8 @@ impl SecondStats {
 
     /// Completes the second's statistics with the time, the number of unfinished jobs, and the latency figures.
     fn finish(mut self, open: usize) -> SecondStats {
-        (self.at_ms, self.open) = (now_ms(), open);
+        self.at_ms = now_ms();
+        self.open = open;
         self.latencies.sort_unstable();
         // Convert to milliseconds, rounded to one decimal place.
         let ms = |latency: &Duration| (latency.as_secs_f64() * 10_000.0).round() / 10.0;
@@ -125,7 +127,8 @@ impl SecondStats {
         }
         let SecondStats { at_ms, submitted, ended, unanswered, open, .. } = self;
         let ms = |ms: Option<f64>| ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.1} ms"));
-        let (p50, max) = (ms(self.submit_p50_ms), ms(self.submit_max_ms));
+        let p50 = ms(self.submit_p50_ms);
+        let max = ms(self.submit_max_ms);
         out.print(self, || {
             format!("{}  {submitted:>9}  {ended:>5}  {open:>5}  {unanswered:>10}  {p50:>13}  {max:>8}", clock(*at_ms))
         })
@@ -139,7 +142,8 @@ async fn watch(load: &mut Load, until: impl Future<Output = ()>, out: &Out) -> R
     seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // An interval's first tick completes immediately, so skip it.
     seconds.tick().await;
-    let (mut second, mut rows) = (SecondStats::default(), 0);
+    let mut second = SecondStats::default();
+    let mut rows = 0;
     loop {
         tokio::select! {
             Some(event) = load.next() => second.add(&event),

@@ -108,7 +108,6 @@ struct Entry {
     last_check: u64,
 }
 
-/// The result of looking up a job in the cluster.
 #[derive(Debug)]
 enum JobLookup {
     Found(Box<Job>),

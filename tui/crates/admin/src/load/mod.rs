@@ -36,9 +36,7 @@ use crate::{connect::CALL_TIMEOUT, jobs::text::job_state};
 /// leases of a killed node to expire.
 pub const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The initial pause between polls of a job.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
-/// The maximum pause between polls of a job.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 /// Maximum number of violation messages to keep.
@@ -172,7 +170,6 @@ impl Load {
         self.open.len()
     }
 
-    /// Stops submitting jobs.
     pub fn stop(&mut self) {
         self.submitting.abort_all();
     }
@@ -214,7 +211,8 @@ async fn submit_steadily(
     let slots = queues
         .as_ref()
         .map_or(Semaphore::MAX_PERMITS, |_| (UNFINISHED_SECONDS_MAX * rate as usize).max(UNFINISHED_LIMIT_MIN));
-    let (slots, queues) = (Arc::new(Semaphore::new(slots)), queues.unwrap_or_default());
+    let slots = Arc::new(Semaphore::new(slots));
+    let queues = queues.unwrap_or_default();
     let submitter = Arc::new(Submitter { clients, events, newest: Mutex::default() });
     for number in 0_u64.. {
         interval.tick().await;
@@ -224,13 +222,15 @@ async fn submit_steadily(
                 Err(_) => _ = interval.tick().await,
             }
         };
-        let (submitter, (job, expected)) = (Arc::clone(&submitter), job(number));
-        // If `queues` is given, every fifth job becomes a parent and a child. `pair_number` counts these pairs. The parent's
-        // queue rotates with each pair, and the distance to the child's queue grows by one after each full rotation.
-        // This covers all combinations of queues.
-        let (pair_number, all) = (number as usize / 5, queues.len());
-        let pair = (all > 0 && number % 5 == 1)
-            .then(|| [pair_number, pair_number + 1 + pair_number / all].map(|at| queues[at % all].clone()));
+        let submitter = Arc::clone(&submitter);
+        let (job, expected) = job(number);
+        // With `queues`, every fifth job becomes a parent and a child. The parent's queue rotates with each pair,
+        // and the distance to the child's queue grows by one after each full rotation. This covers all combinations.
+        let pair_number = number as usize / 5;
+        let queue_count = queues.len();
+        let pair = (queue_count > 0 && number % 5 == 1).then(|| {
+            [pair_number, pair_number + 1 + pair_number / queue_count].map(|index| queues[index % queue_count].clone())
+        });
         // Use a detached task, so that we keep tracking this job after the submit loop is aborted.
         task::spawn(async move {
             match pair {
@@ -276,11 +276,15 @@ impl Submitter {
 
     /// Submits a job and reports whether it was acknowledged. Returns `None` if it was not.
     async fn submit(&self, job: NewJob) -> Option<Submitted> {
-        let (client, before) = (self.clients.borrow().clone(), self.newest.lock().expect("no holder panics").clone());
+        let client = self.clients.borrow().clone();
+        let before = self.newest.lock().expect("no holder panics").clone();
         let sent_at = Instant::now();
-        let submitted =
-            client.submit(job, CALL_TIMEOUT).await.inspect_err(|_| self.send_event(News::Unanswered)).ok()?;
-        let (id, group) = (submitted.id, group_of_job(submitted.id));
+        let Ok(submitted) = client.submit(job, CALL_TIMEOUT).await else {
+            self.send_event(News::Unanswered);
+            return None;
+        };
+        let id = submitted.id;
+        let group = group_of_job(submitted.id);
         self.send_event(News::Acknowledged { id, after: sent_at.elapsed() });
         // Concurrent submits may be acknowledged in any order, so we compare the id only with those that had been
         // acknowledged before this submit was sent.
@@ -294,20 +298,24 @@ impl Submitter {
 
     /// Polls a job until it finishes, or until the event receiver is dropped.
     async fn track(&self, submitted: &Submitted, expected: JobState, mut parent: Option<&Submitted>) {
-        let (id, mut pause) = (submitted.id, POLL_INTERVAL_MIN);
+        let id = submitted.id;
+        let mut pause = POLL_INTERVAL_MIN;
         while !self.events.is_closed() {
             sleep(pause).await;
             pause = (2 * pause).min(POLL_INTERVAL_MAX);
             let Ok(job) = self.read(submitted).await else { continue };
             let Some(job) = job else { return self.send_event(News::Gone { id }) };
             // Reading the parent after the child has started proves their order without comparing clocks.
-            if let Some(awaited) = parent.filter(|_| job.attempt > 0) {
+            if let Some(awaited) = parent
+                && job.attempt > 0
+            {
                 let Ok(found) = self.read(awaited).await else { continue };
                 self.send_event(check_order(id, found.as_ref()));
                 parent = None;
             }
             if states::from_number(job.state).is_some_and(JobState::is_final) {
-                let (finished_at_ms, verdict) = (job.finished_at_ms.unwrap_or_default(), check_outcome(&job, expected));
+                let finished_at_ms = job.finished_at_ms.unwrap_or_default();
+                let verdict = check_outcome(&job, expected);
                 return self.send_event(News::Ended { id, finished_at_ms, verdict });
             }
         }
@@ -355,7 +363,8 @@ fn job(number: u64) -> (NewJob, JobState) {
 
 /// Checks that a job finished exactly once, and in the expected state.
 fn check_outcome(job: &Job, expected: JobState) -> Result<JobState, String> {
-    let (id, state) = (job.id, job_state(job.state));
+    let id = job.id;
+    let state = job_state(job.state);
     if state != expected.as_str() {
         let cause = if job.error.is_empty() { String::new() } else { format!(": {}", error_line(&job.error)) };
         return Err(format!("job {id} ended {state}, not {expected}{cause}"));

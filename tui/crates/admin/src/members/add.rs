@@ -2,8 +2,8 @@
 //!
 //! For a new local node, we add it to the cluster file, start it, and add it to the cluster. A remote node must already
 //! be running. The node joins as a learner, and we wait until it has caught up and the leader has promoted it to voter.
-//! In a cluster with several groups it stays a learner of group 1, and we wait until the controller has moved replicas
-//! to it.
+//! In a cluster with several groups it stays a learner of group 1, and we wait until the controller (the task on
+//! group 1's leader that places replicas) has moved replicas to it.
 //!
 //! Invariant: a failure before the node is added leaves nothing behind. A later failure leaves the node running, and
 //! repeating the command resumes from there.
@@ -205,10 +205,7 @@ impl Change for Add {
         }
         let role = wait_until_joined(&client, &request, local.as_ref(), self.within).await?;
         let AddMemberRequest { node: id, name, peer, api, .. } = request;
-        let replicas = match has_groups {
-            true => Some(wait_for_replicas(target, NodeId(id), self.within).await?),
-            false => None,
-        };
+        let replicas = if has_groups { Some(wait_for_replicas(target, NodeId(id), self.within).await?) } else { None };
         let how =
             replicas.map_or_else(|| format!("as {role}"), |replicas| format!("with {}", count(replicas, "replica")));
         let took_ms = ms(start.elapsed());
@@ -366,7 +363,8 @@ fn add_to_file(
         while file.nodes.iter().any(|node| node.id.0 == id) {
             id += 1;
         }
-        let (etcd, http) = (ports::ETCD.next(&file.nodes), ports::HTTP.next(&file.nodes));
+        let etcd = ports::ETCD.next(&file.nodes);
+        let http = ports::HTTP.next(&file.nodes);
         file.nodes.push(NodeEntry {
             name: name.to_owned(),
             joins: true,
@@ -414,7 +412,8 @@ async fn wait_until_joined(
     local: Option<&LocalNode>,
     timeout: Duration,
 ) -> Result<&'static str, Failure> {
-    let (name, waited) = (&request.name, format_duration(timeout));
+    let name = &request.name;
+    let waited = format_duration(timeout);
     until(client, timeout, |members| {
         if let Some(LocalNode { directory, node, started: Some(started), .. }) = local
             && !started.process.is_alive()

@@ -132,7 +132,6 @@ pub(super) fn count_replicas(snapshot: &Snapshot, node: NodeId) -> usize {
     snapshot.health.groups().iter().filter(|group| group.uses(node)).count()
 }
 
-/// Drains a node, and waits until it has no replicas.
 pub(super) async fn drain_and_wait(target: &Target, node: NodeId, timeout: Duration) -> Result<(), Failure> {
     let index = placing::change(target, PlacementChange::Drain(node.0)).await?;
     placing::until(target, index, timeout, |snapshot| match (count_replicas(snapshot, node), snapshot.name(node)) {

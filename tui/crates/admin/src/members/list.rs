@@ -22,7 +22,6 @@ use crate::{
     list::{Columns, Partial, Reader, Resource, Row, Value, column, table},
 };
 
-/// How many characters of a storage id to print.
 const STORAGE_ID_CHARS: usize = 8;
 
 /// How long to wait for an election before falling back to the last known members.
@@ -167,11 +166,18 @@ const SILENCE_MAX_MS: u64 = 1_500;
 /// Returns the remarks for a member's `note` column. `leader` is the leader's id, or 0 if there is none.
 fn notes(member: &wire::Member, leader: u64) -> String {
     let is_silent = member.heard_ms.is_none_or(|ago| ago > SILENCE_MAX_MS);
-    let notes = [
-        (member.node == leader).then(|| "leader".to_owned()),
-        (is_silent && leader != 0).then(|| "no contact with the leader".to_owned()),
-        member.damaged.then(|| "damaged, being repaired".to_owned()),
-        member.snapshot.map(|s| format!("receiving a snapshot: {} of {} bytes", s.stored, s.bytes)),
-    ];
-    notes.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    let mut notes = Vec::new();
+    if member.node == leader {
+        notes.push("leader".to_owned());
+    }
+    if is_silent && leader != 0 {
+        notes.push("no contact with the leader".to_owned());
+    }
+    if member.damaged {
+        notes.push("damaged, being repaired".to_owned());
+    }
+    if let Some(snapshot) = member.snapshot {
+        notes.push(format!("receiving a snapshot: {} of {} bytes", snapshot.stored, snapshot.bytes));
+    }
+    notes.join(", ")
 }

@@ -31,7 +31,10 @@ pub(super) fn member_change(
     // Take the voters from the leader's list, which is more recent than the nodes' statuses.
     let voters = members.members.iter().filter(|member| member.role() == MemberRole::Voter);
     let mut voters = voters.map(|member| NodeId(member.node)).collect::<BTreeSet<_>>();
-    let removes_voter = leaving.is_some_and(|node| voters.remove(&NodeId(node)));
+    let removes_voter = match leaving {
+        Some(node) => voters.remove(&NodeId(node)),
+        None => false,
+    };
     if !removes_voter || health.has_several_groups() {
         return Ok(CheckMemberChangeReply::default());
     }

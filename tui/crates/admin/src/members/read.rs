@@ -84,7 +84,8 @@ pub async fn until<T>(
     timeout: Duration,
     mut check: impl FnMut(&MembersReply) -> Result<Seen<T>, Failure>,
 ) -> Result<T, Failure> {
-    let (deadline, mut last_reason) = (Instant::now() + timeout, None);
+    let deadline = Instant::now() + timeout;
+    let mut last_reason = None;
     poll::until(timeout, async || {
         let left = deadline.saturating_duration_since(Instant::now());
         let state = match client.members(left.min(CALL_TIMEOUT)).await {

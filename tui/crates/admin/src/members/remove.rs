@@ -276,9 +276,10 @@ impl Remove {
             begun => begun?,
         }
         until(client, self.within, |members| {
-            Ok(match members.settled && members.members.iter().all(|m| m.node != id) {
-                true => Seen::Done(()),
-                false => Seen::NotYet(unfinished_error(&format!("waited {}", format_duration(self.within)))),
+            Ok(if members.settled && members.members.iter().all(|m| m.node != id) {
+                Seen::Done(())
+            } else {
+                Seen::NotYet(unfinished_error(&format!("waited {}", format_duration(self.within))))
             })
         })
         .await

@@ -220,7 +220,8 @@ async fn restart_rolling(
     timeout: Duration,
 ) -> Result<Outcome, Failure> {
     join_all(directory.file.nodes.iter().map(|node| ready::adopt(directory, node))).await;
-    let (mut restarted, mut nodes) = (Nodes::new(), Vec::new());
+    let mut restarted = Nodes::new();
+    let mut nodes = Vec::new();
     let failed = loop {
         let done = match wait_for_next_node(target, directory, &restarted, losing_quorum, timeout).await {
             Ok(Some(node)) => {
@@ -255,7 +256,6 @@ async fn wait_for_next_node<'a>(
     timeout: Duration,
 ) -> Result<Option<&'a NodeEntry>, Failure> {
     let local_nodes = || directory.file.nodes.iter();
-    // `remaining` holds the nodes that still need a restart, and `down` the nodes that have no running process.
     let remaining: Nodes = local_nodes().map(|node| node.id).filter(|id| !restarted.contains(id)).collect();
     let mut commits = BTreeMap::new();
     poll::until(timeout, async || {
@@ -319,10 +319,12 @@ fn readiness(snapshot: &Snapshot, group: &Group, commits: &mut BTreeMap<GroupId,
     }
     // A voter that lost its disk is temporarily a learner. A single-group cluster has no placement table to say so, so
     // add the learners that await promotion.
-    let learners =
-        snapshot.newest().and_then(|status| status.membership.as_ref()).filter(|_| group.id == GroupId::FIRST);
-    let promoted = learners.iter().flat_map(|all| &all.learners).filter(|learner| learner.promote);
-    wanted.extend(promoted.map(|learner| NodeId(learner.node)));
+    if group.id == GroupId::FIRST
+        && let Some(membership) = snapshot.newest().and_then(|status| status.membership.as_ref())
+    {
+        let promoted = membership.learners.iter().filter(|learner| learner.promote);
+        wanted.extend(promoted.map(|learner| NodeId(learner.node)));
+    }
     Readiness {
         group: group.id,
         has_leader: group.leader.is_some(),

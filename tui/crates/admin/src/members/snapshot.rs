@@ -58,7 +58,8 @@ impl Change for TakeSnapshot {
     async fn apply(&self, node: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let reply = one_node::snapshot(&context.target()?.credentials, &node.api, Some(self.group.id())).await;
         let reply = reply.map_err(|status| format!("{}: {}", node.name, one_node::why(&status)))?;
-        let (name, first) = (&node.name, reply.first);
+        let name = &node.name;
+        let first = reply.first;
         let text = match reply.cut {
             0 => format!("{name}: nothing to compact; log starts at {first}"),
             1 => format!("{name}: compacted 1 entry; log now starts at {first}"),

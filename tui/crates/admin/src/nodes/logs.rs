@@ -44,7 +44,6 @@ impl Execute for Logs {
 /// Maximum number of bytes to read from the end of each log.
 const TAIL_BYTES: u64 = 4 << 20;
 
-/// How often `--follow` polls the logs.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// ANSI colours, assigned to the nodes in turn. They are readable on dark and light backgrounds.
@@ -112,11 +111,13 @@ async fn run(cluster_args: &ClusterArgs, args: &Logs, out: &Out) -> Result<Outco
     let width = tails.iter().map(|tail| tail.node.len()).max().unwrap_or(0);
     let report = |lines: &[Line]| {
         let format_line = |line: &Line| {
-            let (node, text) = (format!("{:width$}", line.node), &line.line);
+            let node = format!("{:width$}", line.node);
+            let text = &line.line;
             let index = directory.file.nodes.iter().position(|node| node.name == line.node).unwrap_or(0);
-            let text = match out.color {
-                true => format!("\x1b[{}m{node}\x1b[0m | {text}", COLORS[index % COLORS.len()]),
-                false => format!("{node} | {text}"),
+            let text = if out.color {
+                format!("\x1b[{}m{node}\x1b[0m | {text}", COLORS[index % COLORS.len()])
+            } else {
+                format!("{node} | {text}")
             };
             Ok(Outcome::new(line, text))
         };

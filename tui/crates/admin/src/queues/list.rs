@@ -73,7 +73,7 @@ impl Resource for Queues {
     }
 }
 
-/// A queue, combined from all groups. A partitioned queue has a partition (part) in each of several groups.
+/// A queue, combined from all groups. A partitioned queue has a partition in each of several groups.
 #[derive(Clone, Debug, Default)]
 pub struct Queue {
     pub name: String,

@@ -84,14 +84,26 @@ pub(super) fn job(payload: String) -> NewJob {
     NewJob { handler: HANDLER.into(), payload: payload.into(), ..NewJob::default() }
 }
 
+/// The sequence number to use for a call in a session.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Sequence {
+    Next,
+    RepeatLatest,
+    Exactly(u64),
+}
+
 /// A reply formatted as text, so that replies can be compared.
 type Reply = Result<String, Status>;
 
 impl Clients {
     pub(super) fn new(runtime: Handle, credentials: ClusterCredentials) -> Clients {
         let (running, ended) = mpsc::channel();
-        let (responses, calls, nodes) = (Arc::default(), BTreeMap::new(), BTreeMap::new());
-        let (sent, requests, running) = (0, Vec::new(), Some(running));
+        let responses = Arc::default();
+        let calls = BTreeMap::new();
+        let nodes = BTreeMap::new();
+        let sent = 0;
+        let requests = Vec::new();
+        let running = Some(running);
         Clients { runtime, credentials, responses, sent, requests, calls, nodes, running, ended }
     }
 
@@ -137,7 +149,8 @@ impl Clients {
     fn send(&mut self, request: impl Future<Output = Reply> + Send + 'static) {
         self.sent += 1;
         self.requests.push(self.sent);
-        let (number, responses) = (self.sent, Arc::clone(&self.responses));
+        let number = self.sent;
+        let responses = Arc::clone(&self.responses);
         self.runtime.spawn(async move {
             let answer = answer(request.await);
             responses.lock().expect("no holder panics").answers.insert(number, (answer, Instant::now()));
@@ -153,7 +166,8 @@ impl Clients {
     }
 
     pub(super) fn open_session(&mut self, api: &str, name: &str) {
-        let (name, responses) = (name.to_owned(), Arc::clone(&self.responses));
+        let name = name.to_owned();
+        let responses = Arc::clone(&self.responses);
         self.calls.insert(name.clone(), 0);
         self.responses().sessions.remove(&name);
         let node = self.node(api);
@@ -165,15 +179,16 @@ impl Clients {
     }
 
     /// Submits a job in the session of the client `name`. Returns false if the session isn't open yet.
-    ///
-    /// `again` selects the sequence number: `None` makes a new call, `Some(None)` repeats the latest call, and
-    /// `Some(Some(seq))` uses the number `seq`.
-    pub(super) fn call(&mut self, api: &str, name: &str, again: Option<Option<u64>>) -> Result<bool, String> {
+    pub(super) fn call(&mut self, api: &str, name: &str, sequence: Sequence) -> Result<bool, String> {
         let Some(calls) = self.calls.get_mut(name) else { return Err(format!("{name} has no session")) };
         let Some(id) = self.responses.lock().expect("no holder panics").sessions.get(name).copied() else {
             return Ok(false);
         };
-        let seq = again.map_or(*calls + 1, |seq| seq.unwrap_or(*calls));
+        let seq = match sequence {
+            Sequence::Next => *calls + 1,
+            Sequence::RepeatLatest => *calls,
+            Sequence::Exactly(seq) => seq,
+        };
         if seq == 0 || seq > *calls + 1 {
             return Err(format!("{name} has made {calls} calls"));
         }
@@ -184,7 +199,8 @@ impl Clients {
 
     /// Claims one job for the worker `name`, and remembers the lease for a later [`Clients::ack`].
     pub(super) fn claim(&mut self, api: &str, name: &str, lease_ms: u64) {
-        let (name, responses) = (name.to_owned(), Arc::clone(&self.responses));
+        let name = name.to_owned();
+        let responses = Arc::clone(&self.responses);
         self.responses().leases.remove(&name);
         let handlers = vec![HANDLER.to_owned()];
         let claim = ClaimRequest { worker: name.clone(), handlers, max_jobs: 1, lease_ms, ..ClaimRequest::default() };

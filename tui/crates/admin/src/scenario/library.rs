@@ -130,10 +130,9 @@ pub fn find(wanted: &str) -> Result<Entry, Failure> {
     let exact = |entry: &Entry| entry.name == wanted || entry.number.to_string() == wanted;
     let prefix_matches: Vec<usize> =
         (0..lessons.len()).filter(|index| lessons[*index].name.starts_with(wanted)).collect();
-    let found = lessons.iter().position(exact).or(if let [one] = prefix_matches[..] { Some(one) } else { None });
-    match found {
-        Some(index) => Ok(lessons.swap_remove(index)),
-        None => Err(format!("no lesson {wanted:?}: `raftdeck learn` lists them").into()),
+    match (lessons.iter().position(exact), &prefix_matches[..]) {
+        (Some(index), _) | (None, &[index]) => Ok(lessons.swap_remove(index)),
+        (None, _) => Err(format!("no lesson {wanted:?}: `raftdeck learn` lists them").into()),
     }
 }
 

@@ -75,7 +75,8 @@ pub struct Running {
 
 impl Interrupt {
     pub fn new() -> (Interrupt, Running) {
-        let (interrupted, (ended, has_ended)) = (Arc::new(AtomicBool::new(false)), mpsc::channel());
+        let interrupted = Arc::new(AtomicBool::new(false));
+        let (ended, has_ended) = mpsc::channel();
         (Interrupt { interrupted: Arc::clone(&interrupted), has_ended }, Running { interrupted, _ended: ended })
     }
 }

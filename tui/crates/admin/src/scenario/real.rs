@@ -32,7 +32,7 @@ use raftdeck_shared::{
 use tokio::{runtime::Handle, task::AbortHandle};
 
 use super::{
-    clients::{self, Clients},
+    clients::{self, Clients, Sequence},
     host::RealHost,
 };
 use crate::{
@@ -45,7 +45,6 @@ use crate::{
 /// The label on the faults that we inject, which consoles show as their origin.
 const LABEL: &str = "scenario";
 
-/// How often to poll the nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(30);
 
 /// A node counts as down if it doesn't respond for this long. A node that has exited refuses connections immediately.
@@ -197,7 +196,8 @@ impl Real {
     fn current_target(&self) -> Result<Target, Stop> {
         match &self.target.directory {
             Some(_) => {
-                let (caller, credentials) = (self.target.caller.clone(), self.target.credentials.clone());
+                let caller = self.target.caller.clone();
+                let credentials = self.target.credentials.clone();
                 Ok(Target { caller, credentials, ..Target::of_directory(&self.directory("scenario")?) })
             }
             None => Ok(self.target.clone()),
@@ -243,16 +243,18 @@ impl Real {
             }
             Request::Read => self.clients.read(&api),
             Request::Session(name) => self.clients.open_session(&api, name),
-            Request::Call(name) => self.when_answered(|clients| clients.call(&api, name, None))?,
-            Request::Again(name, seq) => self.when_answered(|clients| clients.call(&api, name, Some(*seq)))?,
+            Request::Call(name) => self.when_answered(|clients| clients.call(&api, name, Sequence::Next))?,
+            Request::Again(name, seq) => {
+                let sequence = seq.map_or(Sequence::RepeatLatest, Sequence::Exactly);
+                self.when_answered(|clients| clients.call(&api, name, sequence))?;
+            }
             Request::Claim(name, lease_ms) => self.clients.claim(&api, name, *lease_ms),
             Request::Ack(name) => self.when_answered(|clients| clients.ack(&api, name))?,
             Request::Transfer(target) => self.clients.transfer(api, target.0),
             Request::Compact => self.clients.compact(api),
             Request::Add { node: new, learner } => {
                 let name = new.to_string();
-                let words = ["add", &name, "--learner"];
-                let command = operate(&words[..if *learner { 3 } else { 2 }])?;
+                let command = if *learner { operate(&["add", &name, "--learner"])? } else { operate(&["add", &name])? };
                 self.clients.operate(command, self.current_target()?);
             }
             Request::Remove(old) => {
@@ -264,7 +266,6 @@ impl Real {
         Ok(())
     }
 
-    /// Returns a node's last log index.
     fn last_index(&mut self, node: NodeId) -> Option<u64> {
         self.nodes().get(&node)?.as_ref().map(|status| status.last)
     }
@@ -356,7 +357,8 @@ impl Real {
             Condition::Loss(percent) => self.conditions.loss_ppm = u32::from(percent) * 10_000,
             Condition::Duplicate(percent) => self.conditions.duplicate_ppm = u32::from(percent) * 10_000,
             Condition::Delay(minimum, maximum) => {
-                (self.conditions.delay_ms, self.conditions.jitter_ms) = (ms(minimum), ms(maximum - minimum));
+                self.conditions.delay_ms = ms(minimum);
+                self.conditions.jitter_ms = ms(maximum - minimum);
             }
             Condition::Replay(_) => return Err(unexpected("only the simulator can do this")),
         }
@@ -371,12 +373,15 @@ impl Real {
     fn cut(&self, left: &[NodeId], right: &[NodeId], one_way: bool) -> Result<(), Stop> {
         let snapshot = self.snapshot();
         let names = |side: &[NodeId]| snapshot.names(side, ",");
-        let (left, right) = (names(left), names(right));
+        let left = names(left);
+        let right = names(right);
         let mut words = vec!["cut", &left];
         if !right.is_empty() {
             words.extend(["/", &right]);
         }
-        words.extend(one_way.then_some("--one-way"));
+        if one_way {
+            words.push("--one-way");
+        }
         words.extend(["--for", "10m"]);
         self.operate(&words)
     }
@@ -386,7 +391,7 @@ impl Real {
         if let Some((_, load)) = self.load.take() {
             load.abort();
         }
-        // `interval` is the interval between submits. The division fails if `jobs` is zero, which leaves the load stopped.
+        //  The division fails if `jobs` is zero, which leaves the load stopped.
         let Some(interval) = Duration::from_secs(1).checked_div(u32::try_from(jobs).unwrap_or(u32::MAX)) else {
             return Ok(());
         };
@@ -430,7 +435,8 @@ impl World for Real {
     type Host = RealHost;
 
     fn host(&mut self, node: NodeId) -> Result<RealHost, Stop> {
-        let (api, credentials) = (self.api(node)?, &self.target.credentials);
+        let api = self.api(node)?;
+        let credentials = &self.target.credentials;
         let connected = credentials.channel(&api).and_then(|channel| Ok((channel, credentials.keys([api])?)));
         let (channel, keys) = connected.map_err(|error| unexpected(error.to_string()))?;
         Ok(RealHost { runtime: self.runtime.clone(), channel, keys: keys.without_waiting(), started: self.started })

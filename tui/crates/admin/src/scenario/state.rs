@@ -43,9 +43,11 @@ impl State {
     pub fn of(player: &mut Player<Real>) -> State {
         let mark = player.mark();
         let world = &mut player.world;
-        let (load, clients) = (world.load_rate(), world.clients.mark());
+        let load = world.load_rate();
+        let clients = world.clients.mark();
         let state = State::of_nodes(&world.nodes());
-        State { jobs: state.jobs.filter(|_| load == 0), load, clients, mark, ..state }
+        let jobs = if load == 0 { state.jobs } else { None };
+        State { jobs, load, clients, mark, ..state }
     }
 
     fn of_nodes(nodes: &Nodes) -> State {

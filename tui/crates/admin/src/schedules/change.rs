@@ -291,8 +291,8 @@ async fn change(
     send(context, previewed, request).await
 }
 
-/// Sends the request. `previewed` is the definition that the preview was based on. If the user confirmed that preview and
-/// the schedule has changed since, this fails instead.
+/// Sends the request. `previewed` is the definition that the preview was based on. If the user confirmed that preview
+/// and the schedule has changed since, this fails instead.
 async fn send(
     context: &Context,
     previewed: Option<Definition>,

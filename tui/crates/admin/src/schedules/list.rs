@@ -166,7 +166,8 @@ impl Schedule {
 
 /// Describes the schedule's last job if it has an error, is blocked or suspended, or belongs to a replaced definition.
 fn describe_last_job_problem(status: &ScheduleStatus) -> Option<String> {
-    let (id, state) = (status.last_job?, states::from_number(status.last_state)?);
+    let id = status.last_job?;
+    let state = states::from_number(status.last_state)?;
     let is_stuck = matches!(state, JobState::Blocked | JobState::Suspended);
     let error = (!status.last_error.is_empty())
         .then(|| format!(" (attempt {}: {})", status.last_attempt, plain(&status.last_error)));
@@ -179,6 +180,6 @@ fn describe_last_job_problem(status: &ScheduleStatus) -> Option<String> {
     } else {
         ""
     };
-    (is_stuck || status.last_superseded || error.is_some())
-        .then(|| format!("job {id} is {state}{}{consequence}", error.unwrap_or_default()))
+    let has_problem = is_stuck || status.last_superseded || error.is_some();
+    has_problem.then(|| format!("job {id} is {state}{}{consequence}", error.unwrap_or_default()))
 }

@@ -14,7 +14,6 @@ use crate::{
     failure::Failure,
 };
 
-/// The result of looking up a schedule by name.
 #[derive(Debug)]
 pub(super) enum ScheduleLookup {
     Schedule(Box<wire::ScheduleStatus>),

@@ -22,7 +22,7 @@ use crate::{
     list::Reader,
 };
 
-/// A request, and what the cluster says about it.
+/// A request, with what we read from the cluster in order to plan and preview it.
 #[derive(Debug)]
 pub struct Facts {
     request: wire::ChangeUserRequest,
