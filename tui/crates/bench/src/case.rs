@@ -9,7 +9,7 @@ use crate::args::{Growth, Workload};
 pub(crate) const CLIENTS_DEFAULT: u16 = 64;
 
 /// The number of clients for w2 and w4.
-pub(crate) const CLIENTS_OF_BULKS_AND_KILLS: u16 = 16;
+pub(crate) const BULK_AND_KILL_CLIENTS: u16 = 16;
 
 /// The number of producers for w3, and also the number of workers.
 pub(crate) const PRODUCERS: u16 = 64;
@@ -52,7 +52,7 @@ pub(crate) enum Load {
     /// w1 and w2: submit this many jobs per request.
     Submit { batch: u16 },
     /// w3: run jobs to completion, with at most `depth` unfinished at a time.
-    Life { depth: u32 },
+    EndToEnd { depth: u32 },
     /// w4: submit jobs while the leader is killed.
     Kill,
 }

@@ -15,7 +15,7 @@ use crate::{CALL_TIMEOUT, Error};
 pub(crate) const LEASE_MS: u64 = 10_000;
 
 /// The number of jobs per claim when draining a queue.
-const REST: u32 = 200;
+const DRAIN_JOBS_PER_CLAIM: u32 = 200;
 
 /// Builds a claim for jobs with the same queue and handler as `job`.
 pub(crate) fn claim(job: &NewJob, max_jobs: u32, wait_ms: u64) -> ClaimRequest {
@@ -32,9 +32,9 @@ pub(crate) fn claim(job: &NewJob, max_jobs: u32, wait_ms: u64) -> ClaimRequest {
 }
 
 /// Completes all jobs that are left in the same queue as `job`.
-pub(crate) async fn complete_rest(clients: &[Arc<Client>], job: &NewJob) -> Result<(), Error> {
-    let claim = claim(job, REST, 0);
-    let each = clients.iter().map(async |client| -> Result<(), Error> {
+pub(crate) async fn drain_queue(clients: &[Arc<Client>], job: &NewJob) -> Result<(), Error> {
+    let claim = claim(job, DRAIN_JOBS_PER_CLAIM, 0);
+    let drains = clients.iter().map(async |client| -> Result<(), Error> {
         loop {
             let jobs = client.claim(claim.clone()).await?.jobs;
             if jobs.is_empty() {
@@ -46,5 +46,5 @@ pub(crate) async fn complete_rest(clients: &[Arc<Client>], job: &NewJob) -> Resu
             client.ack_all(acks, CALL_TIMEOUT).await?;
         }
     });
-    join_all(each).await.into_iter().collect()
+    join_all(drains).await.into_iter().collect()
 }

@@ -31,16 +31,16 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 /// The jobs that have yet to be submitted.
 #[derive(Debug)]
-struct Rest {
+struct RemainingJobs {
     left: AtomicU64,
     bulk: u64,
 }
 
-impl Rest {
+impl RemainingJobs {
     /// Chooses the largest bulk size that stays within the limits on both bytes and jobs.
-    fn new(jobs: u64, payload_bytes: usize) -> Rest {
+    fn new(jobs: u64, payload_bytes: usize) -> RemainingJobs {
         let by_bytes = BULK_BYTES_MAX.checked_div(payload_bytes).unwrap_or(BULK_JOBS_MAX);
-        Rest { left: AtomicU64::new(jobs), bulk: by_bytes.clamp(1, BULK_JOBS_MAX) as u64 }
+        RemainingJobs { left: AtomicU64::new(jobs), bulk: by_bytes.clamp(1, BULK_JOBS_MAX) as u64 }
     }
 
     /// Returns the size of the next bulk, or `None` when no jobs are left.
@@ -66,11 +66,11 @@ pub(crate) async fn fill(case: &Case, cluster: &dyn Cluster) -> Result<(), Error
         Existing::Waiting(_) => NewJob { handler: WAITING_HANDLER.to_owned(), ..cluster::job(case) },
         Existing::Finished(_) => cluster::job(case),
     };
-    let rest = Rest::new(jobs, case.payload_bytes);
+    let remaining = RemainingJobs::new(jobs, case.payload_bytes);
     let filled = AtomicU64::new(0);
     let clients = cluster::clients(cluster, CLIENTS)?;
-    let each = clients.iter().map(async |client| -> Result<(), Error> {
-        while let Some(bulk) = rest.next() {
+    let submitters = clients.iter().map(async |client| -> Result<(), Error> {
+        while let Some(bulk) = remaining.next() {
             client.submit_bulk(vec![job.clone(); bulk], CALL_TIMEOUT).await?;
             if matches!(case.existing, Existing::Finished(_)) {
                 complete(client, &job, bulk).await?;
@@ -79,14 +79,14 @@ pub(crate) async fn fill(case: &Case, cluster: &dyn Cluster) -> Result<(), Error
         }
         Ok(())
     });
-    let begun = Instant::now();
-    let mut filling = std::pin::pin!(try_join_all(each));
+    let started_at = Instant::now();
+    let mut filling = std::pin::pin!(try_join_all(submitters));
     loop {
-        let ended = tokio::time::timeout(PROGRESS_EVERY, &mut filling).await;
+        let result = tokio::time::timeout(PROGRESS_EVERY, &mut filling).await;
         eprintln!("preparing: {} of {jobs} {state} jobs", filled.load(Ordering::Relaxed));
-        if let Ok(ended) = ended {
-            eprintln!("preparing: took {:.1} s", begun.elapsed().as_secs_f64());
-            return ended.map(drop);
+        if let Ok(result) = result {
+            eprintln!("preparing: took {:.1} s", started_at.elapsed().as_secs_f64());
+            return result.map(drop);
         }
     }
 }
@@ -118,8 +118,8 @@ mod tests {
     #[test]
     fn bulks_have_the_largest_size_and_cover_all_jobs() {
         let bulks = |jobs, payload_bytes| {
-            let rest = Rest::new(jobs, payload_bytes);
-            std::iter::from_fn(|| rest.next()).collect::<Vec<_>>()
+            let remaining = RemainingJobs::new(jobs, payload_bytes);
+            std::iter::from_fn(|| remaining.next()).collect::<Vec<_>>()
         };
         assert_eq!(bulks(2_500, 200), [1_000, 1_000, 500]);
         assert_eq!(bulks(2_000, 0), [1_000, 1_000]);

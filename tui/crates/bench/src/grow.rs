@@ -21,14 +21,14 @@ use crate::{
     args::{Args, Growth, Workload},
     case::{CLIENTS_DEFAULT, Case, DEPTH_DEFAULT, Existing, Load, NODES_DEFAULT, PRODUCERS},
     memory::median,
-    report::{Measured, Report, time},
-    usage::OWN,
+    report::{Measured, Report, format_latency},
+    usage::BENCH_PROCESS,
 };
 
 const PAYLOAD_BYTES: usize = 200;
 
 /// Width of the longest bar.
-const BAR: usize = 40;
+const BAR_CELLS: usize = 40;
 
 /// A table of `--grow`.
 #[derive(Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub struct Table {
 }
 
 /// Returns the default values of a table, and the smallest and largest value that it accepts.
-fn points(growth: Growth) -> (&'static [u64], u64, u64) {
+fn point_range(growth: Growth) -> (&'static [u64], u64, u64) {
     match growth {
         Growth::Payload => (&[16, 200, 4 << 10, 64 << 10], 0, 1 << 20),
         Growth::Nodes => (&[1, 3, 5, 7], 1, 63),
@@ -56,18 +56,18 @@ pub(crate) fn tables(args: &Args) -> Result<Vec<Table>, String> {
         return Err("--points needs a single table in --grow".to_owned());
     }
     let table = |&growth: &Growth| {
-        let (default, minimum, maximum) = points(growth);
+        let (default, minimum, maximum) = point_range(growth);
         if let Some(point) = args.points.iter().find(|point| !(minimum..=maximum).contains(*point)) {
             return Err(format!("--points {point}: {} is not in {minimum}..={maximum}", growth.name()));
         }
         let points = if args.points.is_empty() { default } else { &args.points };
-        Ok(Table { growth, cases: points.iter().map(|&point| case(args, growth, point)).collect() })
+        Ok(Table { growth, cases: points.iter().map(|&point| row_case(args, growth, point)).collect() })
     };
     args.grow.iter().map(table).collect()
 }
 
 /// Returns the case for a row. The caller has checked that `point` is in range, so it fits its type.
-fn case(args: &Args, growth: Growth, point: u64) -> Case {
+fn row_case(args: &Args, growth: Growth, point: u64) -> Case {
     let submits = Case {
         keys: None,
         groups: 1,
@@ -85,9 +85,9 @@ fn case(args: &Args, growth: Growth, point: u64) -> Case {
         limits: false,
         existing: Existing::Waiting(0),
     };
-    let lives = |existing| Case {
+    let end_to_end = |existing| Case {
         workload: Workload::W3,
-        load: Load::Life { depth: DEPTH_DEFAULT },
+        load: Load::EndToEnd { depth: DEPTH_DEFAULT },
         clients: PRODUCERS,
         existing,
         ..submits.clone()
@@ -96,8 +96,8 @@ fn case(args: &Args, growth: Growth, point: u64) -> Case {
         Growth::Payload => Case { payload_bytes: usize::try_from(point).expect("at most 1 MiB"), ..submits },
         Growth::Nodes => Case { nodes: u8::try_from(point).expect("at most 63"), ..submits },
         Growth::Clients => Case { clients: u16::try_from(point).expect("at most 1000"), ..submits },
-        Growth::Depth => lives(Existing::Waiting(point)),
-        Growth::History => lives(Existing::Finished(point)),
+        Growth::Depth => end_to_end(Existing::Waiting(point)),
+        Growth::History => end_to_end(Existing::Finished(point)),
         Growth::Memory => Case { existing: Existing::Waiting(point), ..submits },
     }
 }
@@ -132,7 +132,7 @@ struct Measurement {
 
 impl Measurement {
     fn new(point: u64, report: &Report) -> Measurement {
-        let nodes = report.rss_bytes.iter().filter(|(name, _)| *name != OWN).map(|(_, bytes)| *bytes);
+        let nodes = report.rss_bytes.iter().filter(|(name, _)| *name != BENCH_PROCESS).map(|(_, bytes)| *bytes);
         let Report { rate, p50_us, p99_us, errors, .. } = *report;
         Measurement { point, rate, p50_us, p99_us, errors, node_mib: median(nodes) >> 20 }
     }
@@ -143,8 +143,8 @@ fn format_rows(growth: Growth, rows: &[Measurement]) -> String {
     let head = [growth.name(), "jobs/s", "p50", "p99", "errors", "MiB/node"];
     let mut lines = vec![head.map(|word| format!("{word:>10}")).join(" ")];
     lines.extend(rows.iter().map(|Measurement { point, rate, p50_us, p99_us, errors, node_mib }| {
-        let bar = "#".repeat((rate / maximum * BAR as f64).round() as usize);
-        let (p50, p99) = (time(*p50_us), time(*p99_us));
+        let bar = "#".repeat((rate / maximum * BAR_CELLS as f64).round() as usize);
+        let (p50, p99) = (format_latency(*p50_us), format_latency(*p99_us));
         let line = format!("{point:>10} {rate:>10.0} {p50:>10} {p99:>10} {errors:>10} {node_mib:>10}  {bar}");
         line.trim_end().to_owned()
     }));

@@ -14,10 +14,10 @@ use crate::{
     Error,
     case::Case,
     cluster::{self, Cluster},
+    pacer::Pacer,
     submit::submit,
     tally::Tally,
-    turns::Turns,
-    window::{Outcome, accepted, ended, watch},
+    window::{Outcome, check_accepted, join_clients, observe_window},
 };
 
 /// The leader is killed after the warm-up and the window. Rate and latencies are measured during the window.
@@ -40,19 +40,19 @@ const POLL_EVERY: Duration = Duration::from_millis(20);
 pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster) -> Result<Outcome, Error> {
     let job = cluster::job(case);
     let clients = cluster::clients(cluster, case.clients)?;
-    accepted(&clients[0], &job).await?;
+    check_accepted(&clients[0], &job).await?;
     let start = Instant::now();
     let tally = Arc::new(Tally::with_answers(start + WARM_UP..start + WARM_UP + WINDOW));
-    let turns = Turns::start(None);
+    let pacer = Pacer::start(None);
     let mut load = JoinSet::new();
     for client in clients {
-        load.spawn(submit(client, job.clone(), 1, ANSWER_TIMEOUT, Arc::clone(&turns), Arc::clone(&tally)));
+        load.spawn(submit(client, job.clone(), 1, ANSWER_TIMEOUT, Arc::clone(&pacer), Arc::clone(&tally)));
     }
-    let outcome = watch(case, cluster, &tally).await;
+    let outcome = observe_window(case, cluster, &tally).await;
     let (name, killed) = cluster.kill_leader().await?;
-    recovered(&tally, killed).await;
-    turns.stop();
-    ended(load, &tally).await;
+    wait_for_recovery(&tally, killed).await;
+    pacer.stop();
+    join_clients(load, &tally).await;
     let counts = tally.counts();
     let gap = longest_pause(counts.answers.as_deref().unwrap_or_default(), killed);
     let gap = gap.ok_or_else(|| format!("no answer within {} s after {name} was killed", RECOVERY_MAX.as_secs()))?;
@@ -62,7 +62,7 @@ pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster) -> Result<Outcom
 }
 
 /// Waits until the cluster answers without long gaps, for at most [`RECOVERY_MAX`].
-async fn recovered(tally: &Tally, killed: Instant) {
+async fn wait_for_recovery(tally: &Tally, killed: Instant) {
     let mut last_pause = killed;
     while killed.elapsed() < RECOVERY_MAX && last_pause.elapsed() < RECOVERED_AFTER {
         tokio::time::sleep(POLL_EVERY).await;

@@ -18,7 +18,7 @@
 //! - In a *closed loop* (the default), a client waits for each answer before it sends the next request. A stalled
 //!   cluster then gets fewer requests, so the latencies understate what callers with a fixed schedule would see. In an
 //!   *open loop* (`--rate`), each request is due at a fixed time. Its latency counts from then, even if no client was
-//!   free (`turns`).
+//!   free (`pacer`).
 //! - Each repetition has its own queue, and each case has its own temporary cluster.
 //! - With several repetitions, we report the one with the median rate in full, and list the rates of all. Errors and
 //!   lost jobs are summed over all repetitions.
@@ -35,19 +35,19 @@ mod args;
 mod case;
 mod claim;
 mod cluster;
+mod end_to_end;
 mod error;
 mod fill;
 mod grow;
 mod kill;
-mod life;
 mod limits;
 mod memory;
+mod pacer;
 mod plan;
 mod prefetch;
 mod report;
 mod submit;
 mod tally;
-mod turns;
 mod usage;
 mod window;
 
@@ -79,7 +79,7 @@ pub async fn measure(case: &Case, cluster: &dyn Cluster) -> Result<Measured, Err
     for _ in 0..case.repeat {
         outcomes.push(match case.load {
             Load::Submit { batch } => submit::measure(case, cluster, batch).await?,
-            Load::Life { depth } => life::measure(case, cluster, depth).await?,
+            Load::EndToEnd { depth } => end_to_end::measure(case, cluster, depth).await?,
             Load::Kill => kill::measure(case, cluster).await?,
         });
     }

@@ -15,7 +15,7 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 use crate::{Error, cluster::Cluster};
 
 /// How long each measurement runs.
-const LENGTH: Duration = Duration::from_secs(1);
+const MEASURE_FOR: Duration = Duration::from_secs(1);
 
 /// The size of each append, like that of a small log entry.
 const APPEND_BYTES: usize = 200;
@@ -46,8 +46,8 @@ fn fsync_us(dir: &Path) -> Result<f64, Error> {
     let mut file = OpenOptions::new().create_new(true).append(true).open(&path).map_err(failed)?;
     // Unlink the file at once. We keep writing through the open handle, and leave nothing behind if we are killed.
     let removed = std::fs::remove_file(&path);
-    let mut times = nanoseconds();
-    let end = Instant::now() + LENGTH;
+    let mut times = nanosecond_histogram();
+    let end = Instant::now() + MEASURE_FOR;
     while Instant::now() < end {
         let start = Instant::now();
         file.write_all(&[b'x'; APPEND_BYTES]).and_then(|()| file.sync_data()).map_err(failed)?;
@@ -60,8 +60,8 @@ fn fsync_us(dir: &Path) -> Result<f64, Error> {
 async fn round_trip_us(cluster: &dyn Cluster) -> Result<f64, Error> {
     let address = cluster.addresses().into_iter().next().unwrap_or_default();
     let mut health = HealthClient::new(cluster.credentials().channel(&address)?);
-    let mut times = nanoseconds();
-    let end = Instant::now() + LENGTH;
+    let mut times = nanosecond_histogram();
+    let end = Instant::now() + MEASURE_FOR;
     while Instant::now() < end {
         let start = Instant::now();
         let answer = health.check(HealthCheckRequest { service: String::new() }).await;
@@ -71,7 +71,7 @@ async fn round_trip_us(cluster: &dyn Cluster) -> Result<f64, Error> {
     Ok(median_us(&times))
 }
 
-fn nanoseconds() -> Histogram<u64> {
+fn nanosecond_histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(100, 10_000_000_000, 3).expect("valid bounds")
 }
 

@@ -14,14 +14,14 @@ use crate::{
     case::Case,
     cluster::Cluster,
     fill,
-    usage::{OWN, Usage},
+    usage::{BENCH_PROCESS, Usage},
 };
 
 /// The number of connections, spread over the nodes. This stays below the usual limit of 1024 open files.
 const CONNECTIONS: usize = 900;
 
 /// How long to let work in flight finish before we read the memory use.
-const CALM: Duration = Duration::from_secs(1);
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 /// Memory use in bytes, as the median over the nodes.
 #[derive(Debug, Serialize)]
@@ -39,13 +39,13 @@ pub struct Memory {
 
 /// Measures all three figures, using the case's waiting jobs.
 pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, jobs: u64) -> Result<Memory, Error> {
-    let idle = nodes_bytes(cluster).await?;
-    let connections = connections(cluster).await?;
-    let connected = nodes_bytes(cluster).await?;
+    let idle = resident_bytes_by_node(cluster).await?;
+    let connections = open_connections(cluster).await?;
+    let connected = resident_bytes_by_node(cluster).await?;
     drop(connections);
-    let before = nodes_bytes(cluster).await?;
+    let before = resident_bytes_by_node(cluster).await?;
     fill::fill(case, cluster).await?;
-    let after = nodes_bytes(cluster).await?;
+    let after = resident_bytes_by_node(cluster).await?;
     let per_node = CONNECTIONS / idle.len();
     Ok(Memory {
         grow: Growth::Memory,
@@ -55,8 +55,8 @@ pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, jobs: u64) -> Re
         jobs,
         connections: per_node,
         idle_node_bytes: median(idle.values().copied()),
-        connection_bytes: growth(&idle, &connected) / per_node as u64,
-        job_bytes: growth(&before, &after) / jobs.max(1),
+        connection_bytes: median_growth(&idle, &connected) / per_node as u64,
+        job_bytes: median_growth(&before, &after) / jobs.max(1),
     })
 }
 
@@ -71,7 +71,7 @@ impl fmt::Display for Memory {
 }
 
 /// Opens the connections, and uses each one once so that it is really established.
-async fn connections(cluster: &dyn Cluster) -> Result<Vec<HealthClient<raftdeck_shared::client::Channel>>, Error> {
+async fn open_connections(cluster: &dyn Cluster) -> Result<Vec<HealthClient<raftdeck_shared::client::Channel>>, Error> {
     let addresses = cluster.addresses();
     let mut open = Vec::with_capacity(CONNECTIONS);
     for address in addresses.iter().cycle().take(CONNECTIONS) {
@@ -84,10 +84,10 @@ async fn connections(cluster: &dyn Cluster) -> Result<Vec<HealthClient<raftdeck_
 }
 
 /// Returns the resident memory of each node, after a pause for work in flight.
-async fn nodes_bytes(cluster: &dyn Cluster) -> Result<BTreeMap<String, u64>, Error> {
-    tokio::time::sleep(CALM).await;
+async fn resident_bytes_by_node(cluster: &dyn Cluster) -> Result<BTreeMap<String, u64>, Error> {
+    tokio::time::sleep(SETTLE_TIME).await;
     let mut all = Usage::now(&cluster.pids()).rss_bytes();
-    all.remove(OWN);
+    all.remove(BENCH_PROCESS);
     if all.is_empty() {
         return Err(Error::Failed("the memory of the nodes is known only if they run on this machine".to_owned()));
     }
@@ -95,7 +95,7 @@ async fn nodes_bytes(cluster: &dyn Cluster) -> Result<BTreeMap<String, u64>, Err
 }
 
 /// Returns the median growth of the nodes that are in both samples; a node that shrank counts as 0.
-fn growth(before: &BTreeMap<String, u64>, after: &BTreeMap<String, u64>) -> u64 {
+fn median_growth(before: &BTreeMap<String, u64>, after: &BTreeMap<String, u64>) -> u64 {
     median(before.iter().filter_map(|(name, before)| Some(after.get(name)?.saturating_sub(*before))))
 }
 
@@ -115,7 +115,7 @@ mod tests {
         let sample = |each: &[(&str, u64)]| each.iter().map(|(name, b)| ((*name).to_owned(), *b)).collect();
         let before = sample(&[("n1", 10), ("n2", 20), ("n3", 30), ("n4", 5)]);
         let after = sample(&[("n1", 110), ("n2", 70), ("n3", 10)]);
-        assert_eq!(growth(&before, &after), 50, "100, 50, and n3 shrank");
+        assert_eq!(median_growth(&before, &after), 50, "100, 50, and n3 shrank");
         assert_eq!(median([3, 1].into_iter()), 1);
         assert_eq!(median(std::iter::empty()), 0);
     }

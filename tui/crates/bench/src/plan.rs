@@ -7,11 +7,9 @@ use raftdeck_types::limits::BULK_BYTES_MAX;
 
 use crate::{
     args::{Args, Workload},
-    case::{
-        CLIENTS_DEFAULT, CLIENTS_OF_BULKS_AND_KILLS, Case, DEPTH_DEFAULT, Existing, Load, NODES_DEFAULT, PRODUCERS,
-    },
+    case::{BULK_AND_KILL_CLIENTS, CLIENTS_DEFAULT, Case, DEPTH_DEFAULT, Existing, Load, NODES_DEFAULT, PRODUCERS},
+    end_to_end::STAMP_BYTES,
     grow::{self, Table},
-    life::STAMP_BYTES,
 };
 
 const BATCH_DEFAULT: u16 = 100;
@@ -41,9 +39,9 @@ pub fn plan(args: &Args, running: bool) -> Result<Plan, String> {
     for &workload in &args.workload {
         let (load, clients): (_, &[u16]) = match workload {
             Workload::W1 => (Load::Submit { batch: 1 }, clients_of_w1),
-            Workload::W2 => (Load::Submit { batch }, &[CLIENTS_OF_BULKS_AND_KILLS]),
-            Workload::W3 => (Load::Life { depth }, &[PRODUCERS]),
-            Workload::W4 => (Load::Kill, &[CLIENTS_OF_BULKS_AND_KILLS]),
+            Workload::W2 => (Load::Submit { batch }, &[BULK_AND_KILL_CLIENTS]),
+            Workload::W3 => (Load::EndToEnd { depth }, &[PRODUCERS]),
+            Workload::W4 => (Load::Kill, &[BULK_AND_KILL_CLIENTS]),
         };
         let repeat = if workload == Workload::W4 { args.kills } else { args.repeat };
         cases.extend(clients.iter().map(|&clients| Case {
@@ -159,7 +157,7 @@ pub(crate) mod tests {
             (W1, one, 1, 3),
             (W1, one, 1000, 3),
             (W2, Load::Submit { batch: 7 }, 16, 3),
-            (W3, Load::Life { depth: 1024 }, 64, 3),
+            (W3, Load::EndToEnd { depth: 1024 }, 64, 3),
             (W4, Load::Kill, 16, 9),
         ];
         assert_eq!(all.iter().map(summary).collect::<Vec<_>>(), expected);

@@ -9,8 +9,8 @@ use serde::Serialize;
 use crate::{
     args::{Growth, Workload},
     case::{Case, Load},
+    end_to_end::PREFETCH,
     kill,
-    life::PREFETCH,
     limits::Limits,
     memory::Memory,
     tally::Counts,
@@ -21,7 +21,7 @@ use crate::{
 const FSYNC: &str = "majority before every answer";
 
 /// Width of the longest bar.
-const BAR: u64 = 40;
+const BAR_CELLS: u64 = 40;
 
 /// The result of a case.
 #[derive(Debug, Serialize)]
@@ -113,9 +113,9 @@ struct Gaps {
 }
 
 impl Gaps {
-    fn of(outcomes: &[Outcome]) -> Option<Gaps> {
-        let gaps_ms: Vec<f64> = outcomes.iter().filter_map(|o| o.gap_ms).map(tenths).collect();
-        let order = ascending(&gaps_ms);
+    fn from_outcomes(outcomes: &[Outcome]) -> Option<Gaps> {
+        let gaps_ms: Vec<f64> = outcomes.iter().filter_map(|o| o.gap_ms).map(round_to_tenths).collect();
+        let order = sorted_indexes(&gaps_ms);
         let (first, last) = (*order.first()?, *order.last()?);
         let median = order[(order.len() - 1) / 2];
         Some(Gaps { gap_ms: gaps_ms[median], gap_min_ms: gaps_ms[first], gap_max_ms: gaps_ms[last], gaps_ms })
@@ -127,17 +127,17 @@ impl Report {
     /// and violations are summed. `outcomes` must not be empty.
     pub(crate) fn new(case: &Case, nodes: usize, limits: Option<Limits>, mut outcomes: Vec<Outcome>) -> Report {
         let seconds = match case.load {
-            Load::Submit { .. } | Load::Life { .. } => case.window,
+            Load::Submit { .. } | Load::EndToEnd { .. } => case.window,
             Load::Kill => kill::WINDOW,
         };
         let seconds = seconds.as_secs_f64();
-        let rates: Vec<f64> = outcomes.iter().map(|o| tenths(o.counts.in_window as f64 / seconds)).collect();
-        let total = |of: fn(&Outcome) -> Option<u64>| outcomes.iter().map(of).sum::<Option<u64>>();
+        let rates: Vec<f64> = outcomes.iter().map(|o| round_to_tenths(o.counts.in_window as f64 / seconds)).collect();
+        let total = |field: fn(&Outcome) -> Option<u64>| outcomes.iter().map(field).sum::<Option<u64>>();
         let (lost, done_twice, unsent) = (total(|o| o.lost), total(|o| o.done_twice), total(|o| o.unsent));
         let errors = outcomes.iter().map(|o| o.counts.errors).sum();
         let last_error = outcomes.iter().rev().find_map(|o| o.counts.last_error.clone());
-        let gaps = Gaps::of(&outcomes);
-        let order = ascending(&rates);
+        let gaps = Gaps::from_outcomes(&outcomes);
+        let order = sorted_indexes(&rates);
         let median = order[(order.len() - 1) / 2];
         let Outcome { counts: Counts { latency, .. }, cores, rss_bytes, .. } = outcomes.swap_remove(median);
         Report {
@@ -158,10 +158,10 @@ impl Report {
             nodes,
             batch: match case.load {
                 Load::Submit { batch } => batch,
-                Load::Life { .. } | Load::Kill => 1,
+                Load::EndToEnd { .. } | Load::Kill => 1,
             },
             depth: match case.load {
-                Load::Life { depth } => Some(depth),
+                Load::EndToEnd { depth } => Some(depth),
                 Load::Submit { .. } | Load::Kill => None,
             },
             open_loop_rate: case.rate,
@@ -181,7 +181,7 @@ impl Report {
 
     fn format(&self) -> String {
         let Report { workload, clients, payload, nodes, batch, seconds, .. } = self;
-        let what = match workload {
+        let load = match workload {
             Workload::W1 => format!("{clients} clients, one submit per request"),
             Workload::W2 => format!("{clients} clients, {batch} jobs per request"),
             Workload::W3 => {
@@ -192,20 +192,20 @@ impl Report {
             }
             Workload::W4 => format!("{clients} clients, one submit per request, leader killed {} times", self.repeat),
         };
-        let pace = match self.open_loop_rate {
+        let loop_mode = match self.open_loop_rate {
             None => "closed loop".to_owned(),
             Some(rate) => format!("open loop, {rate} requests/s, unsent {}", self.unsent.unwrap_or_default()),
         };
         let mut lines = vec![
-            format!("{}: {what}", workload.name()),
-            format!("  {nodes} nodes, {payload} B, fsync: {}, {pace}, {seconds} s", self.fsync),
+            format!("{}: {load}", workload.name()),
+            format!("  {nodes} nodes, {payload} B, fsync: {}, {loop_mode}, {seconds} s", self.fsync),
             format!(
                 "  {:.0} jobs/s, p50 {}, p99 {}, p99.9 {}, max {}, errors {}",
                 self.rate,
-                time(self.p50_us),
-                time(self.p99_us),
-                time(self.p999_us),
-                time(self.max_us),
+                format_latency(self.p50_us),
+                format_latency(self.p99_us),
+                format_latency(self.p999_us),
+                format_latency(self.max_us),
                 self.errors
             ),
         ];
@@ -232,38 +232,38 @@ impl Report {
         if let (Some(fsync), Some(round_trip)) = (self.fsync_us, self.round_trip_us) {
             lines.push(format!("  limits: fdatasync {fsync} us, round trip {round_trip} us (medians)"));
         }
-        lines.extend(bars(&self.latency));
+        lines.extend(histogram_lines(&self.latency));
         lines.join("\n")
     }
 }
 
 /// Draws a latency histogram in which each bucket is twice as wide as the previous one.
-fn bars(latency: &Histogram<u64>) -> Vec<String> {
+fn histogram_lines(latency: &Histogram<u64>) -> Vec<String> {
     let steps = latency.iter_log(1, 2.0).map(|step| (step.value_iterated_to(), step.count_since_last_iteration()));
     let steps: Vec<(u64, u64)> = steps.skip_while(|(_, count)| *count == 0).collect();
     let maximum = steps.iter().map(|(_, count)| *count).max().unwrap_or(0).max(1);
     let line = |&(to, count): &(u64, u64)| {
-        let bar = "#".repeat(usize::try_from((count * BAR).div_ceil(maximum)).unwrap_or(0));
+        let bar = "#".repeat(usize::try_from((count * BAR_CELLS).div_ceil(maximum)).unwrap_or(0));
         let share = count as f64 * 100.0 / latency.len().max(1) as f64;
-        format!("  up to {:>8} {bar:<40} {share:>5.1} %", time(to + 1))
+        format!("  up to {:>8} {bar:<40} {share:>5.1} %", format_latency(to + 1))
     };
     steps.iter().map(line).collect()
 }
 
 /// Returns the indexes of the values, sorted by ascending value.
-fn ascending(values: &[f64]) -> Vec<usize> {
-    let mut places: Vec<usize> = (0..values.len()).collect();
-    places.sort_by(|a, b| values[*a].total_cmp(&values[*b]));
-    places
+fn sorted_indexes(values: &[f64]) -> Vec<usize> {
+    let mut indexes: Vec<usize> = (0..values.len()).collect();
+    indexes.sort_by(|a, b| values[*a].total_cmp(&values[*b]));
+    indexes
 }
 
 /// Rounds to one decimal.
-fn tenths(value: f64) -> f64 {
+fn round_to_tenths(value: f64) -> f64 {
     (value * 10.0).round() / 10.0
 }
 
 /// Formats a duration in a suitable unit.
-pub(crate) fn time(us: u64) -> String {
+pub(crate) fn format_latency(us: u64) -> String {
     match us {
         0..1_000 => format!("{us} us"),
         1_000..1_000_000 => format!("{:.2} ms", us as f64 / 1e3),
@@ -309,7 +309,7 @@ mod tests {
 
     #[test]
     fn the_repetition_with_the_median_rate_is_reported_with_the_errors_of_all() {
-        let case = case(Workload::W3, Load::Life { depth: 64 }, 4);
+        let case = case(Workload::W3, Load::EndToEnd { depth: 64 }, 4);
         let outcomes = [(900, 90), (100, 10), (500, 50), (300, 30)].map(|(jobs, us)| outcome(jobs, us, None));
         let report = Report::new(&case, 3, None, outcomes.into());
         assert_eq!(report.rates, [450.0, 50.0, 250.0, 150.0]);
@@ -337,7 +337,7 @@ mod tests {
         for (us, times) in [(900, 30), (1500, 10)] {
             latency.record_n(us, times).unwrap();
         }
-        let bars = bars(&latency);
+        let bars = histogram_lines(&latency);
         assert_eq!(bars.len(), 2, "{bars:?}");
         assert_eq!(bars[0], format!("  up to  1.02 ms {}  75.0 %", "#".repeat(40)));
         assert_eq!(bars[1], format!("  up to  2.05 ms {:<40}  25.0 %", "#".repeat(14)));

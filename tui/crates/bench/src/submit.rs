@@ -11,11 +11,11 @@ use tokio::task::JoinSet;
 use crate::{
     CALL_TIMEOUT, Error,
     case::Case,
-    claim::complete_rest,
+    claim::drain_queue,
     cluster::{self, Cluster},
+    pacer::Pacer,
     tally::Tally,
-    turns::Turns,
-    window::{Outcome, accepted, ended, watch, window},
+    window::{Outcome, check_accepted, join_clients, observe_window, window},
 };
 
 /// How long a client pauses after a failed call.
@@ -26,41 +26,41 @@ pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, batch: u16) -> R
     let clients = cluster::clients(cluster, case.clients)?;
     let jobs = cluster::jobs(case, &clients[0]).await?;
     for job in &jobs {
-        accepted(&clients[0], job).await?;
+        check_accepted(&clients[0], job).await?;
     }
     let tally = Arc::new(Tally::new(window(case)));
-    let turns = Turns::start(case.rate);
+    let pacer = Pacer::start(case.rate);
     let mut load = JoinSet::new();
     for (client, job) in clients.iter().cloned().zip(jobs.iter().cycle()) {
-        load.spawn(submit(client, job.clone(), batch, CALL_TIMEOUT, Arc::clone(&turns), Arc::clone(&tally)));
+        load.spawn(submit(client, job.clone(), batch, CALL_TIMEOUT, Arc::clone(&pacer), Arc::clone(&tally)));
     }
-    let outcome = watch(case, cluster, &tally).await;
-    turns.stop();
-    ended(load, &tally).await;
-    let unsent = tally.unsent(turns.left_at(tally.window().end));
+    let outcome = observe_window(case, cluster, &tally).await;
+    pacer.stop();
+    join_clients(load, &tally).await;
+    let unsent = tally.record_unsent(pacer.unsent_at(tally.window().end));
     // On an existing cluster, clean up the jobs that we submitted.
     if cluster.data_dir().is_none() {
         for job in &jobs {
-            complete_rest(&clients, job).await?;
+            drain_queue(&clients, job).await?;
         }
     }
     Ok(Outcome { counts: tally.counts(), unsent: case.rate.map(|_| unsent), ..outcome })
 }
 
-/// Submits jobs until `turns` is stopped.
+/// Submits jobs until `pacer` is stopped.
 pub(crate) async fn submit(
     client: Arc<Client>,
     job: NewJob,
     batch: u16,
     timeout: Duration,
-    turns: Arc<Turns>,
+    pacer: Arc<Pacer>,
     tally: Arc<Tally>,
 ) {
-    while let Some(started) = turns.next().await {
+    while let Some(started) = pacer.next().await {
         match submit_one(&client, &job, batch, timeout).await {
-            Ok(()) => tally.answered(started, batch.into()),
+            Ok(()) => tally.record_answer(started, batch.into()),
             Err(error) => {
-                tally.failed(error.to_string());
+                tally.record_error(error.to_string());
                 tokio::time::sleep(PAUSE).await;
             }
         }

@@ -58,12 +58,12 @@ impl Tally {
         &self.window
     }
 
-    /// Counts an answer for this many jobs, whose request started at `begun`.
-    pub(crate) fn answered(&self, begun: Instant, jobs: u64) {
+    /// Counts an answer for this many jobs, whose request started at `started_at`.
+    pub(crate) fn record_answer(&self, started_at: Instant, jobs: u64) {
         let mut counts = self.counts.lock().expect("no holder panics");
         // Read the clock while we hold the lock, so that the answer times are in order.
         let now = Instant::now();
-        counts.add(&self.window, begun, now, jobs);
+        counts.add(&self.window, started_at, now, jobs);
         if let Some(answers) = &mut counts.answers {
             answers.push(now);
         }
@@ -71,20 +71,20 @@ impl Tally {
 
     /// Records the requests that were due but still unsent when the window ended, and returns their number. Their
     /// latency is recorded as the time they had waited by then.
-    pub(crate) fn unsent(&self, due: impl Iterator<Item = Instant>) -> u64 {
+    pub(crate) fn record_unsent(&self, due: impl Iterator<Item = Instant>) -> u64 {
         let mut counts = self.counts.lock().expect("no holder panics");
         let in_window = due.filter(|due| self.window.contains(due));
         in_window.map(|due| counts.record(self.window.end - due)).count() as u64
     }
 
-    pub(crate) fn failed(&self, why: String) {
+    pub(crate) fn record_error(&self, why: String) {
         let mut counts = self.counts.lock().expect("no holder panics");
         counts.errors += 1;
         counts.last_error = Some(why);
     }
 
     /// Returns the number of answered jobs and of errors so far.
-    pub(crate) fn so_far(&self) -> (u64, u64) {
+    pub(crate) fn totals(&self) -> (u64, u64) {
         let counts = self.counts.lock().expect("no holder panics");
         (counts.answered, counts.errors)
     }
@@ -100,13 +100,13 @@ impl Tally {
 }
 
 impl Counts {
-    fn add(&mut self, window: &Range<Instant>, begun: Instant, now: Instant, jobs: u64) {
+    fn add(&mut self, window: &Range<Instant>, started_at: Instant, now: Instant, jobs: u64) {
         self.answered += jobs;
         if window.contains(&now) {
             self.in_window += jobs;
         }
-        if window.contains(&begun) {
-            self.record(now - begun);
+        if window.contains(&started_at) {
+            self.record(now - started_at);
         }
     }
 
@@ -126,8 +126,8 @@ mod tests {
         let at = |ms: u64| start + Duration::from_millis(ms);
         let window = at(1000)..at(2000);
         let mut counts = Tally::new(window.clone()).counts();
-        for (begun, now) in [(0, 500), (900, 1100), (1100, 1200), (1900, 2400), (2000, 2001)] {
-            counts.add(&window, at(begun), at(now), 2);
+        for (started_at, now) in [(0, 500), (900, 1100), (1100, 1200), (1900, 2400), (2000, 2001)] {
+            counts.add(&window, at(started_at), at(now), 2);
         }
         assert_eq!((counts.answered, counts.in_window), (10, 4));
         assert_eq!(counts.latency.len(), 2, "started at 1100 and at 1900");
@@ -140,7 +140,7 @@ mod tests {
         let start = Instant::now();
         let at = |ms: u64| start + Duration::from_millis(ms);
         let tally = Tally::new(at(1000)..at(2000));
-        assert_eq!(tally.unsent([at(999), at(1000), at(1750), at(2000)].into_iter()), 2);
+        assert_eq!(tally.record_unsent([at(999), at(1000), at(1750), at(2000)].into_iter()), 2);
         let latency = tally.counts().latency;
         assert_eq!(latency.len(), 2);
         assert!(latency.equivalent(latency.min(), 250_000) && latency.equivalent(latency.max(), 1_000_000));

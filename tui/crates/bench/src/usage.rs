@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Instant};
 use raftdeck_shared::system;
 
 /// The name under which this process is listed beside the nodes.
-pub(crate) const OWN: &str = "bench";
+pub(crate) const BENCH_PROCESS: &str = "bench";
 
 /// A sample of all processes.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(crate) struct Usage {
 impl Usage {
     /// Samples this process and the nodes.
     pub(crate) fn now(nodes: &BTreeMap<String, u32>) -> Usage {
-        let own = (OWN.to_owned(), std::process::id());
+        let own = (BENCH_PROCESS.to_owned(), std::process::id());
         let all = || nodes.iter().map(|(name, pid)| (name.clone(), *pid)).chain([own.clone()]);
         Usage {
             at: Instant::now(),

@@ -49,22 +49,22 @@ pub(crate) fn window(case: &Case) -> Range<Instant> {
 }
 
 /// Submits one job as a check, so that we fail early with the node's own error message if it refuses such jobs.
-pub(crate) async fn accepted(client: &Client, job: &NewJob) -> Result<(), Error> {
+pub(crate) async fn check_accepted(client: &Client, job: &NewJob) -> Result<(), Error> {
     client.submit(job.clone(), CALL_TIMEOUT).await?;
     Ok(())
 }
 
 /// Waits for the end of the window and prints progress every second.
-pub(crate) async fn watch(case: &Case, cluster: &dyn Cluster, tally: &Tally) -> Outcome {
+pub(crate) async fn observe_window(case: &Case, cluster: &dyn Cluster, tally: &Tally) -> Outcome {
     let Range { start, end } = tally.window().clone();
     tokio::time::sleep_until(start.into()).await;
     let before = Usage::now(&cluster.pids());
-    let (mut reported, _) = tally.so_far();
+    let (mut reported, _) = tally.totals();
     let (mut from, mut second) = (start, 0);
     while from < end {
         let until = (from + Duration::from_secs(1)).min(end);
         tokio::time::sleep_until(until.into()).await;
-        let (answered, errors) = tally.so_far();
+        let (answered, errors) = tally.totals();
         let rate = (answered - reported) as f64 / (until - from).as_secs_f64();
         second += 1;
         let name = case.name();
@@ -76,12 +76,12 @@ pub(crate) async fn watch(case: &Case, cluster: &dyn Cluster, tally: &Tally) -> 
 }
 
 /// Waits for the requests in flight to finish. This cannot hang, because every call has a timeout.
-pub(crate) async fn ended(mut load: JoinSet<()>, tally: &Tally) {
-    while let Some(ended) = load.join_next().await {
-        if let Err(error) = ended
+pub(crate) async fn join_clients(mut load: JoinSet<()>, tally: &Tally) {
+    while let Some(result) = load.join_next().await {
+        if let Err(error) = result
             && !error.is_cancelled()
         {
-            tally.failed(error.to_string());
+            tally.record_error(error.to_string());
         }
     }
 }

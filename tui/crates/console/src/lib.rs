@@ -48,7 +48,7 @@ use crate::{
     io::{
         config,
         ending::{self, End},
-        event_loop::{EventLoop, KEYS_MAX, continued, read_keys},
+        event_loop::{EventLoop, KEYS_MAX, listen_for_continue, read_keys},
         rpc::Rpc,
         settings::model,
         streams::{EventSender, sender},
@@ -89,8 +89,8 @@ pub async fn learn(target: &Target, lesson: Lesson, console_args: &ConsoleArgs) 
     let mut rpc = Rpc::open(target, &sender)?;
     let target = Target { caller: Caller::Silent, ..target.clone() };
     // Keep `_interrupt` alive until the console exits, because dropping it stops the lesson.
-    let (_interrupt, orders) = io::lesson::start(&target, console_args.verbs.clone(), lesson, sender.clone());
-    rpc.lesson = Some(orders);
+    let (_interrupt, requests) = io::lesson::start(&target, console_args.verbs.clone(), lesson, sender.clone());
+    rpc.lesson = Some(requests);
     open(model, Some(rpc), None, (sender, inbox), console_args).await
 }
 
@@ -164,10 +164,10 @@ pub async fn record(target: &Target, file: &Path, until: impl Future<Output = ()
 /// config file has errors, returns those instead.
 pub fn keys(console_args: &ConsoleArgs) -> Result<(String, Vec<[String; 4]>), Vec<String>> {
     let config = config::read(console_args.config.as_deref());
-    if config.mistakes.is_empty() {
+    if config.errors.is_empty() {
         Ok((config.keys.page(&console_args.verbs), config.keys.table(&console_args.verbs)))
     } else {
-        Err(config.mistakes)
+        Err(config.errors)
     }
 }
 
@@ -192,7 +192,7 @@ async fn open(
     console_args: &ConsoleArgs,
 ) -> anyhow::Result<()> {
     let signals = Signals::listen().context("cannot listen for signals")?;
-    let continued = continued().context("cannot listen for signals")?;
+    let continued = listen_for_continue().context("cannot listen for signals")?;
     let mut screen = Screen::enter().context("cannot take the terminal")?;
     if model.mouse {
         screen.mouse(true)?;

@@ -25,12 +25,12 @@ pub fn abbreviate(name: &str, others: &[impl AsRef<str>], cells: usize, mark: ch
     let characters = Vec::from_iter(name.chars());
     let last = characters.len() - 1;
     // Keep characters by priority: where other names diverge, then the context around those, then the beginning.
-    let around = |offset: isize| differences.iter().rev().map(move |at| at.saturating_add_signed(offset));
+    let around = |offset: isize| differences.iter().rev().map(move |index| index.saturating_add_signed(offset));
     let wanted = [0, -1, 1, -2, 2, -3].into_iter().flat_map(around).chain(0..cells);
     let mut kept = BTreeSet::new();
-    for at in wanted.map(|at| at.min(last)) {
-        if kept.insert(at) && width(&with_marks(&characters, &kept, mark)) > cells {
-            kept.remove(&at);
+    for index in wanted.map(|index| index.min(last)) {
+        if kept.insert(index) && width(&with_marks(&characters, &kept, mark)) > cells {
+            kept.remove(&index);
         }
     }
     if kept.is_empty() { cut } else { with_marks(&characters, &kept, mark) }
@@ -40,12 +40,12 @@ pub fn abbreviate(name: &str, others: &[impl AsRef<str>], cells: usize, mark: ch
 fn with_marks(characters: &[char], kept: &BTreeSet<usize>, mark: char) -> String {
     let mut text = String::new();
     let mut next = 0;
-    for at in kept {
-        if *at > next {
+    for index in kept {
+        if *index > next {
             text.push(mark);
         }
-        text.push(characters[*at]);
-        next = at + 1;
+        text.push(characters[*index]);
+        next = index + 1;
     }
     if next < characters.len() {
         text.push(mark);

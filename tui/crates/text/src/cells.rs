@@ -12,10 +12,10 @@ pub fn width_of(c: char) -> usize {
     c.width().unwrap_or(0)
 }
 
-/// Pads a text to `cells` cells, right-aligned if `right` is set. A longer text is truncated and ends with `mark`.
-pub fn fit(text: &str, cells: usize, right: bool, mark: char) -> String {
-    if let Some(free) = cells.checked_sub(width(text)) {
-        return if right { " ".repeat(free) + text } else { text.to_owned() + &" ".repeat(free) };
+/// Pads a text to `cells` cells, right-aligned if `align_right` is set. A longer text is truncated and ends with `mark`.
+pub fn fit(text: &str, cells: usize, align_right: bool, mark: char) -> String {
+    if let Some(padding) = cells.checked_sub(width(text)) {
+        return if align_right { " ".repeat(padding) + text } else { text.to_owned() + &" ".repeat(padding) };
     }
     let mut cut = String::new();
     for c in text.chars() {
@@ -25,8 +25,8 @@ pub fn fit(text: &str, cells: usize, right: bool, mark: char) -> String {
         cut.push(c);
     }
     cut.extend((cells > 0).then_some(mark));
-    let free = cells.saturating_sub(width(&cut));
-    cut + &" ".repeat(free)
+    let padding = cells.saturating_sub(width(&cut));
+    cut + &" ".repeat(padding)
 }
 
 /// Maximum length of a cleaned text, in characters.

@@ -15,23 +15,23 @@ const LINES_MAX: usize = 10;
 const BYTES_MAX: usize = 512;
 
 /// Returns the first lines of `bytes`, indenting all but the first by `indent` cells. If anything is omitted, a footer
-/// suggests the command `all` for getting the whole value.
-pub fn excerpt(bytes: &[u8], indent: usize, all: &str) -> String {
+/// suggests the command `full_command` for getting the whole value.
+pub fn excerpt(bytes: &[u8], indent: usize, full_command: &str) -> String {
     let mut end = bytes.len();
     if end > BYTES_MAX {
         // Do not cut in the middle of a UTF-8 character, which is at most four bytes long.
-        let begins = |at: &usize| bytes[*at] & 0b1100_0000 != 0b1000_0000;
-        end = (BYTES_MAX - 3..=BYTES_MAX).rev().find(begins).unwrap_or(BYTES_MAX);
+        let starts_character = |index: &usize| bytes[*index] & 0b1100_0000 != 0b1000_0000;
+        end = (BYTES_MAX - 3..=BYTES_MAX).rev().find(starts_character).unwrap_or(BYTES_MAX);
     }
-    if let Some((at, _)) = bytes[..end].iter().enumerate().filter(|(_, byte)| **byte == b'\n').nth(LINES_MAX - 1) {
-        end = at + 1;
+    if let Some((index, _)) = bytes[..end].iter().enumerate().filter(|(_, byte)| **byte == b'\n').nth(LINES_MAX - 1) {
+        end = index + 1;
     }
     let shown = &without_colours(&bytes[..end])[..];
     let mut lines: Vec<String> =
         shown.strip_suffix(b"\n").unwrap_or(shown).split(|byte| *byte == b'\n').map(escaped).collect();
     if end < bytes.len() {
-        let (left, whole) = (bytes.len() - end, bytes.len());
-        lines.push(format!("... {left} of {whole} bytes omitted; to get all: {all} > FILE"));
+        let (omitted, total) = (bytes.len() - end, bytes.len());
+        lines.push(format!("... {omitted} of {total} bytes omitted; to get all: {full_command} > FILE"));
     }
     lines.join(&format!("\n{}", " ".repeat(indent)))
 }

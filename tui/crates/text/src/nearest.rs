@@ -26,11 +26,11 @@ pub fn nearest(name: &str, known: impl IntoIterator<Item = impl AsRef<str>>) -> 
         if candidate == name {
             return Some(name.to_owned());
         }
-        let letters = candidate.to_lowercase();
-        if length > NAME_CHARS_MAX || letters.chars().count().abs_diff(length) > typos_max {
+        let lowercase = candidate.to_lowercase();
+        if length > NAME_CHARS_MAX || lowercase.chars().count().abs_diff(length) > typos_max {
             continue;
         }
-        let typos = strsim::osa_distance(&wanted, &letters);
+        let typos = strsim::osa_distance(&wanted, &lowercase);
         if typos <= typos_max && best.as_ref().is_none_or(|(fewest, _)| typos < *fewest) {
             best = Some((typos, candidate.to_owned()));
         }

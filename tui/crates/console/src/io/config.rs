@@ -80,11 +80,11 @@ impl Context {
         if cert.is_some() && (ca.is_some() || token_file.is_some()) {
             return Err("expected either cert, or token_file with ca");
         }
-        let whole = |path: PathBuf| match (path.strip_prefix("~"), env::home_dir()) {
+        let resolve = |path: PathBuf| match (path.strip_prefix("~"), env::home_dir()) {
             (Ok(rest), Some(home)) => home.join(rest),
             _ => directory.join(path),
         };
-        let [cluster, dir, cert, ca, token_file] = [cluster, dir, cert, ca, token_file].map(|path| path.map(whole));
+        let [cluster, dir, cert, ca, token_file] = [cluster, dir, cert, ca, token_file].map(|path| path.map(resolve));
         Ok((ClusterArgs { cluster, connect, dir, cert, ca, token_file, ignores_environment: true }, read_only))
     }
 }
@@ -101,13 +101,13 @@ pub(crate) struct Config {
     /// The named clusters, each with its read-only flag.
     pub(crate) contexts: BTreeMap<String, (ClusterArgs, bool)>,
     /// Error messages, with file name and line number.
-    pub(crate) mistakes: Vec<String>,
+    pub(crate) errors: Vec<String>,
     /// True if an invalid setting may have been meant as a safeguard. The console is then read-only.
-    pub(crate) is_unsafe: bool,
+    pub(crate) forces_read_only: bool,
 }
 
 /// Returns the default path of the config file.
-pub(crate) fn usual_place() -> Option<PathBuf> {
+pub(crate) fn default_path() -> Option<PathBuf> {
     let home = |name: &str| env::var_os(name).filter(|v| !v.is_empty()).map(PathBuf::from);
     let base = home("XDG_CONFIG_HOME").or_else(|| Some(home("HOME")?.join(".config")))?;
     Some(base.join("raftdeck").join("console.toml"))
@@ -115,11 +115,13 @@ pub(crate) fn usual_place() -> Option<PathBuf> {
 
 /// Reads the given config file, or else the default one if it exists.
 pub(crate) fn read(named: Option<&Path>) -> Config {
-    let Some(path) = named.map(Path::to_owned).or_else(usual_place) else { return Config::default() };
+    let Some(path) = named.map(Path::to_owned).or_else(default_path) else { return Config::default() };
     match load(&path) {
         Ok(text) => parse(&text, &path.display().to_string()),
         Err(e) if named.is_none() && e.kind() == io::ErrorKind::NotFound => Config::default(),
-        Err(e) => Config { mistakes: vec![format!("{}: {e}", path.display())], is_unsafe: true, ..Config::default() },
+        Err(e) => {
+            Config { errors: vec![format!("{}: {e}", path.display())], forces_read_only: true, ..Config::default() }
+        }
     }
 }
 
@@ -138,22 +140,23 @@ fn parse(text: &str, name: &str) -> Config {
     let file: File = match toml::from_str(text) {
         Ok(file) => file,
         Err(e) => {
-            let at = e.span().map_or(String::new(), |span| format!(":{}", line(&span)));
-            config.mistakes.push(format!("{name}{at}: {}", raftdeck_shared::parse_errors::of_toml(text, &e)));
-            return Config { is_unsafe: true, ..config };
+            let location = e.span().map_or(String::new(), |span| format!(":{}", line(&span)));
+            config.errors.push(format!("{name}{location}: {}", raftdeck_shared::parse_errors::of_toml(text, &e)));
+            return Config { forces_read_only: true, ..config };
         }
     };
-    let mut wrong = |span: Range<usize>, why: String| config.mistakes.push(format!("{name}:{}: {why}", line(&span)));
+    let mut report_error =
+        |span: Range<usize>, why: String| config.errors.push(format!("{name}:{}: {why}", line(&span)));
     if let Some(theme) = &file.theme {
         match Theme::parse(theme.get_ref()) {
             Ok(theme) => config.theme = Some(theme),
-            Err(why) => wrong(theme.span(), why),
+            Err(why) => report_error(theme.span(), why),
         }
     }
     (config.ascii, config.mouse, config.read_only) = (file.ascii, file.mouse, file.read_only);
     // Unbind all the configured actions first, so that two actions can swap their keys.
-    let known: Vec<_> = file.keys.iter().filter(|(name, _)| config.keys.named(name.get_ref()).is_some()).collect();
-    for (name, _) in &known {
+    let configured: Vec<_> = file.keys.iter().filter(|(name, _)| config.keys.named(name.get_ref()).is_some()).collect();
+    for (name, _) in &configured {
         let _ = config.keys.set(name.get_ref(), &[], |_| false);
     }
     // The default keys of list actions and of newer actions yield to the user's bindings. That way an existing config
@@ -175,7 +178,7 @@ fn parse(text: &str, name: &str) -> Config {
                     | "write-x"
                     | "read-x"
             );
-        is_newer && known.iter().all(|(name, _)| name.get_ref() != binding.name)
+        is_newer && configured.iter().all(|(name, _)| name.get_ref() != binding.name)
     };
     for (action, keys) in &file.keys {
         let parsed: Result<Vec<Key>, (Range<usize>, String)> =
@@ -183,25 +186,25 @@ fn parse(text: &str, name: &str) -> Config {
         let set = parsed
             .and_then(|keys| config.keys.set(action.get_ref(), &keys, yields).map_err(|why| (action.span(), why)));
         if let Err((span, why)) = set {
-            wrong(span, why);
+            report_error(span, why);
             config.keys.reset(action.get_ref());
-            config.is_unsafe = true;
+            config.forces_read_only = true;
         }
     }
     for (context, settings) in file.contexts {
         match settings.options(Path::new(name).parent().unwrap_or(Path::new(""))) {
             Ok(options) => drop(config.contexts.insert(context.into_inner(), options)),
             Err(why) => {
-                wrong(context.span(), format!("context {}: {why}", context.get_ref()));
-                config.is_unsafe = true;
+                report_error(context.span(), format!("context {}: {why}", context.get_ref()));
+                config.forces_read_only = true;
             }
         }
     }
     for (role, colour) in &file.colors {
         match (ROLES.iter().position(|r| r == role.get_ref()), Color::from_str(colour.get_ref())) {
-            (None, _) => wrong(role.span(), format!("{:?} is no role: {}", role.get_ref(), ROLES.join(", "))),
-            (Some(_), Err(_)) => wrong(colour.span(), format!("{:?} is no colour", colour.get_ref())),
-            (Some(at), Ok(colour)) => config.colors[at] = Some(colour),
+            (None, _) => report_error(role.span(), format!("{:?} is no role: {}", role.get_ref(), ROLES.join(", "))),
+            (Some(_), Err(_)) => report_error(colour.span(), format!("{:?} is no colour", colour.get_ref())),
+            (Some(index), Ok(colour)) => config.colors[index] = Some(colour),
         }
     }
     config
@@ -220,14 +223,14 @@ mod tests {
         assert_eq!(config.keys.named("kill").unwrap().label(), "f9");
         assert_eq!(config.keys.named("heal").unwrap().label(), "H", "an invalid key does not replace the default");
         assert_eq!(config.colors[3], Some(Color::Rgb(0xd7, 0x87, 0x00)));
-        let mut lines: Vec<&str> = config.mistakes.iter().map(|m| m.split(": ").next().unwrap()).collect();
+        let mut lines: Vec<&str> = config.errors.iter().map(|m| m.split(": ").next().unwrap()).collect();
         lines.sort_unstable();
         assert_eq!(lines, ["c.toml:1", "c.toml:10", "c.toml:11", "c.toml:5", "c.toml:6", "c.toml:7"]);
     }
 
     #[test]
     fn only_a_mistake_in_the_colours_leaves_the_console_writable() {
-        for (text, is_unsafe) in [
+        for (text, forces_read_only) in [
             ("read_only = true\nmouse = \"yes\"\n", true),
             ("readonly = true\n", true),
             ("[colors]\nread_only = true\n", true),
@@ -237,7 +240,7 @@ mod tests {
             ("theme = \"pink\"\n[colors]\nbad = \"rot\"\n", false),
         ] {
             let config = parse(text, "c.toml");
-            assert_eq!((config.is_unsafe, config.mistakes.is_empty()), (is_unsafe, false), "{text}");
+            assert_eq!((config.forces_read_only, config.errors.is_empty()), (forces_read_only, false), "{text}");
         }
     }
 
@@ -257,21 +260,21 @@ mod tests {
     #[test]
     fn the_key_of_a_list_gives_way_to_a_configured_one() {
         let config = parse("[keys]\nheal = [\"i\"]\nquit = [\"U\"]\n", "c.toml");
-        assert_eq!(config.mistakes, [""; 0]);
+        assert_eq!(config.errors, [""; 0]);
         assert_eq!(["heal", "details", "admin"].map(|name| config.keys.label(name)), ["i", "", ""]);
     }
 
     #[test]
     fn a_key_of_the_cluster_view_takes_none_from_the_lists() {
         let config = parse("[keys]\ncut = [\"a\"]\n", "c.toml");
-        assert_eq!(config.mistakes, [""; 0]);
+        assert_eq!(config.errors, [""; 0]);
         assert_eq!(["cut", "mark-all"].map(|name| config.keys.label(name)), ["a", "a"]);
     }
 
     #[test]
     fn keys_can_be_swapped() {
         let config = parse("[keys]\ncut = [\"r\"]\nrestart = [\"x\"]\n", "c.toml");
-        assert!(config.mistakes.is_empty(), "{:?}", config.mistakes);
+        assert!(config.errors.is_empty(), "{:?}", config.errors);
         assert_eq!(config.keys.named("cut").unwrap().label(), "r");
     }
 
@@ -284,8 +287,8 @@ mod tests {
             ("ascii = 1\n", "c.toml:1: invalid type"),
         ] {
             let config = parse(text, "c.toml");
-            assert!(config.mistakes[0].starts_with(error) && config.is_unsafe, "{:?}", config.mistakes);
+            assert!(config.errors[0].starts_with(error) && config.forces_read_only, "{:?}", config.errors);
         }
-        assert!(read(Some(Path::new("/nowhere/c.toml"))).mistakes[0].starts_with("/nowhere/c.toml: "));
+        assert!(read(Some(Path::new("/nowhere/c.toml"))).errors[0].starts_with("/nowhere/c.toml: "));
     }
 }

@@ -41,7 +41,7 @@ use super::{
 };
 use crate::{
     model::{
-        Drawn, FRAME, Model, NEWS_EVERY,
+        Drawn, FRAME, Model, NODE_BATCH_INTERVAL,
         msg::{Body, Effect, Msg},
         view::View,
     },
@@ -57,10 +57,10 @@ pub(crate) const QUEUE_MAX: usize = 4096;
 pub(crate) const KEYS_MAX: usize = 256;
 
 /// Lines per notch of the mouse wheel.
-const WHEEL: isize = 3;
+const WHEEL_LINES: isize = 3;
 
 /// How long we hold the terminal's input lock per poll. Other readers, such as an editor, wait at most this long.
-const INPUT_TURN: Duration = Duration::from_millis(250);
+const INPUT_POLL_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// How long a Ctrl-C that ended the editor may take to reach our own signal listeners.
 const SIGNAL_DELAY: Duration = Duration::from_millis(200);
@@ -68,7 +68,7 @@ const SIGNAL_DELAY: Duration = Duration::from_millis(200);
 fn next_event() -> io::Result<Event> {
     loop {
         let _input = terminal_input::lock();
-        if event::poll(INPUT_TURN)? {
+        if event::poll(INPUT_POLL_TIMEOUT)? {
             return event::read();
         }
     }
@@ -82,8 +82,8 @@ pub(crate) fn read_keys(queue: &mpsc::Sender<Msg>, clock: Clock, _gone: oneshot:
             Event::Key(key) => Body::Key(key),
             Event::Paste(text) => Body::Paste(text),
             Event::Resize(columns, rows) => Body::Resize(columns, rows),
-            Event::Mouse(mouse) if mouse.kind == MouseEventKind::ScrollUp => Body::Wheel(-WHEEL),
-            Event::Mouse(mouse) if mouse.kind == MouseEventKind::ScrollDown => Body::Wheel(WHEEL),
+            Event::Mouse(mouse) if mouse.kind == MouseEventKind::ScrollUp => Body::Wheel(-WHEEL_LINES),
+            Event::Mouse(mouse) if mouse.kind == MouseEventKind::ScrollDown => Body::Wheel(WHEEL_LINES),
             Event::Mouse(mouse) if mouse.kind == MouseEventKind::Down(MouseButton::Left) => {
                 Body::Click(mouse.column, mouse.row)
             }
@@ -96,18 +96,18 @@ pub(crate) fn read_keys(queue: &mpsc::Sender<Msg>, clock: Clock, _gone: oneshot:
 }
 
 /// Listens for the signal that continues a suspended process.
-pub(crate) fn continued() -> io::Result<Signal> {
+pub(crate) fn listen_for_continue() -> io::Result<Signal> {
     signal(SignalKind::from_raw(rustix::process::Signal::CONT.as_raw()))
 }
 
-/// Sleeps until `time`, then awaits `something`.
-async fn after<T>(time: Instant, something: impl Future<Output = T>) -> T {
+/// Sleeps until `time`, then awaits `future`.
+async fn await_after<T>(time: Instant, future: impl Future<Output = T>) -> T {
     sleep_until(time).await;
-    something.await
+    future.await
 }
 
 /// Receives the simulator's next batch of output. Never returns if there is no simulation.
-async fn next(stretches: &mut Option<mpsc::Receiver<Stretch>>) -> Option<Stretch> {
+async fn next_stretch(stretches: &mut Option<mpsc::Receiver<Stretch>>) -> Option<Stretch> {
     match stretches {
         Some(stretches) => stretches.recv().await,
         None => std::future::pending().await,
@@ -124,13 +124,13 @@ pub(crate) fn changes_screen(model: &Model, body: &Body) -> bool {
     {
         return model.view == View::Queues;
     }
-    let Body::Node(slot, news) = body else { return true };
+    let Body::Node(slot, node_msg) = body else { return true };
     // While the past is shown, messages from nodes only update the live state, which is not on screen.
     if model.playback.is_some() {
         return false;
     }
     let before = model.live.node(*slot).filter(|node| node.live()).and_then(Node::last_status);
-    match (news, before) {
+    match (node_msg, before) {
         // The picture schedules its own frames while messages are in flight.
         (NodeMsg::Sent(_), _) => false,
         (NodeMsg::Status(status), Some(before)) => !status.has_only_aged(before),
@@ -143,16 +143,16 @@ pub(crate) fn changes_screen(model: &Model, body: &Body) -> bool {
 /// A status normally goes first: if it accounts for observations that are still queued, the model holds it back until
 /// they arrive. But a status must not overtake the snapshot that opens its stream, or the model would attribute it to
 /// the previous stream and process.
-pub(crate) fn in_order(live: &World, statuses: Vec<Msg>, queue: Vec<Msg>) -> Vec<Msg> {
-    let begun = |msg: &Msg| match &msg.body {
+pub(crate) fn merge_in_order(live: &World, statuses: Vec<Msg>, queue: Vec<Msg>) -> Vec<Msg> {
+    let reopened = |msg: &Msg| match &msg.body {
         Body::Node(slot, NodeMsg::Snapshot(_)) => Some(*slot),
         _ => None,
     };
-    let begun: BTreeSet<Slot> = queue.iter().filter_map(begun).collect();
-    let is_open = |slot: &Slot| !begun.contains(slot) && live.node(*slot).is_some_and(Node::connected);
-    let is_before = |msg: &Msg| matches!(&msg.body, Body::Node(slot, _) if is_open(slot));
-    let (before, behind): (Vec<Msg>, Vec<Msg>) = statuses.into_iter().partition(is_before);
-    before.into_iter().chain(queue).chain(behind).collect()
+    let reopened: BTreeSet<Slot> = queue.iter().filter_map(reopened).collect();
+    let is_open = |slot: &Slot| !reopened.contains(slot) && live.node(*slot).is_some_and(Node::connected);
+    let goes_first = |msg: &Msg| matches!(&msg.body, Body::Node(slot, _) if is_open(slot));
+    let (before_queue, after_queue): (Vec<Msg>, Vec<Msg>) = statuses.into_iter().partition(goes_first);
+    before_queue.into_iter().chain(queue).chain(after_queue).collect()
 }
 
 pub(crate) struct EventLoop {
@@ -178,7 +178,7 @@ pub(crate) struct EventLoop {
 
 impl EventLoop {
     /// Runs the loop until the console exits. Keys are handled immediately. Messages from nodes are batched every
-    /// [`NEWS_EVERY`], so that the loop does not wake up for each message.
+    /// [`NODE_BATCH_INTERVAL`], so that the loop does not wake up for each message.
     pub(crate) async fn run(&mut self) -> anyhow::Result<End> {
         let [mut last_frame, mut last_taken, mut last_tick] = [Instant::now(); 3];
         self.draw()?;
@@ -186,17 +186,17 @@ impl EventLoop {
         loop {
             let (mut batch, mut queue) = (Vec::new(), Vec::new());
             let mut urgent = false;
-            let due = last_taken + NEWS_EVERY;
-            let redraw_after = self.model.redraw_after();
+            let due = last_taken + NODE_BATCH_INTERVAL;
+            let tick_interval = self.model.tick_interval();
             // Sleep until there is input, a batch from the nodes, a tick, a frame to draw, or a signal.
             tokio::select! {
                 Some(msg) = self.keys.recv() => batch.push(msg),
-                Some(msg) = after(due, self.inbox.recv()) => queue.push(msg),
-                () = after(due, self.sender.newest.changed()) => {}
-                Some(stretch) = next(&mut self.stretches), if playback::needs_simulation(&self.model) => {
+                Some(msg) = await_after(due, self.inbox.recv()) => queue.push(msg),
+                () = await_after(due, self.sender.newest.changed()) => {}
+                Some(stretch) = next_stretch(&mut self.stretches), if playback::needs_simulation(&self.model) => {
                     batch.push(self.msg(Body::Stretch(Box::new(stretch))));
                 }
-                () = sleep_until(last_tick + redraw_after.unwrap_or_default()), if redraw_after.is_some() => {}
+                () = sleep_until(last_tick + tick_interval.unwrap_or_default()), if tick_interval.is_some() => {}
                 () = sleep_until(last_frame + self.model.frame_interval()), if changed => {}
                 _ = self.continued.recv() => {
                     self.screen.resume()?;
@@ -213,9 +213,9 @@ impl EventLoop {
             {
                 queue.push(msg);
             }
-            batch.extend(in_order(&self.model.live, statuses, queue));
+            batch.extend(merge_in_order(&self.model.live, statuses, queue));
             // Ticks have their own timer, so that a busy cluster's stream of messages and frames cannot affect them.
-            if redraw_after.is_some_and(|every| self.model.playing() || last_tick.elapsed() >= every) {
+            if tick_interval.is_some_and(|every| self.model.playing() || last_tick.elapsed() >= every) {
                 last_tick = Instant::now();
                 urgent |= self.model.playback.is_none() && self.model.is_picture_moving();
                 batch.push(self.msg(Body::Tick));
@@ -244,7 +244,7 @@ impl EventLoop {
                             }
                         }
                         // Discard the rest of the batch, which belongs to the previous cluster.
-                        Effect::Context(name) if self.switch(&name).await => break 'batch,
+                        Effect::Context(name) if self.switch_context(&name).await => break 'batch,
                         effect => self.execute(effect).await?,
                     }
                 }
@@ -252,7 +252,7 @@ impl EventLoop {
             changed |= self.simulate();
             // Tell the node tasks what the screen now needs: how often to poll the keys, and which group to watch.
             if let Some(rpc) = &self.rpc {
-                rpc.read_keys(self.model.keys_every());
+                rpc.set_key_poll_interval(self.model.key_poll_interval());
             }
             self.sender.select(self.model.live.selected);
             self.record();
@@ -266,7 +266,7 @@ impl EventLoop {
     }
 
     /// Switches to the cluster of the named context. If that is not possible, shows the reason and returns false.
-    async fn switch(&mut self, name: &str) -> bool {
+    async fn switch_context(&mut self, name: &str) -> bool {
         let console_args = ConsoleArgs {
             context: Some(name.to_owned()),
             hint: None,
@@ -295,8 +295,8 @@ impl EventLoop {
         }
         let new = settings::model(Some(&target), &console_args, sender.clock.now());
         // Start from a fresh model, but keep the appearance, the mouse setting and the command history.
-        let Model { skin, mouse, typed, .. } = std::mem::replace(&mut self.model, new);
-        (self.model.skin, self.model.mouse, self.model.typed) = (skin, mouse, typed);
+        let Model { skin, mouse, command_history, .. } = std::mem::replace(&mut self.model, new);
+        (self.model.skin, self.model.mouse, self.model.command_history) = (skin, mouse, command_history);
         (self.sender, self.inbox, self.writer) = (sender, inbox, None);
         true
     }
@@ -308,7 +308,7 @@ impl EventLoop {
             area = frame.area();
             drawn = views::draw(&self.model, frame);
         })?;
-        self.model.drawn(area.width, area.height);
+        self.model.set_screen_size(area.width, area.height);
         self.model.last_frame = drawn;
         Ok(())
     }
@@ -342,9 +342,9 @@ impl EventLoop {
             Effect::Mouse(on) => self.screen.mouse(on)?,
             Effect::Copy(text) => {
                 self.screen.copy(&text)?;
-                to_tmux(text);
+                copy_to_tmux(text);
             }
-            Effect::Dump => {
+            Effect::Screenshot => {
                 let mut buffer = Buffer::empty(self.screen.size()?);
                 views::render(&self.model, buffer.area, &mut buffer);
                 let theme = self.model.skin.theme;
@@ -378,11 +378,11 @@ impl EventLoop {
     }
 
     fn notice(&mut self, outcome: io::Result<String>) {
-        self.tell(Body::Notice(outcome.map_err(|e| clean(&e.to_string()))));
+        self.apply_now(Body::Notice(outcome.map_err(|e| clean(&e.to_string()))));
     }
 
     /// Applies a message to the model immediately, without going through the queue.
-    fn tell(&mut self, body: Body) {
+    fn apply_now(&mut self, body: Body) {
         let msg = self.msg(body);
         for effect in update(&mut self.model, msg) {
             self.rpc.iter().for_each(|rpc| rpc.start(effect.clone()));
@@ -412,7 +412,7 @@ impl EventLoop {
         signals::ignore_interrupt(false);
         let Ok(edited) = edited else { return Ok(Some(End::Forced)) };
         self.screen.resume()?;
-        self.tell(match edited {
+        self.apply_now(match edited {
             Ok(text) => Body::Edited(text),
             Err(error) => Body::Notice(Err(clean(&format!("{error:#}; the field is unchanged")))),
         });
@@ -440,7 +440,7 @@ fn panic_if_asked(body: &Body) {
 }
 
 /// Inside tmux, also copies the text to tmux's paste buffer, because tmux may be configured not to forward OSC 52.
-fn to_tmux(text: String) {
+fn copy_to_tmux(text: String) {
     if std::env::var_os("TMUX").is_none() {
         return;
     }

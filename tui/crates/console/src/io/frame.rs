@@ -37,7 +37,7 @@ fn with_basic_colours(frame: &str) -> String {
         text += "\x1b[";
         let (parameters, rest) = part.split_at(part.find(|c: char| !c.is_ascii_digit() && c != ';').unwrap_or(0));
         if rest.starts_with('m') && parameters.contains("8;5;") {
-            text += &rewritten(&Vec::from_iter(parameters.split(';'))).join(";");
+            text += &rewrite_parameters(&Vec::from_iter(parameters.split(';'))).join(";");
             text += rest;
         } else {
             text += part;
@@ -48,7 +48,7 @@ fn with_basic_colours(frame: &str) -> String {
 
 /// Rewrites the parameters of one escape sequence. `38` sets the foreground and `48` the background. They are followed
 /// by `5;INDEX` for a palette colour, or by `2;R;G;B`.
-fn rewritten(mut parameters: &[&str]) -> Vec<String> {
+fn rewrite_parameters(mut parameters: &[&str]) -> Vec<String> {
     let mut all = Vec::new();
     while !parameters.is_empty() {
         let count = match parameters {
@@ -56,13 +56,13 @@ fn rewritten(mut parameters: &[&str]) -> Vec<String> {
             ["38" | "48", "2", _, _, _, ..] => 5,
             _ => 1,
         };
-        let (one, rest) = parameters.split_at(count);
+        let (group, rest) = parameters.split_at(count);
         // Colours 0-7 have the codes 30-37 (foreground) and 40-47 (background). Colours 8-15 have 90-97 and 100-107.
-        let base = if one[0] == "38" { 30 } else { 40 };
-        all.push(match one[count - 1].parse::<u8>() {
+        let base = if group[0] == "38" { 30 } else { 40 };
+        all.push(match group[count - 1].parse::<u8>() {
             Ok(colour @ 0..8) if count == 3 => (base + colour).to_string(),
             Ok(colour @ 8..16) if count == 3 => (base + 52 + colour).to_string(),
-            _ => one.join(";"),
+            _ => group.join(";"),
         });
         parameters = rest;
     }

@@ -32,10 +32,10 @@ use crate::{
 const UNIX_MS: u64 = 20_000 * 86_400_000 + 43_200_000;
 
 /// Minimum duration of an animation frame.
-const SHOT_MS: u64 = 200;
+const FRAME_MS: u64 = 200;
 
 /// Extra time for which an animation's last frame stays on screen.
-const LAST_MS: u64 = 3_000;
+const LAST_FRAME_MS: u64 = 3_000;
 
 /// How long a lesson's animation shows an event, and how long it shows a page of text. A page gets `PAGE_MS` plus
 /// `WORD_MS` for each word.
@@ -71,7 +71,7 @@ impl Headless {
 
     /// Applies an event from the node with index `node`, received `run_ms` milliseconds after the start.
     pub fn receive(&mut self, run_ms: u64, node: usize, event: Event) {
-        let news = match event {
+        let node_msg = match event {
             Event::Snapshot(raw) => NodeMsg::Snapshot(Arc::new(Status::from_wire(raw))),
             Event::Status(raw) => NodeMsg::Status(Arc::new(Status::from_wire(raw))),
             Event::Observations(wire::Observations { list, sent }) => {
@@ -86,15 +86,15 @@ impl Headless {
             Event::Dropped(count) => NodeMsg::Dropped(count),
             Event::StillHere(_) => NodeMsg::Heard,
         };
-        self.update(run_ms, Body::Node(Slot(node), news));
+        self.update(run_ms, Body::Node(Slot(node), node_msg));
     }
 
     /// Seeks to `ms` milliseconds after the start of the recording, and pauses.
     pub fn at(&mut self, ms: u64) {
         let first = self.model.history.span().map_or(0, |(first, _)| first.run_ms);
-        playback::to(&mut self.model, first.saturating_add(ms));
+        playback::seek(&mut self.model, first.saturating_add(ms));
         if self.model.playing() {
-            playback::pause(&mut self.model);
+            playback::toggle_pause(&mut self.model);
         }
     }
 
@@ -121,22 +121,22 @@ impl Headless {
 
     /// Returns an animated SVG of the recording between `from_ms` and `to_ms`.
     pub fn animation(&mut self, size: (u16, u16), from_ms: u64, to_ms: u64) -> String {
-        let mut shots: Vec<(Buffer, u64)> = Vec::new();
-        for at_ms in (from_ms..=to_ms).step_by(SHOT_MS as usize) {
+        let mut frames: Vec<(Buffer, u64)> = Vec::new();
+        for at_ms in (from_ms..=to_ms).step_by(FRAME_MS as usize) {
             self.at(at_ms);
             // Render as if the recording were playing, so that animations show.
             self.model.playback.iter_mut().for_each(|playback| playback.playing = true);
             let screen = self.screen(size);
             // If the screen has not changed, show the previous frame for longer instead of adding one.
-            match shots.last_mut() {
-                Some((before, shown_ms)) if *before == screen => *shown_ms += SHOT_MS,
-                Some(_) | None => shots.push((screen, SHOT_MS)),
+            match frames.last_mut() {
+                Some((before, shown_ms)) if *before == screen => *shown_ms += FRAME_MS,
+                Some(_) | None => frames.push((screen, FRAME_MS)),
             }
         }
-        if let Some((_, shown_ms)) = shots.last_mut() {
-            *shown_ms += LAST_MS;
+        if let Some((_, shown_ms)) = frames.last_mut() {
+            *shown_ms += LAST_FRAME_MS;
         }
-        svg::svg(&shots, self.model.skin.theme)
+        svg::svg(&frames, self.model.skin.theme)
     }
 
     /// Returns an animation of a simulated lesson, from its first page to the last.
@@ -151,25 +151,25 @@ impl Headless {
     ) -> anyhow::Result<String> {
         let mut headless = Headless::watching(None, console_args);
         simulate(&mut headless.model, simulation, lesson).await?;
-        let mut shots = Vec::new();
+        let mut frames = Vec::new();
         // Act as the reader: capture each screen, then press space, or let time pass if the lesson is waiting.
         while let Some(progress) = &headless.model.lesson {
-            let (waits, is_over) = (progress.waits(), progress.is_over());
+            let (is_waiting, is_over) = (progress.is_waiting(), progress.is_over());
             let words = progress.page().map_or(0, |page| page.words());
-            let shown_ms = match (waits, progress.replays()) {
+            let shown_ms = match (is_waiting, progress.is_replaying()) {
                 (true, _) => WAIT_MS,
                 (false, true) => EVENT_MS,
                 (false, false) => PAGE_MS + WORD_MS * words as u64,
             };
-            shots.push((headless.screen(size), shown_ms));
+            frames.push((headless.screen(size), shown_ms));
             if is_over {
                 break;
             }
             let now_ms = headless.model.now.run_ms + WAIT_MS;
             let space = Body::Key(KeyCode::Char(' ').into());
-            headless.update(now_ms, if waits { Body::Tick } else { space });
+            headless.update(now_ms, if is_waiting { Body::Tick } else { space });
         }
-        Ok(svg::svg(&shots, headless.model.skin.theme))
+        Ok(svg::svg(&frames, headless.model.skin.theme))
     }
 
     fn screen(&self, (width, height): (u16, u16)) -> Buffer {

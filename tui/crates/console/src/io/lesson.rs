@@ -36,14 +36,14 @@ use super::streams::EventSender;
 use crate::{
     model::{
         Model, Source,
-        lesson::{LessonState, News, Order},
+        lesson::{LessonState, RunnerReport, RunnerRequest},
         msg::{Body, Msg},
     },
     update::{lesson, playback},
 };
 
 /// How long to let the nodes' reports reach the console, so that a text appears after the events it describes.
-const SEEN_AFTER: Duration = Duration::from_millis(200);
+const REPORT_DELAY: Duration = Duration::from_millis(200);
 
 /// Starts the lesson's runner. Dropping the returned `Interrupt` stops it.
 pub(crate) fn start(
@@ -51,8 +51,8 @@ pub(crate) fn start(
     verbs: Verbs,
     lesson: Lesson,
     sender: EventSender,
-) -> (Interrupt, mpsc::Sender<Order>) {
-    let (orders, inbox) = mpsc::channel();
+) -> (Interrupt, mpsc::Sender<RunnerRequest>) {
+    let (requests, inbox) = mpsc::channel();
     let (interrupt, running) = Interrupt::new();
     let interrupted = Arc::clone(&running.interrupted);
     let world = Real::new(target.clone(), verbs, Arc::clone(&interrupted));
@@ -60,11 +60,18 @@ pub(crate) fn start(
     thread::spawn(move || {
         let (_running, _entered) = (running, runtime.enter()); // The lesson's clients need the runtime to connect.
         let player = Player::new(world);
-        let runner =
-            Runner { player, lesson, sender, states: Vec::new(), begun: (0, 0), has_acted: false, interrupted };
+        let runner = Runner {
+            player,
+            lesson,
+            sender,
+            states: Vec::new(),
+            position: (0, 0),
+            has_run_commands: false,
+            interrupted,
+        };
         runner.run(&inbox);
     });
-    (interrupt, orders)
+    (interrupt, requests)
 }
 
 /// Simulates the whole lesson up front and shows its first page. The reader then navigates the recorded history.
@@ -77,7 +84,7 @@ pub(crate) async fn simulate(model: &mut Model, simulation: Simulation, lesson: 
     playback::open_simulation(model, simulation, first);
     while let Some(mut stretch) = stretches.recv().await {
         stretch.records.retain(|record| !progress.read(record));
-        playback::take(model, stretch);
+        playback::add_simulator_output(model, stretch);
     }
     if let Source::Simulation(run) = &model.source
         && let Some((Tone::Bad, why)) = &run.ending
@@ -85,12 +92,12 @@ pub(crate) async fn simulate(model: &mut Model, simulation: Simulation, lesson: 
         bail!("{why}");
     }
     model.lesson = Some(Box::new(progress));
-    lesson::show(model, 0);
+    lesson::show_page(model, 0);
     Ok(())
 }
 
 /// Returns true if the line starts a new page of text.
-fn is_page(line: &Line) -> bool {
+fn starts_page(line: &Line) -> bool {
     matches!(line.command, Some(Statement::Lesson(Part::Say(_) | Part::Ask(_) | Part::Answer(..) | Part::Try(_))))
 }
 
@@ -101,39 +108,39 @@ struct Runner {
     /// The state of the cluster at the beginning of each step.
     states: Vec<State>,
     /// The index of the current step, and of its next line.
-    begun: (usize, usize),
+    position: (usize, usize),
     /// True once the current step has run commands, so the cluster may differ from the step's initial state.
-    has_acted: bool,
+    has_run_commands: bool,
     interrupted: Arc<AtomicBool>,
 }
 
 impl Runner {
     /// Sets up the cluster and begins the first step, then follows the reader's orders until the console exits.
-    fn run(mut self, orders: &mpsc::Receiver<Order>) {
+    fn run(mut self, requests: &mpsc::Receiver<RunnerRequest>) {
         let setup = self.lesson.setup.clone();
-        let mut done = setup.iter().try_for_each(|line| self.line(line));
+        let mut done = setup.iter().try_for_each(|line| self.run_line(line));
         self.states.push(State::of(&mut self.player));
-        done = done.and_then(|()| self.begin(0));
+        done = done.and_then(|()| self.begin_step(0));
         loop {
             if let Err(why) = done {
-                self.send(News::Wrong(why));
+                self.send(RunnerReport::Failed(why));
             }
-            let Some(order) = self.next(orders) else { return };
-            done = match order {
-                Order::Begin(step) => self.check(step).and_then(|()| self.begin(step)),
+            let Some(request) = self.next_request(requests) else { return };
+            done = match request {
+                RunnerRequest::Begin(step) => self.check(step).and_then(|()| self.begin_step(step)),
                 // Once the step has run commands, the cluster no longer matches its saved state, so we skip the check.
-                Order::Act if self.has_acted => self.act(),
-                Order::Act => self.check(self.begun.0).and_then(|()| self.act()),
-                Order::Restart(step) => self.restore(step).and_then(|()| self.begin(step)),
+                RunnerRequest::RunCommands if self.has_run_commands => self.run_commands(),
+                RunnerRequest::RunCommands => self.check(self.position.0).and_then(|()| self.run_commands()),
+                RunnerRequest::Restart(step) => self.restore(step).and_then(|()| self.begin_step(step)),
             };
         }
     }
 
     /// Waits for the reader's next order. Returns `None` once the console has exited.
-    fn next(&self, orders: &mpsc::Receiver<Order>) -> Option<Order> {
+    fn next_request(&self, requests: &mpsc::Receiver<RunnerRequest>) -> Option<RunnerRequest> {
         while !self.interrupted.load(Ordering::Relaxed) {
-            match orders.recv_timeout(SEEN_AFTER) {
-                Ok(order) => return Some(order),
+            match requests.recv_timeout(REPORT_DELAY) {
+                Ok(request) => return Some(request),
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => return None,
             }
@@ -142,67 +149,69 @@ impl Runner {
     }
 
     /// Begins a step by sending its leading texts. The step's commands wait until the reader has read those.
-    fn begin(&mut self, step: usize) -> Result<(), String> {
+    fn begin_step(&mut self, step: usize) -> Result<(), String> {
         let lines = &self.lesson.steps[step].lines;
         let is_text = |line: &Line| matches!(line.command, None | Some(Statement::Lesson(_) | Statement::Let(..)));
         let texts = lines.iter().take_while(|line| is_text(line)).count();
-        self.begun = (step, texts);
-        self.has_acted = false;
-        lines[..texts].to_vec().iter().try_for_each(|line| self.line(line))?;
+        self.position = (step, texts);
+        self.has_run_commands = false;
+        lines[..texts].to_vec().iter().try_for_each(|line| self.run_line(line))?;
         let lines = &self.lesson.steps[step].lines;
-        match (texts < lines.len(), lines[..texts].iter().any(is_page)) {
-            (true, true) => self.send(News::Ready),
-            (true, false) => return self.act(), // There is nothing to read first.
-            (false, _) => self.end(step),
+        match (texts < lines.len(), lines[..texts].iter().any(starts_page)) {
+            (true, true) => self.send(RunnerReport::Ready),
+            (true, false) => return self.run_commands(), // There is nothing to read first.
+            (false, _) => self.end_step(step),
         }
         Ok(())
     }
 
     /// Finishes a step, saving the cluster's state for the next step to check or restore.
-    fn end(&mut self, step: usize) {
+    fn end_step(&mut self, step: usize) {
         self.states.truncate(step + 1);
         self.states.push(State::of(&mut self.player));
-        self.send(News::Ended);
+        self.send(RunnerReport::Ended);
     }
 
     /// Runs the rest of the step. In slow motion, time stops while a page is read, so we return before the next command
     /// that follows a page and wait for the reader.
-    fn act(&mut self) -> Result<(), String> {
-        let (step, next) = self.begun;
+    fn run_commands(&mut self) -> Result<(), String> {
+        let (step, next) = self.position;
         let lines = self.lesson.steps[step].lines[next..].to_vec();
-        self.has_acted = true;
+        self.has_run_commands = true;
         let mut has_page = false;
         for (offset, line) in lines.iter().enumerate() {
             let action = line.command.as_ref().and_then(Statement::action);
             if has_page && action.is_some_and(|action| action != ActionKind::Comment) && self.lesson.is_slow_motion() {
-                self.begun = (step, next + offset);
-                self.send(News::Ready);
+                self.position = (step, next + offset);
+                self.send(RunnerReport::Ready);
                 return Ok(());
             }
-            has_page |= is_page(line);
-            self.line(line)?;
+            has_page |= starts_page(line);
+            self.run_line(line)?;
         }
-        self.end(step);
+        self.end_step(step);
         Ok(())
     }
 
     /// Runs one line of the lesson. The error describes what happened instead of what the line expected.
-    fn line(&mut self, line: &Line) -> Result<(), String> {
+    fn run_line(&mut self, line: &Line) -> Result<(), String> {
         let line = self.player.fill(line).map_err(|stop| stop.to_string())?;
         let Some(command) = line.command else { return Ok(()) };
         match &command {
             Statement::Cluster { .. } => return Ok(()),
             Statement::Lesson(part) => {
-                self.send(News::Part(part.clone()));
+                self.send(RunnerReport::Part(part.clone()));
                 return Ok(());
             }
             Statement::Let(..) | Statement::Expect(_) => {}
-            command => self.send(News::Acts(line.text, command.action().unwrap_or(ActionKind::Request))),
+            command => {
+                self.send(RunnerReport::CommandStarted(line.text, command.action().unwrap_or(ActionKind::Request)))
+            }
         }
         self.player.run(&command).map_err(|stop| stop.to_string())?;
         self.sender.retry.notify_waiters(); // Reconnect immediately in case the command started a node.
         if matches!(command, Statement::Until(..)) {
-            thread::sleep(SEEN_AFTER);
+            thread::sleep(REPORT_DELAY);
         }
         Ok(())
     }
@@ -220,8 +229,8 @@ impl Runner {
         state.restore(&mut self.player).map_err(|stop| stop.to_string())
     }
 
-    fn send(&self, news: News) {
+    fn send(&self, report: RunnerReport) {
         // The queue is closed once the console has ended.
-        let _ = self.sender.queue.blocking_send(Msg { at: self.sender.clock.now(), body: Body::Lesson(news) });
+        let _ = self.sender.queue.blocking_send(Msg { at: self.sender.clock.now(), body: Body::Lesson(report) });
     }
 }

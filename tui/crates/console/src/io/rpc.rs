@@ -33,12 +33,12 @@ use super::{
 use crate::{
     lists::{
         row::lines,
-        source::{CALL_MAX, Reader},
+        source::{CALL_TIMEOUT, Reader},
     },
     model::{
-        lesson::Order,
-        listing::Part,
-        msg::{ActId, Body, Effect, Msg},
+        lesson::RunnerRequest,
+        listing::FeedKind,
+        msg::{Body, CommandId, Effect, Msg},
     },
 };
 
@@ -62,9 +62,9 @@ pub(crate) struct Rpc {
     reader: Reader,
     runner: Runner,
     sender: EventSender,
-    keys_every: watch::Sender<Option<Duration>>,
+    key_poll_interval: watch::Sender<Option<Duration>>,
     /// Sends the user's requests to the thread that runs the lesson, if there is one.
-    pub(crate) lesson: Option<std::sync::mpsc::Sender<Order>>,
+    pub(crate) lesson: Option<std::sync::mpsc::Sender<RunnerRequest>>,
 }
 
 impl Rpc {
@@ -72,17 +72,17 @@ impl Rpc {
     pub(crate) fn open(target: &Target, sender: &EventSender) -> anyhow::Result<Rpc> {
         let silent = Target { caller: Caller::Silent, ..target.clone() };
         let client = target.credentials.client(target.addresses())?;
-        let reader = Reader::new(silent.clone(), client, CALL_MAX);
+        let reader = Reader::new(silent.clone(), client, CALL_TIMEOUT);
         let runner = Runner::new(silent, sender.clone());
         let rpc = Rpc {
             connections: Arc::default(),
             reader,
             runner,
             sender: sender.clone(),
-            keys_every: Default::default(),
+            key_poll_interval: Default::default(),
             lesson: None,
         };
-        target.addresses().enumerate().for_each(|(at, api)| rpc.reach(Slot(at), &api));
+        target.addresses().enumerate().for_each(|(at, api)| rpc.connect(Slot(at), &api));
         Ok(rpc)
     }
 
@@ -109,9 +109,9 @@ impl Rpc {
     }
 
     /// Starts watching the node in `slot` at `address`, replacing any previous connection.
-    pub(crate) fn reach(&self, slot: Slot, address: &str) {
+    pub(crate) fn connect(&self, slot: Slot, address: &str) {
         let Ok(channel) = self.reader.target.credentials.channel(address) else { return };
-        let keys = key_summaries::poll(slot, channel.clone(), self.keys_every.subscribe(), self.sender.clone());
+        let keys = key_summaries::poll(slot, channel.clone(), self.key_poll_interval.subscribe(), self.sender.clone());
         let connected = Arc::default();
         let journal = journal::follow(channel.clone(), self.sender.clone(), Arc::clone(&connected));
         let has_tls = self.reader.target.has_tls();
@@ -126,8 +126,8 @@ impl Rpc {
     }
 
     /// Sets the interval at which every node's keys are polled. `None` stops the polling.
-    pub(crate) fn read_keys(&self, every: Option<Duration>) {
-        self.keys_every.send_if_modified(|before| std::mem::replace(before, every) != every);
+    pub(crate) fn set_key_poll_interval(&self, every: Option<Duration>) {
+        self.key_poll_interval.send_if_modified(|before| std::mem::replace(before, every) != every);
     }
 
     /// Starts an effect. Effects on the terminal are ignored here, because the event loop runs them.
@@ -137,7 +137,7 @@ impl Rpc {
             Effect::Quit
             | Effect::Suspend
             | Effect::Repaint
-            | Effect::Dump
+            | Effect::Screenshot
             | Effect::Edit(_)
             | Effect::Copy(_)
             | Effect::Mouse(_)
@@ -148,7 +148,7 @@ impl Rpc {
                     let _ = lesson.send(order); // The runner outlives the console.
                 }
             }
-            Effect::Reach { slot, api } => self.reach(slot, &api),
+            Effect::Connect { slot, api } => self.connect(slot, &api),
             Effect::SetClock(setting) => {
                 task::spawn(async move {
                     if let Err(why) = rpc.set_clock(setting).await {
@@ -156,42 +156,43 @@ impl Rpc {
                     }
                 });
             }
-            Effect::DropMessage { api, message } => self.answer(async move {
+            Effect::DropMessage { api, message } => self.spawn_reply(async move {
                 let dropped = rpc.reader.admin((&api, None), message, |mut admin, request| async move {
                     admin.drop_message(request).await
                 });
                 let dropped = dropped.await.inspect(|_| temporary::note_fault(&rpc.reader.target, "drop a message"));
                 Body::Notice(dropped.map(|_| "message dropped".into()).map_err(|why| clean(&why)))
             }),
-            Effect::Register { act, api, call } => {
-                self.answer(
-                    async move { Body::Register(act, call, register::call(&rpc.reader.target, &api, call).await) },
-                );
+            Effect::Register { command_id, api, call } => {
+                self.spawn_reply(async move {
+                    Body::Register(command_id, call, register::call(&rpc.reader.target, &api, call).await)
+                });
             }
-            Effect::Bind { act, commands } => self.answer(self.runner.bind(act, commands)),
-            Effect::Run { act, command } => self.answer(self.runner.run(act, *command)),
-            Effect::Stop(act) => self.runner.stop(act),
-            Effect::Tab { act, node, close } => self.spawn(act, async move {
+            Effect::Bind { command_id, commands } => self.spawn_reply(self.runner.bind(command_id, commands)),
+            Effect::Run { command_id, command } => self.spawn_reply(self.runner.run(command_id, *command)),
+            Effect::Stop(command_id) => self.runner.stop(command_id),
+            Effect::Tab { command_id, node, close } => self.spawn(command_id, async move {
                 let tab = move |directory: &ClusterDirectory, node: &NodeEntry| match close {
                     true => directory.close_ended_tab(node),
                     false => directory.show_tab(node),
                 };
                 rpc.in_directory(node, tab).await
             }),
-            Effect::Ask(list, part, request) => self.answer(async move {
-                let read = match part {
-                    Part::Rows | Part::Marks => list.read,
-                    Part::Count => list.count,
-                    Part::Details => list.read_details,
+            Effect::ReadList(list, kind, request) => self.spawn_reply(async move {
+                let read = match kind {
+                    FeedKind::Rows | FeedKind::Marks => list.read,
+                    FeedKind::Count => list.count,
+                    FeedKind::Details => list.read_details,
                 };
                 let (query, read) = (request.query.clone(), read.expect("only what a list has is asked for"));
-                let answer = timeout(3 * CALL_MAX, read(rpc.reader.with_snapshot(request.snapshot.clone()), *request))
-                    .await
-                    .unwrap_or_else(|_| Err("no answer".into()));
-                Body::Table(list.name, part, query, answer.map(Arc::new).map_err(|why| clean(why.message())))
+                let answer =
+                    timeout(3 * CALL_TIMEOUT, read(rpc.reader.with_snapshot(request.snapshot.clone()), *request))
+                        .await
+                        .unwrap_or_else(|_| Err("no answer".into()));
+                Body::Table(list.name, kind, query, answer.map(Arc::new).map_err(|why| clean(why.message())))
             }),
             Effect::ReadLog { slot, id, api } => {
-                self.answer(async move { Body::Log(slot, rpc.read_log(id, &api).await) });
+                self.spawn_reply(async move { Body::Log(slot, rpc.read_log(id, &api).await) });
             }
         }
     }
@@ -249,13 +250,13 @@ impl Rpc {
         work.await.map_err(|e| e.to_string())?
     }
 
-    /// Spawns `work`, and reports its outcome to the event loop as the end of the command `act`.
-    fn spawn(&self, act: ActId, work: impl Future<Output = Result<String, String>> + Send + 'static) {
-        self.answer(async move { Body::Done(act, work.await) });
+    /// Spawns `work`, and reports its outcome to the event loop as the end of the command `command_id`.
+    fn spawn(&self, command_id: CommandId, work: impl Future<Output = Result<String, String>> + Send + 'static) {
+        self.spawn_reply(async move { Body::Done(command_id, work.await) });
     }
 
     /// Spawns `work` and sends its result to the event loop.
-    fn answer(&self, work: impl Future<Output = Body> + Send + 'static) {
+    fn spawn_reply(&self, work: impl Future<Output = Body> + Send + 'static) {
         let rpc = self.clone();
         task::spawn(async move { rpc.send(work.await).await });
     }

@@ -25,7 +25,7 @@ use tokio::{
 };
 
 use super::streams::EventSender;
-use crate::model::msg::{ActId, Body, Msg};
+use crate::model::msg::{Body, CommandId, Msg};
 
 /// Maximum number of queued commands that run at once, and of lookups that [`Runner::bind`] makes concurrently. Marking
 /// rows can produce hundreds of commands at once.
@@ -47,32 +47,32 @@ pub(super) struct Runner {
     /// The stop signal of each unfinished command that can be stopped.
     stops: Arc<Mutex<BTreeMap<u64, Arc<Notify>>>>,
     /// The queue that enforces [`PARALLEL_MAX`]. Some commands skip it, see `execute`.
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// Records the jobs that the demo's console submits.
     pub(super) ledger: Option<Arc<Ledger>>,
 }
 
-enum Ended<T> {
+enum Outcome<T> {
     Done(T),
     Stopped,
 }
 
 impl Runner {
     pub(super) fn new(target: Target, sender: EventSender) -> Runner {
-        Runner { target, sender, stops: Arc::default(), turns: Arc::new(Semaphore::new(PARALLEL_MAX)), ledger: None }
+        Runner { target, sender, stops: Arc::default(), permits: Arc::new(Semaphore::new(PARALLEL_MAX)), ledger: None }
     }
 
     fn stops(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Notify>>> {
         self.stops.lock().expect("no holder panics")
     }
 
-    /// Creates the signal that stops the command `act`.
-    fn register(&self, act: ActId) -> Arc<Notify> {
-        Arc::clone(self.stops().entry(act.0).or_default())
+    /// Creates the signal that stops the command `command_id`.
+    fn register(&self, command_id: CommandId) -> Arc<Notify> {
+        Arc::clone(self.stops().entry(command_id.0).or_default())
     }
 
-    pub(super) fn stop(&self, act: ActId) {
-        if let Some(stop) = self.stops().get(&act.0) {
+    pub(super) fn stop(&self, command_id: CommandId) {
+        if let Some(stop) = self.stops().get(&command_id.0) {
             stop.notify_one();
         }
     }
@@ -90,9 +90,9 @@ impl Runner {
 
     /// Looks up what the commands would affect, so that a confirmation dialog can show it. [`Runner::stop`] works even
     /// before the future is polled.
-    pub(super) fn bind(&self, act: ActId, commands: Vec<Command>) -> impl Future<Output = Body> + use<> {
+    pub(super) fn bind(&self, command_id: CommandId, commands: Vec<Command>) -> impl Future<Output = Body> + use<> {
         let runner = self.clone();
-        let stop = self.register(act);
+        let stop = self.register(command_id);
         let target = self.target.clone();
         let work = move || async move {
             let target = target.reloaded()?;
@@ -100,42 +100,47 @@ impl Runner {
         };
         async move {
             let bound = match on_own_thread(stop, work).await {
-                Ok(Ended::Done(commands)) => Ok(commands),
-                Ok(Ended::Stopped) => Err("stopped".to_owned()),
+                Ok(Outcome::Done(commands)) => Ok(commands),
+                Ok(Outcome::Stopped) => Err("stopped".to_owned()),
                 Err(failure) => Err(failure.message().to_owned()),
             };
-            runner.stops().remove(&act.0);
-            Body::Bound(act, bound)
+            runner.stops().remove(&command_id.0);
+            Body::Bound(command_id, bound)
         }
     }
 
     /// Runs a command. [`Runner::stop`] works even before the future is polled.
-    pub(super) fn run(&self, act: ActId, command: Command) -> impl Future<Output = Body> + use<> {
+    pub(super) fn run(&self, command_id: CommandId, command: Command) -> impl Future<Output = Body> + use<> {
         let runner = self.clone();
         let verb = command.verb;
-        let stop = if verb.runs == Runs::Uninterrupted { Arc::default() } else { self.register(act) };
+        let stop = if verb.runs == Runs::Uninterrupted { Arc::default() } else { self.register(command_id) };
         async move {
-            let outcome = match runner.execute(act, command, stop).await {
-                Ok(Ended::Done(())) => Ok(String::new()),
-                Ok(Ended::Stopped) if verb.changes_cluster() => {
+            let outcome = match runner.execute(command_id, command, stop).await {
+                Ok(Outcome::Done(())) => Ok(String::new()),
+                Ok(Outcome::Stopped) if verb.changes_cluster() => {
                     Ok("stopped; what it had sent may still take effect".into())
                 }
-                Ok(Ended::Stopped) => Ok("stopped".into()),
+                Ok(Outcome::Stopped) => Ok("stopped".into()),
                 Err(failure) => Err(failure.message().to_owned()),
             };
-            runner.stops().remove(&act.0);
+            runner.stops().remove(&command_id.0);
             // Reconnect immediately, in case the command started a node.
             runner.sender.retry.notify_waiters();
-            Body::Done(act, outcome)
+            Body::Done(command_id, outcome)
         }
     }
 
-    async fn execute(&self, act: ActId, command: Command, stop: Arc<Notify>) -> Result<Ended<()>, Failure> {
+    async fn execute(
+        &self,
+        command_id: CommandId,
+        command: Command,
+        stop: Arc<Notify>,
+    ) -> Result<Outcome<()>, Failure> {
         // Limit concurrency, since hundreds of rows may be marked. Reads, faults and repairs skip this queue.
-        let _turn = if command.verb.runs == Runs::InProcess && command.verb.shown == Shown::Message {
+        let _permit = if command.verb.runs == Runs::InProcess && command.verb.shown == Shown::Message {
             tokio::select! {
-                turn = self.turns.acquire() => turn.ok(),
-                () = stop.notified() => return Ok(Ended::Stopped),
+                permit = self.permits.acquire() => permit.ok(),
+                () = stop.notified() => return Ok(Outcome::Stopped),
             }
         } else {
             None
@@ -155,18 +160,18 @@ impl Runner {
             let ended = timeout(OUTPUT_INTERVAL, &mut running).await;
             let bytes = Vec::from_iter(written.try_iter().take(WRITES_MAX)).concat();
             if !bytes.is_empty() {
-                self.send(Body::Output(act, bytes)).await;
+                self.send(Body::Output(command_id, bytes)).await;
             }
             let progress = pipe.progress.lock().expect("no holder panics").take();
             if let Some(text) = progress {
-                self.send(Body::Progress(act, text)).await;
+                self.send(Body::Progress(command_id, text)).await;
             }
             let steps = std::mem::take(&mut *pipe.steps.lock().expect("no holder panics"));
             for step in steps {
                 if let (Some(ledger), Step::Ended(Told::Done { job, index })) = (&self.ledger, &step) {
                     ledger.add_unless_known(*job, *index);
                 }
-                self.send(Body::Submit(act, step)).await;
+                self.send(Body::Submit(command_id, step)).await;
             }
             if let Ok(ended) = ended {
                 return ended;
@@ -181,7 +186,10 @@ impl Runner {
 }
 
 /// Runs `work` on a new thread and runtime. If `stop` is notified first, the future is dropped.
-async fn on_own_thread<T, F>(stop: Arc<Notify>, work: impl FnOnce() -> F + Send + 'static) -> Result<Ended<T>, Failure>
+async fn on_own_thread<T, F>(
+    stop: Arc<Notify>,
+    work: impl FnOnce() -> F + Send + 'static,
+) -> Result<Outcome<T>, Failure>
 where
     T: Send + 'static,
     F: Future<Output = Result<T, Failure>>,
@@ -191,8 +199,8 @@ where
         let ended = runtime.block_on(async {
             tokio::select! {
                 biased;
-                () = stop.notified() => Ok(Ended::Stopped),
-                done = work() => done.map(Ended::Done),
+                () = stop.notified() => Ok(Outcome::Stopped),
+                done = work() => done.map(Outcome::Done),
             }
         });
         runtime.shutdown_background();

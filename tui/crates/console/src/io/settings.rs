@@ -66,16 +66,16 @@ pub struct ConsoleArgs {
 /// The config file cannot be read, or does not name that cluster.
 pub fn context(console_args: &ConsoleArgs) -> Result<Option<(ClusterArgs, Option<String>)>, String> {
     let Some(name) = &console_args.context else { return Ok(None) };
-    let Config { mut contexts, mistakes, is_unsafe, .. } = config::read(console_args.config.as_deref());
+    let Config { mut contexts, errors, forces_read_only, .. } = config::read(console_args.config.as_deref());
     let known = Vec::from_iter(contexts.keys().map(String::as_str)).join(", ");
     match contexts.remove(name) {
-        Some((cluster_args, false)) if is_unsafe => {
-            Ok(Some((cluster_args, Some(format!("a mistake in the config file ({})", mistakes.join("; "))))))
+        Some((cluster_args, false)) if forces_read_only => {
+            Ok(Some((cluster_args, Some(format!("a mistake in the config file ({})", errors.join("; "))))))
         }
         Some((cluster_args, read_only)) => {
             Ok(Some((cluster_args, read_only.then(|| format!("the read-only context {name}")))))
         }
-        None if is_unsafe => Err(mistakes.join("; ")),
+        None if forces_read_only => Err(errors.join("; ")),
         None if known.is_empty() => Err(format!("no context {name:?}: the config file has no [contexts.NAME]")),
         None => Err(format!("no context {name:?}: the config file has {known}")),
     }
@@ -89,7 +89,7 @@ pub(crate) fn target(console_args: &ConsoleArgs) -> Result<Target, String> {
 
 /// Builds the initial model, before any node has reported. `target` is `None` for a recording or a simulation.
 pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Time) -> Model {
-    let Config { theme, ascii, mouse, read_only, keys, colors, contexts, mut mistakes, is_unsafe } =
+    let Config { theme, ascii, mouse, read_only, keys, colors, contexts, mut errors, forces_read_only } =
         config::read(console_args.config.as_deref());
     // Precedence: the command line, then NO_COLOR or a dumb terminal, then the config file.
     let found = match Theme::detect() {
@@ -97,7 +97,7 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
         detected => theme.unwrap_or(detected),
     };
     let mut skin = Skin::new(console_args.theme.unwrap_or(found), Glyphs::choose(console_args.ascii || ascii));
-    (skin.own, skin.zone, skin.colours) = (colors, Zone::Local, Colours::of_terminal());
+    (skin.custom_colours, skin.zone, skin.colours) = (colors, Zone::Local, Colours::of_terminal());
     let file = target.and_then(|target| target.file.as_ref());
     let mut model = Model::new(file.map_or_else(String::new, |file| file.cluster_id.clone()), skin);
     model.now = now;
@@ -117,8 +117,8 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
     model.handlers = BUILT_IN_HANDLERS.map(str::to_owned).into_iter().chain(own_handlers).collect();
     // A context that is missing from the config file counts as read-only.
     let context = console_args.context.as_ref().map(|name| contexts.get(name).is_none_or(|(_, read_only)| *read_only));
-    model.read_only = console_args.read_only || read_only || is_unsafe || context == Some(true);
-    if let Some(first) = mistakes.first_mut().filter(|_| is_unsafe) {
+    model.read_only = console_args.read_only || read_only || forces_read_only || context == Some(true);
+    if let Some(first) = errors.first_mut().filter(|_| forces_read_only) {
         *first += "; the console is read-only until the file is right";
     }
     (model.context, model.contexts) = (console_args.context.as_deref().map(clean), contexts.into_keys().collect());
@@ -138,6 +138,6 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
     }
     model.verbs = console_args.verbs.clone();
     model.is_throwaway = console_args.is_throwaway;
-    (model.mouse, model.keys, model.notices) = (mouse, keys, mistakes.iter().map(|text| clean(text)).collect());
+    (model.mouse, model.keys, model.notices) = (mouse, keys, errors.iter().map(|text| clean(text)).collect());
     model
 }

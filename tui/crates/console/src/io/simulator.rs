@@ -29,29 +29,29 @@ use tokio::sync::mpsc;
 const AHEAD_MAX: usize = 256;
 
 /// The placeholder shown as a simulated node's address.
-const NOWHERE: &str = "simulated";
+const SIMULATED_ADDRESS: &str = "simulated";
 
 /// The name of the simulator's thread. A panic there is caught, and shown as a broken invariant.
 pub(crate) const THREAD: &str = "simulation";
 
 /// Starts the simulator, which runs until the simulation ends or the returned receiver is dropped.
-pub(crate) fn start(of: &Simulation) -> std::io::Result<mpsc::Receiver<Stretch>> {
+pub(crate) fn start(simulation: &Simulation) -> std::io::Result<mpsc::Receiver<Stretch>> {
     let (queue, receiver) = mpsc::channel(AHEAD_MAX);
-    let of = of.clone();
-    thread::Builder::new().name(THREAD.into()).spawn(move || send_to(&of, &queue))?;
+    let simulation = simulation.clone();
+    thread::Builder::new().name(THREAD.into()).spawn(move || send_to(&simulation, &queue))?;
     Ok(receiver)
 }
 
 /// Runs the simulation, sending each frame and then the final outcome to `queue`.
-fn send_to(of: &Simulation, queue: &mpsc::Sender<Stretch>) {
+fn send_to(simulation: &Simulation, queue: &mpsc::Sender<Stretch>) {
     let converter = Arc::new(Mutex::new(Converter::default()));
     let (shared, out) = (Arc::clone(&converter), queue.clone());
     let observer: Observer = Arc::new(move |frame| {
         let stretch = shared.lock().expect("no holder panics").convert(frame);
         if out.blocking_send(stretch).is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
-    if let Some(ending) = (of.run)(&observer) {
-        let last = converter.lock().expect("no holder panics").end(ending, &of.again);
+    if let Some(ending) = (simulation.run)(&observer) {
+        let last = converter.lock().expect("no holder panics").end(ending, &simulation.again);
         // The receiver is gone if the console was closed.
         let _ = queue.blocking_send(last);
     }
@@ -72,12 +72,12 @@ impl Converter {
         self.stretch(facts, None)
     }
 
-    /// Converts the simulation's outcome. After a failure, it includes `again`, the command that reproduces the run.
-    fn end(&self, ending: Ending, again: &str) -> Stretch {
-        let words = clean(&ending.message);
+    /// Converts the simulation's outcome. After a failure, it includes `rerun_command`, the command that reproduces the run.
+    fn end(&self, ending: Ending, rerun_command: &str) -> Stretch {
+        let message = clean(&ending.message);
         let facts = match ending.ok {
-            true => vec![Fact::Own(Tone::Good, words)],
-            false => vec![Fact::Broken(words), Fact::Own(Tone::Plain, format!("again: {}", clean(again)))],
+            true => vec![Fact::Own(Tone::Good, message)],
+            false => vec![Fact::Broken(message), Fact::Own(Tone::Plain, format!("again: {}", clean(rerun_command)))],
         };
         self.stretch(facts, Some(ending))
     }
@@ -90,19 +90,19 @@ impl Converter {
     }
 
     fn fact(&mut self, update: Update) -> Option<Fact> {
-        let of_node = |id: &NodeId, news| self.slots.get(id).map(|slot| Fact::Node(*slot, news));
+        let node_fact = |id: &NodeId, node_msg| self.slots.get(id).map(|slot| Fact::Node(*slot, node_msg));
         match update {
             Update::Joined(id) => {
                 self.slots.insert(id, Slot(self.slots.len()));
-                Some(Fact::Member { id: Some(id), name: id.to_string(), api: NOWHERE.into() })
+                Some(Fact::Member { id: Some(id), name: id.to_string(), api: SIMULATED_ADDRESS.into() })
             }
-            Update::Up(view) => of_node(&NodeId(view.status.node), NodeMsg::Snapshot(Arc::new(status(view)))),
-            Update::State(view) => of_node(&NodeId(view.status.node), NodeMsg::Status(Arc::new(status(view)))),
+            Update::Up(view) => node_fact(&NodeId(view.status.node), NodeMsg::Snapshot(Arc::new(status(view)))),
+            Update::State(view) => node_fact(&NodeId(view.status.node), NodeMsg::Status(Arc::new(status(view)))),
             Update::Down(id, why) => {
-                of_node(&id, NodeMsg::Retrying { at_run_ms: NEVER, why: clean(&why), cause: None })
+                node_fact(&id, NodeMsg::Retrying { at_run_ms: NEVER, why: clean(&why), cause: None })
             }
-            Update::Observed(o) => of_node(&NodeId(o.node), NodeMsg::Observed(Arc::new(*o))),
-            Update::Sent(message) => of_node(&NodeId(message.from), NodeMsg::Sent(message)),
+            Update::Observed(o) => node_fact(&NodeId(o.node), NodeMsg::Observed(Arc::new(*o))),
+            Update::Sent(message) => node_fact(&NodeId(message.from), NodeMsg::Sent(message)),
             Update::Keys(id, keys) => Some(Fact::Keys(*self.slots.get(&id)?, Some(Ok(keys)))),
             Update::Action(text, action) => Some(Fact::Script { text: clean(&text), action }),
             Update::Answer(text) => Some(Fact::Own(Tone::Plain, clean(&text))),

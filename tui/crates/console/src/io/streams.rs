@@ -60,18 +60,18 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(250);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
 /// Timeout for the first event of a stream.
-const FIRST_EVENT_MAX: Duration = Duration::from_secs(2);
+const FIRST_EVENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node sends an event at least every [`wire::STILL_HERE_EVERY`]. After two missed events, we consider it silent.
 const SILENT_AFTER: Duration = wire::STILL_HERE_EVERY.saturating_mul(2);
 
 /// If a timer fires more than this late, we assume that our own process was suspended.
-const LATE: Duration = Duration::from_millis(100);
+const TIMER_SLACK: Duration = Duration::from_millis(100);
 
 /// How often an unchanged member list from a follower is forwarded.
 const MEMBERS_EVERY: Duration = Duration::from_secs(2);
 
-/// The value of `earlier_upto` from the selection of a group until the next snapshot provides the real value.
+/// The value of `backlog_end_seq` from the selection of a group until the next snapshot provides the real value.
 const UNKNOWN: u64 = u64::MAX;
 
 /// Reads the system clocks, which the model never does itself.
@@ -92,12 +92,12 @@ impl Clock {
 
 /// The newest status of each node that the event loop has not taken yet, and when it arrived.
 #[derive(Debug, Default)]
-pub(crate) struct Newest {
+pub(crate) struct LatestStatuses {
     statuses: Mutex<BTreeMap<Slot, (Time, Arc<Status>)>>,
     changed: Notify,
 }
 
-impl Newest {
+impl LatestStatuses {
     fn put(&self, slot: Slot, at: Time, status: Arc<Status>) {
         self.statuses.lock().expect("no holder panics").insert(slot, (at, status));
         self.changed.notify_one();
@@ -122,7 +122,7 @@ impl Newest {
 #[derive(Clone, Debug)]
 pub struct EventSender {
     pub queue: mpsc::Sender<Msg>,
-    pub(crate) newest: Arc<Newest>,
+    pub(crate) newest: Arc<LatestStatuses>,
     /// Notified when a node was started, so that its task connects at once.
     pub(crate) retry: Arc<Notify>,
     /// The selected group. The tasks open new streams when it changes.
@@ -172,7 +172,7 @@ pub(super) async fn watch_and_notify(
         connected,
         boot_id: String::new(),
         from_seq: None,
-        earlier_upto: 0,
+        backlog_end_seq: 0,
         failures: 0,
         lost: 0,
         members: Vec::new(),
@@ -180,10 +180,10 @@ pub(super) async fn watch_and_notify(
     };
     while watch.send(NodeMsg::Connecting).await {
         // When another group is selected, drop the stream and open a new one immediately, without a backoff.
-        let End { why, cause } = loop {
+        let StreamEnd { why, cause } = loop {
             tokio::select! {
                 end = watch.session(AdminClient::new(channel.clone())) => break end,
-                _ = group.changed() => watch.earlier_upto = UNKNOWN,
+                _ = group.changed() => watch.backlog_end_seq = UNKNOWN,
             }
             watch.sender.newest.forget(slot);
         };
@@ -202,18 +202,18 @@ pub(super) async fn watch_and_notify(
 }
 
 /// Why a stream ended or failed to open.
-struct End {
+struct StreamEnd {
     why: String,
     cause: Option<Disconnect>,
 }
 
-impl End {
-    fn because(why: impl Into<String>) -> End {
-        End { why: why.into(), cause: None }
+impl StreamEnd {
+    fn new(why: impl Into<String>) -> StreamEnd {
+        StreamEnd { why: why.into(), cause: None }
     }
 
     /// Classifies a gRPC error. `has_right_protocol` rules out missing TLS as the reason for a closed connection.
-    fn of(status: &tonic::Status, has_right_protocol: bool) -> End {
+    fn from_status(status: &tonic::Status, has_right_protocol: bool) -> StreamEnd {
         let failure = NotConnected::of_first_call(status, has_right_protocol);
         let cause = match failure.cause {
             ProblemCause::OtherCluster if is_from_other_cluster(status) => Some(Disconnect::OtherCluster),
@@ -222,7 +222,7 @@ impl End {
             ProblemCause::Certificate | ProblemCause::TlsMismatch => Some(Disconnect::AccessRefused),
             _ => None,
         };
-        End { why: failure.detail, cause }
+        StreamEnd { why: failure.detail, cause }
     }
 }
 
@@ -236,7 +236,7 @@ struct Watch {
     boot_id: String,
     from_seq: Option<u64>,
     /// Observations up to this sequence number happened before their group was selected.
-    earlier_upto: u64,
+    backlog_end_seq: u64,
     failures: u32,
     /// Observations that were lost and not reported yet.
     lost: u64,
@@ -247,9 +247,9 @@ struct Watch {
 
 impl Watch {
     /// Receives one stream from its beginning to its end. Returns why it ended.
-    async fn session(&mut self, mut client: AdminClient<Channel>) -> End {
+    async fn session(&mut self, mut client: AdminClient<Channel>) -> StreamEnd {
         // After a change of group, ask for all observations that the node still has, to fill in the group's past.
-        let from_seq = if self.earlier_upto == UNKNOWN { Some(0) } else { self.from_seq };
+        let from_seq = if self.backlog_end_seq == UNKNOWN { Some(0) } else { self.from_seq };
         let request = self.sender.request(wire::ObserveRequest {
             from_seq,
             boot_id: self.boot_id.clone(),
@@ -263,11 +263,11 @@ impl Watch {
             Ok::<_, tonic::Status>((stream, first))
         };
         // Extend the timeout after each failure, in case the node is far away.
-        let limit = FIRST_EVENT_MAX * (1 + self.failures.min(4));
+        let limit = FIRST_EVENT_TIMEOUT * (1 + self.failures.min(4));
         let (mut stream, mut next) = match timeout(limit, opening).await {
-            Err(_) => return End::because(format!("no answer within {} ms", limit.as_millis())),
+            Err(_) => return StreamEnd::new(format!("no answer within {} ms", limit.as_millis())),
             // If an earlier stream worked, we know that the node does not require TLS, even if we have none.
-            Ok(Err(status)) => return End::of(&status, self.has_tls || !self.boot_id.is_empty()),
+            Ok(Err(status)) => return StreamEnd::from_status(&status, self.has_tls || !self.boot_id.is_empty()),
             Ok(Ok(opened)) => opened,
         };
         while let Some(ObserveEvent { event }) = next {
@@ -277,10 +277,10 @@ impl Watch {
             }
             next = match self.next(&mut stream).await {
                 Ok(next) => next,
-                Err(status) => return ended(&status),
+                Err(status) => return describe_broken_stream(&status),
             };
         }
-        End::because("the node ended the stream")
+        StreamEnd::new("the node ended the stream")
     }
 
     /// Waits for the next event. Reports the node as silent if none arrives for too long.
@@ -290,7 +290,7 @@ impl Watch {
         loop {
             match timeout_at(due, stream.message()).await {
                 Ok(next) => return next,
-                Err(_) => match extended(due, Instant::now()) {
+                Err(_) => match extended_deadline(due, Instant::now()) {
                     Some(later) => due = later,
                     None => break,
                 },
@@ -310,7 +310,7 @@ impl Watch {
         match event {
             Event::Snapshot(raw) => {
                 self.failures = 0;
-                self.earlier_upto = if self.earlier_upto == UNKNOWN { raw.observation_seq } else { 0 };
+                self.backlog_end_seq = if self.backlog_end_seq == UNKNOWN { raw.observation_seq } else { 0 };
                 // On our first connection, only follow new observations. If the node has restarted, follow its new
                 // process from the beginning.
                 if self.boot_id != raw.boot_id {
@@ -338,8 +338,8 @@ impl Watch {
                     // Observations from before the group was selected are sent as background, without the frequent
                     // kinds. Those about the whole process (group 0) are skipped if they are old, and handled normally
                     // otherwise.
-                    let is_new_of_process = observation.group == 0 && Some(observation.seq) >= self.from_seq;
-                    if observation.seq <= self.earlier_upto && !is_new_of_process {
+                    let is_new_process_event = observation.group == 0 && Some(observation.seq) >= self.from_seq;
+                    if observation.seq <= self.backlog_end_seq && !is_new_process_event {
                         let observation = Arc::new(observation);
                         if observation.group != 0 && !event_text::Event::of(&observation, false).is_frequent() {
                             self.send(NodeMsg::Earlier(observation)).await;
@@ -355,7 +355,7 @@ impl Watch {
             }
             // We asked for earlier observations that the node no longer has. That is not a loss to report.
             Event::Dropped(_)
-                if self.earlier_upto > 0 && self.from_seq <= Some(self.earlier_upto.saturating_add(1)) => {}
+                if self.backlog_end_seq > 0 && self.from_seq <= Some(self.backlog_end_seq.saturating_add(1)) => {}
             Event::Dropped(count) => {
                 self.lost = self.lost.saturating_add(count);
                 self.report_lost();
@@ -384,33 +384,33 @@ impl Watch {
     }
 
     /// Sends a message that must arrive, and waits if the queue is full. Returns false if the console has ended.
-    async fn send(&self, news: NodeMsg) -> bool {
-        self.sender.queue.send(self.msg(news)).await.is_ok()
+    async fn send(&self, node_msg: NodeMsg) -> bool {
+        self.sender.queue.send(self.msg(node_msg)).await.is_ok()
     }
 
     /// Sends a message if the queue is not full.
-    fn try_send(&self, news: NodeMsg) -> bool {
-        self.sender.queue.try_send(self.msg(news)).is_ok()
+    fn try_send(&self, node_msg: NodeMsg) -> bool {
+        self.sender.queue.try_send(self.msg(node_msg)).is_ok()
     }
 
-    fn msg(&self, news: NodeMsg) -> Msg {
-        Msg { at: self.sender.clock.now(), body: Body::Node(self.slot, news) }
+    fn msg(&self, node_msg: NodeMsg) -> Msg {
+        Msg { at: self.sender.clock.now(), body: Body::Node(self.slot, node_msg) }
     }
 }
 
 /// Called when the wait for an event times out. Returns a new deadline if our own process was suspended, since events
 /// may be waiting unread. Otherwise returns `None`: the node is silent.
-fn extended(due: Instant, now: Instant) -> Option<Instant> {
-    (now > due + LATE).then(|| now + SILENT_AFTER / 2)
+fn extended_deadline(due: Instant, now: Instant) -> Option<Instant> {
+    (now > due + TIMER_SLACK).then(|| now + SILENT_AFTER / 2)
 }
 
 /// Describes why an open stream ended. We replace the transport's error texts, which do not help an operator.
-fn ended(status: &tonic::Status) -> End {
+fn describe_broken_stream(status: &tonic::Status) -> StreamEnd {
     match status.code() {
         // The keep-alive was not answered.
-        Code::Unavailable => End::because("it no longer answers"),
-        _ if status.source().is_some() => End::because("the connection broke"),
-        _ => End::of(status, true),
+        Code::Unavailable => StreamEnd::new("it no longer answers"),
+        _ if status.source().is_some() => StreamEnd::new("the connection broke"),
+        _ => StreamEnd::from_status(status, true),
     }
 }
 
@@ -445,7 +445,7 @@ mod tests {
 
     #[test]
     fn only_the_latest_status_of_the_current_stream_is_kept() {
-        let newest = Newest::default();
+        let newest = LatestStatuses::default();
         let status = |commit| Arc::new(Status::from_wire(wire::NodeStatus { commit, ..Default::default() }));
         (1..=9).for_each(|commit| newest.put(Slot(0), Time::default(), status(commit)));
         newest.put(Slot(1), Time::default(), status(5));
@@ -460,17 +460,17 @@ mod tests {
     fn a_resumed_console_reads_pending_messages_before_a_node_counts_as_silent() {
         assert!(SILENT_AFTER < Duration::from_secs(1), "a silent node is noticed within a second");
         let due = Instant::now();
-        assert_eq!(extended(due, due + LATE), None);
+        assert_eq!(extended_deadline(due, due + TIMER_SLACK), None);
         let resumed = due + SILENT_AFTER * 10;
-        let again = extended(due, resumed).expect("the deadline is extended once");
-        assert_eq!((again, extended(again, again)), (resumed + SILENT_AFTER / 2, None));
+        let again = extended_deadline(due, resumed).expect("the deadline is extended once");
+        assert_eq!((again, extended_deadline(again, again)), (resumed + SILENT_AFTER / 2, None));
     }
 
     #[test]
     fn a_broken_stream_has_a_short_description() {
         let broken = std::io::Error::from(std::io::ErrorKind::ConnectionReset);
-        assert_eq!(ended(&tonic::Status::from_error(broken.into())).why, "the connection broke");
-        assert_eq!(ended(&tonic::Status::unknown("too many streams")).why, "too many streams");
+        assert_eq!(describe_broken_stream(&tonic::Status::from_error(broken.into())).why, "the connection broke");
+        assert_eq!(describe_broken_stream(&tonic::Status::unknown("too many streams")).why, "too many streams");
     }
 
     #[test]

@@ -19,23 +19,23 @@ use crate::style::theme::Theme;
 
 /// The cell size and the font size, in pixels. A monospaced character is 0.6 times as wide as the font size.
 const CELL: (u16, u16) = (9, 18);
-const TEXT: u16 = 15;
+const FONT_SIZE: u16 = 15;
 /// The distance from the top of a cell to the text's baseline, in pixels.
-const BASE: u16 = 14;
+const BASELINE: u16 = 14;
 const MARGIN: u16 = 8;
 
 /// The width of a thin line. A line of one pixel vanishes in places when a page scales the picture down.
 const LINE: f64 = 1.4;
 
 /// The 16 basic colours, for themes that rely on the terminal's palette.
-const SIXTEEN: [&str; 16] = [
+const BASIC_COLOURS: [&str; 16] = [
     "#14181d", "#f0524f", "#5cbf5a", "#d9b43f", "#5b8def", "#c678dd", "#3fb8c4", "#c3c7cb", //
     "#767f8a", "#ff7b78", "#7ee07c", "#f2d06b", "#84aaf7", "#dc9cf0", "#6bd6e0", "#ffffff",
 ];
 
 /// The default background and text colours.
-struct Inks {
-    ground: String,
+struct DefaultColours {
+    background: String,
     text: String,
 }
 
@@ -44,26 +44,29 @@ fn hex(Rgb(red, green, blue): Rgb) -> String {
 }
 
 /// Returns the colour as a hex string, or `otherwise` for the terminal's default colour.
-fn name(colour: Color, otherwise: &str) -> String {
+fn css_colour(colour: Color, otherwise: &str) -> String {
     match colour {
-        Color::Indexed(index) => Rgb::of_index(index).map_or_else(|| SIXTEEN[usize::from(index)].to_owned(), hex),
+        Color::Indexed(index) => Rgb::of_index(index).map_or_else(|| BASIC_COLOURS[usize::from(index)].to_owned(), hex),
         Color::Rgb(red, green, blue) => hex(Rgb(red, green, blue)),
         // The config file can set one of the 16 basic colours by name.
-        named => {
-            NAMED.as_flattened().iter().position(|one| *one == named).map_or(otherwise, |at| SIXTEEN[at]).to_owned()
-        }
+        named => NAMED
+            .as_flattened()
+            .iter()
+            .position(|one| *one == named)
+            .map_or(otherwise, |at| BASIC_COLOURS[at])
+            .to_owned(),
     }
 }
 
-impl Inks {
-    fn of(theme: Theme) -> Inks {
+impl DefaultColours {
+    fn for_theme(theme: Theme) -> DefaultColours {
         let palette = if theme == Theme::Light { &palette::LIGHT } else { &palette::DARK };
-        Inks { ground: hex(palette.background), text: hex(palette.text) }
+        DefaultColours { background: hex(palette.background), text: hex(palette.text) }
     }
 
     /// Returns the foreground and the background of a cell.
-    fn of_cell(&self, cell: &Cell) -> (String, String) {
-        let (fore, back) = (name(cell.fg, &self.text), name(cell.bg, &self.ground));
+    fn cell_colours(&self, cell: &Cell) -> (String, String) {
+        let (fore, back) = (css_colour(cell.fg, &self.text), css_colour(cell.bg, &self.background));
         if cell.modifier.contains(Modifier::REVERSED) { (back, fore) } else { (fore, back) }
     }
 }
@@ -80,18 +83,18 @@ const NAMED: [[Color; 8]; 2] = {
 /// Renders screens of equal size as an animated SVG. Each comes with its duration in milliseconds. A single screen
 /// gives a still picture.
 pub fn svg(screens: &[(Buffer, u64)], theme: Theme) -> String {
-    let inks = Inks::of(theme);
+    let defaults = DefaultColours::for_theme(theme);
     let area = screens.first().map_or_else(Default::default, |(buffer, _)| buffer.area);
-    let (wide, high) = (area.width * CELL.0, area.height * CELL.1);
-    let (all_wide, all_high) = (wide + 2 * MARGIN, high + 2 * MARGIN);
+    let (width, height) = (area.width * CELL.0, area.height * CELL.1);
+    let (total_width, total_height) = (width + 2 * MARGIN, height + 2 * MARGIN);
     // Define each distinct row once, and let the screens refer to it by id.
-    let mut known: HashMap<String, usize> = HashMap::new();
+    let mut row_ids: HashMap<String, usize> = HashMap::new();
     let (mut defs, mut frames) = (String::new(), String::new());
-    for (at, (buffer, _)) in screens.iter().enumerate() {
-        let _ = write!(frames, "<g transform=\"translate({})\">", at * usize::from(wide));
+    for (index, (buffer, _)) in screens.iter().enumerate() {
+        let _ = write!(frames, "<g transform=\"translate({})\">", index * usize::from(width));
         for (cells, y) in rows(buffer).zip((0..).step_by(CELL.1.into())) {
-            let next = known.len();
-            let id = *known.entry(row(cells, &inks)).or_insert_with_key(|drawn| {
+            let next = row_ids.len();
+            let id = *row_ids.entry(row(cells, &defaults)).or_insert_with_key(|drawn| {
                 let _ = writeln!(defs, "<g id=\"r{next}\">{drawn}</g>");
                 next
             });
@@ -99,32 +102,32 @@ pub fn svg(screens: &[(Buffer, u64)], theme: Theme) -> String {
         }
         frames += "</g>\n";
     }
-    let (style, class) = motion(screens, wide);
-    let Inks { ground, text } = inks;
+    let (style, class) = animation_css(screens, width);
+    let DefaultColours { background, text } = defaults;
     format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{all_wide}\" height=\"{all_high}\" \
-         viewBox=\"0 0 {all_wide} {all_high}\">\n\
-         <style>text{{font:{TEXT}px ui-monospace,\"DejaVu Sans Mono\",Menlo,Consolas,monospace;white-space:pre;\
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{total_width}\" height=\"{total_height}\" \
+         viewBox=\"0 0 {total_width} {total_height}\">\n\
+         <style>text{{font:{FONT_SIZE}px ui-monospace,\"DejaVu Sans Mono\",Menlo,Consolas,monospace;white-space:pre;\
          fill:{text}}}path{{shape-rendering:crispEdges}}{style}</style>\n\
          <defs>\n{defs}</defs>\n\
-         <rect width=\"{all_wide}\" height=\"{all_high}\" rx=\"6\" fill=\"{ground}\"/>\n\
-         <svg x=\"{MARGIN}\" y=\"{MARGIN}\" width=\"{wide}\" height=\"{high}\"><g{class}>\n{frames}</g></svg>\n</svg>\n"
+         <rect width=\"{total_width}\" height=\"{total_height}\" rx=\"6\" fill=\"{background}\"/>\n\
+         <svg x=\"{MARGIN}\" y=\"{MARGIN}\" width=\"{width}\" height=\"{height}\"><g{class}>\n{frames}</g></svg>\n</svg>\n"
     )
 }
 
 /// Returns the animation's CSS and class. The screens lie side by side, and the animation moves each into view.
-fn motion(screens: &[(Buffer, u64)], wide: u16) -> (String, &'static str) {
-    let whole_ms: u64 = screens.iter().map(|(_, ms)| ms).sum();
-    if screens.len() < 2 || whole_ms == 0 {
+fn animation_css(screens: &[(Buffer, u64)], width: u16) -> (String, &'static str) {
+    let total_ms: u64 = screens.iter().map(|(_, ms)| ms).sum();
+    if screens.len() < 2 || total_ms == 0 {
         return (String::new(), "");
     }
     let (mut style, mut at_ms) = (String::from("@keyframes film{"), 0);
-    for (at, (_, ms)) in screens.iter().enumerate() {
-        let percent = at_ms as f64 * 100.0 / whole_ms as f64;
-        let _ = write!(style, "{percent:.3}%{{transform:translateX(-{}px)}}", at * usize::from(wide));
+    for (index, (_, ms)) in screens.iter().enumerate() {
+        let percent = at_ms as f64 * 100.0 / total_ms as f64;
+        let _ = write!(style, "{percent:.3}%{{transform:translateX(-{}px)}}", index * usize::from(width));
         at_ms += ms;
     }
-    let _ = write!(style, "}}.film{{animation:film {whole_ms}ms steps(1,end) infinite}}");
+    let _ = write!(style, "}}.film{{animation:film {total_ms}ms steps(1,end) infinite}}");
     (style, " class=\"film\"")
 }
 
@@ -133,16 +136,16 @@ pub(crate) fn rows(buffer: &Buffer) -> impl Iterator<Item = &[Cell]> {
 }
 
 /// Renders one row of cells as SVG elements.
-fn row(cells: &[Cell], inks: &Inks) -> String {
+fn row(cells: &[Cell], defaults: &DefaultColours) -> String {
     // Merge all backgrounds of one colour into one path, and likewise all shapes. Shapes are drawn on top.
     let mut paths: [BTreeMap<String, String>; 2] = Default::default();
     let mut left = 0;
-    for run in cells.chunk_by(|a, b| inks.of_cell(a).1 == inks.of_cell(b).1) {
-        let (wide, (_, back)) = (run.len() as u16 * CELL.0, inks.of_cell(&run[0]));
-        if back != inks.ground {
-            let _ = write!(paths[0].entry(back).or_default(), "M{left} 0h{wide}v{}h-{wide}z", CELL.1);
+    for run in cells.chunk_by(|a, b| defaults.cell_colours(a).1 == defaults.cell_colours(b).1) {
+        let (width, (_, back)) = (run.len() as u16 * CELL.0, defaults.cell_colours(&run[0]));
+        if back != defaults.background {
+            let _ = write!(paths[0].entry(back).or_default(), "M{left} 0h{width}v{}h-{width}z", CELL.1);
         }
-        left += wide;
+        left += width;
     }
 
     // Emit each word as its own element, because some viewers drop spaces. Non-ASCII characters may come from a
@@ -153,9 +156,9 @@ fn row(cells: &[Cell], inks: &Inks) -> String {
     let mut texts = String::new();
     let mut right = 0;
     for run in cells.chunk_by(is_joined) {
-        let (left, wide) = (right, run.len() as u16 * CELL.0);
-        right += wide;
-        let (fore, _) = inks.of_cell(&run[0]);
+        let (left, width) = (right, run.len() as u16 * CELL.0);
+        right += width;
+        let (fore, _) = defaults.cell_colours(&run[0]);
         if let Some(path) = shape(run[0].symbol(), left, run.len() as u16) {
             *paths[1].entry(fore).or_default() += &path;
             continue;
@@ -165,9 +168,9 @@ fn row(cells: &[Cell], inks: &Inks) -> String {
             continue;
         }
         let text = raftdeck_text::values::xml(&text);
-        let fill = if fore == inks.text { String::new() } else { format!(" style=\"fill:{fore}\"") };
+        let fill = if fore == defaults.text { String::new() } else { format!(" style=\"fill:{fore}\"") };
         let bold = if run[0].modifier.contains(Modifier::BOLD) { " font-weight=\"bold\"" } else { "" };
-        let _ = write!(texts, "<text x=\"{left}\" y=\"{BASE}\" textLength=\"{wide}\"{fill}{bold}>{text}</text>");
+        let _ = write!(texts, "<text x=\"{left}\" y=\"{BASELINE}\" textLength=\"{width}\"{fill}{bold}>{text}</text>");
         if run[0].modifier.contains(Modifier::CROSSED_OUT) {
             *paths[1].entry(fore).or_default() += &shape("─", left, run.len() as u16).unwrap_or_default();
         }
@@ -189,7 +192,7 @@ fn shape(symbol: &str, left: u16, cells: u16) -> Option<String> {
     const TO_RIGHT: [f64; 4] = [4.0, 9.0, 5.0, LINE];
     const TO_TOP: [f64; 4] = [4.0, 0.0, LINE, 9.0 + LINE];
     const TO_BOTTOM: [f64; 4] = [4.0, 9.0, LINE, 9.0];
-    let (wide, high) = (f64::from(CELL.0), f64::from(CELL.1));
+    let (width, height) = (f64::from(CELL.0), f64::from(CELL.1));
     let rectangles = match symbol.chars().next()? {
         '─' => vec![ACROSS],
         '│' => vec![DOWN],
@@ -202,7 +205,7 @@ fn shape(symbol: &str, left: u16, cells: u16) -> Option<String> {
         '┬' => vec![ACROSS, TO_BOTTOM],
         '┴' => vec![ACROSS, TO_TOP],
         '┼' => vec![ACROSS, DOWN],
-        '▀' => vec![[0.0, 0.0, wide, high / 2.0]],
+        '▀' => vec![[0.0, 0.0, width, height / 2.0]],
         '■' => vec![[0.0, 5.0, 8.0, 8.0]],
         '━' => vec![[0.0, 8.0, 9.0, 3.0]],
         '┃' => vec![[3.0, 0.0, 3.0, 18.0]],
@@ -220,17 +223,18 @@ fn shape(symbol: &str, left: u16, cells: u16) -> Option<String> {
         }
         // Block characters fill one to eight eighths of the cell, from the bottom.
         bar @ '▁'..='█' => {
-            let part = f64::from(bar as u32 - 0x2580) / 8.0 * high;
-            vec![[0.0, high - part, wide, part]]
+            let filled = f64::from(bar as u32 - 0x2580) / 8.0 * height;
+            vec![[0.0, height - filled, width, filled]]
         }
         _ => return None,
     };
     let mut path = String::new();
-    for [x, y, own_wide, high] in rectangles {
+    for [x, y, rect_width, height] in rectangles {
         // A rectangle that spans the cell's full width can cover the whole run at once.
-        let (copies, own_wide) = if own_wide >= wide { (1, wide * f64::from(cells)) } else { (cells, own_wide) };
+        let (copies, rect_width) =
+            if rect_width >= width { (1, width * f64::from(cells)) } else { (cells, rect_width) };
         for copy in 0..copies {
-            let _ = write!(path, "M{} {y}h{own_wide}v{high}h-{own_wide}z", f64::from(left + copy * CELL.0) + x);
+            let _ = write!(path, "M{} {y}h{rect_width}v{height}h-{rect_width}z", f64::from(left + copy * CELL.0) + x);
         }
     }
     Some(path)
@@ -251,7 +255,7 @@ mod tests {
     #[test]
     fn text_is_escaped_and_has_its_position_and_colour() {
         let svg = svg(&[(screen("a<b & c ★", Style::new().fg(Color::Red)), 0)], Theme::Dark);
-        let red = SIXTEEN[1];
+        let red = BASIC_COLOURS[1];
         for part in ["a&lt;b", "&amp;", &format!("x=\"72\" y=\"14\" textLength=\"9\" style=\"fill:{red}\">★</text>")]
         {
             assert!(svg.contains(part), "{part}: {svg}");

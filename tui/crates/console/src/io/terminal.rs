@@ -59,7 +59,7 @@ impl Screen {
         });
         // Our theme handles NO_COLOR. The library's own handling would also remove bold and reverse video.
         Colored::set_ansi_color_disabled(false);
-        take()?;
+        enter_raw_screen()?;
         let out = FrameWriter::new(io::stdout());
         let terminal = Terminal::new(CrosstermBackend::new(out));
         terminal.map(|terminal| Screen { terminal, mouse: false }).inspect_err(|_| leave())
@@ -117,7 +117,7 @@ impl Screen {
     /// Sets up the terminal again after the process was suspended or the editor has run.
     pub(crate) fn resume(&mut self) -> io::Result<()> {
         ENTERED.store(false, Ordering::SeqCst);
-        take()?;
+        enter_raw_screen()?;
         if self.mouse {
             self.mouse(true)?;
         }
@@ -132,7 +132,7 @@ impl Drop for Screen {
 }
 
 /// Switches the terminal to raw mode and the alternate screen.
-fn take() -> io::Result<()> {
+fn enter_raw_screen() -> io::Result<()> {
     enable_raw_mode()?;
     ENTERED.store(true, Ordering::SeqCst);
     // Clear the screen explicitly. By default, GNU screen has no alternate screen, so the shell's text would remain.

@@ -18,12 +18,12 @@ pub(crate) const LIST: List = List {
     columns: audit::rows::COLUMNS,
     read: Some(|reader, _| Box::pin(read(reader, ""))),
     roles: READERS,
-    ..List::PLAIN
+    ..List::DEFAULT
 };
 
 /// Reads the requests whose description contains `text`.
 pub(super) async fn read(reader: Reader, text: &str) -> Answer {
     let read = audit::rows::latest(&reader, text).await?;
     let state = format!("the last {REQUESTS_MAX} requests; `raftdeck audit` finds older ones");
-    Ok(Table { state, ..read.found.iter().map(Entry::row).collect() }.without(&read.missing))
+    Ok(Table { state, ..read.found.iter().map(Entry::row).collect() }.with_read_failures(&read.missing))
 }

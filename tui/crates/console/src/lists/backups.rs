@@ -4,7 +4,7 @@ use raftdeck_admin::audit::rows::BACKUP_TEXT;
 
 use super::{
     audit,
-    declaration::{Does, FormSpec, List, Word, on},
+    declaration::{FieldKind, FormSpec, List, ListAction, bind},
 };
 
 pub(crate) const LIST: List = List {
@@ -12,9 +12,9 @@ pub(crate) const LIST: List = List {
     about: "when backups were requested, and by whom",
     read: Some(|reader, _| Box::pin(audit::read(reader, BACKUP_TEXT))),
     empty: "none among the last requests (A takes one)",
-    actions: &[on(&["A"], "backup", "take a backup", Does::Form(&TAKE))],
+    actions: &[bind(&["A"], "backup", "take a backup", ListAction::Form(&TAKE))],
     ..audit::LIST
 };
 
 pub(crate) const TAKE: FormSpec =
-    FormSpec::new("Take a backup", "backup _", &[("file", Word::Text("on this machine"))]);
+    FormSpec::new("Take a backup", "backup _", &[("file", FieldKind::Text("on this machine"))]);

@@ -4,7 +4,7 @@ use raftdeck_admin::certificates::rows::{Listed, listed};
 use raftdeck_shared::task;
 
 use super::{
-    declaration::{Does, FormSpec, List, Word, column, on},
+    declaration::{FieldKind, FormSpec, List, ListAction, bind, column},
     row::Table,
     source::{Answer, Reader, Request},
 };
@@ -15,15 +15,15 @@ pub(crate) const LIST: List = List {
     columns: &[column("file", 0), column("days", 0), column("expires", 1), column("owner", 0)],
     read: Some(|reader, request| Box::pin(read(reader, request))),
     actions: &[
-        on(&["A"], "add-certificate", "make a certificate for a person or a program", Does::Form(&CLIENT)),
-        on(&["r"], "renew", "make all certificates again", Does::Run("cert renew")),
-        on(&["v"], "verify", "check all certificates", Does::Run("cert check")),
+        bind(&["A"], "add-certificate", "make a certificate for a person or a program", ListAction::Form(&CLIENT)),
+        bind(&["r"], "renew", "make all certificates again", ListAction::Run("cert renew")),
+        bind(&["v"], "verify", "check all certificates", ListAction::Run("cert check")),
     ],
-    ..List::PLAIN
+    ..List::DEFAULT
 };
 
 const CLIENT: FormSpec =
-    FormSpec::new("A client certificate", "cert client _", &[("name", Word::Text("of its owner"))]);
+    FormSpec::new("A client certificate", "cert client _", &[("name", FieldKind::Text("of its owner"))]);
 
 async fn read(reader: Reader, _: Request) -> Answer {
     let file = reader.target.file.as_ref().ok_or("they are beside the cluster file: name it with --cluster")?;

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use raftdeck_text::tone::Tone;
 
 use super::{
-    declaration::{Does, List, column, on},
+    declaration::{List, ListAction, bind, column},
     row::{Row, Value, lines},
-    source::Known,
+    source::LocalData,
 };
 
 pub(crate) const LIST: List = List {
     name: "commands",
     about: "the commands of this console, with their output",
     columns: &[column("age", 1), column("state", 0), column("command", 0), column("error", 0), column("output", 0)],
-    known: Some(|Known { outputs, .. }| outputs.iter().rev().map(row).collect()),
+    local_rows: Some(|LocalData { outputs, .. }| outputs.iter().rev().map(row).collect()),
     empty: "none yet (: runs one)",
-    actions: &[on(&["c"], "stop", "stop the command", Does::Stop)],
-    ..List::PLAIN
+    actions: &[bind(&["c"], "stop", "stop the command", ListAction::Stop)],
+    ..List::DEFAULT
 };
 
 /// Maximum number of output lines to keep per command. Older lines are dropped and counted.
@@ -27,7 +27,7 @@ const LINES_MAX: usize = 20_000;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Output {
     /// The command's id.
-    pub(crate) act: u64,
+    pub(crate) command_id: u64,
     /// A description of the command that leaves out payloads and values.
     pub(crate) title: String,
     /// True if the command changes the cluster.
@@ -35,7 +35,7 @@ pub(crate) struct Output {
     /// The command as typed after `:`.
     pub(crate) line: String,
     /// The equivalent shell command.
-    pub(crate) same_as: Option<String>,
+    pub(crate) shell_command: Option<String>,
     /// The preview shown in the confirmation prompt.
     pub(crate) preview: Vec<String>,
     pub(crate) at_ms: u64,
@@ -62,7 +62,7 @@ fn row(output: &Output) -> Row {
         Some(Ok(())) => ("done", Tone::Good),
         Some(Err(_)) => ("failed", Tone::Bad),
     };
-    Row::new(&output.act)
+    Row::new(&output.command_id)
         .toned("command", &*output.line, Tone::Title)
         .toned("state", state, tone)
         .field("progress", &*output.progress)
@@ -72,5 +72,5 @@ fn row(output: &Output) -> Row {
         .field("preview", output.preview.join("\n"))
         .field("output", (!output.lines.is_empty()).then(|| Value::Lines(Arc::clone(&output.lines))))
         .argument("command", Some(&output.line))
-        .argument("copy", output.same_as.as_ref())
+        .argument("copy", output.shell_command.as_ref())
 }

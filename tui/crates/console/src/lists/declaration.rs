@@ -14,7 +14,7 @@ use raftdeck_types::JobState;
 
 use super::{
     row::Table,
-    source::{Known, Read},
+    source::{LocalData, Read},
 };
 
 #[derive(Debug)]
@@ -35,9 +35,9 @@ pub(crate) struct List {
     /// Reads the rows from the cluster. Called about once a second while the list is visible.
     pub(crate) read: Option<Read>,
     /// Whether reading the list makes the nodes scan all jobs. If so, we refresh the list much less often.
-    pub(crate) is_costly: bool,
+    pub(crate) is_expensive: bool,
     /// Derives rows from data that the console already has. Used until the cluster answers, and when viewing the past.
-    pub(crate) known: Option<fn(&Known<'_>) -> Table>,
+    pub(crate) local_rows: Option<fn(&LocalData<'_>) -> Table>,
     /// Reads a single row, with additional fields for its details.
     pub(crate) read_details: Option<Read>,
     /// Counts the rows that match the filter, across all pages.
@@ -49,8 +49,8 @@ pub(crate) struct List {
     /// The text to show if there are no rows.
     pub(crate) empty: &'static str,
     /// What the Enter key does. By default it opens the row's detail page.
-    pub(crate) open: Option<Does>,
-    pub(crate) actions: &'static [RowAction],
+    pub(crate) open: Option<ListAction>,
+    pub(crate) actions: &'static [ListBinding],
 }
 
 impl PartialEq for List {
@@ -61,7 +61,7 @@ impl PartialEq for List {
 
 impl List {
     /// The defaults for the fields that a list does not set.
-    pub(super) const PLAIN: List = List {
+    pub(super) const DEFAULT: List = List {
         name: "",
         about: "",
         view: "admin",
@@ -71,8 +71,8 @@ impl List {
         has_query: false,
         scope: Scope::Cluster,
         read: None,
-        is_costly: false,
-        known: None,
+        is_expensive: false,
+        local_rows: None,
         read_details: None,
         count: None,
         details: &[],
@@ -83,8 +83,8 @@ impl List {
     };
 
     /// Returns a list with the columns and roles of the command line's [`Resource`].
-    pub(super) const fn of<R: Resource>() -> List {
-        List { columns: R::COLUMNS, roles: R::ROLES, ..List::PLAIN }
+    pub(super) const fn for_resource<R: Resource>() -> List {
+        List { columns: R::COLUMNS, roles: R::ROLES, ..List::DEFAULT }
     }
 
     /// Returns the fields that a filter can name, each with the kind of value it takes.
@@ -108,22 +108,27 @@ pub(crate) enum Scope {
 
 /// A key binding of a list. It also works on a row's detail page.
 #[derive(Debug)]
-pub(crate) struct RowAction {
+pub(crate) struct ListBinding {
     pub(crate) key: &'static [&'static str],
     /// The action's name in the palette and the config file. The footer shows its first word.
     pub(crate) name: &'static str,
     pub(crate) help: &'static str,
-    pub(crate) does: Does,
+    pub(crate) action: ListAction,
 }
 
-pub(super) const fn on(key: &'static [&'static str], name: &'static str, help: &'static str, does: Does) -> RowAction {
-    RowAction { key, name, help, does }
+pub(super) const fn bind(
+    key: &'static [&'static str],
+    name: &'static str,
+    help: &'static str,
+    action: ListAction,
+) -> ListBinding {
+    ListBinding { key, name, help, action }
 }
 
 /// What a key does. Actions that run a command name its verb, whose declaration decides which users are offered the
 /// key.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Does {
+pub(crate) enum ListAction {
     /// Runs a verb without arguments.
     Run(&'static str),
     /// Applies an operation to the marked rows or, if none are marked, to the row under the cursor.
@@ -145,28 +150,28 @@ pub(crate) enum Does {
     Stop,
 }
 
-impl Does {
+impl ListAction {
     pub(crate) fn verb(self) -> Option<&'static str> {
         match self {
-            Does::Run(verb) => Some(verb),
-            Does::Apply(operation) => Some(operation.verb()),
-            Does::Form(spec) => Some(spec.verb()),
-            Does::JobsOfRow
-            | Does::JobsInState(_)
-            | Does::Follow
-            | Does::Node
-            | Does::Moment
-            | Does::Remedy
-            | Does::Stop => None,
+            ListAction::Run(verb) => Some(verb),
+            ListAction::Apply(operation) => Some(operation.verb()),
+            ListAction::Form(spec) => Some(spec.verb()),
+            ListAction::JobsOfRow
+            | ListAction::JobsInState(_)
+            | ListAction::Follow
+            | ListAction::Node
+            | ListAction::Moment
+            | ListAction::Remedy
+            | ListAction::Stop => None,
         }
     }
 }
 
-impl PartialEq for Does {
-    fn eq(&self, other: &Does) -> bool {
+impl PartialEq for ListAction {
+    fn eq(&self, other: &ListAction) -> bool {
         match (self, other) {
-            (Does::Form(a), Does::Form(b)) => a == b,
-            (Does::JobsInState(a), Does::JobsInState(b)) => a == b,
+            (ListAction::Form(a), ListAction::Form(b)) => a == b,
+            (ListAction::JobsInState(a), ListAction::JobsInState(b)) => a == b,
             _ => discriminant(self) == discriminant(other) && self.verb() == other.verb(),
         }
     }
@@ -179,7 +184,7 @@ pub(crate) struct FormSpec {
     /// The start of the command line. Each `_` is a placeholder for one of `words`.
     pub(crate) line: &'static str,
     /// The positional arguments, each with the label and the kind of its field.
-    pub(crate) words: &'static [(&'static str, Word)],
+    pub(crate) words: &'static [(&'static str, FieldKind)],
     /// The options that the form offers. If empty, it offers all of the command's options.
     pub(crate) options: &'static [&'static str],
     /// Whether the form edits the chosen row. If so, the row's arguments prefill the fields with the same names.
@@ -195,7 +200,7 @@ impl FormSpec {
     pub(crate) const fn new(
         title: &'static str,
         line: &'static str,
-        words: &'static [(&'static str, Word)],
+        words: &'static [(&'static str, FieldKind)],
     ) -> FormSpec {
         FormSpec { title, line, words, options: &[], edits: false }
     }
@@ -203,7 +208,7 @@ impl FormSpec {
 
 /// The kind of a form field, which determines its initial value and its completions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Word {
+pub(crate) enum FieldKind {
     /// Any text, with a hint.
     Text(&'static str),
     /// A known name. The field's label says which kind, such as `queue`.

@@ -15,7 +15,7 @@ pub(crate) const LIST: List = List {
     read: Some(|reader, request| Box::pin(read(reader, request))),
     read_details: Some(|reader, request| Box::pin(read_details(reader, request))),
     empty: "its log is empty",
-    ..List::of::<Entries>()
+    ..List::for_resource::<Entries>()
 };
 
 /// Reads a page of entries, going back from the index in `from`, or from the end of the log if `from` is empty.

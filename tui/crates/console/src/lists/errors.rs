@@ -13,7 +13,7 @@ use raftdeck_shared::{
 use raftdeck_text::tone::Tone;
 
 use super::{
-    declaration::{Arity, Does, List, Operation, on},
+    declaration::{Arity, List, ListAction, Operation, bind},
     jobs::search,
     row::Table,
     source::{Answer, Reader, Request},
@@ -25,30 +25,30 @@ pub(crate) const LIST: List = List {
     view: "problems",
     read: Some(|reader, request| Box::pin(read(reader, request))),
     has_query: true,
-    is_costly: true,
+    is_expensive: true,
     empty: "no job has failed",
-    open: Some(Does::JobsOfRow),
+    open: Some(ListAction::JobsOfRow),
     actions: &[
-        on(
+        bind(
             &["r"],
             "retry-group",
             "retry the jobs with this error now",
-            Does::Apply(Operation::new("retry", Arity::Each)),
+            ListAction::Apply(Operation::new("retry", Arity::Each)),
         ),
-        on(
+        bind(
             &["c"],
             "cancel-group",
             "cancel the retryable jobs with this error",
-            Does::Apply(Operation::new("cancel", Arity::Each)),
+            ListAction::Apply(Operation::new("cancel", Arity::Each)),
         ),
-        on(
+        bind(
             &["D"],
             "purge-group",
             "delete the discarded jobs with this error",
-            Does::Apply(Operation::new("purge", Arity::Each)),
+            ListAction::Apply(Operation::new("purge", Arity::Each)),
         ),
     ],
-    ..List::of::<Errors>()
+    ..List::for_resource::<Errors>()
 };
 
 async fn read(reader: Reader, mut request: Request) -> Answer {
@@ -58,13 +58,13 @@ async fn read(reader: Reader, mut request: Request) -> Answer {
     let (reply, is_unfinished) =
         search(&reader, &request, ListRequest { summary: true, ..ListRequest::default() }).await?;
     let table = table(reply.summary.as_ref().ok_or("the node cannot count jobs")?, &filter)
-        .lacking(Tone::Bad, describe_unavailable(&reply));
-    Ok(Table { so_far: is_unfinished.then(|| Arc::new(reply)), ..table })
+        .with_omission_note(Tone::Bad, describe_unavailable(&reply));
+    Ok(Table { partial_reply: is_unfinished.then(|| Arc::new(reply)), ..table })
 }
 
 /// Builds one row per group of similar failures, with a note for the jobs that the summary left out.
 pub(crate) fn table(summary: &JobSummary, filter: &Query) -> Table {
     let others = summary.jobs_beyond(usize::MAX);
     let table: Table = summary.groups.iter().filter_map(|group| row(group, filter)).collect();
-    table.lacking(Tone::Plain, (others > 0).then(|| format!("{others} more jobs are in smaller groups")))
+    table.with_omission_note(Tone::Plain, (others > 0).then(|| format!("{others} more jobs are in smaller groups")))
 }

@@ -6,9 +6,9 @@ use raftdeck_admin::faults::list::Listed;
 use raftdeck_cluster::{faults, world::fact::NEVER};
 
 use super::{
-    declaration::{Arity, Does, List, Operation, column, on},
+    declaration::{Arity, List, ListAction, Operation, bind, column},
     row::{Row, Table, Value},
-    source::Known,
+    source::LocalData,
 };
 
 pub(crate) const LIST: List = List {
@@ -16,19 +16,19 @@ pub(crate) const LIST: List = List {
     about: "active faults",
     view: "faults",
     columns: &[column("fault", 0), column("heals in", 0), column("effect", 1), column("by", 2)],
-    known: Some(known),
+    local_rows: Some(local_rows),
     empty: "no active faults",
-    actions: &[on(
+    actions: &[bind(
         &["e"],
         "heal-one",
         "heal the marked faults, or the one under the cursor",
-        Does::Apply(Operation::new("heal", Arity::Together)),
+        ListAction::Apply(Operation::new("heal", Arity::Together)),
     )],
-    ..List::PLAIN
+    ..List::DEFAULT
 };
 
 /// Builds the rows from the faults in the statuses of the live nodes.
-pub(crate) fn known(Known { world, .. }: &Known<'_>) -> Table {
+pub(crate) fn local_rows(LocalData { world, .. }: &LocalData<'_>) -> Table {
     let (mut links, mut rows) = (BTreeMap::new(), Vec::<Row>::new());
     for (status, at) in world.nodes.iter().filter(|node| node.live()).filter_map(|node| node.status.as_ref()) {
         for fault in &status.faults {
@@ -36,8 +36,8 @@ pub(crate) fn known(Known { world, .. }: &Known<'_>) -> Table {
             // Both ends of a cut link report it. `links` maps each pair of nodes to its row, so that the second report
             // is merged into the row of the first.
             if let Some(peer) = faults::cut(fault) {
-                let place = *links.entry((status.id().min(peer), status.id().max(peer))).or_insert(rows.len());
-                if let Some(other_end) = rows.get_mut(place) {
+                let row_index = *links.entry((status.id().min(peer), status.id().max(peer))).or_insert(rows.len());
+                if let Some(other_end) = rows.get_mut(row_index) {
                     other_end.objects.push(listed.object);
                     continue;
                 }

@@ -8,9 +8,9 @@ use raftdeck_cluster::{
 use raftdeck_types::JobState;
 
 use super::{
-    declaration::{Does, FormSpec, List, Word, column, on},
+    declaration::{FieldKind, FormSpec, List, ListAction, bind, column},
     row::Row,
-    source::Known,
+    source::LocalData,
 };
 
 pub(crate) const LIST: List = List {
@@ -29,21 +29,28 @@ pub(crate) const LIST: List = List {
         column("missing", 1),
         column("moving", 1),
     ],
-    known: Some(|Known { world, .. }| world.worst_groups_first().iter().map(|group| row(world, group)).collect()),
+    local_rows: Some(|LocalData { world, .. }| {
+        world.worst_groups_first().iter().map(|group| row(world, group)).collect()
+    }),
     empty: ONE_GROUP,
     actions: &[
-        on(&["T"], "transfer", "give the group another leader", Does::Form(&FormSpec { edits: true, ..TRANSFER })),
-        on(&["m"], "move", "move a replica of the group", Does::Form(&FormSpec { edits: true, ..MOVE })),
+        bind(
+            &["T"],
+            "transfer",
+            "give the group another leader",
+            ListAction::Form(&FormSpec { edits: true, ..TRANSFER }),
+        ),
+        bind(&["m"], "move", "move a replica of the group", ListAction::Form(&FormSpec { edits: true, ..MOVE })),
     ],
-    ..List::PLAIN
+    ..List::DEFAULT
 };
 
-const TRANSFER: FormSpec = FormSpec::new("Another leader", "transfer _", &[("node", Word::Name)]);
+const TRANSFER: FormSpec = FormSpec::new("Another leader", "transfer _", &[("node", FieldKind::Name)]);
 /// The index `usize::MAX` matches no marked node, so the two node fields start empty.
 const MOVE: FormSpec = FormSpec::new(
     "Move a replica",
     "move _ _ _",
-    &[("group", Word::Text("")), ("from", Word::Node(usize::MAX)), ("to", Word::Node(usize::MAX))],
+    &[("group", FieldKind::Text("")), ("from", FieldKind::Node(usize::MAX)), ("to", FieldKind::Node(usize::MAX))],
 );
 
 fn row(world: &World, group: &Group) -> Row {

@@ -5,9 +5,9 @@ use raftdeck_cluster::world::outage::Outage;
 use raftdeck_text::tone::Tone;
 
 use super::{
-    declaration::{Does, List, column},
+    declaration::{List, ListAction, column},
     row::{Row, Table},
-    source::Known,
+    source::LocalData,
 };
 
 pub(crate) const LIST: List = List {
@@ -22,18 +22,18 @@ pub(crate) const LIST: List = List {
         column("problem", 0),
     ],
     fields: super::problems::CAUSE,
-    known: Some(known),
+    local_rows: Some(local_rows),
     details: &["problem", "effects"],
     empty: "no incidents on record",
-    open: Some(Does::Moment),
-    ..List::PLAIN
+    open: Some(ListAction::Moment),
+    ..List::DEFAULT
 };
 
 /// Builds the rows from the incidents in the nodes' journals or, without journals, from the outages that we observed.
-fn known(Known { world, .. }: &Known<'_>) -> Table {
+fn local_rows(LocalData { world, .. }: &LocalData<'_>) -> Table {
     match world.incidents() {
         Some(all) => Table::from_iter(all.iter().map(incidents::row))
-            .noting(Tone::Dim, world.outages.newest().next().map(describe)),
+            .with_note(Tone::Dim, world.outages.newest().next().map(describe)),
         None => world.outages.newest().map(outage_row).collect(),
     }
 }

@@ -25,9 +25,9 @@ use raftdeck_text::{now_ms, tone::Tone};
 use raftdeck_types::JobState;
 
 use super::{
-    declaration::{Arity, Does, List, Operation, column, on},
+    declaration::{Arity, List, ListAction, Operation, bind, column},
     row::Table,
-    source::{Answer, CALL_MAX, Known, Reader, Request, SEARCH_MAX},
+    source::{Answer, CALL_TIMEOUT, LocalData, Reader, Request, SEARCH_TIME_SLICE},
 };
 
 pub(crate) const LIST: List = List {
@@ -50,76 +50,76 @@ pub(crate) const LIST: List = List {
     has_query: true,
     details: &["error", "payload", "output", "waiting", "history"],
     read: Some(|reader, request| Box::pin(read(reader, request))),
-    known: Some(known),
+    local_rows: Some(local_rows),
     read_details: Some(|reader, request| Box::pin(read_details(reader, request))),
     count: Some(|reader, request| Box::pin(count(reader, request))),
     roles: READERS_OF_JOBS,
     empty: "no jobs (s submits one)",
     actions: &[
-        on(
+        bind(
             &["c"],
             "cancel",
             "cancel the marked jobs, or the one under the cursor",
-            Does::Apply(Operation::new("cancel", Arity::Together)),
+            ListAction::Apply(Operation::new("cancel", Arity::Together)),
         ),
-        on(
+        bind(
             &["r"],
             "retry",
             "retry the marked jobs now, or the one under the cursor",
-            Does::Apply(Operation::new("retry", Arity::Together)),
+            ListAction::Apply(Operation::new("retry", Arity::Together)),
         ),
-        on(
+        bind(
             &["f"],
             "failed",
             "only discarded jobs, which have failed for good, or all again",
-            Does::JobsInState(JobState::Discarded),
+            ListAction::JobsInState(JobState::Discarded),
         ),
-        on(&["m"], "similar", "only jobs with the state and handler of this one", Does::JobsOfRow),
-        on(
+        bind(&["m"], "similar", "only jobs with the state and handler of this one", ListAction::JobsOfRow),
+        bind(
             &["D"],
             "purge",
             "delete the marked finished jobs, or the one under the cursor",
-            Does::Apply(Operation::new("purge", Arity::Together)),
+            ListAction::Apply(Operation::new("purge", Arity::Together)),
         ),
-        on(
+        bind(
             &["P"],
             "hold",
             "suspend waiting jobs, or let them start",
-            Does::Apply(Operation::new("suspend", Arity::Together).undone_by("unsuspend")),
+            ListAction::Apply(Operation::new("suspend", Arity::Together).undone_by("unsuspend")),
         ),
-        on(
+        bind(
             &["X"],
             "terminate",
             "end jobs at once, without waiting for their workers",
-            Does::Apply(Operation::new("terminate", Arity::Together)),
+            ListAction::Apply(Operation::new("terminate", Arity::Together)),
         ),
     ],
-    ..List::PLAIN
+    ..List::DEFAULT
 };
 
 /// Maximum number of job groups (same state, handler and error) to summarise above the list.
-const CAUSES_MAX: usize = 4;
+const SUMMARY_GROUPS_MAX: usize = 4;
 
 /// Timeout for one search request. It allows for the node waiting on groups that are down.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Starts or continues a search, pausing after [`SEARCH_MAX`]. Returns the reply so far, and whether the search is
+/// Starts or continues a search, pausing after [`SEARCH_TIME_SLICE`]. Returns the reply so far, and whether the search is
 /// unfinished.
 pub(super) async fn search(
     reader: &Reader,
     request: &Request,
     list: ListRequest,
 ) -> Result<(ListReply, bool), Failure> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut is_unfinished = false;
     let until_time_is_up = |_: &ListReply| {
-        is_unfinished = begun.elapsed() >= SEARCH_MAX;
+        is_unfinished = started.elapsed() >= SEARCH_TIME_SLICE;
         if is_unfinished { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     };
     let list = ListRequest { query: request.query.filter.query.to_string(), skip_unavailable: true, ..list };
     let reply = reader
         .client
-        .continue_search(list, request.so_far.as_deref().cloned(), SEARCH_TIMEOUT, until_time_is_up)
+        .continue_search(list, request.partial_reply.as_deref().cloned(), SEARCH_TIMEOUT, until_time_is_up)
         .await?;
     Ok((reply, is_unfinished))
 }
@@ -134,24 +134,24 @@ async fn read(reader: Reader, request: Request) -> Answer {
         list.before_ms = Some(submitted_at_ms.parse()?);
     } else if let Ok(first) = request.query.from.parse::<u64>() {
         // The request's bound is exclusive, so add one. It also needs the job's submission time, so look that up.
-        let job = reader.client.get(JobId(first), 0, CALL_MAX).await.ok().and_then(|reply| reply.job);
+        let job = reader.client.get(JobId(first), 0, CALL_TIMEOUT).await.ok().and_then(|reply| reply.job);
         list.before_id = first + 1;
         list.before_ms = job.map(|job| job.submitted_at_ms);
     }
     let (page, is_unfinished) = search(&reader, &request, list).await?;
     let page = Arc::new(jobs::clean_page(page));
-    Ok(if is_unfinished { unfinished(page, now_ms()) } else { table(page, now_ms()) })
+    Ok(if is_unfinished { unfinished_table(page, now_ms()) } else { table(page, now_ms()) })
 }
 
 /// Builds the table for a search that is still running. It has no next page, and is not saved in the history.
-pub(crate) fn unfinished(so_far: Arc<ListReply>, now_ms: u64) -> Table {
-    let note = format!("{} (esc stops)", describe_search(&so_far));
-    Table { so_far: Some(Arc::clone(&so_far)), next: None, fact: None, ..table(so_far, now_ms) }
-        .noting(Tone::Focus, Some(note))
+pub(crate) fn unfinished_table(partial_reply: Arc<ListReply>, now_ms: u64) -> Table {
+    let note = format!("{} (esc stops)", describe_search(&partial_reply));
+    Table { partial_reply: Some(Arc::clone(&partial_reply)), next: None, fact: None, ..table(partial_reply, now_ms) }
+        .with_note(Tone::Focus, Some(note))
 }
 
 /// Builds the rows from the page and the job details that were last saved in the history.
-fn known(Known { world, .. }: &Known<'_>) -> Table {
+fn local_rows(LocalData { world, .. }: &LocalData<'_>) -> Table {
     let mut table = world.jobs.clone().map(|page| table(page, world.now.unix_ms)).unwrap_or_default();
     if let Some(job) = &world.job
         && let Some(listed) = table.rows.iter_mut().find(|row| row.id == job.id.to_string())
@@ -166,18 +166,18 @@ pub(crate) fn table(page: Arc<ListReply>, now_ms: u64) -> Table {
     let time = page.next_before_ms.map(|submitted_at_ms| format!("@{submitted_at_ms}")).unwrap_or_default();
     let next = (page.more && page.next_before > 0).then(|| format!("<{}{time}", page.next_before));
     let table = Table { next, ..page.jobs.iter().map(|job| row(job, now_ms)).collect() };
-    let table = table.noting(Tone::Bad, describe_unavailable(&page));
+    let table = table.with_note(Tone::Bad, describe_unavailable(&page));
     let discarded = (page.discarded > 0).then(|| format!("{} discarded (f shows only these)", page.discarded));
-    Table { fact: Some(Fact::Jobs(page)), ..table.noting(Tone::Warn, discarded) }
+    Table { fact: Some(Fact::Jobs(page)), ..table.with_note(Tone::Warn, discarded) }
 }
 
 async fn read_details(reader: Reader, request: Request) -> Answer {
     let id = request.query.from.parse()?;
-    let reply = reader.client.get(JobId(id), 0, CALL_MAX).await.map_err(|error| job_error(id, &error))?;
-    Ok(details(reply.job.ok_or_else(|| format!("job {id}: no such job"))?, now_ms()))
+    let reply = reader.client.get(JobId(id), 0, CALL_TIMEOUT).await.map_err(|error| job_error(id, &error))?;
+    Ok(details_table(reply.job.ok_or_else(|| format!("job {id}: no such job"))?, now_ms()))
 }
 
-pub(crate) fn details(job: Job, now_ms: u64) -> Table {
+pub(crate) fn details_table(job: Job, now_ms: u64) -> Table {
     let rows = vec![with_details(row(&job, now_ms), &job)];
     Table { rows, fact: Some(Fact::Job(Arc::new(jobs::clean_job(job)))), ..Table::default() }
 }
@@ -186,16 +186,16 @@ pub(crate) fn details(job: Job, now_ms: u64) -> Table {
 async fn count(reader: Reader, request: Request) -> Answer {
     let (reply, is_unfinished) =
         search(&reader, &request, ListRequest { summary: true, ..ListRequest::default() }).await?;
-    let table = counted(reply.summary.as_ref().ok_or("the node cannot count jobs")?);
-    Ok(Table { so_far: is_unfinished.then(|| Arc::new(reply)), ..table })
+    let table = count_table(reply.summary.as_ref().ok_or("the node cannot count jobs")?);
+    Ok(Table { partial_reply: is_unfinished.then(|| Arc::new(reply)), ..table })
 }
 
 /// Builds a table without rows, which holds the total count and a note for each of the largest groups of jobs.
-pub(crate) fn counted(summary: &JobSummary) -> Table {
-    let causes = summary.groups.iter().take(CAUSES_MAX);
-    let notes = causes.map(|group| (Tone::Plain, format!("{:>7}  {}", group.jobs, describe_group(group)))).collect();
+pub(crate) fn count_table(summary: &JobSummary) -> Table {
+    let groups = summary.groups.iter().take(SUMMARY_GROUPS_MAX);
+    let notes = groups.map(|group| (Tone::Plain, format!("{:>7}  {}", group.jobs, describe_group(group)))).collect();
     let state = format!("of {}{}", summary.jobs, if summary.incomplete { " or more" } else { "" });
-    let others = summary.jobs_beyond(CAUSES_MAX);
+    let others = summary.jobs_beyond(SUMMARY_GROUPS_MAX);
     let left_out = (others > 0).then(|| format!("{others:>7}  in smaller groups"));
-    Table { notes, state, ..Table::default() }.noting(Tone::Plain, left_out)
+    Table { notes, state, ..Table::default() }.with_note(Tone::Plain, left_out)
 }

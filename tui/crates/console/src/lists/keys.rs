@@ -15,9 +15,9 @@ use raftdeck_shared::{
 use raftdeck_text::count;
 
 use super::{
-    declaration::{Arity, Does, FormSpec, List, Operation, Scope, Word, column, on},
+    declaration::{Arity, FieldKind, FormSpec, List, ListAction, Operation, Scope, bind, column},
     row::{Table, Value},
-    source::{Answer, CALL_MAX, Known, Reader, Request, SEARCH_MAX},
+    source::{Answer, CALL_TIMEOUT, LocalData, Reader, Request, SEARCH_TIME_SLICE},
 };
 
 pub(crate) const LIST: List = List {
@@ -27,27 +27,30 @@ pub(crate) const LIST: List = List {
     columns: &[column("key", 0), column("revision", 1), column("lease", 2), column("value", 0)],
     scope: Scope::Group,
     read: Some(|reader, request| Box::pin(read(reader, request))),
-    known: Some(|Known { world, .. }| Table { is_partial: true, ..world.key_summary().map(table).unwrap_or_default() }),
+    local_rows: Some(|LocalData { world, .. }| Table {
+        is_partial: true,
+        ..world.key_summary().map(table).unwrap_or_default()
+    }),
     read_details: Some(|reader, request| Box::pin(read_details(reader, request))),
     details: &["value"],
     roles: READERS,
     empty: "none (A writes one)",
     actions: &[
-        on(&["e"], "edit-key", "change the value of the key", Does::Form(&EDIT)),
-        on(&["A"], "add-key", "write a key", Does::Form(&PUT)),
-        on(
+        bind(&["e"], "edit-key", "change the value of the key", ListAction::Form(&EDIT)),
+        bind(&["A"], "add-key", "write a key", ListAction::Form(&PUT)),
+        bind(
             &["D"],
             "delete-key",
             "delete the marked keys, or the one under the cursor",
-            Does::Apply(Operation::new("keys delete", Arity::Each)),
+            ListAction::Apply(Operation::new("keys delete", Arity::Each)),
         ),
     ],
-    ..List::PLAIN
+    ..List::DEFAULT
 };
 
 const PUT: FormSpec = FormSpec {
     options: &["group"],
-    ..FormSpec::new("Write a key", "keys put _ _", &[("key", Word::Value), ("value", Word::Value)])
+    ..FormSpec::new("Write a key", "keys put _ _", &[("key", FieldKind::Value), ("value", FieldKind::Value)])
 };
 
 const EDIT: FormSpec = FormSpec { edits: true, options: &["group", "if-revision"], ..PUT };
@@ -71,19 +74,23 @@ pub(super) async fn find(reader: &Reader, request: &Request, from: Option<Bytes>
 
 /// Reads a page of keys. Keys are arbitrary bytes, so page positions and row ids are in base64.
 async fn read(reader: Reader, request: Request) -> Answer {
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut found = find(&reader, &request, Some(BASE64.decode(&request.query.from)?.into())).await?;
-    while !found.next.is_empty() && found.keys.len() < PAGE_MIN && begun.elapsed() < SEARCH_MAX {
+    while !found.next.is_empty() && found.keys.len() < PAGE_MIN && started.elapsed() < SEARCH_TIME_SLICE {
         let more = find(&reader, &request, Some(found.next)).await?;
         found = KeysSummary { keys: [found.keys, more.keys].concat(), ..more };
     }
     Ok(table(&found))
 }
 
-pub(crate) fn table(of: &KeysSummary) -> Table {
-    let compacted = if of.compacted > 0 { format!(", compacted at {}", of.compacted) } else { String::new() };
-    let state = format!("{}, revision {}{compacted}", count(of.key_count as usize, "key"), of.revision);
-    Table { state, next: (!of.next.is_empty()).then(|| BASE64.encode(&of.next)), ..of.keys.iter().map(row).collect() }
+pub(crate) fn table(summary: &KeysSummary) -> Table {
+    let compacted = if summary.compacted > 0 { format!(", compacted at {}", summary.compacted) } else { String::new() };
+    let state = format!("{}, revision {}{compacted}", count(summary.key_count as usize, "key"), summary.revision);
+    Table {
+        state,
+        next: (!summary.next.is_empty()).then(|| BASE64.encode(&summary.next)),
+        ..summary.keys.iter().map(row).collect()
+    }
 }
 
 /// Reads one key with its whole value and its revisions.
@@ -94,7 +101,7 @@ async fn read_details(reader: Reader, request: Request) -> Answer {
         .keys([request.snapshot.server(request.group())?.api.clone()])?
         .in_group(request.group());
     let (keys, name) = (keys.without_waiting(), BASE64.decode(&request.query.from)?);
-    let key = tokio::time::timeout(CALL_MAX, keys.get(name)).await??.ok_or("the key is gone")?;
+    let key = tokio::time::timeout(CALL_TIMEOUT, keys.get(name)).await??.ok_or("the key is gone")?;
     let whole_value = Some(key.value.clone()).filter(|value| value.len() <= 4096);
     let mut row = row(&KeyRow {
         whole_key: key.key,

@@ -5,10 +5,10 @@ use raftdeck_shared::wire::KeysSummary;
 use raftdeck_text::tone::Tone;
 
 use super::{
-    declaration::{Arity, Does, List, Operation, Scope, on},
+    declaration::{Arity, List, ListAction, Operation, Scope, bind},
     keys,
     row::Table,
-    source::Known,
+    source::LocalData,
 };
 
 pub(crate) const LIST: List = List {
@@ -17,17 +17,18 @@ pub(crate) const LIST: List = List {
     view: "keys",
     scope: Scope::Group,
     read: Some(|reader, request| Box::pin(async move { Ok(table(&keys::find(&reader, &request, None).await?)) })),
-    known: Some(|Known { world, .. }| world.key_summary().map(table).unwrap_or_default()),
-    actions: &[on(
+    local_rows: Some(|LocalData { world, .. }| world.key_summary().map(table).unwrap_or_default()),
+    actions: &[bind(
         &["D"],
         "revoke-lease",
         "end the lease, and delete its keys",
-        Does::Apply(Operation::new("keys revoke", Arity::Each)),
+        ListAction::Apply(Operation::new("keys revoke", Arity::Each)),
     )],
-    ..List::of::<Leases>()
+    ..List::for_resource::<Leases>()
 };
 
-fn table(of: &KeysSummary) -> Table {
-    let more = (of.more_leases > 0).then(|| format!("and {} more (/ searches the first 5000)", of.more_leases));
-    of.leases.iter().map(|lease| Lease::of(lease).row()).collect::<Table>().lacking(Tone::Dim, more)
+fn table(summary: &KeysSummary) -> Table {
+    let more =
+        (summary.more_leases > 0).then(|| format!("and {} more (/ searches the first 5000)", summary.more_leases));
+    summary.leases.iter().map(|lease| Lease::of(lease).row()).collect::<Table>().with_omission_note(Tone::Dim, more)
 }

@@ -3,7 +3,7 @@
 use raftdeck_admin::queues::limits::Limits;
 
 use super::{
-    declaration::{Arity, Does, FormSpec, List, Operation, Word, column, on},
+    declaration::{Arity, FieldKind, FormSpec, List, ListAction, Operation, bind, column},
     source::read_resource,
 };
 
@@ -23,11 +23,21 @@ pub(crate) const LIST: List = List {
     read: Some(|reader, _| Box::pin(read_resource(Limits {}, reader))),
     empty: "none (A sets one)",
     actions: &[
-        on(&["e"], "edit-limit", "change the limits of the queue", Does::Form(&FormSpec { edits: true, ..SET })),
-        on(&["A"], "add-limit", "limit another queue", Does::Form(&SET)),
-        on(&["D"], "remove-limit", "remove the limits of the queue", Does::Apply(Operation::new("limit", Arity::Each))),
+        bind(
+            &["e"],
+            "edit-limit",
+            "change the limits of the queue",
+            ListAction::Form(&FormSpec { edits: true, ..SET }),
+        ),
+        bind(&["A"], "add-limit", "limit another queue", ListAction::Form(&SET)),
+        bind(
+            &["D"],
+            "remove-limit",
+            "remove the limits of the queue",
+            ListAction::Apply(Operation::new("limit", Arity::Each)),
+        ),
     ],
-    ..List::of::<Limits>()
+    ..List::for_resource::<Limits>()
 };
 
-const SET: FormSpec = FormSpec::new("Limits of a queue", "limit _", &[("queue", Word::Name)]);
+const SET: FormSpec = FormSpec::new("Limits of a queue", "limit _", &[("queue", FieldKind::Name)]);

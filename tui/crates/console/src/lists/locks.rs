@@ -5,10 +5,10 @@ use raftdeck_shared::wire::KeysSummary;
 use raftdeck_text::tone::Tone;
 
 use super::{
-    declaration::{Arity, Does, List, Operation, Scope, on},
+    declaration::{Arity, List, ListAction, Operation, Scope, bind},
     keys,
     row::Table,
-    source::Known,
+    source::LocalData,
 };
 
 pub(crate) const LIST: List = List {
@@ -17,23 +17,24 @@ pub(crate) const LIST: List = List {
     view: "keys",
     scope: Scope::Group,
     read: Some(|reader, request| Box::pin(async move { Ok(table(&keys::find(&reader, &request, None).await?)) })),
-    known: Some(|Known { world, .. }| world.key_summary().map(table).unwrap_or_default()),
-    actions: &[on(
+    local_rows: Some(|LocalData { world, .. }| world.key_summary().map(table).unwrap_or_default()),
+    actions: &[bind(
         &["D"],
         "release",
         "take the lock, or its place in the queue, from this client",
-        Does::Apply(Operation::new("keys delete", Arity::Each)),
+        ListAction::Apply(Operation::new("keys delete", Arity::Each)),
     )],
-    ..List::of::<Locks>()
+    ..List::for_resource::<Locks>()
 };
 
-fn table(of: &KeysSummary) -> Table {
-    let unknown = of.locks_unknown.then(|| "locks are not shown: there are too many leases to search".into());
-    let more = (of.more_locks > 0).then(|| format!("and {} more (/ searches them)", of.more_locks));
-    of.locks
+fn table(summary: &KeysSummary) -> Table {
+    let unknown = summary.locks_unknown.then(|| "locks are not shown: there are too many leases to search".into());
+    let more = (summary.more_locks > 0).then(|| format!("and {} more (/ searches them)", summary.more_locks));
+    summary
+        .locks
         .iter()
         .map(|claim| Claim::of(claim).row())
         .collect::<Table>()
-        .lacking(Tone::Warn, unknown)
-        .lacking(Tone::Dim, more)
+        .with_omission_note(Tone::Warn, unknown)
+        .with_omission_note(Tone::Dim, more)
 }

@@ -4,9 +4,9 @@ use raftdeck_admin::nodes;
 use raftdeck_cluster::world::{World, node::Node};
 
 use super::{
-    declaration::{Arity, Does, List, Operation, on},
+    declaration::{Arity, List, ListAction, Operation, bind},
     row::Row,
-    source::Known,
+    source::LocalData,
 };
 
 // The operations on nodes. The cluster view's key bindings use them too.
@@ -20,25 +20,30 @@ pub(crate) const REMOVE: Operation = Operation::new("remove", Arity::One);
 pub(crate) const LIST: List = List {
     name: "nodes",
     about: "nodes with their addresses, versions, memory and disks",
-    known: Some(|Known { world, .. }| {
+    local_rows: Some(|LocalData { world, .. }| {
         let findings = world.problems();
         let snapshot = world.snapshot();
         snapshot.nodes.iter().map(|node| nodes::list::row(snapshot, node, &findings)).collect()
     }),
-    open: Some(Does::Node),
+    open: Some(ListAction::Node),
     actions: &[
-        on(&["K"], "kill", "kill the marked nodes, or the one under the cursor", Does::Apply(KILL)),
-        on(&["r"], "restart", "restart the marked nodes, or the one under the cursor", Does::Apply(RESTART)),
-        on(
+        bind(&["K"], "kill", "kill the marked nodes, or the one under the cursor", ListAction::Apply(KILL)),
+        bind(&["r"], "restart", "restart the marked nodes, or the one under the cursor", ListAction::Apply(RESTART)),
+        bind(
             &["d"],
             "drain",
             "move all replicas off the node, or use it again",
-            Does::Apply(Operation::new("drain", Arity::One)),
+            ListAction::Apply(Operation::new("drain", Arity::One)),
         ),
-        on(&["x"], "cut", "cut the marked nodes, or the one under the cursor, from the others", Does::Apply(CUT)),
-        on(&["T"], "transfer", "make the node under the cursor the leader", Does::Apply(TRANSFER)),
+        bind(
+            &["x"],
+            "cut",
+            "cut the marked nodes, or the one under the cursor, from the others",
+            ListAction::Apply(CUT),
+        ),
+        bind(&["T"], "transfer", "make the node under the cursor the leader", ListAction::Apply(TRANSFER)),
     ],
-    ..List::of::<nodes::list::Nodes>()
+    ..List::for_resource::<nodes::list::Nodes>()
 };
 
 pub(crate) fn row(world: &World, node: &Node) -> Row {

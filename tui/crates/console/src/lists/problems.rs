@@ -10,9 +10,9 @@ use raftdeck_shared::query::Query;
 use raftdeck_types::JobState;
 
 use super::{
-    declaration::{Does, List, column, on},
+    declaration::{List, ListAction, bind, column},
     errors, faults, groups, jobs, limits, nodes, queues, schedules,
-    source::Known,
+    source::LocalData,
     throttled, users, workers,
 };
 
@@ -25,12 +25,12 @@ pub(crate) const LIST: List = List {
     view: "problems",
     columns: &[column("object", 0), column("severity", 2), column("for", 0), column("problem", 0)],
     fields: CAUSE,
-    known: Some(|Known { world, .. }| world.problems().iter().map(problems::list::row).collect()),
+    local_rows: Some(|LocalData { world, .. }| world.problems().iter().map(problems::list::row).collect()),
     details: &["remedy", "problem", "effects"],
     empty: "no problems",
-    open: Some(Does::Follow),
-    actions: &[on(&["f"], "fix", "run the command of the remedy, after its preview", Does::Remedy)],
-    ..List::PLAIN
+    open: Some(ListAction::Follow),
+    actions: &[bind(&["f"], "fix", "run the command of the remedy, after its preview", ListAction::Remedy)],
+    ..List::DEFAULT
 };
 
 /// The target of a jump to another list.
@@ -47,35 +47,35 @@ impl Destination {
         Destination { list, filter, row: None }
     }
 
-    fn whole(list: &'static List) -> Destination {
+    fn unfiltered(list: &'static List) -> Destination {
         Destination::filtered(list, Filter::default())
     }
 
     fn row(list: &'static List, id: &str) -> Destination {
-        Destination { row: Some(id.to_owned()), ..Destination::whole(list) }
+        Destination { row: Some(id.to_owned()), ..Destination::unfiltered(list) }
     }
 
     /// Returns the list, and the filter or row in it, that shows what the problem is about.
-    pub(crate) fn of(finding: &Finding) -> Destination {
+    pub(crate) fn for_problem(finding: &Finding) -> Destination {
         let of_handler = |list, states: &[JobState]| {
             let query = Query::default().in_states(states).in_queues([&*finding.queue]).of_handler(&finding.handler);
             Destination::filtered(list, Filter::of_query(query))
         };
         match (finding.kind, &finding.object) {
-            (Kind::FaultInjected, _) => Destination::whole(&faults::LIST),
+            (Kind::FaultInjected, _) => Destination::unfiltered(&faults::LIST),
             (Kind::HandlerFailing | Kind::JobsDiscarded | Kind::PoisonJob, _) => of_handler(&errors::LIST, &[]),
             (Kind::HeldByKeys, _) => Destination::filtered(&throttled::LIST, Filter::of_value("queue", &finding.queue)),
             (Kind::JobStuck, _) => of_handler(&jobs::LIST, &[JobState::Running]),
             (Kind::NoWorker | Kind::Backlog, _) => of_handler(&jobs::LIST, &[JobState::Available]),
-            (Kind::WorkerLost, _) => Destination::whole(&workers::LIST),
+            (Kind::WorkerLost, _) => Destination::unfiltered(&workers::LIST),
             (Kind::Throttled | Kind::QueueFull, _) => Destination::row(&limits::LIST, &finding.queue),
             (_, Object::Queue(name)) => Destination::row(&queues::LIST, name),
             (_, Object::Schedule(name)) => Destination::row(&schedules::LIST, name),
             (_, Object::Worker(name)) => Destination::row(&workers::LIST, name),
             (_, Object::User(name)) => Destination::row(&users::LIST, name),
             (_, Object::Node(name)) => Destination::row(&nodes::LIST, name),
-            (_, Object::Cluster) if finding.groups.is_empty() => Destination::whole(&nodes::LIST),
-            (_, Object::Cluster) => Destination::whole(&groups::LIST),
+            (_, Object::Cluster) if finding.groups.is_empty() => Destination::unfiltered(&nodes::LIST),
+            (_, Object::Cluster) => Destination::unfiltered(&groups::LIST),
         }
     }
 }

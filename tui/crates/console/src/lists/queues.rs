@@ -11,9 +11,9 @@ use raftdeck_cluster::world::node::Node;
 use raftdeck_text::tone::Tone;
 
 use super::{
-    declaration::{Arity, Does, List, Operation, column, on},
+    declaration::{Arity, List, ListAction, Operation, bind, column},
     row::Table,
-    source::{Answer, Known, Reader, Request},
+    source::{Answer, LocalData, Reader, Request},
 };
 
 pub(crate) const LIST: List = List {
@@ -37,26 +37,26 @@ pub(crate) const LIST: List = List {
         column("paused", 1),
     ],
     read: Some(|reader, request| Box::pin(read(reader, request))),
-    known: Some(known),
+    local_rows: Some(local_rows),
     read_details: Some(|reader, request| Box::pin(read_details(reader, request))),
     details: &["limits", "workers", "schedules", "handlers"],
     empty: "no queues (a queue starts with its first job)",
-    open: Some(Does::JobsOfRow),
+    open: Some(ListAction::JobsOfRow),
     actions: &[
-        on(
+        bind(
             &["P"],
             "pause-queue",
             "pause the queue, or resume it",
-            Does::Apply(Operation::new("pause", Arity::Each).undone_by("resume")),
+            ListAction::Apply(Operation::new("pause", Arity::Each).undone_by("resume")),
         ),
-        on(
+        bind(
             &["D"],
             "purge-queue",
             "delete the finished jobs of the queue",
-            Does::Apply(Operation::new("purge", Arity::Each)),
+            ListAction::Apply(Operation::new("purge", Arity::Each)),
         ),
     ],
-    ..List::PLAIN
+    ..List::DEFAULT
 };
 
 /// Maximum number of pages of queues to read per group. Beyond that, we show the busiest queues and the first ones by
@@ -65,15 +65,16 @@ const PAGES_MAX: usize = 10;
 
 async fn read(reader: Reader, _: Request) -> Answer {
     let Partial { found, missing } = queues::list::read(&reader, PAGES_MAX).await?;
-    Ok(Table::from_iter(found.iter().map(Queue::row)).without(&missing))
+    Ok(Table::from_iter(found.iter().map(Queue::row)).with_read_failures(&missing))
 }
 
 /// Builds rows from the node status, which only has the busiest queues of the selected group.
-fn known(Known { world, .. }: &Known<'_>) -> Table {
+fn local_rows(LocalData { world, .. }: &LocalData<'_>) -> Table {
     let group = world.has_groups().then(|| world.group());
     let rows = world.queues().iter().map(|queue| Queue::of_status(queue, group, world.now.unix_ms).row());
     let is_partial = world.nodes.iter().filter_map(Node::live_status).any(|status| status.other_queue_count > 0);
-    Table { is_partial, ..rows.collect() }.lacking(Tone::Warn, group.map(|group| format!("only those of {group}")))
+    Table { is_partial, ..rows.collect() }
+        .with_omission_note(Tone::Warn, group.map(|group| format!("only those of {group}")))
 }
 
 /// Reads one queue, along with its limits, its workers and its schedules.
@@ -88,27 +89,29 @@ async fn read_details(reader: Reader, request: Request) -> Answer {
     let queue = queues?.found.into_iter().find(|queue| queue.name == *name).ok_or("the queue is gone")?;
     let workers = workers.map(|read| {
         // Workers register handlers rather than queues, so match them by the queue's handlers.
-        let own = read
+        let matching = read
             .found
             .workers
             .iter()
             .filter(|worker| queue.handlers().any(|(_, figures)| worker.handlers.contains(&figures.handler)));
-        own.map(|worker| format!("{} ({}, runs {})", worker.name, worker.row().cell("state"), worker.running)).collect()
+        matching
+            .map(|worker| format!("{} ({}, runs {})", worker.name, worker.row().cell("state"), worker.running))
+            .collect()
     });
     let schedules = schedules.map(|read| {
-        let own = read.found.schedules.iter().filter(|schedule| schedule.queue == *name);
-        own.map(|schedule| format!("{} ({})", schedule.name, schedule.cron)).collect()
+        let matching = read.found.schedules.iter().filter(|schedule| schedule.queue == *name);
+        matching.map(|schedule| format!("{} ({})", schedule.name, schedule.cron)).collect()
     });
     let row = queue
         .row()
-        .field("limits", listed(limits.map(|own| vec![limits::describe_limits(&own)]), "none"))
-        .field("workers", listed(workers, "none has registered its handlers"))
-        .field("schedules", listed(schedules, "none"));
+        .field("limits", join_or_explain(limits.map(|matching| vec![limits::describe_limits(&matching)]), "none"))
+        .field("workers", join_or_explain(workers, "none has registered its handlers"))
+        .field("schedules", join_or_explain(schedules, "none"));
     Ok(Table::from_iter([row]))
 }
 
 /// Joins the items with commas. Returns `if_none` if there are no items, and the error if they could not be read.
-fn listed(read: Result<Vec<String>, Failure>, if_none: &str) -> String {
+fn join_or_explain(read: Result<Vec<String>, Failure>, if_none: &str) -> String {
     match read {
         Ok(items) if items.is_empty() => if_none.to_owned(),
         Ok(items) => items.join(", "),

@@ -23,7 +23,7 @@ pub struct Table {
     /// The data to save in the console's history.
     pub(crate) fact: Option<Fact>,
     /// The partial result of an unfinished search. The console continues the search while the list is visible.
-    pub(crate) so_far: Option<Arc<ListReply>>,
+    pub(crate) partial_reply: Option<Arc<ListReply>>,
 }
 
 impl FromIterator<Row> for Table {
@@ -34,17 +34,17 @@ impl FromIterator<Row> for Table {
 
 impl Table {
     /// If there is a note about missing rows, adds it and marks the table as partial.
-    pub(super) fn lacking(self, tone: Tone, note: Option<String>) -> Table {
-        Table { is_partial: self.is_partial || note.is_some(), ..self }.noting(tone, note)
+    pub(super) fn with_omission_note(self, tone: Tone, note: Option<String>) -> Table {
+        Table { is_partial: self.is_partial || note.is_some(), ..self }.with_note(tone, note)
     }
 
     /// Adds a note for each part of the list that could not be read. Any such note marks the table as partial.
-    pub(super) fn without(self, missing: &[Missing]) -> Table {
-        missing.iter().fold(self, |table, missing| table.lacking(Tone::Bad, Some(missing.to_string())))
+    pub(super) fn with_read_failures(self, missing: &[Missing]) -> Table {
+        missing.iter().fold(self, |table, missing| table.with_omission_note(Tone::Bad, Some(missing.to_string())))
     }
 
     /// Adds the note, if there is one.
-    pub(super) fn noting(mut self, tone: Tone, note: Option<String>) -> Table {
+    pub(super) fn with_note(mut self, tone: Tone, note: Option<String>) -> Table {
         self.notes.extend(note.map(|note| (tone, note)));
         self
     }

@@ -5,8 +5,8 @@ use raftdeck_shared::wire::{ScheduleFire, ScheduleStatus};
 use raftdeck_text::values::date_time;
 
 use super::{
-    declaration::{Arity, Does, FormSpec, List, Operation, Word, column, on},
-    source::{Answer, CALL_MAX, Reader, Request, read_resource},
+    declaration::{Arity, FieldKind, FormSpec, List, ListAction, Operation, bind, column},
+    source::{Answer, CALL_TIMEOUT, Reader, Request, read_resource},
 };
 
 pub(crate) const LIST: List = List {
@@ -28,22 +28,27 @@ pub(crate) const LIST: List = List {
     read_details: Some(|reader, request| Box::pin(read_details(reader, request))),
     empty: "none (A adds one)",
     actions: &[
-        on(
+        bind(
             &["P"],
             "pause-schedule",
             "pause the schedule, or resume it",
-            Does::Apply(Operation::new("schedule pause", Arity::Each).undone_by("schedule resume")),
+            ListAction::Apply(Operation::new("schedule pause", Arity::Each).undone_by("schedule resume")),
         ),
-        on(&["r"], "run-schedule", "run the schedule now", Does::Apply(Operation::new("schedule run", Arity::Each))),
-        on(&["A"], "add-schedule", "add a schedule", Does::Form(&ADD)),
-        on(
+        bind(
+            &["r"],
+            "run-schedule",
+            "run the schedule now",
+            ListAction::Apply(Operation::new("schedule run", Arity::Each)),
+        ),
+        bind(&["A"], "add-schedule", "add a schedule", ListAction::Form(&ADD)),
+        bind(
             &["D"],
             "remove-schedule",
             "remove the schedule and its history",
-            Does::Apply(Operation::new("schedule remove", Arity::Each)),
+            ListAction::Apply(Operation::new("schedule remove", Arity::Each)),
         ),
     ],
-    ..List::of::<schedules::List>()
+    ..List::for_resource::<schedules::List>()
 };
 
 const ADD: FormSpec = FormSpec {
@@ -51,7 +56,7 @@ const ADD: FormSpec = FormSpec {
     ..FormSpec::new(
         "Add a schedule",
         "schedule add _ _ _",
-        &[("name", Word::Text("e.g. report")), ("handler", Word::Name), ("payload", Word::Payload)],
+        &[("name", FieldKind::Text("e.g. report")), ("handler", FieldKind::Name), ("payload", FieldKind::Payload)],
     )
 };
 
@@ -64,5 +69,5 @@ async fn read_details(reader: Reader, request: Request) -> Answer {
     let with_history = |status: &ScheduleStatus| {
         Schedule::of(status).row().field("history", Vec::from_iter(status.history.iter().rev().map(time)).join("\n"))
     };
-    Ok(reader.client.schedules(&request.query.from, CALL_MAX).await?.schedules.iter().map(with_history).collect())
+    Ok(reader.client.schedules(&request.query.from, CALL_TIMEOUT).await?.schedules.iter().map(with_history).collect())
 }

@@ -14,10 +14,10 @@ use raftdeck_shared::{ids::GroupId, wire::ListReply};
 use super::{commands::Output, row::Table};
 
 /// Timeout for a single call.
-pub(crate) const CALL_MAX: Duration = Duration::from_secs(3);
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// After this long, a search returns what it has found so far.
-pub(super) const SEARCH_MAX: Duration = Duration::from_millis(700);
+pub(super) const SEARCH_TIME_SLICE: Duration = Duration::from_millis(700);
 
 /// A function that reads a list's rows, count or details from the cluster.
 pub(crate) type Read = fn(Reader, Request) -> BoxFuture<'static, Answer>;
@@ -26,11 +26,11 @@ pub(super) type Answer = Result<Table, Failure>;
 /// Reads a list in the same way as the CLI command that prints it.
 pub(super) async fn read_resource<R: Resource>(resource: R, reader: Reader) -> Answer {
     let read = resource.read(&reader).await?;
-    Ok(Table::from_iter(R::rows(&read.found)).without(&read.missing))
+    Ok(Table::from_iter(R::rows(&read.found)).with_read_failures(&read.missing))
 }
 
 /// The data that the console already has: the state of the cluster, and the outputs of its own commands.
-pub(crate) struct Known<'a> {
+pub(crate) struct LocalData<'a> {
     pub(crate) world: &'a World,
     pub(crate) outputs: &'a [Output],
 }
@@ -52,8 +52,8 @@ pub struct Query {
 pub(crate) struct Request {
     pub(crate) query: Query,
     pub(crate) snapshot: Arc<Snapshot>,
-    /// The previous [`Table`]'s `so_far`, if this request continues its search.
-    pub(crate) so_far: Option<Arc<ListReply>>,
+    /// The previous [`Table`]'s `partial_reply`, if this request continues its search.
+    pub(crate) partial_reply: Option<Arc<ListReply>>,
 }
 
 impl Request {

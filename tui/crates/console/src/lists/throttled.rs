@@ -3,7 +3,7 @@
 use raftdeck_admin::queues::throttled::Throttled;
 
 use super::{
-    declaration::{Does, List},
+    declaration::{List, ListAction},
     source::read_resource,
 };
 
@@ -13,6 +13,6 @@ pub(crate) const LIST: List = List {
     view: "flow",
     read: Some(|reader, _| Box::pin(read_resource(Throttled {}, reader))),
     empty: "no limit holds a job back",
-    open: Some(Does::JobsOfRow),
-    ..List::of::<Throttled>()
+    open: Some(ListAction::JobsOfRow),
+    ..List::for_resource::<Throttled>()
 };

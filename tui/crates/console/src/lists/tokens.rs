@@ -3,7 +3,7 @@
 use raftdeck_admin::users::tokens::Tokens;
 
 use super::{
-    declaration::{Arity, Does, FormSpec, List, Operation, Word, on},
+    declaration::{Arity, FieldKind, FormSpec, List, ListAction, Operation, bind},
     source::read_resource,
 };
 
@@ -13,15 +13,15 @@ pub(crate) const LIST: List = List {
     read: Some(|reader, _| Box::pin(read_resource(Tokens {}, reader))),
     empty: "none (A creates one)",
     actions: &[
-        on(&["A"], "add-token", "create a token", Does::Form(&CREATE)),
-        on(
+        bind(&["A"], "add-token", "create a token", ListAction::Form(&CREATE)),
+        bind(
             &["D"],
             "revoke-token",
             "revoke the marked tokens, or the one under the cursor",
-            Does::Apply(Operation::new("token revoke", Arity::Each)),
+            ListAction::Apply(Operation::new("token revoke", Arity::Each)),
         ),
     ],
-    ..List::of::<Tokens>()
+    ..List::for_resource::<Tokens>()
 };
 
-pub(super) const CREATE: FormSpec = FormSpec::new("Create a token", "token create _", &[("user", Word::Name)]);
+pub(super) const CREATE: FormSpec = FormSpec::new("Create a token", "token create _", &[("user", FieldKind::Name)]);

@@ -7,7 +7,7 @@ use raftdeck_admin::users::{
 use raftdeck_text::tone::Tone;
 
 use super::{
-    declaration::{Arity, Does, FormSpec, List, Operation, Word, column, on},
+    declaration::{Arity, FieldKind, FormSpec, List, ListAction, Operation, bind, column},
     row::Table,
     source::{Answer, Reader, Request},
 };
@@ -27,31 +27,36 @@ pub(crate) const LIST: List = List {
     read: Some(|reader, request| Box::pin(read(reader, request))),
     empty: "none (A adds one)",
     actions: &[
-        on(
+        bind(
             &["e"],
             "edit-user",
             "change the role and the queues of the user, and enable it",
-            Does::Form(&FormSpec { edits: true, ..SET }),
+            ListAction::Form(&FormSpec { edits: true, ..SET }),
         ),
-        on(&["A"], "add-user", "add a user", Does::Form(&SET)),
-        on(
+        bind(&["A"], "add-user", "add a user", ListAction::Form(&SET)),
+        bind(
             &["T"],
             "token-for-user",
             "create a token for the user",
-            Does::Form(&FormSpec { edits: true, ..super::tokens::CREATE }),
+            ListAction::Form(&FormSpec { edits: true, ..super::tokens::CREATE }),
         ),
-        on(&["P"], "disable-user", "lock the user out", Does::Apply(Operation::new("user disable", Arity::Each))),
-        on(
+        bind(
+            &["P"],
+            "disable-user",
+            "lock the user out",
+            ListAction::Apply(Operation::new("user disable", Arity::Each)),
+        ),
+        bind(
             &["D"],
             "remove-user",
             "remove the user and its tokens",
-            Does::Apply(Operation::new("user remove", Arity::Each)),
+            ListAction::Apply(Operation::new("user remove", Arity::Each)),
         ),
     ],
-    ..List::of::<users::List>()
+    ..List::for_resource::<users::List>()
 };
 
-const SET: FormSpec = FormSpec::new("A user", "user set _", &[("user", Word::Text("its name"))]);
+const SET: FormSpec = FormSpec::new("A user", "user set _", &[("user", FieldKind::Text("its name"))]);
 
 async fn read(reader: Reader, _: Request) -> Answer {
     let list = AccessList::read(&reader).await?;

@@ -9,7 +9,7 @@ use raftdeck_text::tone::Tone;
 use super::{
     declaration::{List, Scope},
     row::Table,
-    source::Known,
+    source::LocalData,
 };
 
 pub(crate) const LIST: List = List {
@@ -18,12 +18,12 @@ pub(crate) const LIST: List = List {
     view: "keys",
     columns: Watches::COLUMNS,
     scope: Scope::Group,
-    known: Some(known),
-    ..List::PLAIN
+    local_rows: Some(local_rows),
+    ..List::DEFAULT
 };
 
 /// Merges the watches from each replica's latest key summary, with a note for each node that failed to answer.
-fn known(Known { world, .. }: &Known<'_>) -> Table {
+fn local_rows(LocalData { world, .. }: &LocalData<'_>) -> Table {
     let mut summaries = Vec::new();
     let mut more = 0_u64;
     let mut notes = Vec::new();
@@ -41,5 +41,5 @@ fn known(Known { world, .. }: &Known<'_>) -> Table {
         }
     }
     Table { notes, ..Watched::of_all(summaries).iter().map(Watched::row).collect() }
-        .noting(Tone::Dim, (more > 0).then(|| format!("and {more} more")))
+        .with_note(Tone::Dim, (more > 0).then(|| format!("and {more} more")))
 }

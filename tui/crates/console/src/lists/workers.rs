@@ -3,7 +3,7 @@
 use raftdeck_admin::workers::list::Workers;
 
 use super::{
-    declaration::{Arity, Does, List, Operation, column, on},
+    declaration::{Arity, List, ListAction, Operation, bind, column},
     source::read_resource,
 };
 
@@ -22,13 +22,13 @@ pub(crate) const LIST: List = List {
     read: Some(|reader, _| Box::pin(read_resource(Workers {}, reader))),
     empty: "none registered; the nodes run jobs themselves",
     actions: &[
-        on(
+        bind(
             &["P"],
             "quiet",
             "give the worker no new jobs, or jobs again",
-            Does::Apply(Operation::new("quiet", Arity::Each)),
+            ListAction::Apply(Operation::new("quiet", Arity::Each)),
         ),
-        on(&["m"], "jobs-of-worker", "the jobs that the worker runs", Does::JobsOfRow),
+        bind(&["m"], "jobs-of-worker", "the jobs that the worker runs", ListAction::JobsOfRow),
     ],
-    ..List::of::<Workers>()
+    ..List::for_resource::<Workers>()
 };

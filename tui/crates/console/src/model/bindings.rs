@@ -17,7 +17,7 @@ use super::{
 };
 use crate::lists::{
     self,
-    declaration::{Does, FormSpec, List, Operation},
+    declaration::{FormSpec, List, ListAction, Operation},
     nodes,
 };
 
@@ -28,7 +28,7 @@ pub(crate) enum Action {
     /// cursor.
     OnNodes(Operation),
     /// Runs an action that the focused list declares.
-    OnRows(Does),
+    OnRows(ListAction),
     Heal,
     Form(&'static FormSpec),
     ShowTab,
@@ -46,7 +46,7 @@ pub(crate) enum Action {
     PageDown,
     Oldest,
     Newest,
-    Every,
+    AllEvents,
     NextPane,
     PreviousPane,
     Go(View),
@@ -54,7 +54,7 @@ pub(crate) enum Action {
     Open,
     Details,
     Zoom,
-    Stage,
+    SwitchLayout,
     Picture,
     /// Opens the picture or, if the picture is already open, the messages view.
     Raft,
@@ -65,8 +65,8 @@ pub(crate) enum Action {
     /// Switches the graphs to the next time range.
     Range,
     Filter,
-    NextFound,
-    PreviousFound,
+    NextMatch,
+    PreviousMatch,
     NextNode,
     /// Moves the group selection by this many rows.
     Group(isize),
@@ -81,7 +81,7 @@ pub(crate) enum Action {
     Slower,
     Faster,
     Record,
-    Dump,
+    Screenshot,
     Copy,
     Mouse,
     Theme,
@@ -101,7 +101,7 @@ impl Action {
     fn verb_name(self) -> Option<&'static str> {
         Some(match self {
             Action::OnNodes(operation) => operation.verb(),
-            Action::OnRows(does) => does.verb()?,
+            Action::OnRows(action) => action.verb()?,
             Action::Form(spec) => spec.verb(),
 
             Action::Heal => "heal",
@@ -144,7 +144,7 @@ pub(crate) enum When {
 
 /// The part of the screen's state that decides what a key means.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct KeyContext {
     pub(crate) view: View,
     pub(crate) focus: Pane,
     pub(crate) zoom: bool,
@@ -185,30 +185,31 @@ impl Binding {
 
 impl When {
     /// Returns true if both conditions can hold in the same place, so that their keys could conflict.
-    pub(crate) fn meets(self, other: When) -> bool {
+    pub(crate) fn overlaps(self, other: When) -> bool {
         // Try every place: each list of each view, and each view with each pane focused.
         let lists =
             View::ALL.into_iter().flat_map(|view| view.lists().map(move |list| (view, Pane::Nodes, Some(list))));
         let others = View::ALL.into_iter().flat_map(|view| Pane::ALL.map(|pane| (view, pane, None)));
-        let mut places = lists.chain(others).map(|(view, focus, list)| Place { view, focus, zoom: false, list });
-        places.any(|place| self.holds(place) && other.holds(place))
+        let mut contexts = lists.chain(others).map(|(view, focus, list)| KeyContext { view, focus, zoom: false, list });
+        contexts.any(|context| self.is_active_in(context) && other.is_active_in(context))
     }
 
-    /// Returns true if a binding with this condition is active in `place`.
-    pub(crate) fn holds(self, place: Place) -> bool {
+    /// Returns true if a binding with this condition is active in `context`.
+    pub(crate) fn is_active_in(self, context: KeyContext) -> bool {
         match self {
             When::Always => true,
             When::AwayFromPicture => {
-                !matches!(place.view, View::Cluster | View::Messages) && place.list != Some(&lists::certificates::LIST)
+                !matches!(context.view, View::Cluster | View::Messages)
+                    && context.list != Some(&lists::certificates::LIST)
             }
-            When::In(at) => at == place.view,
-            When::Pane(pane) => place.view == View::Cluster && pane == place.focus,
+            When::In(view) => view == context.view,
+            When::Pane(pane) => context.view == View::Cluster && pane == context.focus,
             // A zoomed events or groups pane hides the nodes, and with them the cursor.
             When::Node => {
-                place.view == View::Cluster && !(place.zoom && matches!(place.focus, Pane::Events | Pane::Groups))
+                context.view == View::Cluster && !(context.zoom && matches!(context.focus, Pane::Events | Pane::Groups))
             }
-            When::List(list) => place.list == Some(list),
-            When::Lists => place.list.is_some() && place.view != View::Page,
+            When::List(list) => context.list == Some(list),
+            When::Lists => context.list.is_some() && context.view != View::Page,
         }
     }
 
@@ -230,14 +231,14 @@ impl When {
 /// different places may share a name.
 pub(crate) static ALL: LazyLock<Vec<Binding>> = LazyLock::new(|| {
     let actions = lists::ALL.iter().flat_map(|list| {
-        list.actions.iter().map(|action| {
-            let word = match action.name {
+        list.actions.iter().map(|binding| {
+            let word = match binding.name {
                 // Distinguish this from `H`, which is in the same footer and heals all faults.
                 "heal-one" => "heal this",
                 "hold" => "suspend",
                 name => name.split('-').next().unwrap_or_default(),
             };
-            row(When::List(list), action.name, action.key, Action::OnRows(action.does), action.help).footer(word)
+            row(When::List(list), binding.name, binding.key, Action::OnRows(binding.action), binding.help).footer(word)
         })
     });
     // `TABLE` already opens some lists. The others get a binding without a key, for use in the palette.
@@ -288,7 +289,7 @@ const TABLE: &[Binding] = &[
     .footer("write"),
     row(NODE, "read-x", &["a"], Action::ReadRegister, "in the slow demo: ask the selected node for x, in both ways")
         .footer("read"),
-    row(CLUSTER, "stage", &["v"], Action::Stage, "switch between the overview and the picture of the cluster")
+    row(CLUSTER, "stage", &["v"], Action::SwitchLayout, "switch between the overview and the picture of the cluster")
         .footer("picture"),
     row(When::AwayFromPicture, "picture", &["v"], Action::Picture, "the picture of the cluster"),
     row(MESSAGES, "picture", &["v", "tab"], Action::Picture, "the picture of the cluster").footer("picture"),
@@ -328,7 +329,7 @@ const TABLE: &[Binding] = &[
     ),
     row(ANY, "oldest", &["g", "home"], Action::Oldest, "go to the first or oldest"),
     row(ANY, "newest", &["G", "end"], Action::Newest, "go to the last or newest, and follow"),
-    row(EVENTS, "every", &["e"], Action::Every, "Events: only the important ones, or all").footer("every"),
+    row(EVENTS, "every", &["e"], Action::AllEvents, "Events: only the important ones, or all").footer("every"),
     row(MESSAGES, "appends", &["a"], Action::Hide(Hidden::Appends), "hide or show appends and commits")
         .footer("appends"),
     row(MESSAGES, "votes", &["V"], Action::Hide(Hidden::Votes), "hide or show votes").footer("votes"),
@@ -349,8 +350,8 @@ const TABLE: &[Binding] = &[
         "next time range of the graphs: 1m, 10m, 1h, 6h, 24h",
     )
     .footer("range"),
-    row(LOG, "next", &["n"], Action::NextFound, "next match").footer("next"),
-    row(LOG, "previous", &["N"], Action::PreviousFound, "previous match"),
+    row(LOG, "next", &["n"], Action::NextMatch, "next match").footer("next"),
+    row(LOG, "previous", &["N"], Action::PreviousMatch, "previous match"),
     row(LOG, "next-node", &["tab"], Action::NextNode, "log of the next node").footer("node"),
     row(ANY, "sort", &["o"], Action::Sort, "sort by the next column"),
     row(ANY, "reverse", &["O"], Action::Reverse, "reverse the order"),
@@ -426,7 +427,7 @@ const TABLE: &[Binding] = &[
     row(ANY, "slower", &["-"], Action::Slower, "play slower").footer("slower"),
     row(ANY, "faster", &["+", "="], Action::Faster, "play faster").footer("faster"),
     row(ANY, "record", &["R"], Action::Record, "start or stop recording to a file"),
-    row(ANY, "dump", &["S"], Action::Dump, "save this screen as text, ANSI and SVG"),
+    row(ANY, "dump", &["S"], Action::Screenshot, "save this screen as text, ANSI and SVG"),
     row(ANY, "copy", &["y"], Action::Copy, "copy what is under the cursor, the content of a page, or the last command")
         .footer("copy"),
     row(ANY, "mouse", &["M"], Action::Mouse, "mouse on or off (while on, shift selects text)"),

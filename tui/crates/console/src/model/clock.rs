@@ -32,7 +32,7 @@ pub(crate) enum Mode {
 
 /// The caption currently shown below the picture.
 #[derive(Clone, Debug)]
-pub(crate) struct Reading {
+pub(crate) struct ShownCaption {
     pub(crate) caption: Caption,
     pub(crate) since_run_ms: u64,
     /// True if this caption has not been shown recently. Time slows down so that it can be read.
@@ -49,9 +49,9 @@ pub(crate) struct ClockControl {
     /// The last setting that this console sent.
     pub(crate) sent: ClusterClock,
     pub(crate) sent_run_ms: u64,
-    pub(crate) reading: Option<Reading>,
+    pub(crate) shown_caption: Option<ShownCaption>,
     /// Recent captions, each with the cluster time at which it was last shown.
-    pub(crate) shown: BTreeMap<String, u64>,
+    pub(crate) recent_captions: BTreeMap<String, u64>,
 }
 
 impl Default for ClockControl {
@@ -61,8 +61,8 @@ impl Default for ClockControl {
             speed_percent: ClusterClock::NORMAL_SPEED,
             sent: ClusterClock::default(),
             sent_run_ms: 0,
-            reading: None,
-            shown: BTreeMap::new(),
+            shown_caption: None,
+            recent_captions: BTreeMap::new(),
         }
     }
 }
@@ -75,7 +75,7 @@ impl Model {
 
     /// Returns true if the pause, step and speed keys control the cluster's clock. Otherwise they only control
     /// playback.
-    pub(crate) fn keys_set_clock(&self) -> bool {
+    pub(crate) fn keys_control_clock(&self) -> bool {
         self.playback.is_none() && self.may_set_clock()
     }
 
@@ -87,15 +87,17 @@ impl Model {
     }
 
     /// Returns true if we must keep watching the clock or renewing its setting, whichever view is open.
-    pub(super) fn is_clock_held(&self) -> bool {
+    pub(super) fn must_watch_clock(&self) -> bool {
         let is_stepping = matches!(self.clock.mode, Mode::Stepping { .. });
         (is_stepping || self.live.speed_percent() != ClusterClock::NORMAL_SPEED) && self.may_set_clock()
     }
 
     /// Returns the caption to show. While we run the clock, an earlier caption may be kept so that it can be read.
     pub(crate) fn caption(&self, overview: &Overview) -> Caption {
-        match &self.clock.reading {
-            Some(reading) if self.keys_set_clock() && self.clock.mode == Mode::Running => reading.caption.clone(),
+        match &self.clock.shown_caption {
+            Some(shown_caption) if self.keys_control_clock() && self.clock.mode == Mode::Running => {
+                shown_caption.caption.clone()
+            }
             _ => self.shown().caption(overview),
         }
     }

@@ -8,23 +8,24 @@ use clap::Arg;
 use raftdeck_admin::command::{Command, verbs::Verbs};
 
 use super::{form_hints, text_field::Field};
-use crate::lists::declaration::{FormSpec, Word};
+use crate::lists::declaration::{FieldKind, FormSpec};
 
 pub(crate) const SUBMIT: FormSpec = FormSpec {
     options: &["queue", "delay", "priority", "max-attempts", "node"],
-    ..FormSpec::new("Submit a job", "submit _ _", &[("handler", Word::Name), ("payload", Word::Payload)])
+    ..FormSpec::new("Submit a job", "submit _ _", &[("handler", FieldKind::Name), ("payload", FieldKind::Payload)])
 };
 pub(crate) const CUT: FormSpec = FormSpec::new(
     "Block messages in one direction",
     "cut _ / _ --one-way",
-    &[("from", Word::Marked), ("to", Word::Others)],
+    &[("from", FieldKind::Marked), ("to", FieldKind::Others)],
 );
 pub(crate) const LINK: FormSpec =
-    FormSpec::new("Link fault", "link _ _", &[("from", Word::Node(0)), ("to", Word::Node(1))]);
-pub(crate) const DISK: FormSpec = FormSpec::new("Disk fault", "disk _", &[("node", Word::Node(0))]);
-pub(crate) const FREEZE: FormSpec = FormSpec::new("Freeze a node", "freeze _", &[("node", Word::Node(0))]);
-pub(crate) const CLOCK: FormSpec = FormSpec::new("Skew a node's clock", "clock _", &[("node", Word::Node(0))]);
-pub(crate) const ADD: FormSpec = FormSpec::new("Add a node", "add _", &[("name", Word::Text("a new name, e.g. n6"))]);
+    FormSpec::new("Link fault", "link _ _", &[("from", FieldKind::Node(0)), ("to", FieldKind::Node(1))]);
+pub(crate) const DISK: FormSpec = FormSpec::new("Disk fault", "disk _", &[("node", FieldKind::Node(0))]);
+pub(crate) const FREEZE: FormSpec = FormSpec::new("Freeze a node", "freeze _", &[("node", FieldKind::Node(0))]);
+pub(crate) const CLOCK: FormSpec = FormSpec::new("Skew a node's clock", "clock _", &[("node", FieldKind::Node(0))]);
+pub(crate) const ADD: FormSpec =
+    FormSpec::new("Add a node", "add _", &[("name", FieldKind::Text("a new name, e.g. n6"))]);
 
 /// Returns the parser of the command.
 pub(crate) fn parser(verbs: &Verbs, spec: &FormSpec) -> clap::Command {
@@ -48,33 +49,34 @@ pub(crate) struct Entry {
     pub(crate) is_default: bool,
     is_required: bool,
     /// True if the value may begin with `-`. Other fields reject such a value, because it would look like an option.
-    takes_minus: bool,
+    allows_leading_dash: bool,
     /// True for a payload or value, which keeps its whitespace and can be opened in an editor.
     pub(crate) is_verbatim: bool,
 }
 
 impl Entry {
     /// Creates the field for a positional argument, given the names of all nodes and of the marked nodes.
-    fn word(label: &str, word: Word, nodes: &[String], marked: &[String]) -> Entry {
+    fn word(label: &str, word: FieldKind, nodes: &[String], marked: &[String]) -> Entry {
         let others = || Vec::from_iter(nodes.iter().filter(|node| !marked.contains(node)).cloned());
-        let (hint, first, kind) = match word {
-            Word::Text(hint) => (hint, String::new(), ""),
-            Word::Name => ("", String::new(), label),
-            Word::Value => ("any text", String::new(), ""),
-            Word::Payload => ("input of the job", String::new(), ""),
-            Word::Node(at) => ("e.g. n1", marked.get(at).cloned().unwrap_or_default(), "node"),
-            Word::Marked => ("e.g. n1,n2", marked.join(","), "node"),
-            Word::Others => ("e.g. n3,n4", others().join(","), "node"),
+        let (hint, initial, kind) = match word {
+            FieldKind::Text(hint) => (hint, String::new(), ""),
+            FieldKind::Name => ("", String::new(), label),
+            FieldKind::Value => ("any text", String::new(), ""),
+            FieldKind::Payload => ("input of the job", String::new(), ""),
+            FieldKind::Node(index) => ("e.g. n1", marked.get(index).cloned().unwrap_or_default(), "node"),
+            FieldKind::Marked => ("e.g. n1,n2", marked.join(","), "node"),
+            FieldKind::Others => ("e.g. n3,n4", others().join(","), "node"),
         };
-        let (label, hint, text, kind) = (label.to_owned(), hint.to_owned(), Field::new(&first), kind.to_owned());
-        let (is_payload, is_verbatim) = (word == Word::Payload, matches!(word, Word::Value | Word::Payload));
+        let (label, hint, text, kind) = (label.to_owned(), hint.to_owned(), Field::new(&initial), kind.to_owned());
+        let (is_payload, is_verbatim) =
+            (word == FieldKind::Payload, matches!(word, FieldKind::Value | FieldKind::Payload));
         Entry {
             label,
             hint,
             text,
             kind,
             is_required: !is_payload,
-            takes_minus: is_payload,
+            allows_leading_dash: is_payload,
             is_verbatim,
             ..Entry::default()
         }
@@ -83,18 +85,18 @@ impl Entry {
     /// Creates the field for an option of the command `verb`, prefilled with the option's default value.
     fn option(verb: &str, option: &Arg) -> Entry {
         let is_flag = !option.get_action().takes_values();
-        let first = option.get_default_values().first().filter(|_| !is_flag);
+        let initial = option.get_default_values().first().filter(|_| !is_flag);
         Entry {
             label: label(option),
-            hint: form_hints::of(verb, option.get_long().unwrap_or_default()).to_owned(),
-            text: Field::new(&first.map(|first| first.to_string_lossy()).unwrap_or_default()),
+            hint: form_hints::hint(verb, option.get_long().unwrap_or_default()).to_owned(),
+            text: Field::new(&initial.map(|initial| initial.to_string_lossy()).unwrap_or_default()),
             kind: option.get_value_names().unwrap_or_default().concat().to_lowercase(),
             is_verbatim: false,
             option: format!("--{}", option.get_long().unwrap_or_default()),
             is_flag,
-            is_default: first.is_some(),
+            is_default: initial.is_some(),
             is_required: option.is_required_set(),
-            takes_minus: option.is_allow_hyphen_values_set(),
+            allows_leading_dash: option.is_allow_hyphen_values_set(),
         }
     }
 
@@ -108,9 +110,9 @@ impl Entry {
         let (before, typed) = text.rfind(',').map_or(("", &*text), |comma| text.split_at(comma + 1));
         // Offer the first name with this prefix, unless the typed text is already a complete name. An empty field shows
         // its hint instead, if it has one.
-        let whole =
+        let full_name =
             names.iter().find(|name| name.starts_with(typed)).filter(|_| names.iter().all(|name| name != typed))?;
-        (self.text.at_end() && (!typed.is_empty() || self.hint.is_empty())).then(|| format!("{before}{whole}"))
+        (self.text.at_end() && (!typed.is_empty() || self.hint.is_empty())).then(|| format!("{before}{full_name}"))
     }
 }
 
@@ -124,19 +126,19 @@ pub(crate) struct Form {
     pub(crate) spec: &'static FormSpec,
     pub(crate) entries: Vec<Entry>,
     /// The index of the focused entry.
-    pub(crate) at: usize,
+    pub(crate) focused: usize,
     /// The error from the last attempt to submit the form.
-    pub(crate) wrong: String,
+    pub(crate) error: String,
 }
 
 impl Form {
-    /// Creates a form, prefilled with the marked nodes and with whatever `given` returns for each field's name. The
+    /// Creates a form, prefilled with the marked nodes and with whatever `prefill` returns for each field's name. The
     /// first empty field gets the focus.
     pub(crate) fn new(
         spec: &'static FormSpec,
         verbs: &Verbs,
         (nodes, marked): (&[String], &[String]),
-        given: impl Fn(&str) -> Option<String>,
+        prefill: impl Fn(&str) -> Option<String>,
     ) -> Form {
         let words = spec.words.iter().map(|(label, word)| Entry::word(label, *word, nodes, marked));
         let parser = parser(verbs, spec);
@@ -147,10 +149,10 @@ impl Form {
         };
         let options = parser.get_arguments().filter(|option| option.get_long().is_some_and(is_offered));
         let mut entries: Vec<Entry> = words.chain(options.map(|option| Entry::option(spec.verb(), option))).collect();
-        for (at, entry) in entries.iter_mut().enumerate() {
-            if let Some(text) = given(&entry.label.replace(' ', "-")) {
+        for (index, entry) in entries.iter_mut().enumerate() {
+            if let Some(text) = prefill(&entry.label.replace(' ', "-")) {
                 // A prefilled name may begin with `-` if it is the last positional word, which can go after `--`.
-                entry.takes_minus |= at + 1 == spec.words.len() && !entry.is_verbatim;
+                entry.allows_leading_dash |= index + 1 == spec.words.len() && !entry.is_verbatim;
                 (entry.text, entry.is_default) = (Field::new(&text), false);
             }
         }
@@ -158,8 +160,8 @@ impl Form {
         // field, because the first one names the row.
         let first_empty =
             entries.iter().position(|entry| entry.value().is_empty() && (entry.is_required || !spec.edits));
-        let at = first_empty.unwrap_or(usize::from(spec.edits).min(entries.len() - 1));
-        Form { spec, entries, at, wrong: String::new() }
+        let focused = first_empty.unwrap_or(usize::from(spec.edits).min(entries.len() - 1));
+        Form { spec, entries, focused, error: String::new() }
     }
 
     /// Builds the command line. Each `_` in the spec's template takes the next field's value, and the options follow.
@@ -174,8 +176,9 @@ impl Form {
             });
         }
         // A payload that begins with a minus must go last, after `--`.
-        let takes_minus = self.spec.words.len().checked_sub(1).is_some_and(|last| self.entries[last].takes_minus);
-        let dashed = words.pop_if(|last| last.starts_with('-') && self.spec.line.ends_with('_') && takes_minus);
+        let allows_leading_dash =
+            self.spec.words.len().checked_sub(1).is_some_and(|last| self.entries[last].allows_leading_dash);
+        let dashed = words.pop_if(|last| last.starts_with('-') && self.spec.line.ends_with('_') && allows_leading_dash);
         for entry in entries.filter(|entry| !entry.value().is_empty()) {
             words.push(entry.option.clone());
             words.extend((!entry.is_flag).then(|| entry.value()));
@@ -193,7 +196,7 @@ impl Form {
             let is_allowed = parser
                 .get_positionals()
                 .any(|word| word.get_id() == entry.label.as_str() && word.is_allow_hyphen_values_set());
-            entry.value().starts_with('-') && !entry.takes_minus && !is_allowed
+            entry.value().starts_with('-') && !entry.allows_leading_dash && !is_allowed
         };
         if let Some(entry) = self.entries.iter().find(is_dashed) {
             return Err(format!("{}: {:?} must not begin with -", entry.label, entry.value()));

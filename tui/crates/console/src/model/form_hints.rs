@@ -52,7 +52,7 @@ const HINTS: &[(&str, &str, &str)] = &[
 ];
 
 /// Returns the hint for an option of the command `verb`, or an empty string if there is none.
-pub(super) fn of(verb: &str, option: &str) -> &'static str {
-    let row = HINTS.iter().find(|(of, name, _)| (of.is_empty() || *of == verb) && *name == option);
+pub(super) fn hint(verb: &str, option: &str) -> &'static str {
+    let row = HINTS.iter().find(|(command, name, _)| (command.is_empty() || *command == verb) && *name == option);
     row.map_or("", |(.., hint)| hint)
 }

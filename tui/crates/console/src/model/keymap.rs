@@ -6,7 +6,7 @@ use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use raftdeck_admin::command::verbs::Verbs;
 
 use super::{
-    bindings::{ALL, Action, Binding, Place, When},
+    bindings::{ALL, Action, Binding, KeyContext, When},
     view::View,
 };
 
@@ -60,7 +60,7 @@ impl Key {
     }
 
     /// Converts a terminal event to a key. Returns `None` if a modifier other than Ctrl or Shift is held.
-    fn of(event: &KeyEvent) -> Option<Key> {
+    fn from_event(event: &KeyEvent) -> Option<Key> {
         // Shift is part of the character itself; some terminals report it as well. No key uses Alt.
         let held = event.modifiers.difference(KeyModifiers::SHIFT);
         let control = held == KeyModifiers::CONTROL;
@@ -114,7 +114,7 @@ impl Default for Keymap {
 
 impl Keymap {
     pub(crate) fn named(&self, name: &str) -> Option<&BoundKeys> {
-        self.rows.iter().find(|row| row.binding.name == present_name(name))
+        self.rows.iter().find(|row| row.binding.name == canonical_name(name))
     }
 
     /// Returns the name of the action's first key, or an empty string if the action has no key.
@@ -123,23 +123,23 @@ impl Keymap {
     }
 
     /// Returns the binding of a key in this place, even if its action is currently disabled.
-    pub(crate) fn find(&self, event: &KeyEvent, place: Place) -> Option<&BoundKeys> {
-        self.of(event).find(|row| row.binding.when.holds(place))
+    pub(crate) fn find(&self, event: &KeyEvent, context: KeyContext) -> Option<&BoundKeys> {
+        self.bindings_of(event).find(|row| row.binding.when.is_active_in(context))
     }
 
     /// Returns all bindings of a key, in any place.
-    pub(crate) fn of(&self, event: &KeyEvent) -> impl Iterator<Item = &BoundKeys> {
-        let key = Key::of(event);
+    pub(crate) fn bindings_of(&self, event: &KeyEvent) -> impl Iterator<Item = &BoundKeys> {
+        let key = Key::from_event(event);
         self.rows.iter().filter(move |row| key.is_some_and(|key| row.keys.contains(&key)))
     }
 
     /// Returns a hint that tells the operator where to go to use a binding that is not active here.
-    pub(crate) fn elsewhere(&self, name: &str, when: When, place: Place) -> String {
+    pub(crate) fn unavailable_hint(&self, name: &str, when: When, context: KeyContext) -> String {
         match when {
-            When::Node if place.view == View::Cluster => {
+            When::Node if context.view == View::Cluster => {
                 format!("Press {} to end the zoom: {name} works next to the nodes", self.label("zoom"))
             }
-            When::List(list) if View::of(list).lists().next() != Some(list) => {
+            When::List(list) if View::containing(list).lists().next() != Some(list) => {
                 format!("Open :{}: {name} works there", list.name)
             }
             When::In(_) | When::Node | When::List(_) => {
@@ -158,27 +158,28 @@ impl Keymap {
     /// Assigns `keys` to all bindings called `name`. If another binding already uses one of the keys in the same place,
     /// that binding loses the key, provided `yields` returns true for it. Otherwise, returns an error.
     pub(crate) fn set(&mut self, name: &str, keys: &[Key], yields: impl Fn(&Binding) -> bool) -> Result<(), String> {
-        let name = present_name(name);
-        let mut places =
+        let name = canonical_name(name);
+        let mut conditions =
             Vec::from_iter(self.rows.iter().filter(|row| row.binding.name == name).map(|row| row.binding.when));
         // Some lists repeat an action of the cluster view under the same name. Set those repeats aside (every list
         // binding but the first match): they never cause a conflict, and only get the keys that are free.
-        let repeats = Vec::from_iter(places.extract_if(places.len().min(1).., |when| matches!(when, When::List(_))));
-        if places.is_empty() {
+        let repeats =
+            Vec::from_iter(conditions.extract_if(conditions.len().min(1).., |when| matches!(when, When::List(_))));
+        if conditions.is_empty() {
             return Err(format!("{name:?} is not an action; `raftdeck bindings` lists them"));
         }
         // Returns the key, if any, that another binding shares with this action in a place where both are active.
         let clash = |row: &BoundKeys| {
             let key = keys.iter().find(|key| row.keys.contains(key)).filter(|_| row.binding.name != name);
-            key.filter(|_| places.iter().any(|when| when.meets(row.binding.when)))
+            key.filter(|_| conditions.iter().any(|when| when.overlaps(row.binding.when)))
         };
-        let mut firm = self.rows.iter().filter(|row| !yields(row.binding));
-        if let Some((key, other)) = firm.find_map(|row| Some((clash(row)?, row.binding.name))) {
+        let mut unyielding = self.rows.iter().filter(|row| !yields(row.binding));
+        if let Some((key, other)) = unyielding.find_map(|row| Some((clash(row)?, row.binding.name))) {
             return Err(format!("{key} is already the key of {other}; give {other} another key first"));
         }
         // Collect the keys that are already in use in the lists that repeat the action.
         let others = self.rows.iter().filter(|row| row.binding.name != name);
-        let taken = others.filter(|row| repeats.iter().any(|when| when.meets(row.binding.when)));
+        let taken = others.filter(|row| repeats.iter().any(|when| when.overlaps(row.binding.when)));
         let taken = Vec::from_iter(taken.flat_map(|row| row.keys.clone()));
         for row in &mut self.rows {
             if row.binding.name == name {
@@ -193,9 +194,10 @@ impl Keymap {
 
     /// Restores the default keys of all bindings called `name`.
     pub(crate) fn reset(&mut self, name: &str) {
-        for (row, first) in self.rows.iter_mut().zip(Keymap::default().rows).filter(|(row, _)| row.binding.name == name)
+        for (row, default) in
+            self.rows.iter_mut().zip(Keymap::default().rows).filter(|(row, _)| row.binding.name == name)
         {
-            row.keys = first.keys;
+            row.keys = default.keys;
         }
     }
 
@@ -211,16 +213,16 @@ impl Keymap {
 
     /// Returns the table of bindings as Markdown, for the docs.
     pub(crate) fn page(&self, verbs: &Verbs) -> String {
-        let rows = self.table(verbs).into_iter().map(|[keys, name, help, place]| {
+        let rows = self.table(verbs).into_iter().map(|[keys, name, help, when]| {
             let keys = if keys.is_empty() { keys } else { format!("`{}`", keys.replace('|', "\\|")) };
-            format!("| {keys} | {name} | {help} | {place} |\n")
+            format!("| {keys} | {name} | {help} | {when} |\n")
         });
         format!("| key | name | does | where |\n|---|---|---|---|\n{}", rows.collect::<String>())
     }
 }
 
 /// Maps an alias to the action's current name. Config files may use a name from an earlier release, or a view's title.
-fn present_name(name: &str) -> &str {
+fn canonical_name(name: &str) -> &str {
     match name {
         "pause-node" => "freeze",
         "waits" => "throttled",
@@ -232,7 +234,7 @@ fn present_name(name: &str) -> &str {
 }
 
 /// Returns the action for Ctrl-C or Ctrl-Z. These two keys work in every state, whatever the config file says.
-pub(crate) fn always(key: &KeyEvent) -> Option<Action> {
+pub(crate) fn fixed_action(key: &KeyEvent) -> Option<Action> {
     match key.code {
         KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => Some(Action::Quit),
         KeyCode::Char('z') if key.modifiers.contains(KeyModifiers::CONTROL) => Some(Action::Suspend),
@@ -245,7 +247,7 @@ mod tests {
     use super::*;
     use crate::model::view::Pane;
 
-    const NODES: Place = Place { view: View::Cluster, focus: Pane::Nodes, zoom: false, list: None };
+    const NODES: KeyContext = KeyContext { view: View::Cluster, focus: Pane::Nodes, zoom: false, list: None };
 
     fn press(c: char, modifiers: KeyModifiers) -> KeyEvent {
         KeyEvent::new(KeyCode::Char(c), modifiers)
@@ -257,9 +259,9 @@ mod tests {
         for (at, row) in map.rows.iter().enumerate() {
             for other in &map.rows[at + 1..] {
                 let is_namesake = row.binding.name == other.binding.name;
-                assert!(!is_namesake || !row.binding.when.meets(other.binding.when), "{}", row.binding.name);
+                assert!(!is_namesake || !row.binding.when.overlaps(other.binding.when), "{}", row.binding.name);
                 let shared = row.keys.iter().find(|key| other.keys.contains(key));
-                let can_clash = row.binding.when.meets(other.binding.when);
+                let can_clash = row.binding.when.overlaps(other.binding.when);
                 assert!(
                     !can_clash || shared.is_none(),
                     "{} and {} share {shared:?}",

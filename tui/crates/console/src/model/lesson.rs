@@ -16,27 +16,27 @@ use super::view::{Pane, View};
 
 /// A request from the reader to the runner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum RunnerRequest {
     /// Begin a step, if the cluster is in the state that the step expects.
     Begin(usize),
     /// Run the step's commands, now that its leading texts have been read.
-    Act,
+    RunCommands,
     /// Put the cluster into the state that a step needs, and begin the step.
     Restart(usize),
 }
 
 /// What the runner reports.
 #[derive(Clone, Debug)]
-pub enum News {
+pub enum RunnerReport {
     Part(Part),
     /// The runner has started a command.
-    Acts(String, ActionKind),
+    CommandStarted(String, ActionKind),
     /// The runner is waiting for the reader before it runs the step's commands.
     Ready,
     /// The step is over.
     Ended,
     /// The cluster is not in the expected state, or a command failed.
-    Wrong(String),
+    Failed(String),
 }
 
 /// The content of a page: a statement, a multiple-choice question, its answer, or an invitation to experiment.
@@ -54,11 +54,11 @@ pub(crate) struct Page {
     pub(crate) step: usize,
     pub(crate) text: Text,
     /// What to show with the page: the view, the pane to focus, and the nodes to highlight.
-    pub(crate) look: Option<(View, Option<Pane>, BTreeSet<NodeId>)>,
+    pub(crate) layout: Option<(View, Option<Pane>, BTreeSet<NodeId>)>,
     /// The moment that the page describes, or `None` for the present.
     pub(crate) at_ms: Option<u64>,
     /// The start and end times of the last commands before this page.
-    pub(crate) acts: Option<(u64, u64)>,
+    pub(crate) command_times: Option<(u64, u64)>,
     /// Whether to replay the effects of those commands event by event.
     pub(crate) replays: bool,
 }
@@ -76,14 +76,14 @@ impl Page {
     }
 }
 
-/// What the runner is doing. Apart from `Busy`, the variants correspond to those of [`News`].
+/// What the runner is doing. Apart from `Busy`, the variants correspond to those of [`RunnerReport`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) enum Phase {
     #[default]
     Busy,
     Ready,
     Ended,
-    Wrong(String),
+    Failed(String),
 }
 
 /// The reader's progress through a lesson.
@@ -93,30 +93,30 @@ pub(crate) struct LessonState {
     pub(crate) steps: Vec<String>,
     pub(crate) pages: Vec<Page>,
     /// The index of the current page, or `None` before the first page.
-    pub(crate) at: Option<usize>,
+    pub(crate) page_index: Option<usize>,
     pub(crate) phase: Phase,
     /// The step that the runner is on.
     pub(crate) step: usize,
     /// True once the step has run a command.
-    pub(crate) has_acted: bool,
+    pub(crate) has_run_commands: bool,
     /// True if the reader has asked for the next page. That page appears as soon as time reaches it.
-    pub(crate) turns: bool,
+    pub(crate) wants_next_page: bool,
     /// While replaying event by event, the time at which the replay ends.
-    pub(crate) replays_to: Option<u64>,
+    pub(crate) replay_until_ms: Option<u64>,
     /// True while the reader explores freely. The console then shows the present, and all its keys work.
-    pub(crate) is_free: bool,
+    pub(crate) is_exploring: bool,
     /// True if the reader changed the cluster during this step without being invited to.
     pub(crate) is_altered: bool,
     /// True if Esc has been pressed once. A second press leaves the lesson.
-    pub(crate) leaves: bool,
+    pub(crate) is_exit_armed: bool,
     /// The reader's answer to the latest question.
     pub(crate) guess: Option<char>,
-    /// The [`Page::look`] for the pages that are added next.
-    look: Option<(View, Option<Pane>, BTreeSet<NodeId>)>,
+    /// The [`Page::layout`] for the pages that are added next.
+    layout: Option<(View, Option<Pane>, BTreeSet<NodeId>)>,
     /// When the commands since the last text began.
-    pub(crate) acts_since: Option<u64>,
-    /// The [`Page::acts`] for the pages that are added next.
-    acts: Option<(u64, u64)>,
+    pub(crate) commands_since_ms: Option<u64>,
+    /// The [`Page::command_times`] for the pages that are added next.
+    command_times: Option<(u64, u64)>,
     /// True if the whole lesson was simulated before the reader began.
     pub(crate) is_simulated: bool,
     /// True if the lesson runs on real nodes in slow motion, so that time stops while a page is read.
@@ -131,19 +131,19 @@ impl LessonState {
             title: lesson.title.clone(),
             steps: lesson.steps.iter().map(|step| step.name.clone()).collect(),
             pages: Vec::new(),
-            at: None,
+            page_index: None,
             phase: Phase::Busy,
             step: 0,
-            has_acted: false,
-            turns: true,
-            replays_to: None,
-            is_free: false,
+            has_run_commands: false,
+            wants_next_page: true,
+            replay_until_ms: None,
+            is_exploring: false,
  is_altered: false,
-            leaves: false,
+            is_exit_armed: false,
             guess: None,
-            look: None,
-            acts_since: None,
-            acts: None,
+            layout: None,
+            commands_since_ms: None,
+            command_times: None,
             is_simulated: false,
             stops_time: lesson.is_slow_motion(),
             shows_keys: lesson.steps.iter().flat_map(|step| &step.lines).any(|line| {
@@ -158,7 +158,7 @@ impl LessonState {
             is_simulated: true,
             stops_time: false,
             phase: Phase::Ended,
-            has_acted: true,
+            has_run_commands: true,
             ..LessonState::new(lesson)
         }
     }
@@ -175,7 +175,7 @@ impl LessonState {
             (Some(part), _) => self.add(part, at_ms),
             (None, ActionKind::Comment | ActionKind::Check) => {}
             (None, _) => {
-                self.acts_since.get_or_insert(at_ms);
+                self.commands_since_ms.get_or_insert(at_ms);
                 return false;
             }
         }
@@ -183,11 +183,11 @@ impl LessonState {
     }
 
     pub(crate) fn page(&self) -> Option<&Page> {
-        self.pages.get(self.at?)
+        self.pages.get(self.page_index?)
     }
 
-    pub(crate) fn wrong(&self) -> Option<&str> {
-        if let Phase::Wrong(why) = &self.phase { Some(why) } else { None }
+    pub(crate) fn failure(&self) -> Option<&str> {
+        if let Phase::Failed(why) = &self.phase { Some(why) } else { None }
     }
 
     /// Returns the number of the step on screen, counting from 1.
@@ -196,18 +196,20 @@ impl LessonState {
     }
 
     /// Returns true if the next page is waiting for a command to finish or for playback to reach it.
-    pub(crate) fn waits(&self) -> bool {
-        self.turns
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.wants_next_page
     }
 
     /// Returns true if advancing shows the next event rather than the next page.
-    pub(crate) fn replays(&self) -> bool {
-        self.replays_to.is_some()
+    pub(crate) fn is_replaying(&self) -> bool {
+        self.replay_until_ms.is_some()
     }
 
     /// Returns true if the current step has ended and its last page is on screen.
     pub(crate) fn is_over(&self) -> bool {
-        self.at.is_some_and(|at| at + 1 == self.pages.len()) && self.phase == Phase::Ended && !self.replays()
+        self.page_index.is_some_and(|index| index + 1 == self.pages.len())
+            && self.phase == Phase::Ended
+            && !self.is_replaying()
     }
 
     pub(crate) fn guess(&self) -> Option<char> {
@@ -216,25 +218,25 @@ impl LessonState {
 
     pub(crate) fn reader_has_changed_cluster(&mut self) {
         let is_invited = self.page().is_some_and(|page| matches!(page.text, Text::Try(_)));
-        self.is_altered |= self.is_free && !is_invited;
+        self.is_altered |= self.is_exploring && !is_invited;
     }
 
     /// Returns true if the current page highlights the node.
-    pub(crate) fn lights(&self, node: Option<NodeId>) -> bool {
-        let look = self.page().and_then(|page| page.look.as_ref()).filter(|_| !self.is_free);
-        look.is_some_and(|(_, _, nodes)| node.is_some_and(|node| nodes.contains(&node)))
+    pub(crate) fn highlights(&self, node: Option<NodeId>) -> bool {
+        let layout = self.page().and_then(|page| page.layout.as_ref()).filter(|_| !self.is_exploring);
+        layout.is_some_and(|(_, _, nodes)| node.is_some_and(|node| nodes.contains(&node)))
     }
 
     /// Returns the lesson's keys and their labels, for the footer.
     pub(crate) fn keys(&self) -> Vec<(String, &'static str)> {
         let key = |key: &str, what| (key.to_owned(), what);
-        if self.is_free {
+        if self.is_exploring {
             return vec![key("esc", "back to the lesson")];
         }
-        if self.wrong().is_some() {
+        if self.failure().is_some() {
             return vec![key("r", "restart this step"), key("x", "look around"), key("esc", "leave")];
         }
-        let next = match (self.replays_to, self.turns) {
+        let next = match (self.replay_until_ms, self.wants_next_page) {
             (Some(_), _) => "next event",
             (None, true) => "skip",
             (None, false) => "next",
@@ -245,7 +247,7 @@ impl LessonState {
             let letters: Vec<String> = choices.iter().map(|(letter, _)| letter.to_string()).collect();
             keys.push((letters.join(" "), "guess"));
         }
-        if self.stops_time && self.turns {
+        if self.stops_time && self.wants_next_page {
             keys.extend([
                 key("p", "stop or run"),
                 key("]", "step"),
@@ -267,15 +269,15 @@ impl LessonState {
     /// Adds one statement of the lesson's script. A text starts a new page. The other statements amend the last page,
     /// or set what later pages show.
     pub(crate) fn add(&mut self, part: Part, now_ms: u64) {
-        if let Some(since_ms) = self.acts_since.take() {
-            self.acts = Some((since_ms, now_ms));
+        if let Some(since_ms) = self.commands_since_ms.take() {
+            self.command_times = Some((since_ms, now_ms));
         }
         let text = match part {
             Part::Title(_) | Part::Simulated(_) | Part::Step(_) => return,
             Part::Look { view, pane, nodes } => {
                 let view = View::ALL.into_iter().find(|known| known.name() == view).unwrap_or_default();
                 let pane = Pane::ALL.into_iter().find(|known| Some(known.title().to_lowercase()) == pane);
-                self.look = Some((view, pane, nodes.into_iter().collect()));
+                self.layout = Some((view, pane, nodes.into_iter().collect()));
                 return;
             }
             Part::Choice(letter, choice) => {
@@ -296,8 +298,15 @@ impl LessonState {
             Part::Try(text) => Text::Try(text),
         };
         // A page describes the present if the step has not run a command yet, or if time stops for reading.
-        let at_ms = (self.has_acted && !self.stops_time).then_some(now_ms);
-        let page = Page { step: self.step, text, look: self.look.clone(), at_ms, acts: self.acts, replays: false };
+        let at_ms = (self.has_run_commands && !self.stops_time).then_some(now_ms);
+        let page = Page {
+            step: self.step,
+            text,
+            layout: self.layout.clone(),
+            at_ms,
+            command_times: self.command_times,
+            replays: false,
+        };
         self.pages.push(page);
     }
 }

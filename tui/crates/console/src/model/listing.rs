@@ -1,6 +1,6 @@
 //! The state that every list has: the replies from the cluster, the sort order, the cursor and the marked rows.
 //!
-//! A list fetches its rows, its total count and a row's details with separate requests. Each of these is a [`Part`].
+//! A list fetches its rows, its total count and a row's details with separate requests. Each of these is a [`FeedKind`].
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -13,18 +13,18 @@ use crate::lists::{
     self,
     declaration::{List, Scope},
     row::{self, Row, Table, Value},
-    source::{Known, Query},
+    source::{LocalData, Query},
 };
 
 /// Data older than this is labelled with its age.
-pub(crate) const FRESH_MS: u64 = 2_000;
+pub(crate) const STALE_AFTER_MS: u64 = 2_000;
 
 /// The number of rows of a list that fit on the smallest screen.
-const RESTING_MAX: usize = 12;
+const ANCHOR_ROWS_MAX: usize = 12;
 
 /// The kinds of data that a list requests from the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Part {
+pub enum FeedKind {
     Rows,
     Count,
     Details,
@@ -36,13 +36,13 @@ pub enum Part {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Feed {
     /// The last query that we sent, and when we sent it.
-    pub(crate) asked: Option<(Query, u64)>,
+    pub(crate) last_request: Option<(Query, u64)>,
     /// True while the request is in flight.
-    pub(crate) is_open: bool,
+    pub(crate) is_in_flight: bool,
     /// The last reply, with its query and the time it arrived.
     pub(crate) answer: Option<(Query, Arc<Table>, u64)>,
-    /// The partial result of an unfinished search for `asked`. The next request continues from it.
-    pub(crate) so_far: Option<Arc<raftdeck_shared::wire::ListReply>>,
+    /// The partial result of an unfinished search for `last_request`. The next request continues from it.
+    pub(crate) partial_reply: Option<Arc<raftdeck_shared::wire::ListReply>>,
     /// The error, if the last request failed.
     pub(crate) error: Option<String>,
 }
@@ -54,9 +54,9 @@ pub(crate) struct Listing {
     pub(crate) cursor: Option<String>,
     /// The id of the row that the cursor rests on until the operator first moves it. Once new rows push this row too
     /// far down, the cursor returns to the top, so that the new rows stay in view.
-    pub(crate) resting: Option<String>,
+    pub(crate) anchor: Option<String>,
     /// The position of the cursor's row. If the row disappears, the cursor stays at this position.
-    pub(crate) place: usize,
+    pub(crate) cursor_index: usize,
     pub(crate) marks: BTreeMap<String, Row>,
     /// True if all rows that match the filter are marked, including those on other pages.
     pub(crate) is_all_marked: bool,
@@ -67,14 +67,14 @@ pub(crate) struct Listing {
     pub(crate) is_reversed: bool,
     /// The start of each page from the second to the current one. Empty on the first page.
     pub(crate) pages: Vec<String>,
-    pub(crate) feeds: BTreeMap<Part, Feed>,
+    pub(crate) feeds: BTreeMap<FeedKind, Feed>,
 }
 
 /// The state of a list that has not been used yet.
-static UNTOUCHED: Listing = Listing {
+static DEFAULT_LISTING: Listing = Listing {
     cursor: None,
-    resting: None,
-    place: 0,
+    anchor: None,
+    cursor_index: 0,
     marks: BTreeMap::new(),
     is_all_marked: false,
     marking: None,
@@ -102,7 +102,7 @@ pub(crate) struct Listed {
     pub(crate) cursor: usize,
     /// True if the list fits on one page. We only sort in that case, because the top of one sorted page would be
     /// mistaken for the top of the whole list.
-    pub(crate) is_whole: bool,
+    pub(crate) is_single_page: bool,
 }
 
 impl Listed {
@@ -110,18 +110,18 @@ impl Listed {
         self.order.len()
     }
 
-    pub(crate) fn get(&self, at: usize) -> Option<&Row> {
-        self.order.get(at).map(|at| &self.table.rows[*at])
+    pub(crate) fn get(&self, index: usize) -> Option<&Row> {
+        self.order.get(index).map(|index| &self.table.rows[*index])
     }
 
     pub(crate) fn rows(&self) -> impl Iterator<Item = &Row> + Clone {
-        self.order.iter().map(|at| &self.table.rows[*at])
+        self.order.iter().map(|index| &self.table.rows[*index])
     }
 }
 
 impl Model {
     pub(crate) fn listing(&self, list: &List) -> &Listing {
-        self.browse.listings.get(list.name).unwrap_or(&UNTOUCHED)
+        self.browse.listings.get(list.name).unwrap_or(&DEFAULT_LISTING)
     }
 
     pub(crate) fn listing_mut(&mut self, list: &List) -> &mut Listing {
@@ -150,17 +150,17 @@ impl Model {
     }
 
     /// Returns the query for what this part of a list should currently show.
-    pub(crate) fn query(&self, list: &List, part: Part) -> Query {
+    pub(crate) fn query(&self, list: &List, kind: FeedKind) -> Query {
         let group = self.live.selected.filter(|group| list.scope != Scope::Cluster && *group != GroupId::FIRST);
         let node =
             self.live.node(Slot(self.cursor)).filter(|_| list.scope == Scope::Replica).map(|node| node.name.clone());
-        let filter = self.filters.get(list.name).filter(|_| part != Part::Details).cloned().unwrap_or_default();
-        let from = match part {
-            Part::Rows => self.listing(list).pages.last().cloned(),
-            Part::Count => None,
-            Part::Marks => self.listing(list).marking.clone(),
-            Part::Details if self.view == View::Page => self.browse.page.as_ref().map(|page| page.id.clone()),
-            Part::Details => {
+        let filter = self.filters.get(list.name).filter(|_| kind != FeedKind::Details).cloned().unwrap_or_default();
+        let from = match kind {
+            FeedKind::Rows => self.listing(list).pages.last().cloned(),
+            FeedKind::Count => None,
+            FeedKind::Marks => self.listing(list).marking.clone(),
+            FeedKind::Details if self.view == View::Page => self.browse.page.as_ref().map(|page| page.id.clone()),
+            FeedKind::Details => {
                 let listed = self.listed(list);
                 listed.get(listed.cursor).map(|row| row.id.clone())
             }
@@ -169,28 +169,26 @@ impl Model {
     }
 
     /// Returns the reply to the current query, if there is one, and its age in milliseconds.
-    pub(crate) fn answer(&self, list: &List, part: Part) -> Option<(&Arc<Table>, u64)> {
-        let (query, table, at_ms) = self.listing(list).feeds.get(&part)?.answer.as_ref()?;
-        (self.is_live() && *query == self.query(list, part)).then(|| (table, self.now.run_ms.saturating_sub(*at_ms)))
+    pub(crate) fn answer(&self, list: &List, kind: FeedKind) -> Option<(&Arc<Table>, u64)> {
+        let (query, table, at_ms) = self.listing(list).feeds.get(&kind)?.answer.as_ref()?;
+        (self.is_live() && *query == self.query(list, kind)).then(|| (table, self.now.run_ms.saturating_sub(*at_ms)))
     }
 
     /// Returns the rows to show. After the filter or page changes, the old rows stay until the new reply arrives.
     fn table(&self, list: &List) -> Arc<Table> {
         let (answer, now) = (
-            self.listing(list).feeds.get(&Part::Rows).and_then(|feed| feed.answer.as_ref()),
-            self.query(list, Part::Rows),
+            self.listing(list).feeds.get(&FeedKind::Rows).and_then(|feed| feed.answer.as_ref()),
+            self.query(list, FeedKind::Rows),
         );
         // Old rows are only usable if they came from the same group and node. Failing that, derive the rows from what
         // the console already knows.
         match answer.filter(|(query, ..)| self.is_live() && (query.group, &query.node) == (now.group, &now.node)) {
             // The console cannot evaluate this list's queries itself, so it cannot tell which old rows still match.
-            Some((asked, ..)) if list.has_query && asked.filter != now.filter && !now.filter.is_empty() => {
-                Arc::default()
-            }
+            Some((sent, ..)) if list.has_query && sent.filter != now.filter && !now.filter.is_empty() => Arc::default(),
             Some((_, table, _)) => Arc::clone(table),
             None => Arc::new(
-                list.known
-                    .map(|known| known(&Known { world: self.shown(), outputs: &self.outputs }))
+                list.local_rows
+                    .map(|local_rows| local_rows(&LocalData { world: self.shown(), outputs: &self.outputs }))
                     .unwrap_or_default(),
             ),
         }
@@ -201,22 +199,24 @@ impl Model {
         let (table, listing) = (self.table(list), self.listing(list));
         let filter = self.filters.get(list.name).filter(|filter| !filter.is_empty());
         let mut order = Vec::from_iter(
-            (0..table.rows.len()).filter(|at| filter.is_none_or(|filter| row::matches(&table.rows[*at], filter))),
+            (0..table.rows.len()).filter(|index| filter.is_none_or(|filter| row::matches(&table.rows[*index], filter))),
         );
-        let is_whole = table.next.is_none() && listing.pages.is_empty();
-        if is_whole && let Some(column) = listing.sort.map(|at| list.columns[at].field) {
-            let value = |at: &usize| table.rows[*at].get(column).map(|(value, _)| value);
+        let is_single_page = table.next.is_none() && listing.pages.is_empty();
+        if is_single_page && let Some(column) = listing.sort.map(|index| list.columns[index].field) {
+            let value = |index: &usize| table.rows[*index].get(column).map(|(value, _)| value);
             order.sort_by(|a, b| Value::order(value(a), value(b)));
         }
-        if is_whole && listing.is_reversed {
+        if is_single_page && listing.is_reversed {
             order.reverse();
         }
-        let place = |id: &String| order.iter().position(|at| table.rows[*at].id == *id);
+        let index_of = |id: &String| order.iter().position(|index| table.rows[*index].id == *id);
         let cursor = match &listing.cursor {
-            Some(id) => place(id).unwrap_or(listing.place).min(order.len().saturating_sub(1)),
-            None => listing.resting.as_ref().and_then(place).filter(|at| *at < RESTING_MAX).unwrap_or_default(),
+            Some(id) => index_of(id).unwrap_or(listing.cursor_index).min(order.len().saturating_sub(1)),
+            None => {
+                listing.anchor.as_ref().and_then(index_of).filter(|index| *index < ANCHOR_ROWS_MAX).unwrap_or_default()
+            }
         };
-        Listed { table, order, cursor, is_whole }
+        Listed { table, order, cursor, is_single_page }
     }
 
     /// Returns the row whose details page is open, or else the row under the cursor.
@@ -226,7 +226,7 @@ impl Model {
             let listed = self.listed(list);
             return listed.get(listed.cursor).cloned();
         };
-        let details = self.answer(list, Part::Details).and_then(|(table, _)| table.rows.first().cloned());
+        let details = self.answer(list, FeedKind::Details).and_then(|(table, _)| table.rows.first().cloned());
         details.or_else(|| self.table(list).rows.iter().find(|row| row.id == page.id).cloned())
     }
 
@@ -250,7 +250,8 @@ impl Model {
             _ => return Vec::new(),
         };
         // Add the names that appear in the rows of any list that we have fetched.
-        let answers = lists::ALL.iter().filter_map(|list| self.listing(list).feeds.get(&Part::Rows)?.answer.as_ref());
+        let answers =
+            lists::ALL.iter().filter_map(|list| self.listing(list).feeds.get(&FeedKind::Rows)?.answer.as_ref());
         for text in answers.flat_map(|(_, table, _)| &table.rows).filter_map(|row| row.given(kind)) {
             // A worker's row lists several handlers, separated by spaces.
             names.extend(

@@ -66,13 +66,13 @@ use raftdeck_types::Role;
 use ratatui::layout::Rect;
 
 use self::{
-    bindings::{Action, Place},
+    bindings::{Action, KeyContext},
     clock::ClockControl,
     form::Form,
     keymap::Keymap,
     lesson::LessonState,
     listing::{Listing, Page},
-    msg::ActId,
+    msg::CommandId,
     placement::Placement,
     range::Range,
     register::Register,
@@ -92,20 +92,20 @@ const PICTURE_FRAME: Duration = Duration::from_millis(55);
 const SMALL_PICTURE_FRAME: Duration = Duration::from_millis(100);
 
 /// Minimum interval between redraws caused by messages from nodes.
-pub(crate) const NEWS_EVERY: Duration = Duration::from_millis(50);
+pub(crate) const NODE_BATCH_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The same interval for the overview, whose numbers would be unreadable at a higher rate.
-const OVERVIEW_EVERY: Duration = Duration::from_millis(200);
+const OVERVIEW_FRAME: Duration = Duration::from_millis(200);
 
-/// Redraw intervals while the screen shows an age or a countdown: `AGES` for tenths of a second, and `AGES_SLOWLY` for
+/// Redraw intervals while the screen shows an age or a countdown: `AGE_TICK` for tenths of a second, and `SLOW_AGE_TICK` for
 /// whole seconds.
-const AGES: Duration = Duration::from_millis(250);
-const AGES_SLOWLY: Duration = Duration::from_secs(1);
+const AGE_TICK: Duration = Duration::from_millis(250);
+const SLOW_AGE_TICK: Duration = Duration::from_secs(1);
 
 /// How often to poll the key-value store. A lesson polls fastest, because each page shows the keys as of its moment.
-const KEYS_EVERY: Duration = Duration::from_millis(500);
-const KEYS_OF_DEMO_EVERY: Duration = Duration::from_millis(150);
-const KEYS_OF_LESSON_EVERY: Duration = Duration::from_millis(50);
+const KEY_POLL_INTERVAL: Duration = Duration::from_millis(500);
+const DEMO_KEY_POLL_INTERVAL: Duration = Duration::from_millis(150);
+const LESSON_KEY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The smallest terminal on which panes and dialogs are drawn.
 pub(crate) const COLUMNS_MIN: u16 = 60;
@@ -120,7 +120,7 @@ const TOAST_BAD_MS: u64 = 12_000;
 pub(crate) enum Button {
     #[default]
     Cancel,
-    Go,
+    Confirm,
 }
 
 /// The confirmation dialog shown before a command runs.
@@ -131,7 +131,7 @@ pub(crate) struct Confirm {
     pub(crate) more: Vec<Command>,
     /// The id of the request that looks up what the command would affect. The operator cannot confirm until it
     /// finishes.
-    pub(crate) binding: Option<ActId>,
+    pub(crate) lookup: Option<CommandId>,
     /// The form that produced the command, if any.
     pub(crate) form: Option<Form>,
     /// The button that Enter presses.
@@ -147,7 +147,7 @@ pub(crate) struct Confirm {
 pub(crate) struct Palette {
     pub(crate) field: Field,
     /// The index of the selected row.
-    pub(crate) at: usize,
+    pub(crate) selected: usize,
     /// True if a row has been selected with the arrow keys since the text last changed.
     pub(crate) is_selected: bool,
     /// True if opened by `?`, which also shows the legend.
@@ -188,12 +188,12 @@ pub(crate) struct Browse {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogText {
     /// The node that the log belongs to.
-    pub(crate) of: Option<Slot>,
+    pub(crate) node: Option<Slot>,
     pub(crate) lines: Vec<String>,
     /// The error, if the log could not be read.
-    pub(crate) why: String,
+    pub(crate) error: String,
     /// The line under the cursor, or `None` to follow new lines. The log is not refreshed while a line is selected.
-    pub(crate) held: Option<usize>,
+    pub(crate) selected_line: Option<usize>,
     pub(crate) asked_run_ms: Option<u64>,
     pub(crate) read_run_ms: Option<u64>,
 }
@@ -304,30 +304,30 @@ pub(crate) struct Model {
     pub(crate) range: Range,
     pub(crate) browse: Browse,
     /// The newest index shown in the logs pane, or `None` to follow the log.
-    pub(crate) log_held: Option<Index>,
+    pub(crate) logs_pane_end: Option<Index>,
     /// True if the events pane shows every observation, rather than only the important ones.
-    pub(crate) every: bool,
+    pub(crate) shows_all_events: bool,
     /// The line pinned to the bottom of the events pane while the operator has scrolled back.
-    pub(crate) reading: Option<Stamp>,
+    pub(crate) events_pane_end: Option<Stamp>,
     /// Keyed by the name of the list or view.
     pub(crate) filters: BTreeMap<&'static str, Filter>,
     pub(crate) dialog: Option<Dialog>,
     /// True if the terminal is too small to show what keys do. Only the keys that leave the console then work.
-    pub(crate) is_cramped: bool,
+    pub(crate) is_terminal_too_small: bool,
     pub(crate) toast: Option<Toast>,
     /// Toasts waiting to be shown.
     pub(crate) notices: Vec<String>,
 
-    /// The last [`ActId`] that was assigned.
-    acts: u64,
-    /// The running commands, by [`ActId`].
+    /// The last [`CommandId`] that was assigned.
+    last_command_id: u64,
+    /// The running commands, by [`CommandId`].
     pub(crate) pending: BTreeMap<u64, Pending>,
     /// The output of recent commands, oldest first.
     pub(crate) outputs: Vec<Output>,
     /// The lines that were typed after `:`, oldest first.
-    pub(crate) typed: Vec<String>,
+    pub(crate) command_history: Vec<String>,
     /// A form whose command was refused while another dialog was open.
-    pub(crate) refused: Option<Form>,
+    pub(crate) refused_form: Option<Form>,
     pub(crate) verbs: Verbs,
     /// With TLS, the user and roles that the nodes authenticate this console as.
     pub(crate) user: Option<(String, Vec<Role>)>,
@@ -336,7 +336,7 @@ pub(crate) struct Model {
     pub(crate) contexts: Vec<String>,
     pub(crate) last_frame: Drawn,
     /// The last command, written as the equivalent shell command.
-    pub(crate) same_as: String,
+    pub(crate) shell_command: String,
     /// The file we are recording to, if any.
     pub(crate) recording: Option<String>,
 
@@ -391,17 +391,17 @@ impl Model {
     }
 
     /// Notes the size of the frame that was just drawn.
-    pub(crate) fn drawn(&mut self, columns: u16, rows: u16) {
-        self.is_cramped = is_too_small(columns, rows);
+    pub(crate) fn set_screen_size(&mut self, columns: u16, rows: u16) {
+        self.is_terminal_too_small = is_too_small(columns, rows);
     }
 
     /// Returns the context in which key presses are interpreted.
-    pub(crate) fn place(&self) -> Place {
-        Place { view: self.view, focus: self.focus, zoom: self.zoom, list: self.list() }
+    pub(crate) fn key_context(&self) -> KeyContext {
+        KeyContext { view: self.view, focus: self.focus, zoom: self.zoom, list: self.list() }
     }
 
     /// Returns the name of what `/` filters here and its filter fields, or `None` if there is nothing to filter.
-    pub(crate) fn filtered(&self) -> Option<(&'static str, Vec<(&'static str, Takes)>)> {
+    pub(crate) fn filter_target(&self) -> Option<(&'static str, Vec<(&'static str, Takes)>)> {
         let fields = match self.view {
             View::Cluster => events::FIELDS,
             View::Messages => messages::FIELDS,
@@ -412,18 +412,18 @@ impl Model {
     }
 
     pub(crate) fn filter(&self) -> Option<&Filter> {
-        self.filters.get(self.filtered()?.0).filter(|f| !f.is_empty())
+        self.filters.get(self.filter_target()?.0).filter(|f| !f.is_empty())
     }
 
     /// Checks that the console's user has one of `roles`.
-    pub(crate) fn check_role(&self, what: &str, roles: &[Role]) -> Result<(), String> {
-        let Some((user, own)) = &self.user else { return Ok(()) };
-        if own.iter().any(|role| roles.contains(role)) {
+    pub(crate) fn check_role(&self, action: &str, roles: &[Role]) -> Result<(), String> {
+        let Some((user, user_roles)) = &self.user else { return Ok(()) };
+        if user_roles.iter().any(|role| roles.contains(role)) {
             return Ok(());
         }
-        let role = raftdeck_admin::users::rows::role_list(own);
+        let role = raftdeck_admin::users::rows::role_list(user_roles);
         let roles = Vec::from_iter(roles.iter().map(|role| role.as_str())).join(" or ");
-        Err(format!("{what} needs the role {roles}, and {user} is {role}"))
+        Err(format!("{action} needs the role {roles}, and {user} is {role}"))
     }
 
     /// Checks that read-only mode and the role allow a verb.
@@ -444,20 +444,20 @@ impl Model {
     }
 
     /// Returns the interval of [`msg::Body::Tick`], or `None` if nothing on the screen changes with time alone.
-    pub(crate) fn redraw_after(&self) -> Option<Duration> {
+    pub(crate) fn tick_interval(&self) -> Option<Duration> {
         let live = self.playback.is_none();
         if self.playing() {
             Some(FRAME)
         } else if live && self.is_picture_moving() {
-            Some(if self.is_stage() { PICTURE_FRAME } else { SMALL_PICTURE_FRAME })
+            Some(if self.is_picture_layout() { PICTURE_FRAME } else { SMALL_PICTURE_FRAME })
         } else if self.toast.is_some()
-            || self.is_clock_held()
+            || self.must_watch_clock()
             || self.needs_data()
             || (live && self.live.changes_quickly())
         {
-            Some(AGES)
+            Some(AGE_TICK)
         } else {
-            (live && self.live.changes_slowly()).then_some(AGES_SLOWLY)
+            (live && self.live.changes_slowly()).then_some(SLOW_AGE_TICK)
         }
     }
 
@@ -466,9 +466,9 @@ impl Model {
         if self.playing() {
             FRAME
         } else if self.is_overview() && self.dialog.is_none() {
-            OVERVIEW_EVERY
+            OVERVIEW_FRAME
         } else {
-            NEWS_EVERY
+            NODE_BATCH_INTERVAL
         }
     }
 
@@ -480,11 +480,11 @@ impl Model {
     }
 
     /// Returns how often to poll the key-value store, or `None` if nothing needs its keys.
-    pub(crate) fn keys_every(&self) -> Option<Duration> {
+    pub(crate) fn key_poll_interval(&self) -> Option<Duration> {
         match &self.lesson {
-            Some(lesson) if lesson.shows_keys => Some(KEYS_OF_LESSON_EVERY),
-            _ if self.register.is_some() => Some(KEYS_OF_DEMO_EVERY),
-            _ => (self.view == View::Keys).then_some(KEYS_EVERY),
+            Some(lesson) if lesson.shows_keys => Some(LESSON_KEY_POLL_INTERVAL),
+            _ if self.register.is_some() => Some(DEMO_KEY_POLL_INTERVAL),
+            _ => (self.view == View::Keys).then_some(KEY_POLL_INTERVAL),
         }
     }
 
@@ -517,16 +517,16 @@ impl Model {
     }
 
     /// Registers a newly started command, and clears the marks that it consumed.
-    pub(crate) fn begin(&mut self, pending: Pending) -> ActId {
+    pub(crate) fn begin(&mut self, pending: Pending) -> CommandId {
         self.unmark();
-        let act = self.next_act();
-        self.pending.insert(act.0, pending);
-        act
+        let command_id = self.next_command_id();
+        self.pending.insert(command_id.0, pending);
+        command_id
     }
 
-    pub(crate) fn next_act(&mut self) -> ActId {
-        self.acts += 1;
-        ActId(self.acts)
+    pub(crate) fn next_command_id(&mut self) -> CommandId {
+        self.last_command_id += 1;
+        CommandId(self.last_command_id)
     }
 }
 

@@ -22,8 +22,8 @@ use raftdeck_shared::{
 };
 
 use super::{
-    lesson::{News, Order},
-    listing::Part,
+    lesson::{RunnerReport, RunnerRequest},
+    listing::FeedKind,
 };
 use crate::lists::{
     declaration::List,
@@ -33,7 +33,7 @@ use crate::lists::{
 
 /// Identifies a running command or request, so that its replies can be matched to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ActId(pub(crate) u64);
+pub struct CommandId(pub(crate) u64);
 
 #[derive(Clone, Debug)]
 pub struct Msg {
@@ -56,21 +56,21 @@ pub enum Body {
     Node(Slot, NodeMsg),
     Journal(Arc<JournalPage>),
     /// A command has printed these lines.
-    Output(ActId, Vec<u8>),
+    Output(CommandId, Vec<u8>),
     /// A command reported its progress.
-    Progress(ActId, String),
+    Progress(CommandId, String),
     /// A submit sent a request to a node, or received a reply.
-    Submit(ActId, Step),
+    Submit(CommandId, Step),
     /// The demo has a new count of its jobs' outcomes.
     Tally(Tally),
     /// A node has answered a write or a read of the slow demo's key `x`.
-    Register(ActId, register::Call, register::Answer),
+    Register(CommandId, register::Call, register::Answer),
     /// The commands of a confirmation have been bound to the cluster's current state.
-    Bound(ActId, Result<Vec<Command>, String>),
+    Bound(CommandId, Result<Vec<Command>, String>),
     /// A command has finished, with its final output or its error.
-    Done(ActId, Result<String, String>),
-    /// The reply to `Effect::Ask`: the rows, count or details of the named list.
-    Table(&'static str, Part, Query, Result<Arc<Table>, String>),
+    Done(CommandId, Result<String, String>),
+    /// The reply to `Effect::ReadList`: the rows, count or details of the named list.
+    Table(&'static str, FeedKind, Query, Result<Arc<Table>, String>),
     Keys(Slot, Option<KeysRead>),
     /// The last lines of a node's log.
     Log(Slot, Result<Vec<String>, String>),
@@ -81,7 +81,7 @@ pub enum Body {
     /// Time has passed. Ticks arrive on their own timer, regardless of other messages.
     Tick,
     /// A report from the thread that runs the lesson.
-    Lesson(News),
+    Lesson(RunnerReport),
     /// The simulator's output for the next period of simulated time.
     Stretch(Box<Stretch>),
 }
@@ -96,7 +96,7 @@ pub(crate) enum Effect {
     /// Open this text in the editor. Answered with [`Body::Edited`].
     Edit(String),
     /// Write the screen to files.
-    Dump,
+    Screenshot,
     /// Copy a text to the clipboard.
     Copy(String),
     /// Capture or release the mouse.
@@ -104,33 +104,33 @@ pub(crate) enum Effect {
     /// Start or stop recording to a file.
     Record(bool),
     /// Connect to the node in `slot` at this address, and watch it.
-    Reach {
+    Connect {
         slot: Slot,
         api: String,
     },
     /// Read what these commands would affect. Answered with [`Body::Bound`].
     Bind {
-        act: ActId,
+        command_id: CommandId,
         commands: Vec<Command>,
     },
     Run {
-        act: ActId,
+        command_id: CommandId,
         command: Box<Command>,
     },
     /// Show the terminal tab of a node, or close it.
     Tab {
-        act: ActId,
+        command_id: CommandId,
         node: NodeId,
         close: bool,
     },
     /// Write or read `x` on the node at this address. Answered with [`Body::Register`].
     Register {
-        act: ActId,
+        command_id: CommandId,
         api: String,
         call: register::Call,
     },
     /// Stop a command, or the read that a confirmation is waiting for.
-    Stop(ActId),
+    Stop(CommandId),
     /// Send this clock setting to every node.
     SetClock(ClusterClock),
     /// Make the node at this address drop a message. Answered with [`Body::Notice`].
@@ -141,9 +141,9 @@ pub(crate) enum Effect {
     /// Switch to the cluster of the named context.
     Context(String),
     /// Pass the user's request to the thread that runs the lesson.
-    Lesson(Order),
+    Lesson(RunnerRequest),
     /// Request a list's rows, count or details. Answered with [`Body::Table`].
-    Ask(&'static List, Part, Box<Request>),
+    ReadList(&'static List, FeedKind, Box<Request>),
     /// Read the end of a node's process log. Answered with [`Body::Log`].
     ReadLog {
         slot: Slot,

@@ -20,7 +20,7 @@ impl Model {
     }
 
     /// Returns true if the picture is the main pane of the cluster view.
-    pub(crate) fn is_stage(&self) -> bool {
+    pub(crate) fn is_picture_layout(&self) -> bool {
         // The picture is the default layout for teaching and slow motion. The operator's toggle inverts the default.
         let is_default = self.is_teaching() || self.live.is_slow_motion();
         self.is_replay_shown || is_default != self.is_layout_switched
@@ -28,7 +28,7 @@ impl Model {
 
     /// Returns the messages to draw in the picture. The live overview leaves out routine heartbeats.
     pub(crate) fn flights(&self) -> Vec<Flight> {
-        let shows_routine = self.playback.is_some() || self.is_stage();
+        let shows_routine = self.playback.is_some() || self.is_picture_layout();
         let pace = match &self.playback {
             None => Pace::Running,
             Some(playback) if playback.playing && !playback.is_replaying() && !self.is_teaching() => Pace::Running,
@@ -38,7 +38,7 @@ impl Model {
     }
 
     /// Returns an animation's progress, from 0 to 1. A paused screen shows the animation's end state.
-    pub(crate) fn animation(&self, began_run_ms: u64, lasts_ms: u64) -> f32 {
+    pub(crate) fn animation_progress(&self, began_run_ms: u64, lasts_ms: u64) -> f32 {
         if self.playback.as_ref().is_some_and(|playback| !playback.playing || playback.is_replaying()) {
             return 1.0;
         }
@@ -55,8 +55,8 @@ impl Model {
     /// Returns the message that the operator opened. It stays open only while time is stopped and it is in the picture.
     pub(crate) fn opened_flight(&self) -> Option<Flight> {
         let opened = self.opened_message?;
-        let stands_still = if self.playback.is_some() { !self.playing() } else { self.is_time_stopped() };
-        if self.view != View::Cluster || !stands_still {
+        let is_paused = if self.playback.is_some() { !self.playing() } else { self.is_time_stopped() };
+        if self.view != View::Cluster || !is_paused {
             return None;
         }
         self.flights().into_iter().find(|flight| flight.message == opened)
@@ -65,7 +65,7 @@ impl Model {
     /// Returns true if the live picture is animating, and so needs regular redraws.
     pub(crate) fn is_picture_moving(&self) -> bool {
         // The stage always animates, and other views have no picture. That leaves the overview's small picture.
-        if self.view != View::Cluster || self.is_stage() {
+        if self.view != View::Cluster || self.is_picture_layout() {
             return self.view == View::Cluster;
         }
         // Keep drawing past the end of the slide, so that its final position is shown.

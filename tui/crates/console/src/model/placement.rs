@@ -23,7 +23,7 @@ pub struct Placement {
 
 impl Placement {
     /// Returns an updated placement, or `None` if the cached text is still current.
-    pub fn renewed(&self, world: &World) -> Option<Placement> {
+    pub fn updated(&self, world: &World) -> Option<Placement> {
         let groups: BTreeMap<_, _> =
             world.listed_groups().iter().map(|group| (group.id, group.replicas.clone())).collect();
         if groups.is_empty() {
@@ -33,7 +33,11 @@ impl Placement {
         let input = (usable_nodes(world), groups);
         let (nodes, groups) = Some(&input).filter(|input| **input != self.input)?;
         let label = |node: &NodeId| {
-            format!("{:<5.5} has {}", world.name(*node), groups.values().filter(|on| on.contains(node)).count())
+            format!(
+                "{:<5.5} has {}",
+                world.name(*node),
+                groups.values().filter(|replicas| replicas.contains(node)).count()
+            )
         };
         let text = match compare_running(nodes, groups) {
             Ok(schemes) => {
@@ -50,12 +54,14 @@ impl Placement {
 fn usable_nodes(world: &World) -> BTreeMap<NodeId, Zone> {
     // Trust the node with the highest commit index in the first group that it reports.
     let newest = world.live_statuses().max_by_key(|status| status.groups.first().map(|first| first.commit));
-    let is_out = |id: &NodeId| newest.is_some_and(|s| s.draining.contains(&id.0) || s.dead.contains(&id.0));
+    let is_leaving = |id: &NodeId| newest.is_some_and(|s| s.draining.contains(&id.0) || s.dead.contains(&id.0));
     let zone = |node: &Node| node.last_status().map(|status| status.zone.clone()).unwrap_or_default();
     // Number the zones by the alphabetical position of their names.
     let zones: BTreeSet<String> = world.nodes.iter().map(zone).collect();
     let members = world.nodes.iter().filter(|node| !world.removed(node));
     members
-        .filter_map(|node| Some((node.id.filter(|id| !is_out(id))?, Zone(zones.range(..zone(node)).count() as u64))))
+        .filter_map(|node| {
+            Some((node.id.filter(|id| !is_leaving(id))?, Zone(zones.range(..zone(node)).count() as u64)))
+        })
         .collect()
 }

@@ -22,7 +22,7 @@ pub(crate) struct Register {
     /// The value of the last write.
     pub(crate) written: u64,
     /// The requests that are waiting for an answer, each with its id.
-    pub(crate) open: Vec<(u64, Request)>,
+    pub(crate) pending: Vec<(u64, Request)>,
     /// The latest request and its id. It is shown below the logs until a submitted job replaces it.
     pub(crate) shown: Option<(u64, Request)>,
     /// The writes that went to a leader and were not refused, oldest first.
@@ -48,8 +48,8 @@ impl Register {
         // We may have sent several writes at that position. Count the writes in the log between there and `entry` to
         // tell which of them this is.
         let between = (after.index.0 + 1..entry.index.0).map(|index| EntryId { index: Index(index), ..entry });
-        let place = between.filter(|other| entries.has_write(*other)).count();
-        let write = self.sent.iter().filter(|write| write.after == after).nth(place)?;
+        let position = between.filter(|other| entries.has_write(*other)).count();
+        let write = self.sent.iter().filter(|write| write.after == after).nth(position)?;
         Some(format!("{KEY}={}", write.value))
     }
 }
@@ -76,21 +76,21 @@ impl Request {
                     None => (Tone::You, "waiting for a majority.".to_owned()),
                     Some(Ok(_)) => (Tone::Good, "committed.".to_owned()),
                     Some(Err(ClientError::Unknown(_))) => (Tone::Warn, "no answer, the outcome is unknown.".to_owned()),
-                    Some(Err(error)) => (Tone::Bad, refusal(error)),
+                    Some(Err(error)) => (Tone::Bad, describe_refusal(error)),
                 };
                 vec![(Tone::Plain, format!("Write {KEY}={value} to {receiver}:")), outcome]
             }
             Request::Read { node, local, linearizable } => {
                 let local = match local {
                     None => format!("{node} has not answered yet."),
-                    Some(Ok(value)) => format!("{node} has {} locally.", equation(value.as_deref())),
+                    Some(Ok(value)) => format!("{node} has {} locally.", format_value(value.as_deref())),
                     Some(Err(_)) => return vec![(Tone::Bad, format!("{node} does not answer a read."))],
                 };
                 let outcome = match linearizable {
                     None => (Tone::You, "waiting for a majority.".to_owned()),
-                    Some(Ok(value)) => (Tone::Good, format!("{}.", equation(value.as_deref()))),
+                    Some(Ok(value)) => (Tone::Good, format!("{}.", format_value(value.as_deref()))),
                     Some(Err(ClientError::Unknown(_))) => (Tone::Bad, "no answer.".to_owned()),
-                    Some(Err(error)) => (Tone::Bad, refusal(error)),
+                    Some(Err(error)) => (Tone::Bad, describe_refusal(error)),
                 };
                 vec![(Tone::Plain, format!("{local} Linearizable read:")), outcome]
             }
@@ -98,7 +98,7 @@ impl Request {
     }
 }
 
-fn refusal(error: &ClientError) -> String {
+fn describe_refusal(error: &ClientError) -> String {
     match error {
         ClientError::NotDone(why) | ClientError::Unknown(why) | ClientError::Refused { message: why, .. } => {
             format!("refused, {why}.")
@@ -107,13 +107,13 @@ fn refusal(error: &ClientError) -> String {
 }
 
 /// Formats a value as `x=3`, or as `no x` if the key does not exist.
-fn equation(value: Option<&str>) -> String {
+fn format_value(value: Option<&str>) -> String {
     value
         .map_or_else(|| format!("no {KEY}"), |value| format!("{KEY}={}", fit(value, VALUE_CELLS_MAX, false).trim_end()))
 }
 
 /// Returns the value of `x` that the node has applied, or `None` if it is unknown or the node is not running.
-pub(crate) fn applied(node: &Node) -> Option<String> {
+pub(crate) fn applied_value(node: &Node) -> Option<String> {
     let summary = node.keys.as_ref()?.as_ref().ok()?;
     let row = summary.keys.iter().find(|row| row.key == KEY)?;
     node.live().then(|| fit(&clean(&row.value), VALUE_CELLS_MAX, false).trim_end().to_owned())

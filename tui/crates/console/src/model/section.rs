@@ -70,8 +70,8 @@ impl Model {
     /// Returns the open tab. A row's details page belongs to the tab of the row's list.
     pub(crate) fn tab(&self) -> Tab {
         match self.view {
-            View::Cluster if self.is_stage() => Tab::Picture,
-            View::Page => Tab::View(self.list().map_or(View::Page, View::of)),
+            View::Cluster if self.is_picture_layout() => Tab::Picture,
+            View::Page => Tab::View(self.list().map_or(View::Page, View::containing)),
             view => Tab::View(view),
         }
     }

@@ -13,7 +13,7 @@ pub(crate) struct Field(Input);
 
 impl PartialEq for Field {
     fn eq(&self, other: &Field) -> bool {
-        self.halves() == other.halves()
+        self.split_at_cursor() == other.split_at_cursor()
     }
 }
 
@@ -29,13 +29,13 @@ impl Field {
     }
 
     /// Returns the text before the cursor, and the text from the cursor on.
-    pub(crate) fn halves(&self) -> (String, String) {
+    pub(crate) fn split_at_cursor(&self) -> (String, String) {
         let (text, cursor) = (self.0.value(), self.0.cursor());
         (text.chars().take(cursor).collect(), text.chars().skip(cursor).collect())
     }
 
     pub(crate) fn at_end(&self) -> bool {
-        self.halves().1.is_empty()
+        self.split_at_cursor().1.is_empty()
     }
 
     /// Inserts text without its control characters, unless the field would become too long.
@@ -45,7 +45,7 @@ impl Field {
 
     /// Inserts text as it is, unless the field would become too long.
     pub(crate) fn insert_verbatim(&mut self, text: &str) {
-        let (before, after) = self.halves();
+        let (before, after) = self.split_at_cursor();
         let before = before + text;
         if before.len() + after.len() <= BYTES_MAX {
             self.0 = Input::new(format!("{before}{after}")).with_cursor(before.chars().count());
@@ -54,7 +54,7 @@ impl Field {
 
     /// Handles a key. Returns false if it changes neither the text nor the cursor.
     pub(crate) fn key(&mut self, key: &KeyEvent) -> bool {
-        let before = self.halves();
+        let before = self.split_at_cursor();
         match to_input_request(&Event::Key(*key)).filter(|_| key.code != KeyCode::Tab) {
             Some(InputRequest::InsertChar(c)) => self.insert(c.encode_utf8(&mut [0; 4])),
             // As in a shell, ctrl-u keeps what follows the cursor.
@@ -63,7 +63,7 @@ impl Field {
             Some(InputRequest::Yank) | None => {}
             Some(request) => drop(self.0.handle(request)),
         }
-        self.halves() != before
+        self.split_at_cursor() != before
     }
 }
 
@@ -86,7 +86,7 @@ mod tests {
         press(&mut field, KeyCode::Char('l'), KeyModifiers::NONE);
         assert_eq!(field.text(), "kill n5");
         press(&mut field, KeyCode::Char('u'), KeyModifiers::CONTROL);
-        assert_eq!(field.halves(), (String::new(), " n5".into()));
+        assert_eq!(field.split_at_cursor(), (String::new(), " n5".into()));
     }
 
     #[test]

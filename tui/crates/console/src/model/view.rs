@@ -68,7 +68,7 @@ impl View {
     }
 
     /// Returns the view that contains the list.
-    pub(crate) fn of(list: &List) -> View {
+    pub(crate) fn containing(list: &List) -> View {
         View::ALL.into_iter().find(|view| view.name() == list.view).unwrap_or(View::Admin)
     }
 }
@@ -88,7 +88,7 @@ impl Pane {
     pub(crate) const ALL: [Pane; 5] = [Pane::Nodes, Pane::Logs, Pane::Links, Pane::Events, Pane::Groups];
 
     /// Returns the pane `by` places after this one, wrapping around.
-    pub(crate) fn turned(self, by: isize, has_groups: bool) -> Pane {
+    pub(crate) fn cycled(self, by: isize, has_groups: bool) -> Pane {
         // `Groups` is the last pane, so reducing the count skips it.
         let count = Pane::ALL.len() - usize::from(!has_groups);
         Pane::ALL[(self as usize + count).saturating_add_signed(by) % count]

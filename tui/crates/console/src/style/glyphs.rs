@@ -18,11 +18,11 @@ pub struct Glyphs {
     pub good: &'static str,
     pub bad: &'static str,
     pub bar: &'static str,
-    /// The line of an arrow. The next four fields are arrowheads that point right, left, up (`here`) and down.
+    /// The line of an arrow. The next four fields are arrowheads that point right, left, up and down.
     pub shaft: &'static str,
     pub right: &'static str,
     pub left: &'static str,
-    pub here: &'static str,
+    pub up: &'static str,
     pub below: &'static str,
     /// A small arrow that points from a problem to its fix, or from a sender to a receiver.
     pub leads_to: &'static str,
@@ -44,7 +44,7 @@ pub struct Glyphs {
     pub card_stopped: border::Set<'static>,
     pub paused: &'static str,
     /// Bars of increasing height for graphs, from one eighth of a cell to a full cell.
-    pub rises: [&'static str; 8],
+    pub bars: [&'static str; 8],
     /// A filled cell of a gauge. It is thin, so that the gauges of neighbouring rows stay apart.
     pub gauge: &'static str,
     pub border: border::Set<'static>,
@@ -69,7 +69,7 @@ pub const UNICODE: Glyphs = Glyphs {
     shaft: "─",
     right: "▶",
     left: "◀",
-    here: "▲",
+    up: "▲",
     below: "▼",
     leads_to: "→",
     has_blocks: true,
@@ -89,7 +89,7 @@ pub const UNICODE: Glyphs = Glyphs {
         ..border::ROUNDED
     },
     paused: "‖",
-    rises: ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"],
+    bars: ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"],
     gauge: "━",
     border: border::ROUNDED,
     joints: ["├", "┤"],
@@ -111,7 +111,7 @@ pub const ASCII: Glyphs = Glyphs {
     shaft: "-",
     right: ">",
     left: "<",
-    here: "^",
+    up: "^",
     below: "v",
     leads_to: "->",
     has_blocks: false,
@@ -131,7 +131,7 @@ pub const ASCII: Glyphs = Glyphs {
         ..ASCII_BORDER
     },
     paused: "||",
-    rises: [".", ".", ":", ":", "|", "|", "#", "#"],
+    bars: [".", ".", ":", ":", "|", "|", "#", "#"],
     gauge: "=",
     joints: ["+", "+"],
     cross: "X",

@@ -8,14 +8,14 @@
 pub use raftdeck_text::cells::{CHARS_MAX, clean, natural, width};
 use raftdeck_text::{abbreviation::abbreviate, cells, span_ms};
 
-/// Pads text to `cells` cells, aligned to the right if `right` is set. Longer text is truncated and ends with `~`.
-pub fn fit(text: &str, cells: usize, right: bool) -> String {
-    cells::fit(text, cells, right, '~')
+/// Pads text to `cells` cells, aligned to the right if `align_right` is set. Longer text is truncated and ends with `~`.
+pub fn fit(text: &str, cells: usize, align_right: bool) -> String {
+    cells::fit(text, cells, align_right, '~')
 }
 
 /// Like [`fit`], but abbreviates a name so that it stays distinct from `others`.
-pub fn fit_name(name: &str, others: &[impl AsRef<str>], cells: usize, right: bool) -> String {
-    fit(&abbreviate(name, others, cells, '~'), cells, right)
+pub fn fit_name(name: &str, others: &[impl AsRef<str>], cells: usize, align_right: bool) -> String {
+    fit(&abbreviate(name, others, cells, '~'), cells, align_right)
 }
 
 /// Shortens a sentence to at most `cells` cells by dropping trailing clauses, or else by truncating it.
@@ -36,11 +36,11 @@ pub fn shorten(text: &str, cells: usize) -> String {
 }
 
 /// Formats a count, with thousands separators if it has five or more digits: `9120`, `204,651`.
-pub fn grouped(n: u64) -> String {
+pub fn with_commas(n: u64) -> String {
     let mut digits = n.to_string();
     if n >= 10_000 {
-        for at in (1..digits.len()).rev().skip(2).step_by(3) {
-            digits.insert(at, ',');
+        for index in (1..digits.len()).rev().skip(2).step_by(3) {
+            digits.insert(index, ',');
         }
     }
     digits
@@ -93,14 +93,14 @@ pub fn span_us(us: u64) -> String {
 }
 
 /// Breaks a line into rows of at most `cells` cells, preferably at a space. Unlike [`wrap`], keeps every space.
-pub fn fold(mut line: &str, cells: usize) -> Vec<&str> {
+pub fn hard_wrap(mut line: &str, cells: usize) -> Vec<&str> {
     let mut rows = Vec::new();
     loop {
         let mut used = 0;
         // Find the first character that does not fit. A row always takes at least one character, so the loop ends.
-        let over = line.char_indices().find(|(at, c)| {
+        let over = line.char_indices().find(|(index, c)| {
             used += cells::width_of(*c);
-            used > cells && *at > 0
+            used > cells && *index > 0
         });
         let Some((end, _)) = over else { break };
         // Break after the last space, unless that space is in the first half of the row.
@@ -147,14 +147,14 @@ mod tests {
 
     #[test]
     fn large_counts_have_commas() {
-        assert_eq!([9_120, 18_412, 204_651, 1_000_000].map(grouped), ["9120", "18,412", "204,651", "1,000,000"]);
+        assert_eq!([9_120, 18_412, 204_651, 1_000_000].map(with_commas), ["9120", "18,412", "204,651", "1,000,000"]);
     }
 
     #[test]
     fn a_folded_line_loses_nothing() {
-        assert_eq!(fold("  one two three", 9), ["  one ", "two three"]);
-        assert_eq!(fold("日本語abc", 5), ["日本", "語abc"]);
-        assert_eq!(fold("ab", 0), ["a", "b"]);
+        assert_eq!(hard_wrap("  one two three", 9), ["  one ", "two three"]);
+        assert_eq!(hard_wrap("日本語abc", 5), ["日本", "語abc"]);
+        assert_eq!(hard_wrap("ab", 0), ["a", "b"]);
     }
 
     #[test]

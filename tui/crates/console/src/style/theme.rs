@@ -93,7 +93,7 @@ pub struct Skin {
     pub colours: Colours,
     pub glyphs: Glyphs,
     /// The user's colour overrides from the config file, in the order of [`ROLES`]. The mono theme ignores them.
-    pub own: [Option<Color>; ROLES.len()],
+    pub custom_colours: [Option<Color>; ROLES.len()],
     pub zone: Zone,
 }
 
@@ -111,7 +111,7 @@ fn color(Rgb(red, green, blue): Rgb) -> Color {
 
 impl Skin {
     pub fn new(theme: Theme, glyphs: Glyphs) -> Skin {
-        Skin { theme, colours: Colours::True, glyphs, own: [None; ROLES.len()], zone: Zone::Utc }
+        Skin { theme, colours: Colours::True, glyphs, custom_colours: [None; ROLES.len()], zone: Zone::Utc }
     }
 
     /// Returns the palette if the theme is painted. The light and colour-blind themes are always painted, because they
@@ -154,7 +154,7 @@ impl Skin {
     }
 
     /// Returns the user's override for a tone, if any. The numbers are indexes into [`ROLES`].
-    fn own_colour(&self, tone: Tone) -> Option<Color> {
+    fn custom_colour(&self, tone: Tone) -> Option<Color> {
         let role = match tone {
             Tone::Dim => 0,
             Tone::Focus | Tone::Key => 1,
@@ -164,17 +164,17 @@ impl Skin {
             Tone::You => 5,
             Tone::Plain | Tone::Title | Tone::Cursor | Tone::Term(_) => return None,
         };
-        self.own[role]
+        self.custom_colours[role]
     }
 
     /// Returns a tone's colour in a painted theme, as an RGB value that can be mixed with others.
     fn rgb(&self, palette: &Palette, tone: Tone) -> Rgb {
-        let own = match self.own_colour(tone) {
+        let custom = match self.custom_colour(tone) {
             Some(Color::Rgb(red, green, blue)) => Some(Rgb(red, green, blue)),
             Some(Color::Indexed(index)) => Rgb::of_index(index),
             _ => None,
         };
-        own.unwrap_or(match tone {
+        custom.unwrap_or(match tone {
             Tone::Plain | Tone::Title | Tone::Key | Tone::Cursor => palette.text,
             Tone::You => palette.bright,
             Tone::Dim => palette.label,
@@ -187,11 +187,11 @@ impl Skin {
     }
 
     /// Returns the text colour for a tone.
-    fn ink(&self, tone: Tone) -> Color {
+    fn text_colour(&self, tone: Tone) -> Color {
         if self.theme == Theme::Mono {
             return Color::Reset;
         }
-        self.own_colour(tone).unwrap_or_else(|| match (self.palette(), tone) {
+        self.custom_colour(tone).unwrap_or_else(|| match (self.palette(), tone) {
             (Some(palette), _) => color(self.rgb(palette, tone)),
             (None, Tone::Plain | Tone::Title | Tone::Key | Tone::You | Tone::Cursor) => Color::Reset,
             (None, Tone::Dim) => Color::Indexed(8),
@@ -219,16 +219,18 @@ impl Skin {
             // The cursor covers cells of several colours. Reset them, or each would be reversed differently.
             Tone::Cursor => Style::new().fg(Color::Reset).bg(Color::Reset).add_modifier(Modifier::REVERSED),
             Tone::Warn if self.theme == Theme::Mono => BOLD,
-            Tone::Dim | Tone::Good | Tone::Warn => Style::new().fg(self.ink(tone)),
-            Tone::Title | Tone::Focus | Tone::Key | Tone::Bad | Tone::You | Tone::Term(_) => BOLD.fg(self.ink(tone)),
+            Tone::Dim | Tone::Good | Tone::Warn => Style::new().fg(self.text_colour(tone)),
+            Tone::Title | Tone::Focus | Tone::Key | Tone::Bad | Tone::You | Tone::Term(_) => {
+                BOLD.fg(self.text_colour(tone))
+            }
         }
     }
 
     /// Returns an inverted style: text in the background colour, on the tone's colour.
     pub fn solid(&self, tone: Tone) -> Style {
         match self.palette() {
-            Some(palette) => BOLD.fg(color(palette.background)).bg(self.ink(tone)),
-            None => BOLD.fg(self.ink(tone)).add_modifier(Modifier::REVERSED),
+            Some(palette) => BOLD.fg(color(palette.background)).bg(self.text_colour(tone)),
+            None => BOLD.fg(self.text_colour(tone)).add_modifier(Modifier::REVERSED),
         }
     }
 
@@ -239,7 +241,7 @@ impl Skin {
 
     /// Returns a foreground that mixes `percent` of the tone into the background. Unpainted themes do not mix.
     pub fn shade(&self, tone: Tone, percent: u8) -> Style {
-        Style::new().fg(self.mixed(tone, percent).unwrap_or_else(|| self.ink(tone)))
+        Style::new().fg(self.mixed(tone, percent).unwrap_or_else(|| self.text_colour(tone)))
     }
 
     fn mixed(&self, tone: Tone, percent: u8) -> Option<Color> {
@@ -277,7 +279,7 @@ impl Skin {
                 self.style(Tone::Bad).patch(self.tint(Tone::Bad, 22)).add_modifier(Modifier::CROSSED_OUT)
             }
             (Fill::Uncommitted, Some(_)) => self.style(tone).patch(self.tint(tone, 16)),
-            (Fill::Uncommitted, None) => Style::new().fg(self.ink(tone)),
+            (Fill::Uncommitted, None) => Style::new().fg(self.text_colour(tone)),
             (Fill::JustCommitted, _) => self.solid(tone),
             (Fill::Committed, Some(palette)) if self.colours < Colours::True => {
                 Style::new().fg(color(palette.bright)).bg(Color::Indexed(palette.indexed_fill(term)))
@@ -347,7 +349,7 @@ mod tests {
     #[test]
     fn the_colours_of_the_config_file_apply_to_all_themes_but_mono() {
         for theme in Theme::ALL {
-            let skin = Skin { own: [Some(Color::Red); ROLES.len()], ..Skin::new(theme, UNICODE) };
+            let skin = Skin { custom_colours: [Some(Color::Red); ROLES.len()], ..Skin::new(theme, UNICODE) };
             let expected = if theme == Theme::Mono { Color::Reset } else { Color::Red };
             for tone in [Tone::Dim, Tone::Focus, Tone::Good, Tone::Bad, Tone::You] {
                 assert_eq!(skin.style(tone).fg, Some(expected), "{theme:?} {tone:?}");

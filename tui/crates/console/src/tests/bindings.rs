@@ -11,15 +11,15 @@ use super::{
 use crate::{
     model::{
         Dialog,
-        listing::Part,
-        msg::{ActId, Body, Effect},
+        listing::FeedKind,
+        msg::{Body, CommandId, Effect},
         view::{Pane, View},
     },
     update::commands,
 };
 
 fn events(console: &TestConsole) -> Vec<String> {
-    console.model.live.wanted(console.model.every, None).into_iter().map(|l| l.text).collect()
+    console.model.live.wanted(console.model.shows_all_events, None).into_iter().map(|l| l.text).collect()
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn kill_asks_for_confirmation_and_selects_cancel() {
     console.press(KeyCode::Tab);
     assert_eq!(console.press(KeyCode::Enter), [run(1, "kill n1")]);
     assert_eq!(events(&console), ["YOU kill n1"]);
-    console.tell(Body::Done(ActId(1), Err("faults are not enabled on n1".into())));
+    console.tell(Body::Done(CommandId(1), Err("faults are not enabled on n1".into())));
     assert_eq!(toast(&console), "kill n1 failed: faults are not enabled on n1");
     assert!(console.model.pending.is_empty());
 }
@@ -147,13 +147,13 @@ fn the_submit_form_completes_handler_names() {
         console.press(KeyCode::Enter),
         [run(1, "submit echo 'hello quick k' --queue default --priority 5 --max-attempts 25")]
     );
-    console.tell(Body::Output(ActId(1), "job 313 submitted\n".into()));
-    console.tell(Body::Done(ActId(1), Ok(String::new())));
+    console.tell(Body::Output(CommandId(1), "job 313 submitted\n".into()));
+    console.tell(Body::Done(CommandId(1), Ok(String::new())));
     assert_eq!((toast(&console), &events(&console)[..]), ("job 313 submitted", &["YOU submit echo".to_owned()][..]));
     console.keys("s");
     assert_eq!(console.press(KeyCode::Enter), []);
     let Some(Dialog::Form(form)) = &console.model.dialog else { panic!("the form was closed") };
-    assert_eq!(form.wrong, "fill in: handler");
+    assert_eq!(form.error, "fill in: handler");
 }
 
 #[test]
@@ -179,15 +179,15 @@ fn the_event_list_and_the_log_stop_following_when_scrolled() {
     election().into_iter().for_each(|o| console.observe(o));
     console.press(KeyCode::BackTab);
     console.press(KeyCode::Up);
-    assert!(console.model.reading.is_some());
+    assert!(console.model.events_pane_end.is_some());
     console.keys("G");
-    assert_eq!(console.model.reading, None);
+    assert_eq!(console.model.events_pane_end, None);
     console.press(KeyCode::BackTab);
     console.press(KeyCode::BackTab);
     console.press(KeyCode::Left);
-    assert_eq!(console.model.log_held.map(|i| i.0), Some(1842));
+    assert_eq!(console.model.logs_pane_end.map(|i| i.0), Some(1842));
     console.press(KeyCode::Right);
-    assert_eq!(console.model.log_held, None);
+    assert_eq!(console.model.logs_pane_end, None);
 }
 
 #[test]
@@ -206,12 +206,12 @@ fn tab_cycles_through_the_panes() {
 #[test]
 fn a_toast_disappears_and_needs_no_further_tick() {
     let mut console = TestConsole::healthy();
-    assert!(console.model.redraw_after().is_none(), "an idle, healthy cluster needs no tick");
+    assert!(console.model.tick_interval().is_none(), "an idle, healthy cluster needs no tick");
     console.keys("r");
-    assert!(console.model.redraw_after().is_some());
+    assert!(console.model.tick_interval().is_some());
     console.run_ms += 60_000;
     console.tell(Body::Tick);
-    assert!(console.model.toast.is_none() && console.model.redraw_after().is_none());
+    assert!(console.model.toast.is_none() && console.model.tick_interval().is_none());
 }
 
 #[test]
@@ -262,7 +262,8 @@ fn the_cursor_stays_on_its_node_when_the_order_changes() {
 fn a_filter_applies_while_it_is_typed_and_esc_clears_it() {
     let mut console = TestConsole::healthy();
     election().into_iter().for_each(|o| console.observe(o));
-    let shown = |console: &TestConsole| console.model.live.wanted(console.model.every, console.model.filter()).len();
+    let shown =
+        |console: &TestConsole| console.model.live.wanted(console.model.shows_all_events, console.model.filter()).len();
     assert_eq!(shown(&console), 6);
     console.keys("/votes");
     assert_eq!(shown(&console), 4);
@@ -277,7 +278,8 @@ fn a_filter_applies_while_it_is_typed_and_esc_clears_it() {
 fn an_invalid_filter_is_explained_and_the_last_valid_one_stays() {
     let mut console = TestConsole::healthy();
     election().into_iter().for_each(|o| console.observe(o));
-    let shown = |console: &TestConsole| console.model.live.wanted(console.model.every, console.model.filter()).len();
+    let shown =
+        |console: &TestConsole| console.model.live.wanted(console.model.shows_all_events, console.model.filter()).len();
     console.keys("/votes");
     assert_eq!(shown(&console), 4);
     for typed in [" term>", "abc"] {
@@ -374,16 +376,16 @@ fn errors_in_the_config_file_are_shown_one_after_the_other() {
 #[test]
 fn an_open_view_requests_its_data_once_a_second() {
     let mut console = TestConsole::healthy();
-    assert_eq!(asks(&console.keys("4"), Part::Rows).len(), 1);
-    assert!(console.model.redraw_after().is_some());
+    assert_eq!(asks(&console.keys("4"), FeedKind::Rows).len(), 1);
+    assert!(console.model.tick_interval().is_some());
     console.run_ms = 1_000;
     assert_eq!(console.tell(Body::Tick), [], "the question is still open");
-    assert_eq!(asks(&console.list_jobs(jobs()), Part::Rows).len(), 1);
+    assert_eq!(asks(&console.list_jobs(jobs()), FeedKind::Rows).len(), 1);
     console.list_jobs(jobs());
     console.run_ms = 1_400;
     assert_eq!(console.tell(Body::Tick), []);
     console.run_ms = 2_000;
-    assert_eq!(asks(&console.tell(Body::Tick), Part::Rows).len(), 1);
+    assert_eq!(asks(&console.tell(Body::Tick), FeedKind::Rows).len(), 1);
     let log = |node: u64| Effect::ReadLog {
         slot: Slot(node as usize - 1),
         id: NodeId(node),
@@ -416,7 +418,7 @@ fn marked_jobs_are_cancelled_together_after_a_confirmation() {
     assert_eq!(console.confirmed("  c"), [run(2, "cancel 309 312")]);
     console.keys("k");
     console.press(KeyCode::Enter);
-    assert_eq!(console.model.query(&crate::lists::jobs::LIST, Part::Details).from, "309");
+    assert_eq!(console.model.query(&crate::lists::jobs::LIST, FeedKind::Details).from, "309");
     assert_eq!(console.model.view, View::Page);
     console.press(KeyCode::Esc);
     assert_eq!(console.model.view, View::Jobs);
@@ -477,7 +479,7 @@ fn a_screen_that_is_too_small_accepts_only_quit() {
     console.tell(Body::Resize(120, 40));
     console.keys("K");
     assert!(console.model.dialog.is_none(), "the larger screen is not drawn yet");
-    console.model.drawn(120, 40);
+    console.model.set_screen_size(120, 40);
     console.keys("K");
     assert!(console.model.dialog.is_some());
     console.tell(Body::Resize(59, 40));
@@ -488,9 +490,9 @@ fn a_screen_that_is_too_small_accepts_only_quit() {
         "the dialog is no longer visible"
     );
     assert_eq!(console.keys("q"), [Effect::Quit]);
-    console.model.drawn(59, 40);
+    console.model.set_screen_size(59, 40);
     assert_eq!(console.press(KeyCode::Enter), []);
-    console.model.drawn(60, 16);
+    console.model.set_screen_size(60, 16);
     console.press(KeyCode::Tab);
     assert_eq!(console.press(KeyCode::Enter), [run(1, "kill n1")], "the dialog is still open");
 }
@@ -521,7 +523,7 @@ fn the_palette_refuses_an_unknown_command() {
     console.press(KeyCode::Backspace);
     assert_eq!(console.press(KeyCode::Enter), [], "typing clears the selection");
     for (typed, effect) in
-        [("exit", Effect::Quit), ("quit", Effect::Quit), ("REPAINT", Effect::Repaint), ("du", Effect::Dump)]
+        [("exit", Effect::Quit), ("quit", Effect::Quit), ("REPAINT", Effect::Repaint), ("du", Effect::Screenshot)]
     {
         let mut console = TestConsole::healthy();
         console.keys(":");
@@ -564,9 +566,9 @@ fn the_filter_for_jobs_is_sent_to_the_leader() {
     // The second row is the queue Mail.
     console.keys("5j");
     let effects = console.press(KeyCode::Enter);
-    let [(_, request)] = &asks(&effects, Part::Rows)[..] else { panic!("{effects:?}") };
+    let [(_, request)] = &asks(&effects, FeedKind::Rows)[..] else { panic!("{effects:?}") };
     assert_eq!((console.model.view, &*request.query.filter.text), (View::Jobs, "queue:Mail"));
-    assert_eq!(asks(&effects, Part::Count).len(), 1);
+    assert_eq!(asks(&effects, FeedKind::Count).len(), 1);
 }
 
 #[test]
@@ -576,7 +578,7 @@ fn the_list_of_jobs_continues_on_the_next_page() {
     let first = wire::ListReply { next_before: 301, ..jobs() };
     console.list_jobs(first.clone());
     let from = |effects: &[Effect]| {
-        Vec::from_iter(asks(effects, Part::Rows).into_iter().map(|(_, request)| request.query.from))
+        Vec::from_iter(asks(effects, FeedKind::Rows).into_iter().map(|(_, request)| request.query.from))
     };
     assert_eq!(console.keys("G"), []);
     assert_eq!(from(&console.keys("jj")), ["<301"]);

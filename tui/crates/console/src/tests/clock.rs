@@ -15,8 +15,8 @@ use raftdeck_types::Role;
 use super::fixture::{TestConsole, status};
 use crate::{
     model::{
-        lesson::{LessonState, News},
-        msg::{ActId, Body, Effect},
+        lesson::{LessonState, RunnerReport},
+        msg::{Body, CommandId, Effect},
         register::Register,
     },
     update::clock,
@@ -136,11 +136,14 @@ fn time_stands_while_a_page_of_a_lesson_is_read() {
     let lesson = Lesson::parse("title One\ncluster 5 slow-motion\nstep One\nsay First.\n").unwrap();
     console.model.lesson = Some(Box::new(LessonState::new(&lesson)));
     for _ in 0..2 {
-        assert_eq!(speed(&console.tell(Body::Lesson(News::Part(Part::Say("Look.".into()))))), Some(0));
+        assert_eq!(speed(&console.tell(Body::Lesson(RunnerReport::Part(Part::Say("Look.".into()))))), Some(0));
         assert!(console.model.playback.is_none(), "the page is about the present");
-        console.tell(Body::Lesson(News::Ready));
+        console.tell(Body::Lesson(RunnerReport::Ready));
         console.keys(" ");
-        assert_eq!(speed(&console.tell(Body::Lesson(News::Acts("crash n2".into(), ActionKind::Kill)))), Some(100));
+        assert_eq!(
+            speed(&console.tell(Body::Lesson(RunnerReport::CommandStarted("crash n2".into(), ActionKind::Kill)))),
+            Some(100)
+        );
     }
 }
 
@@ -229,7 +232,7 @@ fn only_the_slow_demo_writes_x_and_shows_its_value() {
     let mut console = slow_motion();
     console.tell(Body::Keys(Slot(0), summary));
     assert!(!console.keys("wa").iter().any(|effect| matches!(effect, Effect::Register { .. })));
-    assert_eq!(console.model.keys_every(), None);
+    assert_eq!(console.model.key_poll_interval(), None);
     assert!(!console.draw(80, 24).contains("x=41"));
 
     console.model.register = Some(Register::default());
@@ -241,7 +244,7 @@ fn only_the_slow_demo_writes_x_and_shows_its_value() {
     assert_eq!(writes, [1, 2].map(|value| ("127.0.0.1:7102".to_owned(), Call::Write(value))));
     assert!(console.draw(80, 24).contains("Write x=2 to n2 (which n1 follows): waiting for a majority."));
 
-    console.tell(Body::Register(ActId(1), Call::Write(1), Ok(Some("1".into()))));
+    console.tell(Body::Register(CommandId(1), Call::Write(1), Ok(Some("1".into()))));
     let screen = console.draw(80, 24);
     assert!(
         screen.contains("x=2 to n2 (which n1 follows): waiting")

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     lists,
-    model::{Dialog, bindings::Action, form, listing::Part, msg::Effect, view::View},
+    model::{Dialog, bindings::Action, form, listing::FeedKind, msg::Effect, view::View},
     update::{actions, commands, palette},
 };
 
@@ -51,7 +51,7 @@ fn a_link_form_becomes_a_command() {
     assert_eq!(line, "raftdeck link n1 n3 --delay 50ms --loss 0.5%");
     assert_eq!(confirm(&mut console), [run(1, "link n1 n3 --delay 50ms --loss 0.5%")]);
     assert!(console.model.marked.is_empty());
-    assert_eq!(console.model.same_as, line);
+    assert_eq!(console.model.shell_command, line);
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn a_form_names_its_first_error() {
         console.keys(typed);
         console.press(KeyCode::Enter);
         match &console.model.dialog {
-            Some(Dialog::Form(form)) => assert!(form.wrong.starts_with(wrong) && !wrong.is_empty(), "{}", form.wrong),
+            Some(Dialog::Form(form)) => assert!(form.error.starts_with(wrong) && !wrong.is_empty(), "{}", form.error),
             Some(Dialog::Confirm(_)) => assert_eq!(wrong, "", "{keys} {typed}"),
             other => panic!("{other:?}"),
         }
@@ -266,9 +266,9 @@ fn a_preview_warns_of_a_slow_disk_that_every_majority_needs() {
 /// Answers the read of the open confirmation.
 fn give_facts(console: &mut TestConsole, facts: impl Send + Sync + 'static) {
     let Some(Dialog::Confirm(confirm)) = &console.model.dialog else { panic!("no confirmation: {}", toast(console)) };
-    let act = confirm.binding.unwrap();
+    let command_id = confirm.lookup.unwrap();
     let command = confirm.command.clone().with_given_facts(facts);
-    commands::bound(&mut console.model, act, Ok(vec![command]));
+    commands::handle_lookup(&mut console.model, command_id, Ok(vec![command]));
 }
 
 fn removal(id: u64, departure: Departure) -> Removal {
@@ -352,7 +352,7 @@ fn healing_a_listed_cut_heals_both_of_its_ends() {
     console.keys("7");
     console.press(KeyCode::Down);
     assert_eq!(console.keys("e"), [run(1, "heal n2:2 n4:12")], "the link n2 - n4");
-    assert_eq!(console.model.same_as, "raftdeck heal n2:2 n4:12");
+    assert_eq!(console.model.shell_command, "raftdeck heal n2:2 n4:12");
     console.press(KeyCode::Tab);
     assert_eq!(console.keys("e"), []);
     assert_eq!(toast(&console), "Press 7 for faults: heal-one works there");
@@ -363,13 +363,13 @@ fn healing_a_listed_cut_heals_both_of_its_ends() {
 fn no_command_runs_in_read_only_mode_or_during_playback() {
     let forms = [&form::CUT, &form::LINK, &form::DISK, &form::FREEZE, &form::CLOCK, &form::ADD].map(Action::Form);
     let others = [Action::OnNodes(crate::lists::nodes::TRANSFER), Action::OnNodes(crate::lists::nodes::REMOVE)];
-    let of_lists = lists::ALL.iter().flat_map(|list| list.actions).map(|action| Action::OnRows(action.does));
+    let of_lists = lists::ALL.iter().flat_map(|list| list.actions).map(|action| Action::OnRows(action.action));
     let actions: Vec<Action> =
         forms.into_iter().chain(others).chain(of_lists.filter(|action| action.changes_cluster(&VERBS))).collect();
     let mut console = split();
     console.model.read_only = true;
     for action in &actions {
-        assert_eq!(actions::act(&mut console.model, *action), [], "{action:?}");
+        assert_eq!(actions::run_action(&mut console.model, *action), [], "{action:?}");
         assert!(toast(&console).starts_with("read-only"), "{action:?}");
     }
     for verb in VERBS.iter().filter(|verb| verb.changes_cluster()) {
@@ -382,7 +382,7 @@ fn no_command_runs_in_read_only_mode_or_during_playback() {
     let mut console = split();
     console.keys("p");
     for action in actions {
-        assert_eq!(actions::act(&mut console.model, action), [], "{action:?}");
+        assert_eq!(actions::run_action(&mut console.model, action), [], "{action:?}");
         assert!(toast(&console).contains("you are looking at the past"), "{action:?}: {}", toast(&console));
     }
     assert_eq!(console.enter("heal n1:1"), []);
@@ -483,7 +483,7 @@ fn marked_jobs_are_retried_after_a_confirmation() {
     assert_eq!(console.confirmed("r"), [run(2, "retry 312")]);
     assert_eq!(console.confirmed("jjj  r"), [run(4, "retry 308 309")]);
     assert!(console.model.listing(&lists::jobs::LIST).marks.is_empty());
-    assert_eq!(console.model.same_as, "raftdeck retry 308 309");
+    assert_eq!(console.model.shell_command, "raftdeck retry 308 309");
     assert_eq!(console.model.live.outages.newest().count(), 0, "the command is no fault");
     // `c` cancels the open job.
     console.press(KeyCode::Enter);
@@ -499,12 +499,12 @@ fn all_jobs_that_match_are_retried_by_one_command() {
     console.keys("a");
     assert_eq!(toast(&console), "filter the jobs first: press / or f");
     let effects = console.keys("f");
-    assert_eq!(asks(&effects, Part::Count).len(), 1);
+    assert_eq!(asks(&effects, FeedKind::Count).len(), 1);
     let state = wire::JobState::Discarded.into();
     let group =
         wire::JobGroup { state, handler: "count".into(), error: "refused".into(), jobs: 3_000, ..Default::default() };
     let summary = wire::JobSummary { jobs: 3_077, groups: vec![group], ..Default::default() };
-    console.answer(&lists::jobs::LIST, Part::Count, lists::jobs::counted(&summary));
+    console.answer(&lists::jobs::LIST, FeedKind::Count, lists::jobs::count_table(&summary));
     let screen = text(&console.model, 120, 40);
     assert!(
         screen.contains("   3000  discarded count: refused") && screen.contains("77  in smaller groups"),

@@ -106,7 +106,7 @@ fn recorded(file: &str) -> (Vec<(Time, Fact)>, Model) {
     let facts = records.iter().map(|record| (record.at, record.fact.clone())).collect();
     let mut model = Model::new(String::new(), Skin::new(Theme::Dark, UNICODE));
     playback::open_recording(&mut model, records);
-    playback::pause(&mut model);
+    playback::toggle_pause(&mut model);
     (facts, model)
 }
 
@@ -114,7 +114,7 @@ fn recorded(file: &str) -> (Vec<(Time, Fact)>, Model) {
 fn every_step_of_a_recording_shows_one_moment() {
     for file in ["src/tests/three.jsonl", "../../../docs/pictures/demo.jsonl"] {
         let (facts, mut model) = recorded(file);
-        playback::to(&mut model, u64::MAX);
+        playback::seek(&mut model, u64::MAX);
         let mut steps = 0;
         loop {
             let before = model.playback.as_ref().unwrap().at_ms();
@@ -126,7 +126,7 @@ fn every_step_of_a_recording_shows_one_moment() {
             }
         }
         for stop in [Stop::EVENT, Stop::TURN] {
-            playback::to(&mut model, 0);
+            playback::seek(&mut model, 0);
             while model.toast.take().is_none() {
                 playback::jump(&mut model, Direction::Forward, stop);
                 let upto = model.shown().wanted(true, None).last().map(|line| line.stamp).unwrap_or_default();
@@ -163,7 +163,7 @@ fn a_late_observation_is_shown_at_the_time_it_happened() {
     );
     console.observe(o(2, 3, 140, wire::Role::Candidate));
     assert_eq!((roles(&console)[1], lines(&console)), (Some((Role::Follower, 8)), 3), "140 ms is after the shown time");
-    console.model.every = true;
+    console.model.shows_all_events = true;
     console.keys("[");
     assert_eq!(roles(&console), [Some((Role::Candidate, 8)), Some((Role::Follower, 8))]);
     console.keys("[");
@@ -218,7 +218,7 @@ fn a_status_is_handled_after_the_first_snapshot_of_its_stream() {
         msg(NodeMsg::Snapshot(restarted(4))),
     ];
     let statuses = vec![msg(NodeMsg::Status(restarted(6)))];
-    for msg in event_loop::in_order(&console.model.live, statuses, queue) {
+    for msg in event_loop::merge_in_order(&console.model.live, statuses, queue) {
         console.tell(msg.body);
     }
     console.observe(seen(7, 3, UNIX_MS, 7, committed(1850)));
@@ -238,7 +238,7 @@ fn an_observation_that_is_a_minute_late_does_not_move_the_shown_time() {
     console.observe(o(1, 3, 5_500));
     console.keys("p");
     for at_ms in [5_600, 30_000, 60_000] {
-        playback::to(&mut console.model, at_ms);
+        playback::seek(&mut console.model, at_ms);
         assert_eq!(console.model.shown().now.run_ms, at_ms);
     }
 }

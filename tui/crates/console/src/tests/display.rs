@@ -36,7 +36,7 @@ fn an_idle_cluster_is_not_redrawn_and_shows_its_time() {
             assert!(!event_loop::changes_screen(&console.model, &body), "nothing happened at n{id}");
             console.tell(body);
         }
-        assert_eq!(console.model.redraw_after(), None, "no age is displayed");
+        assert_eq!(console.model.tick_interval(), None, "no age is displayed");
     }
     assert!(text(&console.model, 120, 40).contains("as of 12:05:31"), "a redraw shows the current time");
     let mut slow = status(1);
@@ -57,7 +57,7 @@ fn a_silent_node_is_not_shown_as_live() {
     );
     assert!(row(&console, "demo-5").contains("console sees 4 of 5"));
     assert_eq!(
-        console.model.redraw_after().map(|every| every.as_millis()),
+        console.model.tick_interval().map(|every| every.as_millis()),
         Some(1_000),
         "its age is displayed in seconds"
     );

@@ -17,8 +17,8 @@ use crate::{
     lists::{self, declaration::List, row::Table, source::Request},
     model::{
         Model,
-        listing::Part,
-        msg::{ActId, Body, Effect, Msg},
+        listing::FeedKind,
+        msg::{Body, CommandId, Effect, Msg},
     },
     style::{
         glyphs::UNICODE,
@@ -101,7 +101,7 @@ impl TestConsole {
     }
 
     /// Replies to the current query of a part of a list.
-    pub(super) fn answer(&mut self, list: &List, part: Part, table: Table) -> Vec<Effect> {
+    pub(super) fn answer(&mut self, list: &List, part: FeedKind, table: Table) -> Vec<Effect> {
         self.tell(Body::Table(list.name, part, self.model.query(list, part), Ok(Arc::new(table))))
     }
 
@@ -109,7 +109,7 @@ impl TestConsole {
     pub(super) fn list_jobs(&mut self, page: wire::ListReply) -> Vec<Effect> {
         let table =
             lists::jobs::table(Arc::new(raftdeck_cluster::world::work::jobs::clean_page(page)), self.at().unix_ms);
-        self.answer(&lists::jobs::LIST, Part::Rows, table)
+        self.answer(&lists::jobs::LIST, FeedKind::Rows, table)
     }
 
     /// Draws a frame, to which the next keys and clicks refer. Returns its text.
@@ -128,8 +128,8 @@ impl TestConsole {
 
     /// Completes a confirmation's read with its commands unchanged, and accepts it.
     pub(super) fn bind_and_confirm(&mut self, effects: Vec<Effect>) -> Vec<Effect> {
-        let Some(Effect::Bind { act, commands }) = acts(effects).pop() else { panic!("nothing is read") };
-        self.tell(Body::Bound(act, Ok(commands)));
+        let Some(Effect::Bind { command_id, commands }) = acts(effects).pop() else { panic!("nothing is read") };
+        self.tell(Body::Bound(command_id, Ok(commands)));
         acts(self.keys("y"))
     }
 
@@ -154,23 +154,23 @@ impl TestConsole {
 }
 
 /// The effect that runs this command line.
-pub(super) fn run(act: u64, line: &str) -> Effect {
+pub(super) fn run(command_id: u64, line: &str) -> Effect {
     let words = raftdeck_admin::command::verbs::split(line).expect("its quotes are closed");
     Effect::Run {
-        act: ActId(act),
+        command_id: CommandId(command_id),
         command: Box::new(VERBS.parse(&Vec::from_iter(words.iter().map(String::as_str))).expect("a command")),
     }
 }
 
 /// Returns the effects, except for requests that poll the data on screen.
 pub(super) fn acts(effects: Vec<Effect>) -> Vec<Effect> {
-    effects.into_iter().filter(|effect| !matches!(effect, Effect::Ask(..) | Effect::ReadLog { .. })).collect()
+    effects.into_iter().filter(|effect| !matches!(effect, Effect::ReadList(..) | Effect::ReadLog { .. })).collect()
 }
 
 /// The requests for a part of lists.
-pub(super) fn asks(effects: &[Effect], wanted: Part) -> Vec<(&'static str, Request)> {
+pub(super) fn asks(effects: &[Effect], wanted: FeedKind) -> Vec<(&'static str, Request)> {
     let ask = |effect: &Effect| match effect {
-        Effect::Ask(list, part, request) if *part == wanted => Some((list.name, (**request).clone())),
+        Effect::ReadList(list, part, request) if *part == wanted => Some((list.name, (**request).clone())),
         _ => None,
     };
     effects.iter().filter_map(ask).collect()

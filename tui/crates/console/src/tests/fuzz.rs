@@ -22,8 +22,8 @@ use super::{
 use crate::{
     lists,
     model::{
-        listing::Part,
-        msg::{ActId, Body},
+        listing::FeedKind,
+        msg::{Body, CommandId},
     },
 };
 
@@ -134,18 +134,18 @@ fn bodies() -> impl Strategy<Value = Body> {
             };
             let jobs = jobs.into_iter().map(job).collect();
             let reply = wire::ListReply { jobs, applied, more: true, ..wire::ListReply::default() };
-            Body::Table("jobs", Part::Rows, Default::default(), Ok(Arc::new(lists::jobs::table(Arc::new(clean_page(reply)), applied))))
+            Body::Table("jobs", FeedKind::Rows, Default::default(), Ok(Arc::new(lists::jobs::table(Arc::new(clean_page(reply)), applied))))
         }),
         1 => (numbers(), texts()).prop_map(|(n, text)| {
             let step = wire::JobEvent { at_ms: n, index: n, what: text.clone(), note: text.clone(), ..Default::default() };
             let job = wire::Job { id: n, payload: text.into(), history: vec![step; 3], ..Default::default() };
-            Body::Table("jobs", Part::Details, Default::default(), Ok(Arc::new(lists::jobs::details(job, n))))
+            Body::Table("jobs", FeedKind::Details, Default::default(), Ok(Arc::new(lists::jobs::details_table(job, n))))
         }),
         1 => (0..7usize, proptest::collection::vec(texts(), 0..9)).prop_map(|(slot, lines)| {
             Body::Log(Slot(slot), Ok(lines.iter().map(|l| clean(l)).collect()))
         }),
         1 => texts().prop_map(Body::Paste),
-        1 => (numbers(), texts(), any::<bool>()).prop_map(|(id, t, ok)| Body::Done(ActId(id), if ok { Ok(t) } else { Err(t) })),
+        1 => (numbers(), texts(), any::<bool>()).prop_map(|(id, t, ok)| Body::Done(CommandId(id), if ok { Ok(t) } else { Err(t) })),
     ]
 }
 

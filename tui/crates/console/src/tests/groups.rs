@@ -114,7 +114,7 @@ fn the_past_and_a_recording_show_the_group_that_was_selected() {
     assert_eq!(toast(&console), "no group \"g7\": the cluster has g1 to g6");
     console.keys(">");
     for (run_ms, group, leader, events) in [(500, 1, 0, 0), (2_000, 4, 3, 0), (1_500, 3, 2, 1)] {
-        playback::to(&mut console.model, run_ms);
+        playback::seek(&mut console.model, run_ms);
         let world = console.model.shown();
         assert_eq!(
             (world.group().0, world.overview().leader.unwrap().0, world.events.rare().count()),
@@ -160,7 +160,7 @@ fn a_mark_does_not_follow_to_another_group_and_a_confirmation_names_its_key() {
     let answer = |console: &mut TestConsole, names: [&'static str; 2]| {
         let keys = names.map(|name| wire::KeyRow { whole_key: name.into(), ..Default::default() }).into();
         let table = crate::lists::keys::table(&wire::KeysSummary { keys, ..Default::default() });
-        console.answer(&crate::lists::keys::LIST, crate::model::listing::Part::Rows, table);
+        console.answer(&crate::lists::keys::LIST, crate::model::listing::FeedKind::Rows, table);
     };
     console.enter("keys");
     answer(&mut console, ["cfg", "x"]);

@@ -8,7 +8,7 @@ use super::fixture::{TestConsole, acts, run, split, status, toast};
 use crate::{
     lists,
     model::{
-        msg::{ActId, Body, Effect},
+        msg::{Body, CommandId, Effect},
         section::{SECTIONS, Tab},
         view::View,
     },
@@ -111,8 +111,8 @@ fn messages_end_with_their_reason() {
     console.keys("L");
     assert_eq!(toast(&console), "");
 
-    console.tell(Body::Submit(ActId(1), Step::Sent { api: "127.0.0.1:7101".into() }));
-    console.tell(Body::Submit(ActId(1), Step::Ended(Told::Refused("n2 is the leader".into()))));
+    console.tell(Body::Submit(CommandId(1), Step::Sent { api: "127.0.0.1:7101".into() }));
+    console.tell(Body::Submit(CommandId(1), Step::Ended(Told::Refused("n2 is the leader".into()))));
     assert!(console.draw(80, 24).contains("refused"));
     console.run_ms = 10_000;
     console.tell(Body::Tick);

@@ -4,7 +4,7 @@ use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
 use super::fixture::{TestConsole, acts};
 use crate::{
-    model::msg::{ActId, Body, Effect},
+    model::msg::{Body, CommandId, Effect},
     update::leaving::report,
 };
 
@@ -17,7 +17,7 @@ fn restarting() -> TestConsole {
     console.model.is_local = true;
     console.enter("restart --rolling");
     console.keys("y");
-    console.tell(Body::Progress(ActId(1), "restarting n1, then n2".into()));
+    console.tell(Body::Progress(CommandId(1), "restarting n1, then n2".into()));
     console
 }
 
@@ -26,7 +26,7 @@ fn quitting_waits_for_a_change_and_reports_its_end() {
     let mut console = restarting();
     assert_eq!([ctrl_c(&mut console), ctrl_c(&mut console), console.keys("qqy")], [[], [], []]);
     assert!(console.draw(80, 24).contains("restart --rolling  restarting n1"));
-    assert_eq!(console.tell(Body::Done(ActId(1), Err("n1 did not start".into()))), [Effect::Quit]);
+    assert_eq!(console.tell(Body::Done(CommandId(1), Err("n1 did not start".into()))), [Effect::Quit]);
     assert_eq!(report(&console.model), ["failed: restart --rolling: n1 did not start"]);
 }
 

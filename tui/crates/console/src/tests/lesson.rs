@@ -12,8 +12,8 @@ use super::{
 use crate::{
     io,
     model::{
-        lesson::{LessonState, News, Order, Text},
-        msg::{ActId, Body, Effect},
+        lesson::{LessonState, RunnerReport, RunnerRequest, Text},
+        msg::{Body, CommandId, Effect},
     },
 };
 
@@ -27,7 +27,7 @@ fn console() -> TestConsole {
 }
 
 fn say(console: &mut TestConsole, text: &str) {
-    console.tell(Body::Lesson(News::Part(Part::Say(text.into()))));
+    console.tell(Body::Lesson(RunnerReport::Part(Part::Say(text.into()))));
 }
 
 fn shown(console: &TestConsole) -> Option<&Text> {
@@ -42,17 +42,17 @@ fn at_ms(console: &TestConsole) -> Option<u64> {
 fn acted() -> TestConsole {
     let mut console = console();
     say(&mut console, "First.");
-    console.tell(Body::Lesson(News::Ready));
-    assert_eq!(console.press(KeyCode::Char(' ')), [Effect::Lesson(Order::Act)]);
+    console.tell(Body::Lesson(RunnerReport::Ready));
+    assert_eq!(console.press(KeyCode::Char(' ')), [Effect::Lesson(RunnerRequest::RunCommands)]);
     console.run_ms = 1_000;
-    console.tell(Body::Lesson(News::Acts("crash n2".into(), ActionKind::Kill)));
+    console.tell(Body::Lesson(RunnerReport::CommandStarted("crash n2".into(), ActionKind::Kill)));
     console.run_ms = 1_500;
-    console.tell(Body::Lesson(News::Acts("start n2".into(), ActionKind::Start)));
+    console.tell(Body::Lesson(RunnerReport::CommandStarted("start n2".into(), ActionKind::Start)));
     console.run_ms = 2_000;
     say(&mut console, "Second.");
     console.run_ms = 4_000;
     say(&mut console, "Third.");
-    console.tell(Body::Lesson(News::Ended));
+    console.tell(Body::Lesson(RunnerReport::Ended));
     // The history goes on.
     console.run_ms = 9_000;
     console.status(status(1));
@@ -73,7 +73,7 @@ fn a_page_shows_the_moment_that_it_is_about() {
     assert_eq!(at_ms(&console), Some(2_000));
     console.keys("  ");
     assert_eq!(at_ms(&console), Some(4_000));
-    assert_eq!(console.press(KeyCode::Char(' ')), [Effect::Lesson(Order::Begin(1))]);
+    assert_eq!(console.press(KeyCode::Char(' ')), [Effect::Lesson(RunnerRequest::Begin(1))]);
     assert_eq!(at_ms(&console), None);
 }
 
@@ -98,7 +98,7 @@ fn a_guess_is_compared_with_the_answer() {
         Part::Choice('b', "An election".into()),
         Part::Answer('b', "Nobody else can lead.".into()),
     ] {
-        console.tell(Body::Lesson(News::Part(part)));
+        console.tell(Body::Lesson(RunnerReport::Part(part)));
     }
     console.keys("a ");
     assert!(text(&console.model, 80, 24).contains("You chose a); the answer is b). Nobody else can lead."));
@@ -112,12 +112,12 @@ fn a_changed_cluster_is_put_right_and_a_free_reader_has_all_keys() {
     console.keys("3");
     assert!(text(&console.model, 80, 24).contains("all keys work"));
     console.enter("submit echo hello");
-    console.tell(Body::Done(ActId(1), Ok(String::new())));
+    console.tell(Body::Done(CommandId(1), Ok(String::new())));
     console.press(KeyCode::Esc);
     assert!(text(&console.model, 80, 24).contains("You changed the cluster"));
-    console.tell(Body::Lesson(News::Wrong("n3 is down".into())));
+    console.tell(Body::Lesson(RunnerReport::Failed("n3 is down".into())));
     assert!(text(&console.model, 80, 24).contains("n3 is down"));
-    assert_eq!(console.press(KeyCode::Char('r')), [Effect::Lesson(Order::Restart(0))]);
+    assert_eq!(console.press(KeyCode::Char('r')), [Effect::Lesson(RunnerRequest::Restart(0))]);
     console.press(KeyCode::Esc);
     assert!(toast(&console).contains("again"));
     assert_eq!(console.press(KeyCode::Esc), [Effect::Quit]);

@@ -8,12 +8,12 @@ use super::{
     screens::answer_flow,
 };
 use crate::{
-    lists::{self, declaration::Does, row::Table},
+    lists::{self, declaration::ListAction, row::Table},
     model::{
         Dialog,
         bindings::{self, Action},
         form::Form,
-        listing::Part,
+        listing::FeedKind,
         msg::{Body, Effect},
         view::View,
     },
@@ -28,12 +28,13 @@ fn page(ids: impl IntoIterator<Item = u64>) -> wire::ListReply {
 fn each_list_is_in_a_view_and_each_command_of_it_is_a_verb() {
     for list in lists::ALL {
         assert!(
-            View::of(list).lists().any(|known| known == *list) && (list.read.is_some() || list.known.is_some()),
+            View::containing(list).lists().any(|known| known == *list)
+                && (list.read.is_some() || list.local_rows.is_some()),
             "{}",
             list.name
         );
         for action in list.actions {
-            if let Some(verb) = action.does.verb() {
+            if let Some(verb) = action.action.verb() {
                 assert!(VERBS.named(verb).is_some(), "{verb}");
             }
         }
@@ -58,7 +59,11 @@ fn the_cursor_stays_on_its_job_when_newer_ones_arrive() {
     assert_eq!(console.cursor(), "3");
 
     let effects = console.list_jobs(page([9, 8, 7]));
-    assert_eq!((console.cursor(), &*asks(&effects, Part::Rows)[0].1.query.from), ("3".into(), "5"), "its page is held");
+    assert_eq!(
+        (console.cursor(), &*asks(&effects, FeedKind::Rows)[0].1.query.from),
+        ("3".into(), "5"),
+        "its page is held"
+    );
     console.list_jobs(page([5, 4, 3, 2]));
     assert_eq!(console.confirmed("c"), [run(2, "cancel 3")]);
     console.keys("g");
@@ -76,7 +81,7 @@ fn data_that_is_older_than_two_seconds_says_so() {
         console.tell(Body::Tick);
         assert_eq!(console.draw(80, 24).contains("s old"), says);
     }
-    console.tell(Body::Table("jobs", Part::Rows, Default::default(), Err("no leader".into())));
+    console.tell(Body::Table("jobs", FeedKind::Rows, Default::default(), Err("no leader".into())));
     let screen = console.draw(80, 24);
     assert!(screen.contains("2.1s old: no leader") && screen.contains(" 312 "), "{screen}");
     console.keys("8");
@@ -152,7 +157,7 @@ fn a_key_is_edited_only_if_nothing_of_it_would_be_lost() {
     ];
     console.answer(
         &lists::keys::LIST,
-        Part::Rows,
+        FeedKind::Rows,
         lists::keys::table(&wire::KeysSummary { keys, ..Default::default() }),
     );
     console.keys("e!");
@@ -177,7 +182,7 @@ fn the_page_of_a_job_has_its_time_and_all_its_output() {
     console.enter("job 312");
     let result: String = (1..=3000).map(|line| format!("line-{line}\n")).collect();
     let job = wire::Job { payload: r#"{"to":"a"}"#.into(), result: result.clone().into(), ..job() };
-    console.answer(&lists::jobs::LIST, Part::Details, lists::jobs::details(job.clone(), UNIX_MS));
+    console.answer(&lists::jobs::LIST, FeedKind::Details, lists::jobs::details_table(job.clone(), UNIX_MS));
     let screen = console.draw(80, 40);
     assert!(
         screen.contains("  \"to\": \"a\"") && screen.contains("line-1 ") && screen.contains("more below"),
@@ -191,11 +196,11 @@ fn the_page_of_a_job_has_its_time_and_all_its_output() {
 
     console.keys("g");
     let waiting = wire::Job { state: wire::JobState::Scheduled.into(), run_at_ms: 1_935_817_689_000, ..job };
-    console.answer(&lists::jobs::LIST, Part::Details, lists::jobs::details(waiting, UNIX_MS));
+    console.answer(&lists::jobs::LIST, FeedKind::Details, lists::jobs::details_table(waiting, UNIX_MS));
     assert!(console.draw(80, 24).contains("runs at      2031-05-06 07:08:09 UTC, in 2404d"));
     console.enter("job 999");
-    let query = console.model.query(&lists::jobs::LIST, Part::Details);
-    console.tell(Body::Table("jobs", Part::Details, query, Err("job 999: no such job".into())));
+    let query = console.model.query(&lists::jobs::LIST, FeedKind::Details);
+    console.tell(Body::Table("jobs", FeedKind::Details, query, Err("job 999: no such job".into())));
     let screen = console.draw(80, 24);
     assert!(screen.contains("no such job") && !screen.contains("loading") && !screen.contains("line-1"), "{screen}");
 }
@@ -246,7 +251,7 @@ fn a_viewer_is_named_and_is_offered_only_what_it_may_do() {
 fn the_help_begins_with_the_keys_of_the_view() {
     let mut console = TestConsole::healthy();
     console.keys("4");
-    console.answer(&lists::jobs::LIST, Part::Rows, Table::default());
+    console.answer(&lists::jobs::LIST, FeedKind::Rows, Table::default());
     console.keys("?");
     assert!(matches!(console.model.dialog, Some(Dialog::Palette(_))));
     let screen = console.draw(80, 24);
@@ -313,7 +318,7 @@ fn a_queue_opens_its_own_jobs_and_not_those_of_one_that_differs_in_case() {
     let mut console = with_queues(&[("Q1", 1), ("q1", 1)]);
     console.keys("j");
     let effects = console.press(KeyCode::Enter);
-    let [(_, request)] = &asks(&effects, Part::Rows)[..] else { panic!("{effects:?}") };
+    let [(_, request)] = &asks(&effects, FeedKind::Rows)[..] else { panic!("{effects:?}") };
     assert_eq!(request.query.filter.query.queues(), ["q1"]);
 }
 
@@ -329,14 +334,17 @@ fn a_long_search_shows_its_progress_and_goes_on_until_the_filter_is_cleared() {
     console.list_jobs(page_of_one_job(false));
     console.enter("filter payload:1042");
     assert!(console.model.row().is_none(), "the rows before may not match");
-    let unfinished = || lists::jobs::unfinished(page_of_one_job(true).into(), 0);
-    let effects = console.answer(&lists::jobs::LIST, Part::Rows, unfinished());
-    assert_eq!(asks(&effects, Part::Rows)[0].1.so_far.as_ref().map(|so_far| so_far.next_before), Some(7));
+    let unfinished = || lists::jobs::unfinished_table(page_of_one_job(true).into(), 0);
+    let effects = console.answer(&lists::jobs::LIST, FeedKind::Rows, unfinished());
+    assert_eq!(
+        asks(&effects, FeedKind::Rows)[0].1.partial_reply.as_ref().map(|partial_reply| partial_reply.next_before),
+        Some(7)
+    );
     assert!(console.draw(80, 24).contains("searching: 1 found in 900 jobs (esc stops)"));
-    let searched = console.model.query(&lists::jobs::LIST, Part::Rows);
+    let searched = console.model.query(&lists::jobs::LIST, FeedKind::Rows);
     console.press(KeyCode::Esc);
-    let effects = console.tell(Body::Table("jobs", Part::Rows, searched, Ok(unfinished().into())));
-    assert_eq!(asks(&effects, Part::Rows)[0].1.so_far, None);
+    let effects = console.tell(Body::Table("jobs", FeedKind::Rows, searched, Ok(unfinished().into())));
+    assert_eq!(asks(&effects, FeedKind::Rows)[0].1.partial_reply, None);
 }
 
 #[test]
@@ -364,7 +372,7 @@ fn the_log_is_that_of_the_node_under_the_cursor() {
 fn a_command_that_follows_something_ends_when_its_page_is_left() {
     let mut console = TestConsole::healthy();
     console.enter("watch");
-    assert_eq!(acts(console.keys("1")), [Effect::Stop(crate::model::msg::ActId(1))]);
+    assert_eq!(acts(console.keys("1")), [Effect::Stop(crate::model::msg::CommandId(1))]);
 }
 
 #[test]
@@ -390,7 +398,7 @@ fn details_begin_with_the_error_and_do_not_repeat_their_row() {
     console.keys("4");
     console.list_jobs(jobs());
     let failed = wire::Job { error: "exit code 1: no such file".into(), ..job() };
-    console.answer(&lists::jobs::LIST, Part::Details, lists::jobs::details(failed, UNIX_MS));
+    console.answer(&lists::jobs::LIST, FeedKind::Details, lists::jobs::details_table(failed, UNIX_MS));
     let screen = console.draw(120, 40);
     let (list, details) = screen.split_once(" Details ").unwrap();
     let labels = Vec::from_iter(details.lines().skip(1).filter_map(|line| line.strip_prefix("│ ")?.split(' ').next()));
@@ -402,7 +410,7 @@ fn details_begin_with_the_error_and_do_not_repeat_their_row() {
 fn each_option_of_a_form_has_a_hint_that_fits_its_field() {
     let mut wrong = Vec::new();
     for binding in bindings::ALL.iter() {
-        let (Action::Form(spec) | Action::OnRows(Does::Form(spec))) = binding.action else { continue };
+        let (Action::Form(spec) | Action::OnRows(ListAction::Form(spec))) = binding.action else { continue };
         for entry in Form::new(spec, &VERBS, (&[], &[]), |_| None).entries.iter().skip(spec.words.len()) {
             if !(1..=50).contains(&entry.hint.len()) {
                 wrong.push(format!("{} --{}: {:?}", spec.verb(), entry.label, entry.hint));

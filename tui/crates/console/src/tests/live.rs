@@ -22,7 +22,7 @@ use crate::{
     },
     model::{
         Model,
-        msg::{ActId, Body, Msg},
+        msg::{Body, CommandId, Msg},
     },
     style::{
         glyphs::UNICODE,
@@ -84,13 +84,17 @@ impl Console {
         }
     }
 
-    async fn outcome(&mut self, act: u64) -> Result<String, String> {
+    async fn outcome(&mut self, command_id: u64) -> Result<String, String> {
         let mut output = String::new();
         let answer = async {
             loop {
                 match self.inbox.recv().await.expect("the queue is open").body {
-                    Body::Done(ActId(id), outcome) if id == act => return outcome.map(|last| output + &last),
-                    Body::Output(ActId(id), bytes) if id == act => output += &String::from_utf8_lossy(&bytes),
+                    Body::Done(CommandId(id), outcome) if id == command_id => {
+                        return outcome.map(|last| output + &last);
+                    }
+                    Body::Output(CommandId(id), bytes) if id == command_id => {
+                        output += &String::from_utf8_lossy(&bytes)
+                    }
                     _ => {}
                 }
             }

@@ -15,7 +15,7 @@ use ratatui::{buffer::Buffer, layout::Rect, style::Modifier};
 
 use super::{
     fixture::{TestConsole, UNIX_MS, committed, log, seen, split, status},
-    picture::{drawn, staged},
+    picture::{drawn, in_picture_layout},
     screens::{buffer, text},
 };
 use crate::{
@@ -83,10 +83,10 @@ fn check_runs(seeds: RangeInclusive<u64>, frames: u64) {
     for seed in seeds {
         let mut dice = Dice(seed);
         let nodes = seed % 9 + 1;
-        let mut console = staged(&scenario(nodes, &mut dice), seed);
+        let mut console = in_picture_layout(&scenario(nodes, &mut dice), seed);
         for frame in 0..frames {
             let step_ms = ACTS * ACT_MS / frames;
-            playback::to(&mut console.model, frame * step_ms + dice.roll(0..=step_ms - 1));
+            playback::seek(&mut console.model, frame * step_ms + dice.roll(0..=step_ms - 1));
             console.model.toast = None;
             console.model.skin.theme = Theme::ALL[dice.roll(0..=4) as usize];
             let (width, height) = match dice.roll(0..=3) {
@@ -187,10 +187,10 @@ fn a_partition_puts_the_majority_left_and_the_leaders_face_to_face() {
 
 #[test]
 fn cards_slide_for_400_ms_unless_the_screen_is_paused() {
-    let mut console = staged("cluster 5 slow-motion\nlead n1\nrun 2s\ncut n1\nrun 2s\n", 1);
+    let mut console = in_picture_layout("cluster 5 slow-motion\nlead n1\nrun 2s\ncut n1\nrun 2s\n", 1);
     let cut_ms = console.model.live.seating.changed_run_ms.unwrap();
     let mut seat_at = |after_ms: i64, is_playing: bool| {
-        playback::to(&mut console.model, cut_ms.saturating_add_signed(after_ms));
+        playback::seek(&mut console.model, cut_ms.saturating_add_signed(after_ms));
         console.model.playback.as_mut().unwrap().playing = is_playing;
         drawn(&console.model, 120, 40).cards[0].0.x
     };
@@ -201,7 +201,8 @@ fn cards_slide_for_400_ms_unless_the_screen_is_paused() {
 
 #[test]
 fn a_link_that_is_cut_in_one_direction_says_which() {
-    let console = staged("cluster 5 slow-motion\nlead n3\nrun 2s\ncut n3 -> n1\ncut n2 / n4\nrun 100ms\n", 1);
+    let console =
+        in_picture_layout("cluster 5 slow-motion\nlead n3\nrun 2s\ncut n3 -> n1\ncut n2 / n4\nrun 100ms\n", 1);
     for (width, height) in [(80, 24), (120, 40)] {
         let screen = text(&console.model, width, height);
         assert!(screen.contains("✗ n3→n1") && screen.contains("✗ cut") && !screen.contains("MINORITY"), "{screen}");
@@ -209,7 +210,7 @@ fn a_link_that_is_cut_in_one_direction_says_which() {
 }
 
 /// Returns the term and the fill with which an entry of a node is drawn on the stage.
-fn entry_on_stage(console: &mut TestConsole, run_ms: u64, slot: usize, index: u64) -> (u64, Fill) {
+fn entry_in_picture_layout(console: &mut TestConsole, run_ms: u64, slot: usize, index: u64) -> (u64, Fill) {
     console.run_ms = run_ms;
     console.tell(Body::Tick);
     let screen = console.draw(120, 40);
@@ -233,29 +234,29 @@ fn the_leader_is_never_drawn_behind_a_follower_whose_report_is_newer() {
 fn a_commit_lights_up_for_600_ms() {
     let mut console = TestConsole::healthy();
     console.keys("v");
-    assert_eq!(entry_on_stage(&mut console, 1_000, 1, 1842), (7, Fill::Uncommitted));
+    assert_eq!(entry_in_picture_layout(&mut console, 1_000, 1, 1842), (7, Fill::Uncommitted));
     console.observe(seen(1, 2, UNIX_MS + 1_000, 7, committed(1842)));
-    assert_eq!(entry_on_stage(&mut console, 1_550, 1, 1842), (7, Fill::JustCommitted));
-    assert_eq!(entry_on_stage(&mut console, 1_550, 1, 1841), (7, Fill::Committed));
-    assert_eq!(entry_on_stage(&mut console, 1_600, 1, 1842), (7, Fill::Committed));
+    assert_eq!(entry_in_picture_layout(&mut console, 1_550, 1, 1842), (7, Fill::JustCommitted));
+    assert_eq!(entry_in_picture_layout(&mut console, 1_550, 1, 1841), (7, Fill::Committed));
+    assert_eq!(entry_in_picture_layout(&mut console, 1_600, 1, 1842), (7, Fill::Committed));
 }
 
 #[test]
 fn a_conflict_stays_for_800_ms_after_it_is_overwritten() {
     let mut console = split();
     console.keys("v");
-    assert_eq!(entry_on_stage(&mut console, 12_000, 3, 1840), (6, Fill::Conflicting));
+    assert_eq!(entry_in_picture_layout(&mut console, 12_000, 3, 1840), (6, Fill::Conflicting));
     let discarded = What::Discarded(wire::EntriesDiscarded { from: 1840 });
     console.observe(seen(1, 4, UNIX_MS + 12_000, 7, discarded));
     console.status(wire::NodeStatus { at_ms: UNIX_MS + 12_001, commit: 1838, log_tail: log(1841, 7), ..status(4) });
-    assert_eq!(entry_on_stage(&mut console, 12_750, 3, 1840), (6, Fill::Conflicting));
-    assert_eq!(entry_on_stage(&mut console, 12_800, 3, 1840), (7, Fill::Uncommitted));
+    assert_eq!(entry_in_picture_layout(&mut console, 12_750, 3, 1840), (6, Fill::Conflicting));
+    assert_eq!(entry_in_picture_layout(&mut console, 12_800, 3, 1840), (7, Fill::Uncommitted));
 }
 
 #[test]
 fn without_colours_or_unicode_the_stage_still_shows_terms_conflicts_and_sides() {
     let run = "cluster 5 slow-motion\nlead n1\nrun 2s\ncut n1 n2 / n3 n4 n5\nsubmit n1\nuntil leader not n1\nrun 2s\n";
-    let mut console = staged(run, 1);
+    let mut console = in_picture_layout(run, 1);
     console.model.skin.theme = Theme::Mono;
     console.model.skin.glyphs = ASCII;
     let screen = text(&console.model, 80, 24);

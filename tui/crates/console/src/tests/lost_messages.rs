@@ -49,7 +49,7 @@ fn a_vote_request_counts_as_lost_after_a_second_without_an_answer() {
     console.run_ms = 999;
     console.tell(Body::Tick);
     assert_eq!(lost(&console), [] as [&str; 0]);
-    assert!(console.model.redraw_after().is_some(), "the console waits for answers");
+    assert!(console.model.tick_interval().is_some(), "the console waits for answers");
     console.run_ms = 1_000;
     console.tell(Body::Tick);
     let both = [
@@ -148,7 +148,7 @@ fn a_removed_node_is_shown_as_gone_and_not_as_down() {
     let row = screen.lines().find(|l| l.contains(" n5 ")).unwrap_or_default();
     assert!(row.contains("gone") && row.contains("left the cluster") && !row.contains("down"), "{screen}");
     assert!(screen.lines().next().is_some_and(|l| l.contains("● LIVE as of")), "all members are live: {screen}");
-    assert!(console.model.redraw_after().is_none(), "the console waits for no node");
+    assert!(console.model.tick_interval().is_none(), "the console waits for no node");
     assert_eq!(console.model.live.outages.newest().count(), 0, "a removal is no outage");
     // A member that cannot be reached is down.
     console.lose(4);

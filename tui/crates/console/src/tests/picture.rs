@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// Runs a scenario to its end, and shows the stage.
-pub(super) fn staged(text: &str, seed: u64) -> Console {
+pub(super) fn in_picture_layout(text: &str, seed: u64) -> Console {
     let mut console = Console::new(simulation::of_scenario(Scenario::parse(text).unwrap(), seed, String::new()));
     console.type_keys("LL");
     console.model.toast = None;
@@ -70,7 +70,7 @@ fn each_drawn_message_was_sent_with_more_seeds() {
 
 fn check_drawn_messages(seeds: std::ops::RangeInclusive<u64>) {
     for seed in seeds {
-        let mut console = staged(PARTITIONS, seed);
+        let mut console = in_picture_layout(PARTITIONS, seed);
         let mut sent = Vec::new();
         let mut votes_cast = BTreeSet::new();
         for record in console.model.history.since(0) {
@@ -85,7 +85,7 @@ fn check_drawn_messages(seeds: std::ops::RangeInclusive<u64>) {
         let mut kinds = BTreeSet::new();
         let mut stopped = 0;
         for ms in (0..28_000).step_by(110) {
-            playback::to(&mut console.model, ms);
+            playback::seek(&mut console.model, ms);
             let frame = drawn(&console.model, 80, 24);
             for flight in &frame.flights {
                 let message = flight.message;
@@ -110,7 +110,7 @@ fn each_counted_vote_is_drawn() {
     for seed in 1..=3 {
         // The timers of two voters end while the requests are on their way. Later, random timers make rival candidates.
         let scenario = "cluster 5 slow\ndelay 400ms\ntimeout n1\nrun 900ms\ntimeout n2 n3\nrun 3s\ncrash n1\nrun 10s\n";
-        let mut console = staged(scenario, seed);
+        let mut console = in_picture_layout(scenario, seed);
         let votes =
             Vec::from_iter(console.model.history.since(0).into_iter().filter_map(|record| match &record.fact {
                 Fact::Node(_, NodeMsg::Observed(o)) if let Some(What::VoteReceived(vote)) = o.what => {
@@ -122,7 +122,7 @@ fn each_counted_vote_is_drawn() {
             votes.into_iter().filter(|(.., vote)| !vote.pre && vote.refusal() == VoteRefusal::None)
         {
             for before_ms in [350, 200, 50] {
-                playback::to(&mut console.model, at_ms - before_ms);
+                playback::seek(&mut console.model, at_ms - before_ms);
                 let is_drawn = drawn(&console.model, 80, 24).flights.iter().any(|flight| {
                     (flight.message.kind(), flight.message.from, flight.message.to)
                         == (MessageKind::Vote, vote.voter, candidate)
@@ -141,7 +141,7 @@ fn each_drawn_log_is_that_of_its_node_and_a_snapshot_is_one_block() {
     let scenario = "cluster 3 slow-motion\nlead n1\nuntil equal\ncut n1\nsubmit n1\nuntil leader not n1\nsubmit {leader}\nrun 8s\n\
         compact {leader}\nrun 2s\nheal\nuntil equal\nrun 2s\n";
     for seed in 1..=3 {
-        let mut console = staged(scenario, seed);
+        let mut console = in_picture_layout(scenario, seed);
         let screen = text(&console.model, 80, 24);
         assert_eq!(screen.matches("snapshot up to").count(), 2, "{screen}");
         let statuses =
@@ -152,7 +152,7 @@ fn each_drawn_log_is_that_of_its_node_and_a_snapshot_is_one_block() {
         // Of the statuses of one moment, the last one is shown.
         let statuses = BTreeMap::from_iter(statuses.into_iter().map(|(ms, slot, status)| ((ms, slot), status)));
         for ((ms, slot), status) in statuses {
-            playback::to(&mut console.model, ms);
+            playback::seek(&mut console.model, ms);
             let log = &console.model.shown().nodes[slot.0].log;
             let own =
                 (status.first..=status.last).map(|index| (Index(index), status.tail.term_at(Index(index)).unwrap()));
@@ -165,7 +165,8 @@ fn each_drawn_log_is_that_of_its_node_and_a_snapshot_is_one_block() {
 fn a_plain_failover_in_slow_motion_has_one_candidate() {
     for nodes in [3, 5] {
         let failover = "until equal\nrun 2s\nlet old = {leader}\ncrash {old}\nuntil leader not {old}\nstart {old}\n";
-        let console = staged(&format!("cluster {nodes} slow-motion\nuntil a leader\n{}", failover.repeat(2)), 1);
+        let console =
+            in_picture_layout(&format!("cluster {nodes} slow-motion\nuntil a leader\n{}", failover.repeat(2)), 1);
         for role in [Role::PreCandidate, Role::Candidate] {
             let campaigns = console.model.live.events.rare().filter(|o| o.new_role() == Some(role)).count();
             assert_eq!(campaigns, 3, "{nodes} nodes, {role:?}");
@@ -179,7 +180,7 @@ fn a_split_vote_and_a_missing_first_member_are_named() {
     for (scenario, sentence) in
         [(split, "Split vote: n1 has"), ("cluster 3 slow-motion\ncrash n3\nrun 8s\n", "It waits for n3.")]
     {
-        let screen = text(&staged(scenario, 1).model, 80, 24);
+        let screen = text(&in_picture_layout(scenario, 1).model, 80, 24);
         assert!(screen.contains(sentence), "{screen}");
     }
 }
@@ -187,9 +188,9 @@ fn a_split_vote_and_a_missing_first_member_are_named() {
 #[test]
 fn the_reason_of_failing_pre_votes_stays_in_the_caption() {
     let scenario = "cluster 3 slow\ntimeout n1\nrun 2s\ncut n3 / n1 n2\nsubmit n1\nrun 1s\ncrash n1\nheal\ncut n2 -> n3\nrun 40s\n";
-    let mut console = staged(scenario, 1);
+    let mut console = in_picture_layout(scenario, 1);
     for ms in (20_000..40_000).step_by(1_000) {
-        playback::to(&mut console.model, ms);
+        playback::seek(&mut console.model, ms);
         let screen = text(&console.model, 80, 24);
         assert!(screen.contains("the log of n3 is behind its own"), "at {ms}:\n{screen}");
     }
@@ -197,10 +198,10 @@ fn the_reason_of_failing_pre_votes_stays_in_the_caption() {
 
 #[test]
 fn screens() {
-    let mut console = staged(PARTITIONS, 1);
+    let mut console = in_picture_layout(PARTITIONS, 1);
     let mut screens = String::new();
     for ms in [1_100, 5_000, 15_000, 19_000, 21_000] {
-        playback::to(&mut console.model, ms);
+        playback::seek(&mut console.model, ms);
         screens += &text(&console.model, 80, 24);
         screens.push('\n');
     }
@@ -250,7 +251,7 @@ fn a_partition_is_one_line_with_its_remedy() {
 
 #[test]
 fn an_election_of_milliseconds_is_replayed_message_by_message() {
-    let mut console = staged("cluster 5\nlead n1\nload 50\nrun 5s\ncrash n1\nrun 5s\n", 1);
+    let mut console = in_picture_layout("cluster 5\nlead n1\nload 50\nrun 5s\ncrash n1\nrun 5s\n", 1);
     console.type_keys("vE");
     let mut travelled = Vec::new();
     let mut frames = 0;
@@ -270,8 +271,8 @@ fn an_election_of_milliseconds_is_replayed_message_by_message() {
 
 #[test]
 fn a_click_selects_a_node_and_opens_a_message() {
-    let mut console = staged(PARTITIONS, 1);
-    playback::to(&mut console.model, 750);
+    let mut console = in_picture_layout(PARTITIONS, 1);
+    playback::seek(&mut console.model, 750);
     console.model.last_frame = drawn(&console.model, 80, 24);
     let hits = console.model.last_frame.hits.clone();
     let (card, _) = hits.iter().find(|(_, hit)| matches!(hit, Hit::Node(slot) if slot.0 == 3)).unwrap();
@@ -313,9 +314,9 @@ async fn check_pointers_of_lessons(count: usize) {
         let simulation = simulation::of_scenario(entry.scenario.with_moments(), 1, String::new());
         io::lesson::simulate(&mut model, simulation, &entry.lesson).await.unwrap();
         for (at, page) in model.lesson.clone().unwrap().pages.iter().enumerate() {
-            lesson::show(&mut model, at);
-            while model.lesson.as_ref().unwrap().replays() {
-                lesson::next(&mut model);
+            lesson::show_page(&mut model, at);
+            while model.lesson.as_ref().unwrap().is_replaying() {
+                lesson::advance(&mut model);
             }
             let screen = text(&model, 80, 24);
             let (above, _) = screen.rsplit_once(&entry.lesson.title).unwrap();

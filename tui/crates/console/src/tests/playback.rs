@@ -14,7 +14,7 @@ use super::{
 use crate::{
     model::{
         Model,
-        msg::{ActId, Body, Effect},
+        msg::{Body, CommandId, Effect},
     },
     style::{
         glyphs::UNICODE,
@@ -31,7 +31,7 @@ fn busy() -> TestConsole {
         console.status(wire::NodeStatus { commit: 1841 + at, last: 1843 + at, ..status(2) });
         if at % 10 == 0 {
             console.keys("H");
-            console.tell(Body::Done(ActId(at / 10), Ok("done".into())));
+            console.tell(Body::Done(CommandId(at / 10), Ok("done".into())));
         }
     }
     console
@@ -142,7 +142,7 @@ fn a_recording_shows_the_recorded_screen() {
     assert_eq!(records.len() as u64, writer.written);
     playback::open_recording(&mut model, records);
     assert!(model.playing());
-    playback::to(&mut model, u64::MAX);
+    playback::seek(&mut model, u64::MAX);
     let body = |model: &Model| text(model, 120, 34).lines().skip(1).take(31).map(str::to_owned).collect::<Vec<_>>();
     model.playback.as_mut().unwrap().playing = false;
     console.keys("p");
@@ -158,10 +158,10 @@ fn a_recording_of_a_real_cluster_can_be_shown() {
     let records = recording::read(std::path::Path::new(file)).unwrap();
     let mut model = Model::new(String::new(), Skin::new(Theme::Dark, UNICODE));
     playback::open_recording(&mut model, records);
-    playback::pause(&mut model);
+    playback::toggle_pause(&mut model);
     let screens = [("a leader", 800), ("it was killed", 1_100), ("the next is cut off", 5_100), ("the end", u64::MAX)]
         .map(|(what, run_ms)| {
-            playback::to(&mut model, run_ms);
+            playback::seek(&mut model, run_ms);
             format!("== {what}\n{}", text(&model, 120, 40))
         });
     snapshot("recording_120x40", &screens.concat());
@@ -183,7 +183,7 @@ fn a_node_that_joins_gets_a_row_and_a_connection() {
         std::sync::Arc::new(Status::from_wire(raw))
     };
     let effects = console.tell(Body::Node(Slot(2), NodeMsg::Status(status_of(3, &known))));
-    assert_eq!(effects, [Effect::Reach { slot: Slot(5), api: "127.0.0.1:7106".into() }]);
+    assert_eq!(effects, [Effect::Connect { slot: Slot(5), api: "127.0.0.1:7106".into() }]);
     assert_eq!(console.model.live.nodes[5].id, Some(NodeId(6)));
     let again = console.tell(Body::Node(Slot(1), NodeMsg::Status(status_of(2, &known))));
     assert_eq!(again, []);
@@ -195,7 +195,7 @@ fn a_node_that_joins_gets_a_row_and_a_connection() {
     assert_eq!(tell(&mut console, 2), [], "the console is still connecting");
     console.lose(6);
     assert_eq!(tell(&mut console, 3), []);
-    assert_eq!(tell(&mut console, 2), [Effect::Reach { slot: Slot(5), api: "127.0.0.1:9999".into() }]);
+    assert_eq!(tell(&mut console, 2), [Effect::Connect { slot: Slot(5), api: "127.0.0.1:9999".into() }]);
     // n6 moved again and leads: only a follower in the newest term can know its address.
     let moved = vec![address(6, "127.0.0.1:8888")];
     let mut status_in_term = |term| {
@@ -204,7 +204,7 @@ fn a_node_that_joins_gets_a_row_and_a_connection() {
         console.tell(Body::Node(Slot(2), NodeMsg::Status(status)))
     };
     assert_eq!(status_in_term(6), [], "the term is old");
-    assert_eq!(status_in_term(8), [Effect::Reach { slot: Slot(5), api: "127.0.0.1:8888".into() }]);
+    assert_eq!(status_in_term(8), [Effect::Connect { slot: Slot(5), api: "127.0.0.1:8888".into() }]);
 }
 
 /// Returns a Markdown table of bindings for each view, beginning with those that work everywhere.

@@ -10,7 +10,7 @@ use super::{
     fixture::{TestConsole, UNIX_MS, set_link, status},
     screens::{buffer, snapshot},
 };
-use crate::{lists::throttled, model::listing::Part};
+use crate::{lists::throttled, model::listing::FeedKind};
 
 const NO_ANSWER: Kind = Kind::Cause(ProblemCause::NoAnswer);
 
@@ -144,7 +144,11 @@ fn held_keys_lead_to_the_jobs_of_exactly_their_queue_and_key() {
     console.press(KeyCode::Enter);
     let wait =
         |queue: &str| Wait::of(wire::Wait { queue: queue.into(), key: "a*, b".into(), ..Default::default() }).row();
-    console.answer(&throttled::LIST, Part::Rows, ["default-2", "Default", "default"].into_iter().map(wait).collect());
+    console.answer(
+        &throttled::LIST,
+        FeedKind::Rows,
+        ["default-2", "Default", "default"].into_iter().map(wait).collect(),
+    );
     assert_eq!(console.model.listed(&throttled::LIST).len(), 1);
     console.press(KeyCode::Enter);
     assert_eq!(console.model.filter().unwrap().text, r#"queue:default key:"a*, b""#);

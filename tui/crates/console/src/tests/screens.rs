@@ -22,7 +22,7 @@ use super::fixture::{TestConsole, UNIX_MS, election, job, jobs, log, seen, set_l
 use crate::{
     io::screenshot,
     lists::{self, row::Table},
-    model::{Model, listing::Part, msg::Body, view::View},
+    model::{Model, listing::FeedKind, msg::Body, view::View},
     style::{glyphs::ASCII, theme::Theme},
     views,
 };
@@ -224,7 +224,7 @@ pub(super) fn answer_flow(console: &mut TestConsole) {
             workers::list::Worker::of(wire::Worker { seen_at_ms: UNIX_MS, ..worker }, UNIX_MS).row(),
         ),
     ] {
-        console.answer(list, Part::Rows, Table::from_iter([row]));
+        console.answer(list, FeedKind::Rows, Table::from_iter([row]));
     }
 }
 
@@ -269,7 +269,7 @@ fn views() {
     consoles.push(("job with payload and history".into(), {
         let mut console = with_view(TestConsole::healthy(), "4");
         console.press(KeyCode::Enter);
-        console.answer(&lists::jobs::LIST, Part::Details, lists::jobs::details(job(), UNIX_MS));
+        console.answer(&lists::jobs::LIST, FeedKind::Details, lists::jobs::details_table(job(), UNIX_MS));
         console
     }));
     consoles.push(("log, searched".into(), {

@@ -112,7 +112,7 @@ fn times(console: &Console) -> (u64, u64) {
 }
 
 fn lines(console: &Console) -> Vec<String> {
-    console.model.shown().wanted(console.model.every, None).into_iter().map(|line| line.text).collect()
+    console.model.shown().wanted(console.model.shows_all_events, None).into_iter().map(|line| line.text).collect()
 }
 
 fn toast(console: &Console) -> (Tone, &str) {

@@ -16,13 +16,13 @@ use super::fixture::{TestConsole, acts, status, toast};
 use crate::{
     lists::{
         self,
-        declaration::{Arity, Does, List},
+        declaration::{Arity, List, ListAction},
         row::{Row, Table},
     },
     model::{
         Dialog,
         bindings::{self, Action, Binding, When},
-        listing::Part,
+        listing::FeedKind,
         msg::{Body, Effect},
     },
 };
@@ -189,7 +189,9 @@ impl Session {
         let mut others = Vec::new();
         while let Some(effect) = open.pop() {
             match effect {
-                Effect::Ask(list, part @ (Part::Rows | Part::Marks), request) if Some(list) == self.list => {
+                Effect::ReadList(list, part @ (FeedKind::Rows | FeedKind::Marks), request)
+                    if Some(list) == self.list =>
+                {
                     let all = self
                         .objects
                         .iter()
@@ -201,7 +203,9 @@ impl Session {
                     let table = Table { next: rows.next().map(|row| row.id), ..page };
                     open.extend(self.console.tell(Body::Table(list.name, part, request.query, Ok(table.into()))));
                 }
-                Effect::Bind { act, commands } => open.extend(self.console.tell(Body::Bound(act, Ok(commands)))),
+                Effect::Bind { command_id, commands } => {
+                    open.extend(self.console.tell(Body::Bound(command_id, Ok(commands))))
+                }
                 Effect::Run { ref command, .. } => {
                     assert_is_as_its_words(&self.console, command);
                     others.push(effect);
@@ -276,7 +280,7 @@ impl Session {
 
     /// Runs an action to its end. Returns the objects that it changes, or whose form it opens.
     fn act(&mut self, binding: &Binding, chosen: &[String]) -> Vec<String> {
-        let effects = crate::update::actions::by_name(&mut self.console.model, binding);
+        let effects = crate::update::actions::run_by_name(&mut self.console.model, binding);
         let mut effects = self.serve(effects);
         match self.console.model.dialog.clone() {
             Some(Dialog::Form(form)) => return self.meant(&form.words()),
@@ -298,7 +302,7 @@ impl Session {
         }
         let changed = acts(effects).into_iter().flat_map(|effect| match effect {
             Effect::Run { command, .. } => self.meant(command.words()),
-            Effect::Stop(act) => vec![act.0.to_string()],
+            Effect::Stop(command_id) => vec![command_id.0.to_string()],
             other => panic!("{other:?}"),
         });
         changed.collect()
@@ -308,14 +312,14 @@ impl Session {
 /// Returns the maximum number of objects that an action takes, or `None` if it does not act on chosen objects.
 fn capacity(binding: &Binding) -> Option<usize> {
     match binding.action {
-        Action::OnNodes(operation) | Action::OnRows(Does::Apply(operation)) => Some(match operation.arity {
+        Action::OnNodes(operation) | Action::OnRows(ListAction::Apply(operation)) => Some(match operation.arity {
             Arity::One => 1,
             // A cut needs another side.
             Arity::Together if operation.verb() == "cut" => OBJECTS - 1,
             Arity::Each | Arity::Together => OBJECTS,
         }),
-        Action::OnRows(Does::Stop) => Some(OBJECTS),
-        Action::OnRows(Does::Form(form)) => form.edits.then_some(1),
+        Action::OnRows(ListAction::Stop) => Some(OBJECTS),
+        Action::OnRows(ListAction::Form(form)) => form.edits.then_some(1),
         Action::Form(_) => match binding.name {
             "disk" | "freeze" | "clock" => Some(1),
             "link" => Some(2),
@@ -375,12 +379,12 @@ fn nothing_is_marked_if_not_all_rows_can_be() {
     console.enter("keys");
     let page =
         || Table { next: Some("b".into()), ..Table::from_iter([object("keys", "", &TestConsole::new(1), 0, "a").row]) };
-    console.answer(&lists::keys::LIST, Part::Rows, page());
+    console.answer(&lists::keys::LIST, FeedKind::Rows, page());
     console.keys("a");
-    console.answer(&lists::keys::LIST, Part::Marks, page());
+    console.answer(&lists::keys::LIST, FeedKind::Marks, page());
     assert_eq!(acts(console.keys("D")), []);
     assert_eq!(toast(&console), "the other pages are still being marked");
-    console.answer(&lists::keys::LIST, Part::Marks, Table { is_partial: true, ..page() });
+    console.answer(&lists::keys::LIST, FeedKind::Marks, Table { is_partial: true, ..page() });
     assert!(
         toast(&console).starts_with("nothing is marked") && console.model.listing(&lists::keys::LIST).marks.is_empty()
     );

@@ -9,7 +9,7 @@ use raftdeck_shared::ids::GroupId;
 use super::fixture::{TestConsole, VERBS, acts, run, toast};
 use crate::model::{
     Dialog,
-    msg::{ActId, Body, Effect},
+    msg::{Body, CommandId, Effect},
     view::View,
 };
 
@@ -153,13 +153,13 @@ fn a_line_has_usage_completion_and_history() {
 fn the_whole_output_is_shown() {
     let mut console = TestConsole::healthy();
     console.keys("H");
-    console.tell(Body::Done(ActId(1), Ok("n1: 1 fault healed\nn3: 2 faults healed".into())));
+    console.tell(Body::Done(CommandId(1), Ok("n1: 1 fault healed\nn3: 2 faults healed".into())));
     assert_eq!(toast(&console), "n1: 1 fault healed; n3: 2 faults healed");
     console.enter("watch");
-    console.tell(Body::Output(ActId(2), "one\n\x1b[2Jtwo\n".into()));
+    console.tell(Body::Output(CommandId(2), "one\n\x1b[2Jtwo\n".into()));
     assert!(console.draw(80, 24).contains("│\\u{1b}[2Jtwo"));
     console.model.toast = None;
-    assert_eq!((console.press(KeyCode::Esc), console.model.view), (vec![Effect::Stop(ActId(2))], View::Cluster));
+    assert_eq!((console.press(KeyCode::Esc), console.model.view), (vec![Effect::Stop(CommandId(2))], View::Cluster));
 }
 
 #[test]
@@ -169,11 +169,11 @@ fn a_refused_submit_keeps_what_was_typed() {
     (0..2).for_each(|_| drop(console.press(KeyCode::Tab)));
     console.keys("-x ");
     let Some(Dialog::Form(form)) = &mut console.model.dialog else { panic!("no form") };
-    form.at = form.entries.iter().position(|entry| entry.label == "delay").unwrap();
+    form.focused = form.entries.iter().position(|entry| entry.label == "delay").unwrap();
     console.keys("5m");
     let [Effect::Run { command, .. }] = &console.press(KeyCode::Enter)[..] else { panic!("{}", console.draw(80, 24)) };
     assert_eq!(command.words(), ["submit", "echo", "--delay", "5m", "--", "-x "]);
-    console.tell(Body::Done(ActId(1), Err("the queue is full".into())));
+    console.tell(Body::Done(CommandId(1), Err("the queue is full".into())));
     let screen = console.draw(80, 24);
     assert!(["the queue is full", "-x ", "5m"].iter().all(|text| screen.contains(text)), "{screen}");
 }
@@ -216,20 +216,20 @@ fn a_title_has_no_payload_and_no_value() {
 #[test]
 fn a_confirmation_takes_no_yes_until_its_own_read_has_ended() {
     let mut console = TestConsole::healthy();
-    let Some(Effect::Bind { act, commands }) = acts(console.enter("keys delete a")).pop() else {
+    let Some(Effect::Bind { command_id, commands }) = acts(console.enter("keys delete a")).pop() else {
         panic!("nothing is read")
     };
     assert_eq!(console.keys("y"), []);
     assert!(console.draw(80, 24).contains("reading what it would affect"));
-    assert_eq!(console.press(KeyCode::Esc), [Effect::Stop(act)]);
+    assert_eq!(console.press(KeyCode::Esc), [Effect::Stop(command_id)]);
 
     let asked = console.enter("keys delete b");
-    console.tell(Body::Bound(act, Ok(commands)));
+    console.tell(Body::Bound(command_id, Ok(commands)));
     assert_eq!(console.keys("y"), [], "that was the answer to the first question");
     assert_eq!(console.bind_and_confirm(asked), [run(3, "keys delete b")]);
 
     console.enter("keys delete c");
-    console.tell(Body::Bound(ActId(4), Err("there is no key".into())));
+    console.tell(Body::Bound(CommandId(4), Err("there is no key".into())));
     assert!(console.model.dialog.is_none());
     assert_eq!(toast(&console), "there is no key");
 }
@@ -248,8 +248,8 @@ fn a_kill_promises_a_restart_only_for_local_nodes() {
 fn a_long_command_shows_its_progress_and_can_be_stopped() {
     let mut console = TestConsole::healthy();
     console.enter("submit echo --bulk files");
-    console.tell(Body::Progress(ActId(1), "submitting jobs 3/10".into()));
+    console.tell(Body::Progress(CommandId(1), "submitting jobs 3/10".into()));
     assert!(console.draw(80, 24).contains("submit echo ... submitting jobs 3/10"));
     console.enter("commands");
-    assert_eq!(acts(console.keys("c")), [Effect::Stop(ActId(1))]);
+    assert_eq!(acts(console.keys("c")), [Effect::Stop(CommandId(1))]);
 }

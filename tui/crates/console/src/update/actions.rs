@@ -22,31 +22,33 @@ use crate::{
 const PAGE: isize = 10;
 
 /// Runs an action that was chosen by name. An action that needs a cursor is refused if that cursor is not on screen.
-pub(crate) fn by_name(model: &mut Model, binding: &Binding) -> Vec<Effect> {
-    if matches!(binding.when, When::Node | When::List(_) | When::Lists) && !binding.when.holds(model.place()) {
-        is_elsewhere(model, binding.name, binding.when);
+pub(crate) fn run_by_name(model: &mut Model, binding: &Binding) -> Vec<Effect> {
+    if matches!(binding.when, When::Node | When::List(_) | When::Lists)
+        && !binding.when.is_active_in(model.key_context())
+    {
+        show_unavailable_hint(model, binding.name, binding.when);
         return Vec::new();
     }
     // If a list has the same name as the view, focus that list rather than just opening the view.
     let list = lists::named(binding.name).filter(|_| matches!(binding.action, Action::Go(_)));
-    act(model, list.map_or(binding.action, Action::List))
+    run_action(model, list.map_or(binding.action, Action::List))
 }
 
 /// Shows a hint that the action `name` does not work here, and where it does.
-pub(crate) fn is_elsewhere(model: &mut Model, name: &str, when: When) {
-    let said = model.keys.elsewhere(name, when, model.place());
-    model.notify(Tone::Warn, said);
+pub(crate) fn show_unavailable_hint(model: &mut Model, name: &str, when: When) {
+    let notice = model.keys.unavailable_hint(name, when, model.key_context());
+    model.notify(Tone::Warn, notice);
 }
 
 /// Runs an action. If it is refused, shows why.
-pub(crate) fn act(model: &mut Model, action: Action) -> Vec<Effect> {
+pub(crate) fn run_action(model: &mut Model, action: Action) -> Vec<Effect> {
     let done = perform(model, action);
-    commands::or_notify(model, done)
+    commands::effects_or_warn(model, done)
 }
 
 /// Checks that the action is allowed, and runs it. The error is the reason for a refusal.
 fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
-    let action = picture::as_clicker(model, action);
+    let action = picture::map_clicker_key(model, action);
     // An action that changes the cluster needs a writable console that is showing the present.
     let row = model.keys.rows.iter().find(|row| row.binding.action == action);
     if let Some(row) = row.filter(|_| action.changes_cluster(&model.verbs)) {
@@ -60,7 +62,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
     let list = model.list();
     if let Some(list) = list.filter(|_| model.view != View::Page) {
         model.browse.focused.insert(model.view, list);
-        if in_list(model, list, action)? {
+        if handle_in_list(model, list, action)? {
             return Ok(Vec::new());
         }
     }
@@ -68,64 +70,68 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::Quit => return Ok(leaving::quit(model)),
         Action::Suspend => return Ok(vec![Effect::Suspend]),
         Action::Repaint => return Ok(vec![Effect::Repaint]),
-        Action::Dump => return Ok(vec![Effect::Dump]),
-        Action::Record => return record(model),
+        Action::Screenshot => return Ok(vec![Effect::Screenshot]),
+        Action::Record => return toggle_recording(model),
         Action::Copy => return copy::copy(model),
-        Action::Mouse => return Ok(mouse(model)),
+        Action::Mouse => return Ok(toggle_mouse(model)),
         Action::OnNodes(operation) => return commands::apply(model, operation),
-        Action::OnRows(does) => return list.map_or(Ok(Vec::new()), |list| rows::act(model, list, does)),
+        Action::OnRows(list_action) => {
+            return list.map_or(Ok(Vec::new()), |list| rows::run_action(model, list, list_action));
+        }
 
-        Action::Heal => return commands::ask_words(model, &["heal"]),
-        Action::ShowTab => return commands::tab(model, false),
-        Action::CloseTab => return commands::tab(model, true),
+        Action::Heal => return commands::confirm_or_start_words(model, &["heal"]),
+        Action::ShowTab => return commands::terminal_tab(model, false),
+        Action::CloseTab => return commands::terminal_tab(model, true),
         Action::WriteRegister => return register::write(model),
         Action::ReadRegister => return register::read(model),
         // A demo submits a sample job without a form. In the picture, the form is prefilled with the selected node.
         Action::Form(spec) if *spec == form::SUBMIT && model.is_throwaway => return commands::submit_sample(model),
-        Action::Form(spec) if *spec == form::SUBMIT && model.view == View::Cluster && model.is_stage() => {
+        Action::Form(spec) if *spec == form::SUBMIT && model.view == View::Cluster && model.is_picture_layout() => {
             commands::open_submit_to_node(model)?;
         }
         Action::Form(spec) => commands::open_form(model, spec, |_| None)?,
         Action::Help => model.dialog = Some(Dialog::Palette(Palette { help: true, ..Palette::default() })),
         Action::Palette => model.dialog = Some(Dialog::Palette(Palette::default())),
         Action::Filter => {
-            model.filtered().ok_or("this view has nothing to filter")?;
+            model.filter_target().ok_or("this view has nothing to filter")?;
             // Add a trailing space, ready for the next word.
             let text = model.filter().map_or_else(String::new, |filter| format!("{} ", filter.text.trim_end()));
             model.dialog = Some(Dialog::Filter(Field::new(&text)));
         }
         Action::Go(View::Cluster) => picture::open_overview(model),
-        Action::Raft if model.tab() == Tab::Picture => navigation::go(model, View::Messages),
+        Action::Raft if model.tab() == Tab::Picture => navigation::open_view(model, View::Messages),
         Action::Picture | Action::Raft => picture::open(model),
-        Action::Go(view) => navigation::go(model, view),
+        Action::Go(view) => navigation::open_view(model, view),
         Action::List(list) => rows::show(model, list),
         Action::Open => return navigation::open(model),
         Action::NextNode => navigation::next_node(model),
         Action::Group(by) => groups::step(model, by)?,
-        Action::NextFound => navigation::found(model, Direction::Forward)?,
-        Action::PreviousFound => navigation::found(model, Direction::Back)?,
+        Action::NextMatch => navigation::go_to_match(model, Direction::Forward)?,
+        Action::PreviousMatch => navigation::go_to_match(model, Direction::Back)?,
         Action::Hide(group) => navigation::toggle(&mut model.browse.hidden, group),
-        Action::Mark if !When::Node.holds(model.place()) => is_elsewhere(model, "mark", When::Node),
+        Action::Mark if !When::Node.is_active_in(model.key_context()) => {
+            show_unavailable_hint(model, "mark", When::Node)
+        }
         Action::Mark if model.cursor < model.live.nodes.len() => {
             navigation::toggle(&mut model.marked, Slot(model.cursor));
         }
         Action::Mark | Action::MarkAll | Action::Details => {}
         Action::Back => navigation::back(model),
-        Action::Up => navigation::page(model, -1),
-        Action::Down => navigation::page(model, 1),
-        Action::PageUp => navigation::page(model, -PAGE),
-        Action::PageDown => navigation::page(model, PAGE),
-        Action::Left => navigation::sideways(model, Direction::Back),
-        Action::Right => navigation::sideways(model, Direction::Forward),
-        Action::Oldest => navigation::page(model, isize::MIN),
-        Action::Newest => navigation::page(model, isize::MAX),
-        Action::Every => {
-            model.every = !model.every;
-            model.reading = None;
+        Action::Up => navigation::scroll(model, -1),
+        Action::Down => navigation::scroll(model, 1),
+        Action::PageUp => navigation::scroll(model, -PAGE),
+        Action::PageDown => navigation::scroll(model, PAGE),
+        Action::Left => navigation::move_sideways(model, Direction::Back),
+        Action::Right => navigation::move_sideways(model, Direction::Forward),
+        Action::Oldest => navigation::scroll(model, isize::MIN),
+        Action::Newest => navigation::scroll(model, isize::MAX),
+        Action::AllEvents => {
+            model.shows_all_events = !model.shows_all_events;
+            model.events_pane_end = None;
         }
-        Action::NextPane => picture::turn_focus(model, 1),
-        Action::PreviousPane => picture::turn_focus(model, -1),
-        Action::Stage => picture::switch_layout(model),
+        Action::NextPane => picture::cycle_focus(model, 1),
+        Action::PreviousPane => picture::cycle_focus(model, -1),
+        Action::SwitchLayout => picture::switch_layout(model),
         Action::Matrix => picture::switch_matrix(model),
         Action::NextMessage => picture::open_next_message(model)?,
         Action::SlowReplay => picture::replay(model)?,
@@ -142,21 +148,23 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::Reverse => model.order.reversed = !model.order.reversed,
         Action::DropMessage => return clock::drop_message(model),
         // In slow motion, the time keys control the cluster's clock. Otherwise, they control playback.
-        Action::Pause if model.keys_set_clock() => clock::toggle(model),
-        Action::Event(Direction::Forward) if model.keys_set_clock() => clock::step(model, clock::QUIET_MS),
-        Action::Step(Direction::Forward) if model.keys_set_clock() => clock::step(model, playback::STEP_MS),
-        Action::Slower if model.keys_set_clock() => clock::change_speed(model, Direction::Back),
-        Action::Faster if model.keys_set_clock() => clock::change_speed(model, Direction::Forward),
-        Action::Pause => playback::pause(model),
-        Action::Live => playback::end(model),
-        Action::Step(way) => playback::step(model, way),
-        Action::Event(way) => playback::jump(model, way, if model.every { Stop::OBSERVATION } else { Stop::EVENT }),
-        Action::Jump(way) => playback::jump(model, way, Stop::TURN),
-        Action::Slower => playback::speed(model, Direction::Back),
-        Action::Faster => playback::speed(model, Direction::Forward),
+        Action::Pause if model.keys_control_clock() => clock::toggle(model),
+        Action::Event(Direction::Forward) if model.keys_control_clock() => clock::step(model, clock::QUIET_PERIOD_MS),
+        Action::Step(Direction::Forward) if model.keys_control_clock() => clock::step(model, playback::STEP_MS),
+        Action::Slower if model.keys_control_clock() => clock::change_speed(model, Direction::Back),
+        Action::Faster if model.keys_control_clock() => clock::change_speed(model, Direction::Forward),
+        Action::Pause => playback::toggle_pause(model),
+        Action::Live => playback::go_to_end(model),
+        Action::Step(direction) => playback::step(model, direction),
+        Action::Event(direction) => {
+            playback::jump(model, direction, if model.shows_all_events { Stop::OBSERVATION } else { Stop::EVENT })
+        }
+        Action::Jump(direction) => playback::jump(model, direction, Stop::TURN),
+        Action::Slower => playback::change_speed(model, Direction::Back),
+        Action::Faster => playback::change_speed(model, Direction::Forward),
         Action::Theme => {
-            let at = Theme::ALL.iter().position(|theme| *theme == model.skin.theme).unwrap_or_default();
-            model.skin.theme = Theme::ALL[(at + 1) % Theme::ALL.len()];
+            let index = Theme::ALL.iter().position(|theme| *theme == model.skin.theme).unwrap_or_default();
+            model.skin.theme = Theme::ALL[(index + 1) % Theme::ALL.len()];
             model.notify(Tone::Plain, format!("theme {}", model.skin.theme.name()));
         }
     }
@@ -164,20 +172,20 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
 }
 
 /// Handles the actions that have a special meaning in a list. Returns false for any other action.
-fn in_list(model: &mut Model, list: &'static lists::declaration::List, action: Action) -> Result<bool, String> {
+fn handle_in_list(model: &mut Model, list: &'static lists::declaration::List, action: Action) -> Result<bool, String> {
     match action {
         Action::Mark => {
             targets::toggle_mark(model, list)?;
             rows::select(model, list, model.listed(list).cursor + 1);
         }
         Action::MarkAll => targets::mark_all(model, list)?,
-        Action::Details => rows::details(model, list),
-        Action::NextPane => rows::turn(model, list, 1),
-        Action::PreviousPane => rows::turn(model, list, -1),
+        Action::Details => rows::open_details(model, list),
+        Action::NextPane => rows::cycle_list(model, list, 1),
+        Action::PreviousPane => rows::cycle_list(model, list, -1),
         Action::Sort => {
             // Sort by the next column that has any values. After the last one, return to the original order.
             let (listed, from) = (model.listed(list), model.listing(list).sort.map_or(0, |column| column + 1));
-            let has_values = |at: &usize| listed.rows().any(|row| row.get(list.columns[*at].field).is_some());
+            let has_values = |index: &usize| listed.rows().any(|row| row.get(list.columns[*index].field).is_some());
             rows::sort(model, list, (from..list.columns.len()).find(has_values));
         }
         Action::Reverse => model.listing_mut(list).is_reversed ^= true,
@@ -187,7 +195,7 @@ fn in_list(model: &mut Model, list: &'static lists::declaration::List, action: A
 }
 
 /// Starts or stops recording.
-fn record(model: &mut Model) -> Result<Vec<Effect>, String> {
+fn toggle_recording(model: &mut Model) -> Result<Vec<Effect>, String> {
     if matches!(model.source, Source::Recording) {
         return Err("this is already a recording".into());
     }
@@ -199,13 +207,13 @@ fn record(model: &mut Model) -> Result<Vec<Effect>, String> {
 }
 
 /// Turns mouse capture on or off.
-fn mouse(model: &mut Model) -> Vec<Effect> {
+fn toggle_mouse(model: &mut Model) -> Vec<Effect> {
     model.mouse = !model.mouse;
-    let said = if model.mouse {
+    let notice = if model.mouse {
         "clicks select and the wheel scrolls; hold shift to select text"
     } else {
         "the terminal has the mouse again"
     };
-    model.notify(Tone::Plain, said);
+    model.notify(Tone::Plain, notice);
     vec![Effect::Mouse(model.mouse)]
 }

@@ -1,7 +1,7 @@
 //! Controls the clock of a slow-motion cluster. We follow the operator's keys, and slow down to leave time for reading
 //! each *caption*, the sentence below the cluster picture that explains what is happening.
 //!
-//! Keys only change the [`Mode`]. [`follow`] derives the speed from the mode, and sets or renews the nodes' clocks.
+//! Keys only change the [`Mode`]. [`sync_nodes`] derives the speed from the mode, and sets or renews the nodes' clocks.
 
 use raftdeck_shared::{ids::NodeId, wire::ClusterClock};
 use raftdeck_text::tone::Tone;
@@ -9,7 +9,7 @@ use raftdeck_text::tone::Tone;
 use crate::model::{
     Model,
     bindings::Direction,
-    clock::{Mode, Reading},
+    clock::{Mode, ShownCaption},
     msg::Effect,
     view::View,
 };
@@ -30,7 +30,7 @@ const SETTLING_MS: u64 = 300;
 
 /// A span of cluster time longer than any election timeout. It limits a step, and a caption not shown for this long
 /// counts as new again.
-pub(super) const QUIET_MS: u64 = 7_000;
+pub(super) const QUIET_PERIOD_MS: u64 = 7_000;
 
 /// How often we resend a speed other than normal. The setting expires on the nodes unless it is renewed.
 const RENEW_EVERY_MS: u64 = 500;
@@ -48,13 +48,13 @@ pub(crate) fn step(model: &mut Model, limit_ms: u64) {
 }
 
 /// Chooses the next slower or faster speed.
-pub(crate) fn change_speed(model: &mut Model, way: Direction) {
+pub(crate) fn change_speed(model: &mut Model, direction: Direction) {
     if model.clock.mode == Mode::Following {
         let is_stopped = model.is_time_stopped();
         take_over(model, if is_stopped { Mode::Stopped } else { Mode::Running });
     }
     let before = model.clock.speed_percent;
-    let next = match way {
+    let next = match direction {
         Direction::Back => SPEEDS.into_iter().rfind(|speed| *speed < before),
         Direction::Forward => SPEEDS.into_iter().find(|speed| *speed > before),
     };
@@ -86,36 +86,36 @@ pub(crate) fn drop_message(model: &mut Model) -> Result<Vec<Effect>, String> {
 }
 
 /// Handles a node's refusal of a clock setting: reports it, and stops trying to set the clock.
-pub(crate) fn refused(model: &mut Model, why: &str) {
+pub(crate) fn handle_refusal(model: &mut Model, why: &str) {
     model.clock.mode = Mode::Following;
     model.notify(Tone::Bad, format!("cannot set the clock: {why}"));
 }
 
 /// Returns an effect that sets the nodes' clocks, if the speed must change or the setting needs renewing.
-pub(crate) fn follow(model: &mut Model) -> Option<Effect> {
+pub(crate) fn sync_nodes(model: &mut Model) -> Option<Effect> {
     if !model.may_set_clock() {
         return None;
     }
     if is_set_by_other(model) {
         model.clock.mode = Mode::Following;
     }
-    watch_sentence(model);
+    track_caption(model);
     let speed_percent = wanted_speed(model)?;
     let is_renewal_due = speed_percent != NORMAL && model.now.run_ms >= model.clock.sent_run_ms + RENEW_EVERY_MS;
     if speed_percent == model.live.speed_percent() && !is_renewal_due {
         return None;
     }
-    Some(Effect::SetClock(set(model, speed_percent)))
+    Some(Effect::SetClock(new_setting(model, speed_percent)))
 }
 
 /// Returns the setting that restores normal speed when the console exits, if this console has changed the speed.
 pub(crate) fn release(model: &mut Model) -> Option<ClusterClock> {
-    let is_held = model.may_set_clock() && model.live.speed_percent() != NORMAL && !is_set_by_other(model);
-    is_held.then(|| set(model, NORMAL))
+    let owns_changed_speed = model.may_set_clock() && model.live.speed_percent() != NORMAL && !is_set_by_other(model);
+    owns_changed_speed.then(|| new_setting(model, NORMAL))
 }
 
 /// Creates a clock setting with the given speed, and records it as sent.
-fn set(model: &mut Model, speed_percent: u32) -> ClusterClock {
+fn new_setting(model: &mut Model, speed_percent: u32) -> ClusterClock {
     let setting = model.live.clock.newest().continued(model.now.unix_ms, speed_percent);
     // Apply the setting locally, so that the picture reacts to the key before the nodes confirm it.
     model.live.clock.learn(setting);
@@ -135,13 +135,13 @@ fn is_set_by_other(model: &Model) -> bool {
 /// Returns the speed that the clock should have now, or `None` if another console controls it.
 fn wanted_speed(model: &Model) -> Option<u32> {
     let chosen = model.clock.speed_percent;
-    Some(match (&model.clock.mode, &model.clock.reading) {
+    Some(match (&model.clock.mode, &model.clock.shown_caption) {
         (Mode::Following, _) => return None,
         (Mode::Stopped, _) => 0,
         (Mode::Skipping, _) => chosen.max(SKIPPING_SPEED),
         // The next caption is waiting, so stop time until the current one has been read.
-        (Mode::Running, Some(reading)) if reading.has_successor => 0,
-        (Mode::Running, Some(reading)) if reading.is_new && !is_read(model, reading) => {
+        (Mode::Running, Some(shown_caption)) if shown_caption.has_successor => 0,
+        (Mode::Running, Some(shown_caption)) if shown_caption.is_new && !is_read(model, shown_caption) => {
             // Slow down for reading, but never run faster than the chosen speed.
             chosen.min(chosen.max(NORMAL) / READING_SLOWDOWN)
         }
@@ -150,13 +150,13 @@ fn wanted_speed(model: &Model) -> Option<u32> {
 }
 
 /// Returns true if the caption has been shown long enough. Higher speeds allow proportionally less time.
-fn is_read(model: &Model, reading: &Reading) -> bool {
+fn is_read(model: &Model, shown_caption: &ShownCaption) -> bool {
     let needed_ms = READING_MS * u64::from(NORMAL) / u64::from(model.clock.speed_percent.max(NORMAL));
-    model.now.run_ms >= reading.since_run_ms + needed_ms
+    model.now.run_ms >= shown_caption.since_run_ms + needed_ms
 }
 
 /// Ends a step when the caption changes, and chooses which caption to show while time runs.
-fn watch_sentence(model: &mut Model) {
+fn track_caption(model: &mut Model) {
     let overview = model.live.overview();
     let caption = model.live.caption(&overview);
     let (_, text) = &caption;
@@ -166,29 +166,31 @@ fn watch_sentence(model: &mut Model) {
     {
         model.clock.mode = Mode::Stopped;
     }
-    model.clock.shown.retain(|_, shown_ms| cluster_ms.saturating_sub(*shown_ms) < QUIET_MS);
-    let has_picture = model.view == View::Cluster && model.is_stage() && !model.last_frame.cards.is_empty();
+    model.clock.recent_captions.retain(|_, shown_ms| cluster_ms.saturating_sub(*shown_ms) < QUIET_PERIOD_MS);
+    let has_picture = model.view == View::Cluster && model.is_picture_layout() && !model.last_frame.cards.is_empty();
     // Workers and other clients run in real time. Unless this is a demo, we therefore only slow the cluster down while
     // it has no leader and cannot serve them anyway.
     let may_slow_down = model.is_throwaway || overview.leader.is_none();
     if !has_picture || !may_slow_down || model.playback.is_some() || model.clock.mode != Mode::Running {
-        model.clock.shown.insert(text.clone(), cluster_ms);
-        model.clock.reading = None;
+        model.clock.recent_captions.insert(text.clone(), cluster_ms);
+        model.clock.shown_caption = None;
         return;
     }
-    let is_new = !model.clock.shown.contains_key(text);
+    let is_new = !model.clock.recent_captions.contains_key(text);
     // A caption that has only just appeared may still be corrected. After that, a new caption stays until it is read.
-    let reading = match model.clock.reading.take() {
-        Some(reading) if reading.caption == caption => Reading { has_successor: false, ..reading },
-        Some(reading) if reading.is_new && model.now.run_ms < reading.since_run_ms + SETTLING_MS => {
-            Reading { caption, ..reading }
+    let shown_caption = match model.clock.shown_caption.take() {
+        Some(shown_caption) if shown_caption.caption == caption => {
+            ShownCaption { has_successor: false, ..shown_caption }
+        }
+        Some(shown_caption) if shown_caption.is_new && model.now.run_ms < shown_caption.since_run_ms + SETTLING_MS => {
+            ShownCaption { caption, ..shown_caption }
         }
         // Keep an unread caption on screen, unless it is a repeat and the next caption is new.
-        Some(reading) if !is_read(model, &reading) && (reading.is_new || !is_new) => {
-            Reading { has_successor: is_new, ..reading }
+        Some(shown_caption) if !is_read(model, &shown_caption) && (shown_caption.is_new || !is_new) => {
+            ShownCaption { has_successor: is_new, ..shown_caption }
         }
-        _ => Reading { caption, since_run_ms: model.now.run_ms, is_new, has_successor: false },
+        _ => ShownCaption { caption, since_run_ms: model.now.run_ms, is_new, has_successor: false },
     };
-    model.clock.shown.insert(reading.caption.1.clone(), cluster_ms);
-    model.clock.reading = Some(reading);
+    model.clock.recent_captions.insert(shown_caption.caption.1.clone(), cluster_ms);
+    model.clock.shown_caption = Some(shown_caption);
 }

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The console's own commands, as (name, usage, description).
-pub(crate) const OWN: [(&str, &str, &str); 10] = [
+pub(crate) const CONSOLE_COMMANDS: [(&str, &str, &str); 10] = [
     ("node", "<NODE>", "put the cursor on a node"),
     ("log", "<NODE>", "show the details and the log of a node"),
     ("group", "<GROUP>", "select a Raft group"),
@@ -38,7 +38,7 @@ pub(crate) const OWN: [(&str, &str, &str); 10] = [
 /// Returns the usage of the command being typed, and the completions of its last word.
 pub(crate) fn hints(model: &Model, line: &str) -> Hints {
     let name = line.split(' ').next().unwrap_or_default();
-    let Some((_, takes, does)) = OWN.iter().find(|(own, ..)| *own == name) else {
+    let Some((_, usage, description)) = CONSOLE_COMMANDS.iter().find(|(own, ..)| *own == name) else {
         return completion::hints(&model.verbs, line, &|kind| model.names(kind));
     };
     let words = match name {
@@ -51,7 +51,7 @@ pub(crate) fn hints(model: &Model, line: &str) -> Hints {
         _ => Vec::new(),
     };
     Hints::offer(
-        vec![format!("{name} {takes}"), (*does).to_owned()],
+        vec![format!("{name} {usage}"), (*description).to_owned()],
         words.into_iter().map(|word| (word, String::new())),
         line,
     )
@@ -79,18 +79,18 @@ pub(crate) fn run(model: &mut Model, line: &str) -> Result<Vec<Effect>, String> 
         return Ok(Vec::new());
     }
     match words[..] {
-        ["node", word] => model.cursor = node(model, word)?.0,
+        ["node", word] => model.cursor = find_node(model, word)?.0,
         ["log", word] => {
-            model.cursor = node(model, word)?.0;
-            navigation::go(model, View::Log);
+            model.cursor = find_node(model, word)?.0;
+            navigation::open_view(model, View::Log);
         }
         ["job", word] => {
             let id: u64 = word.parse().map_err(|_| format!("{word:?} is not a job id"))?;
             rows::open_page(model, &lists::jobs::LIST, id.to_string());
         }
         ["group", word] => groups::select_named(model, word)?,
-        ["at", word] => at(model, word)?,
-        ["until", word] => until(model, word)?,
+        ["at", word] => seek_to_time(model, word)?,
+        ["until", word] => run_until(model, word)?,
         ["sort", word] => sort(model, word)?,
         ["theme", word] => {
             model.skin.theme = Theme::parse(word)?;
@@ -107,12 +107,12 @@ pub(crate) fn run(model: &mut Model, line: &str) -> Result<Vec<Effect>, String> 
         _ => {
             // Explain a console command with the wrong arguments, and pass anything else to the CLI's parser. `job`
             // with several arguments also goes to that parser.
-            return match OWN.iter().find(|(own, ..)| *own == name && (name != "job" || rest.is_empty())) {
-                Some((_, takes, _)) => Err(format!("{name} needs an argument: {takes}")),
+            return match CONSOLE_COMMANDS.iter().find(|(own, ..)| *own == name && (name != "job" || rest.is_empty())) {
+                Some((_, usage, _)) => Err(format!("{name} needs an argument: {usage}")),
                 None if model.verbs.find([name]).is_none() && model.keys.named(name).is_some() => {
                     Err(format!("{name} takes no argument"))
                 }
-                None => commands::ask_words(model, &words),
+                None => commands::confirm_or_start_words(model, &words),
             };
         }
     }
@@ -131,17 +131,18 @@ fn sort(model: &mut Model, word: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn node(model: &Model, word: &str) -> Result<Slot, String> {
+fn find_node(model: &Model, word: &str) -> Result<Slot, String> {
     let known = || model.live.nodes.iter().map(|n| n.name.as_str()).collect::<Vec<_>>().join(", ");
     model.live.called(word).ok_or_else(|| format!("no node {word:?}: the cluster has {}", known()))
 }
 
 /// Seeks to a time of day. In a simulation, the time counts from its start.
-fn at(model: &mut Model, word: &str) -> Result<(), String> {
-    let ms = of_day_ms(word).ok_or_else(|| format!("{word:?} is not a time: expected 12:04:21 or 12:04:21.4"))?;
+fn seek_to_time(model: &mut Model, word: &str) -> Result<(), String> {
+    let ms =
+        parse_time_of_day(word).ok_or_else(|| format!("{word:?} is not a time: expected 12:04:21 or 12:04:21.4"))?;
     if matches!(model.source, Source::Simulation(_)) {
-        playback::hold(model);
-        playback::to(model, ms);
+        playback::pause(model);
+        playback::seek(model, ms);
         return Ok(());
     }
     let zone = model.skin.zone;
@@ -149,7 +150,7 @@ fn at(model: &mut Model, word: &str) -> Result<(), String> {
     let ms = (ms.cast_signed() - zone.offset_ms(model.shown().now.unix_ms)).rem_euclid(86_400_000).cast_unsigned();
     match (model.history.run_ms_of_day(ms), model.history.span()) {
         (Some(run_ms), _) => {
-            playback::to(model, run_ms);
+            playback::seek(model, run_ms);
             Ok(())
         }
         (None, Some((first, last))) => {
@@ -162,12 +163,12 @@ fn at(model: &mut Model, word: &str) -> Result<(), String> {
 }
 
 /// Parses `12:04:21.4` to milliseconds since midnight.
-fn of_day_ms(text: &str) -> Option<u64> {
+fn parse_time_of_day(text: &str) -> Option<u64> {
     values::moment_ms(&format!("1970-01-01T{text}Z")).ok()
 }
 
 /// Seeks to the next event of the named kind. A simulation runs until one occurs, and also accepts `end` or a time.
-fn until(model: &mut Model, word: &str) -> Result<(), String> {
+fn run_until(model: &mut Model, word: &str) -> Result<(), String> {
     if let Some(stop) = Stop::NAMED.into_iter().find(|stop| stop.name == word) {
         playback::jump(model, Direction::Forward, stop);
         return Ok(());
@@ -183,8 +184,8 @@ fn until(model: &mut Model, word: &str) -> Result<(), String> {
     // A number without a unit means seconds.
     let time = values::duration(word).or_else(|_| values::duration(&format!("{word}s")));
     let time = time.map_err(|_| format!("{word:?} is unknown: expected {known}, end, or a time such as 12.5s"))?;
-    playback::hold(model);
-    playback::to(model, values::ms(time));
+    playback::pause(model);
+    playback::seek(model, values::ms(time));
     Ok(())
 }
 
@@ -194,10 +195,10 @@ mod tests {
 
     #[test]
     fn times_of_day_are_parsed() {
-        assert_eq!(of_day_ms("12:04:21.4"), Some(43_461_400));
-        assert_eq!(of_day_ms("00:00:01"), Some(1000));
+        assert_eq!(parse_time_of_day("12:04:21.4"), Some(43_461_400));
+        assert_eq!(parse_time_of_day("00:00:01"), Some(1000));
         for text in ["", "12", "24:00:00", "1:2:3.4567", "1:60:0", "a:b:c", "1:2:3."] {
-            assert_eq!(of_day_ms(text), None, "{text:?}");
+            assert_eq!(parse_time_of_day(text), None, "{text:?}");
         }
     }
 }

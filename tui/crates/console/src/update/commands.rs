@@ -27,12 +27,12 @@ use crate::{
     lists::{
         self,
         commands::Output,
-        declaration::{FormSpec, Word},
+        declaration::{FieldKind, FormSpec},
     },
     model::{
         Button, Confirm, Dialog, Model, Pending, Source,
         form::{self, Form},
-        msg::{ActId, Effect},
+        msg::{CommandId, Effect},
         view::View,
     },
 };
@@ -48,13 +48,13 @@ const MESSAGE_BYTES_MAX: usize = 200;
 const FORM_RETURN_TIMEOUT_MS: u64 = 2_000;
 
 /// Returns the console's current snapshot of the cluster.
-pub(crate) fn cluster(model: &Model) -> Snapshot {
+pub(crate) fn snapshot(model: &Model) -> Snapshot {
     Snapshot { is_local: model.is_local, ..Snapshot::clone(model.live.snapshot()) }
 }
 
 /// Returns what a command would do now, or why it would now be refused.
 pub(crate) fn preview(model: &Model, command: &Command) -> Result<Option<Preview>, String> {
-    command.preview(&cluster(model)).map_err(|failure| failure.message().to_owned())
+    command.preview(&snapshot(model)).map_err(|failure| failure.message().to_owned())
 }
 
 /// Checks a command and pins down its meaning: which node `leader` refers to, and whether it must be forced.
@@ -104,75 +104,79 @@ fn needs_confirmation(model: &Model, command: &Command, cluster: &Snapshot) -> b
 
 /// Asks the operator to confirm commands of one kind, or runs them immediately if none needs confirmation. Fails if any
 /// of them would be refused.
-pub(crate) fn ask(model: &mut Model, all: Vec<Command>, form: Option<Form>) -> Result<Vec<Effect>, String> {
-    let cluster = cluster(model);
+pub(crate) fn confirm_or_start(
+    model: &mut Model,
+    commands: Vec<Command>,
+    form: Option<Form>,
+) -> Result<Vec<Effect>, String> {
+    let cluster = snapshot(model);
     let prepared: Result<Vec<Command>, Failure> =
-        all.into_iter().map(|command| prepare(model, &cluster, command)).collect();
-    let all = prepared.map_err(|failure| failure.message().to_owned())?;
-    if !all.iter().any(|command| needs_confirmation(model, command, &cluster)) {
-        return Ok(start(model, all, form.as_ref()));
+        commands.into_iter().map(|command| prepare(model, &cluster, command)).collect();
+    let commands = prepared.map_err(|failure| failure.message().to_owned())?;
+    if !commands.iter().any(|command| needs_confirmation(model, command, &cluster)) {
+        return Ok(start(model, commands, form.as_ref()));
     }
-    Ok(open_confirmation(model, all, form))
+    Ok(open_confirmation(model, commands, form))
 }
 
 /// Asks the operator to confirm a problem's remedy. They did not type the command, so we ask even if it is harmless.
-pub(crate) fn ask_about_remedy(model: &mut Model, words: &[String]) -> Result<Vec<Effect>, String> {
+pub(crate) fn confirm_remedy(model: &mut Model, words: &[String]) -> Result<Vec<Effect>, String> {
     let command = model.verbs.parse(&Vec::from_iter(words.iter().map(String::as_str)))?;
-    let command = prepare(model, &cluster(model), command).map_err(|failure| failure.message().to_owned())?;
+    let command = prepare(model, &snapshot(model), command).map_err(|failure| failure.message().to_owned())?;
     Ok(open_confirmation(model, vec![command], None))
 }
 
 /// Opens the confirmation dialog, and starts binding the commands if they need it. `all` must not be empty.
 fn open_confirmation(model: &mut Model, mut all: Vec<Command>, form: Option<Form>) -> Vec<Effect> {
-    let reads_first = all.iter().any(Command::lacks_facts);
-    let binding = reads_first.then(|| model.next_act());
-    let effects = Vec::from_iter(binding.map(|act| Effect::Bind { act, commands: all.clone() }));
+    let needs_lookup = all.iter().any(Command::lacks_facts);
+    let lookup = needs_lookup.then(|| model.next_command_id());
+    let effects = Vec::from_iter(lookup.map(|command_id| Effect::Bind { command_id, commands: all.clone() }));
     let command = all.remove(0);
     let confirm =
-        Confirm { command, more: all, binding, form, button: Button::Cancel, typed: Default::default(), top: 0 };
+        Confirm { command, more: all, lookup, form, button: Button::Cancel, typed: Default::default(), top: 0 };
     model.dialog = Some(Dialog::Confirm(Box::new(confirm)));
     effects
 }
 
 /// Returns the read that the open confirmation is waiting for, if any.
-pub(crate) fn binding(model: &Model) -> Option<ActId> {
+pub(crate) fn pending_lookup(model: &Model) -> Option<CommandId> {
     match &model.dialog {
-        Some(Dialog::Confirm(confirm)) => confirm.binding,
+        Some(Dialog::Confirm(confirm)) => confirm.lookup,
         _ => None,
     }
 }
 
 /// Puts the bound commands into the open confirmation, or closes it and shows the error. Ignores a reply that belongs
 /// to an earlier confirmation.
-pub(crate) fn bound(model: &mut Model, act: ActId, bound: Result<Vec<Command>, String>) {
-    let cluster = cluster(model);
+pub(crate) fn handle_lookup(model: &mut Model, command_id: CommandId, bound: Result<Vec<Command>, String>) {
+    let cluster = snapshot(model);
     let Some(Dialog::Confirm(confirm)) = &mut model.dialog else { return };
-    if confirm.binding != Some(act) {
+    if confirm.lookup != Some(command_id) {
         return;
     }
     let check = |command| check_plan(command, &cluster).map_err(|failure| failure.message().to_owned());
-    let checked: Result<Vec<Command>, String> = bound.and_then(|all| all.into_iter().map(check).collect());
+    let checked: Result<Vec<Command>, String> = bound.and_then(|commands| commands.into_iter().map(check).collect());
     match checked {
-        Ok(mut all) => {
-            confirm.command = all.remove(0);
-            confirm.more = all;
-            confirm.binding = None;
+        Ok(mut commands) => {
+            confirm.command = commands.remove(0);
+            confirm.more = commands;
+            confirm.lookup = None;
         }
         Err(why) => {
-            model.dialog = confirm.form.take().map(|form| Dialog::Form(Form { wrong: clean(&why), ..form }));
+            model.dialog = confirm.form.take().map(|form| Dialog::Form(Form { error: clean(&why), ..form }));
             model.notify(Tone::Warn, clean(&why));
         }
     }
 }
 
-/// Parses the words of a command line and passes the command to [`ask`].
-pub(crate) fn ask_words(model: &mut Model, words: &[&str]) -> Result<Vec<Effect>, String> {
-    ask(model, vec![model.verbs.parse(words)?], None)
+/// Parses the words of a command line and passes the command to [`confirm_or_start`].
+pub(crate) fn confirm_or_start_words(model: &mut Model, words: &[&str]) -> Result<Vec<Effect>, String> {
+    confirm_or_start(model, vec![model.verbs.parse(words)?], None)
 }
 
 /// Starts the commands, and returns the effects that run them. `form` is reopened if a command fails.
-pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -> Vec<Effect> {
-    let cluster = cluster(model);
+pub(crate) fn start(model: &mut Model, commands: Vec<Command>, form: Option<&Form>) -> Vec<Effect> {
+    let cluster = snapshot(model);
     let start = |command: Command| {
         // Record a change in the history, so that it appears among the events. A private title is reduced to the verb.
         if let Impact::Changes(action) = command.verb.impact
@@ -184,7 +188,7 @@ pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -
                 model.killed.extend(title.split([' ', ',']).filter_map(|word| model.live.called(word)));
             }
         }
-        model.same_as = command.bound_line(&cluster, &model.flags);
+        model.shell_command = command.bound_line(&cluster, &model.flags);
         let pending = Pending {
             title: clean(&command.title()),
             is_private: command.has_private_title(),
@@ -192,19 +196,19 @@ pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -
             begun_run_ms: model.now.run_ms,
             form: form.cloned(),
         };
-        let act = begin(model, pending, shell_line(command.words()));
+        let command_id = register(model, pending, shell_line(command.words()));
         if command.changes_cluster()
             && let Some(lesson) = &mut model.lesson
         {
             lesson.reader_has_changed_cluster();
         }
         if command.verb.name == "submit" {
-            model.add_fact(Fact::Submit(act.0, Step::Began));
+            model.add_fact(Fact::Submit(command_id.0, Step::Began));
         }
         // Fill in the command's entry in the `:commands` list.
-        let same_as = model.same_as.clone();
-        if let Some(output) = output(model, act) {
-            output.same_as = Some(same_as);
+        let shell_command = model.shell_command.clone();
+        if let Some(output) = output_mut(model, command_id) {
+            output.shell_command = Some(shell_command);
             output.title = command.title();
             output.is_change = command.changes_cluster();
             if let Ok(Some(preview)) = command.preview(&cluster)
@@ -215,53 +219,56 @@ pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -
         }
         // Output that is more than a short message gets its own page.
         if command.shown() != Shown::Message {
-            rows::open_page(model, &lists::commands::LIST, act.0.to_string());
+            rows::open_page(model, &lists::commands::LIST, command_id.0.to_string());
         }
-        Effect::Run { act, command: Box::new(command) }
+        Effect::Run { command_id, command: Box::new(command) }
     };
-    all.into_iter().map(start).collect()
+    commands.into_iter().map(start).collect()
 }
 
 /// Registers a running command and creates its output entry. Evicts the oldest finished outputs if there are too many.
-fn begin(model: &mut Model, pending: Pending, line: String) -> ActId {
-    let act = model.begin(pending);
+fn register(model: &mut Model, pending: Pending, line: String) -> CommandId {
+    let command_id = model.begin(pending);
     let bytes = |outputs: &[Output]| outputs.iter().flat_map(|output| &*output.lines).map(String::len).sum::<usize>();
     while (model.outputs.len() > OUTPUTS_MAX || bytes(&model.outputs) > OUTPUT_BYTES_MAX)
         && let Some(oldest) = model.outputs.iter().position(|output| output.ended.is_some())
     {
         model.outputs.remove(oldest);
     }
-    model.outputs.push(Output { act: act.0, line, at_ms: model.now.unix_ms, ..Output::default() });
-    act
+    model.outputs.push(Output { command_id: command_id.0, line, at_ms: model.now.unix_ms, ..Output::default() });
+    command_id
 }
 
 /// Shows `text` on a page, as if the command `line` had printed it.
 pub(crate) fn show_text(model: &mut Model, line: String, text: String) {
-    let act = begin(model, Pending::default(), line);
-    rows::open_page(model, &lists::commands::LIST, act.0.to_string());
-    done(model, act, Ok(text));
+    let command_id = register(model, Pending::default(), line);
+    rows::open_page(model, &lists::commands::LIST, command_id.0.to_string());
+    handle_done(model, command_id, Ok(text));
 }
 
-pub(crate) fn output(model: &mut Model, act: ActId) -> Option<&mut Output> {
-    model.outputs.iter_mut().find(|output| output.act == act.0)
+pub(crate) fn output_mut(model: &mut Model, command_id: CommandId) -> Option<&mut Output> {
+    model.outputs.iter_mut().find(|output| output.command_id == command_id.0)
 }
 
 /// Handles a finished command. If it failed promptly, its form reopens. Otherwise we keep the form until the operator
 /// opens it again.
-pub(crate) fn done(model: &mut Model, act: ActId, outcome: Result<String, String>) {
-    let Pending { title, is_private, verb, begun_run_ms, form } = model.pending.remove(&act.0).unwrap_or_default();
+pub(crate) fn handle_done(model: &mut Model, command_id: CommandId, outcome: Result<String, String>) {
+    let Pending { title, is_private, verb, begun_run_ms, form } =
+        model.pending.remove(&command_id.0).unwrap_or_default();
     let is_submit = verb.is_some_and(|verb| verb.name == "submit");
     if is_submit {
-        model.add_fact(Fact::Submit(act.0, Step::Left));
+        model.add_fact(Fact::Submit(command_id.0, Step::Left));
     }
     // In the picture, the line below the logs already says why a job was not accepted. Do not cover that line.
-    let is_told =
-        model.view == View::Cluster && model.is_stage() && model.lesson.is_none() && model.live.followed.has(act.0);
-    let is_prompt = model.now.run_ms.saturating_sub(begun_run_ms) <= FORM_RETURN_TIMEOUT_MS;
-    let is_shown =
-        model.list() == Some(&lists::commands::LIST) && model.row().is_some_and(|row| row.id == act.0.to_string());
+    let is_explained_in_picture = model.view == View::Cluster
+        && model.is_picture_layout()
+        && model.lesson.is_none()
+        && model.live.followed.has(command_id.0);
+    let is_recent = model.now.run_ms.saturating_sub(begun_run_ms) <= FORM_RETURN_TIMEOUT_MS;
+    let is_shown = model.list() == Some(&lists::commands::LIST)
+        && model.row().is_some_and(|row| row.id == command_id.0.to_string());
     let mut text = outcome.clone().unwrap_or_default();
-    if let Some(output) = output(model, act) {
+    if let Some(output) = output_mut(model, command_id) {
         output.add(text.as_bytes());
         output.progress.clear();
         output.ended = Some(outcome.clone().map(drop));
@@ -280,41 +287,41 @@ pub(crate) fn done(model: &mut Model, act: ActId, outcome: Result<String, String
         Ok(_) => model.notify(Tone::Good, clean(&text)),
         Err(why) => {
             let failed = clean(&format!("{title} failed: {why}"));
-            if !is_shown && !is_told {
+            if !is_shown && !is_explained_in_picture {
                 model.notify(Tone::Bad, failed.clone());
             }
             let failed = verb.filter(|_| is_private).map_or(failed, |verb| format!("{} failed", verb.name));
             model.add_fact(if is_submit { Fact::Refused(failed) } else { Fact::Own(Tone::Bad, failed) });
-            match form.map(|form| Form { wrong: clean(&why), ..form }) {
-                Some(form) if model.dialog.is_none() && is_prompt && !is_told => {
+            match form.map(|form| Form { error: clean(&why), ..form }) {
+                Some(form) if model.dialog.is_none() && is_recent && !is_explained_in_picture => {
                     model.dialog = Some(Dialog::Form(form));
                 }
-                form => model.refused = form.or(model.refused.take()),
+                form => model.refused_form = form.or(model.refused_form.take()),
             }
         }
     }
 }
 
 /// Returns the effect that stops a running command. Fails if the command has ended or must not be interrupted.
-pub(crate) fn stop(model: &Model, act: ActId) -> Result<Effect, String> {
-    match model.pending.get(&act.0).and_then(|pending| pending.verb).ok_or("it has ended")? {
+pub(crate) fn stop(model: &Model, command_id: CommandId) -> Result<Effect, String> {
+    match model.pending.get(&command_id.0).and_then(|pending| pending.verb).ok_or("it has ended")? {
         verb if verb.runs == Runs::Uninterrupted => Err(format!("{} cannot be stopped: it ends by itself", verb.name)),
-        _ => Ok(Effect::Stop(act)),
+        _ => Ok(Effect::Stop(command_id)),
     }
 }
 
 /// Returns the command on the open page, if it only streams output until it is stopped. We stop such a command when the
 /// operator leaves the page.
-pub(crate) fn followed(model: &Model) -> Option<ActId> {
+pub(crate) fn streaming_command(model: &Model) -> Option<CommandId> {
     let page =
         model.browse.page.as_ref().filter(|page| model.view == View::Page && *page.list == lists::commands::LIST);
-    let act = page?.id.parse().ok()?;
-    (model.pending.get(&act)?.verb?.shown == Shown::Followed).then_some(ActId(act))
+    let command_id = page?.id.parse().ok()?;
+    (model.pending.get(&command_id)?.verb?.shown == Shown::Followed).then_some(CommandId(command_id))
 }
 
 /// Returns the effects on success. On failure, shows the error as a warning and returns no effects.
-pub(crate) fn or_notify(model: &mut Model, asked: Result<Vec<Effect>, String>) -> Vec<Effect> {
-    asked.unwrap_or_else(|why| {
+pub(crate) fn effects_or_warn(model: &mut Model, result: Result<Vec<Effect>, String>) -> Vec<Effect> {
+    result.unwrap_or_else(|why| {
         model.notify(Tone::Warn, why);
         Vec::new()
     })
@@ -332,15 +339,15 @@ pub(crate) fn check_live(model: &Model, name: &str) -> Result<(), String> {
     }
 }
 
-/// Builds the operation's commands for the target rows and passes them to [`ask`].
+/// Builds the operation's commands for the target rows and passes them to [`confirm_or_start`].
 pub(crate) fn apply(model: &mut Model, operation: Operation) -> Result<Vec<Effect>, String> {
-    let commands = operation.commands(&targets::rows(model)?, &model.verbs, &cluster(model));
+    let commands = operation.commands(&targets::rows(model)?, &model.verbs, &snapshot(model));
     let commands = commands.map_err(|failure| failure.message().to_owned())?;
-    ask(model, commands, None)
+    confirm_or_start(model, commands, None)
 }
 
 /// Shows or closes the terminal tab in which the selected node runs.
-pub(crate) fn tab(model: &mut Model, close: bool) -> Result<Vec<Effect>, String> {
+pub(crate) fn terminal_tab(model: &mut Model, close: bool) -> Result<Vec<Effect>, String> {
     let node = *only("a tab", &targets::nodes(model))?;
     let name = node.name.clone();
     if !model.is_local {
@@ -350,11 +357,11 @@ pub(crate) fn tab(model: &mut Model, close: bool) -> Result<Vec<Effect>, String>
         return Err(format!("{name} is running; kill it first"));
     }
     let node = node.id.ok_or_else(|| format!("the id of {name} is not known yet"))?;
-    let act = model.begin(Pending {
+    let command_id = model.begin(Pending {
         title: format!("{} the tab of {name}", if close { "close" } else { "show" }),
         ..Pending::default()
     });
-    Ok(vec![Effect::Tab { act, node, close }])
+    Ok(vec![Effect::Tab { command_id, node, close }])
 }
 
 /// Opens a form prefilled with the marked nodes and the `given` values, or restores the form if it was just refused.
@@ -364,9 +371,9 @@ pub(crate) fn open_form(
     given: impl Fn(&str) -> Option<String>,
 ) -> Result<(), String> {
     // Only fault commands have a duration, so this identifies them.
-    let lasts = form::parser(&model.verbs, spec).get_arguments().any(|option| option.get_id() == "lasts");
+    let is_fault_form = form::parser(&model.verbs, spec).get_arguments().any(|option| option.get_id() == "lasts");
     let live: Vec<_> = model.live.nodes.iter().filter(|node| node.live()).collect();
-    if lasts && live.iter().all(|node| node.last_status().is_some_and(|status| !status.faults_enabled)) {
+    if is_fault_form && live.iter().all(|node| node.last_status().is_some_and(|status| !status.faults_enabled)) {
         return Err(match live.is_empty() {
             true => "no node is reachable".into(),
             false => "fault injection is off; set enable_faults = true in cluster.toml and restart the nodes".into(),
@@ -374,17 +381,17 @@ pub(crate) fn open_form(
     }
     let chosen = Vec::from_iter(targets::nodes(model).iter().map(|node| node.name.clone()));
     // Refuse if more nodes are marked than the form has node fields.
-    let places = spec.words.iter().filter(|(_, word)| matches!(word, Word::Node(_))).count();
-    if places > 0 && chosen.len() > places {
+    let node_fields = spec.words.iter().filter(|(_, word)| matches!(word, FieldKind::Node(_))).count();
+    if node_fields > 0 && chosen.len() > node_fields {
         return Err(format!(
             "{} takes {}, and {} are marked (esc removes the marks)",
             spec.verb(),
-            count(places, "node"),
+            count(node_fields, "node"),
             chosen.len()
         ));
     }
     // Forms for edits and faults are always built afresh, because their values depend on the current selection.
-    let refused = model.refused.take_if(|form| form.spec == spec && !spec.edits && !lasts);
+    let refused = model.refused_form.take_if(|form| form.spec == spec && !spec.edits && !is_fault_form);
     let form = refused.unwrap_or_else(|| Form::new(spec, &model.verbs, (&model.names("node"), &chosen), given));
     model.dialog = Some(Dialog::Form(form));
     Ok(())
@@ -393,18 +400,18 @@ pub(crate) fn open_form(
 /// Submits a sample job. In the picture, it goes to the selected node.
 pub(crate) fn submit_sample(model: &mut Model) -> Result<Vec<Effect>, String> {
     const SAMPLE: [&str; 3] = ["submit", "echo", "hello"];
-    if model.view == View::Cluster && model.is_stage() {
+    if model.view == View::Cluster && model.is_picture_layout() {
         let node = only("submit", &targets::nodes(model))?.name.clone();
-        return ask_words(model, &[&SAMPLE[..], &["--node", &node]].concat());
+        return confirm_or_start_words(model, &[&SAMPLE[..], &["--node", &node]].concat());
     }
-    ask_words(model, &SAMPLE)
+    confirm_or_start_words(model, &SAMPLE)
 }
 
 /// Opens the submit form for the selected node. Enter alone submits a default job that any cluster can run.
 pub(crate) fn open_submit_to_node(model: &mut Model) -> Result<(), String> {
     let node = only("submit", &targets::nodes(model))?.name.clone();
     // If the last submit was refused, keep what the operator typed, except for the node.
-    let refused = model.refused.take_if(|form| *form.spec == form::SUBMIT);
+    let refused = model.refused_form.take_if(|form| *form.spec == form::SUBMIT);
     let typed = |field: &str| {
         let entry = refused.as_ref()?.entries.iter().find(|entry| entry.label.replace(' ', "-") == field)?;
         Some(entry.value())

@@ -13,37 +13,37 @@ use crate::{
 const BYTES_MAX: usize = 74_994;
 
 pub(crate) fn copy(model: &mut Model) -> Result<Vec<Effect>, String> {
-    let text = text(model).filter(|text| !text.is_empty()).ok_or("nothing to copy here")?;
+    let text = text_to_copy(model).filter(|text| !text.is_empty()).ok_or("nothing to copy here")?;
     if text.len() > BYTES_MAX {
         return Err(format!("this has {} bytes, and terminals copy {BYTES_MAX}: use the command line", text.len()));
     }
     // A page may hold a secret, so show only its size.
-    let said = if model.view == View::Page { format!("{} bytes", text.len()) } else { clean(&text) };
-    model.notify(Tone::Good, format!("copied: {said}"));
+    let notice = if model.view == View::Page { format!("{} bytes", text.len()) } else { clean(&text) };
+    model.notify(Tone::Good, format!("copied: {notice}"));
     Ok(vec![Effect::Copy(text)])
 }
 
 /// Returns the text to copy, which depends on what is on screen.
-fn text(model: &Model) -> Option<String> {
+fn text_to_copy(model: &Model) -> Option<String> {
     let log = &model.browse.log;
     match (&model.dialog, model.view) {
         (Some(Dialog::Confirm(confirm)), _) => {
-            let cluster = commands::cluster(model);
+            let cluster = commands::snapshot(model);
             let all = [&confirm.command].into_iter().chain(&confirm.more);
             Some(Vec::from_iter(all.map(|command| command.bound_line(&cluster, &model.flags))).join("; "))
         }
         _ if model.list().is_some() => {
-            Some(Vec::from_iter(targets::rows(model).ok()?.iter().map(|row| of_row(model, row))).join("\n"))
+            Some(Vec::from_iter(targets::rows(model).ok()?.iter().map(|row| row_text(model, row))).join("\n"))
         }
-        (_, View::Log) => log.held.and_then(|at| log.lines.get(at).cloned()),
-        _ if !model.same_as.is_empty() => Some(model.same_as.clone()),
+        (_, View::Log) => log.selected_line.and_then(|index| log.lines.get(index).cloned()),
+        _ if !model.shell_command.is_empty() => Some(model.shell_command.clone()),
         _ => model.shown().node(Slot(model.cursor)).map(|node| format!("{} {}", node.name, node.api)),
     }
 }
 
 /// Returns the text to copy for a row. On a details page, that is the row's content or output. In a list, it is the
 /// row's `copy` text or its command. If the row has none of these, we copy all its fields.
-fn of_row(model: &Model, row: &Row) -> String {
+fn row_text(model: &Model, row: &Row) -> String {
     let lines = |value: &Value| value.whole(model.skin.zone, model.shown().now.unix_ms).join("\n");
     let fields = |between| {
         Vec::from_iter(row.fields.iter().map(|(name, value, _)| format!("{name}: {}", lines(value)))).join(between)

@@ -54,41 +54,41 @@ pub(crate) fn paste(model: &mut Model, text: &str) {
         return model.notify(Tone::Warn, format!("the pasted text has {} bytes, the limit is {BYTES_MAX}", text.len()));
     }
     // Terminals send the line breaks of a paste as carriage returns.
-    let whole = text.replace("\r\n", "\n").replace('\r', "\n");
-    let text = whole.trim_end_matches('\n');
+    let pasted = text.replace("\r\n", "\n").replace('\r', "\n");
+    let text = pasted.trim_end_matches('\n');
     let has_lines = text.contains('\n');
     // A payload or value keeps its line breaks. Only a single line loses its trailing newline.
     if let Some(Dialog::Form(form)) = &mut model.dialog
-        && form.entries[form.at].is_verbatim
+        && form.entries[form.focused].is_verbatim
     {
-        let field = &mut form.entries[form.at].text;
-        let bytes = field.text().len() + whole.len();
+        let field = &mut form.entries[form.focused].text;
+        let bytes = field.text().len() + pasted.len();
         if bytes > BYTES_MAX {
             return model.notify(Tone::Warn, format!("the field would have {bytes} bytes, the limit is {BYTES_MAX}"));
         }
-        return field.insert_verbatim(if has_lines { &whole } else { text });
+        return field.insert_verbatim(if has_lines { &pasted } else { text });
     }
     if has_lines && model.dialog.is_some() {
         model.notify(Tone::Warn, "the pasted lines were joined by spaces");
     }
     match &mut model.dialog {
-        Some(Dialog::Confirm(confirm)) if confirm.binding.is_some() => {}
+        Some(Dialog::Confirm(confirm)) if confirm.lookup.is_some() => {}
         Some(Dialog::Confirm(confirm)) => confirm.typed.insert(text),
-        Some(Dialog::Form(form)) if !form.entries[form.at].is_flag => form.entries[form.at].text.insert(text),
+        Some(Dialog::Form(form)) if !form.entries[form.focused].is_flag => form.entries[form.focused].text.insert(text),
         Some(Dialog::Palette(palette)) => palette.field.insert(text),
         Some(Dialog::Filter(field)) => {
             field.insert(text);
             let typed = field.text();
-            filtered(model, &typed);
+            apply_typed_filter(model, &typed);
         }
         Some(Dialog::Form(_) | Dialog::Leaving(_)) | None => {}
     }
 }
 
 /// Puts the text from the external editor into the form's focused field.
-pub(crate) fn edited(model: &mut Model, text: &str) {
+pub(crate) fn set_edited_text(model: &mut Model, text: &str) {
     if let Some(Dialog::Form(form)) = &mut model.dialog {
-        form.entries[form.at].text = Field::new(text);
+        form.entries[form.focused].text = Field::new(text);
     }
 }
 
@@ -98,14 +98,14 @@ fn filter_key(model: &mut Model, mut field: Field, key: &KeyEvent) {
         return;
     }
     if field.key(key) {
-        filtered(model, &field.text());
+        apply_typed_filter(model, &field.text());
     }
     model.dialog = Some(Dialog::Filter(field));
 }
 
 /// Applies the typed filter. If the text is invalid, the previous filter stays active and the prompt shows the error.
-fn filtered(model: &mut Model, text: &str) {
-    if !Filter::is_unfinished(text, &model.filtered().unwrap_or_default().1) {
+fn apply_typed_filter(model: &mut Model, text: &str) {
+    if !Filter::is_unfinished(text, &model.filter_target().unwrap_or_default().1) {
         let _ = navigation::set_filter(model, text);
     }
 }
@@ -114,20 +114,20 @@ fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<E
     // Check the command again, since the cluster may have changed while the dialog was open.
     let needs_phrase = match commands::preview(model, &confirm.command) {
         Ok(preview) => preview.as_ref().is_some_and(Preview::needs_phrase),
-        Err(why) => return commands::or_notify(model, Err(format!("nothing was done: {why}"))),
+        Err(why) => return commands::effects_or_warn(model, Err(format!("nothing was done: {why}"))),
     };
     match key.code {
-        KeyCode::Char('n') if !needs_phrase => return cancelled(model),
+        KeyCode::Char('n') if !needs_phrase => return cancel(model),
         // We are still looking up what the command would affect, so the operator can only cancel.
-        _ if confirm.binding.is_some() => {}
-        KeyCode::Char('y') if !needs_phrase => return confirmed(model, confirm),
+        _ if confirm.lookup.is_some() => {}
+        KeyCode::Char('y') if !needs_phrase => return accept(model, confirm),
         KeyCode::Char('c') if !needs_phrase => {
             model.dialog = Some(Dialog::Confirm(Box::new(confirm)));
             return copy::copy(model).unwrap_or_default();
         }
-        KeyCode::Enter => match confirm.chosen(needs_phrase) {
-            Some(Button::Go) => return confirmed(model, confirm),
-            Some(Button::Cancel) => return cancelled(model),
+        KeyCode::Enter => match confirm.focused_button(needs_phrase) {
+            Some(Button::Confirm) => return accept(model, confirm),
+            Some(Button::Cancel) => return cancel(model),
             None => {}
         },
         KeyCode::PageUp => confirm.top = confirm.top.saturating_sub(SCROLL_LINES),
@@ -137,8 +137,8 @@ fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<E
         KeyCode::Up | KeyCode::Down => {
             if let Some(duration) = confirm.command.duration() {
                 let mut durations = DURATIONS_S.into_iter().map(Duration::from_secs);
-                let longer = durations.clone().find(|one| *one > duration);
-                let shorter = durations.rfind(|one| *one < duration);
+                let longer = durations.clone().find(|candidate| *candidate > duration);
+                let shorter = durations.rfind(|candidate| *candidate < duration);
                 let chosen = if key.code == KeyCode::Up { longer } else { shorter };
                 confirm.command.set_duration(chosen.unwrap_or(duration));
             }
@@ -148,8 +148,8 @@ fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<E
         }
         KeyCode::Tab | KeyCode::BackTab | KeyCode::Left | KeyCode::Right => {
             confirm.button = match confirm.button {
-                Button::Cancel => Button::Go,
-                Button::Go => Button::Cancel,
+                Button::Cancel => Button::Confirm,
+                Button::Confirm => Button::Cancel,
             };
         }
         _ => {}
@@ -162,11 +162,11 @@ fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<E
 pub(crate) fn press(model: &mut Model, button: Button) -> Vec<Effect> {
     let Some(Dialog::Confirm(confirm)) = &mut model.dialog else { return Vec::new() };
     confirm.button = button;
-    key(model, &if button == Button::Go { KeyCode::Enter } else { KeyCode::Esc }.into())
+    key(model, &if button == Button::Confirm { KeyCode::Enter } else { KeyCode::Esc }.into())
 }
 
-fn confirmed(model: &mut Model, Confirm { command, more, form, .. }: Confirm) -> Vec<Effect> {
-    let cluster = Arc::new(commands::cluster(model));
+fn accept(model: &mut Model, Confirm { command, more, form, .. }: Confirm) -> Vec<Effect> {
+    let cluster = Arc::new(commands::snapshot(model));
     let mut all = [vec![command], more].concat();
     for command in &mut all {
         command.confirm(Arc::clone(&cluster));
@@ -174,33 +174,34 @@ fn confirmed(model: &mut Model, Confirm { command, more, form, .. }: Confirm) ->
     commands::start(model, all, form.as_ref())
 }
 
-fn cancelled(model: &mut Model) -> Vec<Effect> {
+fn cancel(model: &mut Model) -> Vec<Effect> {
     model.notify(Tone::Plain, "cancelled: nothing was done");
     Vec::new()
 }
 
 impl Confirm {
     /// Returns the button that Enter would press, or `None` while the typed phrase is wrong.
-    pub(crate) fn chosen(&self, needs_phrase: bool) -> Option<Button> {
+    pub(crate) fn focused_button(&self, needs_phrase: bool) -> Option<Button> {
         match (needs_phrase, self.typed.text().trim()) {
             (false, _) => Some(self.button),
             (true, "") => Some(Button::Cancel),
-            (true, typed) => (typed == self.command.phrase()).then_some(Button::Go),
+            (true, typed) => (typed == self.command.phrase()).then_some(Button::Confirm),
         }
     }
 }
 
 fn form_key(model: &mut Model, mut form: Form, key: &KeyEvent) -> Vec<Effect> {
     let count = form.entries.len();
-    let names = model.names(&form.entries[form.at].kind);
-    let entry = &mut form.entries[form.at];
+    let names = model.names(&form.entries[form.focused].kind);
+    let entry = &mut form.entries[form.focused];
     match (key.code, entry.completion(&names)) {
         (KeyCode::Enter, _) => {
-            let asked =
-                form.command(&model.verbs).and_then(|command| commands::ask(model, vec![command], Some(form.clone())));
-            match asked {
+            let result = form
+                .command(&model.verbs)
+                .and_then(|command| commands::confirm_or_start(model, vec![command], Some(form.clone())));
+            match result {
                 Ok(effects) => return effects,
-                Err(why) => form.wrong = why,
+                Err(why) => form.error = why,
             }
         }
         // Ctrl-O opens a payload or value in the external editor.
@@ -210,8 +211,8 @@ fn form_key(model: &mut Model, mut form: Form, key: &KeyEvent) -> Vec<Effect> {
             return vec![Effect::Edit(text)];
         }
         (KeyCode::Tab, Some(completed)) if !entry.value().is_empty() => entry.text = Field::new(&completed),
-        (KeyCode::Tab | KeyCode::Down, _) => form.at = (form.at + 1) % count,
-        (KeyCode::BackTab | KeyCode::Up, _) => form.at = (form.at + count - 1) % count,
+        (KeyCode::Tab | KeyCode::Down, _) => form.focused = (form.focused + 1) % count,
+        (KeyCode::BackTab | KeyCode::Up, _) => form.focused = (form.focused + count - 1) % count,
         (KeyCode::Char(_) | KeyCode::Backspace | KeyCode::Delete, _) if entry.is_flag => {
             // Space toggles a flag and `y` sets it. Any other of these keys clears it.
             let is_set = key.code == KeyCode::Char(' ') && entry.value().is_empty();

@@ -1,6 +1,6 @@
 //! Polls the cluster for the data on screen, and handles the replies.
 //!
-//! A list requests its rows, its count and a row's details separately. Each of these is a [`Part`], and has a *feed*
+//! A list requests its rows, its count and a row's details separately. Each of these is a [`FeedKind`], and has a *feed*
 //! that holds its last request and reply.
 //!
 //! Invariants:
@@ -20,48 +20,51 @@ use crate::{
         row::Table,
         source::{Query, Request},
     },
-    model::{Dialog, LogText, Model, listing::Part, msg::Effect, view::View},
+    model::{Dialog, LogText, Model, listing::FeedKind, msg::Effect, view::View},
 };
 
-const ASK_EVERY_MS: u64 = 750;
+const POLL_EVERY_MS: u64 = 750;
 
 /// Details are polled less often, because they may include a large payload.
 const DETAILS_EVERY_MS: u64 = 1_500;
 
 /// We wait at least this many times a search's duration before starting it again, to limit the load on the nodes.
-const SEARCH_SHARE: u64 = 3;
+const SEARCH_PAUSE_FACTOR: u64 = 3;
 
 /// Counting is polled rarely, because the leaders must scan all jobs.
 const COUNT_EVERY_MS: u64 = 10_000;
 
 /// Returns the requests that are due.
 pub(crate) fn request(model: &mut Model) -> Vec<Effect> {
-    if model.view == View::Log && model.browse.log.of != Some(Slot(model.cursor)) {
-        model.browse.log = LogText { of: Some(Slot(model.cursor)), ..LogText::default() };
+    if model.view == View::Log && model.browse.log.node != Some(Slot(model.cursor)) {
+        model.browse.log = LogText { node: Some(Slot(model.cursor)), ..LogText::default() };
     }
     stop_hidden_searches(model);
     if !model.is_live() {
         return Vec::new();
     }
     // A details page needs only its details. A list needs its rows and, if it is filtered, the number of matches.
-    let mut parts = Vec::new();
+    let mut feeds = Vec::new();
     for list in model.lists_shown() {
         match model.view {
-            View::Page if list.read_details.is_some() => parts.push((list, Part::Details)),
-            _ if model.filters.get(list.name).is_none_or(|filter| filter.is_empty()) => parts.push((list, Part::Rows)),
-            _ => parts.extend([(list, Part::Rows), (list, Part::Count)]),
+            View::Page if list.read_details.is_some() => feeds.push((list, FeedKind::Details)),
+            _ if model.filters.get(list.name).is_none_or(|filter| filter.is_empty()) => {
+                feeds.push((list, FeedKind::Rows))
+            }
+            _ => feeds.extend([(list, FeedKind::Rows), (list, FeedKind::Count)]),
         }
     }
-    let mut effects = Vec::from_iter(parts.into_iter().filter_map(|(list, part)| ask(model, list, part, ASK_EVERY_MS)));
+    let mut effects =
+        Vec::from_iter(feeds.into_iter().filter_map(|(list, kind)| request_if_due(model, list, kind, POLL_EVERY_MS)));
     if let Some(list) = model.list() {
         if model.listing(list).marking.is_some() {
-            effects.extend(ask(model, list, Part::Marks, 0));
+            effects.extend(request_if_due(model, list, FeedKind::Marks, 0));
         }
         if model.view != View::Page && list.read_details.is_some() && model.row().is_some() {
-            effects.extend(ask(model, list, Part::Details, DETAILS_EVERY_MS));
+            effects.extend(request_if_due(model, list, FeedKind::Details, DETAILS_EVERY_MS));
         }
     }
-    effects.extend(log(model));
+    effects.extend(request_log(model));
     effects
 }
 
@@ -70,60 +73,68 @@ fn stop_hidden_searches(model: &mut Model) {
     let shown = if model.is_live() && model.view != View::Page { model.lists_shown() } else { Vec::new() };
     let hidden = model.browse.listings.iter_mut().filter(|(name, _)| shown.iter().all(|list| list.name != **name));
     for feed in hidden.flat_map(|(_, listing)| listing.feeds.values_mut()) {
-        if feed.so_far.take().is_some() {
-            feed.asked = None;
+        if feed.partial_reply.take().is_some() {
+            feed.last_request = None;
         }
     }
 }
 
 /// Requests the names used for completion while the operator types, and the queue counts used to preview a remedy.
 pub(crate) fn request_names(model: &mut Model) -> Vec<Effect> {
-    let is_typed = matches!(model.dialog, Some(Dialog::Form(_) | Dialog::Palette(_))) && model.is_live();
-    if model.view == View::Problems && model.is_live() && !is_typed {
-        return Vec::from_iter(ask(model, &lists::queues::LIST, Part::Rows, COUNT_EVERY_MS));
+    let is_typing = matches!(model.dialog, Some(Dialog::Form(_) | Dialog::Palette(_))) && model.is_live();
+    if model.view == View::Problems && model.is_live() && !is_typing {
+        return Vec::from_iter(request_if_due(model, &lists::queues::LIST, FeedKind::Rows, COUNT_EVERY_MS));
     }
     let lists = [&lists::queues::LIST, &lists::workers::LIST, &lists::schedules::LIST];
-    lists.into_iter().filter(|_| is_typed).filter_map(|list| ask(model, list, Part::Rows, COUNT_EVERY_MS)).collect()
+    lists
+        .into_iter()
+        .filter(|_| is_typing)
+        .filter_map(|list| request_if_due(model, list, FeedKind::Rows, COUNT_EVERY_MS))
+        .collect()
 }
 
 /// Requests a part of a list, unless a request is in flight or the same query was sent recently.
-fn ask(model: &mut Model, list: &'static List, part: Part, every_ms: u64) -> Option<Effect> {
+fn request_if_due(model: &mut Model, list: &'static List, kind: FeedKind, every_ms: u64) -> Option<Effect> {
     // Choose the polling interval. Return if the list has no way to read this part.
-    let every_ms = match part {
-        Part::Rows if list.is_costly => Some(COUNT_EVERY_MS),
-        Part::Rows | Part::Marks => list.read.map(|_| every_ms),
-        Part::Count => list.count.map(|_| COUNT_EVERY_MS),
-        Part::Details => list.read_details.map(|_| every_ms),
+    let every_ms = match kind {
+        FeedKind::Rows if list.is_expensive => Some(COUNT_EVERY_MS),
+        FeedKind::Rows | FeedKind::Marks => list.read.map(|_| every_ms),
+        FeedKind::Count => list.count.map(|_| COUNT_EVERY_MS),
+        FeedKind::Details => list.read_details.map(|_| every_ms),
     }?;
     model.check_role("", list.roles).ok()?;
-    let (query, now_ms) = (model.query(list, part), model.now.run_ms);
-    let feed = model.listing_mut(list).feeds.entry(part).or_default();
+    let (query, now_ms) = (model.query(list, kind), model.now.run_ms);
+    let feed = model.listing_mut(list).feeds.entry(kind).or_default();
     // A query with a filter is a search. Its duration is the time from the request to the answer.
     let answered_ms = feed.answer.as_ref().filter(|_| !query.filter.is_empty()).map_or(0, |(.., at_ms)| *at_ms);
-    let is_recent = feed.asked.as_ref().is_some_and(|(asked, at_ms)| {
-        let pause_ms = every_ms.max(SEARCH_SHARE * answered_ms.saturating_sub(*at_ms));
-        *asked == query && now_ms.saturating_sub(*at_ms) < pause_ms
+    let is_recent = feed.last_request.as_ref().is_some_and(|(sent, at_ms)| {
+        let pause_ms = every_ms.max(SEARCH_PAUSE_FACTOR * answered_ms.saturating_sub(*at_ms));
+        *sent == query && now_ms.saturating_sub(*at_ms) < pause_ms
     });
     // An unfinished search continues immediately, from where it stopped.
-    let is_same_query = feed.asked.as_ref().is_some_and(|(asked, _)| *asked == query);
-    let so_far = if is_same_query { feed.so_far.clone() } else { None };
-    if feed.is_open || (is_recent && so_far.is_none()) {
+    let is_same_query = feed.last_request.as_ref().is_some_and(|(sent, _)| *sent == query);
+    let partial_reply = if is_same_query { feed.partial_reply.clone() } else { None };
+    if feed.is_in_flight || (is_recent && partial_reply.is_none()) {
         return None;
     }
     // An error from a different query no longer applies.
-    feed.error.take_if(|_| feed.asked.as_ref().is_some_and(|(asked, _)| *asked != query));
-    if so_far.is_none() {
-        feed.asked = Some((query.clone(), now_ms));
+    feed.error.take_if(|_| feed.last_request.as_ref().is_some_and(|(sent, _)| *sent != query));
+    if partial_reply.is_none() {
+        feed.last_request = Some((query.clone(), now_ms));
     }
-    feed.is_open = true;
-    Some(Effect::Ask(list, part, Box::new(Request { query, snapshot: Arc::clone(model.live.snapshot()), so_far })))
+    feed.is_in_flight = true;
+    Some(Effect::ReadList(
+        list,
+        kind,
+        Box::new(Request { query, snapshot: Arc::clone(model.live.snapshot()), partial_reply }),
+    ))
 }
 
 /// Requests the selected node's log, if the log view is following new lines and a refresh is due.
-fn log(model: &mut Model) -> Option<Effect> {
+fn request_log(model: &mut Model) -> Option<Effect> {
     let (slot, log, now_ms) = (Slot(model.cursor), &mut model.browse.log, model.now.run_ms);
-    let is_due = log.asked_run_ms.is_none_or(|at_ms| now_ms.saturating_sub(at_ms) >= ASK_EVERY_MS);
-    let node = model.live.node(slot).filter(|_| model.view == View::Log && log.held.is_none() && is_due)?;
+    let is_due = log.asked_run_ms.is_none_or(|at_ms| now_ms.saturating_sub(at_ms) >= POLL_EVERY_MS);
+    let node = model.live.node(slot).filter(|_| model.view == View::Log && log.selected_line.is_none() && is_due)?;
     log.asked_run_ms = Some(now_ms);
     Some(Effect::ReadLog { slot, id: node.id?, api: node.api.clone() })
 }
@@ -131,44 +142,50 @@ fn log(model: &mut Model) -> Option<Effect> {
 /// Makes every feed due immediately. Called after a command, which may have changed the data.
 pub(crate) fn expire(model: &mut Model) {
     let feeds = model.browse.listings.values_mut().flat_map(|listing| listing.feeds.values_mut());
-    feeds.for_each(|feed| feed.asked = None);
+    feeds.for_each(|feed| feed.last_request = None);
 }
 
 /// Handles the reply to a request for the list `name`. The reply is only shown if the list still has the same query.
-pub(crate) fn take(model: &mut Model, name: &str, part: Part, query: Query, answer: Result<Arc<Table>, String>) {
+pub(crate) fn handle_reply(
+    model: &mut Model,
+    name: &str,
+    kind: FeedKind,
+    query: Query,
+    answer: Result<Arc<Table>, String>,
+) {
     let Some(list) = lists::named(name) else { return };
-    let (is_wanted, now_ms) = (query == model.query(list, part), model.now.run_ms);
-    if part == Part::Marks {
-        model.listing_mut(list).feeds.remove(&part);
+    let (is_wanted, now_ms) = (query == model.query(list, kind), model.now.run_ms);
+    if kind == FeedKind::Marks {
+        model.listing_mut(list).feeds.remove(&kind);
         if is_wanted {
             targets::mark_page(model, list, answer);
         }
         return;
     }
     // A payload only enters the history, and thus a recording, if the operator opens its page.
-    let is_kept = is_wanted && (part != Part::Details || model.view == View::Page);
-    let held = answer
+    let is_recorded = is_wanted && (kind != FeedKind::Details || model.view == View::Page);
+    let pinned_start = answer
         .as_ref()
         .ok()
-        .filter(|_| is_wanted && part == Part::Rows)
-        .and_then(|table| held_page(model, list, table));
+        .filter(|_| is_wanted && kind == FeedKind::Rows)
+        .and_then(|table| page_start_to_pin(model, list, table));
     // Add the reply to the history, unless it repeats what the history already has.
-    match answer.as_ref().ok().and_then(|table| table.fact.clone()).filter(|_| is_kept && held.is_none()) {
+    match answer.as_ref().ok().and_then(|table| table.fact.clone()).filter(|_| is_recorded && pinned_start.is_none()) {
         Some(Fact::Jobs(page)) if model.live.jobs.as_ref() == Some(&page) => {}
         Some(Fact::Job(job)) if model.live.job.as_ref() == Some(&job) => {}
         Some(fact) => model.add_fact(fact),
         None => {}
     }
     let listing = model.listing_mut(list);
-    let feed = listing.feeds.entry(part).or_default();
-    feed.is_open = false;
-    feed.so_far = answer.as_ref().ok().and_then(|table| table.so_far.clone());
-    let has_whole_answer =
-        feed.answer.as_ref().is_some_and(|(asked, table, _)| *asked == query && table.so_far.is_none());
-    match (answer, held) {
+    let feed = listing.feeds.entry(kind).or_default();
+    feed.is_in_flight = false;
+    feed.partial_reply = answer.as_ref().ok().and_then(|table| table.partial_reply.clone());
+    let has_complete_answer =
+        feed.answer.as_ref().is_some_and(|(sent, table, _)| *sent == query && table.partial_reply.is_none());
+    match (answer, pinned_start) {
         _ if !is_wanted => {}
         // While a search is being repeated, keep showing its previous result.
-        _ if has_whole_answer && feed.so_far.is_some() => {}
+        _ if has_complete_answer && feed.partial_reply.is_some() => {}
         // The cursor's row was pushed off the page. Discard the reply, and request the page from its old first row.
         (_, Some(first)) => listing.pages.push(first),
         (Ok(table), None) => (feed.answer, feed.error) = (Some((query, table, now_ms)), None),
@@ -178,8 +195,8 @@ pub(crate) fn take(model: &mut Model, name: &str, part: Part, query: Query, answ
 
 /// Detects that new rows have pushed the cursor's row off the end of the first page. If so, returns the id of the first
 /// row now on screen, so that the caller can pin the page there.
-fn held_page(model: &Model, list: &List, new: &Table) -> Option<String> {
-    let (listing, (old, _)) = (model.listing(list), model.answer(list, Part::Rows)?);
+fn page_start_to_pin(model: &Model, list: &List, new: &Table) -> Option<String> {
+    let (listing, (old, _)) = (model.listing(list), model.answer(list, FeedKind::Rows)?);
     let cursor = listing.cursor.as_ref().filter(|_| new.next.is_some() && listing.pages.is_empty())?;
     let from_cursor = &old.rows[old.rows.iter().position(|row| row.id == *cursor)?..];
     let has_grown = new.rows.first().is_some_and(|first| old.rows.iter().all(|row| row.id != first.id));
@@ -189,5 +206,5 @@ fn held_page(model: &Model, list: &List, new: &Table) -> Option<String> {
 
 /// Returns the group to pass as an option to the list's commands, if the list depends on the selected group.
 pub(crate) fn group(model: &Model, list: &List) -> Option<GroupId> {
-    model.query(list, Part::Rows).group
+    model.query(list, FeedKind::Rows).group
 }

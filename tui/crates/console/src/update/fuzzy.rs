@@ -7,22 +7,24 @@
 /// Returns a score that is higher for a better match, or `None` if the name lacks the typed letters in this order.
 pub(crate) fn score(typed: &str, name: &str) -> Option<i32> {
     let name: Vec<char> = name.to_lowercase().chars().collect();
-    // `from` is where the search continues in the name, and `before` is where the previous letter matched.
-    let (mut total, mut from, mut before) = (0, 0, None);
+    // `from` is where the search continues in the name, and `previous` is where the previous letter matched.
+    let (mut total, mut from, mut previous) = (0, 0, None);
     for c in typed.to_lowercase().chars().filter(|c| !c.is_whitespace()) {
-        let starts = |at: usize| at == 0 || !name[at - 1].is_alphanumeric();
+        let starts_word = |index: usize| index == 0 || !name[index - 1].is_alphanumeric();
         // Prefer a match right after the previous letter, then one at the start of a word, then the first one.
-        let places = || (from..name.len()).filter(|at| name[*at] == c);
-        let at = places().find(|at| before == at.checked_sub(1) && *at > 0).or_else(|| places().find(|at| starts(*at)));
-        let at = at.or_else(|| places().next())?;
+        let occurrences = || (from..name.len()).filter(|index| name[*index] == c);
+        let index = occurrences()
+            .find(|index| previous == index.checked_sub(1) && *index > 0)
+            .or_else(|| occurrences().find(|index| starts_word(*index)));
+        let index = index.or_else(|| occurrences().next())?;
         total += 1;
-        if starts(at) {
+        if starts_word(index) {
             total += 4;
         }
-        if before.is_some() && before == at.checked_sub(1) {
+        if previous.is_some() && previous == index.checked_sub(1) {
             total += 5;
         }
-        (from, before) = (at + 1, Some(at));
+        (from, previous) = (index + 1, Some(index));
     }
     // Subtract the length so that a shorter name wins among similar matches. The factor keeps that penalty small.
     Some(total * 16 - i32::try_from(name.len().min(256)).unwrap_or(256))

@@ -20,7 +20,7 @@ pub(crate) fn unfinished(model: &Model) -> impl Iterator<Item = &Output> {
 /// Returns true if any running command that changes the cluster must not be interrupted.
 pub(crate) fn has_uninterruptible(model: &Model) -> bool {
     unfinished(model)
-        .filter_map(|output| model.pending.get(&output.act)?.verb)
+        .filter_map(|output| model.pending.get(&output.command_id)?.verb)
         .any(|verb| verb.runs == Runs::Uninterrupted)
 }
 
@@ -36,7 +36,7 @@ pub(crate) fn quit(model: &mut Model) -> Vec<Effect> {
 /// Opens the waiting dialog. It remembers which commands are running, so that we can report their outcomes.
 pub(crate) fn begin(model: &mut Model) {
     if !matches!(model.dialog, Some(Dialog::Leaving(_))) {
-        model.dialog = Some(Dialog::Leaving(unfinished(model).map(|output| output.act).collect()));
+        model.dialog = Some(Dialog::Leaving(unfinished(model).map(|output| output.command_id).collect()));
     }
 }
 
@@ -64,7 +64,8 @@ pub(crate) fn report(model: &Model) -> Vec<String> {
             None => format!("left unfinished: {title} ({progress})"),
         }
     };
-    let mut lines = Vec::from_iter(model.outputs.iter().filter(|output| awaited.contains(&output.act)).map(line));
+    let mut lines =
+        Vec::from_iter(model.outputs.iter().filter(|output| awaited.contains(&output.command_id)).map(line));
     if unfinished(model).next().is_some() {
         lines.push(
             "a part may have taken effect: check with `raftdeck status`, and repeat the command for the rest"

@@ -23,7 +23,7 @@ use crate::model::{Model, msg::Effect};
 
 /// Processes the members that a node reported in its status, and returns effects that connect to new addresses. Members
 /// found in a stream's first status are added without an event.
-pub(crate) fn update(
+pub(crate) fn discover(
     model: &mut Model,
     (from, is_first): (Slot, bool),
     status: &Status,
@@ -38,11 +38,11 @@ pub(crate) fn update(
     for MemberAddress { node, name, api, .. } in
         known.into_iter().filter(|known| !known.api.is_empty() && known.node != 0)
     {
-        let is_believed = status.role() == Role::Leader || (is_newest && status.leader == node);
-        let place = model.live.slots().find(|(_, n)| n.id == Some(NodeId(node)));
+        let is_trusted = status.role() == Role::Leader || (is_newest && status.leader == node);
+        let existing = model.live.slots().find(|(_, n)| n.id == Some(NodeId(node)));
         // A known member may have moved if it is reported at another address and we cannot reach its old one.
-        let slot = match place.map(|(slot, n)| (slot, n.api != api && n.failed && !n.live())) {
-            Some((slot, true)) if is_believed => {
+        let slot = match existing.map(|(slot, n)| (slot, n.api != api && n.failed && !n.live())) {
+            Some((slot, true)) if is_trusted => {
                 model.add_fact(Fact::Moved { slot, api: api.clone() });
                 slot
             }
@@ -60,7 +60,7 @@ pub(crate) fn update(
                 Slot(model.live.nodes.len() - 1)
             }
         };
-        effects.push(Effect::Reach { slot, api });
+        effects.push(Effect::Connect { slot, api });
     }
     effects
 }

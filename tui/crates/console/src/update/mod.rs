@@ -27,25 +27,26 @@ use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use raftdeck_cluster::world::fact::{Fact, NodeMsg, Slot};
 use raftdeck_text::{cells::clean, tone::Tone};
 
-use self::actions::{act, is_elsewhere};
+use self::actions::{run_action, show_unavailable_hint};
 use crate::model::{
     Model, Source,
     bindings::{Action, When},
     is_too_small,
     keymap::{self, BoundKeys},
-    msg::{ActId, Body, Effect, Msg},
+    msg::{Body, CommandId, Effect, Msg},
     view::View,
 };
 
 /// Applies one message to the model, and returns the effects for the event loop to run.
 pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     // Note the state before the message, so that we can tell afterwards what the message changed.
-    let (is_news, is_tick) = (matches!(msg.body, Body::Node(..) | Body::Stretch(_)), matches!(msg.body, Body::Tick));
-    let followed = commands::followed(model);
-    let binding = commands::binding(model);
-    let is_answer = matches!(msg.body, Body::Bound(..));
+    let (is_from_cluster, is_tick) =
+        (matches!(msg.body, Body::Node(..) | Body::Stretch(_)), matches!(msg.body, Body::Tick));
+    let streaming = commands::streaming_command(model);
+    let lookup = commands::pending_lookup(model);
+    let is_lookup_reply = matches!(msg.body, Body::Bound(..));
     let warning_in_past = model.toast.clone().filter(|toast| toast.tone == Tone::Warn && model.playback.is_some());
-    let mut effects = take(model, msg);
+    let mut effects = dispatch(model, msg);
     // Clear a warning such as "press L first" when the operator returns to the present.
     if model.playback.is_none() && model.toast == warning_in_past {
         model.toast = None;
@@ -53,16 +54,18 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     model.is_replay_shown &= model.playback.is_some();
     // Stop work that is no longer wanted: the lookup for a confirmation that was closed, and a streaming command whose
     // page was left.
-    if !is_answer && commands::binding(model) != binding {
-        effects.extend(binding.map(Effect::Stop));
+    if !is_lookup_reply && commands::pending_lookup(model) != lookup {
+        effects.extend(lookup.map(Effect::Stop));
     }
-    let is_left = |act: &ActId| commands::followed(model) != Some(*act) && model.pending.contains_key(&act.0);
-    effects.extend(followed.filter(is_left).map(Effect::Stop));
+    let was_left = |command_id: &CommandId| {
+        commands::streaming_command(model) != Some(*command_id) && model.pending.contains_key(&command_id.0)
+    };
+    effects.extend(streaming.filter(was_left).map(Effect::Stop));
     // Update the cursors, the cluster's clock and the polling. Messages from nodes and the simulator are too frequent
     // for this.
-    if !is_news {
-        rows::settle(model);
-        effects.extend(clock::follow(model));
+    if !is_from_cluster {
+        rows::update_cursors(model);
+        effects.extend(clock::sync_nodes(model));
         effects.extend(feeds::request(model));
     }
     if leaving::is_over(model) {
@@ -72,7 +75,7 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
         effects.extend(feeds::request_names(model));
     }
     if model.view == View::Placement
-        && let Some(new) = model.browse.placement.renewed(model.shown())
+        && let Some(new) = model.browse.placement.updated(model.shown())
     {
         model.browse.placement = new;
     }
@@ -80,7 +83,7 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
 }
 
 /// Advances the model to the message's time, and passes the message to its handler.
-fn take(model: &mut Model, msg: Msg) -> Vec<Effect> {
+fn dispatch(model: &mut Model, msg: Msg) -> Vec<Effect> {
     // Senders timestamp their own messages, so one may be slightly older than the last. Never move time backwards.
     if msg.at.run_ms >= model.now.run_ms {
         model.now = msg.at;
@@ -99,62 +102,64 @@ fn take(model: &mut Model, msg: Msg) -> Vec<Effect> {
     {
         (model.cursor, model.is_cursor_placed) = (leader.0, true);
     }
-    lesson::turn(model);
+    lesson::turn_page_if_due(model);
     match msg.body {
         Body::Key(event) => return key(model, &event),
         Body::Tick => {}
-        Body::Node(slot, news) => return node(model, slot, news),
+        Body::Node(slot, node_msg) => return handle_node_msg(model, slot, node_msg),
         // The terminal is too small to show what these would change.
-        Body::Wheel(_) | Body::Click(..) | Body::Paste(_) if model.is_cramped => {}
+        Body::Wheel(_) | Body::Click(..) | Body::Paste(_) if model.is_terminal_too_small => {}
         Body::Click(column, row) => return mouse::click(model, column, row),
-        Body::Wheel(by) if model.dialog.is_none() => navigation::vertical(model, by),
+        Body::Wheel(by) if model.dialog.is_none() => navigation::move_vertically(model, by),
         Body::Wheel(_) => {}
         Body::Paste(text) => dialog::paste(model, &text),
         // Growing only takes effect once a frame has been drawn at the new size.
-        Body::Resize(columns, rows) => model.is_cramped |= is_too_small(columns, rows),
-        Body::Table(list, part, query, answer) => feeds::take(model, list, part, query, answer),
-        Body::Edited(text) => dialog::edited(model, &text),
+        Body::Resize(columns, rows) => model.is_terminal_too_small |= is_too_small(columns, rows),
+        Body::Table(list, kind, query, answer) => feeds::handle_reply(model, list, kind, query, answer),
+        Body::Edited(text) => dialog::set_edited_text(model, &text),
         // Ignore the journal in a lesson, which should show only what its text talks about.
         Body::Journal(_) if model.lesson.is_some() => {}
         Body::Journal(page) => model.add_fact(Fact::Journal(page)),
         Body::Keys(slot, read) => model.add_fact(Fact::Keys(slot, read)),
-        Body::Log(slot, read) => navigation::read(model, slot, read),
-        Body::Lesson(news) => lesson::take(model, news),
-        Body::Stretch(stretch) => playback::take(model, *stretch),
-        Body::ClockRefused(why) => clock::refused(model, &why),
+        Body::Log(slot, read) => navigation::store_log(model, slot, read),
+        Body::Lesson(report) => lesson::handle_report(model, report),
+        Body::Stretch(stretch) => playback::add_simulator_output(model, *stretch),
+        Body::ClockRefused(why) => clock::handle_refusal(model, &why),
         Body::Notice(Ok(text)) => model.notify(Tone::Good, text),
         Body::Notice(Err(why)) => model.notify(Tone::Bad, why),
-        Body::Output(act, bytes) => commands::output(model, act).into_iter().for_each(|output| output.add(&bytes)),
-        Body::Progress(act, text) => {
-            if let Some(output) = commands::output(model, act) {
+        Body::Output(command_id, bytes) => {
+            commands::output_mut(model, command_id).into_iter().for_each(|output| output.add(&bytes))
+        }
+        Body::Progress(command_id, text) => {
+            if let Some(output) = commands::output_mut(model, command_id) {
                 output.progress = clean(&text);
             }
         }
-        Body::Submit(act, step) => {
+        Body::Submit(command_id, step) => {
             if let Some(register) = &mut model.register {
                 register.shown = None;
             }
-            model.add_fact(Fact::Submit(act.0, step));
+            model.add_fact(Fact::Submit(command_id.0, step));
         }
         Body::Tally(tally) => model.tally = Some(tally),
-        Body::Register(act, call, answer) => register::answered(model, act, call, answer),
-        Body::Bound(act, bound) => commands::bound(model, act, bound),
-        Body::Done(act, outcome) => commands::done(model, act, outcome),
+        Body::Register(command_id, call, answer) => register::handle_answer(model, command_id, call, answer),
+        Body::Bound(command_id, bound) => commands::handle_lookup(model, command_id, bound),
+        Body::Done(command_id, outcome) => commands::handle_done(model, command_id, outcome),
     }
     Vec::new()
 }
 
 /// Handles a message about a node. A status may reveal members that the console does not know yet.
-fn node(model: &mut Model, slot: Slot, mut news: NodeMsg) -> Vec<Effect> {
+fn handle_node_msg(model: &mut Model, slot: Slot, mut node_msg: NodeMsg) -> Vec<Effect> {
     if model.live.node(slot).is_none() {
         return Vec::new();
     }
-    let is_first = matches!(news, NodeMsg::Snapshot(_));
+    let is_first = matches!(node_msg, NodeMsg::Snapshot(_));
     if is_first {
         model.killed.remove(&slot);
     }
     let mut caller = None;
-    let status = match &mut news {
+    let status = match &mut node_msg {
         NodeMsg::Snapshot(status) | NodeMsg::Status(status) => {
             // Strip the member addresses before storing the status, since they would take up much of the history.
             let known = Arc::make_mut(status).take_known(is_first);
@@ -163,13 +168,13 @@ fn node(model: &mut Model, slot: Slot, mut news: NodeMsg) -> Vec<Effect> {
         }
         _ => None,
     };
-    model.add_fact(Fact::Node(slot, news));
+    model.add_fact(Fact::Node(slot, node_msg));
     // The status also says which user and roles the node has authenticated us as.
     if let Some(caller) = caller.filter(|_| model.live.nodes[slot.0].live()) {
         let roles: Option<Vec<_>> = caller.all_roles().iter().map(|role| role.parse().ok()).collect();
         model.user = roles.map(|roles| (clean(&caller.user), roles));
     }
-    status.map_or_else(Vec::new, |(status, known)| members::update(model, (slot, is_first), &status, known))
+    status.map_or_else(Vec::new, |(status, known)| members::discover(model, (slot, is_first), &status, known))
 }
 
 /// Terminals report Esc followed quickly by another key as Alt plus that key. Returns that second key, unless the Alt
@@ -192,16 +197,16 @@ fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
         return effects;
     }
     model.is_cursor_placed = true;
-    match keymap::always(event) {
+    match keymap::fixed_action(event) {
         // In a dialog, Ctrl-C only closes the dialog.
-        Some(Action::Quit) if model.dialog.is_some() && !model.is_cramped => {
+        Some(Action::Quit) if model.dialog.is_some() && !model.is_terminal_too_small => {
             return dialog::key(model, &KeyCode::Esc.into());
         }
-        Some(action) => return act(model, action),
+        Some(action) => return run_action(model, action),
         None => {}
     }
-    if model.is_cramped {
-        let quits = model.keys.find(event, model.place()).is_some_and(|row| row.binding.action == Action::Quit);
+    if model.is_terminal_too_small {
+        let quits = model.keys.find(event, model.key_context()).is_some_and(|row| row.binding.action == Action::Quit);
         return if quits { leaving::quit(model) } else { Vec::new() };
     }
     if model.dialog.is_some() {
@@ -210,14 +215,15 @@ fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
     if let Some(effects) = lesson::key(model, event) {
         return effects;
     }
-    let place = model.place();
-    if let Some(row) = model.keys.find(event, place) {
-        return act(model, row.binding.action);
+    let context = model.key_context();
+    if let Some(row) = model.keys.find(event, context) {
+        return run_action(model, row.binding.action);
     }
     // The key is not bound here, so tell the operator where it is. Prefer a binding in this view, then one for nodes.
-    let far = |row: &&BoundKeys| (!row.binding.when.meets(When::In(place.view)), row.binding.when != When::Node);
-    if let Some(binding) = model.keys.of(event).min_by_key(far).map(|row| row.binding) {
-        is_elsewhere(model, binding.name, binding.when);
+    let relevance_rank =
+        |row: &&BoundKeys| (!row.binding.when.overlaps(When::In(context.view)), row.binding.when != When::Node);
+    if let Some(binding) = model.keys.bindings_of(event).min_by_key(relevance_rank).map(|row| row.binding) {
+        show_unavailable_hint(model, binding.name, binding.when);
     }
     Vec::new()
 }

@@ -2,7 +2,7 @@
 
 use ratatui::layout::Position;
 
-use super::{actions::act, commands, dialog, groups, picture, rows};
+use super::{actions::run_action, commands, dialog, groups, picture, rows};
 use crate::model::{Hit, Model, bindings::Action, msg::Effect, view::Pane};
 
 pub(crate) fn click(model: &mut Model, column: u16, row: u16) -> Vec<Effect> {
@@ -19,25 +19,25 @@ pub(crate) fn click(model: &mut Model, column: u16, row: u16) -> Vec<Effect> {
         // A dialog is open but not drawn yet, so the click hit something that it covers.
         _ if model.dialog.is_some() => {}
         Some(Hit::Key(key)) => return super::key(model, &key),
-        Some(Hit::Action(action)) => return act(model, action),
-        Some(Hit::Node(slot)) if slot.0 == model.cursor && was_focused && !model.is_stage() => {
-            return act(model, Action::Open);
+        Some(Hit::Action(action)) => return run_action(model, action),
+        Some(Hit::Node(slot)) if slot.0 == model.cursor && was_focused && !model.is_picture_layout() => {
+            return run_action(model, Action::Open);
         }
         Some(Hit::Node(slot)) => (model.cursor, model.is_cursor_placed) = (slot.0, true),
         Some(Hit::Message(message)) => picture::open_message(model, message),
         Some(Hit::Group(group)) if group == model.live.group() && model.focus == Pane::Groups && was_focused => {
-            return act(model, Action::Open);
+            return run_action(model, Action::Open);
         }
         Some(Hit::Group(group)) => {
             let selected = groups::select(model, group).map(|()| Vec::new());
-            return commands::or_notify(model, selected);
+            return commands::effects_or_warn(model, selected);
         }
         Some(Hit::Row(list, id)) => {
             let is_selected = model.list() == Some(list) && model.listing(list).cursor.as_ref() == Some(&id);
             rows::show(model, list);
             model.listing_mut(list).cursor = Some(id);
             if is_selected {
-                return act(model, Action::Open);
+                return run_action(model, Action::Open);
             }
         }
         Some(Hit::Column(list, column)) if model.listing(list).sort == Some(column) => {

@@ -35,15 +35,15 @@ const ASIDE_WEIGHT: isize = 2;
 
 /// Sets the view's filter. An empty filter shows everything. If the text is invalid, the previous filter stays active.
 pub(crate) fn set_filter(model: &mut Model, text: &str) -> Result<(), String> {
-    let (name, fields) = model.filtered().ok_or("this view has nothing to filter")?;
+    let (name, fields) = model.filter_target().ok_or("this view has nothing to filter")?;
     model.filters.insert(name, Filter::new(text, &fields)?);
-    model.reading = None;
+    model.events_pane_end = None;
     match (model.list(), &mut model.browse.page) {
         (_, Some(page)) if model.view == View::Page => page.top = 0,
         (Some(list), _) => {
             // Clear the marks, so that an action cannot affect rows that the filter hides.
             model.unmark();
-            rows::restart(model, list);
+            rows::rewind(model, list);
         }
         (None, _) => {}
     }
@@ -52,29 +52,29 @@ pub(crate) fn set_filter(model: &mut Model, text: &str) -> Result<(), String> {
 
 /// Moves the cursor down by `by` rows, or up if negative. [`isize::MIN`] and [`isize::MAX`] go to the first and last
 /// row.
-pub(crate) fn vertical(model: &mut Model, by: isize) {
+pub(crate) fn move_vertically(model: &mut Model, by: isize) {
     let view = model.view;
     let count = match view {
         View::Cluster if model.focus == Pane::Events => {
-            let lines = model.shown().wanted(model.every, model.filter());
-            model.reading = scrolled(&lines, model.reading, by, |line| line.stamp);
+            let lines = model.shown().wanted(model.shows_all_events, model.filter());
+            model.events_pane_end = scrolled(&lines, model.events_pane_end, by, |line| line.stamp);
             return;
         }
         View::Cluster if model.focus == Pane::Groups => {
             return groups::step(model, by).unwrap_or_else(|why| model.notify(Tone::Warn, why));
         }
-        View::Cluster if model.is_stage() && matches!(by, -1 | 1) => return move_among_cards(model, 0, by),
+        View::Cluster if model.is_picture_layout() && matches!(by, -1 | 1) => return move_among_cards(model, 0, by),
         View::Cluster => return move_among_nodes(model, by),
         View::Messages => {
-            let held = scrolled(&messages::rows(model), model.browse.message, by, |row| row.stamp());
-            model.browse.message = held;
+            let selected = scrolled(&messages::rows(model), model.browse.message, by, |row| row.stamp());
+            model.browse.message = selected;
             return;
         }
         View::Log => {
             let log = &mut model.browse.log;
             let last = log.lines.len().saturating_sub(1);
-            let to = log.held.unwrap_or(last).saturating_add_signed(by).min(last);
-            log.held = (to < last).then_some(to);
+            let to = log.selected_line.unwrap_or(last).saturating_add_signed(by).min(last);
+            log.selected_line = (to < last).then_some(to);
             return;
         }
         View::Page => {
@@ -101,13 +101,13 @@ pub(crate) fn vertical(model: &mut Model, by: isize) {
 fn move_among_nodes(model: &mut Model, by: isize) {
     let world = model.shown();
     let mut slots = model.order.of(world, &world.overview());
-    if model.is_stage() {
+    if model.is_picture_layout() {
         let cards = &model.last_frame.cards;
         let is_drawn = |slot: &Slot| cards.is_empty() || cards.iter().any(|(_, own)| own == slot);
         slots.retain(|slot| world.has_replica(&world.nodes[slot.0]) && is_drawn(slot));
     }
-    let at = slots.iter().position(|slot| slot.0 == model.cursor).unwrap_or_default();
-    let to = at.saturating_add_signed(by).min(slots.len().saturating_sub(1));
+    let index = slots.iter().position(|slot| slot.0 == model.cursor).unwrap_or_default();
+    let to = index.saturating_add_signed(by).min(slots.len().saturating_sub(1));
     model.cursor = slots.get(to).map_or(0, |slot| slot.0);
 }
 
@@ -131,44 +131,44 @@ fn move_among_cards(model: &mut Model, right: isize, down: isize) {
 }
 
 /// Moves by `by` rows or, in the logs pane, by twice as many entries.
-pub(crate) fn page(model: &mut Model, by: isize) {
+pub(crate) fn scroll(model: &mut Model, by: isize) {
     match (model.view, model.focus) {
-        (View::Cluster, Pane::Logs) => horizontal(model, by.saturating_mul(2)),
-        _ => vertical(model, by),
+        (View::Cluster, Pane::Logs) => scroll_logs(model, by.saturating_mul(2)),
+        _ => move_vertically(model, by),
     }
 }
 
 /// Handles the left and right keys. They step through time while the past is shown, move between the cards in the
 /// picture, and otherwise scroll the logs pane.
-pub(crate) fn sideways(model: &mut Model, way: Direction) {
+pub(crate) fn move_sideways(model: &mut Model, direction: Direction) {
     if model.playback.is_some() && (model.view, model.focus) != (View::Cluster, Pane::Logs) {
-        playback::step(model, way);
-    } else if model.view == View::Cluster && model.focus == Pane::Nodes && model.is_stage() {
-        move_among_cards(model, if way == Direction::Back { -1 } else { 1 }, 0);
+        playback::step(model, direction);
+    } else if model.view == View::Cluster && model.focus == Pane::Nodes && model.is_picture_layout() {
+        move_among_cards(model, if direction == Direction::Back { -1 } else { 1 }, 0);
     } else if model.view == View::Cluster {
-        horizontal(model, if way == Direction::Back { -1 } else { 1 });
+        scroll_logs(model, if direction == Direction::Back { -1 } else { 1 });
     }
 }
 
 /// Scrolls the logs pane by `by` entries. On reaching the end of the log, the pane follows new entries again.
-fn horizontal(model: &mut Model, by: isize) {
+fn scroll_logs(model: &mut Model, by: isize) {
     let (first, last) = (model.shown().first_index().0, model.shown().last_index().0);
-    let from = model.log_held.map_or(last, |held| held.0);
+    let from = model.logs_pane_end.map_or(last, |selected| selected.0);
     let to = from.saturating_add_signed(by as i64).max(first.min(last));
-    model.log_held = (to < last).then_some(Index(to));
+    model.logs_pane_end = (to < last).then_some(Index(to));
 }
 
 /// Moves to the next or previous line that matches the search in the log view.
-pub(crate) fn found(model: &mut Model, way: Direction) -> Result<(), String> {
+pub(crate) fn go_to_match(model: &mut Model, direction: Direction) -> Result<(), String> {
     let filter = model.filter().ok_or("no search text: press / first")?;
     let log = &model.browse.log;
-    let hits = |at: &usize| filter.wants(&log.lines[*at], |_| None);
-    let at = log.held.unwrap_or(log.lines.len().saturating_sub(1));
-    let next = match way {
-        Direction::Back => (0..at.min(log.lines.len())).rev().find(hits),
-        Direction::Forward => (at + 1..log.lines.len()).find(hits),
+    let is_match = |index: &usize| filter.wants(&log.lines[*index], |_| None);
+    let index = log.selected_line.unwrap_or(log.lines.len().saturating_sub(1));
+    let next = match direction {
+        Direction::Back => (0..index.min(log.lines.len())).rev().find(is_match),
+        Direction::Forward => (index + 1..log.lines.len()).find(is_match),
     };
-    model.browse.log.held = Some(next.ok_or_else(|| format!("no further match for {:?}", filter.text))?);
+    model.browse.log.selected_line = Some(next.ok_or_else(|| format!("no further match for {:?}", filter.text))?);
     Ok(())
 }
 
@@ -177,36 +177,36 @@ pub(crate) fn open(model: &mut Model) -> Result<Vec<Effect>, String> {
     match (model.view, model.list()) {
         (View::Page, _) => {}
         (_, Some(list)) => match list.open {
-            Some(does) => return rows::act(model, list, does),
-            None => rows::details(model, list),
+            Some(action) => return rows::run_action(model, list, action),
+            None => rows::open_details(model, list),
         },
         (View::Cluster, _) if model.focus == Pane::Groups => {
             rows::open_page(model, &lists::groups::LIST, model.shown().group().to_string());
         }
         (View::Cluster, _) if model.focus == Pane::Logs => {
             // Open the list of log entries, starting at the entry that the pane is scrolled to.
-            let (list, held) = (&lists::entries::LIST, model.log_held);
-            rows::restart(model, list);
-            model.listing_mut(list).pages.extend(held.map(|index| index.0.to_string()));
+            let (list, selected) = (&lists::entries::LIST, model.logs_pane_end);
+            rows::rewind(model, list);
+            model.listing_mut(list).pages.extend(selected.map(|index| index.0.to_string()));
             rows::show(model, list);
         }
-        (View::Cluster, _) => go(model, View::Log),
-        (View::Messages, _) => cause(model)?,
+        (View::Cluster, _) => open_view(model, View::Log),
+        (View::Messages, _) => go_to_cause(model)?,
         _ => {}
     }
     Ok(Vec::new())
 }
 
 /// Moves to the cause of the message under the cursor.
-fn cause(model: &mut Model) -> Result<(), String> {
+fn go_to_cause(model: &mut Model) -> Result<(), String> {
     let rows = messages::rows(model);
     let chosen = match model.browse.message {
-        Some(held) => rows.iter().rev().find(|row| row.stamp() <= held),
+        Some(selected) => rows.iter().rev().find(|row| row.stamp() <= selected),
         None => rows.last(),
     };
     let cause = chosen.and_then(|row| match row {
         TraceStep::Heard(o) | TraceStep::Acks(o) => model.shown().trace().cause(o),
-        TraceStep::Lost(Lost { what: Loss::Request(asked), .. }) => Some(asked),
+        TraceStep::Lost(Lost { what: Loss::Request(request), .. }) => Some(request),
         TraceStep::Lost(_) => None,
     });
     let cause = cause.map(|cause| Stamp::of(cause)).ok_or("no cause was observed for this message")?;
@@ -217,7 +217,7 @@ fn cause(model: &mut Model) -> Result<(), String> {
 }
 
 /// Opens a view, and remembers the current one so that [`back`] can return to it.
-pub(crate) fn go(model: &mut Model, view: View) {
+pub(crate) fn open_view(model: &mut Model, view: View) {
     if view != model.view {
         let before = model.view;
         model.views_before.retain(|known| *known != view && *known != before);
@@ -244,36 +244,36 @@ pub(crate) fn back(model: &mut Model) {
         return;
     }
     // We use `|` rather than `||`, so that a single Esc resets all of these.
-    let is_open = match (model.view, model.list()) {
+    let has_closed_something = match (model.view, model.list()) {
         (View::Page, _) => false,
-        (_, Some(list)) => model.unmark() | std::mem::take(&mut model.zoom) | rows::restart(model, list),
+        (_, Some(list)) => model.unmark() | std::mem::take(&mut model.zoom) | rows::rewind(model, list),
         (View::Cluster, _) => {
-            let is_held = model.reading.take().is_some() | model.log_held.take().is_some();
-            model.unmark() | std::mem::take(&mut model.zoom) | is_held
+            let was_scrolled = model.events_pane_end.take().is_some() | model.logs_pane_end.take().is_some();
+            model.unmark() | std::mem::take(&mut model.zoom) | was_scrolled
         }
         (View::Messages, _) => model.browse.message.take().is_some(),
-        (View::Log, _) => model.browse.log.held.take().is_some(),
+        (View::Log, _) => model.browse.log.selected_line.take().is_some(),
         _ => false,
     };
-    let filter = model.filtered().and_then(|(name, _)| model.filters.remove(name));
-    if is_open || filter.is_some_and(|filter| !filter.is_empty()) {
+    let filter = model.filter_target().and_then(|(name, _)| model.filters.remove(name));
+    if has_closed_something || filter.is_some_and(|filter| !filter.is_empty()) {
         return;
     }
     match model.views_before.pop() {
         Some(view) => show(model, view),
         None if model.view != View::Cluster => show(model, View::Cluster),
-        None if matches!(model.source, Source::Cluster) => playback::end(model),
+        None if matches!(model.source, Source::Cluster) => playback::go_to_end(model),
         None => {}
     }
 }
 
 /// Stores the lines read from a node's log, or the error.
-pub(crate) fn read(model: &mut Model, slot: Slot, read: Result<Vec<String>, String>) {
+pub(crate) fn store_log(model: &mut Model, slot: Slot, read: Result<Vec<String>, String>) {
     let log = &mut model.browse.log;
-    if log.of == Some(slot) && log.held.is_none() {
+    if log.node == Some(slot) && log.selected_line.is_none() {
         match read {
-            Ok(lines) => (log.lines, log.why, log.read_run_ms) = (lines, String::new(), Some(model.now.run_ms)),
-            Err(why) => log.why = why,
+            Ok(lines) => (log.lines, log.error, log.read_run_ms) = (lines, String::new(), Some(model.now.run_ms)),
+            Err(why) => log.error = why,
         }
     }
 }
@@ -287,5 +287,5 @@ pub(crate) fn toggle<T: Ord>(set: &mut BTreeSet<T>, item: T) {
 
 pub(crate) fn next_node(model: &mut Model) {
     model.cursor = (model.cursor + 1) % model.live.nodes.len().max(1);
-    go(model, View::Log);
+    open_view(model, View::Log);
 }

@@ -53,7 +53,7 @@ enum Match {
 }
 
 /// Returns how well the entry matches the typed text, or `None` if it does not match.
-fn find(typed: &str, entry: &Entry<'_>) -> Option<Match> {
+fn match_quality(typed: &str, entry: &Entry<'_>) -> Option<Match> {
     let typed = typed.trim().to_lowercase();
     let has_all_words = |text: &str| {
         typed
@@ -79,11 +79,11 @@ pub(crate) struct Entry<'a> {
 
 /// Returns the allowed entries that match the typed text, best first.
 pub(crate) fn entries<'a>(model: &'a Model, palette: &Palette) -> Vec<Entry<'a>> {
-    let (typed, place) = (palette.field.text(), model.place());
+    let (typed, context) = (palette.field.text(), model.key_context());
     let mut rows = Vec::from_iter(model.keys.rows.iter().filter(|row| model.allows(row.binding.action)));
     rows.retain(|row| palette.help || !VERBS_FIRST.contains(&row.binding.name));
     // Put the bindings that are active here first, and among them the specific ones before the global ones.
-    rows.sort_by_key(|row| (!row.binding.when.holds(place), row.binding.when == When::Always));
+    rows.sort_by_key(|row| (!row.binding.when.is_active_in(context), row.binding.when == When::Always));
     let mut all = Vec::from_iter(rows.into_iter().map(|row| Entry {
         name: row.binding.name,
         help: row.binding.help.into(),
@@ -95,7 +95,7 @@ pub(crate) fn entries<'a>(model: &'a Model, palette: &Palette) -> Vec<Entry<'a>>
             .all()
             .filter(|verb| model.verbs.named(verb.get_name()).is_none_or(|verb| model.check_verb(verb).is_ok()));
         let verbs = verbs.map(|verb| (verb.get_name(), verb.get_about().map(ToString::to_string).unwrap_or_default()));
-        let own = command_line::OWN.map(|(name, _, does)| (name, does.to_owned()));
+        let own = command_line::CONSOLE_COMMANDS.map(|(name, _, description)| (name, description.to_owned()));
         all.extend(own.into_iter().chain(verbs).map(|(name, help)| Entry { name, help, row: None }));
         // Keep only the first entry of each name.
         let mut names = std::collections::BTreeSet::new();
@@ -104,8 +104,8 @@ pub(crate) fn entries<'a>(model: &'a Model, palette: &Palette) -> Vec<Entry<'a>>
     if typed.trim().is_empty() {
         return all;
     }
-    all.retain(|entry| find(&typed, entry).is_some());
-    all.sort_by_cached_key(|entry| std::cmp::Reverse(find(&typed, entry)));
+    all.retain(|entry| match_quality(&typed, entry).is_some());
+    all.sort_by_cached_key(|entry| std::cmp::Reverse(match_quality(&typed, entry)));
     all
 }
 
@@ -114,15 +114,15 @@ pub(crate) fn entries<'a>(model: &'a Model, palette: &Palette) -> Vec<Entry<'a>>
 pub(crate) fn highlighted(palette: &Palette, entries: &[Entry<'_>]) -> Option<usize> {
     let typed = palette.field.text().trim().to_lowercase();
     if palette.is_selected {
-        return Some(palette.at).filter(|at| *at < entries.len());
+        return Some(palette.selected).filter(|index| *index < entries.len());
     }
-    let begins = || {
+    let prefix_match = || {
         entries
             .first()
             .filter(|best| best.row.is_some() && !typed.is_empty() && best.name.starts_with(&typed))
             .map(|_| 0)
     };
-    entries.iter().position(|entry| entry.name == typed).or_else(begins)
+    entries.iter().position(|entry| entry.name == typed).or_else(prefix_match)
 }
 
 /// Handles Enter: runs the chosen action, or else runs the text as a command line.
@@ -130,8 +130,9 @@ fn enter(model: &mut Model, palette: &Palette) -> Result<Vec<Effect>, String> {
     let line = palette.field.text().trim().to_owned();
     let name = if line == "exit" { "quit".into() } else { line.to_lowercase() };
     let entries = entries(model, palette);
-    let chosen =
-        highlighted(palette, &entries).map(|at| &entries[at]).filter(|_| palette.is_selected || !line.contains(' '));
+    let chosen = highlighted(palette, &entries)
+        .map(|index| &entries[index])
+        .filter(|_| palette.is_selected || !line.contains(' '));
     // A disallowed action has no entry. Look it up by name anyway, so that the operator learns why it is refused.
     let named = model
         .keys
@@ -147,12 +148,12 @@ fn enter(model: &mut Model, palette: &Palette) -> Result<Vec<Effect>, String> {
     // Add the line to the history, replacing any earlier copy.
     let line = binding.map_or(line, |binding| binding.name.to_owned());
     if !line.is_empty() && !palette.help {
-        model.typed.retain(|before| *before != line);
-        model.typed.push(line.clone());
-        model.typed.drain(..model.typed.len().saturating_sub(HISTORY_MAX));
+        model.command_history.retain(|before| *before != line);
+        model.command_history.push(line.clone());
+        model.command_history.drain(..model.command_history.len().saturating_sub(HISTORY_MAX));
     }
     match binding {
-        Some(binding) => Ok(actions::by_name(model, binding)),
+        Some(binding) => Ok(actions::run_by_name(model, binding)),
         None if line.is_empty() => Ok(Vec::new()),
         None => command_line::run(model, &line),
     }
@@ -161,32 +162,37 @@ fn enter(model: &mut Model, palette: &Palette) -> Result<Vec<Effect>, String> {
 pub(crate) fn key(model: &mut Model, mut palette: Palette, key: &KeyEvent) -> Vec<Effect> {
     if key.code == KeyCode::Enter {
         let outcome = enter(model, &palette);
-        return commands::or_notify(model, outcome);
+        return commands::effects_or_warn(model, outcome);
     }
     let line = palette.field.text();
     let entries = if line.contains(' ') && !palette.help { Vec::new() } else { entries(model, &palette) };
     let (highlighted, last) = (highlighted(&palette, &entries), entries.len().saturating_sub(1));
-    let typing = |text: &str| Palette { field: Field::new(text), help: palette.help, ..Palette::default() };
-    let recall =
-        |at: usize| model.typed.get(at).map_or(typing(""), |line| Palette { recalled: Some(at), ..typing(line) });
-    let select = |at: usize| Palette { at: at.min(last), is_selected: !entries.is_empty(), ..palette.clone() };
+    let with_text = |text: &str| Palette { field: Field::new(text), help: palette.help, ..Palette::default() };
+    let recall = |index: usize| {
+        model
+            .command_history
+            .get(index)
+            .map_or(with_text(""), |line| Palette { recalled: Some(index), ..with_text(line) })
+    };
+    let select =
+        |index: usize| Palette { selected: index.min(last), is_selected: !entries.is_empty(), ..palette.clone() };
     // Up on an empty line enters the history, and the arrows then move through it. Otherwise they select an entry.
     palette = match (key.code, palette.recalled) {
-        (KeyCode::Up, Some(at)) => recall(at.saturating_sub(1)),
-        (KeyCode::Down, Some(at)) => recall(at + 1),
+        (KeyCode::Up, Some(index)) => recall(index.saturating_sub(1)),
+        (KeyCode::Down, Some(index)) => recall(index + 1),
         (KeyCode::Up, None) if !palette.is_selected && !palette.help && line.is_empty() => {
-            recall(model.typed.len().saturating_sub(1))
+            recall(model.command_history.len().saturating_sub(1))
         }
-        (KeyCode::Up, None) => highlighted.map_or(palette.clone(), |at| select(at.saturating_sub(1))),
-        (KeyCode::Down, None) => select(highlighted.map_or(0, |at| at + 1)),
-        (KeyCode::PageUp, _) => select(palette.at.saturating_sub(10)),
-        (KeyCode::PageDown, _) => select(palette.at + 10),
+        (KeyCode::Up, None) => highlighted.map_or(palette.clone(), |index| select(index.saturating_sub(1))),
+        (KeyCode::Down, None) => select(highlighted.map_or(0, |index| index + 1)),
+        (KeyCode::PageUp, _) => select(palette.selected.saturating_sub(10)),
+        (KeyCode::PageDown, _) => select(palette.selected + 10),
         (KeyCode::Tab, _) if line.contains(' ') => {
-            typing(&command_line::hints(model, &line).complete(&line).unwrap_or(line))
+            with_text(&command_line::hints(model, &line).complete(&line).unwrap_or(line))
         }
         (KeyCode::Tab, _) => entries
             .get(highlighted.unwrap_or_default())
-            .map_or(palette.clone(), |entry| typing(&format!("{} ", entry.name))),
+            .map_or(palette.clone(), |entry| with_text(&format!("{} ", entry.name))),
         _ => match palette.field.key(key) {
             true => Palette { field: palette.field, help: palette.help, ..Palette::default() },
             false => palette,

@@ -1,5 +1,5 @@
 //! Handles the keys of the cluster picture, which draws the nodes and the messages between them. The cluster view shows
-//! either the overview or the picture as its main pane (`is_stage`).
+//! either the overview or the picture as its main pane (`is_picture_layout`).
 
 use raftdeck_shared::wire::SentMessage;
 
@@ -20,14 +20,18 @@ const ELECTION_TIMEOUT_MS: u64 = 600;
 
 /// Maps PageDown and PageUp, which a presenter's clicker sends, to steps through time. Applies only in the picture of a
 /// slow-motion cluster.
-pub(super) fn as_clicker(model: &Model, action: Action) -> Action {
-    if !(model.may_set_clock() && model.view == View::Cluster && model.is_stage() && model.focus == Pane::Nodes) {
+pub(super) fn map_clicker_key(model: &Model, action: Action) -> Action {
+    if !(model.may_set_clock()
+        && model.view == View::Cluster
+        && model.is_picture_layout()
+        && model.focus == Pane::Nodes)
+    {
         return action;
     }
     match action {
         Action::PageUp => Action::Event(Direction::Back),
         // A clicker has no key for returning to the present, so stepping past the last event does that.
-        Action::PageDown if model.playback.is_some() && !playback::is_followed(model, Stop::EVENT, u64::MAX) => {
+        Action::PageDown if model.playback.is_some() && !playback::has_stop_before(model, Stop::EVENT, u64::MAX) => {
             Action::Live
         }
         Action::PageDown => Action::Event(Direction::Forward),
@@ -37,23 +41,23 @@ pub(super) fn as_clicker(model: &Model, action: Action) -> Action {
 
 /// Switches the cluster view between the overview and the picture.
 pub(crate) fn switch_layout(model: &mut Model) {
-    let was_stage = model.is_stage();
+    let was_picture_layout = model.is_picture_layout();
     model.is_replay_shown = false;
     // Ending a replay may already have switched the layout. Only flip the toggle if it has not.
-    model.is_layout_switched ^= model.is_stage() == was_stage;
+    model.is_layout_switched ^= model.is_picture_layout() == was_picture_layout;
     show_picture(model);
 }
 
 pub(crate) fn open(model: &mut Model) {
-    navigation::go(model, View::Cluster);
-    if !model.is_stage() {
+    navigation::open_view(model, View::Cluster);
+    if !model.is_picture_layout() {
         switch_layout(model);
     }
 }
 
 pub(crate) fn open_overview(model: &mut Model) {
-    navigation::go(model, View::Cluster);
-    if model.is_stage() {
+    navigation::open_view(model, View::Cluster);
+    if model.is_picture_layout() {
         switch_layout(model);
     }
     model.focus = Pane::Nodes;
@@ -74,10 +78,10 @@ pub(crate) fn switch_matrix(model: &mut Model) {
 }
 
 /// Moves the focus to the next pane. In the picture layout, the nodes and the links are a single pane.
-pub(crate) fn turn_focus(model: &mut Model, by: isize) {
-    model.focus = model.focus.turned(by, model.shown().has_groups());
-    if model.focus == Pane::Links && model.is_stage() {
-        turn_focus(model, by);
+pub(crate) fn cycle_focus(model: &mut Model, by: isize) {
+    model.focus = model.focus.cycled(by, model.shown().has_groups());
+    if model.focus == Pane::Links && model.is_picture_layout() {
+        cycle_focus(model, by);
     }
 }
 
@@ -92,9 +96,9 @@ pub(crate) fn replay(model: &mut Model) -> Result<(), String> {
         Source::Cluster => "this console has seen no election and no fault lately",
         Source::Recording | Source::Simulation(_) => "there was no election and no fault so far",
     })?;
-    navigation::go(model, View::Cluster);
+    navigation::open_view(model, View::Cluster);
     show_picture(model);
-    playback::hold(model);
+    playback::pause(model);
     model.is_replay_shown = true;
     if let Some(playback) = &mut model.playback {
         playback.start_replay(&model.history, replay);
@@ -105,10 +109,10 @@ pub(crate) fn replay(model: &mut Model) -> Result<(), String> {
 
 /// Selects a message in the picture, and stops time so that the message stays there.
 pub(crate) fn open_message(model: &mut Model, message: SentMessage) {
-    if model.keys_set_clock() {
+    if model.keys_control_clock() {
         clock::take_over(model, Mode::Stopped);
     } else {
-        playback::hold(model);
+        playback::pause(model);
     }
     model.toast = None;
     model.opened_message = Some(message);
@@ -117,7 +121,8 @@ pub(crate) fn open_message(model: &mut Model, message: SentMessage) {
 /// Selects the next message in the picture, wrapping around to the first.
 pub(crate) fn open_next_message(model: &mut Model) -> Result<(), String> {
     let drawn = &model.last_frame.flights;
-    let next = drawn.iter().position(|flight| Some(flight.message) == model.opened_message).map_or(0, |at| at + 1);
+    let next =
+        drawn.iter().position(|flight| Some(flight.message) == model.opened_message).map_or(0, |index| index + 1);
     let flight = drawn.get(next).or(drawn.first()).ok_or("the picture has no message now")?;
     open_message(model, flight.message);
     Ok(())

@@ -41,9 +41,9 @@ pub(crate) fn advance(model: &mut Model) {
     let end_ms = end_ms(model);
     let Some(playback) = model.playback.as_mut().filter(|playback| playback.playing) else { return };
     playback.play(&model.history, model.now, end_ms);
-    let waits = matches!(&model.source, Source::Simulation(run) if run.ending.is_none());
-    if playback.at_ms() >= end_ms && !waits && playback.playing && !playback.is_replaying() {
-        end(model);
+    let expects_more = matches!(&model.source, Source::Simulation(run) if run.ending.is_none());
+    if playback.at_ms() >= end_ms && !expects_more && playback.playing && !playback.is_replaying() {
+        go_to_end(model);
     }
 }
 
@@ -51,8 +51,8 @@ pub(crate) fn advance(model: &mut Model) {
 pub(crate) fn open_recording(model: &mut Model, records: Vec<Record>) {
     (model.history, model.live) = History::of_records(records.into_iter());
     model.source = Source::Recording;
-    to(model, 0);
-    pause(model);
+    seek(model, 0);
+    toggle_pause(model);
 }
 
 /// Shows the beginning of a simulation.
@@ -61,8 +61,8 @@ pub(crate) fn open_simulation(model: &mut Model, simulation: Simulation, first: 
     model.live = World::default();
     model.history = History::of_simulation(model.live.clone());
     model.source = Source::Simulation(Box::new(SimulationProgress::new(simulation)));
-    take(model, first);
-    to(model, 0);
+    add_simulator_output(model, first);
+    seek(model, 0);
 }
 
 /// Returns true if we need more output from the simulator.
@@ -74,7 +74,7 @@ pub(crate) fn needs_simulation(model: &Model) -> bool {
 
 /// Adds the simulator's output to the history. If the simulation is running towards a *goal* (an event, a time or its
 /// end), shows the latest moment until the goal is reached, and then pauses at the goal.
-pub(crate) fn take(model: &mut Model, stretch: Stretch) {
+pub(crate) fn add_simulator_output(model: &mut Model, stretch: Stretch) {
     for record in stretch.records {
         model.add_record(record);
     }
@@ -95,23 +95,23 @@ pub(crate) fn take(model: &mut Model, stretch: Stretch) {
         Goal::Time(_) | Goal::End => None,
     };
     match (goal, found, ending) {
-        (Goal::Time(ms), ..) if upto_ms >= ms => to(model, ms),
+        (Goal::Time(ms), ..) if upto_ms >= ms => seek(model, ms),
         (_, Some(position), _) => show_record(model, position),
         (_, None, ending) => {
-            to(model, upto_ms);
-            let Some((tone, words)) = ending else { return };
+            seek(model, upto_ms);
+            let Some((tone, message)) = ending else { return };
             let missed = match goal {
                 Goal::Stop { stop, .. } if tone == Tone::Good => format!("; no {} came", stop.name),
                 Goal::Stop { .. } | Goal::Time(_) | Goal::End => String::new(),
             };
-            model.notify(tone, words + &missed);
+            model.notify(tone, message + &missed);
         }
     }
-    hold(model);
+    pause(model);
 }
 
 /// Toggles between pause and play. If a simulation is running towards a goal, cancels the goal instead.
-pub(crate) fn pause(model: &mut Model) {
+pub(crate) fn toggle_pause(model: &mut Model) {
     if let Source::Simulation(run) = &mut model.source
         && run.goal.take().is_some()
     {
@@ -132,14 +132,14 @@ pub(crate) fn pause(model: &mut Model) {
         Source::Simulation(run) => run.ending.is_some(),
     };
     if playback.playing && playback.at_ms() >= end_ms && is_over {
-        to(model, 0);
+        seek(model, 0);
     }
 }
 
 /// Plays up to `run_ms`, fast enough to get there within a few seconds.
 pub(crate) fn play_to(model: &mut Model, run_ms: u64) {
     if !model.playing() {
-        pause(model);
+        toggle_pause(model);
     }
     if let Some(playback) = &mut model.playback {
         playback.reach(run_ms, PLAY_TO_MS);
@@ -147,7 +147,7 @@ pub(crate) fn play_to(model: &mut Model, run_ms: u64) {
 }
 
 /// Jumps to the latest moment. If a simulation is already there, runs it to its end.
-pub(crate) fn end(model: &mut Model) {
+pub(crate) fn go_to_end(model: &mut Model) {
     let Some(playback) = &mut model.playback else { return };
     let was_playing = std::mem::take(&mut playback.playing);
     let ending = match &mut model.source {
@@ -163,14 +163,14 @@ pub(crate) fn end(model: &mut Model) {
         Source::Simulation(run) => run.ending.clone(),
     };
     let end_ms = end_ms(model);
-    to(model, end_ms);
-    if let Some((tone, words)) = ending {
-        model.notify(tone, words);
+    seek(model, end_ms);
+    if let Some((tone, message)) = ending {
+        model.notify(tone, message);
     }
 }
 
 /// Seeks to `run_ms`, clamped to the history. A simulation runs further if needed.
-pub(crate) fn to(model: &mut Model, run_ms: u64) {
+pub(crate) fn seek(model: &mut Model, run_ms: u64) {
     let Some((first, _)) = model.history.span() else { return };
     let end_ms = present_ms(model);
     if let Source::Simulation(run) = &mut model.source
@@ -191,17 +191,17 @@ fn show_record(model: &mut Model, position: u64) {
 }
 
 /// Pauses, and moves 100 ms back or forward.
-pub(crate) fn step(model: &mut Model, way: Direction) {
-    hold(model);
+pub(crate) fn step(model: &mut Model, direction: Direction) {
+    pause(model);
     let at_ms = model.playback.as_ref().map_or(0, Playback::at_ms);
-    to(model, if way == Direction::Back { at_ms.saturating_sub(STEP_MS) } else { at_ms + STEP_MS });
+    seek(model, if direction == Direction::Back { at_ms.saturating_sub(STEP_MS) } else { at_ms + STEP_MS });
 }
 
 /// Jumps to the next or previous record that matches `stop`. A simulation runs until there is one.
-pub(crate) fn jump(model: &mut Model, way: Direction, stop: Stop) {
-    hold(model);
+pub(crate) fn jump(model: &mut Model, direction: Direction, stop: Stop) {
+    pause(model);
     let Some(playback) = &model.playback else { return };
-    let found = match way {
+    let found = match direction {
         Direction::Forward => model.history.find(playback.position, false, stop.fits),
         // Skip the record that is currently shown.
         Direction::Back => model.history.find(playback.position.saturating_sub(1), true, stop.fits),
@@ -210,43 +210,43 @@ pub(crate) fn jump(model: &mut Model, way: Direction, stop: Stop) {
         show_record(model, position);
         return;
     }
-    let over = match (&mut model.source, way) {
+    let ending = match (&mut model.source, direction) {
         (Source::Simulation(run), Direction::Forward) if run.ending.is_none() => {
             run.go_on(Goal::Stop { stop, from: model.history.end() });
             return;
         }
-        (Source::Simulation(run), Direction::Forward) => run.ending.as_ref().map(|(_, words)| format!("{words}; ")),
+        (Source::Simulation(run), Direction::Forward) => run.ending.as_ref().map(|(_, message)| format!("{message}; ")),
         _ => None,
     };
-    let text = match way {
+    let text = match direction {
         Direction::Back => format!("no earlier {} (start of history)", stop.name),
-        Direction::Forward => format!("{}no later {}", over.unwrap_or_default(), stop.name),
+        Direction::Forward => format!("{}no later {}", ending.unwrap_or_default(), stop.name),
     };
     model.notify(Tone::Warn, text);
 }
 
 /// Returns true if a record that matches `stop` lies between the moment shown and `until_ms`.
-pub(crate) fn is_followed(model: &Model, stop: Stop, until_ms: u64) -> bool {
+pub(crate) fn has_stop_before(model: &Model, stop: Stop, until_ms: u64) -> bool {
     let Some(playback) = &model.playback else { return false };
     let next = model.history.find(playback.position, false, stop.fits);
     next.and_then(|position| model.history.place(position)).is_some_and(|(time, _)| time.run_ms <= until_ms)
 }
 
 /// Makes playback slower or faster.
-pub(crate) fn speed(model: &mut Model, way: Direction) {
+pub(crate) fn change_speed(model: &mut Model, direction: Direction) {
     match &mut model.playback {
-        Some(playback) => playback.change_speed(if way == Direction::Back { -1 } else { 1 }),
+        Some(playback) => playback.change_speed(if direction == Direction::Back { -1 } else { 1 }),
         None => model.notify(Tone::Warn, "only the past has a speed: press p or [ first"),
     }
 }
 
 /// Pauses playback and cancels the simulation's goal, if any.
-pub(crate) fn hold(model: &mut Model) {
+pub(crate) fn pause(model: &mut Model) {
     if let Source::Simulation(run) = &mut model.source {
         run.goal = None;
     }
     match &mut model.playback {
         Some(playback) => playback.playing = false,
-        None => pause(model),
+        None => toggle_pause(model),
     }
 }

@@ -11,14 +11,14 @@ use super::{commands, feeds, navigation, playback, targets};
 use crate::{
     lists::{
         self,
-        declaration::{Does, List},
+        declaration::{List, ListAction},
         problems::Destination,
         row::Row,
     },
     model::{
         Model,
-        listing::{Page, Part},
-        msg::{ActId, Effect},
+        listing::{FeedKind, Page},
+        msg::{CommandId, Effect},
         view::View,
     },
 };
@@ -29,44 +29,44 @@ pub(crate) fn show(model: &mut Model, list: &'static List) {
     if model.list() != Some(list) {
         model.unmark();
     }
-    model.browse.focused.insert(View::of(list), list);
-    if model.view != View::of(list) {
-        navigation::go(model, View::of(list));
+    model.browse.focused.insert(View::containing(list), list);
+    if model.view != View::containing(list) {
+        navigation::open_view(model, View::containing(list));
     }
 }
 
 /// Moves the focus `by` lists forward in the view, wrapping around. Skips lists that the user may not read.
-pub(crate) fn turn(model: &mut Model, list: &List, by: isize) {
+pub(crate) fn cycle_list(model: &mut Model, list: &List, by: isize) {
     let all =
         Vec::from_iter(model.view.lists().filter(|other| *other == list || model.check_role("", other.roles).is_ok()));
-    let at = all.iter().position(|other| *other == list).unwrap_or_default();
-    show(model, all[(at + all.len()).saturating_add_signed(by) % all.len()]);
+    let index = all.iter().position(|other| *other == list).unwrap_or_default();
+    show(model, all[(index + all.len()).saturating_add_signed(by) % all.len()]);
 }
 
-/// Puts the cursor on the row at index `at`, or on the last row if the list is shorter.
-pub(crate) fn select(model: &mut Model, list: &List, at: usize) {
+/// Puts the cursor on the row at index `index`, or on the last row if the list is shorter.
+pub(crate) fn select(model: &mut Model, list: &List, index: usize) {
     let listed = model.listed(list);
-    let at = at.min(listed.len().saturating_sub(1));
+    let index = index.min(listed.len().saturating_sub(1));
     let listing = model.listing_mut(list);
-    if let Some(row) = listed.get(at) {
-        (listing.cursor, listing.place) = (Some(row.id.clone()), at);
+    if let Some(row) = listed.get(index) {
+        (listing.cursor, listing.cursor_index) = (Some(row.id.clone()), index);
         // In the list of nodes, also move the node cursor that the other views use.
-        let node = row.given("node").filter(|_| list.open == Some(Does::Node));
+        let node = row.given("node").filter(|_| list.open == Some(ListAction::Node));
         model.cursor = node.and_then(|name| model.live.called(name)).map_or(model.cursor, |slot| slot.0);
     }
 }
 
 /// Updates the cursors after the rows have changed. If a cursor's row is gone, it moves to the row now in its place.
-pub(crate) fn settle(model: &mut Model) {
+pub(crate) fn update_cursors(model: &mut Model) {
     for list in model.lists_shown() {
-        let is_loading = list.read.is_some() && model.is_live() && model.answer(list, Part::Rows).is_none();
+        let is_loading = list.read.is_some() && model.is_live() && model.answer(list, FeedKind::Rows).is_none();
         if is_loading || model.view == View::Page {
             continue;
         }
         let listed = model.listed(list);
         match model.listing(list).cursor {
             Some(_) => select(model, list, listed.cursor),
-            None => model.listing_mut(list).resting = listed.get(listed.cursor).map(|row| row.id.clone()),
+            None => model.listing_mut(list).anchor = listed.get(listed.cursor).map(|row| row.id.clone()),
         }
     }
 }
@@ -76,40 +76,40 @@ pub(crate) fn settle(model: &mut Model) {
 pub(crate) fn step(model: &mut Model, list: &'static List, by: isize) {
     let (listed, shown) = (model.listed(list), model.lists_shown());
     let is_at_end = if by < 0 { listed.cursor == 0 } else { listed.cursor + 1 >= listed.len() };
-    let is_loaded = model.answer(list, Part::Rows).is_some();
-    let at = shown.iter().position(|other| *other == list).unwrap_or_default();
+    let is_loaded = model.answer(list, FeedKind::Rows).is_some();
+    let index = shown.iter().position(|other| *other == list).unwrap_or_default();
     let has_rows = |other: &&&List| model.listed(other).len() > 0;
     // The nearest non-empty list on screen in the direction of the move.
-    let beside =
-        if by < 0 { shown[..at].iter().rfind(has_rows) } else { shown[at + 1..].iter().find(has_rows) }.copied();
+    let neighbour =
+        if by < 0 { shown[..index].iter().rfind(has_rows) } else { shown[index + 1..].iter().find(has_rows) }.copied();
     let listing = model.listing_mut(list);
     // `isize::MAX` means the last row of this page, so it never moves on to another page or list.
     let is_beyond = is_at_end && by != isize::MAX;
-    match (&listed.table.next, beside) {
-        _ if by == isize::MIN => (listing.cursor, listing.resting, listing.pages) = (None, None, Vec::new()),
+    match (&listed.table.next, neighbour) {
+        _ if by == isize::MIN => (listing.cursor, listing.anchor, listing.pages) = (None, None, Vec::new()),
         // The requested page has not arrived, so the rows on screen still belong to the previous page.
         _ if !is_loaded && by > 0 && listing.cursor.as_deref() == Some("") => {}
         (Some(next), _) if is_beyond && by > 0 => {
             listing.pages.extend(is_loaded.then(|| next.clone()));
             // No row has an empty id, so the cursor falls back to position 0 when the new page arrives.
-            (listing.cursor, listing.place) = (Some(String::new()), 0);
+            (listing.cursor, listing.cursor_index) = (Some(String::new()), 0);
         }
         _ if is_beyond && by < 0 && !listing.pages.is_empty() => {
             listing.pages.pop_if(|_| is_loaded);
-            listing.place = usize::MAX;
+            listing.cursor_index = usize::MAX;
         }
-        (_, Some(beside)) if is_beyond => {
-            show(model, beside);
-            select(model, beside, if by < 0 { usize::MAX } else { 0 });
+        (_, Some(neighbour)) if is_beyond => {
+            show(model, neighbour);
+            select(model, neighbour, if by < 0 { usize::MAX } else { 0 });
         }
         _ => select(model, list, listed.cursor.saturating_add_signed(by)),
     }
 }
 
 /// Moves to the first row of the first page. Returns true if the list was on another page.
-pub(crate) fn restart(model: &mut Model, list: &List) -> bool {
+pub(crate) fn rewind(model: &mut Model, list: &List) -> bool {
     let listing = model.listing_mut(list);
-    (listing.cursor, listing.resting, listing.is_all_marked) = (None, None, false);
+    (listing.cursor, listing.anchor, listing.is_all_marked) = (None, None, false);
     !std::mem::take(&mut listing.pages).is_empty()
 }
 
@@ -117,22 +117,22 @@ pub(crate) fn restart(model: &mut Model, list: &List) -> bool {
 pub(crate) fn sort(model: &mut Model, list: &List, column: Option<usize>) {
     let listing = model.listing_mut(list);
     (listing.sort, listing.is_reversed) = (column.filter(|column| *column < list.columns.len()), false);
-    listing.resting = None;
+    listing.anchor = None;
 }
 
 /// Opens the details page of the row with the given id.
 pub(crate) fn open_page(model: &mut Model, list: &'static List, id: String) {
     model.filters.remove(View::Page.name());
     // Request the details immediately, so that the history records what the page shows.
-    if let Some(feed) = model.listing_mut(list).feeds.get_mut(&Part::Details) {
-        feed.asked = None;
+    if let Some(feed) = model.listing_mut(list).feeds.get_mut(&FeedKind::Details) {
+        feed.last_request = None;
     }
     model.browse.page = Some(Page { list, id, top: 0 });
-    navigation::go(model, View::Page);
+    navigation::open_view(model, View::Page);
 }
 
 /// Opens the details page of the row under the cursor, and keeps the cursor on that row.
-pub(crate) fn details(model: &mut Model, list: &'static List) {
+pub(crate) fn open_details(model: &mut Model, list: &'static List) {
     if let Some(row) = model.row().filter(|_| model.view != View::Page) {
         select(model, list, model.listed(list).cursor);
         open_page(model, list, row.id);
@@ -140,17 +140,17 @@ pub(crate) fn details(model: &mut Model, list: &'static List) {
 }
 
 /// Runs one of the actions that the list declares.
-pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<Vec<Effect>, String> {
+pub(crate) fn run_action(model: &mut Model, list: &'static List, action: ListAction) -> Result<Vec<Effect>, String> {
     let row = model.row();
-    let none = || format!("no row of {} under the cursor", list.name);
-    let argument = |name| row.as_ref().and_then(|row| row.given(name)).ok_or_else(none);
-    match does {
-        Does::Run(verb) if model.view != View::Page && !model.listing(list).marks.is_empty() => {
+    let no_row = || format!("no row of {} under the cursor", list.name);
+    let argument = |name| row.as_ref().and_then(|row| row.given(name)).ok_or_else(no_row);
+    match action {
+        ListAction::Run(verb) if model.view != View::Page && !model.listing(list).marks.is_empty() => {
             return Err(format!("{verb} applies to all {}, not to marked ones (esc removes the marks)", list.name));
         }
-        Does::Run(verb) => return commands::ask_words(model, &Vec::from_iter(verb.split(' '))),
-        Does::Apply(operation) => return commands::apply(model, operation),
-        Does::Form(spec) => {
+        ListAction::Run(verb) => return commands::confirm_or_start_words(model, &Vec::from_iter(verb.split(' '))),
+        ListAction::Apply(operation) => return commands::apply(model, operation),
+        ListAction::Form(spec) => {
             // A form that edits a row is prefilled from that row. The `group` field defaults to the selected group.
             let chosen = if spec.edits { Some(only("this form", &targets::rows(model)?)?.clone()) } else { None };
             let row = chosen.as_ref();
@@ -163,32 +163,32 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
             };
             commands::open_form(model, spec, given)?;
         }
-        Does::JobsOfRow => {
-            let jobs = row.ok_or_else(none)?.jobs.ok_or("no query selects exactly the jobs of this row")?;
+        ListAction::JobsOfRow => {
+            let jobs = row.ok_or_else(no_row)?.jobs.ok_or("no query selects exactly the jobs of this row")?;
             toggle_jobs(model, list, jobs);
         }
-        Does::JobsInState(state) => toggle_jobs(model, list, Query::default().in_states(&[state])),
-        Does::Follow => {
-            let finding = finding(model.shown(), &row.ok_or_else(none)?)?;
-            jump(model, Destination::of(&finding));
+        ListAction::JobsInState(state) => toggle_jobs(model, list, Query::default().in_states(&[state])),
+        ListAction::Follow => {
+            let finding = finding(model.shown(), &row.ok_or_else(no_row)?)?;
+            jump(model, Destination::for_problem(&finding));
         }
-        Does::Node => {
-            model.cursor = model.live.called(argument("node")?).ok_or_else(none)?.0;
-            navigation::go(model, View::Log);
+        ListAction::Node => {
+            model.cursor = model.live.called(argument("node")?).ok_or_else(no_row)?.0;
+            navigation::open_view(model, View::Log);
         }
-        Does::Moment => {
+        ListAction::Moment => {
             let (at_ms, (start, end)) =
-                argument("at_ms")?.parse::<u64>().ok().zip(model.history.span()).ok_or_else(none)?;
+                argument("at_ms")?.parse::<u64>().ok().zip(model.history.span()).ok_or_else(no_row)?;
             if at_ms < start.unix_ms {
                 return Err("this incident is older than the console's replay; Events (1) has its history".into());
             }
             // Convert the row's Unix time to console time, using its distance from the end of the history.
-            playback::to(model, end.run_ms.saturating_sub(end.unix_ms.saturating_sub(at_ms)));
-            navigation::go(model, View::Cluster);
+            playback::seek(model, end.run_ms.saturating_sub(end.unix_ms.saturating_sub(at_ms)));
+            navigation::open_view(model, View::Cluster);
         }
-        Does::Remedy => return follow_remedy(model),
-        Does::Stop => {
-            let stop = |row: &Row| commands::stop(model, ActId(row.id.parse().map_err(|_| none())?));
+        ListAction::Remedy => return follow_remedy(model),
+        ListAction::Stop => {
+            let stop = |row: &Row| commands::stop(model, CommandId(row.id.parse().map_err(|_| no_row())?));
             return targets::rows(model)?.iter().map(stop).collect();
         }
     }
@@ -199,7 +199,7 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
 fn jump(model: &mut Model, Destination { list, filter, row }: Destination) {
     model.filters.insert(list.name, filter);
     model.unmark();
-    restart(model, list);
+    rewind(model, list);
     model.listing_mut(list).cursor = row;
     show(model, list);
 }
@@ -222,9 +222,9 @@ fn finding(world: &World, row: &Row) -> Result<Finding, String> {
 fn follow_remedy(model: &mut Model) -> Result<Vec<Effect>, String> {
     let finding = finding(&model.live, only("a remedy", &targets::rows(model)?)?)?;
     if let Some(command) = finding.command() {
-        return commands::ask_about_remedy(model, &command.words());
+        return commands::confirm_remedy(model, &command.words());
     }
-    let destination = Destination::of(&finding);
+    let destination = Destination::for_problem(&finding);
     if *destination.list != lists::errors::LIST {
         return Err(format!("no command does this: {}", finding.remedy()));
     }

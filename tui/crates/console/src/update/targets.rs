@@ -13,7 +13,7 @@ use crate::{
         declaration::List,
         row::{self, Row, Table},
     },
-    model::{Model, listing::Part, view::View},
+    model::{Model, listing::FeedKind, view::View},
 };
 
 /// Maximum number of marked rows. Each one may become a separate command.
@@ -83,11 +83,12 @@ pub(crate) fn mark_all(model: &mut Model, list: &List) -> Result<(), String> {
     // Guess whether everything is already marked. On a list with several pages, that takes marks beyond this page.
     let is_page_marked = !listing.marks.is_empty() && listed.rows().all(|row| listing.marks.contains_key(&row.id));
     let was_all = listing.is_all_marked
-        || (!is_by_query && is_page_marked && (listed.is_whole || listing.marks.len() > listed.len()));
+        || (!is_by_query && is_page_marked && (listed.is_single_page || listing.marks.len() > listed.len()));
     // We can only mark the rows directly if those on screen are current and complete. Otherwise we fetch every page.
-    let has_answer = listing.feeds.get(&Part::Rows).is_some_and(|feed| feed.answer.is_some());
-    let is_outdated = has_answer && model.answer(list, Part::Rows).is_none();
-    let has_all = listed.is_whole && !is_outdated && !listed.table.is_partial && listed.table.so_far.is_none();
+    let has_answer = listing.feeds.get(&FeedKind::Rows).is_some_and(|feed| feed.answer.is_some());
+    let is_outdated = has_answer && model.answer(list, FeedKind::Rows).is_none();
+    let has_all =
+        listed.is_single_page && !is_outdated && !listed.table.is_partial && listed.table.partial_reply.is_none();
     if is_by_query && model.filter().is_none() {
         return Err("filter the jobs first: press / or f".into());
     }
@@ -119,10 +120,10 @@ pub(crate) fn mark_page(model: &mut Model, list: &List, page: Result<Arc<Table>,
 
 /// Marks the page's rows that match the filter, and notes which page to fetch next.
 fn add_marks(model: &mut Model, list: &List, page: &Table) -> Result<(), String> {
-    if page.is_partial || page.so_far.is_some() {
+    if page.is_partial || page.partial_reply.is_some() {
         return Err("not all rows can be listed; narrow the filter, or mark rows with space".into());
     }
-    let filter = model.query(list, Part::Marks).filter;
+    let filter = model.query(list, FeedKind::Marks).filter;
     let listing = model.listing_mut(list);
     listing
         .marks

@@ -35,7 +35,7 @@ use super::{
 use crate::{model::Model, style::text::fit};
 
 /// The width of the timestamp column.
-const STAMP: usize = 13;
+const TIMESTAMP_CELLS: usize = 13;
 
 /// The minimum width of a lane.
 const LANE_MIN: usize = 8;
@@ -44,7 +44,7 @@ pub(super) struct Chart<'a> {
     pub(super) nodes: Vec<&'a Node>,
     /// The number of lanes before the nodes' lanes: 1 if clients have a lane, otherwise 0.
     clients: usize,
-    wide: usize,
+    lane_width: usize,
     voters: &'a Voters,
 }
 
@@ -58,7 +58,7 @@ impl<'a> Chart<'a> {
         has_clients: bool,
         width: usize,
     ) -> Self {
-        let (clients, room) = (usize::from(has_clients), width.saturating_sub(STAMP + 2));
+        let (clients, lanes_width) = (usize::from(has_clients), width.saturating_sub(TIMESTAMP_CELLS + 2));
         let world = model.shown();
         let ends = |row: &TraceStep<'_>| match row {
             TraceStep::Heard(o) | TraceStep::Acks(o) => [Some(NodeId(o.node)), world.trace().sender(o)],
@@ -66,17 +66,27 @@ impl<'a> Chart<'a> {
         };
         let mut nodes: Vec<(usize, &Node)> = world.nodes.iter().enumerate().collect();
         // The number of lanes available to nodes, which is at least one.
-        let lanes = (room / LANE_MIN).max(1 + clients) - clients;
+        let lanes = (lanes_width / LANE_MIN).max(1 + clients) - clients;
         if nodes.len() > lanes {
             let mentioned: BTreeSet<NodeId> = rows.iter().flat_map(ends).flatten().collect();
-            nodes.sort_by_key(|(at, n)| {
-                (overview.leader != Some(Slot(*at)), n.live(), !n.id.is_some_and(|id| mentioned.contains(&id)), *at)
+            nodes.sort_by_key(|(index, n)| {
+                (
+                    overview.leader != Some(Slot(*index)),
+                    n.live(),
+                    !n.id.is_some_and(|id| mentioned.contains(&id)),
+                    *index,
+                )
             });
             nodes.truncate(lanes);
-            nodes.sort_by_key(|(at, _)| *at);
+            nodes.sort_by_key(|(index, _)| *index);
         }
         let nodes: Vec<&Node> = nodes.into_iter().map(|(_, node)| node).collect();
-        Chart { wide: room / (nodes.len() + clients).max(1), nodes, clients, voters: &overview.network.voters }
+        Chart {
+            lane_width: lanes_width / (nodes.len() + clients).max(1),
+            nodes,
+            clients,
+            voters: &overview.network.voters,
+        }
     }
 
     fn lanes(&self) -> usize {
@@ -84,26 +94,26 @@ impl<'a> Chart<'a> {
     }
 
     /// Returns the screen column of a lane's vertical line.
-    fn middle(&self, lane: usize) -> usize {
-        STAMP + lane * self.wide + self.wide / 2
+    fn lane_column(&self, lane: usize) -> usize {
+        TIMESTAMP_CELLS + lane * self.lane_width + self.lane_width / 2
     }
 
     /// Returns the lane of the first node that matches.
-    fn find(&self, is_meant: impl Fn(&Node) -> bool) -> Option<usize> {
-        self.nodes.iter().position(|node| is_meant(node)).map(|at| self.clients + at)
+    fn find_lane(&self, matches: impl Fn(&Node) -> bool) -> Option<usize> {
+        self.nodes.iter().position(|node| matches(node)).map(|index| self.clients + index)
     }
 
     /// Returns a node's lane, if it has one.
-    fn of(&self, id: NodeId) -> Option<usize> {
-        self.find(|node| node.id == Some(id))
+    fn lane_of(&self, id: NodeId) -> Option<usize> {
+        self.find_lane(|node| node.id == Some(id))
     }
 
     /// Returns the header row, with each node's name and term centred above its lane.
     pub(super) fn head(&self, model: &Model, overview: &Overview) -> Line<'static> {
         let skin = &model.skin;
         let centred = |text: &str| {
-            let indent = (self.wide / 2).saturating_sub(width(text) / 2);
-            fit(&(" ".repeat(indent) + text), self.wide, false)
+            let indent = (self.lane_width / 2).saturating_sub(width(text) / 2);
+            fit(&(" ".repeat(indent) + text), self.lane_width, false)
         };
         let nodes = self.nodes.iter().map(|node| {
             let (mark, tone) = mark(model, overview, node).unwrap_or(("", Tone::Title));
@@ -112,12 +122,12 @@ impl<'a> Chart<'a> {
                 tone,
                 centred(&format!(
                     "{}{mark} {term}",
-                    model.shown().short_name(&node.name, self.wide.saturating_sub(term.len() + 3).max(3))
+                    model.shown().short_name(&node.name, self.lane_width.saturating_sub(term.len() + 3).max(3))
                 )),
             )
         });
         let clients = if self.clients > 0 { centred("clients") } else { String::new() };
-        Line::from_iter(std::iter::once(skin.span(Tone::Dim, " ".repeat(STAMP) + &clients)).chain(nodes))
+        Line::from_iter(std::iter::once(skin.span(Tone::Dim, " ".repeat(TIMESTAMP_CELLS) + &clients)).chain(nodes))
     }
 
     /// Returns a row's text and tone, and the lanes where its arrow starts and ends. Without an end lane, there is
@@ -125,26 +135,26 @@ impl<'a> Chart<'a> {
     fn arrow(&self, model: &Model, row: TraceStep<'_>) -> (String, Tone, Option<usize>, Option<usize>) {
         let trace = model.shown().trace();
         let o = match row {
-            TraceStep::Lost(lost) => return (lost.word(), Tone::Bad, self.of(lost.from), self.of(lost.to)),
+            TraceStep::Lost(lost) => return (lost.word(), Tone::Bad, self.lane_of(lost.from), self.lane_of(lost.to)),
             TraceStep::Heard(o) | TraceStep::Acks(o) => o,
         };
         let (text, tone) = self.label(o);
-        let Some(own) = self.of(NodeId(o.node)) else { return (text, tone, None, None) };
+        let Some(node_lane) = self.lane_of(NodeId(o.node)) else { return (text, tone, None, None) };
         let clients = (self.clients > 0).then_some(0);
         match trace.answered(o) {
             None => {
-                let sender = trace.sender(o).and_then(|id| self.of(id));
+                let sender = trace.sender(o).and_then(|id| self.lane_of(id));
                 // Without a client lane (the election view), draw a vote as the reply from voter to candidate.
                 match o.what {
-                    Some(What::VoteCast(_)) if clients.is_none() => (text, tone, Some(own), sender),
-                    _ => (text, tone, sender, Some(own)),
+                    Some(What::VoteCast(_)) if clients.is_none() => (text, tone, Some(node_lane), sender),
+                    _ => (text, tone, sender, Some(node_lane)),
                 }
             }
-            Some(Answered::Client) => (text, tone, Some(own), clients),
-            Some(Answered::Worker(name, ids)) => match self.find(|node| node.name == name) {
-                Some(lane) => (format!("{} claimed", job_events::jobs(&ids)), tone, Some(own), Some(lane)),
+            Some(Answered::Client) => (text, tone, Some(node_lane), clients),
+            Some(Answered::Worker(name, ids)) => match self.find_lane(|node| node.name == name) {
+                Some(lane) => (format!("{} claimed", job_events::jobs(&ids)), tone, Some(node_lane), Some(lane)),
                 // A worker that does not run inside a node counts as a client.
-                None => (text, tone, Some(own), clients),
+                None => (text, tone, Some(node_lane), clients),
             },
         }
     }
@@ -201,12 +211,12 @@ impl<'a> Chart<'a> {
         let glyphs = &model.skin.glyphs;
         canvas.text(0, Tone::Dim, &model.skin.zone.stamp(shown.stamp().at_ms));
         let (text, tone, from, to) = self.arrow(model, shown);
-        let Some(to) = to.map(|lane| self.middle(lane)) else {
-            canvas.text_at(STAMP, 0, Tone::Dim, " of a node that has no lane here");
+        let Some(to) = to.map(|lane| self.lane_column(lane)) else {
+            canvas.text_at(TIMESTAMP_CELLS, 0, Tone::Dim, " of a node that has no lane here");
             return;
         };
         for lane in 0..self.lanes() {
-            canvas.text_at(self.middle(lane), 0, Tone::Dim, glyphs.bar);
+            canvas.text_at(self.lane_column(lane), 0, Tone::Dim, glyphs.bar);
         }
         if let TraceStep::Acks(o) = shown {
             self.acks(model, acks(o), to, canvas);
@@ -214,60 +224,62 @@ impl<'a> Chart<'a> {
         }
         // An event without a second lane gets a mark instead of an arrow. Its text goes to the right of the mark if it
         // fits, and otherwise to the left.
-        let Some(from) = from.map(|lane| self.middle(lane)).filter(|from| *from != to) else {
+        let Some(from) = from.map(|lane| self.lane_column(lane)).filter(|from| *from != to) else {
             canvas.text_at(to, 0, tone, glyphs.marked);
-            let end = STAMP + self.wide * self.lanes();
+            let end = TIMESTAMP_CELLS + self.lane_width * self.lanes();
             if to + 2 + width(&text) <= end {
                 canvas.text_at(to + 2, 0, tone, &text);
             } else {
-                let text = fit(&text, width(&text).min(to - STAMP - 1), false);
+                let text = fit(&text, width(&text).min(to - TIMESTAMP_CELLS - 1), false);
                 canvas.text_at(to - width(&text) - 1, 0, tone, &text);
             }
             return;
         };
-        let (left, room) = (from.min(to) + 1, from.abs_diff(to) - 1);
-        canvas.text_at(left, 0, Tone::Dim, &glyphs.shaft.repeat(room));
+        let (left, shaft_width) = (from.min(to) + 1, from.abs_diff(to) - 1);
+        canvas.text_at(left, 0, Tone::Dim, &glyphs.shaft.repeat(shaft_width));
         canvas.text_at(from, 0, Tone::Plain, glyphs.live);
         let head = if to > from { glyphs.right } else { glyphs.left };
         let is_lost = matches!(shown, TraceStep::Lost(_));
         canvas.text_at(to, 0, tone, if is_lost { glyphs.cut } else { head });
         // In a narrow lane, keep the end of `vote: yes` or `append 7`. For a lost message, keep the beginning.
-        let text =
-            match [": ", "? ", "append "].iter().find_map(|at| text.split_once(at)).filter(|_| width(&text) + 1 > room)
-            {
-                Some((what, answer)) => {
-                    if is_lost {
-                        what
-                    } else {
-                        answer
-                    }
+        let text = match [": ", "? ", "append "]
+            .iter()
+            .find_map(|at| text.split_once(at))
+            .filter(|_| width(&text) + 1 > shaft_width)
+        {
+            Some((what, answer)) => {
+                if is_lost {
+                    what
+                } else {
+                    answer
                 }
-                None => &text,
-            };
-        let text = match width(text) {
-            wide if wide + 2 <= room => format!(" {text} "),
-            wide if wide <= room => text.to_owned(),
-            _ => fit(text, room.saturating_sub(1), false),
+            }
+            None => &text,
         };
-        canvas.text_at(left + (room - width(&text)) / 2, 0, tone, &text);
+        let text = match width(text) {
+            text_width if text_width + 2 <= shaft_width => format!(" {text} "),
+            text_width if text_width <= shaft_width => text.to_owned(),
+            _ => fit(text, shaft_width.saturating_sub(1), false),
+        };
+        canvas.text_at(left + (shaft_width - width(&text)) / 2, 0, tone, &text);
     }
 
     /// Draws the acknowledgements that the leader in column `to` has counted, including that of its own disk.
     fn acks(&self, model: &Model, on_disk: &[u64], to: usize, canvas: &mut Canvas<'_>) {
         let glyphs = &model.skin.glyphs;
         let mut from: Vec<usize> =
-            on_disk.iter().filter_map(|node| self.of(NodeId(*node))).map(|lane| self.middle(lane)).collect();
+            on_disk.iter().filter_map(|node| self.lane_of(NodeId(*node))).map(|lane| self.lane_column(lane)).collect();
         // Draw the farthest nodes first, because their arrows cross the lanes of nearer nodes.
         from.sort_by_key(|from| std::cmp::Reverse(from.abs_diff(to)));
         for from in from {
-            let (left, room) = (from.min(to) + 1, from.abs_diff(to).saturating_sub(1));
-            canvas.text_at(left, 0, Tone::Dim, &glyphs.shaft.repeat(room));
+            let (left, shaft_width) = (from.min(to) + 1, from.abs_diff(to).saturating_sub(1));
+            canvas.text_at(left, 0, Tone::Dim, &glyphs.shaft.repeat(shaft_width));
             canvas.text_at(from, 0, Tone::Good, glyphs.live);
             if from < to {
-                canvas.text_at(from + self.wide / 2 - 2, 0, Tone::Good, " ack ");
+                canvas.text_at(from + self.lane_width / 2 - 2, 0, Tone::Good, " ack ");
                 canvas.text_at(to - 1, 0, Tone::Good, glyphs.right);
             } else if from > to {
-                canvas.text_at(from - self.wide / 2 - 2, 0, Tone::Good, " ack ");
+                canvas.text_at(from - self.lane_width / 2 - 2, 0, Tone::Good, " ack ");
                 canvas.text_at(to + 1, 0, Tone::Good, glyphs.left);
             }
         }

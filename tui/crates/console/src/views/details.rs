@@ -9,8 +9,8 @@ use raftdeck_text::{
 use super::widgets::canvas::{Canvas, Line};
 use crate::{
     lists::{declaration::List, row::Row},
-    model::{Model, listing::Part},
-    style::text::{fit, fold},
+    model::{Model, listing::FeedKind},
+    style::text::{fit, hard_wrap},
 };
 
 /// Minimum width of a label, including its padding.
@@ -43,9 +43,9 @@ impl<'a> Details<'a> {
         // A cursor that follows the newest row may move faster than details arrive. Keep showing the last details, with
         // their id in the title.
         let listing = model.listing(list);
-        let last_answer = listing.feeds.get(&Part::Details).and_then(|feed| feed.answer.as_ref());
+        let last_answer = listing.feeds.get(&FeedKind::Details).and_then(|feed| feed.answer.as_ref());
         let last_read = last_answer.filter(|_| listing.cursor.is_none() && model.is_live()).map(|(_, table, _)| table);
-        let read = model.answer(list, Part::Details).map(|(table, _)| table).or(last_read);
+        let read = model.answer(list, FeedKind::Details).map(|(table, _)| table).or(last_read);
         let mut row = read.and_then(|table| table.rows.first()).unwrap_or(listed).clone();
         let title = if row.id == listed.id { "Details".to_owned() } else { format!("Details of {}", clean(&row.id)) };
         // Keep the list's declared detail fields, such as an error, because a table cell shows only one line of them.
@@ -56,30 +56,30 @@ impl<'a> Details<'a> {
     pub(super) fn draw(&self, mut canvas: Canvas<'_>) {
         let Details { model, list, row, .. } = self;
         let skin = &model.skin;
-        let error = model.listing(list).feeds.get(&Part::Details).and_then(|feed| feed.error.clone());
+        let error = model.listing(list).feeds.get(&FeedKind::Details).and_then(|feed| feed.error.clone());
         let (tone, state) = match error {
             Some(why) if model.is_live() => (Tone::Warn, why),
             _ => (Tone::Dim, format!("{} all fields", model.keys.label("details"))),
         };
         let mut canvas = canvas.frame(&self.title, tone, &state);
         let label_cells = row.fields.iter().map(|(label, ..)| width(label) + 2).fold(LABEL_CELLS_MIN, usize::max);
-        let room = canvas.width().saturating_sub(label_cells);
-        let mut fields = fields(model, list, row, room, canvas.height());
+        let value_width = canvas.width().saturating_sub(label_cells);
+        let mut fields = wrap_fields(model, list, row, value_width, canvas.height());
         // The declared detail fields come first, and get their rows first. The other fields share what is left.
         let leading = fields.partition_point(|field| field.is_leading);
-        let left = share(&mut fields[..leading], canvas.height());
-        share(&mut fields[leading..], left);
+        let left = share_rows(&mut fields[..leading], canvas.height());
+        share_rows(&mut fields[leading..], left);
         let mut lines = Vec::new();
         for field in &fields {
-            for at in 0..field.shown {
-                let label = if at == 0 { format!(" {}", field.label) } else { String::new() };
-                let mut text = field.lines[at].clone();
-                if at + 1 == field.shown && field.shown < field.lines.len() {
+            for index in 0..field.shown {
+                let label = if index == 0 { format!(" {}", field.label) } else { String::new() };
+                let mut text = field.lines[index].clone();
+                if index + 1 == field.shown && field.shown < field.lines.len() {
                     // Indented JSON has little on each line, so pack as much of the rest as fits into the last row.
                     if field.lines[0].starts_with(['{', '[']) {
                         text.extend(field.lines[field.shown..].iter().map(|line| format!(" {}", line.trim())));
                     }
-                    text = fit(&text, room.saturating_sub(MORE.len()), false).trim_end().to_owned() + MORE;
+                    text = fit(&text, value_width.saturating_sub(MORE.len()), false).trim_end().to_owned() + MORE;
                 }
                 let label = skin.span(Tone::Dim, fit(&label, label_cells, false));
                 lines.push(Line::from(vec![label, skin.span(field.tone, text)]));
@@ -92,13 +92,18 @@ impl<'a> Details<'a> {
     }
 }
 
-/// Wraps each field's value to `room` cells, and sorts the list's declared detail fields to the front.
-fn fields(model: &Model, list: &List, row: &Row, room: usize, height: usize) -> Vec<Field> {
+/// Wraps each field's value to `value_width` cells, and sorts the list's declared detail fields to the front.
+fn wrap_fields(model: &Model, list: &List, row: &Row, value_width: usize, height: usize) -> Vec<Field> {
     let mut fields = Vec::new();
     for (label, value, tone) in &row.fields {
-        let whole = value.whole(model.skin.zone, model.shown().now.unix_ms);
+        let full_value = value.whole(model.skin.zone, model.shown().now.unix_ms);
         // Keep more lines than can be shown, because `draw` packs the overflow of a JSON value into its last row.
-        let lines = whole.iter().flat_map(|line| fold(line, room)).take(2 * height).map(str::to_owned).collect();
+        let lines = full_value
+            .iter()
+            .flat_map(|line| hard_wrap(line, value_width))
+            .take(2 * height)
+            .map(str::to_owned)
+            .collect();
         fields.push(Field { label, tone: *tone, lines, is_leading: list.details.contains(label), shown: 0 });
     }
     fields.sort_by_key(|field| list.details.iter().position(|label| *label == field.label).unwrap_or(usize::MAX));
@@ -107,7 +112,7 @@ fn fields(model: &Model, list: &List, row: &Row, room: usize, height: usize) -> 
 
 /// Hands out rows to the fields round-robin, so that a long field cannot hide the others. Returns the number of rows
 /// left.
-fn share(fields: &mut [Field], mut rows: usize) -> usize {
+fn share_rows(fields: &mut [Field], mut rows: usize) -> usize {
     while rows > 0
         && let Some(field) =
             fields.iter_mut().filter(|field| field.shown < field.lines.len()).min_by_key(|field| field.shown)

@@ -12,7 +12,7 @@ use raftdeck_text::{span_ms, tone::Tone};
 use super::{
     chart::Chart,
     in_group, votes,
-    widgets::canvas::{Canvas, Line, Span, labelled},
+    widgets::canvas::{Canvas, Line, Span, wrap_with_label},
 };
 use crate::{
     model::{Model, view::View},
@@ -23,7 +23,7 @@ use crate::{
 const WIDTHS: (usize, usize) = (11, 6);
 
 /// The width reserved to the right of the voters' columns, for a candidate's vote count and last log entry.
-const RESULT: usize = 28;
+const RESULT_CELLS: usize = 28;
 
 /// Minimum height of the chart, including its header.
 const CHART_MIN: usize = 4;
@@ -31,14 +31,14 @@ const CHART_MIN: usize = 4;
 pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let (world, skin) = (model.shown(), &model.skin);
     let elections = world.elections();
-    let at = model.browse.row(View::Election).min(elections.len().saturating_sub(1));
+    let index = model.browse.row(View::Election).min(elections.len().saturating_sub(1));
     let state = match elections.len() {
         0 | 1 => String::new(),
-        n => format!("{} of {n} (up, down)", at + 1),
+        n => format!("{} of {n} (up, down)", index + 1),
     };
     let mut canvas = canvas.frame(&in_group(model, "Election"), Tone::Dim, &state);
     let width = canvas.width();
-    let Some(election) = elections.get(at) else {
+    let Some(election) = elections.get(index) else {
         let hint = match overview.leader.and_then(|slot| world.node(slot)) {
             Some(leader) => format!("{} is the leader; no election on record", leader.name),
             None if world.live() == 0 => "no node answers yet, retrying".into(),
@@ -48,11 +48,13 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
         if model.is_local && !model.read_only {
             hints.push("to start one, kill the leader: press 1, then K");
         }
-        canvas.lines(hints.into_iter().flat_map(|hint| labelled(" ".into(), &skin.span(Tone::Dim, hint), width - 1)));
+        canvas.lines(
+            hints.into_iter().flat_map(|hint| wrap_with_label(" ".into(), &skin.span(Tone::Dim, hint), width - 1)),
+        );
         return;
     };
     let lines = [
-        title(model, overview, election, at == 0),
+        title(model, overview, election, index == 0),
         table(model, overview, election, width),
         votes::refusals(model, election, width),
     ]
@@ -98,11 +100,11 @@ fn takes_part(model: &Model, election: &Election, node: &Node) -> bool {
 /// Returns the voters that get a column. If not all fit, keeps only those that replied.
 fn voters<'a>(model: &'a Model, election: &Election, width: usize) -> Vec<&'a Node> {
     let world = model.shown();
-    let room = width.saturating_sub(WIDTHS.0 + RESULT) / WIDTHS.1;
+    let max_columns = width.saturating_sub(WIDTHS.0 + RESULT_CELLS) / WIDTHS.1;
     let mut nodes: Vec<&Node> = world.nodes.iter().filter(|node| takes_part(model, election, node)).collect();
-    if nodes.len() > room {
+    if nodes.len() > max_columns {
         nodes.retain(|n| has_answered(election, n));
-        nodes.truncate(room);
+        nodes.truncate(max_columns);
     }
     nodes
 }
@@ -144,20 +146,21 @@ fn table(model: &Model, overview: &Overview, election: &Election, width: usize) 
 /// Draws the election's sequence chart. If it does not fit, drops the pre-votes first, and then the oldest rows.
 fn messages(model: &Model, overview: &Overview, election: &Election, mut canvas: Canvas<'_>) {
     let world = model.shown();
-    let room = canvas.height() - 1;
+    let max_rows = canvas.height() - 1;
     let mut rows = world.trace().election(election);
     // Add the lost vote requests that belong to this election. A pre-candidate asks for the term after its own.
-    let is_of = |request: &raftdeck_shared::wire::Observation| {
+    let belongs_to_election = |request: &raftdeck_shared::wire::Observation| {
         let is_pre = request.new_role() == Some(Role::PreCandidate);
         let term = request.term.saturating_add(is_pre.into());
         term == election.term.0 && (is_pre || !election.pre)
     };
     let lost = world.losses.kept.iter().filter(|lost| lost.stamp >= election.begun());
     rows.extend(
-        lost.filter(|lost| matches!(&lost.what, Loss::Request(request) if is_of(request))).map(TraceStep::Lost),
+        lost.filter(|lost| matches!(&lost.what, Loss::Request(request) if belongs_to_election(request)))
+            .map(TraceStep::Lost),
     );
     rows.sort_by_key(|row| row.stamp());
-    if rows.len() > room && !election.pre {
+    if rows.len() > max_rows && !election.pre {
         let is_pre_vote = |row: &TraceStep<'_>| match row {
             TraceStep::Heard(o) => match &o.what {
                 Some(What::VoteCast(vote)) => vote.pre,
@@ -168,10 +171,10 @@ fn messages(model: &Model, overview: &Overview, election: &Election, mut canvas:
         };
         rows.retain(|row| !is_pre_vote(row));
     }
-    let rows = &rows[rows.len().saturating_sub(room)..];
+    let rows = &rows[rows.len().saturating_sub(max_rows)..];
     let chart = Chart::new(model, overview, rows, false, canvas.width());
     canvas.line(0, chart.head(model, overview));
-    for (at, row) in rows.iter().enumerate() {
-        chart.row(model, *row, &mut canvas.below(1 + at));
+    for (index, row) in rows.iter().enumerate() {
+        chart.row(model, *row, &mut canvas.below(1 + index));
     }
 }

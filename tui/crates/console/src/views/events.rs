@@ -11,7 +11,7 @@ use raftdeck_text::tone::Tone;
 use super::{
     in_group,
     widgets::{
-        canvas::{Canvas, Line, Span, labelled},
+        canvas::{Canvas, Line, Span, wrap_with_label},
         phrase::sentence,
     },
 };
@@ -21,32 +21,32 @@ use crate::{
 };
 
 /// Minimum height for showing the checks. A broken invariant is shown at any height.
-const CHECKS_FROM: usize = 11;
+const CHECKS_HEIGHT_MIN: usize = 11;
 
 /// Minimum width for showing how many comparisons each check has made.
 const CHECKS_WIDTH: usize = 70;
 
 /// How long a warning or an error keeps its colour in the overview.
-const NEWS_MS: u64 = 15_000;
+const HIGHLIGHT_MS: u64 = 15_000;
 
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let (world, skin) = (model.shown(), &model.skin);
     // The overview shows only notable events, until the operator focuses, filters or scrolls this pane.
-    let is_brief = !model.is_stage()
+    let is_brief = !model.is_picture_layout()
         && model.focus != Pane::Events
         && model.filter().is_none()
-        && model.reading.is_none()
-        && !model.every;
-    let events = if is_brief { world.notable_events() } else { world.wanted(model.every, model.filter()) };
-    let end = shown(&events, model.reading, |event| event.stamp);
+        && model.events_pane_end.is_none()
+        && !model.shows_all_events;
+    let events = if is_brief { world.notable_events() } else { world.wanted(model.shows_all_events, model.filter()) };
+    let end = shown(&events, model.events_pane_end, |event| event.stamp);
     let filter = model.filter().map_or(String::new(), |f| format!("/{} ", f.text));
-    let form = if model.every { "all events" } else { "main events" };
-    let (tone, state) = match model.reading {
+    let kind = if model.shows_all_events { "all events" } else { "main events" };
+    let (tone, state) = match model.events_pane_end {
         None if is_brief => (Tone::Dim, String::new()),
-        None => (Tone::Dim, format!("{filter}{form}")),
-        Some(_) => (Tone::You, format!("{filter}{form}, held: +{} new (G)", events.len() - end)),
+        None => (Tone::Dim, format!("{filter}{kind}")),
+        Some(_) => (Tone::You, format!("{filter}{kind}, held: +{} new (G)", events.len() - end)),
     };
-    let has_checks = !is_brief && (canvas.height() >= CHECKS_FROM || !world.checks.broken.is_empty());
+    let has_checks = !is_brief && (canvas.height() >= CHECKS_HEIGHT_MIN || !world.checks.broken.is_empty());
     let mut canvas = canvas.frame(&in_group(model, Pane::Events.title()), tone, &state);
     let width = canvas.width();
     let checks = if has_checks { checks(model, width) } else { Vec::new() };
@@ -74,22 +74,22 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     }
     let lines_of = |event: &Event| {
         let stamp = skin.span(Tone::Dim, format!(" {:<12} ", time_of(model, event.stamp.at_ms)));
-        labelled(stamp, &skin.span(event.tone, &event.text), width)
+        wrap_with_label(stamp, &skin.span(event.tone, &event.text), width)
     };
     // Pin the last election to the first row, however many events follow it.
     let won = world.events.rare().rfind(|o| o.new_role() == Some(Role::Leader)).map(|o| Stamp::of(o));
     let mut pinned =
-        events.iter().rfind(|event| Some(event.stamp) == won).filter(|_| model.reading.is_none() && rows > 1);
+        events.iter().rfind(|event| Some(event.stamp) == won).filter(|_| model.events_pane_end.is_none() && rows > 1);
     // Fill the rows from the newest event upwards. If a long event only partly fits, show its start.
     let mut lines: Vec<Line<'_>> = Vec::new();
     for event in events[..end].iter().rev() {
         // If the pinned event is visible anyway, it no longer needs a row of its own.
         pinned.take_if(|pinned| pinned.stamp == event.stamp);
-        let room = rows - lines.len() - usize::from(pinned.is_some());
-        if room == 0 {
+        let max_rows = rows - lines.len() - usize::from(pinned.is_some());
+        if max_rows == 0 {
             break;
         }
-        lines.extend(lines_of(event).into_iter().take(room).rev());
+        lines.extend(lines_of(event).into_iter().take(max_rows).rev());
     }
     lines.extend(pinned.and_then(|event| lines_of(event).into_iter().next()));
     canvas.lines(lines.into_iter().rev());
@@ -104,10 +104,11 @@ fn draw_brief(model: &Model, events: &[Event], mut canvas: Canvas<'_>) {
     for (row, event) in newest.iter().enumerate() {
         let at_ms = event.stamp.at_ms;
         let mut line = Line::from(skin.span(Tone::Dim, format!(" {} ", skin.zone.brief(at_ms, now_ms))));
-        let is_news = now_ms.saturating_sub(at_ms) < NEWS_MS && matches!(event.tone, Tone::Warn | Tone::Bad);
+        let is_recent_warning =
+            now_ms.saturating_sub(at_ms) < HIGHLIGHT_MS && matches!(event.tone, Tone::Warn | Tone::Bad);
         let text = event.text.strip_prefix("console: ").unwrap_or(&event.text);
         let text = shorten(text, canvas.width().saturating_sub(line.width() + 1));
-        line.extend(sentence(skin, if is_news { event.tone } else { Tone::Plain }, &text).spans);
+        line.extend(sentence(skin, if is_recent_warning { event.tone } else { Tone::Plain }, &text).spans);
         canvas.line(row, line);
     }
 }

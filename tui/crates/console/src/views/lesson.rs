@@ -3,7 +3,7 @@
 use raftdeck_text::tone::Tone;
 use ratatui::layout::Margin;
 
-use super::widgets::canvas::{Canvas, Line, Span, labelled};
+use super::widgets::canvas::{Canvas, Line, Span, wrap_with_label};
 use crate::{
     model::{
         Model,
@@ -19,7 +19,7 @@ const LINES_MIN: usize = 4;
 pub(super) fn height(model: &Model, width: u16) -> u16 {
     let Some(lesson) = &model.lesson else { return 0 };
     let lines = lines(model, lesson, usize::from(width).saturating_sub(4)).len();
-    u16::try_from(lines.max(if lesson.is_free { 1 } else { LINES_MIN }) + 2).unwrap_or(u16::MAX)
+    u16::try_from(lines.max(if lesson.is_exploring { 1 } else { LINES_MIN }) + 2).unwrap_or(u16::MAX)
 }
 
 pub(super) fn draw(model: &Model, canvas: Canvas<'_>) {
@@ -27,25 +27,25 @@ pub(super) fn draw(model: &Model, canvas: Canvas<'_>) {
     let lines = lines(model, lesson, canvas.width().saturating_sub(4));
     let step = lesson.step().min(lesson.steps.len());
     let title = format!("{}  step {step} of {}: {}", lesson.title, lesson.steps.len(), lesson.steps[step - 1]);
-    let state = match (lesson.waits(), lesson.replays()) {
+    let state = match (lesson.is_waiting(), lesson.is_replaying()) {
         (true, _) => "the cluster runs ...".to_owned(),
         (false, true) => "event by event".into(),
         (false, false) => String::new(),
     };
-    let mut part = canvas.with_focus(true);
-    part.part(part.area.inner(Margin::new(1, 1))).fill(model.skin.surface(Surface::Bar));
-    part.frame(&title, Tone::Dim, &state).lines(lines.into_iter().map(|line| {
+    let mut region = canvas.with_focus(true);
+    region.region(region.area.inner(Margin::new(1, 1))).fill(model.skin.surface(Surface::Bar));
+    region.frame(&title, Tone::Dim, &state).lines(lines.into_iter().map(|line| {
         let mut spans = vec![Span::raw(" ")];
         spans.extend(line.spans);
         Line::from(spans)
     }));
-    part.join_to_frame_above();
+    region.join_to_frame_above();
 }
 
 /// Returns the current page's lines, plus a warning if the reader has changed the cluster since the step began.
-fn lines(model: &Model, lesson: &LessonState, room: usize) -> Vec<Line<'static>> {
-    let mut lines = page_lines(model, lesson, room);
-    if lesson.is_altered && !lesson.is_free && lesson.wrong().is_none() {
+fn lines(model: &Model, lesson: &LessonState, max_width: usize) -> Vec<Line<'static>> {
+    let mut lines = page_lines(model, lesson, max_width);
+    if lesson.is_altered && !lesson.is_exploring && lesson.failure().is_none() {
         lines.push(
             model.skin.span(Tone::Warn, "You changed the cluster, so this may not match. r repeats the step.").into(),
         );
@@ -53,14 +53,14 @@ fn lines(model: &Model, lesson: &LessonState, room: usize) -> Vec<Line<'static>>
     lines
 }
 
-/// Returns the current page, wrapped to `room` cells. `is_free` means that the reader has left the guided steps to
+/// Returns the current page, wrapped to `max_width` cells. `is_exploring` means that the reader has left the guided steps to
 /// explore.
-fn page_lines(model: &Model, lesson: &LessonState, room: usize) -> Vec<Line<'static>> {
+fn page_lines(model: &Model, lesson: &LessonState, max_width: usize) -> Vec<Line<'static>> {
     let skin = &model.skin;
     let text = |label: &str, tone, text: &str| {
-        labelled(skin.span(Tone::Focus, label.to_owned()), &skin.span(tone, text), room)
+        wrap_with_label(skin.span(Tone::Focus, label.to_owned()), &skin.span(tone, text), max_width)
     };
-    if let Some(why) = lesson.wrong() {
+    if let Some(why) = lesson.failure() {
         let why = text("", Tone::Bad, &format!("The cluster is not as this step needs it: {why}."));
         return [why, text("", Tone::Plain, "Press r to put it right and to start the step again.")].concat();
     }
@@ -68,10 +68,10 @@ fn page_lines(model: &Model, lesson: &LessonState, room: usize) -> Vec<Line<'sta
     match &page.text {
         Text::Try(what) if lesson.is_simulated => text("Try it on real nodes: ", Tone::Plain, what),
         Text::Try(what) => text("Try it yourself: ", Tone::Plain, what),
-        _ if lesson.is_free && lesson.is_simulated => {
+        _ if lesson.is_exploring && lesson.is_simulated => {
             text("", Tone::Plain, "Look at any view and any moment. esc leads back to the lesson.")
         }
-        _ if lesson.is_free => {
+        _ if lesson.is_exploring => {
             text("", Tone::Plain, "The cluster is yours: all keys work. esc leads back to the lesson.")
         }
         Text::Say(say) => text("", Tone::Plain, say),
@@ -91,24 +91,24 @@ fn page_lines(model: &Model, lesson: &LessonState, room: usize) -> Vec<Line<'sta
                 Some(guess) => (Tone::Warn, format!("You chose {guess}); the answer is {right}). ")),
                 None => (Tone::Title, format!("{right}) is right. ")),
             };
-            labelled_first(skin.span(tone, verdict), why, room, |part| skin.span(Tone::Plain, part))
+            wrap_after_label(skin.span(tone, verdict), why, max_width, |part| skin.span(Tone::Plain, part))
         }
     }
 }
 
-/// Like [`labelled`], but does not indent the lines after the first.
-fn labelled_first(
+/// Like [`wrap_with_label`], but does not indent the lines after the first.
+fn wrap_after_label(
     label: Span<'static>,
     text: &str,
-    room: usize,
+    max_width: usize,
     span: impl Fn(String) -> Span<'static>,
 ) -> Vec<Line<'static>> {
-    let wide = label.width();
+    let label_width = label.width();
     // Non-breaking spaces reserve the width of the label while the text is wrapped.
-    let parts = crate::style::text::wrap(&format!("{}{text}", "\u{a0}".repeat(wide)), room);
+    let parts = crate::style::text::wrap(&format!("{}{text}", "\u{a0}".repeat(label_width)), max_width);
     let mut label = Some(label);
     let line = |part: String| match label.take() {
-        Some(label) => Line::from(vec![label, span(part.chars().skip(wide).collect())]),
+        Some(label) => Line::from(vec![label, span(part.chars().skip(label_width).collect())]),
         None => Line::from(span(part)),
     };
     parts.into_iter().map(line).collect()

@@ -10,8 +10,8 @@ use raftdeck_shared::wire::LinkState;
 use raftdeck_text::{cells::width as cells, span_ms, tone::Tone};
 
 use super::{
-    is_lit,
-    overview::nodes::listed,
+    is_highlighted,
+    overview::nodes::visible_nodes,
     votes,
     widgets::canvas::{Canvas, Line},
 };
@@ -24,17 +24,17 @@ use crate::{
 const COLUMN: usize = 7;
 
 /// Returns the width of the first column, which holds the cursor and the node's name.
-fn label(model: &Model) -> usize {
+fn name_width(model: &Model) -> usize {
     model.shown().nodes.iter().map(|n| cells(&n.name)).max().unwrap_or(2).clamp(2, 12) + 3
 }
 
 pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let (world, skin) = (model.shown(), &model.skin);
-    let label = label(model);
+    let label = name_width(model);
     // Show only as many columns as fit completely.
     let all = world.nodes.len();
     let room = (canvas.width().saturating_sub(2 + label) / COLUMN).min(all);
-    let peers: Vec<&Node> = listed(model, overview, room, |_| true).map(|(_, node)| node).collect();
+    let peers: Vec<&Node> = visible_nodes(model, overview, room, |_| true).map(|(_, node)| node).collect();
     let state = match all - peers.len() {
         0 => "row hears column, ms ago".to_owned(),
         hidden => format!("row hears column; {hidden} of {all} columns not shown"),
@@ -43,18 +43,18 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     canvas.text(0, Tone::Dim, &(" ".repeat(label) + &votes::head(&peers, COLUMN)));
     let (width, height) = (canvas.width(), canvas.height());
     let rows = all.min(height.saturating_sub(1));
-    let nodes = Vec::from_iter(listed(model, overview, rows, |_| true));
-    nodes.iter().enumerate().for_each(|(at, (slot, _))| canvas.hit(1 + at, 0..usize::MAX, Hit::Node(*slot)));
+    let nodes = Vec::from_iter(visible_nodes(model, overview, rows, |_| true));
+    nodes.iter().enumerate().for_each(|(index, (slot, _))| canvas.hit(1 + index, 0..usize::MAX, Hit::Node(*slot)));
     canvas.below(1).lines(nodes.into_iter().map(|(slot, node)| {
-        let is_chosen = slot.0 == model.cursor && model.focus == Pane::Links;
+        let is_selected = slot.0 == model.cursor && model.focus == Pane::Links;
         let name = format!(
             "{}{}",
-            if is_chosen { skin.glyphs.cursor } else { " " },
+            if is_selected { skin.glyphs.cursor } else { " " },
             fit(&model.shown().short_name(&node.name, label - 1), label - 1, false)
         );
-        let links = peers.iter().map(|peer| link(model, overview, node, peer));
+        let links = peers.iter().map(|peer| link_cell(model, overview, node, peer));
         let links = links.map(|(text, tone)| skin.span(tone, fit(&text, COLUMN - 1, true) + " "));
-        let tone = if is_lit(model, node) { Tone::Cursor } else { Tone::Title };
+        let tone = if is_highlighted(model, node) { Tone::Cursor } else { Tone::Title };
         Line::from_iter(std::iter::once(skin.span(tone, name)).chain(links))
     }));
     let legend = skin.glyphs.legend(&["cut", "down", "slow", "unknown"]);
@@ -73,7 +73,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
 }
 
 /// Returns the matrix cell that says how well `node` receives messages from `peer`.
-fn link(model: &Model, overview: &Overview, node: &Node, peer: &Node) -> (String, Tone) {
+fn link_cell(model: &Model, overview: &Overview, node: &Node, peer: &Node) -> (String, Tone) {
     let (world, glyphs) = (model.shown(), &model.skin.glyphs);
     let (Some(id), Some(other)) = (node.id, peer.id) else { return ("?".into(), Tone::Dim) };
     if id == other {

@@ -1,6 +1,6 @@
 //! Draws a view's lists (jobs, queues and so on), either stacked vertically or one at a time.
 //!
-//! A list fetches its rows, its total count and a row's details in separate requests. Each of these is a [`Part`].
+//! A list fetches its rows, its total count and a row's details in separate requests. Each of these is a [`FeedKind`].
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use super::{
     in_group,
     overview::depth,
     widgets::{
-        canvas::{Canvas, Line, Span, window},
+        canvas::{Canvas, Line, Span, scroll_offset},
         table::{self, Column, MARGIN, Table},
     },
 };
@@ -28,7 +28,7 @@ use crate::{
     model::{
         Hit, Model, Source,
         bindings::Action,
-        listing::{FRESH_MS, Listed, Part},
+        listing::{FeedKind, Listed, STALE_AFTER_MS},
         view::View,
     },
     style::text::{fit, fit_name},
@@ -54,24 +54,25 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     // The details omit fields that the table shows in full, so they depend on how wide the table is.
     let details = |lists: Rect| {
         let (list, row) = model.list().zip(model.row())?;
-        let table = fitted(model, list, &model.listed(list), lists.width.saturating_sub(2).into());
-        let is_whole = |column: &&Column<usize>| width(&cell(model, list, &row, column.key).0) <= column.width;
-        let in_row = Vec::from_iter(table.columns.iter().filter(is_whole).map(|column| list.columns[column.key].field));
+        let table = fit_table(model, list, &model.listed(list), lists.width.saturating_sub(2).into());
+        let is_shown_in_full = |column: &&Column<usize>| width(&cell(model, list, &row, column.key).0) <= column.width;
+        let in_row =
+            Vec::from_iter(table.columns.iter().filter(is_shown_in_full).map(|column| list.columns[column.key].field));
         Details::new(model, list, &row, &in_row)
     };
     if is_wide && let Some(details) = details(beside) {
-        details.draw(canvas.part(Rect { x: beside.right(), ..area }));
-        return lists(model, None, canvas.part(beside));
+        details.draw(canvas.region(Rect { x: beside.right(), ..area }));
+        return draw_lists(model, None, canvas.region(beside));
     }
-    lists(model, details(area), canvas);
+    draw_lists(model, details(area), canvas);
 }
 
 /// Draws the lists, and the selected row's details in any rows left over.
-fn lists(model: &Model, selected: Option<Details<'_>>, mut canvas: Canvas<'_>) {
+fn draw_lists(model: &Model, selected: Option<Details<'_>>, mut canvas: Canvas<'_>) {
     let (shown, focus) = (model.lists_shown(), model.list());
     let mut top = if model.view == View::Queues { depth::draw(model, canvas.below(0)) } else { 0 };
     if model.view.lists().count() > shown.len() {
-        top = siblings(model, canvas.below(0));
+        top = draw_list_names(model, canvas.below(0));
     }
     let lists = Vec::from_iter(shown.into_iter().map(|list| (list, model.listed(list))));
     // Each list gets a row for its title. The other rows are handed out round-robin, favouring the focused list. The
@@ -81,39 +82,41 @@ fn lists(model: &Model, selected: Option<Details<'_>>, mut canvas: Canvas<'_>) {
             .iter()
             .map(|(list, listed)| 1 + notes(model, list, listed).len() + listed.len() + usize::from(listed.len() > 0)),
     );
-    let room = canvas.height().saturating_sub(top + 1);
-    let free = room.saturating_sub(wanted.iter().sum());
-    let below = match &selected {
+    let total_rows = canvas.height().saturating_sub(top + 1);
+    let free = total_rows.saturating_sub(wanted.iter().sum());
+    let details_rows = match &selected {
         // If the list declares extra details, reserve a third of the height for them, unless zoomed.
-        Some(details) if !details.list.details.is_empty() && !model.zoom => free.max(room / 3),
+        Some(details) if !details.list.details.is_empty() && !model.zoom => free.max(total_rows / 3),
         Some(_) => free,
         None => 0,
     };
-    let below = if below < DETAILS_ROWS_MIN { 0 } else { below };
+    let details_rows = if details_rows < DETAILS_ROWS_MIN { 0 } else { details_rows };
     let mut heights = vec![1; lists.len()];
-    let mut left = room.saturating_sub(below + lists.len());
+    let mut left = total_rows.saturating_sub(details_rows + lists.len());
     while left > 0 {
-        let needy = (0..lists.len()).filter(|at| heights[*at] < wanted[*at]);
+        let too_short = (0..lists.len()).filter(|index| heights[*index] < wanted[*index]);
         // The list with the lowest score gets the next row. An unfocused list's score grows twice as fast, so the
         // focused list ends up about twice as tall.
-        let share = |at: &usize| if Some(lists[*at].0) == focus { heights[*at] } else { 2 * heights[*at].max(2) - 3 };
-        let next = needy.min_by_key(share).unwrap_or(lists.len() - 1);
+        let score = |index: &usize| {
+            if Some(lists[*index].0) == focus { heights[*index] } else { 2 * heights[*index].max(2) - 3 }
+        };
+        let next = too_short.min_by_key(score).unwrap_or(lists.len() - 1);
         heights[next] += 1;
         left -= 1;
     }
-    for (at, ((list, listed), height)) in lists.iter().zip(heights).enumerate() {
+    for (index, ((list, listed), height)) in lists.iter().zip(heights).enumerate() {
         let area = Rect { height: height as u16 + 1, ..canvas.below(top).area };
         let is_focused = Some(*list) == focus;
-        let mut part = canvas.part(area).with_focus(is_focused && lists.len() > 1);
-        part.drawn.hits.push((area, Hit::Action(Action::List(list))));
-        one(model, list, listed, is_focused, part.below(0));
-        if at > 0 {
-            part.join_to_frame_above();
+        let mut region = canvas.region(area).with_focus(is_focused && lists.len() > 1);
+        region.drawn.hits.push((area, Hit::Action(Action::List(list))));
+        draw_list(model, list, listed, is_focused, region.below(0));
+        if index > 0 {
+            region.join_to_frame_above();
         }
         top += height;
     }
     if let Some(details) = selected
-        && below > 0
+        && details_rows > 0
     {
         details.draw(canvas.below(top));
         canvas.below(top).join_to_frame_above();
@@ -121,7 +124,7 @@ fn lists(model: &Model, selected: Option<Details<'_>>, mut canvas: Canvas<'_>) {
 }
 
 /// Draws the names of all lists, for a view that shows only one at a time. Returns the number of rows used.
-fn siblings(model: &Model, mut canvas: Canvas<'_>) -> usize {
+fn draw_list_names(model: &Model, mut canvas: Canvas<'_>) -> usize {
     let mut line = Line::default();
     for list in model.view.lists().filter(|list| model.allows(Action::List(list))) {
         let style = if model.list() == Some(list) { model.skin.selection() } else { model.skin.style(Tone::Dim) };
@@ -133,26 +136,28 @@ fn siblings(model: &Model, mut canvas: Canvas<'_>) -> usize {
 }
 
 /// Returns a notice if the requested data is unavailable, was refused, is still loading or is stale.
-pub(super) fn trouble(model: &Model, list: &List, part: Part) -> Option<(Tone, String)> {
+pub(super) fn data_notice(model: &Model, list: &List, kind: FeedKind) -> Option<(Tone, String)> {
     if !model.is_live() {
         let when = if matches!(model.source, Source::Cluster) {
             "the past does not have them (L shows now)"
         } else {
             "only a running cluster has them"
         };
-        if list.has_query && part == Part::Rows && model.filters.get(list.name).is_some_and(|filter| !filter.is_empty())
+        if list.has_query
+            && kind == FeedKind::Rows
+            && model.filters.get(list.name).is_some_and(|filter| !filter.is_empty())
         {
             return Some((
                 Tone::Warn,
                 "the page as it was shown then: only a running cluster applies the filter".into(),
             ));
         }
-        return list.known.is_none().then(|| (Tone::Dim, when.into()));
+        return list.local_rows.is_none().then(|| (Tone::Dim, when.into()));
     }
     if let Err(why) = model.check_role(list.name, list.roles) {
         return Some((Tone::Warn, why));
     }
-    let feed = model.listing(list).feeds.get(&part)?;
+    let feed = model.listing(list).feeds.get(&kind)?;
     if model.is_time_stopped() && (feed.error.is_some() || feed.answer.is_none()) {
         // A leader serves a read only after its followers confirm its leadership, which needs time to run.
         return Some((
@@ -160,16 +165,17 @@ pub(super) fn trouble(model: &Model, list: &List, part: Part) -> Option<(Tone, S
             format!("this read waits while time stands; {} lets it run", model.keys.label("pause")),
         ));
     }
-    if list.has_query && part == Part::Rows && feed.error.is_none() && model.answer(list, part).is_none() {
+    if list.has_query && kind == FeedKind::Rows && feed.error.is_none() && model.answer(list, kind).is_none() {
         return Some((Tone::Dim, "loading".into()));
     }
     // If the current query has no reply yet, use the age of the last rows that we received.
     let last_ms = feed.answer.as_ref().map(|(.., at_ms)| model.now.run_ms.saturating_sub(*at_ms));
-    let age_ms = model.answer(list, part).map(|(_, age_ms)| age_ms).or(last_ms.filter(|_| part == Part::Rows));
+    let age_ms = model.answer(list, kind).map(|(_, age_ms)| age_ms).or(last_ms.filter(|_| kind == FeedKind::Rows));
     // An expensive list is refreshed less often, so its data may be older before we call it stale.
-    let fresh_ms = if list.is_costly { 10 * FRESH_MS } else { FRESH_MS };
+    let fresh_ms = if list.is_expensive { 10 * STALE_AFTER_MS } else { STALE_AFTER_MS };
     let old = age_ms.filter(|age_ms| *age_ms > fresh_ms).map(|age_ms| format!("{} old", span_ms(age_ms)));
-    let is_long_search = list.has_query && model.filter().is_some() && (!feed.is_open || feed.so_far.is_some());
+    let is_long_search =
+        list.has_query && model.filter().is_some() && (!feed.is_in_flight || feed.partial_reply.is_some());
     match (old, &feed.error) {
         (Some(old), Some(why)) => Some((Tone::Bad, format!("{old}: {why}"))),
         (Some(old), None) if is_long_search => {
@@ -183,12 +189,13 @@ pub(super) fn trouble(model: &Model, list: &List, part: Part) -> Option<(Tone, S
 
 /// Returns the notes to show above the rows. Dim notices such as "loading" are shown in place of the rows instead.
 fn notes(model: &Model, list: &List, listed: &Listed) -> Vec<(Tone, String)> {
-    let trouble = trouble(model, list, Part::Rows).filter(|(tone, _)| *tone != Tone::Dim);
-    let counted = model.answer(list, Part::Count).into_iter().flat_map(|(table, _)| &table.notes);
-    let is_order_refused = !listed.is_whole && (model.listing(list).sort.is_some() || model.listing(list).is_reversed);
+    let notice = data_notice(model, list, FeedKind::Rows).filter(|(tone, _)| *tone != Tone::Dim);
+    let counted = model.answer(list, FeedKind::Count).into_iter().flat_map(|(table, _)| &table.notes);
+    let is_order_refused =
+        !listed.is_single_page && (model.listing(list).sort.is_some() || model.listing(list).is_reversed);
     let unsorted =
         is_order_refused.then(|| (Tone::Warn, "not sorted: there are other pages; narrow the filter (/) first".into()));
-    trouble
+    notice
         .into_iter()
         .chain(unsorted)
         .chain(listed.table.notes.iter().chain(counted).map(|(tone, text)| (*tone, clean(text))))
@@ -201,50 +208,54 @@ pub(super) fn title(model: &Model, list: &List, name: &str) -> String {
     match list.scope {
         Scope::Cluster => name,
         Scope::Group => in_group(model, &name),
-        Scope::Replica => in_group(model, &format!("{name} of {}", model.query(list, Part::Rows).node)),
+        Scope::Replica => in_group(model, &format!("{name} of {}", model.query(list, FeedKind::Rows).node)),
     }
 }
 
 /// Draws one list: its frame, any notes, and its table.
-fn one(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mut canvas: Canvas<'_>) {
+fn draw_list(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mut canvas: Canvas<'_>) {
     let (listing, filter) = (model.listing(list), model.filters.get(list.name).filter(|filter| !filter.is_empty()));
     let notes = notes(model, list, listed);
-    let empty = match trouble(model, list, Part::Rows) {
+    let empty = match data_notice(model, list, FeedKind::Rows) {
         _ if listed.len() > 0 => String::new(),
         Some((Tone::Dim, text)) => text,
         Some(_) => String::new(),
-        None if listed.table.so_far.is_some() => "no match so far".into(),
+        None if listed.table.partial_reply.is_some() => "no match so far".into(),
         None if listed.table.next.is_some() => "no match so far (down looks further)".into(),
         None if filter.is_some() => format!("no matching {} (esc clears the filter)", list.name),
         None => list.empty.into(),
     };
     let more = if listed.table.next.is_some() { "+" } else { "" };
-    let is_whole = listed.table.next.is_none() && listing.pages.is_empty();
+    let is_single_page = listed.table.next.is_none() && listing.pages.is_empty();
     // Build the status text in the frame's upper border: the filter, row count, paging and sort order.
     let state = [
         filter.map(|filter| format!("/{}", filter.text)),
         Some(empty.clone()).filter(|_| canvas.height() < 3),
         (listed.len() > 0).then(|| count(listed.len(), "row").replacen(' ', &format!("{more} "), 1)),
-        model.answer(list, Part::Count).filter(|_| !is_whole).map(|(table, _)| table.state.clone()),
+        model.answer(list, FeedKind::Count).filter(|_| !is_single_page).map(|(table, _)| table.state.clone()),
         (!listing.pages.is_empty()).then(|| "further down (g: top)".into()),
-        if listed.is_whole { listing.sort.map(|at| format!("by {}", list.columns[at].field)) } else { None },
-        (listed.is_whole && listing.is_reversed).then(|| "reversed".into()),
+        if listed.is_single_page {
+            listing.sort.map(|index| format!("by {}", list.columns[index].field))
+        } else {
+            None
+        },
+        (listed.is_single_page && listing.is_reversed).then(|| "reversed".into()),
         Some(clean(&listed.table.state)),
     ];
     let state = Vec::from_iter(state.into_iter().flatten().filter(|part| !part.is_empty())).join("  ");
     let mut canvas = canvas.frame(&title(model, list, list.name), Tone::Dim, &state);
     // Notes may take at most half of the height, unless there are no rows to show.
-    let (above, room) = (
+    let (note_rows, max_width) = (
         notes.len().min(if listed.len() > 0 { canvas.height() / 2 } else { usize::MAX }),
         canvas.width().saturating_sub(1),
     );
     canvas.lines(
         notes
             .iter()
-            .take(above)
-            .map(|(tone, text)| model.skin.span(*tone, format!(" {}", fit(text, room, false))).into()),
+            .take(note_rows)
+            .map(|(tone, text)| model.skin.span(*tone, format!(" {}", fit(text, max_width, false))).into()),
     );
-    let mut canvas = canvas.below(above);
+    let mut canvas = canvas.below(note_rows);
     if listed.len() == 0 {
         return canvas.text(0, Tone::Dim, &format!(" {empty}"));
     }
@@ -258,7 +269,7 @@ fn cell(model: &Model, list: &List, row: &Row, column: usize) -> (String, Tone) 
 
 fn draw_table(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mut canvas: Canvas<'_>) {
     let (skin, listing) = (&model.skin, model.listing(list));
-    let table = fitted(model, list, listed, canvas.width());
+    let table = fit_table(model, list, listed, canvas.width());
     let has_head = canvas.height() > 1;
     if has_head {
         let title = |column: &Column<usize>| {
@@ -266,34 +277,34 @@ fn draw_table(model: &Model, list: &'static List, listed: &Listed, is_focused: b
                 .into()
         };
         canvas.line(0, table.row(table::margin(skin, false, false), title));
-        for (start, column) in table.places() {
+        for (start, column) in table.column_offsets() {
             canvas.hit(0, start..start + column.width, Hit::Column(list, column.key));
         }
     }
     let mut canvas = canvas.below(has_head.into());
-    let start = window(listed.len(), canvas.height(), listed.cursor);
+    let start = scroll_offset(listed.len(), canvas.height(), listed.cursor);
     let rows = Vec::from_iter(listed.rows().skip(start).take(canvas.height()));
     let texts = |column: usize| Vec::from_iter(rows.iter().map(|row| cell(model, list, row, column).0));
     // Collect each column's visible texts, so that abbreviated names stay distinct from each other.
     let neighbours = BTreeMap::from_iter(table.columns.iter().map(|column| (column.key, texts(column.key))));
     for (line, row) in rows.iter().enumerate() {
-        let is_chosen = is_focused && start + line == listed.cursor;
+        let is_selected = is_focused && start + line == listed.cursor;
         let is_marked = listing.is_all_marked || listing.marks.contains_key(&row.id);
         let own_cell = |column: &Column<usize>| {
             let (text, tone) = cell(model, list, row, column.key);
             skin.span(tone, fit_name(&text, &neighbours[&column.key], column.width, column.is_number)).into()
         };
-        canvas.line(line, table.row(table::margin(skin, is_chosen, is_marked), own_cell));
+        canvas.line(line, table.row(table::margin(skin, is_selected, is_marked), own_cell));
         canvas.hit(line, 0..usize::MAX, Hit::Row(list, row.id.clone()));
-        if is_chosen {
+        if is_selected {
             canvas.cursor(line);
         }
     }
 }
 
 /// Returns the columns that fit, keyed by their index in the list's columns. Long texts share any leftover width.
-fn fitted(model: &Model, list: &List, listed: &Listed, room: usize) -> Table<usize> {
-    let measured = listed.rows().skip(window(listed.len(), MEASURED_MAX, listed.cursor)).take(MEASURED_MAX);
+fn fit_table(model: &Model, list: &List, listed: &Listed, max_width: usize) -> Table<usize> {
+    let measured = listed.rows().skip(scroll_offset(listed.len(), MEASURED_MAX, listed.cursor)).take(MEASURED_MAX);
     let mut wanted = BTreeMap::new();
     let mut columns = Vec::new();
     for (key, column) in list.columns.iter().enumerate() {
@@ -315,10 +326,10 @@ fn fitted(model: &Model, list: &List, listed: &Listed, room: usize) -> Table<usi
         });
     }
     // `Table` keeps a row's last cell empty. We want to use that cell, so we offer one more.
-    let mut table = Table::new(columns, 1, room + 1);
+    let mut table = Table::new(columns, 1, max_width + 1);
     let cells = |table: &Table<usize>| MARGIN + table.columns.iter().map(|column| column.width + 1).sum::<usize>();
     // If the table is still too wide, shrink the widest column, one cell at a time.
-    for _ in room + 1..cells(&table) {
+    for _ in max_width + 1..cells(&table) {
         table.columns.iter_mut().max_by_key(|column| column.width).into_iter().for_each(|widest| widest.width -= 1);
     }
     // Hand any spare cells to the truncated columns, narrowest first.

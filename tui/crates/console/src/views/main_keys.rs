@@ -6,7 +6,7 @@ use crate::{
     lists::nodes::{KILL, RESTART, TIMEOUT},
     model::{
         Model, Source,
-        bindings::{Action, Direction, Place, When},
+        bindings::{Action, Direction, KeyContext, When},
         keymap::BoundKeys,
         section::Tab,
         view::{Pane, View},
@@ -31,7 +31,7 @@ impl MainKey {
         matches!(self.word, Some("help" | "quit"))
     }
 
-    pub(super) fn of(row: &BoundKeys, word: Option<&'static str>) -> MainKey {
+    pub(super) fn new(row: &BoundKeys, word: Option<&'static str>) -> MainKey {
         MainKey { name: row.binding.name, label: row.label(), word, help: row.binding.help.to_owned() }
     }
 }
@@ -39,7 +39,7 @@ impl MainKey {
 /// Returns the main keys for what is on screen: a lesson, a playback, or the live cluster.
 pub(super) fn list(model: &Model) -> Vec<MainKey> {
     match &model.lesson {
-        Some(lesson) if !lesson.is_free => {
+        Some(lesson) if !lesson.is_exploring => {
             let key = |(label, word): (String, &'static str)| MainKey {
                 name: "",
                 label,
@@ -48,27 +48,28 @@ pub(super) fn list(model: &Model) -> Vec<MainKey> {
             };
             lesson.keys().into_iter().map(key).collect()
         }
-        _ if model.playback.is_some() => of_the_past(model),
-        _ => of_the_present(model),
+        _ if model.playback.is_some() => playback_keys(model),
+        _ => live_keys(model),
     }
 }
 
 /// Returns true if the picture is shown and the time keys control the cluster's clock.
 pub(super) fn has_clock(model: &Model) -> bool {
-    model.keys_set_clock() && model.view == View::Cluster && model.is_stage()
+    model.keys_control_clock() && model.view == View::Cluster && model.is_picture_layout()
 }
 
 /// Returns the keys for a live cluster: those that have a footer label, are permitted, and have an effect in this view.
-fn of_the_present(model: &Model) -> Vec<MainKey> {
-    let place = model.place();
+fn live_keys(model: &Model) -> Vec<MainKey> {
+    let context = model.key_context();
     let is_main = |BoundKeys { binding, keys }: &&BoundKeys| {
         binding.footer.is_some()
             && !keys.is_empty()
-            && binding.when.holds(place)
-            && has_effect(model, binding.action, place)
+            && binding.when.is_active_in(context)
+            && has_effect(model, binding.action, context)
             && model.allows(binding.action)
     };
-    let mut keys = Vec::from_iter(model.keys.rows.iter().filter(is_main).map(|row| MainKey::of(row, word(model, row))));
+    let mut keys =
+        Vec::from_iter(model.keys.rows.iter().filter(is_main).map(|row| MainKey::new(row, footer_label(model, row))));
     if has_clock(model) {
         keys.sort_by_key(|key| FIRST_WITH_CLOCK.iter().position(|name| *name == key.name).unwrap_or(usize::MAX));
     }
@@ -76,12 +77,12 @@ fn of_the_present(model: &Model) -> Vec<MainKey> {
 }
 
 /// Returns a key's footer label, if any. The overview and the picture show their less common keys only in the help.
-fn word(model: &Model, row: &BoundKeys) -> Option<&'static str> {
+fn footer_label(model: &Model, row: &BoundKeys) -> Option<&'static str> {
     let is_selected_up = model.live.node(Slot(model.cursor)).is_some_and(|node| node.live());
     match row.binding.action {
-        Action::Stage if model.is_stage() => Some("overview"),
+        Action::SwitchLayout if model.is_picture_layout() => Some("overview"),
         Action::Mark | Action::Zoom | Action::Pause if model.is_overview() && !model.zoom => None,
-        Action::Mark if model.view == View::Cluster && model.is_stage() => None,
+        Action::Mark if model.view == View::Cluster && model.is_picture_layout() => None,
         Action::Pause if has_clock(model) => Some(if model.is_time_stopped() { "run" } else { "stop time" }),
         // The clock keys leave room for only one of kill and restart, so hide the one that does not apply.
         Action::OnNodes(operation) if has_clock(model) && operation == if is_selected_up { RESTART } else { KILL } => {
@@ -92,39 +93,41 @@ fn word(model: &Model, row: &BoundKeys) -> Option<&'static str> {
 }
 
 /// Returns false if the action is bound here but of no use in this view.
-fn has_effect(model: &Model, action: Action, place: Place) -> bool {
-    let is_list = When::Lists.holds(place);
+fn has_effect(model: &Model, action: Action, context: KeyContext) -> bool {
+    let is_list = When::Lists.is_active_in(context);
     match action {
         Action::Open | Action::Filter | Action::NextPane | Action::Zoom
-            if place.view == View::Cluster && model.is_stage() =>
+            if context.view == View::Cluster && model.is_picture_layout() =>
         {
             false
         }
-        Action::Mark => When::Node.holds(place) || place.list.is_some_and(|list| is_list && !list.actions.is_empty()),
-        Action::Open => is_list || matches!(place.view, View::Cluster | View::Messages),
+        Action::Mark => {
+            When::Node.is_active_in(context) || context.list.is_some_and(|list| is_list && !list.actions.is_empty())
+        }
+        Action::Open => is_list || matches!(context.view, View::Cluster | View::Messages),
         Action::Filter if model.is_overview() => model.focus == Pane::Events,
-        Action::Filter => model.filtered().is_some(),
-        Action::NextPane => place.view.lists().count() != 1,
+        Action::Filter => model.filter_target().is_some(),
+        Action::NextPane => context.view.lists().count() != 1,
         Action::Heal | Action::Form(_) => {
-            place.list.is_none()
+            context.list.is_none()
                 || matches!(
-                    (action, place.view),
+                    (action, context.view),
                     (Action::Heal, View::Faults) | (Action::Form(_), View::Jobs | View::Queues)
                 )
         }
         // Next to a list's actions, "pause" would seem to pause the selected row.
-        Action::Pause => place.list.is_none(),
+        Action::Pause => context.list.is_none(),
         Action::Event(Direction::Forward) | Action::Slower | Action::Faster | Action::NextMessage => has_clock(model),
-        Action::OnNodes(operation) if operation == TIMEOUT => model.is_stage(),
+        Action::OnNodes(operation) if operation == TIMEOUT => model.is_picture_layout(),
         Action::WriteRegister | Action::ReadRegister => model.register.is_some(),
         Action::Raft => model.tab() == Tab::Picture,
-        Action::Back | Action::Copy => place.view == View::Page,
+        Action::Back | Action::Copy => context.view == View::Page,
         _ => true,
     }
 }
 
 /// Returns the keys for playing back history, a recording or a simulation.
-fn of_the_past(model: &Model) -> Vec<MainKey> {
+fn playback_keys(model: &Model) -> Vec<MainKey> {
     let play = match model.goal() {
         Some(_) => "stop",
         None if model.playing() => "pause",
@@ -136,28 +139,28 @@ fn of_the_past(model: &Model) -> Vec<MainKey> {
         Source::Simulation(run) if run.ending.is_none() && model.shown().now.run_ms >= run.upto_ms => "run on",
         Source::Simulation(_) => "newest",
     };
-    let one = |name, word| model.keys.named(name).map(|row| MainKey::of(row, Some(word)));
-    let two = |back, on, word, help: &str| {
+    let single = |name, word| model.keys.named(name).map(|row| MainKey::new(row, Some(word)));
+    let pair = |back, on, word, help: &str| {
         let label = format!("{} {}", model.keys.label(back), model.keys.label(on));
         Some(MainKey { name: back, label, word: Some(word), help: help.to_owned() })
     };
-    let of_picture = match model.view {
-        View::Cluster if model.is_stage() => one("message", "message"),
-        View::Cluster => one("stage", "picture"),
+    let picture_key = match model.view {
+        View::Cluster if model.is_picture_layout() => single("message", "message"),
+        View::Cluster => single("stage", "picture"),
         _ => None,
     };
     let keys = [
-        one("pause", play),
-        one("live", end),
-        of_picture,
-        two("event-back", "event-on", "event", "previous and next event"),
-        two("jump-back", "jump-on", "fault", "previous and next fault or election"),
-        two("step-back", "step-on", "100ms", "100 ms back and forward"),
-        two("slower", "faster", "speed", "play slower and faster"),
-        one("slow-replay", "replay"),
-        one("palette", "command"),
-        one("help", "help"),
-        one("quit", "quit"),
+        single("pause", play),
+        single("live", end),
+        picture_key,
+        pair("event-back", "event-on", "event", "previous and next event"),
+        pair("jump-back", "jump-on", "fault", "previous and next fault or election"),
+        pair("step-back", "step-on", "100ms", "100 ms back and forward"),
+        pair("slower", "faster", "speed", "play slower and faster"),
+        single("slow-replay", "replay"),
+        single("palette", "command"),
+        single("help", "help"),
+        single("quit", "quit"),
     ];
     keys.into_iter().flatten().collect()
 }

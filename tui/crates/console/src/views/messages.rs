@@ -22,12 +22,12 @@ use crate::{
 };
 
 /// The height of the details panel, including its frame.
-const DETAILS: usize = 5;
+const DETAILS_ROWS: usize = 5;
 
 pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let rows = messages::rows(model);
     let end = shown(&rows, model.browse.message, |row| row.stamp());
-    let details_height = if canvas.height() > DETAILS + 8 && !rows.is_empty() { DETAILS } else { 0 };
+    let details_height = if canvas.height() > DETAILS_ROWS + 8 && !rows.is_empty() { DETAILS_ROWS } else { 0 };
     let height = canvas.height() - details_height;
     // The frame and the chart's header take three rows.
     let start = end.saturating_sub(height.saturating_sub(3));
@@ -38,11 +38,11 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let filter = model.filter().map_or(String::new(), |f| format!("/{} ", f.text));
     let hidden = [(Hidden::Appends, "-appends "), (Hidden::Votes, "-votes "), (Hidden::Jobs, "-work ")];
     let hidden: String = hidden.iter().filter(|(group, _)| model.browse.hidden.contains(group)).map(|h| h.1).collect();
-    let reading = match model.browse.message {
+    let position = match model.browse.message {
         None => "newest last".to_owned(),
         Some(_) => format!("held: +{} new (G)", rows.len() - end),
     };
-    let state = format!("{some}{filter}{hidden}{reading}");
+    let state = format!("{some}{filter}{hidden}{position}");
     let title = "Messages  in causal order";
     let mut upper = canvas.above(details_height);
     let mut upper = upper.frame(title, Tone::Dim, &state);
@@ -60,13 +60,13 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
         );
         return;
     }
-    for (at, shown) in rows[start..end].iter().enumerate() {
-        chart.row(model, *shown, &mut upper.below(1 + at));
-        if model.browse.message.is_some() && start + at + 1 == end {
-            upper.cursor(1 + at);
+    for (index, shown) in rows[start..end].iter().enumerate() {
+        chart.row(model, *shown, &mut upper.below(1 + index));
+        if model.browse.message.is_some() && start + index + 1 == end {
+            upper.cursor(1 + index);
         }
     }
-    if let (DETAILS, Some(shown)) = (details_height, end.checked_sub(1).and_then(|at| rows.get(at))) {
+    if let (DETAILS_ROWS, Some(shown)) = (details_height, end.checked_sub(1).and_then(|index| rows.get(index))) {
         details(model, *shown, canvas.below(height));
     }
 }
@@ -86,7 +86,7 @@ fn details(model: &Model, shown: TraceStep<'_>, mut canvas: Canvas<'_>) {
             (format!("{text}{why}{}", on_disk.join(" ")), origin, world.trace().cause(o))
         }
         TraceStep::Lost(lost) => match &lost.what {
-            Loss::Request(asked) => (lost.sentence(&name), "no answer within a second".into(), Some(asked)),
+            Loss::Request(request) => (lost.sentence(&name), "no answer within a second".into(), Some(request)),
             Loss::Dropped { .. } => (lost.sentence(&name), "counted by the fault at the sender".into(), None),
         },
     };
@@ -102,6 +102,6 @@ fn details(model: &Model, shown: TraceStep<'_>, mut canvas: Canvas<'_>) {
         cause.unwrap_or_default(),
     ];
     let mut canvas = canvas.frame(&in_group(model, "Selected"), Tone::Dim, "enter: its cause");
-    let room = canvas.width().saturating_sub(1);
-    canvas.lines(lines.map(|line| Line::from(Span::styled(fit(&line.content, room, false), line.style))));
+    let max_width = canvas.width().saturating_sub(1);
+    canvas.lines(lines.map(|line| Line::from(Span::styled(fit(&line.content, max_width, false), line.style))));
 }

@@ -27,8 +27,8 @@ mod overview;
 mod page;
 mod panes;
 mod picture;
+mod picture_layout;
 mod placement;
-mod stage;
 mod timeline;
 mod votes;
 mod widgets;
@@ -64,69 +64,69 @@ pub(crate) fn draw(model: &Model, frame: &mut Frame<'_>) -> Drawn {
 
 pub(crate) fn render(model: &Model, area: Rect, buf: &mut Buffer) -> Drawn {
     let mut drawn = Drawn::default();
-    screen(model, Canvas::new(&model.skin, area, buf, &mut drawn));
+    draw_screen(model, Canvas::new(&model.skin, area, buf, &mut drawn));
     model.skin.finish(buf);
     drawn
 }
 
-fn screen(model: &Model, mut canvas: Canvas<'_>) {
+fn draw_screen(model: &Model, mut canvas: Canvas<'_>) {
     let overview = model.shown().overview();
     let area = canvas.area;
     if is_too_small(area.width, area.height) {
-        essentials(model, &overview, canvas);
+        draw_too_small(model, &overview, canvas);
         return;
     }
     let [top, tabs, body, bar, bottom] =
-        rows(area, [Length(1), Length(tabs::height(model)), FILL, Length(1), Length(1)]);
-    tabs::draw(model, canvas.part(tabs));
-    tabs::draw_bar(model, canvas.part(bar));
+        split_rows(area, [Length(1), Length(tabs::height(model)), FILL, Length(1), Length(1)]);
+    tabs::draw(model, canvas.region(tabs));
+    tabs::draw_bar(model, canvas.region(bar));
     let findings = (!model.is_teaching()).then(|| verdict::findings(model));
-    header::draw(model, &overview, findings.as_deref(), canvas.part(top));
-    let whole = tabs.union(body);
+    header::draw(model, &overview, findings.as_deref(), canvas.region(top));
+    let with_tabs = tabs.union(body);
     // The overview's graph shows the demo's job counts (the tally) in its title, so they need no row of their own.
     let has_graph = model.is_overview() && !model.zoom && model.focus == Pane::Nodes;
     let tally = model.tally.as_ref().filter(|_| !has_graph);
-    let [body, tally_row] = rows(body, [FILL, Length(tally.is_some().into())]);
+    let [body, tally_row] = split_rows(body, [FILL, Length(tally.is_some().into())]);
     if let Some(tally) = tally {
-        canvas.part(tally_row).overlay_right(2, 0, tally::line(model, tally, usize::from(area.width) - 4));
+        canvas.region(tally_row).overlay_right(2, 0, tally::line(model, tally, usize::from(area.width) - 4));
     }
-    let [view, lesson] = rows(body, [FILL, Length(lesson::height(model, body.width))]);
+    let [view, lesson] = split_rows(body, [FILL, Length(lesson::height(model, body.width))]);
     // The view shares its lower border with the lesson pane.
     let panes = Rect { height: (view.height + 1).min(body.height), ..view };
     let cluster = Panes { model, overview: &overview, findings: findings.as_deref() };
     match model.view {
-        View::Cluster if model.zoom => cluster.draw(model.focus, canvas.part(panes)),
-        View::Cluster if model.is_stage() => stage::draw(cluster, canvas.part(panes)),
-        View::Cluster => overview::draw(cluster, canvas.part(panes)),
-        view => single(view, model, &overview, canvas.part(panes)),
+        View::Cluster if model.zoom => cluster.draw(model.focus, canvas.region(panes)),
+        View::Cluster if model.is_picture_layout() => picture_layout::draw(cluster, canvas.region(panes)),
+        View::Cluster => overview::draw(cluster, canvas.region(panes)),
+        view => draw_other_view(view, model, &overview, canvas.region(panes)),
     }
-    lesson::draw(model, canvas.part(lesson));
+    lesson::draw(model, canvas.region(lesson));
     // During playback, draw the timeline on the panes' lower border, so that pausing does not move the panes. The
     // overview needs none, because its graph has a time axis.
     if model.playback.is_some() && model.lesson.is_none() && !model.is_overview() {
-        timeline::draw_position(model, canvas.part(Rect { y: body.bottom() - 1, ..bar }.inner(Margin::new(1, 0))));
+        timeline::draw_position(model, canvas.region(Rect { y: body.bottom() - 1, ..bar }.inner(Margin::new(1, 0))));
     }
     if let Some(flight) = model.opened_flight() {
-        picture::message::draw_details(model, &flight, canvas.part(body));
+        picture::message::draw_details(model, &flight, canvas.region(body));
     }
     let body = tabs.union(panes);
-    footer::keys(model, canvas.part(bottom));
+    footer::keys(model, canvas.region(bottom));
     match &model.dialog {
-        Some(Dialog::Palette(palette)) if palette.help => help::draw(model, palette, canvas.part(whole)),
-        Some(Dialog::Palette(palette)) => palette::draw(model, palette, canvas.part(body)),
-        Some(Dialog::Confirm(confirm)) => confirm::draw(model, confirm, canvas.part(body)),
-        Some(Dialog::Form(form)) => form::draw(model, form, canvas.part(body)),
-        Some(Dialog::Leaving(_)) => leaving::draw(model, canvas.part(body)),
+        Some(Dialog::Palette(palette)) if palette.help => help::draw(model, palette, canvas.region(with_tabs)),
+        Some(Dialog::Palette(palette)) => palette::draw(model, palette, canvas.region(body)),
+        Some(Dialog::Confirm(confirm)) => confirm::draw(model, confirm, canvas.region(body)),
+        Some(Dialog::Form(form)) => form::draw(model, form, canvas.region(body)),
+        Some(Dialog::Leaving(_)) => leaving::draw(model, canvas.region(body)),
         Some(Dialog::Filter(_)) | None => {}
     }
     // The toast (a short-lived message) covers the panes' lower border, where there is nothing to read.
-    footer::toast(model, canvas.part(panes));
+    footer::toast(model, canvas.region(panes));
 }
 
 const FILL: Constraint = Constraint::Fill(1);
 
 /// Splits an area vertically into areas of the given heights.
-fn rows<const N: usize>(area: Rect, heights: [Constraint; N]) -> [Rect; N] {
+fn split_rows<const N: usize>(area: Rect, heights: [Constraint; N]) -> [Rect; N] {
     Layout::vertical(heights).areas(area)
 }
 
@@ -136,12 +136,12 @@ fn in_group(model: &Model, title: &str) -> String {
 }
 
 /// Returns true if the current page of a lesson highlights this node.
-fn is_lit(model: &Model, node: &Node) -> bool {
-    model.lesson.as_ref().is_some_and(|lesson| lesson.lights(node.id))
+fn is_highlighted(model: &Model, node: &Node) -> bool {
+    model.lesson.as_ref().is_some_and(|lesson| lesson.highlights(node.id))
 }
 
 /// Draws the fallback for a terminal that is too small: the required size, the verdict and the leader.
-fn essentials(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
+fn draw_too_small(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let world = model.shown();
     let findings = if model.is_teaching() { Vec::new() } else { verdict::findings(model) };
     let (tone, verdict) = verdict::verdict(model, overview, &findings);
@@ -158,7 +158,7 @@ fn essentials(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
 }
 
 /// Draws any view other than the cluster view.
-fn single(view: View, model: &Model, overview: &Overview, canvas: Canvas<'_>) {
+fn draw_other_view(view: View, model: &Model, overview: &Overview, canvas: Canvas<'_>) {
     match view {
         View::Messages => messages::draw(model, overview, canvas),
         View::Election => election::draw(model, overview, canvas),

@@ -84,7 +84,7 @@ pub(super) fn election_bar(model: &Model, status: &Status, cells: usize) -> Opti
     let (left, timeout) = until_election(status)?;
     // In the picture layout all bars share one scale, so the shortest bar is the one that expires first.
     let timeouts = model.shown().nodes.iter().filter_map(Node::last_status).map(|status| status.election_timeout_ms);
-    let scale = if model.is_stage() { timeouts.fold(timeout, u64::max) } else { timeout };
+    let scale = if model.is_picture_layout() { timeouts.fold(timeout, u64::max) } else { timeout };
     let filled = (left.saturating_mul(cells as u64).div_ceil(scale) as usize).min(cells);
     // Warn when less than a quarter of the timeout is left.
     Some((filled, if left < timeout / 4 { Tone::Warn } else { Tone::Plain }))

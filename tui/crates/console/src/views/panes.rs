@@ -28,7 +28,7 @@ impl Panes<'_> {
     pub(super) fn draw(self, which: Pane, canvas: Canvas<'_>) {
         let Panes { model, overview, .. } = self;
         // The picture replaces the links pane. On the stage, it replaces the nodes pane too.
-        let is_picture = |pane: Pane| pane == Pane::Links || (pane == Pane::Nodes && model.is_stage());
+        let is_picture = |pane: Pane| pane == Pane::Links || (pane == Pane::Nodes && model.is_picture_layout());
         let has_focus = model.focus == which || (is_picture(which) && is_picture(model.focus));
         // Do not highlight the nodes pane: it nearly always has the focus, and its cursor shows that.
         let canvas = canvas.with_focus(has_focus && model.focus != Pane::Nodes);
@@ -50,7 +50,7 @@ impl Panes<'_> {
 
     /// Returns true if the logs pane has a line that tracks a job. A lesson describes its jobs in its own text instead.
     pub(super) fn has_job_line(self) -> bool {
-        self.model.is_stage() && self.model.lesson.is_none()
+        self.model.is_picture_layout() && self.model.lesson.is_none()
     }
 
     /// Returns the note for the picture's title. The stage has no problems pane, so the note names the faults, or else
@@ -59,7 +59,7 @@ impl Panes<'_> {
         let Panes { model, overview, findings } = self;
         let world = model.shown();
         let key = |name| model.keys.label(name);
-        if !model.is_stage() {
+        if !model.is_picture_layout() {
             return (Tone::Dim, format!("{} replays  {} enlarges", key("slow-replay"), key("stage")));
         }
         let statuses = Vec::from_iter(world.snapshot().statuses());
@@ -90,9 +90,9 @@ impl Panes<'_> {
 }
 
 /// The number of rows not yet assigned to any pane.
-pub(super) struct Spare(pub(super) usize);
+pub(super) struct SpareRows(pub(super) usize);
 
-impl Spare {
+impl SpareRows {
     /// Grows a pane's `height` towards `wanted`, as far as the spare rows allow.
     pub(super) fn grow(&mut self, height: &mut usize, wanted: usize) {
         let more = wanted.saturating_sub(*height).min(self.0);

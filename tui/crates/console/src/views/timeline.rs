@@ -75,7 +75,7 @@ pub(super) fn draw_position(model: &Model, mut canvas: Canvas<'_>) {
     let pointer = column(shown_ms, &span, canvas.width());
     let before = Rect { width: pointer as u16, ..canvas.area };
     let after = Rect { x: before.right() + 1, ..canvas.area };
-    draw_marks(model, &world.timeline, &(start_ms..=shown_ms), canvas.part(before));
-    draw_marks(model, &world.timeline, &(shown_ms.saturating_add(1)..=end_ms), canvas.part(after));
-    canvas.text_at(pointer, 0, Tone::You, model.skin.glyphs.here);
+    draw_marks(model, &world.timeline, &(start_ms..=shown_ms), canvas.region(before));
+    draw_marks(model, &world.timeline, &(shown_ms.saturating_add(1)..=end_ms), canvas.region(after));
+    canvas.text_at(pointer, 0, Tone::You, model.skin.glyphs.up);
 }

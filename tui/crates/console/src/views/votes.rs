@@ -6,7 +6,7 @@ use raftdeck_cluster::world::{messages::votes::Election, node::Node};
 use raftdeck_shared::{describe::refusal, ids::NodeId, wire::VoteRefusal};
 use raftdeck_text::{cells::natural, tone::Tone};
 
-use super::widgets::canvas::{Line, Span, labelled};
+use super::widgets::canvas::{Line, Span, wrap_with_label};
 use crate::{
     model::Model,
     style::text::{fit, fit_name},
@@ -64,7 +64,7 @@ pub(super) fn refusals(model: &Model, election: &Election, width: usize) -> Vec<
     let line = |(why, mut voters): (String, Vec<String>)| {
         voters.sort_by_key(|name| natural(name));
         let text = model.skin.span(Tone::Warn, format!("no from {}: {why}", voters.join(" ")));
-        labelled(" ".into(), &text, width.saturating_sub(1))
+        wrap_with_label(" ".into(), &text, width.saturating_sub(1))
     };
     reasons.into_iter().flat_map(line).collect()
 }

@@ -6,13 +6,13 @@ use raftdeck_text::{cells::width, tone::Tone};
 use crate::{
     model::{Dialog, Hit, Model, bindings::When, keymap::Key, view::View},
     style::{
-        text::{fit, fold},
+        text::{fit, hard_wrap},
         theme::Surface,
     },
     views::{
         main_keys,
         widgets::{
-            canvas::{Canvas, Line, edited},
+            canvas::{Canvas, Line, field_spans},
             phrase::key_hint,
         },
     },
@@ -28,23 +28,23 @@ pub(crate) fn toast(model: &Model, mut canvas: Canvas<'_>) {
     let (tone, text) = match (&model.toast, pending, model.goal()) {
         (_, _, Some(goal)) => (Tone::You, format!(" runs {} ...  {}", goal.describe(), model.shown().script)),
         (Some(toast), _, None) => (toast.tone, format!(" {}", toast.text)),
-        (None, Some((act, pending)), None) => {
-            let output = model.outputs.iter().find(|output| output.act == *act);
+        (None, Some((command_id, pending)), None) => {
+            let output = model.outputs.iter().find(|output| output.command_id == *command_id);
             (Tone::Dim, format!(" {} ... {}", pending.title, output.map_or("", |output| &output.progress)))
         }
         (None, None, None) => return,
     };
     // In the large picture, cut a success message to one row. The picture shows the result anyway, and a second row
     // would cover the line that tracks a job's progress.
-    let is_brief = tone == Tone::Good && model.view == View::Cluster && model.is_stage();
+    let is_brief = tone == Tone::Good && model.view == View::Cluster && model.is_picture_layout();
     let text = if is_brief { fit(text.trim(), canvas.width().saturating_sub(4), false) } else { text };
-    let rows = fold(text.trim(), canvas.width().saturating_sub(4));
+    let rows = hard_wrap(text.trim(), canvas.width().saturating_sub(4));
     let first = canvas.height().saturating_sub(rows.len().min(TOAST_ROWS_MAX));
     // A single row is only as wide as its text. Several rows are padded to the full width, to form a box.
     let cells = if let [only] = &rows[..] { width(only.trim_end()) } else { canvas.width().saturating_sub(4) };
-    for (at, row) in rows.into_iter().take(TOAST_ROWS_MAX).enumerate() {
+    for (index, row) in rows.into_iter().take(TOAST_ROWS_MAX).enumerate() {
         let text = model.skin.span(tone, format!(" {} ", fit(row.trim_end(), cells, false)));
-        canvas.overlay(1, first + at, text.patch_style(model.skin.surface(Surface::Card)).into());
+        canvas.overlay(1, first + index, text.patch_style(model.skin.surface(Surface::Card)).into());
     }
 }
 
@@ -54,42 +54,42 @@ pub(crate) fn toast(model: &Model, mut canvas: Canvas<'_>) {
 pub(crate) fn keys(model: &Model, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     if let Some(Dialog::Filter(field)) = &model.dialog {
-        let (_, fields) = model.filtered().unwrap_or_default();
+        let (_, fields) = model.filter_target().unwrap_or_default();
         // Suggest the field names that the filter accepts, skipping names that contain a space.
         let names = fields.iter().map(|(name, _)| format!(" {name}:")).filter(|name| !name[1..].contains(' '));
         let (tone, hint) = match Filter::new(&field.text(), &fields) {
             Ok(_) => (Tone::Dim, format!("enter keep   esc clear   words !words{}", String::from_iter(names.take(6)))),
             Err(why) => (Tone::Warn, why),
         };
-        let [before, cursor, after] = edited(skin, field, canvas.width() / 2);
+        let [before, cursor, after] = field_spans(skin, field, canvas.width() / 2);
         let hint = skin.span(tone, format!("   {hint}"));
         canvas.line(0, vec![skin.span(Tone::Key, " /"), before, cursor, after, hint]);
         return;
     }
-    let place = model.place();
+    let context = model.key_context();
     let keys = main_keys::list(model).into_iter().filter(|key| !key.is_in_bar());
     let mut keys = Vec::from_iter(keys.filter_map(|key| Some((key.label, key.word?))));
-    let listing = place.list.filter(|_| model.view != View::Page).map(|list| model.listing(list));
+    let listing = context.list.filter(|_| model.view != View::Page).map(|list| model.listing(list));
     let marked = match listing.map_or(model.marked.len(), |listing| listing.marks.len()) {
         _ if listing.is_some_and(|listing| listing.is_all_marked) => " all marked ".to_owned(),
         marked if listing.is_some_and(|listing| listing.marking.is_some()) => format!(" marking: {marked} so far "),
         0 => String::new(),
         marked => format!(" {marked} marked "),
     };
-    let room = canvas.width().saturating_sub(width(&marked));
+    let max_width = canvas.width().saturating_sub(width(&marked));
     // A key has a space before its word, and two spaces separate it from the next key.
     let total =
         |keys: &[(String, &str)]| -> usize { keys.iter().map(|(label, word)| width(label) + word.len() + 3).sum() };
-    let basic: &[&str] = if When::Lists.holds(place) { &["open", "filter"] } else { &[] };
+    let basic: &[&str] = if When::Lists.is_active_in(context) { &["open", "filter"] } else { &[] };
     let kept = usize::from(!main_keys::has_clock(model));
     // Drop hints until the rest fit. The extra cell is the space after the last hint, which need not fit.
-    while total(&keys) > room + 1
+    while total(&keys) > max_width + 1
         && let Some(last) = keys[..keys.len().saturating_sub(kept)].iter().rposition(|(_, word)| !basic.contains(word))
     {
         keys.remove(last);
     }
     // Spread the hints out if there is room for one more space after each.
-    let gap = if total(&keys) + keys.len() <= room { "  " } else { " " };
+    let gap = if total(&keys) + keys.len() <= max_width { "  " } else { " " };
     let mut line = Line::from(skin.span(Tone::Focus, marked));
     for (label, word) in keys {
         if let Ok(key) = Key::parse(&label) {

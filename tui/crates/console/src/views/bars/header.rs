@@ -1,7 +1,7 @@
 //! Draws the header. The left side has the *verdict* (a short statement of the cluster's health), the leader and the
 //! quorum. The right side has the cluster's name and the time.
 //!
-//! Each of these items is a [`Part`] with a weight. If the header is too narrow, the heaviest parts are dropped first.
+//! Each of these items is a [`Item`] with a weight. If the header is too narrow, the heaviest parts are dropped first.
 
 use raftdeck_admin::users::rows::role_list;
 use raftdeck_cluster::{
@@ -29,10 +29,10 @@ const NAME_CELLS_MAX: usize = 16;
 const CLUSTER_CELLS_MAX: usize = 24;
 
 /// Minimum width for showing the time zone, and a count of groups for every state rather than just the worst two.
-const WIDTH_WORDY: usize = 130;
+const WIDE_LAYOUT_MIN: usize = 130;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Side {
     /// On the left side, separated from the previous part by a vertical line.
     Left,
     /// On the left side, directly after the previous part.
@@ -41,27 +41,28 @@ enum Place {
 }
 
 /// A part of the header. The part with the highest weight is dropped first, and weight 0 is never dropped.
-struct Part {
-    place: Place,
+struct Item {
+    side: Side,
     weight: u8,
     line: Line<'static>,
 }
 
-fn part(place: Place, weight: u8, line: impl Into<Line<'static>>) -> Part {
-    Part { place, weight, line: line.into() }
+fn item(side: Side, weight: u8, line: impl Into<Line<'static>>) -> Item {
+    Item { side, weight, line: line.into() }
 }
 
 pub(crate) fn draw(model: &Model, overview: &Overview, findings: Option<&[Finding]>, mut canvas: Canvas<'_>) {
-    let is_wordy = canvas.width() >= WIDTH_WORDY;
+    let is_wide = canvas.width() >= WIDE_LAYOUT_MIN;
     let verdict = verdict::chip(model, overview, findings);
-    let mut parts = cluster_parts(model, overview, findings, is_wordy);
-    parts.extend(identity_parts(model));
-    parts.extend(time_parts(model, overview, is_wordy));
+    let mut items = cluster_items(model, overview, findings, is_wide);
+    items.extend(identity_items(model));
+    items.extend(time_items(model, overview, is_wide));
     let (left, right) = loop {
-        let (left, right) = joined(model, &verdict, &parts);
-        let heaviest = (0..parts.len()).max_by_key(|at| parts[*at].weight).filter(|at| parts[*at].weight > 0);
+        let (left, right) = join_items(model, &verdict, &items);
+        let heaviest =
+            (0..items.len()).max_by_key(|index| items[*index].weight).filter(|index| items[*index].weight > 0);
         match heaviest {
-            Some(heaviest) if left.width() + right.width() > canvas.width() => drop(parts.remove(heaviest)),
+            Some(heaviest) if left.width() + right.width() > canvas.width() => drop(items.remove(heaviest)),
             _ => break (left, right),
         }
     };
@@ -71,27 +72,27 @@ pub(crate) fn draw(model: &Model, overview: &Overview, findings: Option<&[Findin
 }
 
 /// Joins the parts into the header's left and right sides.
-fn joined(model: &Model, verdict: &Span<'static>, parts: &[Part]) -> (Line<'static>, Line<'static>) {
+fn join_items(model: &Model, verdict: &Span<'static>, items: &[Item]) -> (Line<'static>, Line<'static>) {
     let mut left = Line::from(verdict.clone());
     let mut right = Line::default();
-    for part in parts {
-        match part.place {
-            Place::Left if left.spans.len() == 1 => left.push_span("  "),
-            Place::Left => left.push_span(Span::styled(format!(" {} ", model.skin.glyphs.bar), model.skin.frame())),
-            Place::Attached => {}
-            Place::Right => right.push_span(" "),
+    for item in items {
+        match item.side {
+            Side::Left if left.spans.len() == 1 => left.push_span("  "),
+            Side::Left => left.push_span(Span::styled(format!(" {} ", model.skin.glyphs.bar), model.skin.frame())),
+            Side::Attached => {}
+            Side::Right => right.push_span(" "),
         }
-        let line = if part.place == Place::Right { &mut right } else { &mut left };
-        line.extend(part.line.spans.iter().cloned());
+        let line = if item.side == Side::Right { &mut right } else { &mut left };
+        line.extend(item.line.spans.iter().cloned());
     }
     (left, right)
 }
 
 /// Returns the parts on the left side: leader, quorum, waiting jobs and commit latency.
-fn cluster_parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, is_wordy: bool) -> Vec<Part> {
+fn cluster_items(model: &Model, overview: &Overview, findings: Option<&[Finding]>, is_wide: bool) -> Vec<Item> {
     let (world, skin) = (model.shown(), &model.skin);
     if let Some(why) = world.refusal() {
-        return vec![part(Place::Left, 1, skin.span(Tone::Bad, why.to_owned()))];
+        return vec![item(Side::Left, 1, skin.span(Tone::Bad, why.to_owned()))];
     }
     if world.nodes.iter().all(|node| node.last_status().is_none()) {
         let first = world.nodes.first().map_or("a node", |node| &node.api);
@@ -99,40 +100,40 @@ fn cluster_parts(model: &Model, overview: &Overview, findings: Option<&[Finding]
             0 | 1 => String::new(),
             all => format!(" and {} more", all - 1),
         };
-        return vec![part(Place::Left, 1, skin.span(Tone::Warn, format!("waiting for {first}{others}")))];
+        return vec![item(Side::Left, 1, skin.span(Tone::Warn, format!("waiting for {first}{others}")))];
     }
-    let mut parts = Vec::new();
+    let mut items = Vec::new();
     let mut leadership = leadership(model, overview);
     if overview.groups.is_empty() {
-        parts.push(part(Place::Left, 1, leadership));
-        parts.extend(quorum(model, overview));
+        items.push(item(Side::Left, 1, leadership));
+        items.extend(quorum(model, overview));
     } else {
         leadership.spans.insert(0, skin.span(Tone::Dim, format!("{}: ", world.group())));
-        parts.push(part(Place::Left, 1, groups::summary(model, &overview.groups, !is_wordy)));
-        parts.push(part(Place::Left, 4, leadership));
+        items.push(item(Side::Left, 1, groups::summary(model, &overview.groups, !is_wide)));
+        items.push(item(Side::Left, 4, leadership));
     }
     let figure = |before: &'static str, number: String, after: &'static str| {
         vec![skin.span(Tone::Dim, before), Span::raw(number), skin.span(Tone::Dim, after)]
     };
     if !overview.network.voters.outgoing.is_empty() {
-        parts.push(part(Place::Left, 4, skin.span(Tone::Warn, "members change")));
+        items.push(item(Side::Left, 4, skin.span(Tone::Warn, "members change")));
     }
     // The overview already shows this in its table of queues.
     if !model.is_overview() && waiting(&overview.jobs) > 0 {
-        parts.push(part(Place::Left, 2, figure("", count(waiting(&overview.jobs)), " waiting")));
+        items.push(item(Side::Left, 2, figure("", count(waiting(&overview.jobs)), " waiting")));
     }
     let latency = overview.leader.and_then(|slot| world.node(slot)?.last_status()?.commit_latency);
     if let Some(latency) = latency.filter(|_| !world.is_slow_motion()) {
         // One slow commit is no cause for a warning. Only warn if there are problems too, or in a lesson or simulation.
         let is_slow = latency.p99_us >= crate::views::SLOW_US && findings.is_none_or(|all| !all.is_empty());
         let p99 = span_us(latency.p99_us);
-        parts.push(if is_slow {
-            part(Place::Left, 4, skin.span(Tone::Warn, format!("commit p99 {p99}")))
+        items.push(if is_slow {
+            item(Side::Left, 4, skin.span(Tone::Warn, format!("commit p99 {p99}")))
         } else {
-            part(Place::Left, 7, figure("commit p99 ", p99, ""))
+            item(Side::Left, 7, figure("commit p99 ", p99, ""))
         });
     }
-    parts
+    items
 }
 
 /// Names the leader, or explains why there is none.
@@ -159,7 +160,7 @@ fn leadership(model: &Model, overview: &Overview) -> Line<'static> {
 }
 
 /// Describes how many nodes are working together, and how many more failures the cluster can survive.
-fn quorum(model: &Model, overview: &Overview) -> Vec<Part> {
+fn quorum(model: &Model, overview: &Overview) -> Vec<Item> {
     let skin = &model.skin;
     let VoteCount { have, of } = overview.votes;
     let needed = overview.votes.needed();
@@ -180,39 +181,39 @@ fn quorum(model: &Model, overview: &Overview) -> Vec<Part> {
     // A warning about the quorum stays on a narrow screen longer than good news does.
     let (margin_tone, margin_weight) = if tone == Tone::Plain { (Tone::Dim, 5) } else { (tone, 3) };
     vec![
-        part(Place::Left, 2, skin.span(tone, format!("{have} of {}", values::count(of, "node")))),
-        part(Place::Attached, margin_weight, skin.span(margin_tone, margin)),
+        item(Side::Left, 2, skin.span(tone, format!("{have} of {}", values::count(of, "node")))),
+        item(Side::Attached, margin_weight, skin.span(margin_tone, margin)),
     ]
 }
 
 /// Names the cluster and the user. A context's name is never dropped, since it may be the only way to tell production
 /// from a test cluster.
-fn identity_parts(model: &Model) -> Vec<Part> {
+fn identity_items(model: &Model) -> Vec<Item> {
     let skin = &model.skin;
     let name = |name: &str| format!(" {}", fit(name, width(name).min(CLUSTER_CELLS_MAX), false));
-    let mut parts = vec![match &model.context {
-        Some(context) => part(Place::Right, 0, skin.span(Tone::Title, name(context))),
+    let mut items = vec![match &model.context {
+        Some(context) => item(Side::Right, 0, skin.span(Tone::Title, name(context))),
         // A cluster with users is not just a demo, so its name gets a higher priority.
-        None if model.user.is_some() => part(Place::Right, 2, skin.span(Tone::Dim, name(&model.shown().cluster_id))),
-        None => part(Place::Right, 6, skin.span(Tone::Dim, name(&model.shown().cluster_id))),
+        None if model.user.is_some() => item(Side::Right, 2, skin.span(Tone::Dim, name(&model.shown().cluster_id))),
+        None => item(Side::Right, 6, skin.span(Tone::Dim, name(&model.shown().cluster_id))),
     }];
     if let Some((user, roles)) = &model.user {
-        parts.push(part(Place::Right, 3, format!(" {user} ({})", role_list(roles))));
+        items.push(item(Side::Right, 3, format!(" {user} ({})", role_list(roles))));
     }
     if model.read_only {
-        parts.push(part(Place::Right, 2, " read-only"));
+        items.push(item(Side::Right, 2, " read-only"));
     }
     if model.recording.is_some() {
-        parts.push(part(Place::Right, 0, skin.span(Tone::Bad, " REC")));
+        items.push(item(Side::Right, 0, skin.span(Tone::Bad, " REC")));
     }
-    parts
+    items
 }
 
 /// Shows whether the screen is live or in the past, and as of what time.
-fn time_parts(model: &Model, overview: &Overview, is_wordy: bool) -> Vec<Part> {
+fn time_items(model: &Model, overview: &Overview, is_wide: bool) -> Vec<Item> {
     let (world, skin) = (model.shown(), &model.skin);
     let glyphs = &skin.glyphs;
-    let chip = |text: String| vec![part(Place::Right, 0, Span::styled(format!(" {text} "), skin.solid(Tone::Plain)))];
+    let chip = |text: String| vec![item(Side::Right, 0, Span::styled(format!(" {text} "), skin.solid(Tone::Plain)))];
     if let Some(playback) = &model.playback {
         let mark = if playback.playing || model.goal().is_some() { glyphs.right } else { glyphs.paused };
         let speed = match (playback.playing, playback.is_replaying()) {
@@ -240,25 +241,21 @@ fn time_parts(model: &Model, overview: &Overview, is_wordy: bool) -> Vec<Part> {
         let word = if world.is_clock_confirmed() { "TIME STOPPED" } else { "stopping" };
         return chip(format!("{} {word}{speed}", glyphs.paused));
     }
-    let mut parts = Vec::new();
+    let mut items = Vec::new();
     // Skip nodes that are down for everyone, since the quorum already accounts for them.
-    let is_unseen = |node: &Node| !node.live() && !world.gone(node) && !world.is_down(overview, node);
-    if world.nodes.iter().any(is_unseen) {
+    let is_unreachable = |node: &Node| !node.live() && !world.gone(node) && !world.is_down(overview, node);
+    if world.nodes.iter().any(is_unreachable) {
         let seen = world.live().min(world.members());
-        parts.push(part(
-            Place::Right,
-            2,
-            skin.span(Tone::Warn, format!(" console sees {seen} of {}", world.members())),
-        ));
+        items.push(item(Side::Right, 2, skin.span(Tone::Warn, format!(" console sees {seen} of {}", world.members()))));
     }
     let live = vec![skin.span(Tone::Good, format!(" {}", glyphs.live)), Span::raw(format!(" LIVE{speed}"))];
-    parts.push(part(Place::Right, 0, live));
+    items.push(item(Side::Right, 0, live));
     if let Some(at_ms) = world.nodes.iter().filter_map(Node::live_status).map(|status| status.at_ms).max() {
         // An idle cluster's screen is not redrawn until something changes, so say that the time is not ticking.
-        let prefix = if model.redraw_after().is_none() { "as of " } else { "" };
-        let zone = if is_wordy { format!(" {}", skin.zone.name(at_ms)) } else { String::new() };
-        parts.push(part(Place::Right, 6, skin.span(Tone::Dim, format!("{prefix}{}{zone}", skin.zone.clock(at_ms)))));
+        let prefix = if model.tick_interval().is_none() { "as of " } else { "" };
+        let zone = if is_wide { format!(" {}", skin.zone.name(at_ms)) } else { String::new() };
+        items.push(item(Side::Right, 6, skin.span(Tone::Dim, format!("{prefix}{}{zone}", skin.zone.clock(at_ms)))));
     }
-    parts.push(part(Place::Right, 0, ""));
-    parts
+    items.push(item(Side::Right, 0, ""));
+    items
 }

@@ -67,9 +67,9 @@ pub(crate) fn draw_bar(model: &Model, mut canvas: Canvas<'_>) {
         end = start - 1;
     }
     let script = &model.shown().script;
-    let room = end.saturating_sub(line.width() + 4);
-    if !script.is_empty() && model.lesson.is_none() && room >= SCRIPT_CELLS_MIN {
-        line.push_span(model.skin.span(Tone::You, format!("  > {}", fit(script, room, false).trim_end())));
+    let max_width = end.saturating_sub(line.width() + 4);
+    if !script.is_empty() && model.lesson.is_none() && max_width >= SCRIPT_CELLS_MIN {
+        line.push_span(model.skin.span(Tone::You, format!("  > {}", fit(script, max_width, false).trim_end())));
     }
     canvas.line(0, line);
 }
@@ -77,9 +77,9 @@ pub(crate) fn draw_bar(model: &Model, mut canvas: Canvas<'_>) {
 /// Returns the spans of a tab or section. `binding` is the name of the key binding that opens it.
 fn entry(model: &Model, binding: &str, title: &str, is_open: bool) -> [Span<'static>; 2] {
     let skin = &model.skin;
-    let place = model.place();
+    let context = model.key_context();
     // Several bindings may share a name, so prefer the binding that applies in the current view.
-    let here = model.keys.rows.iter().find(|row| row.binding.name == binding && row.binding.when.holds(place));
+    let here = model.keys.rows.iter().find(|row| row.binding.name == binding && row.binding.when.is_active_in(context));
     let key = here.map_or_else(|| model.keys.label(binding), |row| row.label());
     let key = if key.is_empty() { " ".to_owned() } else { format!(" {key} ") };
     if is_open {

@@ -8,20 +8,20 @@ use crate::{
     views::widgets::canvas::{Line, Span},
 };
 
-/// Returns as much of the tally as fits in `room` cells. The "lost" and "completed twice" counts are never dropped.
-pub(crate) fn line(model: &Model, tally: &Tally, room: usize) -> Line<'static> {
+/// Returns as much of the tally as fits in `max_width` cells. The "lost" and "completed twice" counts are never dropped.
+pub(crate) fn line(model: &Model, tally: &Tally, max_width: usize) -> Line<'static> {
     let skin = &model.skin;
     // The cluster promises that these counts stay at zero, so each gets a tick or a cross.
-    let promise = |count: u64, what: &str| {
+    let guarantee = |count: u64, what: &str| {
         let (tone, mark) = if count == 0 { (Tone::Good, skin.glyphs.good) } else { (Tone::Bad, skin.glyphs.bad) };
         skin.strong(tone, format!("{mark} {count} {what}"))
     };
     // Always report a broken promise. Only report that the promises hold if a quorum has confirmed the counts.
-    let promises = if tally.is_broken() || (model.live.health().has_quorum() && !tally.is_unconfirmed) {
+    let guarantees = if tally.is_broken() || (model.live.health().has_quorum() && !tally.is_unconfirmed) {
         Line::from(vec![
-            promise(tally.lost, "lost"),
+            guarantee(tally.lost, "lost"),
             Span::raw("  "),
-            promise(tally.completed_twice, "completed twice"),
+            guarantee(tally.completed_twice, "completed twice"),
         ])
     } else {
         skin.span(Tone::Warn, "cannot tell without a quorum").into()
@@ -38,11 +38,11 @@ pub(crate) fn line(model: &Model, tally: &Tally, room: usize) -> Line<'static> {
             skin.span(Tone::Title, count.to_string()),
             skin.span(Tone::Dim, format!(" {what}  ")),
         ]);
-        if line.width() + part.width() + promises.width() > room {
+        if line.width() + part.width() + guarantees.width() > max_width {
             break;
         }
         line.extend(part.spans);
     }
-    line.extend(promises.spans);
+    line.extend(guarantees.spans);
     line
 }

@@ -40,7 +40,7 @@ pub(crate) fn chip(model: &Model, overview: &Overview, findings: Option<&[Findin
 pub(crate) fn verdict(model: &Model, overview: &Overview, findings: &[Finding]) -> (Tone, String) {
     let world = model.shown();
     let health = world.health();
-    let is_leader_unseen = |id| world.by_id(id).is_some_and(|leader| !leader.live());
+    let is_leader_unreachable = |id| world.by_id(id).is_some_and(|leader| !leader.live());
     // A cluster that has never held an election has no quorum to lose.
     let is_new = overview.term.0 == 0;
     if !world.checks.broken.is_empty() {
@@ -56,7 +56,7 @@ pub(crate) fn verdict(model: &Model, overview: &Overview, findings: &[Finding]) 
         return (Tone::Bad, "No quorum".into());
     }
     if (model.tab() == Tab::Picture || model.is_teaching())
-        && let Some(shown) = what_the_picture_shows(model, overview)
+        && let Some(shown) = picture_verdict(model, overview)
     {
         return shown;
     }
@@ -64,7 +64,7 @@ pub(crate) fn verdict(model: &Model, overview: &Overview, findings: &[Finding]) 
         return (Tone::Bad, "No commits".into());
     }
     // The other nodes only redirect to the leader, so if we cannot reach it, clients may not be able to either.
-    if health.groups().iter().filter_map(|group| group.leader).any(is_leader_unseen) {
+    if health.groups().iter().filter_map(|group| group.leader).any(is_leader_unreachable) {
         return (Tone::Bad, "Leader unreachable".into());
     }
     match findings.first() {
@@ -77,7 +77,7 @@ pub(crate) fn verdict(model: &Model, overview: &Overview, findings: &[Finding]) 
 }
 
 /// Names the trouble that is visible in the picture, if any: a partition, a missing leader, or nodes that are down.
-fn what_the_picture_shows(model: &Model, overview: &Overview) -> Option<(Tone, String)> {
+fn picture_verdict(model: &Model, overview: &Overview) -> Option<(Tone, String)> {
     let world = model.shown();
     let down = Vec::from_iter(world.nodes.iter().filter(|node| world.is_down(overview, node)));
     match &down[..] {

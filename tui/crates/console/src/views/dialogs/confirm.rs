@@ -6,7 +6,7 @@ use raftdeck_text::tone::Tone;
 
 use crate::{
     model::{Button, Confirm, Hit, Model},
-    style::text::fold,
+    style::text::hard_wrap,
     update::commands,
     views::widgets::canvas::{Canvas, Line, Span},
 };
@@ -31,8 +31,8 @@ impl<'a> Text<'a> {
             return;
         }
         let skin = &self.model.skin;
-        for (at, part) in fold(&plain(text), self.width.saturating_sub(label.len())).into_iter().enumerate() {
-            let label = if at == 0 { label.to_owned() } else { " ".repeat(label.len()) };
+        for (index, part) in hard_wrap(&plain(text), self.width.saturating_sub(label.len())).into_iter().enumerate() {
+            let label = if index == 0 { label.to_owned() } else { " ".repeat(label.len()) };
             self.lines.push(Line::from(vec![skin.span(Tone::Dim, label), skin.span(tone, part.to_owned())]));
         }
     }
@@ -64,7 +64,7 @@ pub(crate) fn draw(model: &Model, confirm: &Confirm, mut canvas: Canvas<'_>) {
     let mut text = Text::new(model, &canvas);
     // Show a placeholder while we are still looking up what the command affects, or if it can no longer run.
     let preview = match commands::preview(model, &confirm.command) {
-        Ok(preview) if confirm.binding.is_none() => preview,
+        Ok(preview) if confirm.lookup.is_none() => preview,
         unready => {
             text.add("", Tone::Title, &confirm.command.title());
             match unready {
@@ -75,14 +75,14 @@ pub(crate) fn draw(model: &Model, confirm: &Confirm, mut canvas: Canvas<'_>) {
         }
     };
     // Only the description scrolls. The frame, the buttons and the line above them take four rows.
-    let room = canvas.height().saturating_sub(4);
+    let max_rows = canvas.height().saturating_sub(4);
     // Build one screen more than is visible, which is enough to scroll down a page.
-    describe(&mut text, confirm, confirm.top + 2 * room);
+    describe(&mut text, confirm, confirm.top + 2 * max_rows);
     let Text { width, mut lines, .. } = text;
-    let top_max = lines.len().saturating_sub(room);
+    let top_max = lines.len().saturating_sub(max_rows);
     let top = confirm.top.min(top_max);
     lines.drain(..top);
-    lines.truncate(room);
+    lines.truncate(max_rows);
     lines.push(model.skin.span(Tone::Warn, if top < top_max { "more below: pgdn, pgup" } else { "" }).into());
     let (last, start) = buttons(model, confirm, preview.as_ref().is_some_and(Preview::needs_phrase), width);
     lines.push(last);
@@ -92,12 +92,12 @@ pub(crate) fn draw(model: &Model, confirm: &Confirm, mut canvas: Canvas<'_>) {
     let row = canvas.height().saturating_sub(1);
     // These columns match the widths of `[ Cancel ]` and `[ Do it ]`.
     canvas.hit(row, start..start + 10, Hit::Button(Button::Cancel));
-    canvas.hit(row, start + 11..start + 20, Hit::Button(Button::Go));
+    canvas.hit(row, start + 11..start + 20, Hit::Button(Button::Confirm));
 }
 
 /// Adds each command's preview, stopping at `lines_max` because thousands of rows may be marked.
 fn describe(text: &mut Text<'_>, confirm: &Confirm, lines_max: usize) {
-    let cluster = commands::cluster(text.model);
+    let cluster = commands::snapshot(text.model);
     let is_alone = confirm.more.is_empty();
     if !is_alone {
         text.add("", Tone::You, &format!("{} changes, one for each marked row:", confirm.more.len() + 1));
@@ -114,13 +114,13 @@ fn describe(text: &mut Text<'_>, confirm: &Confirm, lines_max: usize) {
         match &first {
             // Do not repeat what the first preview has already said.
             Some(first) => {
-                for (own, said) in [
+                for (field, first_text) in [
                     (&mut preview.after, &first.after),
                     (&mut preview.note, &first.note),
                     (&mut preview.undo, &first.undo),
                 ] {
-                    if own == said {
-                        own.clear();
+                    if field == first_text {
+                        field.clear();
                     }
                 }
             }
@@ -145,9 +145,9 @@ fn describe(text: &mut Text<'_>, confirm: &Confirm, lines_max: usize) {
 /// Returns the dialog's last line, which has the prompt and the buttons, and the column where the buttons start.
 fn buttons(model: &Model, confirm: &Confirm, needs_phrase: bool, width: usize) -> (Line<'static>, usize) {
     let skin = &model.skin;
-    let chosen = confirm.chosen(needs_phrase);
+    let chosen = confirm.focused_button(needs_phrase);
     let button = |button, text| skin.span(if chosen == Some(button) { Tone::Cursor } else { Tone::Plain }, text);
-    let buttons = [button(Button::Cancel, "[ Cancel ]"), " ".into(), button(Button::Go, "[ Do it ]"), " ".into()];
+    let buttons = [button(Button::Cancel, "[ Cancel ]"), " ".into(), button(Button::Confirm, "[ Do it ]"), " ".into()];
     let mut last = Line::default();
     if needs_phrase {
         last.extend([

@@ -8,7 +8,7 @@ use raftdeck_text::{
 use crate::{
     model::{Model, form::Form},
     style::text::fit,
-    views::widgets::canvas::{Canvas, Line, Span, edited, labelled, window},
+    views::widgets::canvas::{Canvas, Line, Span, field_spans, scroll_offset, wrap_with_label},
 };
 
 /// The width of a field's label.
@@ -20,22 +20,24 @@ pub(crate) fn draw(model: &Model, form: &Form, mut canvas: Canvas<'_>) {
     let mut canvas = canvas.popup(form.spec.title, 74, count + 7);
     let width = canvas.width();
     // If not all fields fit, scroll to keep the current field in view.
-    let room = canvas.height().saturating_sub(2).min(count);
-    let start = window(count, room, form.at);
-    canvas.below(1).lines((start..start + room).map(|at| field(model, form, at, width.saturating_sub(LABEL))));
-    let names = model.names(&form.entries[form.at].kind);
+    let max_rows = canvas.height().saturating_sub(2).min(count);
+    let start = scroll_offset(count, max_rows, form.focused);
+    canvas
+        .below(1)
+        .lines((start..start + max_rows).map(|index| field(model, form, index, width.saturating_sub(LABEL))));
+    let names = model.names(&form.entries[form.focused].kind);
     // The note below the fields shows an error, or else the names to choose from, or else the command line.
-    let (tone, note) = if !form.wrong.is_empty() {
-        (Tone::Bad, form.wrong.clone())
+    let (tone, note) = if !form.error.is_empty() {
+        (Tone::Bad, form.error.clone())
     } else if !names.is_empty() {
         (Tone::Dim, clean(&format!("known: {}", names.join(" "))))
     } else {
         let command = form.command(&model.verbs).ok();
         (Tone::Dim, command.map_or(String::new(), |command| clean(&format!("same as: {}", command.line(&model.flags)))))
     };
-    let note = labelled(Span::raw(""), &model.skin.span(tone, note), width);
+    let note = wrap_with_label(Span::raw(""), &model.skin.span(tone, note), width);
     canvas.below(2 + count).lines(note.into_iter().take(2));
-    let keys = match &form.entries[form.at] {
+    let keys = match &form.entries[form.focused] {
         entry if entry.is_flag => "space set or clear   ",
         entry if entry.is_verbatim => "ctrl-o $EDITOR   ",
         _ => "",
@@ -44,20 +46,20 @@ pub(crate) fn draw(model: &Model, form: &Form, mut canvas: Canvas<'_>) {
 }
 
 /// Returns a field's row: its label, its text, and a suggested completion or a hint.
-fn field(model: &Model, form: &Form, at: usize, room: usize) -> Line<'static> {
+fn field(model: &Model, form: &Form, index: usize, max_width: usize) -> Line<'static> {
     let skin = &model.skin;
-    let (entry, is_current) = (&form.entries[at], at == form.at);
+    let (entry, is_current) = (&form.entries[index], index == form.focused);
     let label = skin.span(if is_current { Tone::Focus } else { Tone::Dim }, format!("{:<LABEL$}", entry.label));
-    let [before, mut cursor, after] = edited(skin, &entry.text, room);
+    let [before, mut cursor, after] = field_spans(skin, &entry.text, max_width);
     if !is_current {
         cursor = Span::raw(cursor.content);
     }
     let used = before.width() + cursor.width() + after.width();
-    let aside = match is_current.then(|| entry.completion(&model.names(&entry.kind))).flatten() {
-        Some(whole) => clean(&format!("  {whole} (right arrow completes)")),
+    let hint = match is_current.then(|| entry.completion(&model.names(&entry.kind))).flatten() {
+        Some(completion) => clean(&format!("  {completion} (right arrow completes)")),
         _ if entry.value().is_empty() => format!(" {}", entry.hint),
         _ => String::new(),
     };
-    let aside = fit(&aside, width(&aside).min(room.saturating_sub(used)), false);
-    Line::from(vec![label, before, cursor, after, skin.span(Tone::Dim, aside)])
+    let hint = fit(&hint, width(&hint).min(max_width.saturating_sub(used)), false);
+    Line::from(vec![label, before, cursor, after, skin.span(Tone::Dim, hint)])
 }

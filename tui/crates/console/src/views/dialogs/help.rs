@@ -12,7 +12,7 @@ use crate::{
     update::palette,
     views::{
         main_keys::{self, MainKey},
-        widgets::canvas::{Canvas, Line, Span, edited, labelled, window},
+        widgets::canvas::{Canvas, Line, Span, field_spans, scroll_offset, wrap_with_label},
     },
 };
 
@@ -38,18 +38,19 @@ const PAIRS: [(&str, &str, &str); 4] = [
 ];
 
 /// General keys that fill up the list if the view has few keys of its own.
-const OF_ANY_PLACE: [&str; 5] = ["problems", "slow-replay", "back", "theme", "mouse"];
+const GENERAL_KEYS: [&str; 5] = ["problems", "slow-replay", "back", "theme", "mouse"];
 
 pub(crate) fn draw(model: &Model, palette: &Palette, mut canvas: Canvas<'_>) {
     if palette.is_selected || !palette.field.text().is_empty() {
         return draw_search(model, palette, canvas);
     }
     let skin = &model.skin;
-    let room = canvas.width().min(WIDTH_MAX).saturating_sub(FRAME_CELLS);
+    let max_width = canvas.width().min(WIDTH_MAX).saturating_sub(FRAME_CELLS);
     let keys = keys(model);
     let key_cells = keys.iter().map(|key| width(&key.label) + 1).fold(KEY_CELLS, usize::max);
-    let explain =
-        |tone, label: &str, text: &str| labelled(skin.span(tone, fit(label, key_cells, false)), &Span::raw(text), room);
+    let explain = |tone, label: &str, text: &str| {
+        wrap_with_label(skin.span(tone, fit(label, key_cells, false)), &Span::raw(text), max_width)
+    };
     let mut lines = Vec::from_iter(keys.iter().flat_map(|key| explain(Tone::Key, &key.label, &key.help)));
     lines.push(Line::default());
     lines.extend(legend(model).iter().flat_map(|(mark, meaning)| explain(Tone::Title, mark, meaning)));
@@ -60,7 +61,7 @@ pub(crate) fn draw(model: &Model, palette: &Palette, mut canvas: Canvas<'_>) {
 fn keys(model: &Model) -> Vec<MainKey> {
     let mut keys = main_keys::list(model);
     // A guided lesson has its own keys, which we list unchanged.
-    if model.lesson.as_ref().is_some_and(|lesson| !lesson.is_free) {
+    if model.lesson.as_ref().is_some_and(|lesson| !lesson.is_exploring) {
         return keys;
     }
     keys.retain(|key| !key.is_in_bar());
@@ -72,9 +73,9 @@ fn keys(model: &Model) -> Vec<MainKey> {
             keys.remove(second);
         }
     }
-    for row in OF_ANY_PLACE.iter().filter_map(|name| model.keys.named(name)) {
+    for row in GENERAL_KEYS.iter().filter_map(|name| model.keys.named(name)) {
         if keys.iter().all(|listed| listed.name != row.binding.name) {
-            keys.push(MainKey::of(row, None));
+            keys.push(MainKey::new(row, None));
         }
     }
     keys.retain(|key| !key.label.trim().is_empty());
@@ -129,29 +130,32 @@ fn column(text: &str, cells: usize) -> String {
 fn draw_search(model: &Model, palette: &Palette, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     let mut canvas = canvas.popup("Keys (type to search, enter runs, esc closes)", WIDTH_MAX, usize::MAX);
-    let [before, cursor, after] = edited(skin, &palette.field, canvas.width().saturating_sub(1));
+    let [before, cursor, after] = field_spans(skin, &palette.field, canvas.width().saturating_sub(1));
     canvas.line(0, vec![skin.span(Tone::Key, "?"), before, cursor, after]);
 
     let entries = palette::entries(model, palette);
     let highlighted = palette::highlighted(palette, &entries);
     let mut lines = Vec::new();
     let mut cursor_line = None;
-    for (at, entry) in entries.iter().enumerate() {
+    for (index, entry) in entries.iter().enumerate() {
         let Some(row) = entry.row else { continue };
-        if highlighted == Some(at) {
+        if highlighted == Some(index) {
             cursor_line = Some(lines.len());
         }
         let when = row.binding.when;
-        let help =
-            if when.holds(model.place()) { entry.help.clone() } else { format!("in {}: {}", when.name(), entry.help) };
+        let help = if when.is_active_in(model.key_context()) {
+            entry.help.clone()
+        } else {
+            format!("in {}: {}", when.name(), entry.help)
+        };
         let label = column(&row.labels(), ALL_KEYS_CELLS) + &column(entry.name, NAME_CELLS);
-        lines.extend(labelled(skin.span(Tone::Key, label), &Span::raw(help), canvas.width()));
+        lines.extend(wrap_with_label(skin.span(Tone::Key, label), &Span::raw(help), canvas.width()));
     }
     if lines.is_empty() {
         lines.push(skin.span(Tone::Dim, "no key matches").into());
     }
     let mut canvas = canvas.below(1);
-    let start = window(lines.len(), canvas.height(), cursor_line.unwrap_or(0));
+    let start = scroll_offset(lines.len(), canvas.height(), cursor_line.unwrap_or(0));
     canvas.lines(lines.into_iter().skip(start));
     if let Some(line) = cursor_line {
         canvas.cursor(line - start);

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use raftdeck_shared::ids::Index;
 
 /// The number of columns in a folded run: its first entry, the fold, and its last entry.
-const FOLDED: u64 = 3;
+const FOLDED_RUN_COLUMNS: u64 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Column {
@@ -24,27 +24,28 @@ impl Column {
     }
 }
 
-/// Returns columns for the newest entries that fit in `room`, ending at index `last`.
-pub(crate) fn newest(last: u64, room: usize) -> Vec<Column> {
-    let first = last.saturating_sub((room as u64).saturating_sub(1)).max(1);
-    (first..=last).take(room).map(|index| Column::Entry(Index(index))).collect()
+/// Returns columns for the newest entries that fit in `max_columns`, ending at index `last`.
+pub(crate) fn newest(last: u64, max_columns: usize) -> Vec<Column> {
+    let first = last.saturating_sub((max_columns as u64).saturating_sub(1)).max(1);
+    (first..=last).take(max_columns).map(|index| Column::Entry(Index(index))).collect()
 }
 
-/// Returns the columns for entries `first` to `last`, folded to fit `room`. Each index in `starts` begins a run of
+/// Returns the columns for entries `first` to `last`, folded to fit `max_columns`. Each index in `starts` begins a run of
 /// similar entries. The oldest runs are folded first.
-pub(crate) fn folded(starts: &BTreeSet<u64>, first: u64, last: u64, room: usize) -> Vec<Column> {
-    if room == 0 || last.saturating_sub(first) < room as u64 {
-        return newest(last, room);
+pub(crate) fn folded(starts: &BTreeSet<u64>, first: u64, last: u64, max_columns: usize) -> Vec<Column> {
+    if max_columns == 0 || last.saturating_sub(first) < max_columns as u64 {
+        return newest(last, max_columns);
     }
     let starts = || std::iter::once(first).chain(starts.range(first + 1..=last).copied());
     let ends = starts().skip(1).map(|next| next - 1).chain([last]);
     let runs: Vec<(u64, u64)> = starts().zip(ends).collect();
     let length = |(first, last): &(u64, u64)| last - first + 1;
     // Every run gets enough columns for its folded form. The spare columns then unfold runs, newest first.
-    let mut spare = (room as u64).saturating_sub(runs.iter().map(|run| length(run).min(FOLDED)).sum());
+    let mut spare =
+        (max_columns as u64).saturating_sub(runs.iter().map(|run| length(run).min(FOLDED_RUN_COLUMNS)).sum());
     let mut columns = Vec::new();
     for run in runs.iter().rev() {
-        let hidden = length(run).saturating_sub(FOLDED);
+        let hidden = length(run).saturating_sub(FOLDED_RUN_COLUMNS);
         let begins = if hidden <= spare { run.0 } else { run.1 - spare };
         columns.extend((begins..=run.1).rev().map(|index| Column::Entry(Index(index))));
         if begins > run.0 {
@@ -54,10 +55,10 @@ pub(crate) fn folded(starts: &BTreeSet<u64>, first: u64, last: u64, room: usize)
     }
     columns.reverse();
     // If there are too many runs even when folded, omit the middle.
-    if columns.len() > room {
+    if columns.len() > max_columns {
         // Keep the oldest two fifths, which show the divergence, then one fold, then the newest columns.
-        let kept = room * 2 / 5;
-        let rest = columns.len() - room.saturating_sub(kept + 1);
+        let kept = max_columns * 2 / 5;
+        let rest = columns.len() - max_columns.saturating_sub(kept + 1);
         if let Some(Column::Entry(index) | Column::Fold(index)) = columns.get(kept).copied() {
             columns.splice(kept..rest, [Column::Fold(index)]);
         }
@@ -94,8 +95,8 @@ mod tests {
     use super::*;
 
     /// The indexes of the columns, with 0 for a fold.
-    fn shown(starts: &[u64], first: u64, last: u64, room: usize) -> Vec<u64> {
-        let columns = folded(&starts.iter().copied().collect(), first, last, room);
+    fn shown(starts: &[u64], first: u64, last: u64, max_columns: usize) -> Vec<u64> {
+        let columns = folded(&starts.iter().copied().collect(), first, last, max_columns);
         let index = |column: Column| if let Column::Entry(index) = column { index.0 } else { 0 };
         columns.into_iter().map(index).collect()
     }
@@ -127,10 +128,10 @@ mod tests {
 
     #[test]
     fn the_columns_never_exceed_the_room() {
-        for room in 0..40 {
+        for max_columns in 0..40 {
             for step in [1, 2, 5, 40] {
                 let starts: Vec<u64> = (100..200).step_by(step).collect();
-                assert!(shown(&starts, 90, 220, room).len() <= room, "{room} {step}");
+                assert!(shown(&starts, 90, 220, max_columns).len() <= max_columns, "{max_columns} {step}");
             }
         }
     }

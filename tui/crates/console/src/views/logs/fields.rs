@@ -3,7 +3,7 @@
 //! A wide column shows the entry's *name*, a short description of its content. A narrow column shows only the term. An
 //! entry is *in doubt* if it holds a job or a write that is stored but not committed.
 //!
-//! Widths are in terminal *cells*. In the *picture layout* (`Model::is_stage`), the picture of the cluster is the main
+//! Widths are in terminal *cells*. In the *picture layout* (`Model::is_picture_layout`), the picture of the cluster is the main
 //! pane. `columns.rs` explains *runs* and *folds*.
 
 use std::collections::BTreeSet;
@@ -38,7 +38,7 @@ const PINNED_JOBS: usize = 3;
 const NEW_TERM_ENTRIES: u64 = 30;
 
 /// How many entries to show before the point where the logs diverge.
-const BEFORE: u64 = 1;
+const CONTEXT_ENTRIES: u64 = 1;
 
 /// A column with its position and width.
 #[derive(Clone, Copy)]
@@ -60,14 +60,14 @@ pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells:
         highest_term.unwrap_or_default().to_string().len().clamp(UNNAMED_CELLS_MIN, NAMED_CELLS_MIN - 1);
     let narrow = unnamed_cells + 1;
     // Reserve three fifths of the width for names, if we know the content of any entry. The rest of the width decides
-    // how many columns there is `room` for.
+    // how many columns there is `max_columns` for.
     let for_names = if world.entries.is_empty() { 0 } else { cells * 3 / 5 };
-    let room = ((cells - for_names) / narrow).max(COLUMNS_MIN).min(cells / narrow);
-    let mut columns = match model.log_held {
-        Some(held) => newest(held.0, room),
-        None => following(world, overview, nodes.iter().copied(), room),
+    let max_columns = ((cells - for_names) / narrow).max(COLUMNS_MIN).min(cells / narrow);
+    let mut columns = match model.logs_pane_end {
+        Some(held) => newest(held.0, max_columns),
+        None => columns_at_tail(world, overview, nodes.iter().copied(), max_columns),
     };
-    if model.is_stage() && model.log_held.is_none() {
+    if model.is_picture_layout() && model.logs_pane_end.is_none() {
         let is_in_a_log = |job: &EntryId| nodes.iter().any(|node| node.log.term_at(job.index) == Some(job.term));
         let jobs = world.entries.with_jobs().rev().filter(is_in_a_log).take(PINNED_JOBS);
         columns = with_pinned(columns, &jobs.map(|job| job.index).collect());
@@ -82,7 +82,7 @@ pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells:
         Column::Entry(index) => entries(*index).any(|id| world.entries.name(id, 0).is_some()).then_some(*index),
         Column::Fold(_) => None,
     }));
-    if model.is_stage() {
+    if model.is_picture_layout() {
         named.sort_by_cached_key(|index| !entries(*index).any(|id| world.entries.noun(id).is_some()));
     }
     named.sort_by_cached_key(|index| !entries(*index).any(|id| is_in_doubt(world, overview, id)));
@@ -106,20 +106,20 @@ pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells:
 
 /// Returns true if the entry holds a job or a write that is stored but not committed.
 fn is_in_doubt(world: &World, overview: &Overview, entry: EntryId) -> bool {
-    let is_followed = world.entries.noun(entry).is_some();
-    is_followed && matches!(world.fate(overview, entry), Some(Fate::Stored(_) | Fate::Superseded(_)))
+    let holds_job_or_write = world.entries.noun(entry).is_some();
+    holds_job_or_write && matches!(world.fate(overview, entry), Some(Fate::Stored(_) | Fate::Superseded(_)))
 }
 
 /// Returns the columns to show while following the log: the newest entries, the first entry of the latest term, and the
 /// first entry that some node lacks or has with a different term.
-fn following<'a>(
+fn columns_at_tail<'a>(
     world: &'a World,
     overview: &Overview,
     nodes: impl Iterator<Item = &'a Node> + Clone,
-    room: usize,
+    max_columns: usize,
 ) -> Vec<Column> {
     let end = world.last_index().0;
-    let Some(longest) = reference(world, overview) else { return newest(end, room) };
+    let Some(longest) = reference(world, overview) else { return newest(end, max_columns) };
     let members = nodes.filter(|node| !world.gone(node)).chain([longest]);
     let members = || members.clone().filter_map(|node| Some((node, node.last_status()?)));
     // Start a new run of similar entries wherever any log changes term, passes its commit index or ends.
@@ -128,17 +128,17 @@ fn following<'a>(
         starts.extend(node.log.changes().chain([status.commit, status.last].map(|index| index.saturating_add(1))));
     }
     // The logs diverge at the first index that some node lacks, or has with a different term.
-    let parts = |index: &&u64| {
+    let diverges_at = |index: &&u64| {
         let index = Index(**index);
         let differs = |node: &Node, term| node.log.term_at(index).is_some_and(|own| own != term);
         let term = longest.log.term_at(index);
         term.is_some_and(|term| members().any(|(node, status)| index.0 > status.last || differs(node, term)))
     };
-    let parted = starts.iter().find(parts).copied().unwrap_or(end);
+    let divergence = starts.iter().find(diverges_at).copied().unwrap_or(end);
     let term_start =
         longest.log.newest_term().map(|index| index.0).filter(|start| end.saturating_sub(*start) <= NEW_TERM_ENTRIES);
-    let first = parted.min(term_start.unwrap_or(end)).saturating_sub(BEFORE).max(1);
+    let first = divergence.min(term_start.unwrap_or(end)).saturating_sub(CONTEXT_ENTRIES).max(1);
     // Start a run at the oldest job in doubt, because the first entry of a run is not folded away.
     starts.extend(world.entries.with_jobs().find(|job| is_in_doubt(world, overview, *job)).map(|job| job.index.0));
-    folded(&starts, first.min(end), end, room)
+    folded(&starts, first.min(end), end, max_columns)
 }

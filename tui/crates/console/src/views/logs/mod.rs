@@ -30,8 +30,8 @@ use ratatui::layout::{Margin, Rect};
 
 use self::{columns::Column, fields::Field};
 use super::{
-    in_group, is_lit, node_state,
-    overview::nodes::listed,
+    in_group, is_highlighted, node_state,
+    overview::nodes::visible_nodes,
     widgets::{
         canvas::{Canvas, Line, Span},
         log_cell::{self, centred},
@@ -46,7 +46,7 @@ use crate::{
 };
 
 /// How long a newly committed entry is highlighted, in cluster time, and how long an overwritten entry stays visible.
-const COMMIT_LIGHT_MS: u64 = 600;
+const COMMIT_HIGHLIGHT_MS: u64 = 600;
 const OVERWRITTEN_MS: u64 = 800;
 
 /// The width of the longest role, plus a leading space.
@@ -56,13 +56,13 @@ const ROLE_CELLS: usize = 14;
 const WIDTH_WITH_ROLES: usize = 76;
 
 /// Minimum width for long titles, such as "match index" instead of "match".
-const WIDTH_WORDY: usize = 110;
+const WIDE_LAYOUT_MIN: usize = 110;
 
-/// One row of the pane: a node's log, and all nodes that share the row (`same` includes `node` itself).
+/// One row of the pane: a node's log, and all nodes that share the row (`nodes_in_row` includes `node` itself).
 struct LogLine<'a> {
     slot: Slot,
     node: &'a Node,
-    same: Vec<&'a Node>,
+    nodes_in_row: Vec<&'a Node>,
 }
 
 /// Returns the height needed for `logs` logs with an index row on top and an empty row below each log.
@@ -79,32 +79,34 @@ struct Logs<'a> {
     indent: usize,
     fields: Vec<Field>,
     /// The titles of the commit index, the match index and the next index, each as wide as its column.
-    figures: [String; 3],
+    number_titles: [String; 3],
 }
 
 /// Draws the pane. If `has_job_line` is set, the last row describes a job's progress. Otherwise that text goes in the
 /// lower border, and only for a job that this console submitted.
 pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut pane: Canvas<'_>) {
-    let Some(room) = pane.height().checked_sub(2 + usize::from(has_job_line)).filter(|rows| *rows > 0) else { return };
+    let Some(max_rows) = pane.height().checked_sub(2 + usize::from(has_job_line)).filter(|rows| *rows > 0) else {
+        return;
+    };
     let (world, skin) = (model.shown(), &model.skin);
     let title = in_group(model, Pane::Logs.title());
     pane.frame(&title, Tone::Dim, "");
-    let mut canvas = pane.part(pane.area.inner(Margin::new(1, 0)));
+    let mut canvas = pane.region(pane.area.inner(Margin::new(1, 0)));
     let replicas = world.nodes.iter().filter(|node| world.has_replica(node)).count();
     // The indexes get their own row if one is spare. Otherwise they go in the upper border.
-    let has_index_row = room > replicas;
-    let logs = Logs::new(model, overview, room - usize::from(has_index_row), canvas.width());
+    let has_index_row = max_rows > replicas;
+    let logs = Logs::new(model, overview, max_rows - usize::from(has_index_row), canvas.width());
 
     if has_index_row {
         logs.draw_terms(width(&title), &mut canvas);
         canvas.text_at(2, 1, Tone::Dim, "index");
     }
     logs.draw_indexes(usize::from(has_index_row), width(&title), &mut canvas);
-    let is_spaced = room >= spaced_rows(logs.rows.len());
-    for (at, row) in logs.rows.iter().enumerate() {
-        let top = 1 + usize::from(has_index_row) + if is_spaced { 2 * at } else { at };
+    let is_spaced = max_rows >= spaced_rows(logs.rows.len());
+    for (index, row) in logs.rows.iter().enumerate() {
+        let top = 1 + usize::from(has_index_row) + if is_spaced { 2 * index } else { index };
         let band = Rect { y: canvas.area.y + top as u16, height: 1 + u16::from(is_spaced), ..canvas.area };
-        let mut band = canvas.part(band);
+        let mut band = canvas.region(band);
         // During a partition, tint each row by whether its side can elect a leader.
         if let Some(tone) = node_state::side(overview, row.node).filter(|_| !world.seating.sides.is_empty()) {
             band.fill(skin.tint(tone, 9));
@@ -115,44 +117,44 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut p
     // If the slow demo has a read or write of its key `x` to show, describe that request instead of a job.
     let job = match model.register.as_ref().and_then(|register| register.shown.as_ref()) {
         Some((_, request)) if model.playback.is_none() => request.sentence(),
-        _ => world.followed_job(overview, model.is_stage()),
+        _ => world.followed_job(overview, model.is_picture_layout()),
     };
-    let job = match model.log_held {
+    let job = match model.logs_pane_end {
         Some(held) => vec![(Tone::You, format!("up to {held}, newest {} (G)", world.last_index()))],
         None if model.lesson.is_some() => Vec::new(),
         None => job,
     };
     if !job.is_empty() {
         let phrases = job.into_iter().map(|(tone, text)| skin.span(tone, format!(" {text}")));
-        canvas.overlay(1, 1 + room, Line::from_iter(phrases.chain([Span::raw(" ")])));
+        canvas.overlay(1, 1 + max_rows, Line::from_iter(phrases.chain([Span::raw(" ")])));
     }
 }
 
 impl<'a> Logs<'a> {
-    fn new(model: &'a Model, overview: &'a Overview, room: usize, cells: usize) -> Logs<'a> {
+    fn new(model: &'a Model, overview: &'a Overview, max_rows: usize, cells: usize) -> Logs<'a> {
         let world = model.shown();
-        let rows = rows(model, overview, room);
+        let rows = rows(model, overview, max_rows);
         let name_cells = world.nodes.iter().map(|node| width(&node.name)).max().unwrap_or(2).clamp(2, 12);
         let label_cells = if cells >= WIDTH_WITH_ROLES { name_cells + ROLE_CELLS } else { (name_cells + 2).max(9) };
         let indent = 2 + label_cells + 1;
         let digits = world.last_index().0.saturating_add(1).to_string().len();
-        let titles = if cells >= WIDTH_WORDY {
+        let titles = if cells >= WIDE_LAYOUT_MIN {
             [" commit", "  match index", "  next index"]
         } else {
             ["commit", "match", "next"]
         };
-        let figures = titles.map(|title| format!(" {title:>digits$}"));
-        let entry_cells = cells.saturating_sub(indent + figures.concat().len());
+        let number_titles = titles.map(|title| format!(" {title:>digits$}"));
+        let entry_cells = cells.saturating_sub(indent + number_titles.concat().len());
         let fields = fields::choose(model, overview, &Vec::from_iter(rows.iter().map(|row| row.node)), entry_cells);
         let leader = overview.leader.and_then(|slot| world.node(slot));
-        Logs { model, overview, leader, rows, indent, fields, figures }
+        Logs { model, overview, leader, rows, indent, fields, number_titles }
     }
 
     /// Names each term in the upper border, above its first entry in the leader's log.
     fn draw_terms(&self, title_cells: usize, canvas: &mut Canvas<'_>) {
         let skin = &self.model.skin;
         let mut free_until = canvas.width().saturating_sub(1);
-        if let Some(leader) = self.leader.filter(|_| canvas.width() >= WIDTH_WORDY) {
+        if let Some(leader) = self.leader.filter(|_| canvas.width() >= WIDE_LAYOUT_MIN) {
             let note = skin
                 .span(Tone::Dim, format!(" kept by the leader {} ", self.model.shown().short_name(&leader.name, 8)));
             free_until -= note.width();
@@ -176,14 +178,14 @@ impl<'a> Logs<'a> {
 
     /// Draws the entries' indexes and the titles of the three number columns in `row`. Row 0 is the upper border.
     fn draw_indexes(&self, row: usize, title_cells: usize, canvas: &mut Canvas<'_>) {
-        let shown = if self.leader.is_some() { self.figures.concat() } else { self.figures[0].clone() };
-        let figures_start = canvas.width().saturating_sub(self.figures.concat().len() + 1);
-        canvas.text_at(figures_start, row, Tone::Dim, &format!("{shown} "));
+        let shown = if self.leader.is_some() { self.number_titles.concat() } else { self.number_titles[0].clone() };
+        let numbers_start = canvas.width().saturating_sub(self.number_titles.concat().len() + 1);
+        canvas.text_at(numbers_start, row, Tone::Dim, &format!("{shown} "));
         if row == 0 && self.indent > title_cells + 12 {
             canvas.text_at(self.indent - " index ".len() - 1, 0, Tone::Dim, " index ");
         }
         // Work from right to left, skipping any index that would overlap the one after it.
-        let mut free_until = figures_start + 1;
+        let mut free_until = numbers_start + 1;
         for field in self.fields.iter().rev() {
             let Column::Entry(index) = field.column else { continue };
             let label = format!(" {index} ");
@@ -215,7 +217,7 @@ impl<'a> Logs<'a> {
                 width: field.cells as u16,
                 ..canvas.area
             };
-            self.draw_entry(row, status, *field, canvas.part(area));
+            self.draw_entry(row, status, *field, canvas.region(area));
         }
 
         let progress_of = |node: &&Node| {
@@ -223,35 +225,38 @@ impl<'a> Logs<'a> {
             Some((peer.match_index, peer.next_index))
         };
         // Nodes that share a row may differ in their match and next indexes. Show those only if all agree.
-        let progress = progress_of(&row.node).filter(|own| row.same.iter().all(|node| progress_of(node) == Some(*own)));
+        let progress =
+            progress_of(&row.node).filter(|own| row.nodes_in_row.iter().all(|node| progress_of(node) == Some(*own)));
         let numbers = [Some(status.commit), progress.map(|(matched, _)| matched), progress.map(|(_, next)| next)];
         let cell = |(number, title): (Option<u64>, &String)| {
             let text = number.map(|number| number.to_string()).unwrap_or_default();
             skin.span(if row.node.live() { Tone::Plain } else { Tone::Dim }, fit(&text, title.len(), true))
         };
-        canvas.overlay_right(1, 0, Line::from_iter(numbers.into_iter().zip(&self.figures).map(cell)));
+        canvas.overlay_right(1, 0, Line::from_iter(numbers.into_iter().zip(&self.number_titles).map(cell)));
     }
 
     fn draw_entry(&self, row: &LogLine<'_>, status: &Status, field: Field, mut canvas: Canvas<'_>) {
         let (model, skin, node) = (self.model, &self.model.skin, row.node);
         let index = field.column.index();
-        let own = node.log.term_at(index);
+        let stored_term = node.log.term_at(index);
         // Keep showing an overwritten entry for a moment, so that the viewer can see it being replaced.
-        let discard =
-            node.last_discard.as_ref().filter(|discard| model.animation(discard.at.run_ms, OVERWRITTEN_MS) < 1.0);
+        let discard = node
+            .last_discard
+            .as_ref()
+            .filter(|discard| model.animation_progress(discard.at.run_ms, OVERWRITTEN_MS) < 1.0);
         let overwritten = discard.and_then(|discard| discard.term_at(index));
-        let Some(term) = overwritten.or(own) else {
+        let Some(term) = overwritten.or(stored_term) else {
             let mark = if index.0 > status.last { skin.glyphs.missing } else { "?" };
             return canvas.overlay(0, 0, Span::styled(centred(mark, field.cells), skin.faint()).into());
         };
-        let is_lit_up = node
+        let is_just_committed = node
             .last_commit
-            .is_some_and(|(before, at)| index.0 > before && model.shown().age_ms(at.unix_ms) < COMMIT_LIGHT_MS);
+            .is_some_and(|(before, at)| index.0 > before && model.shown().age_ms(at.unix_ms) < COMMIT_HIGHLIGHT_MS);
         let fill = if overwritten.is_some() || self.leader.is_some_and(|leader| conflicts(node, leader, index)) {
             Fill::Conflicting
         } else if index.0 > status.commit {
             Fill::Uncommitted
-        } else if is_lit_up {
+        } else if is_just_committed {
             Fill::JustCommitted
         } else {
             Fill::Committed
@@ -279,8 +284,8 @@ impl<'a> Logs<'a> {
     fn label(&self, row: &LogLine<'_>) -> Line<'static> {
         let (model, world, skin) = (self.model, self.model.shown(), &self.model.skin);
         let cells = self.indent - 3;
-        let all = Vec::from_iter(row.same.iter().map(|node| &*node.name)).join(" ");
-        let names = match row.same.len() {
+        let all = Vec::from_iter(row.nodes_in_row.iter().map(|node| &*node.name)).join(" ");
+        let names = match row.nodes_in_row.len() {
             1 => world.short_name(&all, cells.min(12)),
             count if count == world.nodes.len() => format!("all {count}"),
             _ if width(&all) + 2 <= cells => all,
@@ -290,28 +295,29 @@ impl<'a> Logs<'a> {
                 .unwrap_or_default(),
         };
         let (role, tone) = node_state::role(model, self.overview, row.slot);
-        let room = cells.saturating_sub(width(&names) + 1);
+        let role_width = cells.saturating_sub(width(&names) + 1);
         let after = match node_state::mark(model, self.overview, row.node) {
-            _ if row.same.len() > 1 => Span::raw(""),
-            _ if width(&role) <= room && tone == Tone::Plain => skin.span(Tone::Dim, role),
-            _ if width(&role) <= room => skin.strong(tone, role),
+            _ if row.nodes_in_row.len() > 1 => Span::raw(""),
+            _ if width(&role) <= role_width && tone == Tone::Plain => skin.span(Tone::Dim, role),
+            _ if width(&role) <= role_width => skin.strong(tone, role),
             mark => mark.map(|(mark, tone)| skin.span(tone, mark)).unwrap_or_default(),
         };
-        let name_tone = if row.same.iter().any(|node| is_lit(model, node)) { Tone::Cursor } else { Tone::Title };
-        let is_chosen = row.slot.0 == model.cursor && model.focus == Pane::Logs;
-        let cursor = skin.span(Tone::You, if is_chosen { skin.glyphs.cursor } else { " " });
+        let name_tone =
+            if row.nodes_in_row.iter().any(|node| is_highlighted(model, node)) { Tone::Cursor } else { Tone::Title };
+        let is_selected = row.slot.0 == model.cursor && model.focus == Pane::Logs;
+        let cursor = skin.span(Tone::You, if is_selected { skin.glyphs.cursor } else { " " });
         Line::from(vec![cursor, Span::raw(" "), skin.span(name_tone, names), Span::raw(" "), after])
     }
 }
 
-/// Returns at most `room` rows, merging identical logs if needed. In a partition, the order follows the picture.
-fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> Vec<LogLine<'a>> {
+/// Returns at most `max_rows` rows, merging identical logs if needed. In a partition, the order follows the picture.
+fn rows<'a>(model: &'a Model, overview: &Overview, max_rows: usize) -> Vec<LogLine<'a>> {
     let world = model.shown();
-    let all = listed(model, overview, usize::MAX, |node| world.has_replica(node));
-    let mut all = Vec::from_iter(all.map(|(slot, node)| LogLine { slot, node, same: vec![node] }));
-    let seated: Vec<NodeId> = world.seating.sides.concat();
-    all.sort_by_key(|row| seated.iter().position(|id| Some(*id) == row.node.id));
-    if all.len() <= room {
+    let all = visible_nodes(model, overview, usize::MAX, |node| world.has_replica(node));
+    let mut all = Vec::from_iter(all.map(|(slot, node)| LogLine { slot, node, nodes_in_row: vec![node] }));
+    let partition_order: Vec<NodeId> = world.seating.sides.concat();
+    all.sort_by_key(|row| partition_order.iter().position(|id| Some(*id) == row.node.id));
+    if all.len() <= max_rows {
         return all;
     }
     all.retain(|row| !world.gone(row.node));
@@ -319,25 +325,28 @@ fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> Vec<LogLine<'
     all.sort_by_key(|row| (overview.leader != Some(row.slot), !overview.stale.contains(&row.slot)));
     // Under load, healthy logs always differ by the entries in flight. Treat all nodes that keep up as equal, except in
     // the large picture.
-    let end = |node: &Node| {
-        let keeps_up = !model.is_stage() && keeps_up(world, overview, node);
+    let log_end = |node: &Node| {
+        let keeps_up = !model.is_picture_layout() && keeps_up(world, overview, node);
         (!keeps_up).then(|| (node.live(), overview.side(node), node.last_status().map(Status::log_end)))
     };
     // The large picture also keeps rows apart that differ in leadership or commit index, if there is room.
-    let standing = |node: &Node| node.last_status().map(|status| (status.role() == Role::Leader, status.commit));
-    let mut rows = merged(&all, |a, b| end(a) == end(b) && (!model.is_stage() || standing(a) == standing(b)));
-    if rows.len() > room {
-        rows = merged(&all, |a, b| end(a) == end(b));
+    let role_and_commit = |node: &Node| node.last_status().map(|status| (status.role() == Role::Leader, status.commit));
+    let mut rows = merged(&all, |a, b| {
+        log_end(a) == log_end(b) && (!model.is_picture_layout() || role_and_commit(a) == role_and_commit(b))
+    });
+    if rows.len() > max_rows {
+        rows = merged(&all, |a, b| log_end(a) == log_end(b));
     }
     // If rows must still be dropped, keep the first row and those that the cursor or a lesson points at.
     if let Some(others) = rows.get_mut(1..) {
-        let is_pointed_at =
-            |node: &&Node| is_lit(model, node) || world.nodes.get(model.cursor).is_some_and(|at| at.id == node.id);
-        if others.len() >= room {
-            others.sort_by_key(|row| !row.same.iter().any(is_pointed_at));
+        let is_pointed_at = |node: &&Node| {
+            is_highlighted(model, node) || world.nodes.get(model.cursor).is_some_and(|at| at.id == node.id)
+        };
+        if others.len() >= max_rows {
+            others.sort_by_key(|row| !row.nodes_in_row.iter().any(is_pointed_at));
         }
     }
-    rows.truncate(room);
+    rows.truncate(max_rows);
     rows
 }
 
@@ -346,8 +355,8 @@ fn merged<'a>(all: &[LogLine<'a>], may_share: impl Fn(&Node, &Node) -> bool) -> 
     let mut rows: Vec<LogLine<'_>> = Vec::new();
     for &LogLine { slot, node, .. } in all {
         match rows.iter_mut().find(|known| may_share(known.node, node)) {
-            Some(known) => known.same.push(node),
-            None => rows.push(LogLine { slot, node, same: vec![node] }),
+            Some(known) => known.nodes_in_row.push(node),
+            None => rows.push(LogLine { slot, node, nodes_in_row: vec![node] }),
         }
     }
     rows

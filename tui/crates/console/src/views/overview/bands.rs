@@ -39,11 +39,11 @@ impl Bands {
             let ago_ms = now_ms.saturating_sub(at_ms).min(range.ms - 1);
             plot.right().saturating_sub(1 + (ago_ms * u64::from(plot.width) / range.ms) as u16)
         };
-        let troubles = world.troubles().into_iter().filter(|trouble| trouble.until_ms.unwrap_or(now_ms) > start_ms);
-        let faults = troubles.map(|trouble| Band {
-            columns: column(trouble.from_ms)..column(trouble.until_ms.unwrap_or(now_ms)) + 1,
-            tone: if trouble.until_ms.is_some() { Tone::Dim } else { Tone::Bad },
-            label: trouble.label(),
+        let periods = world.troubles().into_iter().filter(|period| period.until_ms.unwrap_or(now_ms) > start_ms);
+        let faults = periods.map(|period| Band {
+            columns: column(period.from_ms)..column(period.until_ms.unwrap_or(now_ms)) + 1,
+            tone: if period.until_ms.is_some() { Tone::Dim } else { Tone::Bad },
+            label: period.label(),
         });
         let elections = world.timeline.marks().filter_map(|(at_ms, mark)| match mark {
             TimelineEvent::Elected(term) if (start_ms..=now_ms).contains(&at_ms) => Some(Band {
@@ -69,10 +69,10 @@ impl Bands {
         for band in &self.faults {
             let area = self.area(band);
             if skin.is_painted() {
-                canvas.part(area).fill(skin.tint(band.tone, if band.tone == Tone::Bad { 18 } else { 13 }));
+                canvas.region(area).fill(skin.tint(band.tone, if band.tone == Tone::Bad { 18 } else { 13 }));
             } else {
                 let first_row = skin.glyphs.missing.repeat(area.width.into());
-                canvas.part(area).text(0, band.tone, &first_row);
+                canvas.region(area).text(0, band.tone, &first_row);
             }
         }
     }
@@ -111,7 +111,7 @@ impl Bands {
             let before = (start.saturating_sub(cells + 2)..=end.saturating_sub(cells)).rev();
             row.place(label, inside.chain([start, start + 1, start + 2]).chain(before), canvas);
         }
-        for (at, band) in self.elections.iter().enumerate().rev() {
+        for (index, band) in self.elections.iter().enumerate().rev() {
             let mut label = Line::from(skin.span(band.tone, format!(" {} ", band.label)));
             if has_own_row {
                 label.push_span(Span::styled("election ", skin.shade(band.tone, 100)));
@@ -119,7 +119,7 @@ impl Bands {
             let cells = label.width() as u16;
             let Columns { start, end } = band.columns;
             // Stay to the right of the previous election's band, or the label would seem to belong to that election.
-            let leftmost = self.elections[..at].last().map_or(0, |previous| previous.columns.end);
+            let leftmost = self.elections[..index].last().map_or(0, |previous| previous.columns.end);
             let further_left = (start.saturating_sub(2 * cells).max(leftmost)..=start.saturating_sub(cells)).rev();
             let near = if has_own_row { end } else { start.saturating_sub(1) };
             row.place(label, [near].into_iter().chain(further_left), canvas);
@@ -159,7 +159,7 @@ impl LabelRow {
         };
         if let Some(start) = starts.find(is_free) {
             self.taken.push(start..start + cells);
-            canvas.part(self.area).overlay((start - self.area.x).into(), 0, label);
+            canvas.region(self.area).overlay((start - self.area.x).into(), 0, label);
         }
     }
 }

@@ -63,8 +63,8 @@ pub(crate) fn draw(model: &Model, mut canvas: Canvas<'_>) -> usize {
     }
     let shown = (canvas.width() / WIDTH_MIN).clamp(1, graphs.len());
     let parts = Layout::horizontal(vec![Constraint::Fill(1); shown]).split(area);
-    for (graph, part) in graphs.into_iter().zip(parts.iter()) {
-        draw_one(model, graph, rows, canvas.part(*part));
+    for (graph, region) in graphs.into_iter().zip(parts.iter()) {
+        draw_one(model, graph, rows, canvas.region(*region));
     }
     area.height.into()
 }
@@ -83,7 +83,7 @@ fn draw_one(model: &Model, graph: &Graph, rows: usize, mut canvas: Canvas<'_>) {
     // Draw zero as the lowest bar, to distinguish it from a missing value.
     let values = values.into_iter().map(|value| value.map(|value| value.max(f64::MIN_POSITIVE)));
     let plot = Rect { x: canvas.area.x + LABEL as u16 + 1, height: rows as u16, ..canvas.area };
-    graph::draw_area(values, top as f64, graph.tone, Growth::Up, canvas.part(plot));
+    graph::draw_area(values, top as f64, graph.tone, Growth::Up, canvas.region(plot));
     time_axis(model, cells, canvas.below(rows));
 }
 

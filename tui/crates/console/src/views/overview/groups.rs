@@ -12,7 +12,7 @@ use crate::{
     model::{Hit, Model, view::Pane},
     style::text::{count, fit},
     views::{
-        is_lit,
+        is_highlighted,
         widgets::canvas::{Canvas, Line, Span},
     },
 };
@@ -27,7 +27,7 @@ const COMPACT_ROWS: usize = 4;
 const TABLE_CELLS: usize = 49;
 
 /// Returns a state's name, in capitals if the state is as bad as having no quorum.
-fn word(state: State) -> String {
+fn state_name(state: State) -> String {
     if state >= State::NoQuorum { state.to_string().to_uppercase() } else { state.to_string() }
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn summary(model: &Model, groups: &[Group], brief: bool) -> Line<'sta
     let states = states.map(|same| {
         vec![model.skin.span(
             same.iter().map(tone).find(|tone| *tone != Tone::Good).unwrap_or(Tone::Plain),
-            format!("{} {}", same.len(), word(same[0].state)),
+            format!("{} {}", same.len(), state_name(same[0].state)),
         )]
     });
     [vec![Span::raw(format!("{} groups: ", groups.len()))], states.collect::<Vec<_>>().join(&Span::raw(", "))]
@@ -48,8 +48,8 @@ pub(crate) fn summary(model: &Model, groups: &[Group], brief: bool) -> Line<'sta
 pub(crate) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let (world, groups, glyphs) = (model.shown(), &overview.groups, &model.skin.glyphs);
     let nodes: Vec<&Node> = world.nodes.iter().filter(|node| !world.gone(node)).collect();
-    let names = nodes.iter().map(|node| width(&node.name)).max().unwrap_or_default().clamp(2, 12);
-    let fits = nodes.len() + COMPACT_ROWS <= canvas.height() && names + groups.len() + 4 <= canvas.width();
+    let name_width = nodes.iter().map(|node| width(&node.name)).max().unwrap_or_default().clamp(2, 12);
+    let fits = nodes.len() + COMPACT_ROWS <= canvas.height() && name_width + groups.len() + 4 <= canvas.width();
     let is_compact = groups.len() >= COMPACT_FROM && fits && !model.zoom;
     let hidden = if is_compact { 0 } else { (groups.len() + 3).saturating_sub(canvas.height()) };
     let more = if hidden > 0 { format!(", {hidden} more") } else { String::new() };
@@ -57,14 +57,14 @@ pub(crate) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let legend = format!("{} leader  o follower  {} missing  + new   {keys} select{more}", glyphs.leader, glyphs.down);
     let mut canvas = canvas.frame(Pane::Groups.title(), Tone::Dim, &legend);
     if is_compact {
-        canvas.lines(compact(model, groups, &nodes, names));
+        canvas.lines(compact(model, groups, &nodes, name_width));
     } else {
-        table(model, groups, &nodes, names, canvas);
+        table(model, groups, &nodes, name_width, canvas);
     }
 }
 
 /// Returns the symbol for a node's part in a group: none, missing, leader, new replica or follower.
-fn replica(model: &Model, group: &Group, node: &Node) -> (&'static str, Tone) {
+fn replica_symbol(model: &Model, group: &Group, node: &Node) -> (&'static str, Tone) {
     let glyphs = &model.skin.glyphs;
     match node.id.filter(|id| group.uses(*id)) {
         None => (glyphs.missing, Tone::Dim),
@@ -76,27 +76,27 @@ fn replica(model: &Model, group: &Group, node: &Node) -> (&'static str, Tone) {
 }
 
 /// Returns how many replicas a node has, and how many groups it leads.
-pub(crate) fn sums(groups: &[Group], node: &Node) -> [usize; 2] {
-    let own = || groups.iter().filter(|group| node.id.is_some_and(|id| group.replicas.contains(&id)));
-    [own().count(), own().filter(|group| group.leader == node.id).count()]
+pub(crate) fn replica_and_leader_counts(groups: &[Group], node: &Node) -> [usize; 2] {
+    let hosted = || groups.iter().filter(|group| node.id.is_some_and(|id| group.replicas.contains(&id)));
+    [hosted().count(), hosted().filter(|group| group.leader == node.id).count()]
 }
 
-fn table(model: &Model, groups: &[Group], nodes: &[&Node], names: usize, mut canvas: Canvas<'_>) {
+fn table(model: &Model, groups: &[Group], nodes: &[&Node], name_width: usize, mut canvas: Canvas<'_>) {
     let (world, skin) = (model.shown(), &model.skin);
-    let room = canvas.width().saturating_sub(TABLE_CELLS);
-    let cell = (room / nodes.len().max(1)).min(names + 2);
+    let max_width = canvas.width().saturating_sub(TABLE_CELLS);
+    let cell = (max_width / nodes.len().max(1)).min(name_width + 2);
     // If there is no room for a column per node, each row lists its replicas by name.
-    let has_columns = cell > names;
+    let has_columns = cell > name_width;
     let name = |node: &&Node| {
         skin.span(
-            if is_lit(model, node) { Tone::Cursor } else { Tone::Title },
-            fit(&model.shown().short_name(&node.name, names), cell, true),
+            if is_highlighted(model, node) { Tone::Cursor } else { Tone::Title },
+            fit(&model.shown().short_name(&node.name, name_width), cell, true),
         )
     };
     let head = if has_columns {
         nodes.iter().map(name).collect()
     } else {
-        vec![skin.span(Tone::Dim, fit(" replicas", room, false))]
+        vec![skin.span(Tone::Dim, fit(" replicas", max_width, false))]
     };
     canvas.line(
         0,
@@ -109,25 +109,27 @@ fn table(model: &Model, groups: &[Group], nodes: &[&Node], names: usize, mut can
     if let Some((last, selected)) = shown.last_mut().zip(selected) {
         *last = selected;
     }
-    for (at, group) in shown.iter().enumerate() {
-        canvas.hit(1 + at, 0..usize::MAX, Hit::Group(group.id));
+    for (index, group) in shown.iter().enumerate() {
+        canvas.hit(1 + index, 0..usize::MAX, Hit::Group(group.id));
     }
-    canvas.below(1).list(shown.len(), shown.iter().position(|group| group.id == world.group()), |at| {
-        let group = shown[at];
+    canvas.below(1).list(shown.len(), shown.iter().position(|group| group.id == world.group()), |index| {
+        let group = shown[index];
         let mut row = vec![skin.span(Tone::Title, fit(&format!(" {}", group.id), 5, false))];
-        let marks = nodes.iter().map(|node| (node, replica(model, group, node)));
+        let marks = nodes.iter().map(|node| (node, replica_symbol(model, group, node)));
         if has_columns {
             row.extend(marks.map(|(_, (mark, tone))| skin.span(tone, fit(mark, cell, true))));
         } else {
             let used = marks.filter(|(node, _)| node.id.is_some_and(|id| group.uses(id)));
-            let names: String = used
-                .map(|(node, (mark, _))| format!(" {mark} {:<names$} ", model.shown().short_name(&node.name, names)))
+            let replicas: String = used
+                .map(|(node, (mark, _))| {
+                    format!(" {mark} {:<name_width$} ", model.shown().short_name(&node.name, name_width))
+                })
                 .collect();
-            row.push(Span::raw(fit(&names, room, false)));
+            row.push(Span::raw(fit(&replicas, max_width, false)));
         }
-        let share = group.network.strongest().len();
+        let reachable = group.network.strongest().len();
         let detail = match (group.state, group.moving) {
-            (State::NoQuorum, _) => format!("{share} of {}", group.network.voters.current.len()),
+            (State::NoQuorum, _) => format!("{reachable} of {}", group.network.voters.current.len()),
             (_, Some((from, to))) => format!("{}->{}", world.name(from), world.name(to)),
             (_, None) => String::new(),
         };
@@ -138,37 +140,39 @@ fn table(model: &Model, groups: &[Group], nodes: &[&Node], names: usize, mut can
             count(group.commit),
             count(group.live_jobs)
         )));
-        row.push(skin.span(tone(group), format!("{} {detail}", word(group.state))));
+        row.push(skin.span(tone(group), format!("{} {detail}", state_name(group.state))));
         row
     });
     // Below the table, total each node's replicas and the groups that it leads.
-    for (at, label) in ["has", "leads"].into_iter().enumerate().filter(|_| has_columns) {
-        let sums: String = nodes.iter().map(|node| format!("{:>cell$}", sums(groups, node)[at])).collect();
-        canvas.text(1 + shown.len() + at, Tone::Dim, &format!(" {label:<5}{sums}"));
+    for (index, label) in ["has", "leads"].into_iter().enumerate().filter(|_| has_columns) {
+        let sums: String =
+            nodes.iter().map(|node| format!("{:>cell$}", replica_and_leader_counts(groups, node)[index])).collect();
+        canvas.text(1 + shown.len() + index, Tone::Dim, &format!(" {label:<5}{sums}"));
     }
 }
 
 /// Returns the lines of the compact form, in which each group's number is written vertically.
-fn compact(model: &Model, groups: &[Group], nodes: &[&Node], names: usize) -> Vec<Line<'static>> {
+fn compact(model: &Model, groups: &[Group], nodes: &[&Node], name_width: usize) -> Vec<Line<'static>> {
     let skin = &model.skin;
     let line = |label: &str, cell: &dyn Fn(&Group) -> Span<'static>, end: String| {
         let cursor = |group: &Group| match group.id == model.shown().group() {
             true => cell(group).patch_style(skin.style(Tone::Cursor)),
             false => cell(group),
         };
-        let label = skin.span(Tone::Title, format!(" {} ", fit(label, names, false)));
+        let label = skin.span(Tone::Title, format!(" {} ", fit(label, name_width, false)));
         Line::from_iter([label].into_iter().chain(groups.iter().map(cursor)).chain([skin.span(Tone::Dim, end)]))
     };
-    let digit = |group: &Group, at: usize| skin.span(tone(group), format!("{:>2}", group.id.0)[at..=at].to_owned());
+    let digit =
+        |group: &Group, index: usize| skin.span(tone(group), format!("{:>2}", group.id.0)[index..=index].to_owned());
     let head =
         [line("", &|group| digit(group, 0), String::new()), line("g", &|group| digit(group, 1), " has leads".into())];
     let rows = nodes.iter().map(|node| {
-        let [has, leads] = sums(groups, node);
+        let [has, leads] = replica_and_leader_counts(groups, node);
         let mark = |group: &Group| {
-            let (mark, tone) = replica(model, group, node);
+            let (mark, tone) = replica_symbol(model, group, node);
             skin.span(tone, mark)
         };
-        line(&model.shown().short_name(&node.name, names), &mark, format!("{has:>4}{leads:>6}"))
+        line(&model.shown().short_name(&node.name, name_width), &mark, format!("{has:>4}{leads:>6}"))
     });
     head.into_iter().chain(rows).collect()
 }

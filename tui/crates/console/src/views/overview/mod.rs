@@ -17,9 +17,9 @@ use ratatui::layout::{Constraint::Length, Layout, Rect};
 
 use super::{
     FILL,
-    panes::{Panes, Spare},
+    panes::{Panes, SpareRows},
     picture::Picture,
-    rows,
+    split_rows,
     widgets::canvas::Canvas,
 };
 use crate::model::view::Pane;
@@ -50,13 +50,13 @@ pub(super) fn draw(panes: Panes<'_>, mut canvas: Canvas<'_>) {
     let findings = panes.findings.unwrap_or_default();
     let is_tall = canvas.height() >= HEIGHT_TALL;
     let banner = Rect { height: if is_tall { 5 } else { 2 }, ..canvas.area };
-    let problem_rows = problems::draw(model, overview, findings, canvas.part(banner));
+    let problem_rows = problems::draw(model, overview, findings, canvas.region(banner));
     let mut canvas = canvas.below(problem_rows);
 
     let queues = model.shown().worst_queues_first(findings);
     match side_pane(panes, queues.len(), canvas.area) {
         Some((pane, area)) if [Pane::Nodes, pane].contains(&model.focus) => {
-            panes.draw(pane, canvas.part(area));
+            panes.draw(pane, canvas.region(area));
             draw_beside(panes, &queues, area, canvas);
         }
         _ => draw_stacked(panes, &queues, if is_tall { GRAPH_HEIGHT_TALL } else { GRAPH_HEIGHT_LOW }, canvas),
@@ -73,62 +73,62 @@ fn queues_height(queues: usize) -> usize {
 
 /// Returns the side pane (the picture or the groups) and its area, if all nodes and queues fit beside it.
 fn side_pane(panes: Panes<'_>, queues: usize, area: Rect) -> Option<(Pane, Rect)> {
-    let all = usize::from(area.height);
+    let total_rows = usize::from(area.height);
     let needed = (nodes_height(panes) + queues_height(queues) + EVENTS_HEIGHT_MIN).max(PICTURE_HEIGHT_MIN);
-    if area.width < TABLES_WIDTH_MIN + PICTURE_WIDTH_MIN || needed + GRAPH_HEIGHT_TALL > all {
+    if area.width < TABLES_WIDTH_MIN + PICTURE_WIDTH_MIN || needed + GRAPH_HEIGHT_TALL > total_rows {
         return None;
     }
     // The graph below gets about two fifths of the height, and the side pane about half of the width.
-    let height = needed.max(all - (all * 41 / 100).min(GRAPH_HEIGHT_MAX)) as u16;
+    let height = needed.max(total_rows - (total_rows * 41 / 100).min(GRAPH_HEIGHT_MAX)) as u16;
     let width = (area.width * 49 / 100).min(area.width - TABLES_WIDTH_MIN);
-    let place = Rect { x: area.right() - width, width, height, ..area };
+    let rect = Rect { x: area.right() - width, width, height, ..area };
     if panes.model.shown().has_groups() && width >= GROUPS_WIDTH_MIN {
-        return Some((Pane::Groups, place));
+        return Some((Pane::Groups, rect));
     }
-    Picture::new(panes.model, panes.overview, place).map(|_| (Pane::Links, place))
+    Picture::new(panes.model, panes.overview, rect).map(|_| (Pane::Links, rect))
 }
 
 /// Draws the nodes, queues and events to the left of the side pane, and the graph below them all.
 fn draw_beside(panes: Panes<'_>, queues: &[Queue<'_>], side: Rect, mut canvas: Canvas<'_>) {
     let left = Rect { width: side.x - canvas.area.x, height: side.height, ..canvas.area };
     let heights = [Length(nodes_height(panes) as u16), Length(queues_height(queues.len()) as u16), FILL];
-    let [nodes, queues_area, events] = rows(left, heights);
-    panes.draw(Pane::Nodes, canvas.part(nodes));
-    queues::draw(panes.model, queues, canvas.part(queues_area));
-    panes.draw(Pane::Events, canvas.part(events));
+    let [nodes, queues_area, events] = split_rows(left, heights);
+    panes.draw(Pane::Nodes, canvas.region(nodes));
+    queues::draw(panes.model, queues, canvas.region(queues_area));
+    panes.draw(Pane::Events, canvas.region(events));
     work::draw(panes.model, queues, canvas.below(side.height.into()));
 }
 
 /// Draws the panels without a side pane. Rows are handed out in rounds, so that each panel gets its minimum before any
 /// gets more.
 fn draw_stacked(panes: Panes<'_>, queues: &[Queue<'_>], graph_height_min: usize, mut canvas: Canvas<'_>) {
-    let all = canvas.height();
+    let total_rows = canvas.height();
     let all_nodes = nodes_height(panes);
     // `middle` is the row of panels that holds the queues and the events.
     let [mut nodes, mut middle, mut graph] = [0; 3];
-    let mut spare = Spare(all);
+    let mut spare = SpareRows(total_rows);
     spare.grow(&mut nodes, all_nodes.min(3 + BORDERS));
     spare.grow(&mut middle, 2 + BORDERS);
     spare.grow_fully(&mut graph, 2 + BORDERS);
     spare.grow(&mut nodes, all_nodes.min(5 + BORDERS));
     spare.grow(&mut middle, 5 + BORDERS);
     spare.grow_fully(&mut graph, graph_height_min);
-    spare.grow(&mut nodes, all_nodes.min(all * 3 / 10));
+    spare.grow(&mut nodes, all_nodes.min(total_rows * 3 / 10));
     spare.grow(&mut middle, queues_height(queues.len()));
-    spare.grow(&mut nodes, all_nodes.min(all / 2));
+    spare.grow(&mut nodes, all_nodes.min(total_rows / 2));
     if graph > 0 {
-        spare.grow(&mut graph, (all * 41 / 100).min(GRAPH_HEIGHT_MAX));
+        spare.grow(&mut graph, (total_rows * 41 / 100).min(GRAPH_HEIGHT_MAX));
     }
 
-    let [nodes, middle, graph] = rows(canvas.area, [Length(nodes as u16), FILL, Length(graph as u16)]);
-    panes.draw(Pane::Nodes, canvas.part(nodes));
+    let [nodes, middle, graph] = split_rows(canvas.area, [Length(nodes as u16), FILL, Length(graph as u16)]);
+    panes.draw(Pane::Nodes, canvas.region(nodes));
     // Any other pane takes all the room below the nodes while it has the focus.
     if panes.model.focus != Pane::Nodes {
         return panes.draw(panes.model.focus, canvas.below(nodes.height.into()));
     }
     let events_width = if middle.width >= 100 { (middle.width / 3).max(35) } else { middle.width * 2 / 5 };
     let [left, right] = Layout::horizontal([FILL, Length(events_width)]).areas(middle);
-    queues::draw(panes.model, queues, canvas.part(left));
-    panes.draw(Pane::Events, canvas.part(right));
-    work::draw(panes.model, queues, canvas.part(graph));
+    queues::draw(panes.model, queues, canvas.region(left));
+    panes.draw(Pane::Events, canvas.region(right));
+    work::draw(panes.model, queues, canvas.region(graph));
 }

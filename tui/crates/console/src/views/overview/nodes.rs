@@ -29,11 +29,11 @@ use super::groups;
 use crate::{
     model::{Hit, Model, view::Pane},
     style::{
-        text::{count, grouped, shorten, span_us},
+        text::{count, shorten, span_us, with_commas},
         theme::Surface,
     },
     views::{
-        SLOW_US, is_lit, logs,
+        SLOW_US, is_highlighted, logs,
         node_state::{self, side},
         widgets::{
             canvas::{Canvas, Line},
@@ -43,7 +43,7 @@ use crate::{
 };
 
 /// The width of the election timer's bar.
-const BAR: usize = 8;
+const TIMER_CELLS: usize = 8;
 
 /// Maximum width of a column. Only the last column may be wider.
 const COLUMN_MAX: usize = 17;
@@ -79,15 +79,15 @@ const LOG_CELLS_USUAL: usize = 12;
 const NAME: Column = text("", 0, 2, |row| row.name());
 const ROLE: Column = text("role", 0, 8, |row| node_state::role(row.model, row.overview, row.slot));
 const TERM: Column = number("term", 0, 4, |row| row.term());
-const LOG_BAR: Column = text(LOG, 0, 8, |_| none());
+const LOG_BAR: Column = text(LOG, 0, 8, |_| dash());
 const COMMIT: Column = number("commit", 1, 6, |row| row.commit());
-const TROUBLE: Column = text(STATE, 0, 7, |row| row.state());
+const STATE_COLUMN: Column = text(STATE, 0, 7, |row| row.state());
 
-const BRIEF: [Column; 6] = [NAME, ROLE, TERM, LOG_BAR, COMMIT, TROUBLE];
+const BRIEF: [Column; 6] = [NAME, ROLE, TERM, LOG_BAR, COMMIT, STATE_COLUMN];
 
 /// The usual columns for a cluster with several Raft groups. Role, term and log refer to the selected group.
 const BRIEF_WITH_GROUPS: [Column; 7] =
-    [NAME, text("leads", 2, 9, |row| row.led_groups()), ROLE, TERM, LOG_BAR, COMMIT, TROUBLE];
+    [NAME, text("leads", 2, 9, |row| row.led_groups()), ROLE, TERM, LOG_BAR, COMMIT, STATE_COLUMN];
 
 /// The columns of the zoomed pane, from left to right. The last one gets the remaining width.
 const DETAILED: [Column; 17] = [
@@ -99,14 +99,14 @@ const DETAILED: [Column; 17] = [
     COMMIT,
     number("applied", 8, 7, |row| row.reported(|s| plain(s.applied.to_string()))),
     number("match", 9, 5, |row| {
-        row.progress().filter(|(matched, _)| *matched > 0).map_or_else(none, |(matched, _)| plain(matched.to_string()))
+        row.progress().filter(|(matched, _)| *matched > 0).map_or_else(dash, |(matched, _)| plain(matched.to_string()))
     }),
     number("lag", 3, 4, |row| row.lag()),
     number("contact", 5, 7, |row| row.last_contact()),
-    text("election", 4, BAR, |row| row.election_bar()),
+    text("election", 4, TIMER_CELLS, |row| row.election_bar()),
     number("", 7, 5, |row| (row.until_election().map_or(String::new(), |(left, _)| span_ms(left)), Tone::Dim)),
     number("queue", 4, 5, |row| row.waiting()),
-    number("run", 6, 3, |row| row.node.last_status().map_or_else(none, |s| plain(count(s.executing)))),
+    number("run", 6, 3, |row| row.node.last_status().map_or_else(dash, |s| plain(count(s.executing)))),
     number("fsync", 6, 5, |row| row.fsync()),
     text("conn", 1, 9, |row| row.conn()),
     text(STATE, 1, 14, |row| row.fault()),
@@ -116,29 +116,29 @@ fn plain(text: String) -> Cell {
     (text, Tone::Plain)
 }
 
-fn none() -> Cell {
+fn dash() -> Cell {
     ("-".to_owned(), Tone::Dim)
 }
 
 pub(crate) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let world = model.shown();
     let row = |(slot, node)| NodeLine { model, overview, slot, node, has_replica: world.has_replica(node) };
-    let rows = Vec::from_iter(listed(model, overview, canvas.height().saturating_sub(2), |_| true).map(row));
+    let rows = Vec::from_iter(visible_nodes(model, overview, canvas.height().saturating_sub(2), |_| true).map(row));
     let hidden = world.slots().filter(|(slot, _)| rows.iter().all(|shown| shown.slot != *slot));
     let (tone, summary) = summary(model, overview, &Vec::from_iter(hidden.map(row)));
     canvas.frame(Pane::Nodes.title(), Tone::Dim, "");
-    let mut canvas = canvas.part(canvas.area.inner(Margin::new(1, 0)));
-    let table = fitted(model, &rows, canvas.width());
+    let mut canvas = canvas.region(canvas.area.inner(Margin::new(1, 0)));
+    let table = fit_table(model, &rows, canvas.width());
     table.draw_titles_in_border(Pane::Nodes.title(), "", &mut canvas);
-    for (at, row) in rows.iter().enumerate() {
+    for (index, row) in rows.iter().enumerate() {
         let is_selected = row.slot.0 == model.cursor;
         if is_selected {
-            canvas.row(1 + at).fill(model.skin.surface(Surface::Card));
+            canvas.row(1 + index).fill(model.skin.surface(Surface::Card));
         }
-        tint_row(&mut canvas, 1 + at, row.tone());
+        tint_row(&mut canvas, 1 + index, row.tone());
         let margin = table::margin(&model.skin, is_selected, model.marked.contains(&row.slot));
-        canvas.line(1 + at, table.row(margin, |column| row.cell(column)));
-        canvas.hit(1 + at, 0..usize::MAX, Hit::Node(row.slot));
+        canvas.line(1 + index, table.row(margin, |column| row.cell(column)));
+        canvas.hit(1 + index, 0..usize::MAX, Hit::Node(row.slot));
     }
     if !summary.is_empty() {
         canvas.overlay_right(
@@ -151,13 +151,13 @@ pub(crate) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
 
 /// Returns the note in the lower border: a count of marked nodes, a membership change, the sort order or hidden nodes.
 fn summary(model: &Model, overview: &Overview, hidden: &[NodeLine<'_>]) -> (Tone, String) {
-    let troubled = hidden.iter().filter(|row| matches!(row.state().1, Tone::Warn | Tone::Bad)).count();
+    let unhealthy = hidden.iter().filter(|row| matches!(row.state().1, Tone::Warn | Tone::Bad)).count();
     if !model.marked.is_empty() {
         (Tone::You, format!("{} marked", model.marked.len()))
     } else if let Some(change) = change_of_members(model, overview) {
         (Tone::Warn, change)
-    } else if troubled > 0 {
-        (Tone::Warn, format!("{} more, {troubled} not ok", hidden.len()))
+    } else if unhealthy > 0 {
+        (Tone::Warn, format!("{} more, {unhealthy} not ok", hidden.len()))
     } else if model.order != Order::default() {
         (Tone::Dim, format!("by {}{}", model.order.by.name(), if model.order.reversed { ", reversed" } else { "" }))
     } else if hidden.is_empty() {
@@ -183,8 +183,8 @@ pub(crate) fn change_of_members(model: &Model, overview: &Overview) -> Option<St
     (!voters.outgoing.is_empty()).then(|| format!("{}; {}", set("old", &voters.outgoing), set("new", &voters.current)))
 }
 
-/// Returns a table of the columns that fit in `room` cells.
-fn fitted(model: &Model, rows: &[NodeLine<'_>], room: usize) -> Table<&'static Column> {
+/// Returns a table of the columns that fit in `max_width` cells.
+fn fit_table(model: &Model, rows: &[NodeLine<'_>], max_width: usize) -> Table<&'static Column> {
     let world = model.shown();
     let widest = |column: &Column| rows.iter().map(|row| width(&(column.cell)(row).0)).max().unwrap_or_default();
     let all: &[Column] = if model.zoom {
@@ -204,7 +204,7 @@ fn fitted(model: &Model, rows: &[NodeLine<'_>], room: usize) -> Table<&'static C
         is_number: column.is_number,
         weight: column.weight,
     });
-    let mut table = Table::new(measured.collect(), 2, room);
+    let mut table = Table::new(measured.collect(), 2, max_width);
     // Hand out the spare width: first a useful size for the log bar, then the state text, then the log bar again.
     table.widen(|column| column.title == LOG, LOG_CELLS_USUAL);
     table.widen(|column| column.title == STATE, all.last().map_or(0, widest));
@@ -213,7 +213,7 @@ fn fitted(model: &Model, rows: &[NodeLine<'_>], room: usize) -> Table<&'static C
 }
 
 /// Returns the nodes that fit into `rows` rows, in the chosen order.
-pub(crate) fn listed<'a>(
+pub(crate) fn visible_nodes<'a>(
     model: &'a Model,
     overview: &Overview,
     rows: usize,
@@ -256,7 +256,7 @@ impl NodeLine<'_> {
         let is_selected = self.slot.0 == model.cursor;
         Line::from(match tone {
             // If the theme has no row background, highlight only the name, so that the row keeps its colours.
-            _ if is_name && (is_lit(model, self.node) || (is_selected && !skin.is_painted())) => {
+            _ if is_name && (is_highlighted(model, self.node) || (is_selected && !skin.is_painted())) => {
                 skin.span(Tone::Cursor, text)
             }
             _ if is_name && self.tone() == Tone::Bad => skin.span(Tone::Bad, text),
@@ -272,12 +272,12 @@ impl NodeLine<'_> {
 
     /// Computes a cell from the node's last status, or returns a dash if there is none for the selected group.
     fn reported(&self, cell: impl Fn(&Status) -> Cell) -> Cell {
-        self.replica().map_or_else(none, cell)
+        self.replica().map_or_else(dash, cell)
     }
 
     fn commit(&self) -> Cell {
         let ends = log_ends(self.model.shown(), self.overview, self.node).filter(|_| self.has_replica);
-        ends.map_or_else(none, |(_, commit)| plain(grouped(commit)))
+        ends.map_or_else(dash, |(_, commit)| plain(with_commas(commit)))
     }
 
     fn replica(&self) -> Option<&Status> {
@@ -293,8 +293,8 @@ impl NodeLine<'_> {
     }
 
     fn led_groups(&self) -> Cell {
-        match groups::sums(&self.overview.groups, self.node) {
-            [_, 0] => none(),
+        match groups::replica_and_leader_counts(&self.overview.groups, self.node) {
+            [_, 0] => dash(),
             [_, led] => plain(values::count(led, "group")),
         }
     }
@@ -312,39 +312,39 @@ impl NodeLine<'_> {
         let has_only_cuts = self
             .node
             .live_status()
-            .is_some_and(|status| self.has_faults() && status.faults.iter().all(|own| faults::cut(own).is_some()));
-        let trouble = match side(self.overview, self.node) {
+            .is_some_and(|status| self.has_faults() && status.faults.iter().all(|fault| faults::cut(fault).is_some()));
+        let problem = match side(self.overview, self.node) {
             Some(Tone::Bad) if self.node.live() => ("cut off".into(), Tone::Bad),
             // A node on the majority side of a partition works fine, even though its links to the minority are cut.
-            Some(_) if has_only_cuts => none(),
+            Some(_) if has_only_cuts => dash(),
             _ => self.fault(),
         };
-        let mut parts = Vec::from_iter((trouble != none()).then_some(trouble));
+        let mut parts = Vec::from_iter((problem != dash()).then_some(problem));
         match self.difference() {
             Some(Difference { conflicting: entries @ 1.., .. }) => {
                 parts.push((format!("{} in conflict", count(entries)), Tone::Bad));
             }
             Some(Difference { behind: entries @ 1.., .. }) => {
-                parts.push((format!("{} behind", grouped(entries)), Tone::Warn));
+                parts.push((format!("{} behind", with_commas(entries)), Tone::Warn));
             }
             Some(_) if parts.is_empty() => return ("in sync".into(), Tone::Dim),
             _ => {}
         }
-        let Some((_, tone)) = parts.first() else { return none() };
+        let Some((_, tone)) = parts.first() else { return dash() };
         (Vec::from_iter(parts.iter().map(|(text, _)| text.as_str())).join(", "), *tone)
     }
 
     /// Returns the number of jobs waiting in the node's replicas.
     fn waiting(&self) -> Cell {
-        let of_groups = |s: &Status| {
+        let available_in_groups = |s: &Status| {
             s.groups
                 .iter()
-                .filter_map(|own| own.job_counts.get(JobState::Available as usize))
+                .filter_map(|group| group.job_counts.get(JobState::Available as usize))
                 .fold(0, |sum: u64, jobs| sum.saturating_add(*jobs))
         };
         self.node
             .last_status()
-            .map_or_else(none, |s| plain(count(of_groups(s).max(s.jobs().count(JobState::Available)))))
+            .map_or_else(dash, |s| plain(count(available_in_groups(s).max(s.jobs().count(JobState::Available)))))
     }
 
     fn term(&self) -> Cell {
@@ -365,7 +365,7 @@ impl NodeLine<'_> {
     fn voted(&self) -> Cell {
         self.reported(|s| {
             if s.voted_for == 0 {
-                none()
+                dash()
             } else {
                 plain(self.model.shown().short_name(&self.model.shown().name(NodeId(s.voted_for)), COLUMN_MAX))
             }
@@ -381,13 +381,13 @@ impl NodeLine<'_> {
         // another leader, so count them only if they match this leader's log.
         let (term, last) = status.log_end();
         let is_same = leader.tail.term_at(last) == Some(term) || term.0 == leader.term;
-        let has = matched.max(if is_same { status.last } else { status.commit });
-        Some((matched, leader.last.saturating_sub(has)))
+        let replicated = matched.max(if is_same { status.last } else { status.commit });
+        Some((matched, leader.last.saturating_sub(replicated)))
     }
 
     fn lag(&self) -> Cell {
         match self.progress().filter(|_| !self.is_gone()) {
-            None => none(),
+            None => dash(),
             Some((_, 0)) => plain("0".into()),
             Some((_, lag)) if !self.node.live() || self.has_faults() || self.has_problem(Kind::FollowerBehind) => {
                 (count(lag), Tone::Warn)
@@ -399,9 +399,9 @@ impl NodeLine<'_> {
     /// Returns how long ago the node heard from the leader. For a silent node, returns how long ago we heard it.
     fn last_contact(&self) -> Cell {
         self.reported(|status| match status.role() {
-            _ if self.is_gone() => none(),
+            _ if self.is_gone() => dash(),
             _ if !self.node.live() => (span_ms(self.node.age_ms(self.model.shown().now)), Tone::Warn),
-            Role::Leader => none(),
+            Role::Leader => dash(),
             _ => (span_ms(status.heard_ms), if status.heard_ms > SLOW_MS { Tone::Warn } else { Tone::Plain }),
         })
     }
@@ -412,16 +412,17 @@ impl NodeLine<'_> {
 
     fn election_bar(&self) -> Cell {
         let status = self.replica().filter(|_| self.node.live());
-        let Some((filled, tone)) = status.and_then(|status| node_state::election_bar(self.model, status, BAR)) else {
-            return none();
+        let Some((filled, tone)) = status.and_then(|status| node_state::election_bar(self.model, status, TIMER_CELLS))
+        else {
+            return dash();
         };
         let glyphs = &self.model.skin.glyphs;
-        (glyphs.gauge.repeat(filled) + &glyphs.missing.repeat(BAR - filled), tone)
+        (glyphs.gauge.repeat(filled) + &glyphs.missing.repeat(TIMER_CELLS - filled), tone)
     }
 
     fn fsync(&self) -> Cell {
-        self.node.last_status().map_or_else(none, |status| match status.fsync_latency.filter(|_| self.node.live()) {
-            None => none(),
+        self.node.last_status().map_or_else(dash, |status| match status.fsync_latency.filter(|_| self.node.live()) {
+            None => dash(),
             Some(latency) if latency.p99_us >= SLOW_US && (self.has_faults() || self.has_problem(Kind::SlowDisk)) => {
                 (span_us(latency.p99_us), Tone::Bad)
             }
@@ -432,12 +433,12 @@ impl NodeLine<'_> {
     fn conn(&self) -> Cell {
         let now = self.model.shown().now;
         match &self.node.conn {
-            _ if self.is_gone() => none(),
+            _ if self.is_gone() => dash(),
             Conn::Live => plain("live".into()),
             Conn::Silent { .. } => (format!("{} ago", span_ms(self.node.age_ms(now))), Tone::Warn),
             Conn::Connecting => ("connect".into(), Tone::Warn),
             // A simulated node is never retried; its scenario restarts it.
-            Conn::Retrying { at_run_ms: NEVER, .. } => none(),
+            Conn::Retrying { at_run_ms: NEVER, .. } => dash(),
             Conn::Retrying { at_run_ms, .. } => {
                 (format!("try {}", span_ms(at_run_ms.saturating_sub(now.run_ms))), Tone::Warn)
             }
@@ -495,7 +496,7 @@ impl NodeLine<'_> {
             }
             (Conn::Live, _) if self.has_problem(Kind::SlowDisk) => ("slow disk".into(), Tone::Warn),
             (Conn::Live, Some((status, _))) if status.draining.contains(&status.node) => ("draining".into(), Tone::Dim),
-            (Conn::Connecting | Conn::Live, _) => none(),
+            (Conn::Connecting | Conn::Live, _) => dash(),
         }
     }
 }

@@ -64,26 +64,26 @@ pub(crate) fn draw(model: &Model, overview: &Overview, findings: &[Finding], mut
     let above = usize::from(broken.is_some());
     let first_seen = first_seen(model, findings);
     let shown = &findings[..findings.len().min(canvas.height().saturating_sub(above))];
-    let names = Vec::from_iter(shown.iter().map(|finding| who_and_what(model, overview, finding).0));
+    let names = Vec::from_iter(shown.iter().map(|finding| object_and_text(model, overview, finding).0));
     let object_cells = names.iter().map(|name| width(name)).max().unwrap_or(0).min(OBJECT_CELLS_MAX);
     let arrow = format!("  {} ", skin.glyphs.leads_to);
-    let room = canvas.width().saturating_sub(INDENT + object_cells + 2 + width(&arrow) + 1);
-    let rows = rows(model, overview, findings, room, canvas.height().saturating_sub(above));
+    let max_width = canvas.width().saturating_sub(INDENT + object_cells + 2 + width(&arrow) + 1);
+    let rows = rows(model, overview, findings, max_width, canvas.height().saturating_sub(above));
 
     // Align the advice in a column, unless that would truncate a description. A problem's age is shown only if room is
     // left.
     let text_cells = rows.iter().filter(|row| row.object.is_some()).map(|row| width(&row.text)).max().unwrap_or(0);
     let advice_cells = rows.iter().map(|row| width(&row.advice)).max().unwrap_or(0);
-    for (at, row) in rows.iter().enumerate() {
-        let own_cells = if text_cells + advice_cells <= room { text_cells } else { width(&row.text) };
-        let own_cells = own_cells.min(room.saturating_sub(width(&row.advice)));
+    for (index, row) in rows.iter().enumerate() {
+        let row_text_cells = if text_cells + advice_cells <= max_width { text_cells } else { width(&row.text) };
+        let row_text_cells = row_text_cells.min(max_width.saturating_sub(width(&row.advice)));
         let mark = if row.tone == Tone::Bad { skin.glyphs.down } else { "!" };
         let mut line = match &row.object {
             Some(object) => Line::from(vec![
                 skin.strong(row.tone, format!(" {mark} {}  ", fit_name(object, &names, object_cells, false))),
                 skin.span(
                     if row.tone == Tone::Bad { Tone::Title } else { Tone::Plain },
-                    fit(&shorten(&row.text, own_cells), own_cells, false),
+                    fit(&shorten(&row.text, row_text_cells), row_text_cells, false),
                 ),
                 skin.span(row.tone, arrow.clone()),
                 Span::raw(row.advice.clone()),
@@ -91,18 +91,18 @@ pub(crate) fn draw(model: &Model, overview: &Overview, findings: &[Finding], mut
             None => " ".repeat(INDENT + object_cells + 2).into(),
         };
         if row.object.is_none() {
-            line.push_span(shorten(&row.text, room + width(&arrow)));
+            line.push_span(shorten(&row.text, max_width + width(&arrow)));
         }
         if let Some(age) = row.age.as_ref().filter(|_| line.width() + AGE_CELLS <= canvas.width()) {
             line.push_span(skin.span(Tone::Dim, fit(&format!("for {age} "), canvas.width() - line.width(), true)));
         }
-        tint_row(&mut canvas, above + at, row.tone);
-        canvas.line(above + at, line);
+        tint_row(&mut canvas, above + index, row.tone);
+        canvas.line(above + index, line);
         // Flash a problem that has just appeared.
         if first_seen.get(&row.id).copied().flatten().is_some_and(|at_ms| model.now.run_ms < at_ms + NEW_MS) {
-            canvas.row(above + at).fill(skin.solid(row.tone));
+            canvas.row(above + index).fill(skin.solid(row.tone));
         }
-        canvas.hit(above + at, 0..usize::MAX, Hit::Row(&LIST, row.id.clone()));
+        canvas.hit(above + index, 0..usize::MAX, Hit::Row(&LIST, row.id.clone()));
     }
     canvas.drawn.problems_seen = model.is_live().then_some(first_seen);
     above + rows.len()
@@ -115,23 +115,29 @@ fn first_seen(model: &Model, findings: &[Finding]) -> BTreeMap<String, Option<u6
     findings.iter().map(row_id).map(|id| (id.clone(), seen(&id))).collect()
 }
 
-/// Lays out the problems in at most `rows_max` lines. `room` is the width for a line's text and advice together.
-fn rows(model: &Model, overview: &Overview, findings: &[Finding], room: usize, rows_max: usize) -> Vec<ProblemLine> {
+/// Lays out the problems in at most `rows_max` lines. `max_width` is the width for a line's text and advice together.
+fn rows(
+    model: &Model,
+    overview: &Overview,
+    findings: &[Finding],
+    max_width: usize,
+    rows_max: usize,
+) -> Vec<ProblemLine> {
     let (shown, hidden) = findings.split_at(findings.len().min(rows_max));
     let key = model.keys.label(LIST.name);
     let mut rows = Vec::new();
     // Each problem gets one line before any gets a second.
     let mut spare = rows_max - shown.len();
-    for (at, finding) in shown.iter().enumerate() {
-        let (who, text) = who_and_what(model, overview, finding);
+    for (index, finding) in shown.iter().enumerate() {
+        let (object, text) = object_and_text(model, overview, finding);
         let mut below = Vec::from_iter(effects(model, finding));
-        let mut advice = remedy(model, finding, room.saturating_sub(width(&text)));
+        let mut advice = remedy(model, finding, max_width.saturating_sub(width(&text)));
         // The last line counts the hidden problems instead of giving advice. Advice that is too long moves to a line of
         // its own.
-        if at + 1 == shown.len() && !hidden.is_empty() {
+        if index + 1 == shown.len() && !hidden.is_empty() {
             advice = format!("{} more: press {key}", hidden.len());
-        } else if width(&text) + width(&advice) > room && finding.kind != Kind::FaultInjected {
-            below.insert(0, format!("{} {}", model.skin.glyphs.leads_to, remedy(model, finding, room)));
+        } else if width(&text) + width(&advice) > max_width && finding.kind != Kind::FaultInjected {
+            below.insert(0, format!("{} {}", model.skin.glyphs.leads_to, remedy(model, finding, max_width)));
             advice = format!("press {key}");
         }
         below.truncate(spare);
@@ -140,7 +146,7 @@ fn rows(model: &Model, overview: &Overview, findings: &[Finding], room: usize, r
         let (tone, id) = (verdict::tone(finding), row_id(finding));
         let age =
             finding.since_ms.map(|since_ms| span_ms(model.shown().now.unix_ms.saturating_sub(since_ms).max(1000)));
-        rows.push(ProblemLine { tone, id: id.clone(), object: Some(who), text, advice, age });
+        rows.push(ProblemLine { tone, id: id.clone(), object: Some(object), text, advice, age });
         let continued =
             |text| ProblemLine { tone, id: id.clone(), object: None, text, advice: String::new(), age: None };
         rows.extend(below.into_iter().map(continued));
@@ -149,7 +155,7 @@ fn rows(model: &Model, overview: &Overview, findings: &[Finding], room: usize, r
 }
 
 /// Returns the name of the affected object, and a description of the problem.
-fn who_and_what(model: &Model, overview: &Overview, finding: &Finding) -> (String, String) {
+fn object_and_text(model: &Model, overview: &Overview, finding: &Finding) -> (String, String) {
     partition(model, overview, finding).unwrap_or_else(|| (finding.object.name().to_owned(), finding.headline()))
 }
 
@@ -159,20 +165,20 @@ fn partition(model: &Model, overview: &Overview, finding: &Finding) -> Option<(S
     let world = model.shown();
     let [_, minority] = &overview.sides[..] else { return None };
     let mut faults = world.nodes.iter().filter_map(Node::live_status).flat_map(|status| &status.faults);
-    let is_plain = world.health().has_quorum() && faults.all(|own| faults::cut(own).is_some());
+    let is_plain = world.health().has_quorum() && faults.all(|fault| faults::cut(fault).is_some());
     if finding.kind != Kind::FaultInjected || !is_plain {
         return None;
     }
     let nodes = Vec::from_iter(minority.iter().filter_map(|id| world.by_id(*id)));
     let names = Vec::from_iter(nodes.iter().map(|node| &*node.name)).join(" ");
     let differences = nodes.iter().filter_map(|node| difference(world, overview, node));
-    let doomed = match differences.map(|difference| difference.conflicting).max() {
+    let overwritten_note = match differences.map(|difference| difference.conflicting).max() {
         None | Some(0) => String::new(),
         Some(1) => "; 1 entry will be overwritten".to_owned(),
         Some(entries) => format!("; {entries} entries will be overwritten"),
     };
-    let who = if width(&names) <= OBJECT_CELLS_MAX { names } else { format!("{} nodes", nodes.len()) };
-    Some((who, format!("cut off (injected){doomed}")))
+    let object = if width(&names) <= OBJECT_CELLS_MAX { names } else { format!("{} nodes", nodes.len()) };
+    Some((object, format!("cut off (injected){overwritten_note}")))
 }
 
 /// Returns a line for each of a problem's consequences. We omit those of an injected fault, since they are intended.
@@ -183,8 +189,8 @@ fn effects(model: &Model, finding: &Finding) -> impl Iterator<Item = String> {
     })
 }
 
-/// Returns advice for a problem. We prefer a key that fixes it, and use a short hint if the full advice exceeds `room`.
-fn remedy(model: &Model, finding: &Finding, room: usize) -> String {
+/// Returns advice for a problem. We prefer a key that fixes it, and use a short hint if the full advice exceeds `max_width`.
+fn remedy(model: &Model, finding: &Finding, max_width: usize) -> String {
     if finding.kind == Kind::FaultInjected && model.allows(Action::Heal) {
         return format!("{} heals", model.keys.label("heal"));
     }
@@ -198,7 +204,7 @@ fn remedy(model: &Model, finding: &Finding, room: usize) -> String {
         return advice;
     }
     let remedy = finding.remedy();
-    if width(&remedy) <= room { remedy } else { finding.kind.hint().to_owned() }
+    if width(&remedy) <= max_width { remedy } else { finding.kind.hint().to_owned() }
 }
 
 /// Returns advice to restart a node that this console killed or can start. Such a node needs no investigation.

@@ -17,7 +17,7 @@ use ratatui::layout::Margin;
 use crate::{
     lists,
     model::{Hit, Model, range::Range},
-    style::text::{fit_name, grouped, rate, wrap},
+    style::text::{fit_name, rate, with_commas, wrap},
     views::{
         bars::verdict,
         widgets::{
@@ -57,7 +57,7 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
     let skin = &model.skin;
     let (shown, hidden) = queues.split_at(queues.len().min(canvas.height().saturating_sub(2)));
     canvas.frame(TITLE, Tone::Dim, "");
-    let mut canvas = canvas.part(canvas.area.inner(Margin::new(1, 0)));
+    let mut canvas = canvas.region(canvas.area.inner(Margin::new(1, 0)));
     if queues.is_empty() {
         return draw_reason(model, canvas);
     }
@@ -65,23 +65,23 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
     table.draw_titles_in_border(TITLE, "", &mut canvas);
     let names = Vec::from_iter(queues.iter().map(|queue| queue.name));
     // Conditions are ordered from worst to best, so "less than" means "worse than".
-    let has_trouble = queues.iter().any(|queue| queue.condition < Condition::Strained);
-    for (at, queue) in shown.iter().enumerate() {
+    let has_unhealthy = queues.iter().any(|queue| queue.condition < Condition::Strained);
+    for (index, queue) in shown.iter().enumerate() {
         let (state_tone, state) = state(model, queue);
-        let is_troubled = matches!(state_tone, Tone::Warn | Tone::Bad);
+        let is_unhealthy = matches!(state_tone, Tone::Warn | Tone::Bad);
         // Dim the healthy queues while others are in trouble.
-        let is_quiet = queue.condition == Condition::Idle || (has_trouble && !is_troubled);
-        let usual = if is_quiet { Tone::Dim } else { Tone::Plain };
+        let is_dimmed = queue.condition == Condition::Idle || (has_unhealthy && !is_unhealthy);
+        let usual = if is_dimmed { Tone::Dim } else { Tone::Plain };
         let cell = |column: &Column<Field>| {
             Line::from(match column.key {
-                Field::Name if is_troubled => {
+                Field::Name if is_unhealthy => {
                     skin.strong(state_tone, fit_name(queue.name, &names, column.width, false))
                 }
                 Field::Name => skin.span(usual, fit_name(queue.name, &names, column.width, false)),
-                Field::State if is_troubled => skin.strong(state_tone, state.clone()),
+                Field::State if is_unhealthy => skin.strong(state_tone, state.clone()),
                 Field::State => skin.span(state_tone, state.clone()),
                 Field::Trend => {
-                    let tone = if is_troubled { state_tone } else { Tone::Dim };
+                    let tone = if is_unhealthy { state_tone } else { Tone::Dim };
                     sparkline(skin, &trend(model, queue, column.width), tone, column.width)
                 }
                 Field::LastMinute => sparkline(skin, &last_minute(queue), Tone::Good, column.width),
@@ -96,14 +96,14 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
             Tone::Warn => "!",
             _ => " ",
         };
-        tint_row(&mut canvas, 1 + at, state_tone);
-        canvas.line(1 + at, table.row([skin.strong(state_tone, mark), Span::raw(" ")], cell));
-        canvas.hit(1 + at, 0..usize::MAX, Hit::Row(&lists::queues::LIST, queue.name.to_owned()));
+        tint_row(&mut canvas, 1 + index, state_tone);
+        canvas.line(1 + index, table.row([skin.strong(state_tone, mark), Span::raw(" ")], cell));
+        canvas.hit(1 + index, 0..usize::MAX, Hit::Row(&lists::queues::LIST, queue.name.to_owned()));
     }
     let (tone, more) = match hidden.iter().filter(|queue| queue.condition < Condition::Strained).count() {
         _ if hidden.is_empty() => return,
         0 => (Tone::Dim, format!(" {} more: press {} ", hidden.len(), model.keys.label("queues"))),
-        troubled => (Tone::Warn, format!(" {} more, {troubled} not ok ", hidden.len())),
+        unhealthy => (Tone::Warn, format!(" {} more, {unhealthy} not ok ", hidden.len())),
     };
     canvas.overlay_right(1, canvas.height().saturating_sub(1), skin.span(tone, more).into());
 }
@@ -122,7 +122,7 @@ fn draw_reason(model: &Model, mut canvas: Canvas<'_>) {
     }
 }
 
-fn table(model: &Model, queues: &[Queue<'_>], room: usize) -> Table<Field> {
+fn table(model: &Model, queues: &[Queue<'_>], max_width: usize) -> Table<Field> {
     let widest = |text: &dyn Fn(&Queue<'_>) -> usize| queues.iter().map(text).max().unwrap_or(0);
     let text =
         |key, title: &str, weight, width| Column { key, title: title.to_owned(), width, is_number: false, weight };
@@ -131,7 +131,8 @@ fn table(model: &Model, queues: &[Queue<'_>], room: usize) -> Table<Field> {
         Column { is_number: true, ..text(key, title, weight, cells) }
     };
     // Columns with nothing of interest get the highest weight, so they are dropped first.
-    let if_any = |has_news: &dyn Fn(&Queue<'_>) -> bool, weight| if queues.iter().any(has_news) { weight } else { 9 };
+    let if_any =
+        |is_notable: &dyn Fn(&Queue<'_>) -> bool, weight| if queues.iter().any(is_notable) { weight } else { 9 };
     let name_cells = widest(&|queue| width(queue.name));
     let state_cells = widest(&|queue| width(&state(model, queue).1)).min(STATE_CELLS_MAX);
     let is_strained = |queue: &Queue<'_>| queue.condition <= Condition::Strained;
@@ -152,7 +153,7 @@ fn table(model: &Model, queues: &[Queue<'_>], room: usize) -> Table<Field> {
     if queues.iter().all(|queue| last_minute(queue).iter().all(Option::is_none)) {
         columns.retain(|column| column.key != Field::LastMinute);
     }
-    let mut table = Table::new(columns, 2, room);
+    let mut table = Table::new(columns, 2, max_width);
     table.widen(|field| *field == Field::Name, name_cells);
     table.widen(|field| *field == Field::Trend, TREND_CELLS_MAX);
     table.widen(|field| *field == Field::Name, NAME_CELLS_USUAL);
@@ -173,9 +174,9 @@ fn number(model: &Model, queue: &Queue<'_>, field: Field) -> String {
         rate(status.handlers.iter().map(|figures| events(figures) as f64 / seconds(figures)).sum())
     };
     match field {
-        Field::Waiting => grouped(waiting(status)),
+        Field::Waiting => with_commas(waiting(status)),
         Field::Oldest => longest_wait_ms(status, now_ms).map_or_else(unknown, span_ms),
-        Field::Running => grouped(status.count(JobState::Running)),
+        Field::Running => with_commas(status.count(JobState::Running)),
         Field::Done => per_s(|figures| figures.completed),
         Field::Failed => per_s(|figures| figures.failed),
         Field::Name | Field::Trend | Field::LastMinute | Field::State => unknown(),
@@ -212,9 +213,9 @@ fn trend(model: &Model, queue: &Queue<'_>, cells: usize) -> Vec<Option<u64>> {
     let world = model.shown();
     let mut values = world.series(Metric::QueueDepth(queue.name), Range::of_overview(world).ms, cells - 1);
     values.push(queue.status.map(|status| status.count(JobState::Available)));
-    let is_telling =
+    let is_worth_showing =
         values.iter().flatten().any(|jobs| *jobs >= TREND_FROM_JOBS) && values.iter().flatten().count() > 1;
-    if is_telling { values } else { Vec::new() }
+    if is_worth_showing { values } else { Vec::new() }
 }
 
 /// Returns the jobs completed in each interval of the last minute. All values are `None` if there were no such jobs.

@@ -18,7 +18,7 @@ use crate::{
     views::{
         FILL,
         bars::tally,
-        rows,
+        split_rows,
         widgets::{
             canvas::{Canvas, Line, Span},
             graph::{self, Growth},
@@ -58,34 +58,34 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
     let labels_height = u16::from(is_mirrored);
     let submitted_height = if is_mirrored { (inside.height - 2) / 2 } else { 0 };
     let [_, completed, submitted, failures] =
-        rows(inside, [Length(labels_height), FILL, Length(submitted_height), Length(1)]);
+        split_rows(inside, [Length(labels_height), FILL, Length(submitted_height), Length(1)]);
     // A few attempts fail in any healthy cluster, so only warn if the queue also has a problem.
     let is_failing =
         queues.iter().any(|queue| queue.problem.is_some() && queue.status.is_some_and(|status| failed(status) > 0));
     if let Some(work) = present {
         let legend = |area: Rect| Rect { x: area.x + 2, width: LEGEND_CELLS - 2, ..area };
         let is_large = inside.height >= ROWS_LARGE_DIGITS;
-        draw_rate("completed", work.completed, Tone::Good, is_large, canvas.part(legend(completed)));
-        draw_rate("submitted", work.submitted, Tone::Dim, is_large, canvas.part(legend(submitted)));
+        draw_rate("completed", work.completed, Tone::Good, is_large, canvas.region(legend(completed)));
+        draw_rate("submitted", work.submitted, Tone::Dim, is_large, canvas.region(legend(submitted)));
         let tone = if is_failing { Tone::Warn } else { Tone::Dim };
-        draw_rate("failed", work.failed, tone, false, canvas.part(legend(failures)));
+        draw_rate("failed", work.failed, tone, false, canvas.region(legend(failures)));
     }
 
     let left = LEGEND_CELLS + AXIS_CELLS;
     let plot = |area: Rect| Rect { x: area.x + left, width: area.width.saturating_sub(left + 1), ..area };
     let range = Range::of_overview(world);
     let series = world.work_series(range.ms / 1000, plot(inside).width.into());
-    let values = |of: fn(&Work) -> f64| series.iter().map(move |work| work.as_ref().map(of));
+    let values = |metric: fn(&Work) -> f64| series.iter().map(move |work| work.as_ref().map(metric));
     let highest = |work: &Work| if is_mirrored { work.completed.max(work.submitted) } else { work.completed };
     let top = scale(graph::ceiling(series.iter().flatten().map(highest)));
 
     let bands = bands::Bands::new(model, range, plot(inside));
     bands.draw_faults(&mut canvas);
-    graph::draw_area(values(|work| work.completed), top, Tone::Good, Growth::Up, canvas.part(plot(completed)));
-    graph::draw_area(values(|work| work.submitted), top, Tone::Dim, Growth::Down, canvas.part(plot(submitted)));
+    graph::draw_area(values(|work| work.completed), top, Tone::Good, Growth::Up, canvas.region(plot(completed)));
+    graph::draw_area(values(|work| work.submitted), top, Tone::Dim, Growth::Down, canvas.region(plot(submitted)));
     // Failures have their own scale. It is at least half of the main scale, so that a few failures look small.
     let failures_top = values(|work| work.failed).flatten().fold(top / 2.0, f64::max);
-    graph::draw_area(values(|work| work.failed), failures_top, Tone::Warn, Growth::Up, canvas.part(plot(failures)));
+    graph::draw_area(values(|work| work.failed), failures_top, Tone::Warn, Growth::Up, canvas.region(plot(failures)));
     bands.draw_elections(&mut canvas);
     bands.draw_labels(is_mirrored, &mut canvas);
 
@@ -95,12 +95,12 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
         let mut ticks = vec![(completed.bottom().saturating_sub(1), "0"), (completed.y, &*top)];
         ticks.extend(is_mirrored.then(|| (submitted.bottom() - 1, &*top)));
         for (y, text) in ticks {
-            let place = Rect { x: inside.x + LEGEND_CELLS, y, width: AXIS_CELLS - 1, height: 1 };
-            canvas.part(place).text(0, Tone::Dim, &fit(text, place.width.into(), true));
+            let rect = Rect { x: inside.x + LEGEND_CELLS, y, width: AXIS_CELLS - 1, height: 1 };
+            canvas.region(rect).text(0, Tone::Dim, &fit(text, rect.width.into(), true));
         }
     } else if series.iter().any(Option::is_some) {
         let text = model.skin.span(Tone::Dim, format!("no work in the last {}", range.name));
-        canvas.part(plot(completed)).overlay_centred(usize::from(completed.height) / 2, text.into());
+        canvas.region(plot(completed)).overlay_centred(usize::from(completed.height) / 2, text.into());
     }
 }
 

@@ -31,11 +31,11 @@ use ratatui::{
 use crate::{
     model::{Hit, Model, register},
     style::{
-        text::{fit, grouped},
+        text::{fit, with_commas},
         theme::{Skin, Surface},
     },
     views::{
-        is_lit, node_state,
+        is_highlighted, node_state,
         widgets::canvas::{Canvas, Line, Span},
     },
 };
@@ -73,16 +73,16 @@ impl Card<'_> {
         let has_role = self.draw_title(&role, tone, is_framed, canvas.row(0));
 
         let margin = if canvas.height() >= LARGE_HEIGHT { 2 } else { 1 };
-        let mut body = canvas.part(canvas.area.inner(Margin::new(margin, 0)));
+        let mut body = canvas.region(canvas.area.inner(Margin::new(margin, 0)));
         let cells = body.width();
         // The layout depends on the card's height. If the role did not fit in the title, it takes the second row.
         match body.height() {
             LARGE_HEIGHT.. => self.draw_large(canvas),
             _ if !has_role => {
-                body.overlay(0, 2, self.with_value(cells, |room| self.activity(room)));
+                body.overlay(0, 2, self.with_value(cells, |max_width| self.activity(max_width)));
                 // Without a frame, a long role may use the margins.
-                let room = if is_framed { cells } else { canvas.width() };
-                let role = fit(&role, width(&role).min(room), false);
+                let max_width = if is_framed { cells } else { canvas.width() };
+                let role = fit(&role, width(&role).min(max_width), false);
                 let indent = (canvas.width() - width(&role)).min(1);
                 canvas.overlay(indent, 1, self.skin().span(tone, role).into());
             }
@@ -91,13 +91,16 @@ impl Card<'_> {
                 let note = self.note(cells.saturating_sub(term.width() + 1));
                 body.overlay(0, 1, term.into());
                 body.overlay_right(0, 1, note);
-                body.overlay(0, 2, self.with_value(cells, |room| self.activity(room)));
+                body.overlay(0, 2, self.with_value(cells, |max_width| self.activity(max_width)));
             }
             _ => {
                 let mut line = Line::from(vec![self.short_term(), Span::raw(" ")]);
-                let room = cells.saturating_sub(line.width());
+                let max_width = cells.saturating_sub(line.width());
                 line.extend(
-                    self.with_value(room, |room| self.votes(room).unwrap_or_else(|| self.activity(room))).spans,
+                    self.with_value(max_width, |max_width| {
+                        self.votes(max_width).unwrap_or_else(|| self.activity(max_width))
+                    })
+                    .spans,
                 );
                 body.overlay(0, 1, line);
             }
@@ -132,7 +135,7 @@ impl Card<'_> {
             _ if is_neutral => skin.surface(Surface::Title),
             _ => skin.solid(tone),
         };
-        let mut row = row.part(row.area.inner(Margin::new(is_framed.into(), 0)));
+        let mut row = row.region(row.area.inner(Margin::new(is_framed.into(), 0)));
         if !is_framed {
             row.fill(bar);
         }
@@ -145,7 +148,8 @@ impl Card<'_> {
         let name = model.shown().short_name(&self.node.name, name_cells);
         // Highlight the name if a lesson points at it. Do the same for the selected card if it is framed, since a frame
         // is less prominent than a bar.
-        let name_style = match ((is_selected && is_framed) || is_lit(model, self.node), is_framed || is_neutral) {
+        let name_style = match ((is_selected && is_framed) || is_highlighted(model, self.node), is_framed || is_neutral)
+        {
             (true, true) => skin.solid(Tone::Plain),
             (true, false) => skin.style(Tone::You).patch(skin.tint(tone, 0)),
             (false, _) => skin.style(Tone::Title).patch(bar),
@@ -196,7 +200,7 @@ impl Card<'_> {
             let text = format!(" {} ", fit(&text, width(&text).min(cells), false));
             let tone = if skin.is_painted() { Tone::Title } else { tone };
             canvas
-                .part(Rect { x: canvas.area.x + 1, width: canvas.area.width - 2, ..canvas.area })
+                .region(Rect { x: canvas.area.x + 1, width: canvas.area.width - 2, ..canvas.area })
                 .overlay_centred(foot, skin.span(tone, text).into());
         }
     }
@@ -205,7 +209,7 @@ impl Card<'_> {
     fn large_value(&self) -> (String, String, Tone) {
         if self.model.register.is_some() {
             let number =
-                register::applied(self.node).unwrap_or_else(|| if self.node.live() { "-" } else { "?" }.into());
+                register::applied_value(self.node).unwrap_or_else(|| if self.node.live() { "-" } else { "?" }.into());
             return (format!("{KEY} ="), number, self.value_tone());
         }
         match self.node.last_status() {
@@ -218,14 +222,14 @@ impl Card<'_> {
     /// Returns the tone of the node's value, which is dim if another node has applied a newer one.
     fn value_tone(&self) -> Tone {
         let newest = self.model.shown().key_summary().map(|keys| keys.revision);
-        let own = self.node.keys.as_ref().and_then(|read| Some(read.as_ref().ok()?.revision));
-        if register::applied(self.node).is_some() && own >= newest { Tone::You } else { Tone::Dim }
+        let revision = self.node.keys.as_ref().and_then(|read| Some(read.as_ref().ok()?.revision));
+        if register::applied_value(self.node).is_some() && revision >= newest { Tone::You } else { Tone::Dim }
     }
 
     /// Returns the value of `x` that the node has applied. Returns `None` outside the slow demo.
     fn value(&self) -> Option<Span<'static>> {
         self.model.register.as_ref()?;
-        Some(self.skin().span(self.value_tone(), format!("{KEY}={}", register::applied(self.node)?)))
+        Some(self.skin().span(self.value_tone(), format!("{KEY}={}", register::applied_value(self.node)?)))
     }
 
     /// Returns a line of up to `cells` cells, with the value of `x` (if any) at the right. `before` supplies the rest,
@@ -251,7 +255,7 @@ impl Card<'_> {
     fn commit(&self) -> Line<'static> {
         self.node
             .last_status()
-            .map_or_else(Line::default, |status| self.labelled("commit ", grouped(status.commit), usize::MAX))
+            .map_or_else(Line::default, |status| self.labelled("commit ", with_commas(status.commit), usize::MAX))
     }
 
     /// Returns a value after its label, or without the label if both do not fit.
@@ -288,7 +292,7 @@ impl Card<'_> {
             let tone = if share.is_majority() { Tone::Plain } else { Tone::Bad };
             return self.labelled("reaches ", skin.span(tone, format!("{} of {}", share.have, share.of)), cells);
         }
-        match (self.votes(cells), self.other(status, status.leader)) {
+        match (self.votes(cells), self.peer_name(status, status.leader)) {
             (Some(votes), _) => votes,
             (None, Some(leader)) => self.labelled("follows ", leader, cells),
             (None, None) => self.vote(cells).unwrap_or_else(|| skin.span(Tone::Dim, "no leader").into()),
@@ -301,7 +305,7 @@ impl Card<'_> {
             self.fault().filter(|text| width(text) <= cells).map(|text| self.skin().span(Tone::Bad, text).into());
         // The overview mentions a vote only during the election.
         let has_leader = self.node.live_status().is_some_and(|status| status.leader != 0);
-        let vote = || self.vote(cells).filter(|_| self.model.is_stage() || !has_leader);
+        let vote = || self.vote(cells).filter(|_| self.model.is_picture_layout() || !has_leader);
         self.votes(cells).or(fault).or_else(vote).unwrap_or_default()
     }
 
@@ -347,13 +351,13 @@ impl Card<'_> {
 
     fn vote(&self, cells: usize) -> Option<Line<'static>> {
         let status = self.node.live_status()?;
-        let name = self.other(status, status.voted_for)?;
+        let name = self.peer_name(status, status.voted_for)?;
         let label = ["voted for ", "voted ", "for "].into_iter().find(|label| label.len() + width(&name) <= cells)?;
         Some(self.labelled(label, name, cells))
     }
 
     /// Returns the short name of node `id`, unless `id` is 0 or this node's own id.
-    fn other(&self, status: &Status, id: u64) -> Option<String> {
+    fn peer_name(&self, status: &Status, id: u64) -> Option<String> {
         let world = self.model.shown();
         (![0, status.node].contains(&id)).then(|| world.short_name(&world.name(NodeId(id)), OTHER_NAME_CELLS))
     }
@@ -364,13 +368,13 @@ impl Card<'_> {
         let status = self.node.live_status()?;
         let id = status.id();
         let peers = || status.peers.iter().map(|peer| NodeId(peer.node)).filter(|peer| self.overview.up(*peer));
-        let is_mute = peers().all(|peer| world.is_cut(id, peer));
-        let is_deaf = peers().all(|peer| world.is_cut(peer, id));
-        let own = status.faults.iter().find(|own| faults::peer(own).is_none() && !faults::freezes(own));
-        match (is_mute, is_deaf) {
+        let cannot_send = peers().all(|peer| world.is_cut(id, peer));
+        let cannot_receive = peers().all(|peer| world.is_cut(peer, id));
+        let fault = status.faults.iter().find(|fault| faults::peer(fault).is_none() && !faults::freezes(fault));
+        match (cannot_send, cannot_receive) {
             (true, false) => Some("cannot send".into()),
             (false, true) => Some("hears nobody".into()),
-            _ => own.map(faults::describe),
+            _ => fault.map(faults::describe),
         }
     }
 

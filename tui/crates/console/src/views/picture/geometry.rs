@@ -8,7 +8,7 @@ use ratatui::layout::{Position, Rect, Size};
 
 /// The card positions for one to nine nodes, clockwise, in percent of the free width and height. The middle stays free
 /// for links. Where a node count has several arrangements, the later ones are flatter.
-const SEATS: [&[&[(u16, u16)]]; 9] = [
+const RING_POSITIONS: [&[&[(u16, u16)]]; 9] = [
     &[&[(50, 50)]],
     &[&[(3, 50), (97, 50)]],
     &[&[(50, 0), (96, 100), (4, 100)]],
@@ -32,7 +32,7 @@ const CARDS: [(u16, u16); 13] =
     [(40, 8), (34, 6), (28, 6), (24, 6), (26, 3), (22, 3), (18, 3), (16, 3), (16, 2), (12, 2), (9, 2), (16, 1), (9, 1)];
 
 /// Cards at least this wide are only used if together they cover at most this share of the picture.
-const LUXURY_WIDTH: u16 = 22;
+const LARGE_CARD_WIDTH: u16 = 22;
 const COVERED_PERCENT_MAX: u32 = 42;
 
 /// Maximum size of the area used. Any larger, and the nodes would be too far apart to take in at a glance.
@@ -57,26 +57,26 @@ pub(super) struct Geometry {
 
 impl Geometry {
     /// Places the nodes clockwise, using the largest cards that fit. Cards grow by up to `name_cells` for long names.
-    pub(super) fn ring(stage: Rect, nodes: usize, name_cells: u16) -> Option<Geometry> {
-        let arrangements = SEATS.get(nodes.checked_sub(1)?)?;
-        let area = padded(stage);
+    pub(super) fn ring(bounds: Rect, nodes: usize, name_cells: u16) -> Option<Geometry> {
+        let arrangements = RING_POSITIONS.get(nodes.checked_sub(1)?)?;
+        let area = padded(bounds);
         let cards = sizes(area, nodes, name_cells)
-            .find_map(|size| arrangements.iter().find_map(|seats| arrange(area, seats, size)))?;
-        Some(Geometry { area: stage, cards, ..Geometry::default() })
+            .find_map(|size| arrangements.iter().find_map(|positions| arrange(area, positions, size)))?;
+        Some(Geometry { area: bounds, cards, ..Geometry::default() })
     }
 
     /// Places the sides of a partition next to each other, with a tear between them. `sides` lists each side's card
     /// indexes. A side's first node gets the top position next to the tear. The stage's first row stays free for the
     /// sides' names.
-    pub(super) fn split(stage: Rect, sides: &[Vec<usize>], name_cells: u16) -> Option<Geometry> {
-        let area = Rect { y: stage.y + 1, height: stage.height.checked_sub(1)?, ..stage };
+    pub(super) fn split(bounds: Rect, sides: &[Vec<usize>], name_cells: u16) -> Option<Geometry> {
+        let area = Rect { y: bounds.y + 1, height: bounds.height.checked_sub(1)?, ..bounds };
         let nodes = sides.iter().map(Vec::len).sum();
         let arranged = |tiers_max: u16, height_min: u16| {
             let shapes =
                 [true, false].map(|has_own_tier| (2..=tiers_max).map(move |tiers| Shape { tiers, has_own_tier }));
             let mut sizes = sizes(padded(area), nodes, name_cells).filter(|size| size.height >= height_min);
             sizes.find_map(|size| {
-                shapes.iter().cloned().flatten().find_map(|shape| shape.arrange(stage, area, sides, size))
+                shapes.iter().cloned().flatten().find_map(|shape| shape.arrange(bounds, area, sides, size))
             })
         };
         // Prefer narrower cards to a tall stack, whose links would have to run around the cards.
@@ -87,9 +87,9 @@ impl Geometry {
         self.cards.iter().chain(&self.tears)
     }
 
-    /// Returns true if `place` is inside the area and covers no card or tear.
-    pub(super) fn is_free(&self, place: Rect) -> bool {
-        self.area.intersection(place) == place && !self.obstacles().any(|obstacle| obstacle.intersects(place))
+    /// Returns true if `rect` is inside the area and covers no card or tear.
+    pub(super) fn is_free(&self, rect: Rect) -> bool {
+        self.area.intersection(rect) == rect && !self.obstacles().any(|obstacle| obstacle.intersects(rect))
     }
 }
 
@@ -109,23 +109,23 @@ fn sizes(area: Rect, nodes: usize, name_cells: u16) -> impl Iterator<Item = Size
         widenings.map(|more| (width, Size::new(width + more, height)))
     });
     let plain = CARDS.map(|(width, height)| (width, Size::new(width, height)));
-    let is_affordable = move |(width, size): &(u16, Size)| {
+    let leaves_enough_space = move |(width, size): &(u16, Size)| {
         let covered = nodes as u32 * u32::from(size.width) * u32::from(size.height);
-        *width < LUXURY_WIDTH || covered * 100 <= area.area() * COVERED_PERCENT_MAX
+        *width < LARGE_CARD_WIDTH || covered * 100 <= area.area() * COVERED_PERCENT_MAX
     };
-    widened.chain(plain).filter(is_affordable).map(|(_, size)| size)
+    widened.chain(plain).filter(leaves_enough_space).map(|(_, size)| size)
 }
 
 /// Places a card of the given size on each seat. Returns `None` if the cards would be too close together.
-fn arrange(area: Rect, seats: &[(u16, u16)], Size { width, height }: Size) -> Option<Vec<Rect>> {
+fn arrange(area: Rect, positions: &[(u16, u16)], Size { width, height }: Size) -> Option<Vec<Rect>> {
     let free_width = area.width.checked_sub(width)?;
     let free_height = area.height.checked_sub(height)?;
     let share = |free: u16, percent: u16| (free * percent + 50) / 100;
     let card =
         |(x, y): &(u16, u16)| Rect::new(area.x + share(free_width, *x), area.y + share(free_height, *y), width, height);
-    let cards = Vec::from_iter(seats.iter().map(card));
+    let cards = Vec::from_iter(positions.iter().map(card));
     let are_apart = |a: &Rect, b: &Rect| a.x.abs_diff(b.x) >= width + GAP || a.y.abs_diff(b.y) > height;
-    (0..cards.len()).all(|at| cards[..at].iter().all(|other| are_apart(other, &cards[at]))).then_some(cards)
+    (0..cards.len()).all(|index| cards[..index].iter().all(|other| are_apart(other, &cards[index]))).then_some(cards)
 }
 
 /// How the cards on one side of a partition are stacked.
@@ -147,7 +147,7 @@ impl Shape {
     }
 
     /// Lays out all sides in this shape. Returns `None` if cards of this size do not fit.
-    fn arrange(self, stage: Rect, area: Rect, sides: &[Vec<usize>], size: Size) -> Option<Geometry> {
+    fn arrange(self, bounds: Rect, area: Rect, sides: &[Vec<usize>], size: Size) -> Option<Geometry> {
         // Leave a row above and below the cards, if there is room.
         let margin = u16::from(area.height >= 16);
         let inner = Rect { y: area.y + margin, height: area.height - 2 * margin, ..padded(area) };
@@ -167,19 +167,20 @@ impl Shape {
             Geometry { area, cards: vec![Rect::ZERO; sides.iter().map(Vec::len).sum()], ..Geometry::default() };
         let shares = Vec::from_iter(tiers.iter().map(|tiers| if columns(tiers) == 1 { 3 } else { 2 }));
         let mut left = inner.x;
-        let mut side_start = stage.x;
-        for (at, side) in sides.iter().enumerate() {
+        let mut side_start = bounds.x;
+        for (index, side) in sides.iter().enumerate() {
             // A single column gets a larger share of the spare cells, because its leader is right beside the tear.
-            let room = Rect { x: left, width: needed[at] + spare * shares[at] / shares.iter().sum::<u16>(), ..inner };
+            let side_area =
+                Rect { x: left, width: needed[index] + spare * shares[index] / shares.iter().sum::<u16>(), ..inner };
             // The first side fills its tiers from the right, so that its first node is next to the tear.
-            let seats = seats_of_side(room, &tiers[at], size, at == 0);
-            for (node, seat) in side.iter().zip(seats) {
-                geometry.cards[*node] = Rect::new(seat.x, seat.y, size.width, size.height);
+            let positions = positions_on_side(side_area, &tiers[index], size, index == 0);
+            for (node, position) in side.iter().zip(positions) {
+                geometry.cards[*node] = Rect::new(position.x, position.y, size.width, size.height);
             }
-            let tear = Rect { x: room.right() + 2, width: tear_width, ..stage };
-            let side_end = if at + 1 == sides.len() { stage.right() } else { tear.x + tear_width / 2 };
-            geometry.sides.push(Rect { x: side_start, width: side_end - side_start, ..stage });
-            if at + 1 < sides.len() {
+            let tear = Rect { x: side_area.right() + 2, width: tear_width, ..bounds };
+            let side_end = if index + 1 == sides.len() { bounds.right() } else { tear.x + tear_width / 2 };
+            geometry.sides.push(Rect { x: side_start, width: side_end - side_start, ..bounds });
+            if index + 1 < sides.len() {
                 geometry.tears.push(tear);
             }
             (left, side_start) = (tear.right() + 2, side_end);
@@ -189,19 +190,20 @@ impl Shape {
 }
 
 /// Returns the upper left corners of the cards of one side.
-fn seats_of_side(room: Rect, tiers: &[u16], size: Size, is_leftmost: bool) -> Vec<Position> {
-    let spread = |free: u16, at: u16, count: u16| if count > 1 { free * at / (count - 1) } else { free / 2 };
-    let free_width = room.width - size.width;
+fn positions_on_side(side_area: Rect, tiers: &[u16], size: Size, is_leftmost: bool) -> Vec<Position> {
+    let spread = |free: u16, index: u16, count: u16| if count > 1 { free * index / (count - 1) } else { free / 2 };
+    let free_width = side_area.width - size.width;
     let is_one_column = tiers.iter().all(|count| *count == 1);
-    let mut seats = Vec::new();
+    let mut positions = Vec::new();
     for (tier, count) in (0..).zip(tiers.iter().copied()) {
         // A lone node also goes at the top, opposite the other side's leader.
-        let y = room.y + spread(room.height - size.height, tier, (tiers.len() as u16).max(2));
-        for at in 0..count {
+        let y = side_area.y + spread(side_area.height - size.height, tier, (tiers.len() as u16).max(2));
+        for index in 0..count {
             // Keep a single column away from the tear, to leave room for the messages that end there.
-            let from_tear = if is_one_column { free_width } else { spread(free_width, at, count) };
-            seats.push(Position::new(room.x + if is_leftmost { free_width - from_tear } else { from_tear }, y));
+            let from_tear = if is_one_column { free_width } else { spread(free_width, index, count) };
+            positions
+                .push(Position::new(side_area.x + if is_leftmost { free_width - from_tear } else { from_tear }, y));
         }
     }
-    seats
+    positions
 }

@@ -35,19 +35,19 @@ const TRAIL_FADED_PERCENT: usize = 55;
 const NAME_CELLS: usize = 6;
 
 /// With this many messages in flight, we shorten their labels. A smaller cluster's limit is its number of nodes.
-const CROWD: usize = 5;
+const CROWDED_MESSAGES: usize = 5;
 
 /// A link that is drawn even when it carries no message. `from` and `to` are card indexes.
-struct Standing {
+struct PermanentLink {
     from: usize,
     to: usize,
 }
 
 pub(super) fn draw(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
-    let standing = standing_links(picture);
+    let permanent = permanent_links(picture);
     let flights = visible_flights(picture);
     // Route the standing links first. A message reuses an existing link in either direction, or else adds its own.
-    let mut links = Vec::from_iter(standing.iter().map(|link| (link.from, End::Card(link.to))));
+    let mut links = Vec::from_iter(permanent.iter().map(|link| (link.from, End::Card(link.to))));
     for (_, link) in &flights {
         if !links.contains(link) && reversed(*link).is_none_or(|back| !links.contains(&back)) {
             links.push(*link);
@@ -55,25 +55,25 @@ pub(super) fn draw(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
     }
     let routes = routes::find(&picture.geometry, &links);
     let route_of = |link: Link| match links.iter().position(|known| *known == link) {
-        Some(at) => routes[at].to_vec(),
+        Some(index) => routes[index].to_vec(),
         None => {
             let back = links.iter().position(|known| Some(*known) == reversed(link));
-            back.map_or_else(Vec::new, |at| routes[at].iter().rev().copied().collect())
+            back.map_or_else(Vec::new, |index| routes[index].iter().rev().copied().collect())
         }
     };
 
     let skin = &picture.model.skin;
     let mut wires = Wires::new(&picture.geometry, &skin.glyphs);
-    let states = Vec::from_iter(standing.iter().map(|link| state(picture, link)));
-    for (at, route) in routes.iter().enumerate() {
-        let (stroke, style) = match states.get(at) {
-            Some(State::Silent | State::Cut(_)) => (Stroke::Broken, skin.shade(Tone::Bad, 70)),
-            Some(State::Disturbed(_)) => (Stroke::Broken, skin.shade(Tone::Warn, 80)),
+    let states = Vec::from_iter(permanent.iter().map(|link| state(picture, link)));
+    for (index, route) in routes.iter().enumerate() {
+        let (stroke, style) = match states.get(index) {
+            Some(State::PeerDown | State::Cut(_)) => (Stroke::Broken, skin.shade(Tone::Bad, 70)),
+            Some(State::Degraded(_)) => (Stroke::Broken, skin.shade(Tone::Warn, 80)),
             Some(State::Voted) => (Stroke::Plain, skin.shade(Tone::Good, 100)),
-            Some(State::Fine) | None => (Stroke::Plain, skin.faint()),
+            Some(State::Healthy) | None => (Stroke::Plain, skin.faint()),
         };
         // Draw no line to a tear. A message that ends there is shown only by its trail.
-        if matches!(links[at].1, End::Card(_)) {
+        if matches!(links[index].1, End::Card(_)) {
             wires.line(route, stroke, |_| style);
         }
     }
@@ -83,19 +83,19 @@ pub(super) fn draw(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
     }
 
     // Add texts in order of importance, because those that find no room are dropped.
-    let travelling = flights.iter().map(|(flight, link)| Travelling::new(*flight, route_of(*link), link.1));
-    let mut travelling = Vec::from_iter(travelling.flatten());
-    travelling.iter().for_each(|message| message.add_trail(picture, &mut wires));
-    canvas.drawn.flights.extend(travelling.iter().map(|message| message.flight));
-    travelling.sort_by_key(|message| {
+    let messages = flights.iter().map(|(flight, link)| MessageOnRoute::new(*flight, route_of(*link), link.1));
+    let mut messages = Vec::from_iter(messages.flatten());
+    messages.iter().for_each(|message| message.add_trail(picture, &mut wires));
+    canvas.drawn.flights.extend(messages.iter().map(|message| message.flight));
+    messages.sort_by_key(|message| {
         (!message.is_granted_vote(), is_heartbeat(&message.flight.message), message.flight.is_lost)
     });
     for (state, route) in states.iter().zip(&routes) {
         add_mark(picture, state, route, &mut wires);
     }
-    let is_crowded = travelling.len() >= picture.nodes.len().min(CROWD);
-    let labels = Vec::from_iter(travelling.iter().map(|message| message.add_label(picture, is_crowded, &mut wires)));
-    for (message, label) in travelling.iter().zip(labels) {
+    let is_crowded = messages.len() >= picture.nodes.len().min(CROWDED_MESSAGES);
+    let labels = Vec::from_iter(messages.iter().map(|message| message.add_label(picture, is_crowded, &mut wires)));
+    for (message, label) in messages.iter().zip(labels) {
         let Some(label) = label else { continue };
         canvas.drawn.hits.push((label, Hit::Message(message.flight.message)));
         if message.flight.is_lost && label.width > 1 && message.has_arrived() {
@@ -107,9 +107,9 @@ pub(super) fn draw(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
     }
     for (state, route) in states.iter().zip(&routes) {
         let note = match state {
-            State::Silent => Span::styled("no answer", skin.shade(Tone::Bad, 100)),
+            State::PeerDown => Span::styled("no answer", skin.shade(Tone::Bad, 100)),
             State::Voted => skin.strong(Tone::Good, format!("{} vote", skin.glyphs.good)),
-            State::Fine | State::Cut(_) | State::Disturbed(_) => continue,
+            State::Healthy | State::Cut(_) | State::Degraded(_) => continue,
         };
         wires.note(route, route.len() * 2 / 3, note);
     }
@@ -125,13 +125,13 @@ fn reversed((from, to): Link) -> Option<Link> {
 
 /// Returns the links to draw even without a message: those of leaders and candidates, then those with a fault. No link
 /// crosses a tear.
-fn standing_links(picture: &Picture<'_>) -> Vec<Standing> {
+fn permanent_links(picture: &Picture<'_>) -> Vec<PermanentLink> {
     let statuses = Vec::from_iter(picture.nodes.iter().map(|(_, node)| node.live_status()));
     let cards = &picture.geometry.cards;
     let is_hub =
-        |at: &usize| statuses[*at].is_some_and(|status| matches!(status.role(), Role::Leader | Role::Candidate));
+        |index: &usize| statuses[*index].is_some_and(|status| matches!(status.role(), Role::Leader | Role::Candidate));
     let mut hubs = Vec::from_iter((0..cards.len()).filter(is_hub));
-    hubs.sort_by_key(|at| Some(picture.nodes[*at].0) != picture.overview.leader);
+    hubs.sort_by_key(|index| Some(picture.nodes[*index].0) != picture.overview.leader);
 
     let candidates = statuses.iter().flatten().filter(|status| status.role() == Role::Candidate).count();
     let mut pairs = Vec::new();
@@ -160,28 +160,28 @@ fn standing_links(picture: &Picture<'_>) -> Vec<Standing> {
             && picture.tear_between(from, to).is_none()
             && seen.insert((from.min(to), from.max(to)))
         {
-            links.push(Standing { from, to });
+            links.push(PermanentLink { from, to });
         }
     }
     links
 }
 
 enum State {
-    Fine,
+    Healthy,
     /// The candidate has received the other node's vote.
     Voted,
     /// The other node is down.
-    Silent,
+    PeerDown,
     /// The link is cut. Holds the label's text.
     Cut(String),
     /// The link has some other fault. Holds the fault's description.
-    Disturbed(String),
+    Degraded(String),
 }
 
-fn state(picture: &Picture<'_>, link: &Standing) -> State {
+fn state(picture: &Picture<'_>, link: &PermanentLink) -> State {
     let (world, glyphs) = (picture.model.shown(), &picture.model.skin.glyphs);
     let (from, to) = (picture.nodes[link.from].1, picture.nodes[link.to].1);
-    let Some((from_id, to_id)) = from.id.zip(to.id) else { return State::Fine };
+    let Some((from_id, to_id)) = from.id.zip(to.id) else { return State::Healthy };
     let one_way = |sender: &str, receiver: &str| {
         let [sender, receiver] = [sender, receiver].map(|name| world.short_name(name, NAME_CELLS));
         State::Cut(format!("{} {sender}{}{receiver}", glyphs.down, glyphs.leads_to))
@@ -191,14 +191,14 @@ fn state(picture: &Picture<'_>, link: &Standing) -> State {
     };
     let is_candidate = from.live_status().is_some_and(|status| status.role() == Role::Candidate);
     match (world.is_cut(from_id, to_id), world.is_cut(to_id, from_id)) {
-        _ if world.is_down(picture.overview, to) => State::Silent,
+        _ if world.is_down(picture.overview, to) => State::PeerDown,
         (true, true) => State::Cut(format!("{} cut", glyphs.down)),
         (true, false) => one_way(&from.name, &to.name),
         (false, true) => one_way(&to.name, &from.name),
         (false, false) if is_candidate && world.votes(from_id).contains(&to_id) => State::Voted,
         (false, false) => {
             let fault = fault_towards(from.live_status(), to_id).or_else(|| fault_towards(to.live_status(), from_id));
-            fault.map_or(State::Fine, State::Disturbed)
+            fault.map_or(State::Healthy, State::Degraded)
         }
     }
 }
@@ -207,17 +207,17 @@ fn state(picture: &Picture<'_>, link: &Standing) -> State {
 fn add_mark(picture: &Picture<'_>, state: &State, route: &[Position], wires: &mut Wires<'_>) {
     let skin = &picture.model.skin;
     let middle = route.len() / 2;
-    let (tone, words, sign, at) = match state {
+    let (tone, words, sign, index) = match state {
         State::Cut(words) => (Tone::Bad, Some(words), skin.glyphs.down, middle),
-        State::Disturbed(words) => (Tone::Warn, Some(words), "~", middle),
-        State::Silent => (Tone::Bad, None, skin.glyphs.down, route.len().saturating_sub(2)),
-        State::Fine | State::Voted => return,
+        State::Degraded(words) => (Tone::Warn, Some(words), "~", middle),
+        State::PeerDown => (Tone::Bad, None, skin.glyphs.down, route.len().saturating_sub(2)),
+        State::Healthy | State::Voted => return,
     };
     let in_words =
-        |words| wires.label(route, at, |_| skin.span(tone, format!(" {words} ")).patch_style(skin.tint(tone, 20)));
+        |words| wires.label(route, index, |_| skin.span(tone, format!(" {words} ")).patch_style(skin.tint(tone, 20)));
     if words.and_then(in_words).is_none() {
-        wires.label(route, at, |_| skin.span(tone, sign));
-        words.and_then(|words| wires.note(route, at, skin.span(tone, words.clone())));
+        wires.label(route, index, |_| skin.span(tone, sign));
+        words.and_then(|words| wires.note(route, index, skin.span(tone, words.clone())));
     }
 }
 
@@ -232,10 +232,10 @@ fn visible_flights(picture: &Picture<'_>) -> Vec<(Flight, Link)> {
         let SentMessage { from, to, .. } = flight.message;
         let Some((from, to)) = picture.card_of(NodeId(from)).zip(picture.card_of(NodeId(to))) else { continue };
         let link = (from, picture.tear_between(from, to).map_or(End::Card(to), End::Tear));
-        let is_for_nobody = world.is_down(picture.overview, picture.nodes[to].1);
+        let is_receiver_down = world.is_down(picture.overview, picture.nodes[to].1);
         // A message that crossed just before the cut has no route to draw it on.
         let has_crossed = matches!(link.1, End::Tear(_)) && !flight.is_lost;
-        if !is_for_nobody && !has_crossed && flights.iter().all(|(_, known)| *known != link) {
+        if !is_receiver_down && !has_crossed && flights.iter().all(|(_, known)| *known != link) {
             flights.push((flight, link));
         }
     }
@@ -244,15 +244,15 @@ fn visible_flights(picture: &Picture<'_>) -> Vec<(Flight, Link)> {
 }
 
 /// A message and its route, starting at the sender.
-struct Travelling {
+struct MessageOnRoute {
     flight: Flight,
     route: Vec<Position>,
     /// The message's current position, as an index into the route.
     head: usize,
 }
 
-impl Travelling {
-    fn new(flight: Flight, mut route: Vec<Position>, end: End) -> Option<Travelling> {
+impl MessageOnRoute {
+    fn new(flight: Flight, mut route: Vec<Position>, end: End) -> Option<MessageOnRoute> {
         // A lost message gets as far as the tear, or else to the middle of its link.
         if flight.is_lost && matches!(end, End::Card(_)) {
             route.truncate(route.len() / 2 + 2);
@@ -261,7 +261,7 @@ impl Travelling {
         let progress = if flight.is_lost { flight.progress / CUT_AT } else { flight.progress };
         // The route's first and last cells are not drawn, so the head moves from index 1 to the last but one.
         let head = 1 + (route.len().checked_sub(3)? as f32 * progress.min(1.0)).round() as usize;
-        Some(Travelling { flight, route, head })
+        Some(MessageOnRoute { flight, route, head })
     }
 
     fn is_granted_vote(&self) -> bool {
@@ -275,8 +275,8 @@ impl Travelling {
     /// Draws the fading trail behind the message. A lost message's trail reaches all the way back to its sender.
     fn add_trail(&self, picture: &Picture<'_>, wires: &mut Wires<'_>) {
         let start = if self.flight.is_lost { 0 } else { self.head.saturating_sub(TRAIL_CELLS) };
-        let style = |at: usize| {
-            let behind = (self.head - 1 - start - at).min(TRAIL_CELLS);
+        let style = |index: usize| {
+            let behind = (self.head - 1 - start - index).min(TRAIL_CELLS);
             let percent = 100 - (100 - TRAIL_FADED_PERCENT) * behind / TRAIL_CELLS;
             picture.model.skin.shade(Tone::Term(self.flight.message.term), percent as u8)
         };
@@ -287,9 +287,9 @@ impl Travelling {
     fn add_label(&self, picture: &Picture<'_>, is_crowded: bool, wires: &mut Wires<'_>) -> Option<Rect> {
         let (model, skin) = (picture.model, &picture.model.skin);
         let message = self.flight.message;
-        let arrow = |at: usize| {
+        let arrow = |index: usize| {
             let glyphs = &skin.glyphs;
-            [glyphs.right, glyphs.below, glyphs.left, glyphs.here][direction(self.route[at], self.route[at + 1])]
+            [glyphs.right, glyphs.below, glyphs.left, glyphs.up][direction(self.route[index], self.route[index + 1])]
         };
         let (tone, words) = message::label(model, &message, is_crowded);
         let style = match tone {
@@ -300,20 +300,20 @@ impl Travelling {
             Tone::Warn if skin.is_painted() => skin.strong(tone, "").style.patch(skin.tint(tone, 25)),
             _ => skin.solid(tone),
         };
-        let chip = |at: usize| match arrow(at) {
+        let chip = |index: usize| match arrow(index) {
             right if right == skin.glyphs.right => Span::styled(format!(" {words} {right} "), style),
             other => Span::styled(format!(" {other} {words} "), style),
         };
         // The small picture of the overview has no room for words.
-        let has_words = model.is_stage() && !words.is_empty();
-        if has_words && let Some(place) = wires.label(&self.route, self.head, chip) {
-            return Some(place);
+        let has_words = model.is_picture_layout() && !words.is_empty();
+        if has_words && let Some(rect) = wires.label(&self.route, self.head, chip) {
+            return Some(rect);
         }
         let tone = if self.flight.is_lost { Tone::Bad } else { Tone::Term(message.term) };
-        let head = wires.label(&self.route, self.head, |at| skin.span(tone, arrow(at)));
-        let may_stand_beside = has_words && (!is_crowded || self.is_granted_vote());
+        let head = wires.label(&self.route, self.head, |index| skin.span(tone, arrow(index)));
+        let may_label_beside = has_words && (!is_crowded || self.is_granted_vote());
         let beside =
-            may_stand_beside.then(|| wires.note(&self.route, self.head, Span::styled(format!(" {words} "), style)));
+            may_label_beside.then(|| wires.note(&self.route, self.head, Span::styled(format!(" {words} "), style)));
         beside.flatten().or(head)
     }
 }

@@ -72,14 +72,14 @@ pub(in crate::views) fn draw_details(model: &Model, flight: &Flight, mut canvas:
     let mut lines = Vec::from_iter(wrap(&meaning(model, message), cells.saturating_sub(4)).into_iter().map(Line::from));
     lines.push(model.skin.span(Tone::Dim, sent).into());
     let (from, to) = (world.name(NodeId(message.from)), world.name(NodeId(message.to)));
-    let may_drop = model.keys_set_clock() && flight.can_be_dropped();
+    let may_drop = model.keys_control_clock() && flight.can_be_dropped();
     let drops = if may_drop { format!("{} drops it, ", model.keys.label("drop-message")) } else { String::new() };
     let title =
         format!("{from} to {to} in term {} ({drops}{} next, esc closes)", message.term, model.keys.label("message"));
     let height = (lines.len() as u16 + 2).min(canvas.area.height);
     // Preserve the click targets that the popup would clear, so that other messages stay clickable.
     let hits = std::mem::take(&mut canvas.drawn.hits);
-    let mut lowest = canvas.part(Rect { y: canvas.area.bottom() - height, height, ..canvas.area });
+    let mut lowest = canvas.region(Rect { y: canvas.area.bottom() - height, height, ..canvas.area });
     lowest.popup(&title, cells, height.into()).lines(lines);
     canvas.drawn.hits = hits;
 }

@@ -33,7 +33,7 @@ const CAPTION_CELLS: u16 = 76;
 const NAME_CELLS_MAX: usize = 14;
 
 /// If there are more nodes than this, the picture leaves out former members.
-const ROOMY_NODES_MAX: usize = 5;
+const NODES_WITH_FORMER_MEMBERS_MAX: usize = 5;
 
 pub(super) struct Picture<'a> {
     model: &'a Model,
@@ -42,7 +42,7 @@ pub(super) struct Picture<'a> {
     nodes: Vec<(Slot, &'a Node)>,
     /// The cards on each side of a partition. Empty while the nodes form a ring.
     sides: Vec<Vec<usize>>,
-    stage: Rect,
+    bounds: Rect,
     geometry: Geometry,
     caption: Rect,
 }
@@ -53,10 +53,10 @@ impl<'a> Picture<'a> {
         let nodes = nodes(model.shown());
         let inside = pane.inner(Margin::new(1, 1));
         let caption_rows = if inside.width >= CAPTION_CELLS { 1 } else { 2 };
-        let stage = Rect { height: inside.height.checked_sub(caption_rows)?, ..inside };
-        let caption = Rect { y: stage.bottom(), height: caption_rows, ..inside };
-        let (sides, geometry) = seat(&nodes, &model.shown().seating.sides, stage)?;
-        Some(Picture { model, overview, nodes, sides, stage, geometry, caption })
+        let bounds = Rect { height: inside.height.checked_sub(caption_rows)?, ..inside };
+        let caption = Rect { y: bounds.bottom(), height: caption_rows, ..inside };
+        let (sides, geometry) = lay_out(&nodes, &model.shown().seating.sides, bounds)?;
+        Some(Picture { model, overview, nodes, sides, bounds, geometry, caption })
     }
 
     /// Draws the picture, with `state` as the note to the right of the title.
@@ -64,9 +64,9 @@ impl<'a> Picture<'a> {
         let Picture { model, overview, .. } = *self;
         let mut canvas = canvas.frame(&in_group(model, "Cluster"), tone, &state);
         let seating = &model.shown().seating;
-        let progress = seating.changed_run_ms.map_or(1.0, |at_ms| model.animation(at_ms, SLIDE_MS));
+        let progress = seating.changed_run_ms.map_or(1.0, |at_ms| model.animation_progress(at_ms, SLIDE_MS));
         // When a partition starts or ends, the cards slide to their new places. `before` is the layout that they left.
-        let before = (progress < 1.0).then(|| seat(&self.nodes, &seating.before, self.stage)).flatten();
+        let before = (progress < 1.0).then(|| lay_out(&self.nodes, &seating.before, self.bounds)).flatten();
         let before = before.map(|(_, geometry)| geometry).filter(|before| *before != self.geometry);
 
         // Old tears close during the first half of the animation, and new tears open during the second.
@@ -86,12 +86,12 @@ impl<'a> Picture<'a> {
         if before.is_none() {
             links::draw(self, &mut canvas);
         }
-        for (at, &(slot, node)) in self.nodes.iter().enumerate() {
-            let seat = self.geometry.cards[at];
-            let area = before.as_ref().map_or(seat, |before| on_the_way(before.cards[at], seat, progress));
-            Card { model, overview, slot, node }.draw(canvas.part(area));
+        for (index, &(slot, node)) in self.nodes.iter().enumerate() {
+            let target = self.geometry.cards[index];
+            let area = before.as_ref().map_or(target, |before| interpolate(before.cards[index], target, progress));
+            Card { model, overview, slot, node }.draw(canvas.region(area));
         }
-        self.draw_caption(canvas.part(self.caption));
+        self.draw_caption(canvas.region(self.caption));
     }
 
     fn draw_caption(&self, mut canvas: Canvas<'_>) {
@@ -102,15 +102,15 @@ impl<'a> Picture<'a> {
         let rest = lines.split_off(lines.len().min(canvas.height()) - 1).join(" ");
         lines.push(fit(&rest, width(&rest).min(canvas.width()), false));
         let top = canvas.height() - lines.len();
-        for (at, line) in lines.iter().enumerate() {
-            canvas.overlay_centred(top + at, sentence(&self.model.skin, tone, line));
+        for (index, line) in lines.iter().enumerate() {
+            canvas.overlay_centred(top + index, sentence(&self.model.skin, tone, line));
         }
     }
 
     /// Returns where to draw the cursor, which is to the left of the selected card.
     fn cursor(&self) -> Option<Rect> {
         let card = self.geometry.cards[self.nodes.iter().position(|(slot, _)| slot.0 == self.model.cursor)?];
-        Some(Rect::new(card.x.saturating_sub(2).max(self.stage.x), card.y, 1, 1))
+        Some(Rect::new(card.x.saturating_sub(2).max(self.bounds.x), card.y, 1, 1))
     }
 
     fn card_of(&self, id: NodeId) -> Option<usize> {
@@ -127,20 +127,20 @@ impl<'a> Picture<'a> {
 }
 
 /// Arranges the nodes by their sides of a partition. Falls back to a ring if there is no partition or no room for one.
-fn seat(nodes: &[(Slot, &Node)], seating: &Sides, stage: Rect) -> Option<(Vec<Vec<usize>>, Geometry)> {
+fn lay_out(nodes: &[(Slot, &Node)], seating: &Sides, bounds: Rect) -> Option<(Vec<Vec<usize>>, Geometry)> {
     // Card sizes assume a two-letter name, so this is the extra width that the longest name needs.
     let name_cells = (nodes.iter().map(|(_, node)| width(&node.name)).max()?.clamp(2, NAME_CELLS_MAX) - 2) as u16;
-    let ring = Geometry::ring(stage, nodes.len(), name_cells)?;
+    let ring = Geometry::ring(bounds, nodes.len(), name_cells)?;
     let card_of = |id: &NodeId| nodes.iter().position(|(_, node)| node.id == Some(*id));
     let mut sides = Vec::from_iter(seating.iter().map(|side| Vec::from_iter(side.iter().filter_map(card_of))));
     sides.retain(|side| !side.is_empty());
     let is_partition = sides.len() > 1 && sides.iter().map(Vec::len).sum::<usize>() == nodes.len();
-    let split = is_partition.then(|| Geometry::split(stage, &sides, name_cells)).flatten();
+    let split = is_partition.then(|| Geometry::split(bounds, &sides, name_cells)).flatten();
     Some(split.map_or((Vec::new(), ring), |geometry| (sides, geometry)))
 }
 
 /// Returns the position of a card that is sliding from `from` to `to`, easing in and out.
-fn on_the_way(from: Rect, to: Rect, progress: f32) -> Rect {
+fn interpolate(from: Rect, to: Rect, progress: f32) -> Rect {
     let eased = progress * progress * (3.0 - 2.0 * progress);
     let between = |from: u16, to: u16| (f32::from(from) + (f32::from(to) - f32::from(from)) * eased).round() as u16;
     Rect { x: between(from.x, to.x), y: between(from.y, to.y), ..to }
@@ -149,7 +149,7 @@ fn on_the_way(from: Rect, to: Rect, progress: f32) -> Rect {
 /// Returns the nodes that have a replica. Former members keep their cards as long as there is room.
 fn nodes(world: &World) -> Vec<(Slot, &Node)> {
     let mut nodes = Vec::from_iter(world.slots().filter(|(_, node)| world.has_replica(node)));
-    if nodes.len() > ROOMY_NODES_MAX {
+    if nodes.len() > NODES_WITH_FORMER_MEMBERS_MAX {
         nodes.retain(|(_, node)| !world.gone(node));
     }
     nodes

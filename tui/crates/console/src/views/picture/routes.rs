@@ -82,8 +82,8 @@ impl Grid {
             );
             around.positions().for_each(|cell| grid.raise(cell, BESIDE_CARD));
             for cell in obstacle.positions() {
-                if let Some(place) = grid.place(cell) {
-                    grid.costs[place] = None;
+                if let Some(cell_index) = grid.cell_index(cell) {
+                    grid.costs[cell_index] = None;
                 }
             }
         }
@@ -91,14 +91,14 @@ impl Grid {
     }
 
     /// Returns a cell's index in `costs`, or `None` if the cell is outside the grid.
-    fn place(&self, cell: Position) -> Option<usize> {
+    fn cell_index(&self, cell: Position) -> Option<usize> {
         let area = self.area;
         area.contains(cell)
             .then(|| usize::from(cell.y - area.y) * usize::from(area.width) + usize::from(cell.x - area.x))
     }
 
     fn raise(&mut self, cell: Position, by: u32) {
-        if let Some(cost) = self.place(cell).and_then(|place| self.costs[place].as_mut()) {
+        if let Some(cost) = self.cell_index(cell).and_then(|cell_index| self.costs[cell_index].as_mut()) {
             *cost += by;
         }
     }
@@ -134,7 +134,7 @@ impl Grid {
         let mut open = BinaryHeap::new();
         for (inside, direction, cost) in ports(from, 1) {
             if let Some(cell) = moved(inside, DIRECTIONS[direction])
-                && let Some(extra) = self.place(cell).and_then(|place| self.costs[place])
+                && let Some(extra) = self.cell_index(cell).and_then(|cell_index| self.costs[cell_index])
             {
                 open.push(Reverse((cost + extra + distance(cell), cost + extra, cell, direction, inside, direction)));
             }
@@ -144,7 +144,9 @@ impl Grid {
             if target.contains(cell) {
                 return self.retrace(&came_from, from, cell, (before, direction_before));
             }
-            let Some(state) = self.place(cell).map(|place| place * DIRECTIONS.len() + direction) else { continue };
+            let Some(state) = self.cell_index(cell).map(|cell_index| cell_index * DIRECTIONS.len() + direction) else {
+                continue;
+            };
             if came_from[state].is_some() {
                 continue;
             }
@@ -154,7 +156,7 @@ impl Grid {
                 let onwards = (direction + turn) % DIRECTIONS.len();
                 let Some(next) = moved(cell, DIRECTIONS[onwards]) else { continue };
                 let extra = if !target.contains(next) {
-                    self.place(next).and_then(|place| self.costs[place])
+                    self.cell_index(next).and_then(|cell_index| self.costs[cell_index])
                 } else if is_card {
                     // Enter a card only through a port that faces us. Adding 2 reverses a direction.
                     let is_entrance = |port: &&(Position, usize, u32)| port.0 == next && port.1 == (onwards + 2) % 4;
@@ -180,8 +182,8 @@ impl Grid {
         last: (Position, usize),
     ) -> Route {
         let earlier = |(cell, direction): &(Position, usize)| {
-            let place = self.place(*cell).filter(|_| !from.contains(*cell))?;
-            came_from[place * DIRECTIONS.len() + direction]
+            let cell_index = self.cell_index(*cell).filter(|_| !from.contains(*cell))?;
+            came_from[cell_index * DIRECTIONS.len() + direction]
         };
         let mut cells = vec![end];
         cells.extend(std::iter::successors(Some(last), earlier).map(|(cell, _)| cell));

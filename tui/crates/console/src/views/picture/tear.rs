@@ -30,15 +30,15 @@ pub(super) fn draw_sides(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
         } else {
             (Tone::Bad, "NO QUORUM", "cannot commit")
         };
-        let mut part = canvas.part(*area);
-        part.fill(skin.tint(tone, 9));
-        part.row(0).fill(skin.tint(tone, 19));
+        let mut region = canvas.region(*area);
+        region.fill(skin.tint(tone, 9));
+        region.row(0).fill(skin.tint(tone, 19));
         let count = format!("{} of {}", share.have, share.of);
         // Leave room for the tear, which overlaps the edge of the side.
-        let room = part.width().saturating_sub(name.len() + 5);
+        let max_width = region.width().saturating_sub(name.len() + 5);
         let details =
-            [format!("  {count}, {ability}"), format!(" {count}")].into_iter().find(|text| text.len() <= room);
-        part.overlay_centred(0, Line::from(vec![skin.strong(tone, name), Span::raw(details.unwrap_or_default())]));
+            [format!("  {count}, {ability}"), format!(" {count}")].into_iter().find(|text| text.len() <= max_width);
+        region.overlay_centred(0, Line::from(vec![skin.strong(tone, name), Span::raw(details.unwrap_or_default())]));
     }
 }
 

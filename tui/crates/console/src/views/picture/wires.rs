@@ -56,9 +56,9 @@ impl<'a> Wires<'a> {
 
     /// Adds a line, omitting its first and last cell. Where lines meet, the heavier stroke determines the style.
     pub(super) fn line(&mut self, cells: &[Position], stroke: Stroke, style: impl Fn(usize) -> Style) {
-        for (at, step) in cells.windows(3).enumerate() {
+        for (index, step) in cells.windows(3).enumerate() {
             let sides = 1 << direction(step[1], step[0]) | 1 << direction(step[1], step[2]);
-            let new = Piece { sides, stroke, style: style(at) };
+            let new = Piece { sides, stroke, style: style(index) };
             let piece = self.pieces.entry(step[1]).or_insert(new);
             *piece = match stroke {
                 // A message's trail replaces the junction, to show which way the message went.
@@ -69,17 +69,17 @@ impl<'a> Wires<'a> {
         }
     }
 
-    /// Adds a text at `place`, without checking that the place is free.
-    pub(super) fn write(&mut self, place: Rect, text: Span<'static>) {
-        self.texts.push((place, text));
+    /// Adds a text at `rect`, without checking that the place is free.
+    pub(super) fn write(&mut self, rect: Rect, text: Span<'static>) {
+        self.texts.push((rect, text));
     }
 
-    fn is_free(&self, place: Rect) -> bool {
+    fn is_free(&self, rect: Rect) -> bool {
         // Require a space between two texts in the same row, unless one of them is a single symbol.
-        let with_spaces = Rect { x: place.x.saturating_sub(1), width: place.width + 2, ..place };
+        let with_spaces = Rect { x: rect.x.saturating_sub(1), width: rect.width + 2, ..rect };
         let is_apart =
-            |other: &Rect| !other.intersects(if place.width > 1 && other.width > 1 { with_spaces } else { place });
-        self.geometry.is_free(place) && self.texts.iter().all(|(other, _)| is_apart(other))
+            |other: &Rect| !other.intersects(if rect.width > 1 && other.width > 1 { with_spaces } else { rect });
+        self.geometry.is_free(rect) && self.texts.iter().all(|(other, _)| is_apart(other))
     }
 
     /// Writes a text on a route, as close as possible to index `head`, and returns its area. `text` is called with the
@@ -95,33 +95,33 @@ impl<'a> Wires<'a> {
         let shifts = (0..cells).map(|shift| {
             if shift % 2 == 0 { cells / 2 + shift / 2 } else { (cells / 2).saturating_sub(shift / 2 + 1) }
         });
-        let places_at = |at: usize| {
-            let Position { x, y } = route[at];
-            shifts.clone().filter_map(move |before| Some((at, Rect::new(x.checked_sub(before)?, y, cells, 1))))
+        let rects_at = |index: usize| {
+            let Position { x, y } = route[index];
+            shifts.clone().filter_map(move |before| Some((index, Rect::new(x.checked_sub(before)?, y, cells, 1))))
         };
-        let candidates = || nearest(route, head).flat_map(places_at).filter(|(_, place)| self.is_free(*place));
+        let candidates = || nearest(route, head).flat_map(rects_at).filter(|(_, rect)| self.is_free(*rect));
         let covers_only_its_link =
-            |place: &Rect| place.positions().all(|cell| !self.pieces.contains_key(&cell) || route.contains(&cell));
+            |rect: &Rect| rect.positions().all(|cell| !self.pieces.contains_key(&cell) || route.contains(&cell));
         // Prefer a nearby place that covers no other link. Failing that, take the nearest free place.
-        let mut near = candidates().take_while(|(at, _)| at.abs_diff(head) <= DETOUR_MAX);
-        let (at, place) = near.find(|(_, place)| covers_only_its_link(place)).or_else(|| candidates().next())?;
-        self.write(place, text(at));
-        Some(place)
+        let mut near = candidates().take_while(|(index, _)| index.abs_diff(head) <= DETOUR_MAX);
+        let (index, rect) = near.find(|(_, rect)| covers_only_its_link(rect)).or_else(|| candidates().next())?;
+        self.write(rect, text(index));
+        Some(rect)
     }
 
     /// Writes a text beside a route, as near as possible to its cell `head`, where it covers no line.
     pub(super) fn note(&mut self, route: &[Position], head: usize, text: Span<'static>) -> Option<Rect> {
         let cells = text.width() as u16;
-        let beside = |at: usize| {
-            let Position { x, y } = route[at];
+        let beside = |index: usize| {
+            let Position { x, y } = route[index];
             let centred = x.saturating_sub(cells / 2);
             let starts =
                 [(centred, y.saturating_sub(1)), (centred, y + 1), (x + 2, y), (x.saturating_sub(cells + 1), y)];
             starts.map(|(x, y)| Rect::new(x, y, cells, 1))
         };
-        let place = nearest(route, head).flat_map(beside).find(|place| self.is_clear(*place))?;
-        self.write(place, text);
-        Some(place)
+        let rect = nearest(route, head).flat_map(beside).find(|rect| self.is_clear(*rect))?;
+        self.write(rect, text);
+        Some(rect)
     }
 
     /// Writes a text in `row`, as close to centred on `label` as possible. The text is dropped if it would cover a
@@ -131,17 +131,17 @@ impl<'a> Wires<'a> {
         let centred = (label.x + label.width / 2).saturating_sub(cells / 2);
         let starts = (0..=cells).flat_map(|shift| [centred + shift, centred.saturating_sub(shift)]);
         let overlapping = starts.filter(|x| *x < label.right() && x + cells > label.x);
-        let mut places = overlapping.map(|x| Rect::new(x, row, cells, 1));
-        if let Some(place) = places.find(|place| self.is_clear(*place)) {
-            self.write(place, text);
+        let mut rects = overlapping.map(|x| Rect::new(x, row, cells, 1));
+        if let Some(rect) = rects.find(|rect| self.is_clear(*rect)) {
+            self.write(rect, text);
         }
     }
 
-    /// Returns true if a text at `place` would cover nothing, and would not touch a line or card on its left or right.
-    fn is_clear(&self, place: Rect) -> bool {
-        let with_spaces = Rect { x: place.x.saturating_sub(1), width: place.width + 2, ..place };
+    /// Returns true if a text at `rect` would cover nothing, and would not touch a line or card on its left or right.
+    fn is_clear(&self, rect: Rect) -> bool {
+        let with_spaces = Rect { x: rect.x.saturating_sub(1), width: rect.width + 2, ..rect };
         let has_lines = with_spaces.positions().any(|cell| self.pieces.contains_key(&cell));
-        !has_lines && self.geometry.is_free(with_spaces) && self.is_free(place)
+        !has_lines && self.geometry.is_free(with_spaces) && self.is_free(rect)
     }
 
     pub(super) fn draw(self, canvas: &mut Canvas<'_>) {
@@ -153,9 +153,9 @@ impl<'a> Wires<'a> {
             };
             canvas.cell(cell, piece.style, characters[piece.sides]);
         }
-        for (place, text) in self.texts {
-            canvas.drawn.labels.push(place);
-            canvas.part(place).overlay(0, 0, text.into());
+        for (rect, text) in self.texts {
+            canvas.drawn.labels.push(rect);
+            canvas.region(rect).overlay(0, 0, text.into());
         }
     }
 }
@@ -164,5 +164,5 @@ impl<'a> Wires<'a> {
 fn nearest(route: &[Position], head: usize) -> impl Iterator<Item = usize> + use<> {
     let drawn = 1..route.len().saturating_sub(1);
     let around = (1..route.len()).flat_map(move |distance| [head.checked_sub(distance), Some(head + distance)]);
-    std::iter::once(head).chain(around.flatten()).filter(move |at| drawn.contains(at))
+    std::iter::once(head).chain(around.flatten()).filter(move |index| drawn.contains(index))
 }

@@ -44,7 +44,7 @@ impl<'a> Canvas<'a> {
     }
 
     /// Returns a sub-canvas for `area`, which is in screen coordinates and is clipped to this canvas.
-    pub(in crate::views) fn part(&mut self, area: Rect) -> Canvas<'_> {
+    pub(in crate::views) fn region(&mut self, area: Rect) -> Canvas<'_> {
         Canvas {
             area: area.intersection(self.area),
             buf: self.buf,
@@ -57,16 +57,16 @@ impl<'a> Canvas<'a> {
     /// Returns a sub-canvas that leaves out the top `rows` rows.
     pub(in crate::views) fn below(&mut self, rows: usize) -> Canvas<'_> {
         let rows = u16::try_from(rows).unwrap_or(u16::MAX).min(self.area.height);
-        self.part(Rect { y: self.area.y + rows, height: self.area.height - rows, ..self.area })
+        self.region(Rect { y: self.area.y + rows, height: self.area.height - rows, ..self.area })
     }
 
     /// Returns a sub-canvas that leaves out the bottom `rows` rows.
     pub(in crate::views) fn above(&mut self, rows: usize) -> Canvas<'_> {
-        self.part(Rect { height: self.area.height.saturating_sub(rows as u16), ..self.area })
+        self.region(Rect { height: self.area.height.saturating_sub(rows as u16), ..self.area })
     }
 
     pub(in crate::views) fn row(&mut self, row: usize) -> Canvas<'_> {
-        self.part(self.area.rows().nth(row).unwrap_or_default())
+        self.region(self.area.rows().nth(row).unwrap_or_default())
     }
 
     /// Sets whether the panels drawn on this canvas have the keyboard focus.
@@ -112,7 +112,7 @@ impl<'a> Canvas<'a> {
         let column = (column as u16).min(self.area.width);
         let area = Rect { x: self.area.x + column, width: self.area.width - column, ..self.area };
         line.iter_mut().for_each(|span| span.style = ONLY_BACKGROUND.patch(span.style));
-        self.part(area).line(row, line);
+        self.region(area).line(row, line);
     }
 
     /// Like [`Canvas::overlay`], but aligns the line to the right, `margin` columns from the edge.
@@ -165,44 +165,44 @@ impl<'a> Canvas<'a> {
         cursor: Option<usize>,
         row: impl Fn(usize) -> Vec<Span<'l>>,
     ) {
-        let start = window(count, self.height(), cursor.unwrap_or_default());
-        for (at, item) in (start..count).take(self.height()).enumerate() {
-            let is_chosen = cursor == Some(item);
-            let mark = if is_chosen { self.skin.glyphs.cursor } else { " " };
-            self.line(at, [vec![Span::raw(mark)], row(item)].concat());
-            if is_chosen {
-                self.cursor(at);
+        let start = scroll_offset(count, self.height(), cursor.unwrap_or_default());
+        for (index, item) in (start..count).take(self.height()).enumerate() {
+            let is_selected = cursor == Some(item);
+            let mark = if is_selected { self.skin.glyphs.cursor } else { " " };
+            self.line(index, [vec![Span::raw(mark)], row(item)].concat());
+            if is_selected {
+                self.cursor(index);
             }
         }
     }
 }
 
 /// Returns the scroll offset for showing `rows` of `count` items, with the cursor as close to the middle as possible.
-pub(in crate::views) fn window(count: usize, rows: usize, cursor: usize) -> usize {
+pub(in crate::views) fn scroll_offset(count: usize, rows: usize, cursor: usize) -> usize {
     cursor.saturating_sub(rows / 2).min(count.saturating_sub(rows))
 }
 
-/// Wraps text into lines of at most `room` cells. The first line starts with the label, and the others are indented to
+/// Wraps text into lines of at most `max_width` cells. The first line starts with the label, and the others are indented to
 /// match.
-pub(in crate::views) fn labelled(label: Span<'static>, text: &Span<'_>, room: usize) -> Vec<Line<'static>> {
+pub(in crate::views) fn wrap_with_label(label: Span<'static>, text: &Span<'_>, max_width: usize) -> Vec<Line<'static>> {
     let indent = Span::raw(" ".repeat(label.width()));
     let labels = std::iter::once(label).chain(std::iter::repeat(indent.clone()));
-    let parts = wrap(&text.content, room.saturating_sub(indent.width()));
+    let parts = wrap(&text.content, max_width.saturating_sub(indent.width()));
     labels.zip(parts).map(|(label, part)| Line::from(vec![label, Span::styled(part, text.style)])).collect()
 }
 
-/// Returns a field's text before, at and after its cursor. If the text exceeds `room` cells, its beginning is cut off.
-pub(in crate::views) fn edited(skin: &Skin, field: &Field, room: usize) -> [Span<'static>; 3] {
-    let (before, after) = field.halves();
+/// Returns a field's text before, at and after its cursor. If the text exceeds `max_width` cells, its beginning is cut off.
+pub(in crate::views) fn field_spans(skin: &Skin, field: &Field, max_width: usize) -> [Span<'static>; 3] {
+    let (before, after) = field.split_at_cursor();
     let before = escaped(before.as_bytes());
     let after = escaped(after.as_bytes());
     let mut used = 0;
     let is_too_far = |(_, c): &(usize, char)| {
         used += width(c.encode_utf8(&mut [0; 4]));
-        used >= room
+        used >= max_width
     };
     let before =
-        before[before.char_indices().rev().find(is_too_far).map_or(0, |(at, c)| at + c.len_utf8())..].to_owned();
+        before[before.char_indices().rev().find(is_too_far).map_or(0, |(index, c)| index + c.len_utf8())..].to_owned();
     let mut after = after.chars().take(CHARS_MAX);
     let cursor = after.next().map_or(" ".to_owned(), String::from);
     [Span::raw(before), skin.span(Tone::Cursor, cursor), Span::raw(after.collect::<String>())]

@@ -51,7 +51,7 @@ pub(in crate::views) fn draw_area(
         if rows == 1 { SHADE_AT_EDGE as u8 } else { percent as u8 }
     };
     let first = |mark: &str| mark.chars().next().unwrap_or(' ');
-    let rise = |eighths: usize| first(skin.glyphs.rises[eighths - 1]);
+    let rise = |eighths: usize| first(skin.glyphs.bars[eighths - 1]);
     for (x, value) in (area.left()..area.right()).zip(values) {
         let Some(value) = value else { continue };
         let height = (value / top * (rows * EIGHTHS) as f64).ceil() as usize;
@@ -61,7 +61,7 @@ pub(in crate::views) fn draw_area(
             let filled = (height - level * EIGHTHS).min(EIGHTHS);
             let (style, character) = match growth {
                 _ if value > top && level + 1 == rows && rows > 1 => {
-                    let arrow = if growth == Growth::Up { skin.glyphs.here } else { skin.glyphs.below };
+                    let arrow = if growth == Growth::Up { skin.glyphs.up } else { skin.glyphs.below };
                     (skin.shade(tone, 100), first(arrow))
                 }
                 Growth::Down if !skin.glyphs.has_blocks => (skin.shade(tone, far), ':'),
@@ -90,7 +90,7 @@ pub(in crate::views) fn sparkline(skin: &Skin, values: &[Option<u64>], tone: Ton
     const RISE_MAX: u128 = 5;
     let values = &values[values.len().saturating_sub(cells)..];
     let peak = values.iter().flatten().copied().max().unwrap_or(0).max(1);
-    let rise = |value: u64| skin.glyphs.rises[(u128::from(value) * RISE_MAX).div_ceil(peak.into()) as usize];
+    let rise = |value: u64| skin.glyphs.bars[(u128::from(value) * RISE_MAX).div_ceil(peak.into()) as usize];
     let bars: String = values.iter().map(|value| value.map_or(" ", rise)).collect();
     let percent = if matches!(tone, Tone::Warn | Tone::Bad) { 100 } else { 60 };
     Span::styled(" ".repeat(cells - values.len()) + &bars, skin.shade(tone, percent))

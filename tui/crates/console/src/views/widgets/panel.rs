@@ -20,9 +20,10 @@ impl Canvas<'_> {
     /// fit, the title is cut at its first double space and the note is truncated.
     pub(in crate::views) fn frame(&mut self, title: &str, tone: Tone, note: &str) -> Canvas<'_> {
         // The title and the note each have a space on both sides, and a piece of the border is between them.
-        let room = self.width().saturating_sub(2 * CORNER_CELLS + 5);
-        let title = if width(title) + width(note) <= room { title } else { title.split("  ").next().unwrap_or(title) };
-        let note = fit(note, width(note).min(room.saturating_sub(width(title))), false);
+        let max_width = self.width().saturating_sub(2 * CORNER_CELLS + 5);
+        let title =
+            if width(title) + width(note) <= max_width { title } else { title.split("  ").next().unwrap_or(title) };
+        let note = fit(note, width(note).min(max_width.saturating_sub(width(title))), false);
         self.panel(title, self.skin.span(tone, note).into())
     }
 
@@ -37,13 +38,13 @@ impl Canvas<'_> {
             note.push_span(" ");
             self.overlay_right(CORNER_CELLS, 0, note);
         }
-        self.part(self.area.inner(Margin::new(1, 1)))
+        self.region(self.area.inner(Margin::new(1, 1)))
     }
 
     fn title(&mut self, title: &str) {
         let tone = if self.has_focus { Tone::Focus } else { Tone::Title };
-        let room = self.width().saturating_sub(2 * CORNER_CELLS + 2);
-        self.text_at(CORNER_CELLS, 0, tone, &format!(" {} ", fit(title, width(title).min(room), false)));
+        let max_width = self.width().saturating_sub(2 * CORNER_CELLS + 2);
+        self.text_at(CORNER_CELLS, 0, tone, &format!(" {} ", fit(title, width(title).min(max_width), false)));
     }
 
     pub(in crate::views) fn border(&mut self, set: border::Set<'_>, style: Style) {
@@ -71,6 +72,6 @@ impl Canvas<'_> {
         self.fill(self.skin.surface(Surface::Bar));
         self.border(self.skin.glyphs.border, self.skin.shade(Tone::Focus, 100));
         self.title(title);
-        self.part(self.area.inner(Margin::new(2, 1)))
+        self.region(self.area.inner(Margin::new(2, 1)))
     }
 }

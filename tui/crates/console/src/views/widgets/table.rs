@@ -21,16 +21,16 @@ pub(in crate::views) struct Column<K> {
 pub(in crate::views) struct Table<K> {
     pub(in crate::views) columns: Vec<Column<K>>,
     pub(in crate::views) gap: usize,
-    room: usize,
+    max_width: usize,
 }
 
 impl<K> Table<K> {
-    /// Creates a table, dropping columns until it fits in `room` cells. One cell at the right edge is left empty.
-    pub(in crate::views) fn new(columns: Vec<Column<K>>, gap: usize, room: usize) -> Table<K> {
-        let mut table = Table { columns, gap, room };
-        while table.width() > room {
-            let heaviest = (0..table.columns.len()).max_by_key(|at| table.columns[*at].weight);
-            let Some(heaviest) = heaviest.filter(|at| table.columns[*at].weight > 0) else { break };
+    /// Creates a table, dropping columns until it fits in `max_width` cells. One cell at the right edge is left empty.
+    pub(in crate::views) fn new(columns: Vec<Column<K>>, gap: usize, max_width: usize) -> Table<K> {
+        let mut table = Table { columns, gap, max_width };
+        while table.width() > max_width {
+            let heaviest = (0..table.columns.len()).max_by_key(|index| table.columns[*index].weight);
+            let Some(heaviest) = heaviest.filter(|index| table.columns[*index].weight > 0) else { break };
             table.columns.remove(heaviest);
         }
         table
@@ -43,19 +43,19 @@ impl<K> Table<K> {
 
     /// Returns the number of cells not used by any column.
     pub(in crate::views) fn spare(&self) -> usize {
-        self.room.saturating_sub(self.width())
+        self.max_width.saturating_sub(self.width())
     }
 
     /// Widens the first column whose key matches to at most `cells` cells, as far as the spare width allows.
-    pub(in crate::views) fn widen(&mut self, is_meant: impl Fn(&K) -> bool, cells: usize) {
+    pub(in crate::views) fn widen(&mut self, matches: impl Fn(&K) -> bool, cells: usize) {
         let spare = self.spare();
-        if let Some(column) = self.columns.iter_mut().find(|column| is_meant(&column.key)) {
+        if let Some(column) = self.columns.iter_mut().find(|column| matches(&column.key)) {
             column.width += cells.saturating_sub(column.width).min(spare);
         }
     }
 
     /// Returns each column with its offset from the left edge.
-    pub(in crate::views) fn places(&self) -> impl Iterator<Item = (usize, &Column<K>)> {
+    pub(in crate::views) fn column_offsets(&self) -> impl Iterator<Item = (usize, &Column<K>)> {
         self.columns.iter().scan(MARGIN, |next, column| {
             let start = *next;
             *next += column.width + self.gap;
@@ -68,7 +68,7 @@ impl<K> Table<K> {
     pub(in crate::views) fn draw_titles_in_border(&self, title: &str, note: &str, canvas: &mut Canvas<'_>) {
         let free_from = MARGIN + width(title) + 2;
         let free_until = canvas.width().saturating_sub(if note.is_empty() { 1 } else { width(note) + 4 });
-        for (start, column) in self.places().filter(|(_, column)| !column.title.is_empty()) {
+        for (start, column) in self.column_offsets().filter(|(_, column)| !column.title.is_empty()) {
             let cells = width(&column.title);
             let start = if column.is_number { (start + column.width).saturating_sub(cells) } else { start };
             if start >= free_from && start + cells <= free_until {

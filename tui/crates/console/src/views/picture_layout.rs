@@ -7,7 +7,7 @@ use ratatui::layout::Rect;
 
 use super::{
     logs,
-    panes::{Panes, Spare},
+    panes::{Panes, SpareRows},
     picture::Picture,
     widgets::canvas::Canvas,
 };
@@ -30,7 +30,7 @@ pub(super) fn draw(panes: Panes<'_>, mut canvas: Canvas<'_>) {
     let around_logs = 1 + usize::from(panes.has_job_line());
     // Hand out rows in order of priority. `grow` takes what is available, and `grow_fully` takes all or nothing.
     let [mut picture, mut logs, mut events] = [0; 3];
-    let mut spare = Spare(canvas.height().saturating_sub(1));
+    let mut spare = SpareRows(canvas.height().saturating_sub(1));
     // A lesson's long question may take a row from the logs, most of which are identical anyway.
     let log_rows_min = if model.lesson.is_some() && replicas > 3 { 2 } else { 3 };
     spare.grow(&mut logs, around_logs + replicas.min(log_rows_min));
@@ -64,9 +64,9 @@ pub(super) fn draw(panes: Panes<'_>, mut canvas: Canvas<'_>) {
         }
         // The lower border of a pane is the upper one of the next.
         let area = Rect { y: top, height: rows as u16 + 1, ..canvas.area };
-        panes.draw(pane, canvas.part(area));
+        panes.draw(pane, canvas.region(area));
         if top > canvas.area.y {
-            canvas.part(area).join_to_frame_above();
+            canvas.region(area).join_to_frame_above();
         }
         top += rows as u16;
     }

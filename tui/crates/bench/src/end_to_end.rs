@@ -24,12 +24,12 @@ use tonic::Code;
 use crate::{
     CALL_TIMEOUT, Error,
     case::Case,
-    claim::{LEASE_MS, claim, complete_rest},
+    claim::{LEASE_MS, claim, drain_queue},
     cluster::{self, Cluster},
-    prefetch::{Jobs, Taken},
+    pacer::Pacer,
+    prefetch::{PrefetchedJob, Prefetcher},
     tally::Tally,
-    turns::Turns,
-    window::{Outcome, accepted, ended, watch, window},
+    window::{Outcome, check_accepted, join_clients, observe_window, window},
 };
 
 /// The size of a stamp: a time in microseconds and a job number.
@@ -49,13 +49,13 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 /// State that producers and workers share.
 #[derive(Debug)]
-struct Lives {
+struct Run {
     epoch: Instant,
     /// A job template for each queue.
     jobs: Vec<NewJob>,
     keys: Option<std::num::NonZeroUsize>,
     /// Limits the number of unfinished jobs. Each of them holds a permit.
-    room: Semaphore,
+    permits: Semaphore,
     ledger: Mutex<Ledger>,
     tally: Arc<Tally>,
     /// Set once we have stopped waiting for the remaining jobs. Tells the workers to exit.
@@ -65,7 +65,7 @@ struct Lives {
 /// The progress of each job, by number.
 #[derive(Debug, Default)]
 struct Ledger {
-    jobs: Vec<Life>,
+    jobs: Vec<JobProgress>,
     acknowledged: usize,
     /// The number of acknowledged jobs that were completed.
     completed: usize,
@@ -73,13 +73,13 @@ struct Ledger {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Life {
-    submit: Submit,
+struct JobProgress {
+    submit: SubmitState,
     completed: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Submit {
+enum SubmitState {
     #[default]
     InFlight,
     Acknowledged(JobId),
@@ -89,44 +89,44 @@ enum Submit {
 
 impl Ledger {
     fn add(&mut self) -> usize {
-        self.jobs.push(Life::default());
+        self.jobs.push(JobProgress::default());
         self.jobs.len() - 1
     }
 
     /// Records the id of a job, or that its submit failed.
-    fn submitted(&mut self, number: usize, id: Option<JobId>) {
-        let life = &mut self.jobs[number];
-        life.submit = id.map_or(Submit::Failed, Submit::Acknowledged);
+    fn record_submit(&mut self, number: usize, id: Option<JobId>) {
+        let progress = &mut self.jobs[number];
+        progress.submit = id.map_or(SubmitState::Failed, SubmitState::Acknowledged);
         if id.is_some() {
             self.acknowledged += 1;
             // A worker can complete the job before its producer gets the answer to the submit.
-            self.completed += usize::from(life.completed);
+            self.completed += usize::from(progress.completed);
         }
     }
 
     /// Records a completion. Returns whether the job still held its permit.
-    fn completed(&mut self, number: usize) -> bool {
-        let Some(life) = self.jobs.get_mut(number) else { return false };
-        if std::mem::replace(&mut life.completed, true) {
+    fn record_completion(&mut self, number: usize) -> bool {
+        let Some(progress) = self.jobs.get_mut(number) else { return false };
+        if std::mem::replace(&mut progress.completed, true) {
             self.done_twice += 1;
             return false;
         }
-        self.completed += usize::from(matches!(life.submit, Submit::Acknowledged(_)));
+        self.completed += usize::from(matches!(progress.submit, SubmitState::Acknowledged(_)));
         // If the submit failed, the producer has already returned the permit.
-        life.submit != Submit::Failed
+        progress.submit != SubmitState::Failed
     }
 
     /// Returns the acknowledged jobs that are not known to be completed.
-    fn open(&self) -> Vec<(usize, JobId)> {
-        let open = |(number, life): (usize, &Life)| match life.submit {
-            Submit::Acknowledged(id) if !life.completed => Some((number, id)),
-            Submit::Acknowledged(_) | Submit::InFlight | Submit::Failed => None,
+    fn unfinished(&self) -> Vec<(usize, JobId)> {
+        let unfinished = |(number, progress): (usize, &JobProgress)| match progress.submit {
+            SubmitState::Acknowledged(id) if !progress.completed => Some((number, id)),
+            SubmitState::Acknowledged(_) | SubmitState::InFlight | SubmitState::Failed => None,
         };
-        self.jobs.iter().enumerate().filter_map(open).collect()
+        self.jobs.iter().enumerate().filter_map(unfinished).collect()
     }
 
     /// Returns the number of acknowledged jobs that were not completed, and the number of duplicate completions.
-    fn outcome(&self) -> (u64, u64) {
+    fn lost_and_duplicated(&self) -> (u64, u64) {
         ((self.acknowledged - self.completed) as u64, self.done_twice)
     }
 }
@@ -138,55 +138,55 @@ pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, depth: u32) -> R
     let (workers, client) = (producers.clone(), Arc::clone(&producers[0]));
     let jobs = cluster::jobs(case, &client).await?;
     for job in &jobs {
-        accepted(&client, job).await?;
-        complete_rest(&producers[..1], job).await?;
+        check_accepted(&client, job).await?;
+        drain_queue(&producers[..1], job).await?;
     }
-    let lives = Arc::new(Lives {
+    let run = Arc::new(Run {
         epoch: Instant::now(),
         jobs,
         keys: case.keys,
-        room: Semaphore::new(usize::try_from(depth).unwrap_or(Semaphore::MAX_PERMITS)),
+        permits: Semaphore::new(usize::try_from(depth).unwrap_or(Semaphore::MAX_PERMITS)),
         ledger: Mutex::default(),
         tally: Arc::new(Tally::new(window(case))),
         drained: AtomicBool::new(false),
     });
-    let tally = &lives.tally;
-    let turns = Turns::start(case.rate);
+    let tally = &run.tally;
+    let pacer = Pacer::start(case.rate);
     let (mut submitting, mut working) = (JoinSet::new(), JoinSet::new());
     for client in producers {
-        submitting.spawn(produce(client, Arc::clone(&lives), Arc::clone(&turns)));
+        submitting.spawn(produce(client, Arc::clone(&run), Arc::clone(&pacer)));
     }
-    for (client, job) in workers.into_iter().zip(lives.jobs.iter().cycle()) {
-        working.spawn(work(client, job.clone(), Arc::clone(&lives)));
+    for (client, job) in workers.into_iter().zip(run.jobs.iter().cycle()) {
+        working.spawn(work(client, job.clone(), Arc::clone(&run)));
     }
-    let outcome = watch(case, cluster, tally).await;
-    turns.stop();
+    let outcome = observe_window(case, cluster, tally).await;
+    pacer.stop();
     // Stop the producers that are still waiting for a permit.
-    lives.room.close();
-    ended(submitting, tally).await;
+    run.permits.close();
+    join_clients(submitting, tally).await;
     // Give the workers time to finish the remaining jobs.
     let deadline = Instant::now() + DRAIN_TIMEOUT;
-    while lives.ledger().outcome().0 > 0 && Instant::now() < deadline {
+    while run.ledger().lost_and_duplicated().0 > 0 && Instant::now() < deadline {
         tokio::time::sleep(PAUSE).await;
     }
-    lives.drained.store(true, Ordering::Relaxed);
-    ended(working, tally).await;
-    lives.query_open(&client).await;
-    let (lost, done_twice) = lives.ledger().outcome();
-    let unsent = case.rate.map(|_| tally.unsent(turns.left_at(tally.window().end)));
+    run.drained.store(true, Ordering::Relaxed);
+    join_clients(working, tally).await;
+    run.look_up_unfinished(&client).await;
+    let (lost, done_twice) = run.ledger().lost_and_duplicated();
+    let unsent = case.rate.map(|_| tally.record_unsent(pacer.unsent_at(tally.window().end)));
     Ok(Outcome { counts: tally.counts(), lost: Some(lost), done_twice: Some(done_twice), unsent, ..outcome })
 }
 
-impl Lives {
+impl Run {
     fn ledger(&self) -> std::sync::MutexGuard<'_, Ledger> {
         self.ledger.lock().expect("no holder panics")
     }
 
     /// Builds the job with this number, and stamps its payload.
-    fn stamped(&self, begun: Instant, number: usize) -> NewJob {
+    fn stamped_job(&self, started_at: Instant, number: usize) -> NewJob {
         let job = &self.jobs[number % self.jobs.len()];
         let mut payload = BytesMut::with_capacity(job.payload.len());
-        payload.put_u64(u64::try_from((begun - self.epoch).as_micros()).unwrap_or(u64::MAX));
+        payload.put_u64(u64::try_from((started_at - self.epoch).as_micros()).unwrap_or(u64::MAX));
         payload.put_u64(number as u64);
         payload.put_slice(&job.payload[STAMP_BYTES..]);
         let key = self.keys.map(|keys| (number % keys).to_string()).unwrap_or_default();
@@ -194,72 +194,72 @@ impl Lives {
     }
 
     /// Records the completion of the job with this payload, using the time and number in its stamp.
-    fn completed(&self, mut payload: Bytes) {
+    fn record_completion(&self, mut payload: Bytes) {
         if payload.len() < STAMP_BYTES {
             return;
         }
-        let begun = self.epoch + Duration::from_micros(payload.get_u64());
+        let started_at = self.epoch + Duration::from_micros(payload.get_u64());
         let number = usize::try_from(payload.get_u64()).unwrap_or(usize::MAX);
-        self.tally.answered(begun, 1);
-        if self.ledger().completed(number) {
-            self.room.add_permits(1);
+        self.tally.record_answer(started_at, 1);
+        if self.ledger().record_completion(number) {
+            self.permits.add_permits(1);
         }
     }
 }
 
-impl Lives {
+impl Run {
     /// Looks up the jobs that are not known to be completed, since an ack with an unknown outcome may have succeeded.
-    async fn query_open(&self, client: &Client) {
-        let open = self.ledger().open();
-        for (number, id) in open {
+    async fn look_up_unfinished(&self, client: &Client) {
+        let unfinished = self.ledger().unfinished();
+        for (number, id) in unfinished {
             let found = client.get(id, 0, CALL_TIMEOUT).await.ok().and_then(|reply| reply.job);
             if found.is_some_and(|job| job.state() == JobState::Completed) {
-                self.ledger().completed(number);
+                self.ledger().record_completion(number);
             }
         }
     }
 }
 
 /// Submits jobs until the run stops. Each job takes a permit, which is returned when the job is completed.
-async fn produce(client: Arc<Client>, lives: Arc<Lives>, turns: Arc<Turns>) {
+async fn produce(client: Arc<Client>, run: Arc<Run>, pacer: Arc<Pacer>) {
     loop {
         // Get the permit first, so that in a closed loop the wait for it does not count towards the job's latency.
-        let Ok(permit) = lives.room.acquire().await else { return };
-        let Some(begun) = turns.next().await else { return };
+        let Ok(permit) = run.permits.acquire().await else { return };
+        let Some(started_at) = pacer.next().await else { return };
         permit.forget();
-        let number = lives.ledger().add();
-        let answer = client.submit(lives.stamped(begun, number), CALL_TIMEOUT).await;
-        lives.ledger().submitted(number, answer.as_ref().ok().map(|submitted| JobId(submitted.id)));
+        let number = run.ledger().add();
+        let answer = client.submit(run.stamped_job(started_at, number), CALL_TIMEOUT).await;
+        run.ledger().record_submit(number, answer.as_ref().ok().map(|submitted| JobId(submitted.id)));
         if let Err(error) = answer {
-            lives.tally.failed(error.to_string());
-            lives.room.add_permits(1);
+            run.tally.record_error(error.to_string());
+            run.permits.add_permits(1);
             tokio::time::sleep(PAUSE).await;
         }
     }
 }
 
 /// Claims up to [`PREFETCH`] jobs at a time, and completes each of them immediately.
-async fn work(client: Arc<Client>, job: NewJob, lives: Arc<Lives>) {
-    let mut jobs = Jobs::claim(&client, claim(&job, PREFETCH, CLAIM_WAIT_MS));
+async fn work(client: Arc<Client>, job: NewJob, run: Arc<Run>) {
+    let mut jobs = Prefetcher::start(&client, claim(&job, PREFETCH, CLAIM_WAIT_MS));
     let mut completing = FuturesUnordered::new();
-    while !lives.drained.load(Ordering::Relaxed) {
+    while !run.drained.load(Ordering::Relaxed) {
         tokio::select! {
-            taken = jobs.next() => match taken {
-                Ok(taken) => completing.push(take_and_complete(&client, taken)),
-                Err(error) => lives.tally.failed(error.to_string()),
+            prefetched = jobs.next() => match prefetched {
+                Ok(prefetched) => completing.push(take_and_complete(&client, prefetched)),
+                Err(error) => run.tally.record_error(error.to_string()),
             },
             Some(completed) = completing.next() => match completed {
-                Ok(payload) => lives.completed(payload),
-                Err(error) => lives.tally.failed(error.to_string()),
+                Ok(payload) => run.record_completion(payload),
+                Err(error) => run.tally.record_error(error.to_string()),
             },
             () = tokio::time::sleep(PAUSE), if completing.is_empty() => {} // Recheck `drained`.
         }
     }
 }
 
-async fn take_and_complete(client: &Client, taken: Taken) -> Result<Bytes, ClientError> {
+async fn take_and_complete(client: &Client, prefetched: PrefetchedJob) -> Result<Bytes, ClientError> {
     // Release the job's prefetch slot now, so that the next claim can be sent together with this ack.
-    let job = taken.into_job();
+    let job = prefetched.into_job();
     complete(client, &job).await?;
     Ok(job.payload)
 }
@@ -283,17 +283,17 @@ mod tests {
     fn the_ledger_counts_lost_jobs_and_double_completions() {
         let mut ledger = Ledger::default();
         let [answered, early, failed, open] = [(); 4].map(|()| ledger.add());
-        ledger.submitted(answered, Some(JobId(1)));
-        assert!(ledger.completed(answered), "it returns its permit");
-        assert!(ledger.completed(early), "completed before its producer has the answer");
-        ledger.submitted(early, Some(JobId(2)));
-        ledger.submitted(failed, None);
-        assert!(!ledger.completed(failed), "the producer returned the permit already");
-        ledger.submitted(open, Some(JobId(4)));
-        assert_eq!((ledger.outcome(), ledger.open()), ((1, 0), vec![(open, JobId(4))]));
-        assert!(!ledger.completed(early));
-        assert!(!ledger.completed(99), "an unknown job");
-        assert!(ledger.completed(open));
-        assert_eq!(ledger.outcome(), (0, 1));
+        ledger.record_submit(answered, Some(JobId(1)));
+        assert!(ledger.record_completion(answered), "it returns its permit");
+        assert!(ledger.record_completion(early), "completed before its producer has the answer");
+        ledger.record_submit(early, Some(JobId(2)));
+        ledger.record_submit(failed, None);
+        assert!(!ledger.record_completion(failed), "the producer returned the permit already");
+        ledger.record_submit(open, Some(JobId(4)));
+        assert_eq!((ledger.lost_and_duplicated(), ledger.unfinished()), ((1, 0), vec![(open, JobId(4))]));
+        assert!(!ledger.record_completion(early));
+        assert!(!ledger.record_completion(99), "an unknown job");
+        assert!(ledger.record_completion(open));
+        assert_eq!(ledger.lost_and_duplicated(), (0, 1));
     }
 }
