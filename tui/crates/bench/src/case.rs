@@ -8,7 +8,6 @@ use crate::args::{Growth, Workload};
 /// The default number of clients for w1.
 pub(crate) const CLIENTS_DEFAULT: u16 = 64;
 
-/// The number of clients for w2 and w4.
 pub(crate) const BULK_AND_KILL_CLIENTS: u16 = 16;
 
 /// The number of producers for w3, and also the number of workers.

@@ -14,7 +14,6 @@ use crate::{CALL_TIMEOUT, Error};
 /// The lease duration, which is longer than any benchmark job takes.
 pub(crate) const LEASE_MS: u64 = 10_000;
 
-/// The number of jobs per claim when draining a queue.
 const DRAIN_JOBS_PER_CLAIM: u32 = 200;
 
 /// Builds a claim for jobs with the same queue and handler as `job`.

@@ -25,13 +25,10 @@ const CONNECTIONS_MAX: usize = 16;
 
 /// The cluster under load. The command line implements this trait, since it knows how to start, find and stop nodes.
 pub trait Cluster {
-    /// Returns the API addresses of the nodes.
     fn addresses(&self) -> Vec<String>;
 
-    /// Returns the credentials for connecting to the nodes.
     fn credentials(&self) -> ClusterCredentials;
 
-    /// Returns the number of voters.
     fn voters(&self) -> usize;
 
     /// Returns the process ids of the nodes on this machine, by node name.

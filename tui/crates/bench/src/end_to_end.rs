@@ -131,11 +131,11 @@ impl Ledger {
     }
 }
 
-/// Measures one repetition.
 pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, depth: u32) -> Result<Outcome, Error> {
     // Producers and workers share connections.
     let producers = cluster::clients(cluster, case.clients)?;
-    let (workers, client) = (producers.clone(), Arc::clone(&producers[0]));
+    let workers = producers.clone();
+    let client = Arc::clone(&producers[0]);
     let jobs = cluster::jobs(case, &client).await?;
     for job in &jobs {
         check_accepted(&client, job).await?;
@@ -152,7 +152,8 @@ pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, depth: u32) -> R
     });
     let tally = &run.tally;
     let pacer = Pacer::start(case.rate);
-    let (mut submitting, mut working) = (JoinSet::new(), JoinSet::new());
+    let mut submitting = JoinSet::new();
+    let mut working = JoinSet::new();
     for client in producers {
         submitting.spawn(produce(client, Arc::clone(&run), Arc::clone(&pacer)));
     }
@@ -205,9 +206,7 @@ impl Run {
             self.permits.add_permits(1);
         }
     }
-}
 
-impl Run {
     /// Looks up the jobs that are not known to be completed, since an ack with an unknown outcome may have succeeded.
     async fn look_up_unfinished(&self, client: &Client) {
         let unfinished = self.ledger().unfinished();

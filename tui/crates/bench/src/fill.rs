@@ -29,7 +29,6 @@ const CLIENTS: u16 = 4;
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
-/// The jobs that have yet to be submitted.
 #[derive(Debug)]
 struct RemainingJobs {
     left: AtomicU64,

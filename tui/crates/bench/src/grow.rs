@@ -27,7 +27,6 @@ use crate::{
 
 const PAYLOAD_BYTES: usize = 200;
 
-/// Width of the longest bar.
 const BAR_CELLS: usize = 40;
 
 /// A table of `--grow`.
@@ -50,7 +49,6 @@ fn point_range(growth: Growth) -> (&'static [u64], u64, u64) {
     }
 }
 
-/// Resolves the options into tables.
 pub(crate) fn tables(args: &Args) -> Result<Vec<Table>, String> {
     if !args.points.is_empty() && args.grow.len() > 1 {
         return Err("--points needs a single table in --grow".to_owned());
@@ -103,7 +101,6 @@ fn row_case(args: &Args, growth: Growth, point: u64) -> Case {
 }
 
 impl Table {
-    /// Formats the results of all rows.
     #[must_use]
     pub fn format(&self, results: &[Measured]) -> String {
         let mut rows = Vec::new();
@@ -144,7 +141,8 @@ fn format_rows(growth: Growth, rows: &[Measurement]) -> String {
     let mut lines = vec![head.map(|word| format!("{word:>10}")).join(" ")];
     lines.extend(rows.iter().map(|Measurement { point, rate, p50_us, p99_us, errors, node_mib }| {
         let bar = "#".repeat((rate / maximum * BAR_CELLS as f64).round() as usize);
-        let (p50, p99) = (format_latency(*p50_us), format_latency(*p99_us));
+        let p50 = format_latency(*p50_us);
+        let p99 = format_latency(*p99_us);
         let line = format!("{point:>10} {rate:>10.0} {p50:>10} {p99:>10} {errors:>10} {node_mib:>10}  {bar}");
         line.trim_end().to_owned()
     }));

@@ -78,9 +78,8 @@ fn longest_pause(answers: &[Instant], killed: Instant) -> Option<Duration> {
     let from = after.saturating_sub(1);
     let pauses = answers[from..].windows(2).map(|pair| pair[1] - pair[0]);
     // Without an answer before the kill, the pause starts with the kill.
-    let first = (after == 0).then(|| answers.first().map(|first| *first - killed)).flatten();
-    // Give up if no answer came after the kill.
-    answers.get(after)?;
+    let first_after_kill = *answers.get(after)?;
+    let first = if after == 0 { Some(first_after_kill - killed) } else { None };
     pauses.chain(first).max()
 }
 

@@ -14,7 +14,6 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 use crate::{Error, cluster::Cluster};
 
-/// How long each measurement runs.
 const MEASURE_FOR: Duration = Duration::from_secs(1);
 
 /// The size of each append, like that of a small log entry.

@@ -16,7 +16,7 @@ use std::{
 
 use tokio::sync::Semaphore;
 
-/// Gives the clients their *turns*: each turn is the permission to send one request.
+/// Tells the clients when to send their requests.
 #[derive(Debug)]
 pub(crate) struct Pacer {
     stopped: AtomicBool,
@@ -59,10 +59,13 @@ impl Pacer {
         pacer
     }
 
-    /// Releases the requests that are due. `released` counts those released so far. Returns when the next request is due,
-    /// or `None` if the loop is stopped.
+    /// Releases the requests that are due. `released` counts those released so far. Returns when the next request is
+    /// due, or `None` if the loop is stopped.
     fn release_due(&self, released: &mut u64) -> Option<Instant> {
-        let open_loop = self.open_loop.as_ref().filter(|_| !self.stopped.load(Ordering::Relaxed))?;
+        let open_loop = self.open_loop.as_ref()?;
+        if self.stopped.load(Ordering::Relaxed) {
+            return None;
+        }
         let due = open_loop.schedule.count_due_by(Instant::now());
         open_loop.due.add_permits(usize::try_from(due - *released).unwrap_or(0));
         *released = due;
@@ -79,7 +82,6 @@ impl Pacer {
         Some(open_loop.schedule.due_time(open_loop.taken.fetch_add(1, Ordering::Relaxed)))
     }
 
-    /// Ends the loop.
     pub(crate) fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
         if let Some(open_loop) = &self.open_loop {
@@ -97,9 +99,9 @@ impl Pacer {
 }
 
 impl Schedule {
-    /// Returns when request `n` is due.
     fn due_time(&self, n: u64) -> Instant {
-        let (seconds, remainder) = (n / u64::from(self.rate), n % u64::from(self.rate));
+        let seconds = n / u64::from(self.rate);
+        let remainder = n % u64::from(self.rate);
         self.start
             + Duration::from_secs(seconds)
             + Duration::from_nanos(remainder * 1_000_000_000 / u64::from(self.rate))

@@ -20,10 +20,8 @@ use crate::{
 /// The fsync policy, as the report states it.
 const FSYNC: &str = "majority before every answer";
 
-/// Width of the longest bar.
 const BAR_CELLS: u64 = 40;
 
-/// The result of a case.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub enum Measured {
@@ -116,7 +114,8 @@ impl Gaps {
     fn from_outcomes(outcomes: &[Outcome]) -> Option<Gaps> {
         let gaps_ms: Vec<f64> = outcomes.iter().filter_map(|o| o.gap_ms).map(round_to_tenths).collect();
         let order = sorted_indexes(&gaps_ms);
-        let (first, last) = (*order.first()?, *order.last()?);
+        let first = *order.first()?;
+        let last = *order.last()?;
         let median = order[(order.len() - 1) / 2];
         Some(Gaps { gap_ms: gaps_ms[median], gap_min_ms: gaps_ms[first], gap_max_ms: gaps_ms[last], gaps_ms })
     }
@@ -133,7 +132,9 @@ impl Report {
         let seconds = seconds.as_secs_f64();
         let rates: Vec<f64> = outcomes.iter().map(|o| round_to_tenths(o.counts.in_window as f64 / seconds)).collect();
         let total = |field: fn(&Outcome) -> Option<u64>| outcomes.iter().map(field).sum::<Option<u64>>();
-        let (lost, done_twice, unsent) = (total(|o| o.lost), total(|o| o.done_twice), total(|o| o.unsent));
+        let lost = total(|o| o.lost);
+        let done_twice = total(|o| o.done_twice);
+        let unsent = total(|o| o.unsent);
         let errors = outcomes.iter().map(|o| o.counts.errors).sum();
         let last_error = outcomes.iter().rev().find_map(|o| o.counts.last_error.clone());
         let gaps = Gaps::from_outcomes(&outcomes);
@@ -250,19 +251,16 @@ fn histogram_lines(latency: &Histogram<u64>) -> Vec<String> {
     steps.iter().map(line).collect()
 }
 
-/// Returns the indexes of the values, sorted by ascending value.
 fn sorted_indexes(values: &[f64]) -> Vec<usize> {
     let mut indexes: Vec<usize> = (0..values.len()).collect();
     indexes.sort_by(|a, b| values[*a].total_cmp(&values[*b]));
     indexes
 }
 
-/// Rounds to one decimal.
 fn round_to_tenths(value: f64) -> f64 {
     (value * 10.0).round() / 10.0
 }
 
-/// Formats a duration in a suitable unit.
 pub(crate) fn format_latency(us: u64) -> String {
     match us {
         0..1_000 => format!("{us} us"),

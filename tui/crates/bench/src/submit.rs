@@ -21,7 +21,6 @@ use crate::{
 /// How long a client pauses after a failed call.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Measures one repetition.
 pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, batch: u16) -> Result<Outcome, Error> {
     let clients = cluster::clients(cluster, case.clients)?;
     let jobs = cluster::jobs(case, &clients[0]).await?;

@@ -73,8 +73,12 @@ impl Tally {
     /// latency is recorded as the time they had waited by then.
     pub(crate) fn record_unsent(&self, due: impl Iterator<Item = Instant>) -> u64 {
         let mut counts = self.counts.lock().expect("no holder panics");
-        let in_window = due.filter(|due| self.window.contains(due));
-        in_window.map(|due| counts.record(self.window.end - due)).count() as u64
+        let mut unsent = 0;
+        for due in due.filter(|due| self.window.contains(due)) {
+            counts.record(self.window.end - due);
+            unsent += 1;
+        }
+        unsent
     }
 
     pub(crate) fn record_error(&self, why: String) {
@@ -89,7 +93,6 @@ impl Tally {
         (counts.answered, counts.errors)
     }
 
-    /// Returns the time of the last answer.
     pub(crate) fn last_answer(&self) -> Option<Instant> {
         self.counts.lock().expect("no holder panics").answers.as_ref()?.last().copied()
     }

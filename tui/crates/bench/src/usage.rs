@@ -38,7 +38,6 @@ impl Usage {
         each.collect()
     }
 
-    /// Returns the resident memory of each process.
     pub(crate) fn rss_bytes(self) -> BTreeMap<String, u64> {
         self.rss_bytes
     }

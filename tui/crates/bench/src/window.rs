@@ -60,7 +60,8 @@ pub(crate) async fn observe_window(case: &Case, cluster: &dyn Cluster, tally: &T
     tokio::time::sleep_until(start.into()).await;
     let before = Usage::now(&cluster.pids());
     let (mut reported, _) = tally.totals();
-    let (mut from, mut second) = (start, 0);
+    let mut from = start;
+    let mut second = 0;
     while from < end {
         let until = (from + Duration::from_secs(1)).min(end);
         tokio::time::sleep_until(until.into()).await;
@@ -69,7 +70,8 @@ pub(crate) async fn observe_window(case: &Case, cluster: &dyn Cluster, tally: &T
         second += 1;
         let name = case.name();
         eprintln!("{name}, second {second} of {}: {rate:.0}/s, errors {errors}", (end - start).as_secs());
-        (reported, from) = (answered, until);
+        reported = answered;
+        from = until;
     }
     let after = Usage::now(&cluster.pids());
     Outcome::new(tally.counts(), after.cores_since(&before), after.rss_bytes())

@@ -202,7 +202,8 @@ async fn open(
     let clock = sender.clock;
     std::thread::spawn(move || read_keys(&queue, clock, gone));
     let stuck = task::spawn(end_if_stuck(Signals::listen().context("cannot listen for signals")?));
-    let (writer, console_args) = (None, console_args.clone());
+    let writer = None;
+    let console_args = console_args.clone();
     let mut console = EventLoop {
         model,
         screen,

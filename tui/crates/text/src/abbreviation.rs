@@ -29,7 +29,8 @@ pub fn abbreviate(name: &str, others: &[impl AsRef<str>], cells: usize, mark: ch
     let wanted = [0, -1, 1, -2, 2, -3].into_iter().flat_map(around).chain(0..cells);
     let mut kept = BTreeSet::new();
     for index in wanted.map(|index| index.min(last)) {
-        if kept.insert(index) && width(&with_marks(&characters, &kept, mark)) > cells {
+        let is_new = kept.insert(index);
+        if is_new && width(&with_marks(&characters, &kept, mark)) > cells {
             kept.remove(&index);
         }
     }

@@ -12,7 +12,8 @@ pub fn width_of(c: char) -> usize {
     c.width().unwrap_or(0)
 }
 
-/// Pads a text to `cells` cells, right-aligned if `align_right` is set. A longer text is truncated and ends with `mark`.
+/// Pads a text to `cells` cells, right-aligned if `align_right` is set. A longer text is truncated and ends with
+/// `mark`.
 pub fn fit(text: &str, cells: usize, align_right: bool, mark: char) -> String {
     if let Some(padding) = cells.checked_sub(width(text)) {
         return if align_right { " ".repeat(padding) + text } else { text.to_owned() + &" ".repeat(padding) };
@@ -24,7 +25,9 @@ pub fn fit(text: &str, cells: usize, align_right: bool, mark: char) -> String {
         }
         cut.push(c);
     }
-    cut.extend((cells > 0).then_some(mark));
+    if cells > 0 {
+        cut.push(mark);
+    }
     let padding = cells.saturating_sub(width(&cut));
     cut + &" ".repeat(padding)
 }

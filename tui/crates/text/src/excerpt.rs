@@ -30,7 +30,8 @@ pub fn excerpt(bytes: &[u8], indent: usize, full_command: &str) -> String {
     let mut lines: Vec<String> =
         shown.strip_suffix(b"\n").unwrap_or(shown).split(|byte| *byte == b'\n').map(escaped).collect();
     if end < bytes.len() {
-        let (omitted, total) = (bytes.len() - end, bytes.len());
+        let omitted = bytes.len() - end;
+        let total = bytes.len();
         lines.push(format!("... {omitted} of {total} bytes omitted; to get all: {full_command} > FILE"));
     }
     lines.join(&format!("\n{}", " ".repeat(indent)))

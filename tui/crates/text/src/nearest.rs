@@ -3,7 +3,6 @@
 /// Longer names are not compared, because the work grows with the square of their length.
 const NAME_CHARS_MAX: usize = 256;
 
-/// We allow one typo per this many characters.
 const CHARS_PER_TYPO: usize = 3;
 
 /// Returns a warning unless `name` is known. `kind` is a noun such as "queue".

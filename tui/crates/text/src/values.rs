@@ -15,10 +15,9 @@ const DAY_MS: u64 = 86_400_000;
 
 /// Parses a duration such as `500ms`, `5s`, `2m`, `1h`, `7d`, `1.5s`, `90 s` or `1h30m`, rounded to milliseconds.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    // Reject microseconds. Adding half a millisecond makes the conversion round to the nearest one.
-    let duration = parse(text)
-        .filter(|_| !text.ends_with("us"))
-        .map(|exact| Duration::from_millis(ms(exact + Duration::from_micros(500))));
+    let exact = if text.ends_with("us") { None } else { parse(text) };
+    // Adding half a millisecond makes the conversion round to the nearest one.
+    let duration = exact.map(|exact| Duration::from_millis(ms(exact + Duration::from_micros(500))));
     duration.ok_or_else(|| "expected a duration such as 500ms, 5s, 2m, 1h or 7d".to_owned())
 }
 

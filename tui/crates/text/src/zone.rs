@@ -17,8 +17,10 @@ pub enum Zone {
 impl Zone {
     /// Returns the zone's offset at a given time, in milliseconds east of UTC.
     pub fn offset_ms(self, unix_ms: u64) -> i64 {
-        let at =
-            OffsetDateTime::from_unix_timestamp((unix_ms / 1000).cast_signed()).ok().filter(|_| self == Zone::Local);
+        if self == Zone::Utc {
+            return 0;
+        }
+        let at = OffsetDateTime::from_unix_timestamp((unix_ms / 1000).cast_signed()).ok();
         at.and_then(|at| UtcOffset::local_offset_at(at).ok())
             .map_or(0, |offset| i64::from(offset.whole_seconds()) * 1000)
     }

@@ -106,7 +106,6 @@ pub(crate) struct Config {
     pub(crate) forces_read_only: bool,
 }
 
-/// Returns the default path of the config file.
 pub(crate) fn default_path() -> Option<PathBuf> {
     let home = |name: &str| env::var_os(name).filter(|v| !v.is_empty()).map(PathBuf::from);
     let base = home("XDG_CONFIG_HOME").or_else(|| Some(home("HOME")?.join(".config")))?;
@@ -153,7 +152,9 @@ fn parse(text: &str, name: &str) -> Config {
             Err(why) => report_error(theme.span(), why),
         }
     }
-    (config.ascii, config.mouse, config.read_only) = (file.ascii, file.mouse, file.read_only);
+    config.ascii = file.ascii;
+    config.mouse = file.mouse;
+    config.read_only = file.read_only;
     // Unbind all the configured actions first, so that two actions can swap their keys.
     let configured: Vec<_> = file.keys.iter().filter(|(name, _)| config.keys.named(name.get_ref()).is_some()).collect();
     for (name, _) in &configured {
@@ -202,8 +203,8 @@ fn parse(text: &str, name: &str) -> Config {
     }
     for (role, colour) in &file.colors {
         match (ROLES.iter().position(|r| r == role.get_ref()), Color::from_str(colour.get_ref())) {
-            (None, _) => report_error(role.span(), format!("{:?} is no role: {}", role.get_ref(), ROLES.join(", "))),
-            (Some(_), Err(_)) => report_error(colour.span(), format!("{:?} is no colour", colour.get_ref())),
+            (None, _) => report_error(role.span(), format!("unknown role {:?}: {}", role.get_ref(), ROLES.join(", "))),
+            (Some(_), Err(_)) => report_error(colour.span(), format!("bad colour {:?}", colour.get_ref())),
             (Some(index), Ok(colour)) => config.colors[index] = Some(colour),
         }
     }

@@ -11,7 +11,6 @@ use crate::{
     update::{leaving, update},
 };
 
-/// Why the event loop has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     /// The operator quit, after waiting for the running commands or abandoning them.

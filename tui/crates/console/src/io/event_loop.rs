@@ -56,7 +56,6 @@ pub(crate) const QUEUE_MAX: usize = 4096;
 /// Capacity of the queue for terminal input.
 pub(crate) const KEYS_MAX: usize = 256;
 
-/// Lines per notch of the mouse wheel.
 const WHEEL_LINES: isize = 3;
 
 /// How long we hold the terminal's input lock per poll. Other readers, such as an editor, wait at most this long.
@@ -95,12 +94,10 @@ pub(crate) fn read_keys(queue: &mpsc::Sender<Msg>, clock: Clock, _gone: oneshot:
     }
 }
 
-/// Listens for the signal that continues a suspended process.
 pub(crate) fn listen_for_continue() -> io::Result<Signal> {
     signal(SignalKind::from_raw(rustix::process::Signal::CONT.as_raw()))
 }
 
-/// Sleeps until `time`, then awaits `future`.
 async fn await_after<T>(time: Instant, future: impl Future<Output = T>) -> T {
     sleep_until(time).await;
     future.await
@@ -184,7 +181,8 @@ impl EventLoop {
         self.draw()?;
         let mut changed = false;
         loop {
-            let (mut batch, mut queue) = (Vec::new(), Vec::new());
+            let mut batch = Vec::new();
+            let mut queue = Vec::new();
             let mut urgent = false;
             let due = last_taken + NODE_BATCH_INTERVAL;
             let tick_interval = self.model.tick_interval();
@@ -225,7 +223,8 @@ impl EventLoop {
                 // Use the current size rather than the event's: we may already have drawn at the new size.
                 if let Body::Resize(columns, rows) = &mut msg.body {
                     let size = self.screen.size()?;
-                    (*columns, *rows) = (size.width, size.height);
+                    *columns = size.width;
+                    *rows = size.height;
                 }
                 if cfg!(debug_assertions) {
                     panic_if_asked(&msg.body);
@@ -296,14 +295,19 @@ impl EventLoop {
         let new = settings::model(Some(&target), &console_args, sender.clock.now());
         // Start from a fresh model, but keep the appearance, the mouse setting and the command history.
         let Model { skin, mouse, command_history, .. } = std::mem::replace(&mut self.model, new);
-        (self.model.skin, self.model.mouse, self.model.command_history) = (skin, mouse, command_history);
-        (self.sender, self.inbox, self.writer) = (sender, inbox, None);
+        self.model.skin = skin;
+        self.model.mouse = mouse;
+        self.model.command_history = command_history;
+        self.sender = sender;
+        self.inbox = inbox;
+        self.writer = None;
         true
     }
 
     /// Draws a frame and records its layout, which later input is interpreted against.
     fn draw(&mut self) -> io::Result<()> {
-        let (mut area, mut drawn) = (Rect::ZERO, Drawn::default());
+        let mut area = Rect::ZERO;
+        let mut drawn = Drawn::default();
         self.screen.draw(|frame| {
             area = frame.area();
             drawn = views::draw(&self.model, frame);
@@ -385,7 +389,9 @@ impl EventLoop {
     fn apply_now(&mut self, body: Body) {
         let msg = self.msg(body);
         for effect in update(&mut self.model, msg) {
-            self.rpc.iter().for_each(|rpc| rpc.start(effect.clone()));
+            if let Some(rpc) = &self.rpc {
+                rpc.start(effect);
+            }
         }
     }
 

@@ -61,7 +61,7 @@ fn rewrite_parameters(mut parameters: &[&str]) -> Vec<String> {
         let base = if group[0] == "38" { 30 } else { 40 };
         all.push(match group[count - 1].parse::<u8>() {
             Ok(colour @ 0..8) if count == 3 => (base + colour).to_string(),
-            Ok(colour @ 8..16) if count == 3 => (base + 52 + colour).to_string(),
+            Ok(colour @ 8..16) if count == 3 => (base + 60 + (colour - 8)).to_string(),
             _ => group.join(";"),
         });
         parameters = rest;

@@ -125,7 +125,9 @@ impl Headless {
         for at_ms in (from_ms..=to_ms).step_by(FRAME_MS as usize) {
             self.at(at_ms);
             // Render as if the recording were playing, so that animations show.
-            self.model.playback.iter_mut().for_each(|playback| playback.playing = true);
+            if let Some(playback) = &mut self.model.playback {
+                playback.playing = true;
+            }
             let screen = self.screen(size);
             // If the screen has not changed, show the previous frame for longer instead of adding one.
             match frames.last_mut() {
@@ -154,7 +156,8 @@ impl Headless {
         let mut frames = Vec::new();
         // Act as the reader: capture each screen, then press space, or let time pass if the lesson is waiting.
         while let Some(progress) = &headless.model.lesson {
-            let (is_waiting, is_over) = (progress.is_waiting(), progress.is_over());
+            let is_waiting = progress.is_waiting();
+            let is_over = progress.is_over();
             let words = progress.page().map_or(0, |page| page.words());
             let shown_ms = match (is_waiting, progress.is_replaying()) {
                 (true, _) => WAIT_MS,

@@ -23,7 +23,8 @@ pub(super) async fn poll(
     mut interval: watch::Receiver<Option<Duration>>,
     sender: EventSender,
 ) {
-    let (mut last, mut group) = (None, sender.group.subscribe());
+    let mut last = None;
+    let mut group = sender.group.subscribe();
     loop {
         let pause = *interval.borrow_and_update();
         let read = if pause.is_some() { Some(read(channel.clone(), &sender).await) } else { None };

@@ -96,7 +96,6 @@ pub(crate) async fn simulate(model: &mut Model, simulation: Simulation, lesson: 
     Ok(())
 }
 
-/// Returns true if the line starts a new page of text.
 fn starts_page(line: &Line) -> bool {
     matches!(line.command, Some(Statement::Lesson(Part::Say(_) | Part::Ask(_) | Part::Answer(..) | Part::Try(_))))
 }
@@ -115,7 +114,7 @@ struct Runner {
 }
 
 impl Runner {
-    /// Sets up the cluster and begins the first step, then follows the reader's orders until the console exits.
+    /// Sets up the cluster and begins the first step, then follows the reader's requests until the console exits.
     fn run(mut self, requests: &mpsc::Receiver<RunnerRequest>) {
         let setup = self.lesson.setup.clone();
         let mut done = setup.iter().try_for_each(|line| self.run_line(line));
@@ -136,7 +135,7 @@ impl Runner {
         }
     }
 
-    /// Waits for the reader's next order. Returns `None` once the console has exited.
+    /// Waits for the reader's next request. Returns `None` once the console has exited.
     fn next_request(&self, requests: &mpsc::Receiver<RunnerRequest>) -> Option<RunnerRequest> {
         while !self.interrupted.load(Ordering::Relaxed) {
             match requests.recv_timeout(REPORT_DELAY) {

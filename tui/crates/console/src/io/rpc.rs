@@ -82,7 +82,9 @@ impl Rpc {
             key_poll_interval: Default::default(),
             lesson: None,
         };
-        target.addresses().enumerate().for_each(|(at, api)| rpc.connect(Slot(at), &api));
+        for (index, api) in target.addresses().enumerate() {
+            rpc.connect(Slot(index), &api);
+        }
         Ok(rpc)
     }
 
@@ -102,7 +104,6 @@ impl Rpc {
         });
     }
 
-    /// Stops all streams and running commands.
     pub(crate) async fn close(&self) {
         self.connections.lock().expect("no holder panics").iter().for_each(|connection| connection.task.abort());
         self.runner.stop_all().await;
@@ -184,7 +185,8 @@ impl Rpc {
                     FeedKind::Count => list.count,
                     FeedKind::Details => list.read_details,
                 };
-                let (query, read) = (request.query.clone(), read.expect("only what a list has is asked for"));
+                let query = request.query.clone();
+                let read = read.expect("feeds only request data that the list can read");
                 let answer =
                     timeout(3 * CALL_TIMEOUT, read(rpc.reader.with_snapshot(request.snapshot.clone()), *request))
                         .await

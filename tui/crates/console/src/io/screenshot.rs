@@ -40,7 +40,8 @@ fn ansi(buffer: &Buffer) -> String {
 /// Writes the three files to `directory`, with the timestamp in their names. Returns the path of the text file.
 pub(crate) fn write(buffer: Buffer, theme: Theme, directory: &Path, unix_ms: u64) -> io::Result<PathBuf> {
     let path = directory.join(format!("raftdeck-screen-{unix_ms}.txt"));
-    let (text, ansi) = (text(&buffer), ansi(&buffer));
+    let text = text(&buffer);
+    let ansi = ansi(&buffer);
     for (kind, content) in [("txt", text), ("ansi", ansi), ("svg", svg(&[(buffer, 0)], theme))] {
         io::Write::write_all(&mut fs::File::create_new(path.with_extension(kind))?, content.as_bytes())?;
     }

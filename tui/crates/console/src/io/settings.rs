@@ -81,7 +81,6 @@ pub fn context(console_args: &ConsoleArgs) -> Result<Option<(ClusterArgs, Option
     }
 }
 
-/// Returns the cluster that `--context` names.
 pub(crate) fn target(console_args: &ConsoleArgs) -> Result<Target, String> {
     let (cluster_args, _) = context(console_args)?.unwrap_or_default();
     Target::find(&cluster_args).map_err(|why| why.message().to_owned())
@@ -97,7 +96,9 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
         detected => theme.unwrap_or(detected),
     };
     let mut skin = Skin::new(console_args.theme.unwrap_or(found), Glyphs::choose(console_args.ascii || ascii));
-    (skin.custom_colours, skin.zone, skin.colours) = (colors, Zone::Local, Colours::of_terminal());
+    skin.custom_colours = colors;
+    skin.zone = Zone::Local;
+    skin.colours = Colours::of_terminal();
     let file = target.and_then(|target| target.file.as_ref());
     let mut model = Model::new(file.map_or_else(String::new, |file| file.cluster_id.clone()), skin);
     model.now = now;
@@ -107,7 +108,8 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
         model.tally = console_args.ledger.as_ref().map(|ledger| *ledger.subscribe().borrow());
     }
     if let Some(target) = target {
-        (model.is_local, model.flags) = (target.directory.is_some(), target.flags.clone());
+        model.is_local = target.directory.is_some();
+        model.flags = target.flags.clone();
         for Member { id, name, api, .. } in &target.members {
             let name = clean(name.as_ref().unwrap_or(api));
             model.add_fact(Fact::Member { id: id.map(NodeId), name, api: api.clone() });
@@ -116,12 +118,14 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
     let own_handlers = file.into_iter().flat_map(|file| file.handlers.keys().cloned());
     model.handlers = BUILT_IN_HANDLERS.map(str::to_owned).into_iter().chain(own_handlers).collect();
     // A context that is missing from the config file counts as read-only.
-    let context = console_args.context.as_ref().map(|name| contexts.get(name).is_none_or(|(_, read_only)| *read_only));
-    model.read_only = console_args.read_only || read_only || forces_read_only || context == Some(true);
-    if let Some(first) = errors.first_mut().filter(|_| forces_read_only) {
+    let is_context_read_only =
+        console_args.context.as_ref().is_some_and(|name| contexts.get(name).is_none_or(|(_, read_only)| *read_only));
+    model.read_only = console_args.read_only || read_only || forces_read_only || is_context_read_only;
+    if forces_read_only && let Some(first) = errors.first_mut() {
         *first += "; the console is read-only until the file is right";
     }
-    (model.context, model.contexts) = (console_args.context.as_deref().map(clean), contexts.into_keys().collect());
+    model.context = console_args.context.as_deref().map(clean);
+    model.contexts = contexts.into_keys().collect();
     // We fell back to the installed cluster. Say so, or say why it cannot be changed.
     if let Some(target) = target.filter(|target| target.fallback.is_some()) {
         let refusal = target.check_changeable().err();
@@ -138,6 +142,8 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
     }
     model.verbs = console_args.verbs.clone();
     model.is_throwaway = console_args.is_throwaway;
-    (model.mouse, model.keys, model.notices) = (mouse, keys, errors.iter().map(|text| clean(text)).collect());
+    model.mouse = mouse;
+    model.keys = keys;
+    model.notices = errors.iter().map(|text| clean(text)).collect();
     model
 }

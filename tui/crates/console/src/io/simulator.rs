@@ -28,7 +28,6 @@ use tokio::sync::mpsc;
 /// Maximum number of frames queued for the console.
 const AHEAD_MAX: usize = 256;
 
-/// The placeholder shown as a simulated node's address.
 const SIMULATED_ADDRESS: &str = "simulated";
 
 /// The name of the simulator's thread. A panic there is caught, and shown as a broken invariant.
@@ -45,7 +44,8 @@ pub(crate) fn start(simulation: &Simulation) -> std::io::Result<mpsc::Receiver<S
 /// Runs the simulation, sending each frame and then the final outcome to `queue`.
 fn send_to(simulation: &Simulation, queue: &mpsc::Sender<Stretch>) {
     let converter = Arc::new(Mutex::new(Converter::default()));
-    let (shared, out) = (Arc::clone(&converter), queue.clone());
+    let shared = Arc::clone(&converter);
+    let out = queue.clone();
     let observer: Observer = Arc::new(move |frame| {
         let stretch = shared.lock().expect("no holder panics").convert(frame);
         if out.blocking_send(stretch).is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
@@ -57,7 +57,6 @@ fn send_to(simulation: &Simulation, queue: &mpsc::Sender<Stretch>) {
     }
 }
 
-/// Converts frames to facts.
 #[derive(Debug, Default)]
 struct Converter {
     /// Each node's index in the console's list of nodes, assigned in the order in which they join.
@@ -72,7 +71,8 @@ impl Converter {
         self.stretch(facts, None)
     }
 
-    /// Converts the simulation's outcome. After a failure, it includes `rerun_command`, the command that reproduces the run.
+    /// Converts the simulation's outcome. After a failure, it includes `rerun_command`, the command that reproduces the
+    /// run.
     fn end(&self, ending: Ending, rerun_command: &str) -> Stretch {
         let message = clean(&ending.message);
         let facts = match ending.ok {

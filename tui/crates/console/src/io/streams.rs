@@ -56,10 +56,8 @@ use crate::model::msg::{Body, Msg};
 /// Delay before the first reconnect. It doubles with each failure.
 const BACKOFF_FIRST: Duration = Duration::from_millis(250);
 
-/// Maximum delay between reconnects.
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
-/// Timeout for the first event of a stream.
 const FIRST_EVENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A node sends an event at least every [`wire::STILL_HERE_EVERY`]. After two missed events, we consider it silent.
@@ -201,7 +199,6 @@ pub(super) async fn watch_and_notify(
     }
 }
 
-/// Why a stream ended or failed to open.
 struct StreamEnd {
     why: String,
     cause: Option<Disconnect>,
@@ -388,7 +385,6 @@ impl Watch {
         self.sender.queue.send(self.msg(node_msg)).await.is_ok()
     }
 
-    /// Sends a message if the queue is not full.
     fn try_send(&self, node_msg: NodeMsg) -> bool {
         self.sender.queue.try_send(self.msg(node_msg)).is_ok()
     }

@@ -33,7 +33,6 @@ const BASIC_COLOURS: [&str; 16] = [
     "#767f8a", "#ff7b78", "#7ee07c", "#f2d06b", "#84aaf7", "#dc9cf0", "#6bd6e0", "#ffffff",
 ];
 
-/// The default background and text colours.
 struct DefaultColours {
     background: String,
     text: String,
@@ -64,9 +63,9 @@ impl DefaultColours {
         DefaultColours { background: hex(palette.background), text: hex(palette.text) }
     }
 
-    /// Returns the foreground and the background of a cell.
     fn cell_colours(&self, cell: &Cell) -> (String, String) {
-        let (fore, back) = (css_colour(cell.fg, &self.text), css_colour(cell.bg, &self.background));
+        let fore = css_colour(cell.fg, &self.text);
+        let back = css_colour(cell.bg, &self.background);
         if cell.modifier.contains(Modifier::REVERSED) { (back, fore) } else { (fore, back) }
     }
 }
@@ -85,11 +84,14 @@ const NAMED: [[Color; 8]; 2] = {
 pub fn svg(screens: &[(Buffer, u64)], theme: Theme) -> String {
     let defaults = DefaultColours::for_theme(theme);
     let area = screens.first().map_or_else(Default::default, |(buffer, _)| buffer.area);
-    let (width, height) = (area.width * CELL.0, area.height * CELL.1);
-    let (total_width, total_height) = (width + 2 * MARGIN, height + 2 * MARGIN);
+    let width = area.width * CELL.0;
+    let height = area.height * CELL.1;
+    let total_width = width + 2 * MARGIN;
+    let total_height = height + 2 * MARGIN;
     // Define each distinct row once, and let the screens refer to it by id.
     let mut row_ids: HashMap<String, usize> = HashMap::new();
-    let (mut defs, mut frames) = (String::new(), String::new());
+    let mut defs = String::new();
+    let mut frames = String::new();
     for (index, (buffer, _)) in screens.iter().enumerate() {
         let _ = write!(frames, "<g transform=\"translate({})\">", index * usize::from(width));
         for (cells, y) in rows(buffer).zip((0..).step_by(CELL.1.into())) {
@@ -121,7 +123,8 @@ fn animation_css(screens: &[(Buffer, u64)], width: u16) -> (String, &'static str
     if screens.len() < 2 || total_ms == 0 {
         return (String::new(), "");
     }
-    let (mut style, mut at_ms) = (String::from("@keyframes film{"), 0);
+    let mut style = String::from("@keyframes film{");
+    let mut at_ms = 0;
     for (index, (_, ms)) in screens.iter().enumerate() {
         let percent = at_ms as f64 * 100.0 / total_ms as f64;
         let _ = write!(style, "{percent:.3}%{{transform:translateX(-{}px)}}", index * usize::from(width));
@@ -141,7 +144,8 @@ fn row(cells: &[Cell], defaults: &DefaultColours) -> String {
     let mut paths: [BTreeMap<String, String>; 2] = Default::default();
     let mut left = 0;
     for run in cells.chunk_by(|a, b| defaults.cell_colours(a).1 == defaults.cell_colours(b).1) {
-        let (width, (_, back)) = (run.len() as u16 * CELL.0, defaults.cell_colours(&run[0]));
+        let width = run.len() as u16 * CELL.0;
+        let (_, back) = defaults.cell_colours(&run[0]);
         if back != defaults.background {
             let _ = write!(paths[0].entry(back).or_default(), "M{left} 0h{width}v{}h-{width}z", CELL.1);
         }
@@ -156,7 +160,8 @@ fn row(cells: &[Cell], defaults: &DefaultColours) -> String {
     let mut texts = String::new();
     let mut right = 0;
     for run in cells.chunk_by(is_joined) {
-        let (left, width) = (right, run.len() as u16 * CELL.0);
+        let left = right;
+        let width = run.len() as u16 * CELL.0;
         right += width;
         let (fore, _) = defaults.cell_colours(&run[0]);
         if let Some(path) = shape(run[0].symbol(), left, run.len() as u16) {
@@ -192,7 +197,8 @@ fn shape(symbol: &str, left: u16, cells: u16) -> Option<String> {
     const TO_RIGHT: [f64; 4] = [4.0, 9.0, 5.0, LINE];
     const TO_TOP: [f64; 4] = [4.0, 0.0, LINE, 9.0 + LINE];
     const TO_BOTTOM: [f64; 4] = [4.0, 9.0, LINE, 9.0];
-    let (width, height) = (f64::from(CELL.0), f64::from(CELL.1));
+    let width = f64::from(CELL.0);
+    let height = f64::from(CELL.1);
     let rectangles = match symbol.chars().next()? {
         '─' => vec![ACROSS],
         '│' => vec![DOWN],

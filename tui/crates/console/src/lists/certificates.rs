@@ -26,7 +26,7 @@ const CLIENT: FormSpec =
     FormSpec::new("A client certificate", "cert client _", &[("name", FieldKind::Text("of its owner"))]);
 
 async fn read(reader: Reader, _: Request) -> Answer {
-    let file = reader.target.file.as_ref().ok_or("they are beside the cluster file: name it with --cluster")?;
+    let file = reader.target.file.as_ref().ok_or("certificates need the cluster file: pass --cluster")?;
     let tls = file.tls.as_ref().ok_or("the cluster has no TLS")?;
     let directory = tls.folder(&reader.target.location.cluster_file("certificates")?);
     let state = directory.display().to_string();

@@ -26,7 +26,6 @@ const LINES_MAX: usize = 20_000;
 /// A command, and what it has printed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Output {
-    /// The command's id.
     pub(crate) command_id: u64,
     /// A description of the command that leaves out payloads and values.
     pub(crate) title: String,
@@ -52,7 +51,9 @@ impl Output {
     pub(crate) fn add(&mut self, bytes: &[u8]) {
         let kept = Arc::make_mut(&mut self.lines);
         kept.extend(lines(bytes));
-        self.dropped += kept.drain(..kept.len().saturating_sub(LINES_MAX)).len() as u64;
+        let excess = kept.len().saturating_sub(LINES_MAX);
+        kept.drain(..excess);
+        self.dropped += excess as u64;
     }
 }
 

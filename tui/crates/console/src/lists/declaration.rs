@@ -60,7 +60,6 @@ impl PartialEq for List {
 }
 
 impl List {
-    /// The defaults for the fields that a list does not set.
     pub(super) const DEFAULT: List = List {
         name: "",
         about: "",
@@ -125,8 +124,8 @@ pub(super) const fn bind(
     ListBinding { key, name, help, action }
 }
 
-/// What a key does. Actions that run a command name its verb, whose declaration decides which users are offered the
-/// key.
+/// What a key does in a list. Actions that run a command name its verb, whose declaration decides which users are
+/// offered the key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ListAction {
     /// Runs a verb without arguments.

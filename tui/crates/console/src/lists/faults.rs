@@ -29,7 +29,8 @@ pub(crate) const LIST: List = List {
 
 /// Builds the rows from the faults in the statuses of the live nodes.
 pub(crate) fn local_rows(LocalData { world, .. }: &LocalData<'_>) -> Table {
-    let (mut links, mut rows) = (BTreeMap::new(), Vec::<Row>::new());
+    let mut links = BTreeMap::new();
+    let mut rows = Vec::<Row>::new();
     for (status, at) in world.nodes.iter().filter(|node| node.live()).filter_map(|node| node.status.as_ref()) {
         for fault in &status.faults {
             let listed = Listed::of(status.id(), fault, false, &|id| world.name(id));

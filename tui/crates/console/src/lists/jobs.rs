@@ -103,8 +103,8 @@ const SUMMARY_GROUPS_MAX: usize = 4;
 /// Timeout for one search request. It allows for the node waiting on groups that are down.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Starts or continues a search, pausing after [`SEARCH_TIME_SLICE`]. Returns the reply so far, and whether the search is
-/// unfinished.
+/// Starts or continues a search, pausing after [`SEARCH_TIME_SLICE`]. Returns the reply so far, and whether the search
+/// is unfinished.
 pub(super) async fn search(
     reader: &Reader,
     request: &Request,

@@ -67,7 +67,8 @@ pub(super) async fn find(reader: &Reader, request: &Request, from: Option<Bytes>
         .parts()
         .flatten()
         .filter(|(field, _)| matches!(*field, "" | "key" | "value" | "lock" | "client"));
-    let (without_keys, words) = (from.is_none(), words.map(|(_, word)| word.to_owned()).collect());
+    let without_keys = from.is_none();
+    let words = words.map(|(_, word)| word.to_owned()).collect();
     let message = FindKeysRequest { from: from.unwrap_or_default(), words, without_keys };
     keys::rows::find(reader, request.query.group, message).await
 }
@@ -100,7 +101,8 @@ async fn read_details(reader: Reader, request: Request) -> Answer {
         .credentials
         .keys([request.snapshot.server(request.group())?.api.clone()])?
         .in_group(request.group());
-    let (keys, name) = (keys.without_waiting(), BASE64.decode(&request.query.from)?);
+    let keys = keys.without_waiting();
+    let name = BASE64.decode(&request.query.from)?;
     let key = tokio::time::timeout(CALL_TIMEOUT, keys.get(name)).await??.ok_or("the key is gone")?;
     let whole_value = Some(key.value.clone()).filter(|value| value.len() <= 4096);
     let mut row = row(&KeyRow {

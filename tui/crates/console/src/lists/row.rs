@@ -43,7 +43,6 @@ impl Table {
         missing.iter().fold(self, |table, missing| table.with_omission_note(Tone::Bad, Some(missing.to_string())))
     }
 
-    /// Adds the note, if there is one.
     pub(super) fn with_note(mut self, tone: Tone, note: Option<String>) -> Table {
         self.notes.extend(note.map(|note| (tone, note)));
         self

@@ -13,7 +13,6 @@ use raftdeck_shared::{ids::GroupId, wire::ListReply};
 
 use super::{commands::Output, row::Table};
 
-/// Timeout for a single call.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// After this long, a search returns what it has found so far.

@@ -184,9 +184,9 @@ impl Binding {
 }
 
 impl When {
-    /// Returns true if both conditions can hold in the same place, so that their keys could conflict.
+    /// Returns true if both conditions can hold in the same context, so that their keys could conflict.
     pub(crate) fn overlaps(self, other: When) -> bool {
-        // Try every place: each list of each view, and each view with each pane focused.
+        // Try every context: each list of each view, and each view with each pane focused.
         let lists =
             View::ALL.into_iter().flat_map(|view| view.lists().map(move |list| (view, Pane::Nodes, Some(list))));
         let others = View::ALL.into_iter().flat_map(|view| Pane::ALL.map(|pane| (view, pane, None)));
@@ -194,7 +194,6 @@ impl When {
         contexts.any(|context| self.is_active_in(context) && other.is_active_in(context))
     }
 
-    /// Returns true if a binding with this condition is active in `context`.
     pub(crate) fn is_active_in(self, context: KeyContext) -> bool {
         match self {
             When::Always => true,

@@ -79,7 +79,6 @@ impl Model {
         self.playback.is_none() && self.may_set_clock()
     }
 
-    /// Returns true if the cluster's clock is stopped.
     pub(crate) fn is_time_stopped(&self) -> bool {
         // While we control the clock, our mode is authoritative. Otherwise, use the speed that the nodes report.
         let is_own = self.may_set_clock() && self.clock.mode != Mode::Following;

@@ -27,12 +27,10 @@ pub(crate) const CLOCK: FormSpec = FormSpec::new("Skew a node's clock", "clock _
 pub(crate) const ADD: FormSpec =
     FormSpec::new("Add a node", "add _", &[("name", FieldKind::Text("a new name, e.g. n6"))]);
 
-/// Returns the parser of the command.
 pub(crate) fn parser(verbs: &Verbs, spec: &FormSpec) -> clap::Command {
     verbs.find(spec.line.split(' ')).map(|(parser, _)| parser.clone()).unwrap_or_default()
 }
 
-/// One field of a form.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) label: String,
@@ -67,9 +65,12 @@ impl Entry {
             FieldKind::Marked => ("e.g. n1,n2", marked.join(","), "node"),
             FieldKind::Others => ("e.g. n3,n4", others().join(","), "node"),
         };
-        let (label, hint, text, kind) = (label.to_owned(), hint.to_owned(), Field::new(&initial), kind.to_owned());
-        let (is_payload, is_verbatim) =
-            (word == FieldKind::Payload, matches!(word, FieldKind::Value | FieldKind::Payload));
+        let label = label.to_owned();
+        let hint = hint.to_owned();
+        let text = Field::new(&initial);
+        let kind = kind.to_owned();
+        let is_payload = word == FieldKind::Payload;
+        let is_verbatim = matches!(word, FieldKind::Value | FieldKind::Payload);
         Entry {
             label,
             hint,
@@ -85,7 +86,7 @@ impl Entry {
     /// Creates the field for an option of the command `verb`, prefilled with the option's default value.
     fn option(verb: &str, option: &Arg) -> Entry {
         let is_flag = !option.get_action().takes_values();
-        let initial = option.get_default_values().first().filter(|_| !is_flag);
+        let initial = if is_flag { None } else { option.get_default_values().first() };
         Entry {
             label: label(option),
             hint: form_hints::hint(verb, option.get_long().unwrap_or_default()).to_owned(),
@@ -108,11 +109,13 @@ impl Entry {
     pub(crate) fn completion(&self, names: &[String]) -> Option<String> {
         let text = self.text.text();
         let (before, typed) = text.rfind(',').map_or(("", &*text), |comma| text.split_at(comma + 1));
-        // Offer the first name with this prefix, unless the typed text is already a complete name. An empty field shows
-        // its hint instead, if it has one.
-        let full_name =
-            names.iter().find(|name| name.starts_with(typed)).filter(|_| names.iter().all(|name| name != typed))?;
-        (self.text.at_end() && (!typed.is_empty() || self.hint.is_empty())).then(|| format!("{before}{full_name}"))
+        let is_complete = names.iter().any(|name| name == typed);
+        let shows_hint = typed.is_empty() && !self.hint.is_empty();
+        if is_complete || shows_hint || !self.text.at_end() {
+            return None;
+        }
+        let full_name = names.iter().find(|name| name.starts_with(typed))?;
+        Some(format!("{before}{full_name}"))
     }
 }
 
@@ -120,14 +123,11 @@ fn label(option: &Arg) -> String {
     option.get_long().unwrap_or_default().replace('-', " ")
 }
 
-/// A form that is being filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Form {
     pub(crate) spec: &'static FormSpec,
     pub(crate) entries: Vec<Entry>,
-    /// The index of the focused entry.
     pub(crate) focused: usize,
-    /// The error from the last attempt to submit the form.
     pub(crate) error: String,
 }
 
@@ -153,7 +153,8 @@ impl Form {
             if let Some(text) = prefill(&entry.label.replace(' ', "-")) {
                 // A prefilled name may begin with `-` if it is the last positional word, which can go after `--`.
                 entry.allows_leading_dash |= index + 1 == spec.words.len() && !entry.is_verbatim;
-                (entry.text, entry.is_default) = (Field::new(&text), false);
+                entry.text = Field::new(&text);
+                entry.is_default = false;
             }
         }
         // A form that edits a row skips empty optional fields. If nothing is missing, the focus goes to the second
@@ -181,9 +182,13 @@ impl Form {
         let dashed = words.pop_if(|last| last.starts_with('-') && self.spec.line.ends_with('_') && allows_leading_dash);
         for entry in entries.filter(|entry| !entry.value().is_empty()) {
             words.push(entry.option.clone());
-            words.extend((!entry.is_flag).then(|| entry.value()));
+            if !entry.is_flag {
+                words.push(entry.value());
+            }
         }
-        words.extend(dashed.into_iter().flat_map(|word| ["--".to_owned(), word]));
+        if let Some(word) = dashed {
+            words.extend(["--".to_owned(), word]);
+        }
         words.retain(|word| !word.is_empty());
         words
     }

@@ -54,7 +54,6 @@ impl Key {
         }
     }
 
-    /// Returns the terminal event for this key.
     pub(crate) fn event(self) -> KeyEvent {
         KeyEvent::new(self.code, if self.control { KeyModifiers::CONTROL } else { KeyModifiers::NONE })
     }
@@ -107,7 +106,7 @@ pub(crate) struct Keymap {
 
 impl Default for Keymap {
     fn default() -> Keymap {
-        let keys = |binding: &Binding| binding.keys.iter().map(|k| Key::parse(k).expect("the table spells keys right"));
+        let keys = |binding: &Binding| binding.keys.iter().map(|k| Key::parse(k).expect("the default keys are valid"));
         Keymap { rows: ALL.iter().map(|binding| BoundKeys { binding, keys: keys(binding).collect() }).collect() }
     }
 }
@@ -122,12 +121,12 @@ impl Keymap {
         self.named(name).map(BoundKeys::label).unwrap_or_default()
     }
 
-    /// Returns the binding of a key in this place, even if its action is currently disabled.
+    /// Returns the binding of a key in this context, even if its action is currently disabled.
     pub(crate) fn find(&self, event: &KeyEvent, context: KeyContext) -> Option<&BoundKeys> {
         self.bindings_of(event).find(|row| row.binding.when.is_active_in(context))
     }
 
-    /// Returns all bindings of a key, in any place.
+    /// Returns all bindings of a key, in any context.
     pub(crate) fn bindings_of(&self, event: &KeyEvent) -> impl Iterator<Item = &BoundKeys> {
         let key = Key::from_event(event);
         self.rows.iter().filter(move |row| key.is_some_and(|key| row.keys.contains(&key)))
@@ -170,8 +169,9 @@ impl Keymap {
         }
         // Returns the key, if any, that another binding shares with this action in a place where both are active.
         let clash = |row: &BoundKeys| {
-            let key = keys.iter().find(|key| row.keys.contains(key)).filter(|_| row.binding.name != name);
-            key.filter(|_| conditions.iter().any(|when| when.overlaps(row.binding.when)))
+            let key = keys.iter().find(|key| row.keys.contains(key))?;
+            let is_conflict = row.binding.name != name && conditions.iter().any(|when| when.overlaps(row.binding.when));
+            is_conflict.then_some(key)
         };
         let mut unyielding = self.rows.iter().filter(|row| !yields(row.binding));
         if let Some((key, other)) = unyielding.find_map(|row| Some((clash(row)?, row.binding.name))) {

@@ -29,11 +29,9 @@ pub(crate) enum RunnerRequest {
 #[derive(Clone, Debug)]
 pub enum RunnerReport {
     Part(Part),
-    /// The runner has started a command.
     CommandStarted(String, ActionKind),
     /// The runner is waiting for the reader before it runs the step's commands.
     Ready,
-    /// The step is over.
     Ended,
     /// The cluster is not in the expected state, or a command failed.
     Failed(String),
@@ -64,7 +62,6 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    /// Returns the number of words on the page.
     pub(crate) fn words(&self) -> usize {
         let count = |text: &str| text.split_whitespace().count();
         match &self.text {
@@ -97,7 +94,6 @@ pub(crate) struct LessonState {
     pub(crate) phase: Phase,
     /// The step that the runner is on.
     pub(crate) step: usize,
-    /// True once the step has run a command.
     pub(crate) has_run_commands: bool,
     /// True if the reader has asked for the next page. That page appears as soon as time reaches it.
     pub(crate) wants_next_page: bool,
@@ -221,9 +217,11 @@ impl LessonState {
         self.is_altered |= self.is_exploring && !is_invited;
     }
 
-    /// Returns true if the current page highlights the node.
     pub(crate) fn highlights(&self, node: Option<NodeId>) -> bool {
-        let layout = self.page().and_then(|page| page.layout.as_ref()).filter(|_| !self.is_exploring);
+        if self.is_exploring {
+            return false;
+        }
+        let layout = self.page().and_then(|page| page.layout.as_ref());
         layout.is_some_and(|(_, _, nodes)| node.is_some_and(|node| nodes.contains(&node)))
     }
 

@@ -1,6 +1,6 @@
 //! The state that every list has: the replies from the cluster, the sort order, the cursor and the marked rows.
 //!
-//! A list fetches its rows, its total count and a row's details with separate requests. Each of these is a [`FeedKind`].
+//! A list fetches its rows, its total count and a row's details with separate requests. A [`Feed`] tracks each of them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -32,18 +32,16 @@ pub enum FeedKind {
     Marks,
 }
 
-/// The last request and the last reply for one part of a list.
+/// The last request and the last reply for one kind of data.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Feed {
     /// The last query that we sent, and when we sent it.
     pub(crate) last_request: Option<(Query, u64)>,
-    /// True while the request is in flight.
     pub(crate) is_in_flight: bool,
     /// The last reply, with its query and the time it arrived.
     pub(crate) answer: Option<(Query, Arc<Table>, u64)>,
     /// The partial result of an unfinished search for `last_request`. The next request continues from it.
     pub(crate) partial_reply: Option<Arc<raftdeck_shared::wire::ListReply>>,
-    /// The error, if the last request failed.
     pub(crate) error: Option<String>,
 }
 
@@ -70,7 +68,6 @@ pub(crate) struct Listing {
     pub(crate) feeds: BTreeMap<FeedKind, Feed>,
 }
 
-/// The state of a list that has not been used yet.
 static DEFAULT_LISTING: Listing = Listing {
     cursor: None,
     anchor: None,
@@ -138,7 +135,6 @@ impl Model {
         self.browse.focused.get(&self.view).copied().or_else(first)
     }
 
-    /// Returns the lists that are on screen.
     pub(crate) fn lists_shown(&self) -> Vec<&'static List> {
         let is_alone = self.zoom || matches!(self.view, View::Admin | View::Page);
         if is_alone { Vec::from_iter(self.list()) } else { self.view.lists().collect() }
@@ -149,12 +145,17 @@ impl Model {
         self.playback.is_none() && matches!(self.source, Source::Cluster)
     }
 
-    /// Returns the query for what this part of a list should currently show.
+    /// Returns the query for the data of this kind that the list should currently show.
     pub(crate) fn query(&self, list: &List, kind: FeedKind) -> Query {
         let group = self.live.selected.filter(|group| list.scope != Scope::Cluster && *group != GroupId::FIRST);
-        let node =
-            self.live.node(Slot(self.cursor)).filter(|_| list.scope == Scope::Replica).map(|node| node.name.clone());
-        let filter = self.filters.get(list.name).filter(|_| kind != FeedKind::Details).cloned().unwrap_or_default();
+        let node = match list.scope {
+            Scope::Replica => self.live.node(Slot(self.cursor)).map(|node| node.name.clone()),
+            Scope::Cluster | Scope::Group => None,
+        };
+        let filter = match kind {
+            FeedKind::Details => Default::default(),
+            _ => self.filters.get(list.name).cloned().unwrap_or_default(),
+        };
         let from = match kind {
             FeedKind::Rows => self.listing(list).pages.last().cloned(),
             FeedKind::Count => None,
@@ -176,10 +177,8 @@ impl Model {
 
     /// Returns the rows to show. After the filter or page changes, the old rows stay until the new reply arrives.
     fn table(&self, list: &List) -> Arc<Table> {
-        let (answer, now) = (
-            self.listing(list).feeds.get(&FeedKind::Rows).and_then(|feed| feed.answer.as_ref()),
-            self.query(list, FeedKind::Rows),
-        );
+        let answer = self.listing(list).feeds.get(&FeedKind::Rows).and_then(|feed| feed.answer.as_ref());
+        let now = self.query(list, FeedKind::Rows);
         // Old rows are only usable if they came from the same group and node. Failing that, derive the rows from what
         // the console already knows.
         match answer.filter(|(query, ..)| self.is_live() && (query.group, &query.node) == (now.group, &now.node)) {
@@ -196,7 +195,8 @@ impl Model {
 
     /// Filters and sorts the list's rows, and finds the cursor's position among them.
     pub(crate) fn listed(&self, list: &List) -> Listed {
-        let (table, listing) = (self.table(list), self.listing(list));
+        let table = self.table(list);
+        let listing = self.listing(list);
         let filter = self.filters.get(list.name).filter(|filter| !filter.is_empty());
         let mut order = Vec::from_iter(
             (0..table.rows.len()).filter(|index| filter.is_none_or(|filter| row::matches(&table.rows[*index], filter))),
@@ -222,7 +222,7 @@ impl Model {
     /// Returns the row whose details page is open, or else the row under the cursor.
     pub(crate) fn row(&self) -> Option<Row> {
         let list = self.list()?;
-        let Some(page) = self.browse.page.as_ref().filter(|_| self.view == View::Page) else {
+        let (View::Page, Some(page)) = (self.view, &self.browse.page) else {
             let listed = self.listed(list);
             return listed.get(listed.cursor).cloned();
         };

@@ -7,7 +7,7 @@
 //! - a *fact* is one record in the history, such as a node's status, and a `World` is the cluster state built from
 //!   facts;
 //! - a *slot* is a node's index in the console's list of nodes;
-//! - the *picture* (or *stage*) is the layout of the cluster view that draws the nodes and their messages;
+//! - the *picture* draws the nodes and their messages, and is the main pane in the cluster view's *picture layout*;
 //! - a *verb* is the declaration of a CLI command, such as `kill`;
 //! - `run_ms` is the time since the console started, in milliseconds.
 
@@ -97,8 +97,8 @@ pub(crate) const NODE_BATCH_INTERVAL: Duration = Duration::from_millis(50);
 /// The same interval for the overview, whose numbers would be unreadable at a higher rate.
 const OVERVIEW_FRAME: Duration = Duration::from_millis(200);
 
-/// Redraw intervals while the screen shows an age or a countdown: `AGE_TICK` for tenths of a second, and `SLOW_AGE_TICK` for
-/// whole seconds.
+/// Redraw intervals while the screen shows an age or a countdown: `AGE_TICK` for tenths of a second, and
+/// `SLOW_AGE_TICK` for whole seconds.
 const AGE_TICK: Duration = Duration::from_millis(250);
 const SLOW_AGE_TICK: Duration = Duration::from_secs(1);
 
@@ -115,7 +115,6 @@ pub(crate) const ROWS_MIN: u16 = 16;
 const TOAST_MS: u64 = 6_000;
 const TOAST_BAD_MS: u64 = 12_000;
 
-/// A button of the confirmation dialog.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Button {
     #[default]
@@ -146,7 +145,6 @@ pub(crate) struct Confirm {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Palette {
     pub(crate) field: Field,
-    /// The index of the selected row.
     pub(crate) selected: usize,
     /// True if a row has been selected with the arrow keys since the text last changed.
     pub(crate) is_selected: bool,
@@ -187,10 +185,8 @@ pub(crate) struct Browse {
 /// The tail of a node's log, as last read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogText {
-    /// The node that the log belongs to.
     pub(crate) node: Option<Slot>,
     pub(crate) lines: Vec<String>,
-    /// The error, if the log could not be read.
     pub(crate) error: String,
     /// The line under the cursor, or `None` to follow new lines. The log is not refreshed while a line is selected.
     pub(crate) selected_line: Option<usize>,
@@ -276,7 +272,6 @@ pub(crate) struct Model {
     pub(crate) playback: Option<Playback>,
     pub(crate) source: Source,
     pub(crate) clock: ClockControl,
-    /// The lesson in progress.
     pub(crate) lesson: Option<Box<LessonState>>,
 
     pub(crate) view: View,
@@ -318,7 +313,6 @@ pub(crate) struct Model {
     /// Toasts waiting to be shown.
     pub(crate) notices: Vec<String>,
 
-    /// The last [`CommandId`] that was assigned.
     last_command_id: u64,
     /// The running commands, by [`CommandId`].
     pub(crate) pending: BTreeMap<u64, Pending>,
@@ -390,12 +384,10 @@ impl Model {
         }
     }
 
-    /// Notes the size of the frame that was just drawn.
     pub(crate) fn set_screen_size(&mut self, columns: u16, rows: u16) {
         self.is_terminal_too_small = is_too_small(columns, rows);
     }
 
-    /// Returns the context in which key presses are interpreted.
     pub(crate) fn key_context(&self) -> KeyContext {
         KeyContext { view: self.view, focus: self.focus, zoom: self.zoom, list: self.list() }
     }
@@ -508,10 +500,13 @@ impl Model {
 
     /// Removes all marks. Returns whether there were any.
     pub(crate) fn unmark(&mut self) -> bool {
-        let mut any = !std::mem::take(&mut self.marked).is_empty();
+        let mut any = !self.marked.is_empty();
+        self.marked.clear();
         for listing in self.browse.listings.values_mut() {
-            any |= listing.marking.take().is_some();
-            any |= std::mem::take(&mut listing.is_all_marked) | !std::mem::take(&mut listing.marks).is_empty();
+            any |= listing.marking.is_some() || listing.is_all_marked || !listing.marks.is_empty();
+            listing.marking = None;
+            listing.is_all_marked = false;
+            listing.marks.clear();
         }
         any
     }

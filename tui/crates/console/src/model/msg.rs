@@ -95,9 +95,7 @@ pub(crate) enum Effect {
     Repaint,
     /// Open this text in the editor. Answered with [`Body::Edited`].
     Edit(String),
-    /// Write the screen to files.
     Screenshot,
-    /// Copy a text to the clipboard.
     Copy(String),
     /// Capture or release the mouse.
     Mouse(bool),

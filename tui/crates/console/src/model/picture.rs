@@ -1,7 +1,7 @@
 //! The parts of the cluster picture that depend on the UI state.
 //!
 //! The picture draws each node as a box (a *card*), and the messages travelling between the nodes (*flights*). The
-//! overview has a small version of it. When the picture is the main pane instead, we call it the *stage*.
+//! overview has a small version of it. In the *picture layout*, it is the main pane instead.
 
 use raftdeck_cluster::world::{
     log::entries::EntryId,
@@ -64,7 +64,7 @@ impl Model {
 
     /// Returns true if the live picture is animating, and so needs regular redraws.
     pub(crate) fn is_picture_moving(&self) -> bool {
-        // The stage always animates, and other views have no picture. That leaves the overview's small picture.
+        // The large picture always animates, and other views have none. That leaves the overview's small picture.
         if self.view != View::Cluster || self.is_picture_layout() {
             return self.view == View::Cluster;
         }

@@ -31,7 +31,10 @@ impl Placement {
             return Some(Placement { text: text.into(), ..Placement::default() });
         }
         let input = (usable_nodes(world), groups);
-        let (nodes, groups) = Some(&input).filter(|input| **input != self.input)?;
+        if input == self.input {
+            return None;
+        }
+        let (nodes, groups) = &input;
         let label = |node: &NodeId| {
             format!(
                 "{:<5.5} has {}",

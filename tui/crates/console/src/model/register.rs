@@ -44,7 +44,10 @@ impl Register {
         // Find the last log position before `entry`, in the same term, at which we sent a write.
         let earlier =
             self.sent.iter().map(|write| write.after).filter(|after| after.term == entry.term && *after < entry);
-        let after = earlier.max().filter(|_| entries.has_write(entry))?;
+        let after = earlier.max()?;
+        if !entries.has_write(entry) {
+            return None;
+        }
         // We may have sent several writes at that position. Count the writes in the log between there and `entry` to
         // tell which of them this is.
         let between = (after.index.0 + 1..entry.index.0).map(|index| EntryId { index: Index(index), ..entry });

@@ -7,7 +7,6 @@ use tui_input::{Input, InputRequest, backend::crossterm::to_input_request};
 /// Maximum length of the text. Operating systems limit the size of a program's arguments.
 pub(crate) const BYTES_MAX: usize = 64 << 10;
 
-/// A line of text and its cursor.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Field(Input);
 
@@ -28,9 +27,9 @@ impl Field {
         self.0.value().to_owned()
     }
 
-    /// Returns the text before the cursor, and the text from the cursor on.
     pub(crate) fn split_at_cursor(&self) -> (String, String) {
-        let (text, cursor) = (self.0.value(), self.0.cursor());
+        let text = self.0.value();
+        let cursor = self.0.cursor();
         (text.chars().take(cursor).collect(), text.chars().skip(cursor).collect())
     }
 

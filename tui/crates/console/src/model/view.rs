@@ -62,12 +62,10 @@ impl View {
         }
     }
 
-    /// Returns the lists in this view, if any.
     pub(crate) fn lists(self) -> impl Iterator<Item = &'static List> + Clone {
         lists::ALL.iter().copied().filter(move |list| list.view == self.name())
     }
 
-    /// Returns the view that contains the list.
     pub(crate) fn containing(list: &List) -> View {
         View::ALL.into_iter().find(|view| view.name() == list.view).unwrap_or(View::Admin)
     }

@@ -8,7 +8,8 @@
 pub use raftdeck_text::cells::{CHARS_MAX, clean, natural, width};
 use raftdeck_text::{abbreviation::abbreviate, cells, span_ms};
 
-/// Pads text to `cells` cells, aligned to the right if `align_right` is set. Longer text is truncated and ends with `~`.
+/// Pads text to `cells` cells, aligned to the right if `align_right` is set. Longer text is truncated and ends with
+/// `~`.
 pub fn fit(text: &str, cells: usize, align_right: bool) -> String {
     cells::fit(text, cells, align_right, '~')
 }

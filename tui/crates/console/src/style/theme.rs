@@ -51,7 +51,7 @@ impl Theme {
 
     pub fn parse(name: &str) -> Result<Theme, String> {
         let found = Theme::ALL.into_iter().find(|theme| theme.name() == name);
-        found.ok_or_else(|| format!("{name:?} is no theme: {}", Theme::ALL.map(Theme::name).join(", ")))
+        found.ok_or_else(|| format!("unknown theme {name:?}: {}", Theme::ALL.map(Theme::name).join(", ")))
     }
 
     /// Chooses a theme from the environment: mono if `NO_COLOR` is set or the terminal has no colours, light if
@@ -186,7 +186,6 @@ impl Skin {
         })
     }
 
-    /// Returns the text colour for a tone.
     fn text_colour(&self, tone: Tone) -> Color {
         if self.theme == Theme::Mono {
             return Color::Reset;
@@ -203,7 +202,6 @@ impl Skin {
         })
     }
 
-    /// Returns a span styled with the given tone.
     pub fn span<'a>(&self, tone: Tone, text: impl Into<Cow<'a, str>>) -> Span<'a> {
         Span::styled(text, self.style(tone))
     }
@@ -303,7 +301,7 @@ mod tests {
         for theme in Theme::ALL {
             assert_eq!(Theme::parse(theme.name()), Ok(theme));
         }
-        assert!(Theme::parse("darkish").unwrap_err().starts_with("\"darkish\" is no theme"));
+        assert!(Theme::parse("darkish").unwrap_err().starts_with("unknown theme \"darkish\""));
     }
 
     /// Returns the colours that a terminal gets for a style.

@@ -30,11 +30,13 @@ pub(crate) fn run_by_name(model: &mut Model, binding: &Binding) -> Vec<Effect> {
         return Vec::new();
     }
     // If a list has the same name as the view, focus that list rather than just opening the view.
-    let list = lists::named(binding.name).filter(|_| matches!(binding.action, Action::Go(_)));
-    run_action(model, list.map_or(binding.action, Action::List))
+    let action = match (binding.action, lists::named(binding.name)) {
+        (Action::Go(_), Some(list)) => Action::List(list),
+        (action, _) => action,
+    };
+    run_action(model, action)
 }
 
-/// Shows a hint that the action `name` does not work here, and where it does.
 pub(crate) fn show_unavailable_hint(model: &mut Model, name: &str, when: When) {
     let notice = model.keys.unavailable_hint(name, when, model.key_context());
     model.notify(Tone::Warn, notice);
@@ -51,16 +53,22 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
     let action = picture::map_clicker_key(model, action);
     // An action that changes the cluster needs a writable console that is showing the present.
     let row = model.keys.rows.iter().find(|row| row.binding.action == action);
-    if let Some(row) = row.filter(|_| action.changes_cluster(&model.verbs)) {
+    if let Some(row) = row
+        && action.changes_cluster(&model.verbs)
+    {
         if model.read_only {
             return Err(format!("read-only mode: {} is disabled ({})", row.label(), row.binding.help));
         }
         commands::check_live(model, row.binding.name)?;
     }
-    action.verb(&model.verbs).map_or(Ok(()), |verb| model.check_verb(verb))?;
+    if let Some(verb) = action.verb(&model.verbs) {
+        model.check_verb(verb)?;
+    }
     // The focused list gets the first chance to handle the action.
     let list = model.list();
-    if let Some(list) = list.filter(|_| model.view != View::Page) {
+    if let Some(list) = list
+        && model.view != View::Page
+    {
         model.browse.focused.insert(model.view, list);
         if handle_in_list(model, list, action)? {
             return Ok(Vec::new());
@@ -184,7 +192,8 @@ fn handle_in_list(model: &mut Model, list: &'static lists::declaration::List, ac
         Action::PreviousPane => rows::cycle_list(model, list, -1),
         Action::Sort => {
             // Sort by the next column that has any values. After the last one, return to the original order.
-            let (listed, from) = (model.listed(list), model.listing(list).sort.map_or(0, |column| column + 1));
+            let listed = model.listed(list);
+            let from = model.listing(list).sort.map_or(0, |column| column + 1);
             let has_values = |index: &usize| listed.rows().any(|row| row.get(list.columns[*index].field).is_some());
             rows::sort(model, list, (from..list.columns.len()).find(has_values));
         }
@@ -194,7 +203,6 @@ fn handle_in_list(model: &mut Model, list: &'static lists::declaration::List, ac
     Ok(true)
 }
 
-/// Starts or stops recording.
 fn toggle_recording(model: &mut Model) -> Result<Vec<Effect>, String> {
     if matches!(model.source, Source::Recording) {
         return Err("this is already a recording".into());
@@ -206,7 +214,6 @@ fn toggle_recording(model: &mut Model) -> Result<Vec<Effect>, String> {
     Ok(vec![Effect::Record(on)])
 }
 
-/// Turns mouse capture on or off.
 fn toggle_mouse(model: &mut Model) -> Vec<Effect> {
     model.mouse = !model.mouse;
     let notice = if model.mouse {

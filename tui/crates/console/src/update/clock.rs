@@ -35,7 +35,6 @@ pub(super) const QUIET_PERIOD_MS: u64 = 7_000;
 /// How often we resend a speed other than normal. The setting expires on the nodes unless it is renewed.
 const RENEW_EVERY_MS: u64 = 500;
 
-/// Stops the clock, or starts it again.
 pub(crate) fn toggle(model: &mut Model) {
     let is_stopped = model.is_time_stopped();
     take_over(model, if is_stopped { Mode::Running } else { Mode::Stopped });
@@ -47,7 +46,6 @@ pub(crate) fn step(model: &mut Model, limit_ms: u64) {
     take_over(model, Mode::Stepping { sentence, until_ms: model.live.cluster_ms() + limit_ms });
 }
 
-/// Chooses the next slower or faster speed.
 pub(crate) fn change_speed(model: &mut Model, direction: Direction) {
     if model.clock.mode == Mode::Following {
         let is_stopped = model.is_time_stopped();

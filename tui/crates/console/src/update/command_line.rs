@@ -97,7 +97,7 @@ pub(crate) fn run(model: &mut Model, line: &str) -> Result<Vec<Effect>, String> 
             return Ok(vec![Effect::Repaint]);
         }
         ["context", _] if model.lesson.is_some() || !matches!(model.source, Source::Cluster) => {
-            return Err("this console is bound to what it shows".into());
+            return Err("this console cannot switch clusters".into());
         }
         ["context", word] => return Ok(vec![Effect::Context(word.to_owned())]),
         ["context"] if model.contexts.is_empty() => {
@@ -126,7 +126,7 @@ fn sort(model: &mut Model, word: &str) -> Result<(), String> {
     let column = names
         .iter()
         .position(|name| *name == word)
-        .ok_or_else(|| format!("{word:?} is no column: {}", names.join(", ")))?;
+        .ok_or_else(|| format!("no column {word:?}: use {}", names.join(", ")))?;
     rows::sort(model, list, Some(column));
     Ok(())
 }
@@ -155,7 +155,8 @@ fn seek_to_time(model: &mut Model, word: &str) -> Result<(), String> {
         }
         (None, Some((first, last))) => {
             let length = span_ms(last.run_ms.saturating_sub(first.run_ms));
-            let (first, last) = (zone.clock(first.unix_ms), zone.clock(last.unix_ms));
+            let first = zone.clock(first.unix_ms);
+            let last = zone.clock(last.unix_ms);
             Err(format!("{word} is not in the history, which goes from {first} to {last} ({length})"))
         }
         (None, None) => Err("the history is empty".into()),

@@ -47,7 +47,6 @@ const MESSAGE_BYTES_MAX: usize = 200;
 /// A refused form reopens only within this time. After that the operator has moved on, and it would steal their keys.
 const FORM_RETURN_TIMEOUT_MS: u64 = 2_000;
 
-/// Returns the console's current snapshot of the cluster.
 pub(crate) fn snapshot(model: &Model) -> Snapshot {
     Snapshot { is_local: model.is_local, ..Snapshot::clone(model.live.snapshot()) }
 }
@@ -129,7 +128,7 @@ pub(crate) fn confirm_remedy(model: &mut Model, words: &[String]) -> Result<Vec<
 /// Opens the confirmation dialog, and starts binding the commands if they need it. `all` must not be empty.
 fn open_confirmation(model: &mut Model, mut all: Vec<Command>, form: Option<Form>) -> Vec<Effect> {
     let needs_lookup = all.iter().any(Command::lacks_facts);
-    let lookup = needs_lookup.then(|| model.next_command_id());
+    let lookup = if needs_lookup { Some(model.next_command_id()) } else { None };
     let effects = Vec::from_iter(lookup.map(|command_id| Effect::Bind { command_id, commands: all.clone() }));
     let command = all.remove(0);
     let confirm =
@@ -169,7 +168,6 @@ pub(crate) fn handle_lookup(model: &mut Model, command_id: CommandId, bound: Res
     }
 }
 
-/// Parses the words of a command line and passes the command to [`confirm_or_start`].
 pub(crate) fn confirm_or_start_words(model: &mut Model, words: &[&str]) -> Result<Vec<Effect>, String> {
     confirm_or_start(model, vec![model.verbs.parse(words)?], None)
 }
@@ -290,7 +288,10 @@ pub(crate) fn handle_done(model: &mut Model, command_id: CommandId, outcome: Res
             if !is_shown && !is_explained_in_picture {
                 model.notify(Tone::Bad, failed.clone());
             }
-            let failed = verb.filter(|_| is_private).map_or(failed, |verb| format!("{} failed", verb.name));
+            let failed = match verb {
+                Some(verb) if is_private => format!("{} failed", verb.name),
+                _ => failed,
+            };
             model.add_fact(if is_submit { Fact::Refused(failed) } else { Fact::Own(Tone::Bad, failed) });
             match form.map(|form| Form { error: clean(&why), ..form }) {
                 Some(form) if model.dialog.is_none() && is_recent && !is_explained_in_picture => {
@@ -319,7 +320,6 @@ pub(crate) fn streaming_command(model: &Model) -> Option<CommandId> {
     (model.pending.get(&command_id)?.verb?.shown == Shown::Followed).then_some(CommandId(command_id))
 }
 
-/// Returns the effects on success. On failure, shows the error as a warning and returns no effects.
 pub(crate) fn effects_or_warn(model: &mut Model, result: Result<Vec<Effect>, String>) -> Vec<Effect> {
     result.unwrap_or_else(|why| {
         model.notify(Tone::Warn, why);

@@ -23,7 +23,6 @@ pub(crate) fn copy(model: &mut Model) -> Result<Vec<Effect>, String> {
     Ok(vec![Effect::Copy(text)])
 }
 
-/// Returns the text to copy, which depends on what is on screen.
 fn text_to_copy(model: &Model) -> Option<String> {
     let log = &model.browse.log;
     match (&model.dialog, model.view) {

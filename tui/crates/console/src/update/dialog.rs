@@ -85,7 +85,6 @@ pub(crate) fn paste(model: &mut Model, text: &str) {
     }
 }
 
-/// Puts the text from the external editor into the form's focused field.
 pub(crate) fn set_edited_text(model: &mut Model, text: &str) {
     if let Some(Dialog::Form(form)) = &mut model.dialog {
         form.entries[form.focused].text = Field::new(text);
@@ -158,7 +157,6 @@ fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<E
     Vec::new()
 }
 
-/// Presses a button of the open confirmation.
 pub(crate) fn press(model: &mut Model, button: Button) -> Vec<Effect> {
     let Some(Dialog::Confirm(confirm)) = &mut model.dialog else { return Vec::new() };
     confirm.button = button;

@@ -1,10 +1,10 @@
 //! Polls the cluster for the data on screen, and handles the replies.
 //!
-//! A list requests its rows, its count and a row's details separately. Each of these is a [`FeedKind`], and has a *feed*
-//! that holds its last request and reply.
+//! A list requests its rows, its count and a row's details separately. Each has a *feed*, which holds its last request
+//! and reply.
 //!
 //! Invariants:
-//! - each part of a list has at most one request in flight, so requests do not pile up on a slow cluster;
+//! - each feed has at most one request in flight, so requests do not pile up on a slow cluster;
 //! - the cursor stays on its row. If new rows would push that row off the page, we keep the page starting where it did.
 
 use std::sync::Arc;
@@ -34,7 +34,6 @@ const SEARCH_PAUSE_FACTOR: u64 = 3;
 /// Counting is polled rarely, because the leaders must scan all jobs.
 const COUNT_EVERY_MS: u64 = 10_000;
 
-/// Returns the requests that are due.
 pub(crate) fn request(model: &mut Model) -> Vec<Effect> {
     if model.view == View::Log && model.browse.log.node != Some(Slot(model.cursor)) {
         model.browse.log = LogText { node: Some(Slot(model.cursor)), ..LogText::default() };
@@ -54,8 +53,10 @@ pub(crate) fn request(model: &mut Model) -> Vec<Effect> {
             _ => feeds.extend([(list, FeedKind::Rows), (list, FeedKind::Count)]),
         }
     }
-    let mut effects =
-        Vec::from_iter(feeds.into_iter().filter_map(|(list, kind)| request_if_due(model, list, kind, POLL_EVERY_MS)));
+    let mut effects = Vec::new();
+    for (list, kind) in feeds {
+        effects.extend(request_if_due(model, list, kind, POLL_EVERY_MS));
+    }
     if let Some(list) = model.list() {
         if model.listing(list).marking.is_some() {
             effects.extend(request_if_due(model, list, FeedKind::Marks, 0));
@@ -85,17 +86,18 @@ pub(crate) fn request_names(model: &mut Model) -> Vec<Effect> {
     if model.view == View::Problems && model.is_live() && !is_typing {
         return Vec::from_iter(request_if_due(model, &lists::queues::LIST, FeedKind::Rows, COUNT_EVERY_MS));
     }
-    let lists = [&lists::queues::LIST, &lists::workers::LIST, &lists::schedules::LIST];
-    lists
-        .into_iter()
-        .filter(|_| is_typing)
-        .filter_map(|list| request_if_due(model, list, FeedKind::Rows, COUNT_EVERY_MS))
-        .collect()
+    let mut effects = Vec::new();
+    if is_typing {
+        for list in [&lists::queues::LIST, &lists::workers::LIST, &lists::schedules::LIST] {
+            effects.extend(request_if_due(model, list, FeedKind::Rows, COUNT_EVERY_MS));
+        }
+    }
+    effects
 }
 
-/// Requests a part of a list, unless a request is in flight or the same query was sent recently.
+/// Requests one kind of data for a list, unless a request is in flight or the same query was sent recently.
 fn request_if_due(model: &mut Model, list: &'static List, kind: FeedKind, every_ms: u64) -> Option<Effect> {
-    // Choose the polling interval. Return if the list has no way to read this part.
+    // Choose the polling interval. Return if the list has no way to read this kind of data.
     let every_ms = match kind {
         FeedKind::Rows if list.is_expensive => Some(COUNT_EVERY_MS),
         FeedKind::Rows | FeedKind::Marks => list.read.map(|_| every_ms),
@@ -103,10 +105,14 @@ fn request_if_due(model: &mut Model, list: &'static List, kind: FeedKind, every_
         FeedKind::Details => list.read_details.map(|_| every_ms),
     }?;
     model.check_role("", list.roles).ok()?;
-    let (query, now_ms) = (model.query(list, kind), model.now.run_ms);
+    let query = model.query(list, kind);
+    let now_ms = model.now.run_ms;
     let feed = model.listing_mut(list).feeds.entry(kind).or_default();
     // A query with a filter is a search. Its duration is the time from the request to the answer.
-    let answered_ms = feed.answer.as_ref().filter(|_| !query.filter.is_empty()).map_or(0, |(.., at_ms)| *at_ms);
+    let answered_ms = match &feed.answer {
+        Some((.., at_ms)) if !query.filter.is_empty() => *at_ms,
+        _ => 0,
+    };
     let is_recent = feed.last_request.as_ref().is_some_and(|(sent, at_ms)| {
         let pause_ms = every_ms.max(SEARCH_PAUSE_FACTOR * answered_ms.saturating_sub(*at_ms));
         *sent == query && now_ms.saturating_sub(*at_ms) < pause_ms
@@ -118,7 +124,9 @@ fn request_if_due(model: &mut Model, list: &'static List, kind: FeedKind, every_
         return None;
     }
     // An error from a different query no longer applies.
-    feed.error.take_if(|_| feed.last_request.as_ref().is_some_and(|(sent, _)| *sent != query));
+    if feed.last_request.is_some() && !is_same_query {
+        feed.error = None;
+    }
     if partial_reply.is_none() {
         feed.last_request = Some((query.clone(), now_ms));
     }
@@ -132,9 +140,14 @@ fn request_if_due(model: &mut Model, list: &'static List, kind: FeedKind, every_
 
 /// Requests the selected node's log, if the log view is following new lines and a refresh is due.
 fn request_log(model: &mut Model) -> Option<Effect> {
-    let (slot, log, now_ms) = (Slot(model.cursor), &mut model.browse.log, model.now.run_ms);
+    let slot = Slot(model.cursor);
+    let log = &mut model.browse.log;
+    let now_ms = model.now.run_ms;
     let is_due = log.asked_run_ms.is_none_or(|at_ms| now_ms.saturating_sub(at_ms) >= POLL_EVERY_MS);
-    let node = model.live.node(slot).filter(|_| model.view == View::Log && log.selected_line.is_none() && is_due)?;
+    if model.view != View::Log || log.selected_line.is_some() || !is_due {
+        return None;
+    }
+    let node = model.live.node(slot)?;
     log.asked_run_ms = Some(now_ms);
     Some(Effect::ReadLog { slot, id: node.id?, api: node.api.clone() })
 }
@@ -154,7 +167,8 @@ pub(crate) fn handle_reply(
     answer: Result<Arc<Table>, String>,
 ) {
     let Some(list) = lists::named(name) else { return };
-    let (is_wanted, now_ms) = (query == model.query(list, kind), model.now.run_ms);
+    let is_wanted = query == model.query(list, kind);
+    let now_ms = model.now.run_ms;
     if kind == FeedKind::Marks {
         model.listing_mut(list).feeds.remove(&kind);
         if is_wanted {
@@ -164,17 +178,21 @@ pub(crate) fn handle_reply(
     }
     // A payload only enters the history, and thus a recording, if the operator opens its page.
     let is_recorded = is_wanted && (kind != FeedKind::Details || model.view == View::Page);
-    let pinned_start = answer
-        .as_ref()
-        .ok()
-        .filter(|_| is_wanted && kind == FeedKind::Rows)
-        .and_then(|table| page_start_to_pin(model, list, table));
+    let pinned_start = match &answer {
+        Ok(table) if is_wanted && kind == FeedKind::Rows => page_start_to_pin(model, list, table),
+        _ => None,
+    };
     // Add the reply to the history, unless it repeats what the history already has.
-    match answer.as_ref().ok().and_then(|table| table.fact.clone()).filter(|_| is_recorded && pinned_start.is_none()) {
-        Some(Fact::Jobs(page)) if model.live.jobs.as_ref() == Some(&page) => {}
-        Some(Fact::Job(job)) if model.live.job.as_ref() == Some(&job) => {}
-        Some(fact) => model.add_fact(fact),
-        None => {}
+    if is_recorded
+        && pinned_start.is_none()
+        && let Ok(table) = &answer
+    {
+        match table.fact.clone() {
+            Some(Fact::Jobs(page)) if model.live.jobs.as_ref() == Some(&page) => {}
+            Some(Fact::Job(job)) if model.live.job.as_ref() == Some(&job) => {}
+            Some(fact) => model.add_fact(fact),
+            None => {}
+        }
     }
     let listing = model.listing_mut(list);
     let feed = listing.feeds.entry(kind).or_default();
@@ -196,12 +214,16 @@ pub(crate) fn handle_reply(
 /// Detects that new rows have pushed the cursor's row off the end of the first page. If so, returns the id of the first
 /// row now on screen, so that the caller can pin the page there.
 fn page_start_to_pin(model: &Model, list: &List, new: &Table) -> Option<String> {
-    let (listing, (old, _)) = (model.listing(list), model.answer(list, FeedKind::Rows)?);
-    let cursor = listing.cursor.as_ref().filter(|_| new.next.is_some() && listing.pages.is_empty())?;
+    let listing = model.listing(list);
+    let (old, _) = model.answer(list, FeedKind::Rows)?;
+    if new.next.is_none() || !listing.pages.is_empty() {
+        return None;
+    }
+    let cursor = listing.cursor.as_ref()?;
     let from_cursor = &old.rows[old.rows.iter().position(|row| row.id == *cursor)?..];
     let has_grown = new.rows.first().is_some_and(|first| old.rows.iter().all(|row| row.id != first.id));
-    (has_grown && from_cursor.iter().all(|row| new.rows.iter().all(|kept| kept.id != row.id)))
-        .then(|| old.rows[0].id.clone())
+    let is_pushed_off = from_cursor.iter().all(|row| new.rows.iter().all(|kept| kept.id != row.id));
+    if has_grown && is_pushed_off { Some(old.rows[0].id.clone()) } else { None }
 }
 
 /// Returns the group to pass as an option to the list's commands, if the list depends on the selected group.

@@ -16,14 +16,12 @@ pub(crate) fn step(model: &mut Model, by: isize) -> Result<(), String> {
     select(model, groups[index.saturating_add_signed(by).min(groups.len() - 1)].id)
 }
 
-/// Selects a group by its name or number.
 pub(crate) fn select_named(model: &mut Model, word: &str) -> Result<(), String> {
     let last = model.live.listed_groups().last().ok_or_else(|| no_group_reason(model))?.id;
     let id = word.strip_prefix('g').unwrap_or(word).parse().ok().filter(|id| (1..=last.0).contains(id));
     select(model, GroupId(id.ok_or_else(|| format!("no group {word:?}: the cluster has g1 to {last}"))?))
 }
 
-/// Explains why there is no group to select.
 fn no_group_reason(model: &Model) -> &'static str {
     if model.live.live() == 0 { "no node is reachable" } else { ONE_GROUP }
 }
@@ -36,7 +34,9 @@ pub(crate) fn select(model: &mut Model, group: GroupId) -> Result<(), String> {
     }
     if group != model.live.group() {
         model.add_fact(Fact::Group(group));
-        (model.logs_pane_end, model.events_pane_end, model.browse.message) = (None, None, None);
+        model.logs_pane_end = None;
+        model.events_pane_end = None;
+        model.browse.message = None;
         // The same id means something else in another group, so reset the cursors and marks.
         for list in lists::ALL.iter().filter(|list| list.scope != Scope::Cluster) {
             rows::rewind(model, list);

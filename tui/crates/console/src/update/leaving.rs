@@ -68,7 +68,7 @@ pub(crate) fn report(model: &Model) -> Vec<String> {
         Vec::from_iter(model.outputs.iter().filter(|output| awaited.contains(&output.command_id)).map(line));
     if unfinished(model).next().is_some() {
         lines.push(
-            "a part may have taken effect: check with `raftdeck status`, and repeat the command for the rest"
+            "partial effects are possible: check with `raftdeck status`, and repeat the command for the rest"
                 .to_owned(),
         );
     }

@@ -16,7 +16,6 @@ use crate::model::{
     view::View,
 };
 
-/// Handles a report from the runner.
 pub(crate) fn handle_report(model: &mut Model, report: RunnerReport) {
     let now_ms = model.now.run_ms;
     let is_replay = matches!(report, RunnerReport::Part(Part::Replay));
@@ -91,15 +90,19 @@ pub(crate) fn turn_page_if_due(model: &mut Model) {
 /// Shows a page, switching to the moment and the view that it describes.
 pub(crate) fn show_page(model: &mut Model, index: usize) {
     let Some(lesson) = model.lesson.as_mut() else { return };
-    (lesson.page_index, lesson.wants_next_page, lesson.replay_until_ms, lesson.is_exploring) =
-        (Some(index), false, None, false);
+    lesson.page_index = Some(index);
+    lesson.wants_next_page = false;
+    lesson.replay_until_ms = None;
+    lesson.is_exploring = false;
     let Some(page) = lesson.pages.get_mut(index) else { return };
     match &mut page.text {
         Text::Ask(..) => lesson.guess = None,
         Text::Answer(_, _, guessed) => *guessed = guessed.or(lesson.guess),
         Text::Say(_) | Text::Try(_) => {}
     }
-    let (at_ms, replays, layout) = (page.at_ms, page.replays, page.layout.clone());
+    let at_ms = page.at_ms;
+    let replays = page.replays;
+    let layout = page.layout.clone();
     if let Some((view, pane, nodes)) = layout {
         model.view = view;
         model.is_layout_switched = false;
@@ -162,12 +165,15 @@ pub(crate) fn advance(model: &mut Model) -> Vec<Effect> {
     if next < lesson.pages.len() {
         let at_ms = lesson.pages[next].at_ms;
         // A second press skips the wait and shows the page immediately.
-        if std::mem::replace(&mut lesson.wants_next_page, true) {
+        let is_second_press = lesson.wants_next_page;
+        lesson.wants_next_page = true;
+        if is_second_press {
             show_page(model, next);
             return Vec::new();
         }
         turn_page_if_due(model);
-        if let Some(at_ms) = at_ms.filter(|_| model.lesson.as_ref().is_some_and(|lesson| lesson.wants_next_page)) {
+        let is_still_waiting = model.lesson.as_ref().is_some_and(|lesson| lesson.wants_next_page);
+        if is_still_waiting && let Some(at_ms) = at_ms {
             playback::play_to(model, at_ms);
         }
         return Vec::new();
@@ -197,12 +203,15 @@ pub(crate) fn advance(model: &mut Model) -> Vec<Effect> {
     send_request(model, request)
 }
 
-/// Sends an order to the runner, and shows the present until there is a page to read.
+/// Sends a request to the runner, and shows the present until there is a page to read.
 fn send_request(model: &mut Model, request: RunnerRequest) -> Vec<Effect> {
     let Some(lesson) = model.lesson.as_mut() else { return Vec::new() };
-    (lesson.phase, lesson.wants_next_page, lesson.is_exploring) = (Phase::Busy, true, false);
+    lesson.phase = Phase::Busy;
+    lesson.wants_next_page = true;
+    lesson.is_exploring = false;
     if let RunnerRequest::Begin(step) | RunnerRequest::Restart(step) = request {
-        (lesson.step, lesson.has_run_commands) = (step, false);
+        lesson.step = step;
+        lesson.has_run_commands = false;
         lesson.is_altered = false;
         // Drop the pages of any earlier attempt at this step.
         lesson.pages.retain(|page| page.step != step);

@@ -40,8 +40,8 @@ use crate::model::{
 /// Applies one message to the model, and returns the effects for the event loop to run.
 pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     // Note the state before the message, so that we can tell afterwards what the message changed.
-    let (is_from_cluster, is_tick) =
-        (matches!(msg.body, Body::Node(..) | Body::Stretch(_)), matches!(msg.body, Body::Tick));
+    let is_from_cluster = matches!(msg.body, Body::Node(..) | Body::Stretch(_));
+    let is_tick = matches!(msg.body, Body::Tick);
     let streaming = commands::streaming_command(model);
     let lookup = commands::pending_lookup(model);
     let is_lookup_reply = matches!(msg.body, Body::Bound(..));
@@ -100,7 +100,8 @@ fn dispatch(model: &mut Model, msg: Msg) -> Vec<Effect> {
     if !model.is_cursor_placed
         && let Some(leader) = model.shown().leader()
     {
-        (model.cursor, model.is_cursor_placed) = (leader.0, true);
+        model.cursor = leader.0;
+        model.is_cursor_placed = true;
     }
     lesson::turn_page_if_due(model);
     match msg.body {
@@ -128,7 +129,9 @@ fn dispatch(model: &mut Model, msg: Msg) -> Vec<Effect> {
         Body::Notice(Ok(text)) => model.notify(Tone::Good, text),
         Body::Notice(Err(why)) => model.notify(Tone::Bad, why),
         Body::Output(command_id, bytes) => {
-            commands::output_mut(model, command_id).into_iter().for_each(|output| output.add(&bytes))
+            if let Some(output) = commands::output_mut(model, command_id) {
+                output.add(&bytes);
+            }
         }
         Body::Progress(command_id, text) => {
             if let Some(output) = commands::output_mut(model, command_id) {
@@ -170,7 +173,9 @@ fn handle_node_msg(model: &mut Model, slot: Slot, mut node_msg: NodeMsg) -> Vec<
     };
     model.add_fact(Fact::Node(slot, node_msg));
     // The status also says which user and roles the node has authenticated us as.
-    if let Some(caller) = caller.filter(|_| model.live.nodes[slot.0].live()) {
+    if let Some(caller) = caller
+        && model.live.nodes[slot.0].live()
+    {
         let roles: Option<Vec<_>> = caller.all_roles().iter().map(|role| role.parse().ok()).collect();
         model.user = roles.map(|roles| (clean(&caller.user), roles));
     }

@@ -11,7 +11,9 @@ pub(crate) fn click(model: &mut Model, column: u16, row: u16) -> Vec<Effect> {
     let hits = Vec::from_iter(hits.map(|(_, hit)| hit.clone()));
     // A click that moves the focus to another pane does not also open a node or a group.
     let was_focused = hits.iter().all(|hit| !matches!(hit, Hit::Pane(pane) if *pane != model.focus));
-    if let Some(Hit::Pane(pane)) = hits.first().filter(|_| model.dialog.is_none()) {
+    if let Some(Hit::Pane(pane)) = hits.first()
+        && model.dialog.is_none()
+    {
         model.focus = *pane;
     }
     match hits.last().cloned() {

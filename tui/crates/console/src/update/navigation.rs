@@ -89,7 +89,10 @@ pub(crate) fn move_vertically(model: &mut Model, by: isize) {
         View::Election => model.shown().elections().len(),
         View::Placement => model.browse.placement.text.lines().count(),
         View::Jobs | View::Queues | View::Faults | View::Flow | View::Keys | View::Admin | View::Problems => {
-            return model.list().into_iter().for_each(|list| rows::step(model, list, by));
+            if let Some(list) = model.list() {
+                rows::step(model, list, by);
+            }
+            return;
         }
     };
     let last = count.saturating_sub(1);
@@ -152,7 +155,8 @@ pub(crate) fn move_sideways(model: &mut Model, direction: Direction) {
 
 /// Scrolls the logs pane by `by` entries. On reaching the end of the log, the pane follows new entries again.
 fn scroll_logs(model: &mut Model, by: isize) {
-    let (first, last) = (model.shown().first_index().0, model.shown().last_index().0);
+    let first = model.shown().first_index().0;
+    let last = model.shown().last_index().0;
     let from = model.logs_pane_end.map_or(last, |selected| selected.0);
     let to = from.saturating_add_signed(by as i64).max(first.min(last));
     model.logs_pane_end = (to < last).then_some(Index(to));
@@ -185,7 +189,8 @@ pub(crate) fn open(model: &mut Model) -> Result<Vec<Effect>, String> {
         }
         (View::Cluster, _) if model.focus == Pane::Logs => {
             // Open the list of log entries, starting at the entry that the pane is scrolled to.
-            let (list, selected) = (&lists::entries::LIST, model.logs_pane_end);
+            let list = &lists::entries::LIST;
+            let selected = model.logs_pane_end;
             rows::rewind(model, list);
             model.listing_mut(list).pages.extend(selected.map(|index| index.0.to_string()));
             rows::show(model, list);
@@ -197,7 +202,6 @@ pub(crate) fn open(model: &mut Model) -> Result<Vec<Effect>, String> {
     Ok(Vec::new())
 }
 
-/// Moves to the cause of the message under the cursor.
 fn go_to_cause(model: &mut Model) -> Result<(), String> {
     let rows = messages::rows(model);
     let chosen = match model.browse.message {
@@ -267,7 +271,6 @@ pub(crate) fn back(model: &mut Model) {
     }
 }
 
-/// Stores the lines read from a node's log, or the error.
 pub(crate) fn store_log(model: &mut Model, slot: Slot, read: Result<Vec<String>, String>) {
     let log = &mut model.browse.log;
     if log.node == Some(slot) && log.selected_line.is_none() {
@@ -278,7 +281,6 @@ pub(crate) fn store_log(model: &mut Model, slot: Slot, read: Result<Vec<String>,
     }
 }
 
-/// Adds the item to the set, or removes it if it is already there.
 pub(crate) fn toggle<T: Ord>(set: &mut BTreeSet<T>, item: T) {
     if !set.remove(&item) {
         set.insert(item);

@@ -16,6 +16,7 @@ use crate::model::{Dialog, Model, Palette, bindings::When, keymap::BoundKeys, ms
 const VERBS_FIRST: [&str; 3] = ["up", "down", "suspend"];
 
 const HISTORY_MAX: usize = 200;
+const PAGE_ROWS: usize = 10;
 
 /// Extra search words for actions whose name and help text lack them.
 const SYNONYMS: [(&str, &str); 22] = [
@@ -79,7 +80,8 @@ pub(crate) struct Entry<'a> {
 
 /// Returns the allowed entries that match the typed text, best first.
 pub(crate) fn entries<'a>(model: &'a Model, palette: &Palette) -> Vec<Entry<'a>> {
-    let (typed, context) = (palette.field.text(), model.key_context());
+    let typed = palette.field.text();
+    let context = model.key_context();
     let mut rows = Vec::from_iter(model.keys.rows.iter().filter(|row| model.allows(row.binding.action)));
     rows.retain(|row| palette.help || !VERBS_FIRST.contains(&row.binding.name));
     // Put the bindings that are active here first, and among them the specific ones before the global ones.
@@ -116,13 +118,12 @@ pub(crate) fn highlighted(palette: &Palette, entries: &[Entry<'_>]) -> Option<us
     if palette.is_selected {
         return Some(palette.selected).filter(|index| *index < entries.len());
     }
-    let prefix_match = || {
-        entries
-            .first()
-            .filter(|best| best.row.is_some() && !typed.is_empty() && best.name.starts_with(&typed))
-            .map(|_| 0)
-    };
-    entries.iter().position(|entry| entry.name == typed).or_else(prefix_match)
+    if let Some(index) = entries.iter().position(|entry| entry.name == typed) {
+        return Some(index);
+    }
+    let best = entries.first()?;
+    let is_prefix_of_action = best.row.is_some() && !typed.is_empty() && best.name.starts_with(&typed);
+    is_prefix_of_action.then_some(0)
 }
 
 /// Handles Enter: runs the chosen action, or else runs the text as a command line.
@@ -130,15 +131,13 @@ fn enter(model: &mut Model, palette: &Palette) -> Result<Vec<Effect>, String> {
     let line = palette.field.text().trim().to_owned();
     let name = if line == "exit" { "quit".into() } else { line.to_lowercase() };
     let entries = entries(model, palette);
-    let chosen = highlighted(palette, &entries)
-        .map(|index| &entries[index])
-        .filter(|_| palette.is_selected || !line.contains(' '));
+    let is_command_line = !palette.is_selected && line.contains(' ');
+    let chosen = if is_command_line { None } else { highlighted(palette, &entries).map(|index| &entries[index]) };
     // A disallowed action has no entry. Look it up by name anyway, so that the operator learns why it is refused.
-    let named = model
-        .keys
-        .named(&name)
-        .filter(|_| !VERBS_FIRST.contains(&&*name) && chosen.is_none_or(|entry| entry.name != name));
-    let binding = named.filter(|_| !palette.is_selected).or(chosen.and_then(|entry| entry.row)).map(|row| row.binding);
+    let is_listed = chosen.is_some_and(|entry| entry.name == name);
+    let needs_lookup = !is_listed && !palette.is_selected && !VERBS_FIRST.contains(&&*name);
+    let named = if needs_lookup { model.keys.named(&name) } else { None };
+    let binding = named.or(chosen.and_then(|entry| entry.row)).map(|row| row.binding);
     // A selected command may need arguments, so put its name in the field rather than running it.
     if let Some(verb) = chosen.filter(|entry| entry.row.is_none() && palette.is_selected) {
         model.dialog =
@@ -166,7 +165,8 @@ pub(crate) fn key(model: &mut Model, mut palette: Palette, key: &KeyEvent) -> Ve
     }
     let line = palette.field.text();
     let entries = if line.contains(' ') && !palette.help { Vec::new() } else { entries(model, &palette) };
-    let (highlighted, last) = (highlighted(&palette, &entries), entries.len().saturating_sub(1));
+    let highlighted = highlighted(&palette, &entries);
+    let last = entries.len().saturating_sub(1);
     let with_text = |text: &str| Palette { field: Field::new(text), help: palette.help, ..Palette::default() };
     let recall = |index: usize| {
         model
@@ -185,8 +185,8 @@ pub(crate) fn key(model: &mut Model, mut palette: Palette, key: &KeyEvent) -> Ve
         }
         (KeyCode::Up, None) => highlighted.map_or(palette.clone(), |index| select(index.saturating_sub(1))),
         (KeyCode::Down, None) => select(highlighted.map_or(0, |index| index + 1)),
-        (KeyCode::PageUp, _) => select(palette.selected.saturating_sub(10)),
-        (KeyCode::PageDown, _) => select(palette.selected + 10),
+        (KeyCode::PageUp, _) => select(palette.selected.saturating_sub(PAGE_ROWS)),
+        (KeyCode::PageDown, _) => select(palette.selected + PAGE_ROWS),
         (KeyCode::Tab, _) if line.contains(' ') => {
             with_text(&command_line::hints(model, &line).complete(&line).unwrap_or(line))
         }

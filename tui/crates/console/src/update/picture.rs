@@ -39,12 +39,13 @@ pub(super) fn map_clicker_key(model: &Model, action: Action) -> Action {
     }
 }
 
-/// Switches the cluster view between the overview and the picture.
 pub(crate) fn switch_layout(model: &mut Model) {
     let was_picture_layout = model.is_picture_layout();
     model.is_replay_shown = false;
     // Ending a replay may already have switched the layout. Only flip the toggle if it has not.
-    model.is_layout_switched ^= model.is_picture_layout() == was_picture_layout;
+    if model.is_picture_layout() == was_picture_layout {
+        model.is_layout_switched = !model.is_layout_switched;
+    }
     show_picture(model);
 }
 

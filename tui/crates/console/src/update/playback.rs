@@ -20,7 +20,6 @@ pub(super) const STEP_MS: u64 = 100;
 /// How long `play_to` aims to take. This is about the length of an election in slow motion.
 const PLAY_TO_MS: u64 = 6_000;
 
-/// Returns the time at which the history ends.
 fn end_ms(model: &Model) -> u64 {
     match &model.source {
         Source::Simulation(run) => run.upto_ms,
@@ -47,7 +46,6 @@ pub(crate) fn advance(model: &mut Model) {
     }
 }
 
-/// Shows a recording from its beginning.
 pub(crate) fn open_recording(model: &mut Model, records: Vec<Record>) {
     (model.history, model.live) = History::of_records(records.into_iter());
     model.source = Source::Recording;
@@ -55,7 +53,6 @@ pub(crate) fn open_recording(model: &mut Model, records: Vec<Record>) {
     toggle_pause(model);
 }
 
-/// Shows the beginning of a simulation.
 pub(crate) fn open_simulation(model: &mut Model, simulation: Simulation, first: Stretch) {
     model.skin.zone = Zone::Utc; // A simulation's time of day is the time since its start.
     model.live = World::default();
@@ -65,7 +62,6 @@ pub(crate) fn open_simulation(model: &mut Model, simulation: Simulation, first: 
     seek(model, 0);
 }
 
-/// Returns true if we need more output from the simulator.
 pub(crate) fn needs_simulation(model: &Model) -> bool {
     let Source::Simulation(run) = &model.source else { return false };
     let is_near = model.playback.as_ref().is_some_and(|playback| playback.is_near(run.upto_ms));
@@ -84,7 +80,8 @@ pub(crate) fn add_simulator_output(model: &mut Model, stretch: Stretch) {
         true => (Tone::Good, ending.message),
         false => (Tone::Bad, format!("BROKEN: {}", ending.message)),
     });
-    let (upto_ms, ending) = (run.upto_ms, run.ending.clone());
+    let upto_ms = run.upto_ms;
+    let ending = run.ending.clone();
     let Some(goal) = run.goal else { return };
     // Search the new records for the goal's event, and note where the next search should begin.
     let found = match goal {
@@ -232,7 +229,6 @@ pub(crate) fn has_stop_before(model: &Model, stop: Stop, until_ms: u64) -> bool 
     next.and_then(|position| model.history.place(position)).is_some_and(|(time, _)| time.run_ms <= until_ms)
 }
 
-/// Makes playback slower or faster.
 pub(crate) fn change_speed(model: &mut Model, direction: Direction) {
     match &mut model.playback {
         Some(playback) => playback.change_speed(if direction == Direction::Back { -1 } else { 1 }),

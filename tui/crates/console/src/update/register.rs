@@ -27,7 +27,8 @@ pub(super) fn write(model: &mut Model) -> Result<Vec<Effect>, String> {
         Some(leader) if leader.id != node.id => (format!("{} (which {} follows)", leader.name, node.name), &leader.api),
         _ => (node.name.clone(), &node.api),
     };
-    let (api, knows_leader) = (api.clone(), leader.is_some());
+    let api = api.clone();
+    let knows_leader = leader.is_some();
     // Remember where the leader's log ends, so that the picture can label the write's entry with its value.
     let leading = leader.and_then(Node::live_status).filter(|status| status.role() == Role::Leader);
     let after = leading.map(|status| EntryId { term: Term(status.term), index: Index(status.last) });

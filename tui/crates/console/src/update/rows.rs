@@ -49,10 +49,14 @@ pub(crate) fn select(model: &mut Model, list: &List, index: usize) {
     let index = index.min(listed.len().saturating_sub(1));
     let listing = model.listing_mut(list);
     if let Some(row) = listed.get(index) {
-        (listing.cursor, listing.cursor_index) = (Some(row.id.clone()), index);
+        listing.cursor = Some(row.id.clone());
+        listing.cursor_index = index;
         // In the list of nodes, also move the node cursor that the other views use.
-        let node = row.given("node").filter(|_| list.open == Some(ListAction::Node));
-        model.cursor = node.and_then(|name| model.live.called(name)).map_or(model.cursor, |slot| slot.0);
+        if list.open == Some(ListAction::Node)
+            && let Some(slot) = row.given("node").and_then(|name| model.live.called(name))
+        {
+            model.cursor = slot.0;
+        }
     }
 }
 
@@ -74,7 +78,8 @@ pub(crate) fn update_cursors(model: &mut Model) {
 /// Moves the cursor by `by` rows. At the end of a page it moves on to the next page, and after the last page to the
 /// next list on screen. The same applies backwards.
 pub(crate) fn step(model: &mut Model, list: &'static List, by: isize) {
-    let (listed, shown) = (model.listed(list), model.lists_shown());
+    let listed = model.listed(list);
+    let shown = model.lists_shown();
     let is_at_end = if by < 0 { listed.cursor == 0 } else { listed.cursor + 1 >= listed.len() };
     let is_loaded = model.answer(list, FeedKind::Rows).is_some();
     let index = shown.iter().position(|other| *other == list).unwrap_or_default();
@@ -90,12 +95,17 @@ pub(crate) fn step(model: &mut Model, list: &'static List, by: isize) {
         // The requested page has not arrived, so the rows on screen still belong to the previous page.
         _ if !is_loaded && by > 0 && listing.cursor.as_deref() == Some("") => {}
         (Some(next), _) if is_beyond && by > 0 => {
-            listing.pages.extend(is_loaded.then(|| next.clone()));
+            if is_loaded {
+                listing.pages.push(next.clone());
+            }
             // No row has an empty id, so the cursor falls back to position 0 when the new page arrives.
-            (listing.cursor, listing.cursor_index) = (Some(String::new()), 0);
+            listing.cursor = Some(String::new());
+            listing.cursor_index = 0;
         }
         _ if is_beyond && by < 0 && !listing.pages.is_empty() => {
-            listing.pages.pop_if(|_| is_loaded);
+            if is_loaded {
+                listing.pages.pop();
+            }
             listing.cursor_index = usize::MAX;
         }
         (_, Some(neighbour)) if is_beyond => {
@@ -109,14 +119,17 @@ pub(crate) fn step(model: &mut Model, list: &'static List, by: isize) {
 /// Moves to the first row of the first page. Returns true if the list was on another page.
 pub(crate) fn rewind(model: &mut Model, list: &List) -> bool {
     let listing = model.listing_mut(list);
-    (listing.cursor, listing.anchor, listing.is_all_marked) = (None, None, false);
+    listing.cursor = None;
+    listing.anchor = None;
+    listing.is_all_marked = false;
     !std::mem::take(&mut listing.pages).is_empty()
 }
 
 /// Sorts by a column. `None` restores the source's order.
 pub(crate) fn sort(model: &mut Model, list: &List, column: Option<usize>) {
     let listing = model.listing_mut(list);
-    (listing.sort, listing.is_reversed) = (column.filter(|column| *column < list.columns.len()), false);
+    listing.sort = column.filter(|column| *column < list.columns.len());
+    listing.is_reversed = false;
     listing.anchor = None;
 }
 
@@ -133,13 +146,14 @@ pub(crate) fn open_page(model: &mut Model, list: &'static List, id: String) {
 
 /// Opens the details page of the row under the cursor, and keeps the cursor on that row.
 pub(crate) fn open_details(model: &mut Model, list: &'static List) {
-    if let Some(row) = model.row().filter(|_| model.view != View::Page) {
+    if let Some(row) = model.row()
+        && model.view != View::Page
+    {
         select(model, list, model.listed(list).cursor);
         open_page(model, list, row.id);
     }
 }
 
-/// Runs one of the actions that the list declares.
 pub(crate) fn run_action(model: &mut Model, list: &'static List, action: ListAction) -> Result<Vec<Effect>, String> {
     let row = model.row();
     let no_row = || format!("no row of {} under the cursor", list.name);
@@ -158,8 +172,10 @@ pub(crate) fn run_action(model: &mut Model, list: &'static List, action: ListAct
                 return Err(format!("this cannot be edited here: {why}"));
             }
             let group = feeds::group(model, list).map(|group| group.0.to_string());
-            let given = |name: &str| {
-                row.and_then(|row| row.given(name)).map(str::to_owned).or(group.clone().filter(|_| name == "group"))
+            let given = |name: &str| match row.and_then(|row| row.given(name)) {
+                Some(value) => Some(value.to_owned()),
+                None if name == "group" => group.clone(),
+                None => None,
             };
             commands::open_form(model, spec, given)?;
         }
@@ -177,8 +193,8 @@ pub(crate) fn run_action(model: &mut Model, list: &'static List, action: ListAct
             navigation::open_view(model, View::Log);
         }
         ListAction::Moment => {
-            let (at_ms, (start, end)) =
-                argument("at_ms")?.parse::<u64>().ok().zip(model.history.span()).ok_or_else(no_row)?;
+            let at_ms: u64 = argument("at_ms")?.parse().map_err(|_| no_row())?;
+            let (start, end) = model.history.span().ok_or_else(no_row)?;
             if at_ms < start.unix_ms {
                 return Err("this incident is older than the console's replay; Events (1) has its history".into());
             }
@@ -211,7 +227,6 @@ fn toggle_jobs(model: &mut Model, from: &List, jobs: Query) {
     jump(model, Destination::filtered(&lists::jobs::LIST, filter));
 }
 
-/// Returns the problem that a row stands for.
 fn finding(world: &World, row: &Row) -> Result<Finding, String> {
     let problems = world.problems();
     let found = problems.iter().find(|finding| lists::problems::row_id(finding) == row.id);

@@ -58,7 +58,6 @@ fn has_marks(model: &Model, list: &List) -> bool {
     listing.is_all_marked || listing.marking.is_some() || !listing.marks.is_empty()
 }
 
-/// Marks the row under the cursor, or removes its mark.
 pub(crate) fn toggle_mark(model: &mut Model, list: &List) -> Result<(), String> {
     let Some(row) = model.row() else { return Ok(()) };
     let listing = model.listing_mut(list);

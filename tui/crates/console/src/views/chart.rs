@@ -34,10 +34,8 @@ use super::{
 };
 use crate::{model::Model, style::text::fit};
 
-/// The width of the timestamp column.
 const TIMESTAMP_CELLS: usize = 13;
 
-/// The minimum width of a lane.
 const LANE_MIN: usize = 8;
 
 pub(super) struct Chart<'a> {
@@ -58,7 +56,8 @@ impl<'a> Chart<'a> {
         has_clients: bool,
         width: usize,
     ) -> Self {
-        let (clients, lanes_width) = (usize::from(has_clients), width.saturating_sub(TIMESTAMP_CELLS + 2));
+        let clients = usize::from(has_clients);
+        let lanes_width = width.saturating_sub(TIMESTAMP_CELLS + 2);
         let world = model.shown();
         let ends = |row: &TraceStep<'_>| match row {
             TraceStep::Heard(o) | TraceStep::Acks(o) => [Some(NodeId(o.node)), world.trace().sender(o)],
@@ -93,17 +92,14 @@ impl<'a> Chart<'a> {
         self.clients + self.nodes.len()
     }
 
-    /// Returns the screen column of a lane's vertical line.
     fn lane_column(&self, lane: usize) -> usize {
         TIMESTAMP_CELLS + lane * self.lane_width + self.lane_width / 2
     }
 
-    /// Returns the lane of the first node that matches.
     fn find_lane(&self, matches: impl Fn(&Node) -> bool) -> Option<usize> {
         self.nodes.iter().position(|node| matches(node)).map(|index| self.clients + index)
     }
 
-    /// Returns a node's lane, if it has one.
     fn lane_of(&self, id: NodeId) -> Option<usize> {
         self.find_lane(|node| node.id == Some(id))
     }
@@ -235,26 +231,19 @@ impl<'a> Chart<'a> {
             }
             return;
         };
-        let (left, shaft_width) = (from.min(to) + 1, from.abs_diff(to) - 1);
+        let left = from.min(to) + 1;
+        let shaft_width = from.abs_diff(to) - 1;
         canvas.text_at(left, 0, Tone::Dim, &glyphs.shaft.repeat(shaft_width));
         canvas.text_at(from, 0, Tone::Plain, glyphs.live);
         let head = if to > from { glyphs.right } else { glyphs.left };
         let is_lost = matches!(shown, TraceStep::Lost(_));
         canvas.text_at(to, 0, tone, if is_lost { glyphs.cut } else { head });
         // In a narrow lane, keep the end of `vote: yes` or `append 7`. For a lost message, keep the beginning.
-        let text = match [": ", "? ", "append "]
-            .iter()
-            .find_map(|at| text.split_once(at))
-            .filter(|_| width(&text) + 1 > shaft_width)
-        {
-            Some((what, answer)) => {
-                if is_lost {
-                    what
-                } else {
-                    answer
-                }
-            }
-            None => &text,
+        let is_too_long = width(&text) + 1 > shaft_width;
+        let text = match [": ", "? ", "append "].iter().find_map(|separator| text.split_once(separator)) {
+            Some((start, _)) if is_too_long && is_lost => start,
+            Some((_, end)) if is_too_long => end,
+            _ => &text,
         };
         let text = match width(text) {
             text_width if text_width + 2 <= shaft_width => format!(" {text} "),
@@ -272,7 +261,8 @@ impl<'a> Chart<'a> {
         // Draw the farthest nodes first, because their arrows cross the lanes of nearer nodes.
         from.sort_by_key(|from| std::cmp::Reverse(from.abs_diff(to)));
         for from in from {
-            let (left, shaft_width) = (from.min(to) + 1, from.abs_diff(to).saturating_sub(1));
+            let left = from.min(to) + 1;
+            let shaft_width = from.abs_diff(to).saturating_sub(1);
             canvas.text_at(left, 0, Tone::Dim, &glyphs.shaft.repeat(shaft_width));
             canvas.text_at(from, 0, Tone::Good, glyphs.live);
             if from < to {

@@ -29,7 +29,8 @@ const RESULT_CELLS: usize = 28;
 const CHART_MIN: usize = 4;
 
 pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
-    let (world, skin) = (model.shown(), &model.skin);
+    let world = model.shown();
+    let skin = &model.skin;
     let elections = world.elections();
     let index = model.browse.row(View::Election).min(elections.len().saturating_sub(1));
     let state = match elections.len() {
@@ -68,7 +69,8 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
 
 /// Returns two lines: the election's term, time and outcome, and a reminder of the voting rule.
 fn title(model: &Model, overview: &Overview, election: &Election, is_newest: bool) -> Vec<Line<'static>> {
-    let (world, skin) = (model.shown(), &model.skin);
+    let world = model.shown();
+    let skin = &model.skin;
     let needed = overview.network.voters.needed();
     let (what, rule) = match election.pre {
         true => ("Pre-votes for", " they bind no voter, but show whether an election could be won".to_owned()),
@@ -111,7 +113,8 @@ fn voters<'a>(model: &'a Model, election: &Election, width: usize) -> Vec<&'a No
 
 /// Returns the table of votes, with a row for each candidate and a column for each voter.
 fn table(model: &Model, overview: &Overview, election: &Election, width: usize) -> Vec<Line<'static>> {
-    let (world, skin) = (model.shown(), &model.skin);
+    let world = model.shown();
+    let skin = &model.skin;
     let voters = voters(model, election, width);
     let head = fit(" candidate", WIDTHS.0, false) + &votes::head(&voters, WIDTHS.1) + "   votes  its log ends at";
     let mut lines: Vec<Line<'_>> = vec![skin.span(Tone::Dim, head).into()];

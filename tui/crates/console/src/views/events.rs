@@ -30,7 +30,8 @@ const CHECKS_WIDTH: usize = 70;
 const HIGHLIGHT_MS: u64 = 15_000;
 
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
-    let (world, skin) = (model.shown(), &model.skin);
+    let world = model.shown();
+    let skin = &model.skin;
     // The overview shows only notable events, until the operator focuses, filters or scrolls this pane.
     let is_brief = !model.is_picture_layout()
         && model.focus != Pane::Events
@@ -78,8 +79,8 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     };
     // Pin the last election to the first row, however many events follow it.
     let won = world.events.rare().rfind(|o| o.new_role() == Some(Role::Leader)).map(|o| Stamp::of(o));
-    let mut pinned =
-        events.iter().rfind(|event| Some(event.stamp) == won).filter(|_| model.events_pane_end.is_none() && rows > 1);
+    let may_pin = model.events_pane_end.is_none() && rows > 1;
+    let mut pinned = if may_pin { events.iter().rfind(|event| Some(event.stamp) == won) } else { None };
     // Fill the rows from the newest event upwards. If a long event only partly fits, show its start.
     let mut lines: Vec<Line<'_>> = Vec::new();
     for event in events[..end].iter().rev() {
@@ -133,7 +134,9 @@ fn checks(model: &Model, width: usize) -> Vec<Line<'static>> {
         let mark = if compared > 0 { skin.span(Tone::Good, skin.glyphs.good) } else { skin.span(Tone::Dim, "-") };
         [mark, Span::raw(format!(" {text}  "))]
     };
-    let (terms, states, entries) = (checks.leaders.len() as u64, checks.states_agreed, checks.entries_agreed);
+    let terms = checks.leaders.len() as u64;
+    let states = checks.states_agreed;
+    let entries = checks.entries_agreed;
     let line = |label, checks: [[Span<'static>; 2]; 2]| {
         Line::from_iter(std::iter::once(skin.span(Tone::Dim, label)).chain(checks.into_iter().flatten()))
     };

@@ -53,8 +53,7 @@ fn lines(model: &Model, lesson: &LessonState, max_width: usize) -> Vec<Line<'sta
     lines
 }
 
-/// Returns the current page, wrapped to `max_width` cells. `is_exploring` means that the reader has left the guided steps to
-/// explore.
+/// Returns the current page, wrapped to `max_width` cells.
 fn page_lines(model: &Model, lesson: &LessonState, max_width: usize) -> Vec<Line<'static>> {
     let skin = &model.skin;
     let text = |label: &str, tone, text: &str| {

@@ -23,13 +23,13 @@ use crate::{
 /// The width of a column, including its separator.
 const COLUMN: usize = 7;
 
-/// Returns the width of the first column, which holds the cursor and the node's name.
 fn name_width(model: &Model) -> usize {
     model.shown().nodes.iter().map(|n| cells(&n.name)).max().unwrap_or(2).clamp(2, 12) + 3
 }
 
 pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
-    let (world, skin) = (model.shown(), &model.skin);
+    let world = model.shown();
+    let skin = &model.skin;
     let label = name_width(model);
     // Show only as many columns as fit completely.
     let all = world.nodes.len();
@@ -41,10 +41,13 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     };
     let mut canvas = canvas.frame(Pane::Links.title(), Tone::Dim, &state);
     canvas.text(0, Tone::Dim, &(" ".repeat(label) + &votes::head(&peers, COLUMN)));
-    let (width, height) = (canvas.width(), canvas.height());
+    let width = canvas.width();
+    let height = canvas.height();
     let rows = all.min(height.saturating_sub(1));
     let nodes = Vec::from_iter(visible_nodes(model, overview, rows, |_| true));
-    nodes.iter().enumerate().for_each(|(index, (slot, _))| canvas.hit(1 + index, 0..usize::MAX, Hit::Node(*slot)));
+    for (index, (slot, _)) in nodes.iter().enumerate() {
+        canvas.hit(1 + index, 0..usize::MAX, Hit::Node(*slot));
+    }
     canvas.below(1).lines(nodes.into_iter().map(|(slot, node)| {
         let is_selected = slot.0 == model.cursor && model.focus == Pane::Links;
         let name = format!(
@@ -68,13 +71,16 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     canvas.below(end).lines(legend);
     let votes = newest_votes(model, &peers, (label, COLUMN), width);
     // Skip the votes if there is only room for their title.
-    let room = Some(end.saturating_sub(rows + 3)).filter(|room| *room > 1).unwrap_or(0);
-    canvas.below(rows + 2).lines(votes.into_iter().take(room));
+    let vote_rows = end.saturating_sub(rows + 3);
+    if vote_rows > 1 {
+        canvas.below(rows + 2).lines(votes.into_iter().take(vote_rows));
+    }
 }
 
 /// Returns the matrix cell that says how well `node` receives messages from `peer`.
 fn link_cell(model: &Model, overview: &Overview, node: &Node, peer: &Node) -> (String, Tone) {
-    let (world, glyphs) = (model.shown(), &model.skin.glyphs);
+    let world = model.shown();
+    let glyphs = &model.skin.glyphs;
     let (Some(id), Some(other)) = (node.id, peer.id) else { return ("?".into(), Tone::Dim) };
     if id == other {
         return (glyphs.missing.into(), Tone::Dim);
@@ -114,7 +120,8 @@ fn link_cell(model: &Model, overview: &Overview, node: &Node, peer: &Node) -> (S
 /// Returns the latest election's votes, aligned with the matrix, and the reasons for refusals. Empty if we saw no
 /// election.
 fn newest_votes(model: &Model, voters: &[&Node], widths: (usize, usize), width: usize) -> Vec<Line<'static>> {
-    let (world, skin) = (model.shown(), &model.skin);
+    let world = model.shown();
+    let skin = &model.skin;
     let elections = world.elections();
     let Some(election) = elections.first() else { return Vec::new() };
     let title = format!(" {} {}", if election.pre { "Pre-votes" } else { "Votes" }, election.term);

@@ -1,6 +1,6 @@
 //! Draws a view's lists (jobs, queues and so on), either stacked vertically or one at a time.
 //!
-//! A list fetches its rows, its total count and a row's details in separate requests. Each of these is a [`FeedKind`].
+//! A list fetches its rows, its total count and a row's details in separate requests. [`FeedKind`] names them.
 
 use std::collections::BTreeMap;
 
@@ -69,7 +69,8 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
 
 /// Draws the lists, and the selected row's details in any rows left over.
 fn draw_lists(model: &Model, selected: Option<Details<'_>>, mut canvas: Canvas<'_>) {
-    let (shown, focus) = (model.lists_shown(), model.list());
+    let shown = model.lists_shown();
+    let focus = model.list();
     let mut top = if model.view == View::Queues { depth::draw(model, canvas.below(0)) } else { 0 };
     if model.view.lists().count() > shown.len() {
         top = draw_list_names(model, canvas.below(0));
@@ -212,9 +213,9 @@ pub(super) fn title(model: &Model, list: &List, name: &str) -> String {
     }
 }
 
-/// Draws one list: its frame, any notes, and its table.
 fn draw_list(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mut canvas: Canvas<'_>) {
-    let (listing, filter) = (model.listing(list), model.filters.get(list.name).filter(|filter| !filter.is_empty()));
+    let listing = model.listing(list);
+    let filter = model.filters.get(list.name).filter(|filter| !filter.is_empty());
     let notes = notes(model, list, listed);
     let empty = match data_notice(model, list, FeedKind::Rows) {
         _ if listed.len() > 0 => String::new(),
@@ -228,27 +229,37 @@ fn draw_list(model: &Model, list: &'static List, listed: &Listed, is_focused: bo
     let more = if listed.table.next.is_some() { "+" } else { "" };
     let is_single_page = listed.table.next.is_none() && listing.pages.is_empty();
     // Build the status text in the frame's upper border: the filter, row count, paging and sort order.
-    let state = [
-        filter.map(|filter| format!("/{}", filter.text)),
-        Some(empty.clone()).filter(|_| canvas.height() < 3),
-        (listed.len() > 0).then(|| count(listed.len(), "row").replacen(' ', &format!("{more} "), 1)),
-        model.answer(list, FeedKind::Count).filter(|_| !is_single_page).map(|(table, _)| table.state.clone()),
-        (!listing.pages.is_empty()).then(|| "further down (g: top)".into()),
-        if listed.is_single_page {
-            listing.sort.map(|index| format!("by {}", list.columns[index].field))
-        } else {
-            None
-        },
-        (listed.is_single_page && listing.is_reversed).then(|| "reversed".into()),
-        Some(clean(&listed.table.state)),
-    ];
-    let state = Vec::from_iter(state.into_iter().flatten().filter(|part| !part.is_empty())).join("  ");
+    let mut parts = Vec::new();
+    if let Some(filter) = filter {
+        parts.push(format!("/{}", filter.text));
+    }
+    if canvas.height() < 3 {
+        parts.push(empty.clone());
+    }
+    if listed.len() > 0 {
+        parts.push(count(listed.len(), "row").replacen(' ', &format!("{more} "), 1));
+    }
+    if !is_single_page && let Some((total, _)) = model.answer(list, FeedKind::Count) {
+        parts.push(total.state.clone());
+    }
+    if !listing.pages.is_empty() {
+        parts.push("further down (g: top)".into());
+    }
+    if listed.is_single_page
+        && let Some(column) = listing.sort
+    {
+        parts.push(format!("by {}", list.columns[column].field));
+    }
+    if listed.is_single_page && listing.is_reversed {
+        parts.push("reversed".into());
+    }
+    parts.push(clean(&listed.table.state));
+    parts.retain(|part| !part.is_empty());
+    let state = parts.join("  ");
     let mut canvas = canvas.frame(&title(model, list, list.name), Tone::Dim, &state);
     // Notes may take at most half of the height, unless there are no rows to show.
-    let (note_rows, max_width) = (
-        notes.len().min(if listed.len() > 0 { canvas.height() / 2 } else { usize::MAX }),
-        canvas.width().saturating_sub(1),
-    );
+    let note_rows = notes.len().min(if listed.len() > 0 { canvas.height() / 2 } else { usize::MAX });
+    let max_width = canvas.width().saturating_sub(1);
     canvas.lines(
         notes
             .iter()
@@ -268,7 +279,8 @@ fn cell(model: &Model, list: &List, row: &Row, column: usize) -> (String, Tone) 
 }
 
 fn draw_table(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mut canvas: Canvas<'_>) {
-    let (skin, listing) = (&model.skin, model.listing(list));
+    let skin = &model.skin;
+    let listing = model.listing(list);
     let table = fit_table(model, list, listed, canvas.width());
     let has_head = canvas.height() > 1;
     if has_head {
@@ -330,12 +342,16 @@ fn fit_table(model: &Model, list: &List, listed: &Listed, max_width: usize) -> T
     let cells = |table: &Table<usize>| MARGIN + table.columns.iter().map(|column| column.width + 1).sum::<usize>();
     // If the table is still too wide, shrink the widest column, one cell at a time.
     for _ in max_width + 1..cells(&table) {
-        table.columns.iter_mut().max_by_key(|column| column.width).into_iter().for_each(|widest| widest.width -= 1);
+        if let Some(widest) = table.columns.iter_mut().max_by_key(|column| column.width) {
+            widest.width -= 1;
+        }
     }
     // Hand any spare cells to the truncated columns, narrowest first.
     for _ in 0..table.spare() {
         let cut = table.columns.iter_mut().filter(|column| column.width < wanted[&column.key]);
-        cut.min_by_key(|column| column.width).into_iter().for_each(|narrowest| narrowest.width += 1);
+        if let Some(narrowest) = cut.min_by_key(|column| column.width) {
+            narrowest.width += 1;
+        }
     }
     if table.spare() >= table.columns.len() {
         table.gap = 2;

@@ -12,7 +12,6 @@ use crate::{
     style::text::{fit, hard_wrap},
 };
 
-/// The width of a line's timestamp.
 const TIMESTAMP_CELLS: usize = 9;
 
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
@@ -36,7 +35,8 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     if log.lines.is_empty() {
         canvas.text(0, Tone::Dim, if log.read_run_ms.is_some() { " the log is empty" } else { " loading" });
     }
-    let (max_width, height) = (canvas.width().saturating_sub(TIMESTAMP_CELLS), canvas.height());
+    let max_width = canvas.width().saturating_sub(TIMESTAMP_CELLS);
+    let height = canvas.height();
     let rows_of = |index: usize| rows(model, &log.lines[index], max_width).into_iter().map(move |row| (index, row));
     // Keep the selected line in the upper half, unless that would leave a gap after the end of the log.
     let held = log.selected_line.unwrap_or(log.lines.len()).min(log.lines.len());
@@ -55,7 +55,8 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
 
 /// Returns the node's fields, packing as many into each row as fit.
 fn details(model: &Model, node: &Node, max_width: usize) -> Vec<Line<'static>> {
-    let (skin, mut lines) = (&model.skin, vec![Line::default()]);
+    let skin = &model.skin;
+    let mut lines = vec![Line::default()];
     // Skip the first field, the node's name, which is already in the title.
     for (label, value, tone) in nodes::row(model.shown(), node).fields.iter().skip(1) {
         let text = value.brief(skin.zone, 0);
@@ -64,7 +65,9 @@ fn details(model: &Model, node: &Node, max_width: usize) -> Vec<Line<'static>> {
                 lines.push(Line::default());
             }
             let spans = [skin.span(Tone::Dim, format!(" {label} ")), skin.span(*tone, part.to_owned()), Span::raw(" ")];
-            lines.last_mut().into_iter().for_each(|line| line.extend(spans.clone()));
+            if let Some(line) = lines.last_mut() {
+                line.extend(spans);
+            }
         }
     }
     lines
@@ -80,11 +83,14 @@ fn rows(model: &Model, line: &str, max_width: usize) -> Vec<Line<'static>> {
     let (mut stamp, text) = stamped.map_or((String::new(), line), |(at_ms, text)| {
         (skin.zone.clock(at_ms), text.strip_prefix("INFO ").unwrap_or(text))
     });
-    let tone = match () {
-        () if model.filter().is_some_and(|filter| filter.wants(line, |_| None)) => Tone::You,
-        () if line.contains("ERROR") || line.contains("error:") => Tone::Bad,
-        () if line.contains("WARN") => Tone::Warn,
-        () => Tone::Plain,
+    let tone = if model.filter().is_some_and(|filter| filter.wants(line, |_| None)) {
+        Tone::You
+    } else if line.contains("ERROR") || line.contains("error:") {
+        Tone::Bad
+    } else if line.contains("WARN") {
+        Tone::Warn
+    } else {
+        Tone::Plain
     };
     let row = |text: &str| {
         vec![

@@ -79,15 +79,14 @@ fn live_keys(model: &Model) -> Vec<MainKey> {
 /// Returns a key's footer label, if any. The overview and the picture show their less common keys only in the help.
 fn footer_label(model: &Model, row: &BoundKeys) -> Option<&'static str> {
     let is_selected_up = model.live.node(Slot(model.cursor)).is_some_and(|node| node.live());
+    let inapplicable = if is_selected_up { RESTART } else { KILL };
     match row.binding.action {
         Action::SwitchLayout if model.is_picture_layout() => Some("overview"),
         Action::Mark | Action::Zoom | Action::Pause if model.is_overview() && !model.zoom => None,
         Action::Mark if model.view == View::Cluster && model.is_picture_layout() => None,
         Action::Pause if has_clock(model) => Some(if model.is_time_stopped() { "run" } else { "stop time" }),
         // The clock keys leave room for only one of kill and restart, so hide the one that does not apply.
-        Action::OnNodes(operation) if has_clock(model) && operation == if is_selected_up { RESTART } else { KILL } => {
-            None
-        }
+        Action::OnNodes(operation) if has_clock(model) && operation == inapplicable => None,
         _ => row.binding.footer,
     }
 }
@@ -126,7 +125,6 @@ fn has_effect(model: &Model, action: Action, context: KeyContext) -> bool {
     }
 }
 
-/// Returns the keys for playing back history, a recording or a simulation.
 fn playback_keys(model: &Model) -> Vec<MainKey> {
     let play = match model.goal() {
         Some(_) => "stop",

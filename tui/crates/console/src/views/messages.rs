@@ -33,7 +33,8 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let start = end.saturating_sub(height.saturating_sub(3));
     let chart = Chart::new(model, overview, &rows[start..end], true, canvas.width());
 
-    let (all, shown) = (model.shown().nodes.len(), chart.nodes.len());
+    let all = model.shown().nodes.len();
+    let shown = chart.nodes.len();
     let some = if shown < all { format!("{shown} of {all} nodes  ") } else { String::new() };
     let filter = model.filter().map_or(String::new(), |f| format!("/{} ", f.text));
     let hidden = [(Hidden::Appends, "-appends "), (Hidden::Votes, "-votes "), (Hidden::Jobs, "-work ")];
@@ -73,7 +74,8 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
 
 /// Draws what the selected message is, where it came from, and which earlier event caused it.
 fn details(model: &Model, shown: TraceStep<'_>, mut canvas: Canvas<'_>) {
-    let (world, skin) = (model.shown(), &model.skin);
+    let world = model.shown();
+    let skin = &model.skin;
     let name = |id| world.name(id);
     let (what, origin, cause) = match shown {
         TraceStep::Heard(o) | TraceStep::Acks(o) => {
@@ -93,7 +95,8 @@ fn details(model: &Model, shown: TraceStep<'_>, mut canvas: Canvas<'_>) {
     let at = shown.stamp();
     let cause = cause.map(|cause| {
         let side = if Stamp::of(cause) <= at { "before" } else { "after" };
-        let (ms, text) = (at.at_ms.abs_diff(cause.at_ms), event_text::text(cause, &name));
+        let ms = at.at_ms.abs_diff(cause.at_ms);
+        let text = event_text::text(cause, &name);
         skin.span(Tone::Plain, format!(" caused by {} {text}, {ms} ms {side}", model.skin.zone.stamp(cause.at_ms)))
     });
     let lines = [

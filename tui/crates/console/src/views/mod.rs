@@ -6,7 +6,7 @@
 //! The views share these terms:
 //! - The *world* is the console's knowledge of the cluster at one moment. `model.shown()` is the world on screen.
 //! - The *picture* is the drawing of the nodes and the messages between them.
-//! - The cluster view has two layouts: the *overview*, a dashboard, and the *stage*, which has a large picture.
+//! - The cluster view has two layouts: the *overview*, a dashboard, and the *picture layout*, with a large picture.
 //! - A *tone* is the meaning of a text, such as a warning. The theme turns it into a colour.
 
 mod bars;
@@ -80,12 +80,12 @@ fn draw_screen(model: &Model, mut canvas: Canvas<'_>) {
         split_rows(area, [Length(1), Length(tabs::height(model)), FILL, Length(1), Length(1)]);
     tabs::draw(model, canvas.region(tabs));
     tabs::draw_bar(model, canvas.region(bar));
-    let findings = (!model.is_teaching()).then(|| verdict::findings(model));
+    let findings = if model.is_teaching() { None } else { Some(verdict::findings(model)) };
     header::draw(model, &overview, findings.as_deref(), canvas.region(top));
     let with_tabs = tabs.union(body);
     // The overview's graph shows the demo's job counts (the tally) in its title, so they need no row of their own.
     let has_graph = model.is_overview() && !model.zoom && model.focus == Pane::Nodes;
-    let tally = model.tally.as_ref().filter(|_| !has_graph);
+    let tally = if has_graph { None } else { model.tally.as_ref() };
     let [body, tally_row] = split_rows(body, [FILL, Length(tally.is_some().into())]);
     if let Some(tally) = tally {
         canvas.region(tally_row).overlay_right(2, 0, tally::line(model, tally, usize::from(area.width) - 4));
@@ -147,7 +147,8 @@ fn draw_too_small(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let (tone, verdict) = verdict::verdict(model, overview, &findings);
     let leader = overview.leader.and_then(|slot| world.node(slot));
     let leader = leader.map_or_else(|| "no leader in".to_owned(), |node| format!("{} leads", node.name));
-    let (width, height) = (canvas.width(), canvas.height());
+    let width = canvas.width();
+    let height = canvas.height();
     canvas.text(0, Tone::Warn, &format!("too small: {COLUMNS_MIN}x{ROWS_MIN} needed, now {width}x{height}"));
     canvas.text(1, tone, &format!("{verdict}, {leader} term {}", overview.term.0));
     canvas.text(
@@ -157,7 +158,6 @@ fn draw_too_small(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     );
 }
 
-/// Draws any view other than the cluster view.
 fn draw_other_view(view: View, model: &Model, overview: &Overview, canvas: Canvas<'_>) {
     match view {
         View::Messages => messages::draw(model, overview, canvas),

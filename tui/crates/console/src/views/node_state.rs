@@ -23,7 +23,8 @@ pub(super) fn side(overview: &Overview, node: &Node) -> Option<Tone> {
 
 /// Returns the symbol to show beside a node that is the leader, is down, is cut off from the majority or has a fault.
 pub(super) fn mark(model: &Model, overview: &Overview, node: &Node) -> Option<(&'static str, Tone)> {
-    let (world, glyphs) = (model.shown(), &model.skin.glyphs);
+    let world = model.shown();
+    let glyphs = &model.skin.glyphs;
     if overview.leader.and_then(|slot| world.node(slot)).is_some_and(|leader| leader.id == node.id) {
         Some((glyphs.leader, Tone::Good))
     } else if node.failed && !world.gone(node) {

@@ -18,7 +18,9 @@ const LABEL: usize = 14;
 
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let Some(page) = &model.browse.page else { return };
-    let (skin, list, row) = (&model.skin, page.list, model.row());
+    let skin = &model.skin;
+    let list = page.list;
+    let row = model.row();
     let full_field = |(label, value, tone): &(&'static str, crate::lists::row::Value, Tone)| {
         (*label, *tone, value.whole(skin.zone, model.shown().now.unix_ms))
     };
@@ -42,7 +44,8 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
 
     // Do not indent a command's output, which is formatted for the full width.
     let indent = |label: &str| if label == "output" && list.name == "commands" { 0 } else { LABEL };
-    let (width, height) = (canvas.width().saturating_sub(2), canvas.height().saturating_sub(2));
+    let width = canvas.width().saturating_sub(2);
+    let height = canvas.height().saturating_sub(2);
     let lines = || {
         fields.iter().flat_map(|(label, tone, lines)| {
             lines.iter().enumerate().map(move |(index, line)| (*label, index == 0, *tone, line))
@@ -51,11 +54,15 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     // Stop scrolling once the last line is visible. Lines may wrap, so count back from the end to see how many fit.
     let all: usize = fields.iter().map(|(.., lines)| lines.len()).sum();
     let mut used = 0;
-    let fit_at_end = lines().rev().take_while(|(label, .., line)| {
+    let mut fit_at_end = 0;
+    for (label, .., line) in lines().rev() {
         used += hard_wrap(line, width.saturating_sub(indent(label))).len();
-        used <= height
-    });
-    let top_max = all.saturating_sub(fit_at_end.count().max(1));
+        if used > height {
+            break;
+        }
+        fit_at_end += 1;
+    }
+    let top_max = all.saturating_sub(fit_at_end.max(1));
     let top = page.top.min(top_max);
     let filter = model.filter().map_or(String::new(), |filter| format!("/{}  ", filter.text));
     let position = if top_max == 0 {

@@ -1,4 +1,4 @@
-//! Draws the panes of the cluster view, for both of its layouts: the overview and the stage (the large picture).
+//! Draws the panes of the cluster view, for both of its layouts: the overview and the picture layout.
 
 use raftdeck_cluster::{
     diagnosis::{Finding, Kind, injected},
@@ -27,7 +27,7 @@ pub(super) struct Panes<'a> {
 impl Panes<'_> {
     pub(super) fn draw(self, which: Pane, canvas: Canvas<'_>) {
         let Panes { model, overview, .. } = self;
-        // The picture replaces the links pane. On the stage, it replaces the nodes pane too.
+        // The picture replaces the links pane. In the picture layout, it replaces the nodes pane too.
         let is_picture = |pane: Pane| pane == Pane::Links || (pane == Pane::Nodes && model.is_picture_layout());
         let has_focus = model.focus == which || (is_picture(which) && is_picture(model.focus));
         // Do not highlight the nodes pane: it nearly always has the focus, and its cursor shows that.
@@ -53,8 +53,8 @@ impl Panes<'_> {
         self.model.is_picture_layout() && self.model.lesson.is_none()
     }
 
-    /// Returns the note for the picture's title. The stage has no problems pane, so the note names the faults, or else
-    /// the worst problem.
+    /// Returns the note for the picture's title. The picture layout has no problems pane, so the note names the faults,
+    /// or else the worst problem.
     fn picture_state(self) -> (Tone, String) {
         let Panes { model, overview, findings } = self;
         let world = model.shown();
@@ -89,7 +89,6 @@ impl Panes<'_> {
     }
 }
 
-/// The number of rows not yet assigned to any pane.
 pub(super) struct SpareRows(pub(super) usize);
 
 impl SpareRows {

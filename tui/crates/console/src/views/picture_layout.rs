@@ -1,5 +1,5 @@
-//! Lays out the *stage*, the cluster view's layout for demonstrations. From top to bottom, it has a large picture of
-//! the cluster, the nodes' Raft logs, and the events if they fit.
+//! Lays out the cluster view for demonstrations. From top to bottom, it has a large picture of the cluster, the nodes'
+//! Raft logs, and the events if they fit.
 //!
 //! The layout depends only on the size of the screen and of the cluster, so panes never move when something happens.
 

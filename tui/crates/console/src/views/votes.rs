@@ -20,7 +20,8 @@ pub(super) fn row(
     voters: &[&Node],
     (label, column): (usize, usize),
 ) -> Vec<Span<'static>> {
-    let (world, skin) = (model.shown(), &model.skin);
+    let world = model.shown();
+    let skin = &model.skin;
     let name = format!(
         " {} {}",
         world.short_name(&world.name(candidate), label.saturating_sub(3).max(3)),
@@ -43,7 +44,6 @@ pub(super) fn row(
     std::iter::once(skin.span(Tone::Title, fit(&name, label, false))).chain(voters.iter().map(answer)).collect()
 }
 
-/// Returns the header: the name of each voter.
 pub(super) fn head(voters: &[&Node], column: usize) -> String {
     let names = Vec::from_iter(voters.iter().map(|voter| &voter.name));
     names.iter().map(|name| fit_name(name, &names, column - 1, true) + " ").collect()
@@ -55,7 +55,8 @@ pub(super) fn refusals(model: &Model, election: &Election, width: usize) -> Vec<
     let mut reasons: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (at, vote) in &election.cast {
         if let Some(why) = refusal(vote.refusal(), vote.refused_for, &|id| world.name(id)) {
-            let (voters, name) = (reasons.entry(why).or_default(), world.name(NodeId(at.node)));
+            let voters = reasons.entry(why).or_default();
+            let name = world.name(NodeId(at.node));
             if !voters.contains(&name) {
                 voters.push(name);
             }

@@ -18,7 +18,6 @@ use crate::{
     },
 };
 
-/// Maximum height of a toast, in rows.
 const TOAST_ROWS_MAX: usize = 3;
 
 /// Draws the toast over the bottom rows. Without a toast, shows the progress of a running command. While a simulation

@@ -1,7 +1,7 @@
 //! Draws the header. The left side has the *verdict* (a short statement of the cluster's health), the leader and the
 //! quorum. The right side has the cluster's name and the time.
 //!
-//! Each of these items is a [`Item`] with a weight. If the header is too narrow, the heaviest parts are dropped first.
+//! Each [`Item`] has a weight. If the header is too narrow, the heaviest items are dropped first.
 
 use raftdeck_admin::users::rows::role_list;
 use raftdeck_cluster::{
@@ -33,14 +33,14 @@ const WIDE_LAYOUT_MIN: usize = 130;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Side {
-    /// On the left side, separated from the previous part by a vertical line.
+    /// On the left side, separated from the previous item by a vertical line.
     Left,
-    /// On the left side, directly after the previous part.
+    /// On the left side, directly after the previous item.
     Attached,
     Right,
 }
 
-/// A part of the header. The part with the highest weight is dropped first, and weight 0 is never dropped.
+/// The item with the highest weight is dropped first, and weight 0 is never dropped.
 struct Item {
     side: Side,
     weight: u8,
@@ -71,7 +71,6 @@ pub(crate) fn draw(model: &Model, overview: &Overview, findings: Option<&[Findin
     canvas.overlay_right(0, 0, right);
 }
 
-/// Joins the parts into the header's left and right sides.
 fn join_items(model: &Model, verdict: &Span<'static>, items: &[Item]) -> (Line<'static>, Line<'static>) {
     let mut left = Line::from(verdict.clone());
     let mut right = Line::default();
@@ -88,9 +87,10 @@ fn join_items(model: &Model, verdict: &Span<'static>, items: &[Item]) -> (Line<'
     (left, right)
 }
 
-/// Returns the parts on the left side: leader, quorum, waiting jobs and commit latency.
+/// Returns the items on the left side: leader, quorum, waiting jobs and commit latency.
 fn cluster_items(model: &Model, overview: &Overview, findings: Option<&[Finding]>, is_wide: bool) -> Vec<Item> {
-    let (world, skin) = (model.shown(), &model.skin);
+    let world = model.shown();
+    let skin = &model.skin;
     if let Some(why) = world.refusal() {
         return vec![item(Side::Left, 1, skin.span(Tone::Bad, why.to_owned()))];
     }
@@ -123,7 +123,9 @@ fn cluster_items(model: &Model, overview: &Overview, findings: Option<&[Finding]
         items.push(item(Side::Left, 2, figure("", count(waiting(&overview.jobs)), " waiting")));
     }
     let latency = overview.leader.and_then(|slot| world.node(slot)?.last_status()?.commit_latency);
-    if let Some(latency) = latency.filter(|_| !world.is_slow_motion()) {
+    if let Some(latency) = latency
+        && !world.is_slow_motion()
+    {
         // One slow commit is no cause for a warning. Only warn if there are problems too, or in a lesson or simulation.
         let is_slow = latency.p99_us >= crate::views::SLOW_US && findings.is_none_or(|all| !all.is_empty());
         let p99 = span_us(latency.p99_us);
@@ -138,7 +140,8 @@ fn cluster_items(model: &Model, overview: &Overview, findings: Option<&[Finding]
 
 /// Names the leader, or explains why there is none.
 fn leadership(model: &Model, overview: &Overview) -> Line<'static> {
-    let (world, skin) = (model.shown(), &model.skin);
+    let world = model.shown();
+    let skin = &model.skin;
     let term = |term: u64| skin.span(Tone::Term(term), format!("term {term}"));
     if let Some(leader) = overview.leader.and_then(|slot| world.node(slot)) {
         return Line::from(vec![
@@ -211,7 +214,8 @@ fn identity_items(model: &Model) -> Vec<Item> {
 
 /// Shows whether the screen is live or in the past, and as of what time.
 fn time_items(model: &Model, overview: &Overview, is_wide: bool) -> Vec<Item> {
-    let (world, skin) = (model.shown(), &model.skin);
+    let world = model.shown();
+    let skin = &model.skin;
     let glyphs = &skin.glyphs;
     let chip = |text: String| vec![item(Side::Right, 0, Span::styled(format!(" {text} "), skin.solid(Tone::Plain)))];
     if let Some(playback) = &model.playback {
@@ -225,7 +229,8 @@ fn time_items(model: &Model, overview: &Overview, is_wide: bool) -> Vec<Item> {
             Source::Cluster => format!("{mark} PAST{speed} {}", skin.zone.stamp(playback.shown_ms())),
             Source::Recording => format!("{mark} REPLAY{speed} {}", skin.zone.stamp(playback.shown_ms())),
             Source::Simulation(run) => {
-                let (seed, ms) = (run.of.seed, world.now.run_ms);
+                let seed = run.of.seed;
+                let ms = world.now.run_ms;
                 format!("{mark} SIM seed {seed}{speed} {}.{:03}s", ms / 1000, ms % 1000)
             }
         });

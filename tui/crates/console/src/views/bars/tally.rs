@@ -8,15 +8,16 @@ use crate::{
     views::widgets::canvas::{Line, Span},
 };
 
-/// Returns as much of the tally as fits in `max_width` cells. The "lost" and "completed twice" counts are never dropped.
+/// Returns as much of the tally as fits in `max_width` cells. The "lost" and "completed twice" counts are never
+/// dropped.
 pub(crate) fn line(model: &Model, tally: &Tally, max_width: usize) -> Line<'static> {
     let skin = &model.skin;
-    // The cluster promises that these counts stay at zero, so each gets a tick or a cross.
+    // The cluster guarantees that these counts stay at zero, so each gets a tick or a cross.
     let guarantee = |count: u64, what: &str| {
         let (tone, mark) = if count == 0 { (Tone::Good, skin.glyphs.good) } else { (Tone::Bad, skin.glyphs.bad) };
         skin.strong(tone, format!("{mark} {count} {what}"))
     };
-    // Always report a broken promise. Only report that the promises hold if a quorum has confirmed the counts.
+    // Always report a broken guarantee. Only report that the guarantees hold if a quorum has confirmed the counts.
     let guarantees = if tally.is_broken() || (model.live.health().has_quorum() && !tally.is_unconfirmed) {
         Line::from(vec![
             guarantee(tally.lost, "lost"),
@@ -27,7 +28,9 @@ pub(crate) fn line(model: &Model, tally: &Tally, max_width: usize) -> Line<'stat
         skin.span(Tone::Warn, "cannot tell without a quorum").into()
     };
     let mut counts = vec![(tally.acknowledged, "acknowledged"), (tally.completed, "completed")];
-    counts.extend((tally.ended_otherwise > 0).then_some((tally.ended_otherwise, "failed or cancelled")));
+    if tally.ended_otherwise > 0 {
+        counts.push((tally.ended_otherwise, "failed or cancelled"));
+    }
     counts.push((tally.open(), "in progress"));
 
     let mut line = Line::default();

@@ -76,7 +76,7 @@ pub(crate) fn verdict(model: &Model, overview: &Overview, findings: &[Finding]) 
     }
 }
 
-/// Names the trouble that is visible in the picture, if any: a partition, a missing leader, or nodes that are down.
+/// Names the problem that is visible in the picture, if any: a partition, a missing leader, or nodes that are down.
 fn picture_verdict(model: &Model, overview: &Overview) -> Option<(Tone, String)> {
     let world = model.shown();
     let down = Vec::from_iter(world.nodes.iter().filter(|node| world.is_down(overview, node)));

@@ -12,6 +12,8 @@ use crate::{
 };
 
 const WIDTH_MAX: usize = 84;
+const CANCEL_LABEL: &str = "[ Cancel ]";
+const CONFIRM_LABEL: &str = "[ Do it ]";
 
 /// The lines of a dialog. Text is wrapped and never truncated, because two names may differ only at the end.
 pub(crate) struct Text<'a> {
@@ -90,9 +92,10 @@ pub(crate) fn draw(model: &Model, confirm: &Confirm, mut canvas: Canvas<'_>) {
     canvas.drawn.top_max = Some(top_max);
     canvas.lines(lines);
     let row = canvas.height().saturating_sub(1);
-    // These columns match the widths of `[ Cancel ]` and `[ Do it ]`.
-    canvas.hit(row, start..start + 10, Hit::Button(Button::Cancel));
-    canvas.hit(row, start + 11..start + 20, Hit::Button(Button::Confirm));
+    let cancel_end = start + CANCEL_LABEL.len();
+    let confirm_start = cancel_end + 1;
+    canvas.hit(row, start..cancel_end, Hit::Button(Button::Cancel));
+    canvas.hit(row, confirm_start..confirm_start + CONFIRM_LABEL.len(), Hit::Button(Button::Confirm));
 }
 
 /// Adds each command's preview, stopping at `lines_max` because thousands of rows may be marked.
@@ -147,7 +150,8 @@ fn buttons(model: &Model, confirm: &Confirm, needs_phrase: bool, width: usize) -
     let skin = &model.skin;
     let chosen = confirm.focused_button(needs_phrase);
     let button = |button, text| skin.span(if chosen == Some(button) { Tone::Cursor } else { Tone::Plain }, text);
-    let buttons = [button(Button::Cancel, "[ Cancel ]"), " ".into(), button(Button::Confirm, "[ Do it ]"), " ".into()];
+    let buttons =
+        [button(Button::Cancel, CANCEL_LABEL), " ".into(), button(Button::Confirm, CONFIRM_LABEL), " ".into()];
     let mut last = Line::default();
     if needs_phrase {
         last.extend([

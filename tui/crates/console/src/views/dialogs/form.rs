@@ -11,7 +11,6 @@ use crate::{
     views::widgets::canvas::{Canvas, Line, Span, field_spans, scroll_offset, wrap_with_label},
 };
 
-/// The width of a field's label.
 const LABEL: usize = 16;
 
 pub(crate) fn draw(model: &Model, form: &Form, mut canvas: Canvas<'_>) {
@@ -48,14 +47,16 @@ pub(crate) fn draw(model: &Model, form: &Form, mut canvas: Canvas<'_>) {
 /// Returns a field's row: its label, its text, and a suggested completion or a hint.
 fn field(model: &Model, form: &Form, index: usize, max_width: usize) -> Line<'static> {
     let skin = &model.skin;
-    let (entry, is_current) = (&form.entries[index], index == form.focused);
+    let entry = &form.entries[index];
+    let is_current = index == form.focused;
     let label = skin.span(if is_current { Tone::Focus } else { Tone::Dim }, format!("{:<LABEL$}", entry.label));
     let [before, mut cursor, after] = field_spans(skin, &entry.text, max_width);
     if !is_current {
         cursor = Span::raw(cursor.content);
     }
     let used = before.width() + cursor.width() + after.width();
-    let hint = match is_current.then(|| entry.completion(&model.names(&entry.kind))).flatten() {
+    let completion = if is_current { entry.completion(&model.names(&entry.kind)) } else { None };
+    let hint = match completion {
         Some(completion) => clean(&format!("  {completion} (right arrow completes)")),
         _ if entry.value().is_empty() => format!(" {}", entry.hint),
         _ => String::new(),

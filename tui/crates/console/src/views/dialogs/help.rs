@@ -126,7 +126,6 @@ fn column(text: &str, cells: usize) -> String {
     fit(text, cells - 1, false) + " "
 }
 
-/// Draws the searchable list of all key bindings.
 fn draw_search(model: &Model, palette: &Palette, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     let mut canvas = canvas.popup("Keys (type to search, enter runs, esc closes)", WIDTH_MAX, usize::MAX);

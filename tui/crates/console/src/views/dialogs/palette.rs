@@ -11,9 +11,11 @@ use crate::{
 };
 
 pub(crate) fn draw(model: &Model, palette: &Palette, mut canvas: Canvas<'_>) {
-    let (skin, line) = (&model.skin, palette.field.text());
+    let skin = &model.skin;
+    let line = palette.field.text();
     let mut canvas = canvas.popup("Command (tab completes, up recalls)", 110, 16);
-    let (width, height) = (canvas.width(), canvas.height());
+    let width = canvas.width();
+    let height = canvas.height();
     let [before, cursor, after] = field_spans(skin, &palette.field, width.saturating_sub(1));
     canvas.line(0, vec![skin.span(Tone::Key, ":"), before, cursor, after]);
     // After a space, the user is typing arguments, so show the command's usage and possible completions.
@@ -27,7 +29,8 @@ pub(crate) fn draw(model: &Model, palette: &Palette, mut canvas: Canvas<'_>) {
         return canvas.below(1).lines(usage.chain(words));
     }
     let entries = palette::entries(model, palette);
-    let (max_rows, highlighted) = (height.saturating_sub(1), palette::highlighted(palette, &entries));
+    let max_rows = height.saturating_sub(1);
+    let highlighted = palette::highlighted(palette, &entries);
     let start = scroll_offset(entries.len(), max_rows, highlighted.unwrap_or(palette.selected));
     for (index, entry) in entries.iter().enumerate().skip(start).take(max_rows) {
         let label = entry.row.map(|row| row.label()).unwrap_or_default();

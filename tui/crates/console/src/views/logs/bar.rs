@@ -26,7 +26,8 @@ const CONFLICT_CELLS_MAX: u64 = 4;
 
 /// Returns exactly `cells` spans, or `None` if the node has reported no log.
 pub(crate) fn spans(model: &Model, overview: &Overview, node: &Node, cells: usize) -> Option<Vec<Span<'static>>> {
-    let (world, skin) = (model.shown(), &model.skin);
+    let world = model.shown();
+    let skin = &model.skin;
     let status = node.last_status()?;
     let conflicting = difference(world, overview, node)?.conflicting;
     let (own_last, commit) = log_ends(world, overview, node)?;

@@ -30,8 +30,8 @@ pub(crate) fn newest(last: u64, max_columns: usize) -> Vec<Column> {
     (first..=last).take(max_columns).map(|index| Column::Entry(Index(index))).collect()
 }
 
-/// Returns the columns for entries `first` to `last`, folded to fit `max_columns`. Each index in `starts` begins a run of
-/// similar entries. The oldest runs are folded first.
+/// Returns the columns for entries `first` to `last`, folded to fit `max_columns`. Each index in `starts` begins a run
+/// of similar entries. The oldest runs are folded first.
 pub(crate) fn folded(starts: &BTreeSet<u64>, first: u64, last: u64, max_columns: usize) -> Vec<Column> {
     if max_columns == 0 || last.saturating_sub(first) < max_columns as u64 {
         return newest(last, max_columns);

@@ -3,8 +3,8 @@
 //! A wide column shows the entry's *name*, a short description of its content. A narrow column shows only the term. An
 //! entry is *in doubt* if it holds a job or a write that is stored but not committed.
 //!
-//! Widths are in terminal *cells*. In the *picture layout* (`Model::is_picture_layout`), the picture of the cluster is the main
-//! pane. `columns.rs` explains *runs* and *folds*.
+//! Widths are in terminal *cells*. In the *picture layout* (`Model::is_picture_layout`), the picture of the cluster is
+//! the main pane. `columns.rs` explains *runs* and *folds*.
 
 use std::collections::BTreeSet;
 
@@ -60,7 +60,7 @@ pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells:
         highest_term.unwrap_or_default().to_string().len().clamp(UNNAMED_CELLS_MIN, NAMED_CELLS_MIN - 1);
     let narrow = unnamed_cells + 1;
     // Reserve three fifths of the width for names, if we know the content of any entry. The rest of the width decides
-    // how many columns there is `max_columns` for.
+    // the maximum number of columns.
     let for_names = if world.entries.is_empty() { 0 } else { cells * 3 / 5 };
     let max_columns = ((cells - for_names) / narrow).max(COLUMNS_MIN).min(cells / narrow);
     let mut columns = match model.logs_pane_end {

@@ -88,7 +88,8 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut p
     let Some(max_rows) = pane.height().checked_sub(2 + usize::from(has_job_line)).filter(|rows| *rows > 0) else {
         return;
     };
-    let (world, skin) = (model.shown(), &model.skin);
+    let world = model.shown();
+    let skin = &model.skin;
     let title = in_group(model, Pane::Logs.title());
     pane.frame(&title, Tone::Dim, "");
     let mut canvas = pane.region(pane.area.inner(Margin::new(1, 0)));
@@ -108,7 +109,9 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut p
         let band = Rect { y: canvas.area.y + top as u16, height: 1 + u16::from(is_spaced), ..canvas.area };
         let mut band = canvas.region(band);
         // During a partition, tint each row by whether its side can elect a leader.
-        if let Some(tone) = node_state::side(overview, row.node).filter(|_| !world.seating.sides.is_empty()) {
+        if let Some(tone) = node_state::side(overview, row.node)
+            && !world.seating.sides.is_empty()
+        {
             band.fill(skin.tint(tone, 9));
         }
         logs.draw_row(row, band.row(0));
@@ -154,7 +157,9 @@ impl<'a> Logs<'a> {
     fn draw_terms(&self, title_cells: usize, canvas: &mut Canvas<'_>) {
         let skin = &self.model.skin;
         let mut free_until = canvas.width().saturating_sub(1);
-        if let Some(leader) = self.leader.filter(|_| canvas.width() >= WIDE_LAYOUT_MIN) {
+        if let Some(leader) = self.leader
+            && canvas.width() >= WIDE_LAYOUT_MIN
+        {
             let note = skin
                 .span(Tone::Dim, format!(" kept by the leader {} ", self.model.shown().short_name(&leader.name, 8)));
             free_until -= note.width();
@@ -236,7 +241,9 @@ impl<'a> Logs<'a> {
     }
 
     fn draw_entry(&self, row: &LogLine<'_>, status: &Status, field: Field, mut canvas: Canvas<'_>) {
-        let (model, skin, node) = (self.model, &self.model.skin, row.node);
+        let model = self.model;
+        let skin = &self.model.skin;
+        let node = row.node;
         let index = field.column.index();
         let stored_term = node.log.term_at(index);
         // Keep showing an overwritten entry for a moment, so that the viewer can see it being replaced.
@@ -267,10 +274,13 @@ impl<'a> Logs<'a> {
             Column::Fold(_) => skin.span(Tone::Term(term.0), skin.glyphs.fold).into(),
             Column::Entry(_) => {
                 canvas.drawn.entries.push((canvas.area, row.slot, entry));
-                let mut name = model.entry_name(entry, field.cells).filter(|_| field.has_name);
+                let mut name = if field.has_name { model.entry_name(entry, field.cells) } else { None };
                 // Without colours, label the first entry of each term with the term.
                 let is_first = field.start == 0 || node.log.term_at(Index(index.0.saturating_sub(1))) != Some(term);
-                if let Some(name) = name.as_mut().filter(|_| skin.theme == Theme::Mono && is_first) {
+                if let Some(name) = &mut name
+                    && skin.theme == Theme::Mono
+                    && is_first
+                {
                     let both = format!("{term} {name}");
                     *name = if both.len() <= field.cells { both } else { term.to_string() };
                 }
@@ -282,7 +292,9 @@ impl<'a> Logs<'a> {
 
     /// Returns the name and the role of a node, or the names of the nodes that share a row.
     fn label(&self, row: &LogLine<'_>) -> Line<'static> {
-        let (model, world, skin) = (self.model, self.model.shown(), &self.model.skin);
+        let model = self.model;
+        let world = self.model.shown();
+        let skin = &self.model.skin;
         let cells = self.indent - 3;
         let all = Vec::from_iter(row.nodes_in_row.iter().map(|node| &*node.name)).join(" ");
         let names = match row.nodes_in_row.len() {

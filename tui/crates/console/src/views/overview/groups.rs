@@ -46,7 +46,9 @@ pub(crate) fn summary(model: &Model, groups: &[Group], brief: bool) -> Line<'sta
 }
 
 pub(crate) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
-    let (world, groups, glyphs) = (model.shown(), &overview.groups, &model.skin.glyphs);
+    let world = model.shown();
+    let groups = &overview.groups;
+    let glyphs = &model.skin.glyphs;
     let nodes: Vec<&Node> = world.nodes.iter().filter(|node| !world.gone(node)).collect();
     let name_width = nodes.iter().map(|node| width(&node.name)).max().unwrap_or_default().clamp(2, 12);
     let fits = nodes.len() + COMPACT_ROWS <= canvas.height() && name_width + groups.len() + 4 <= canvas.width();
@@ -75,14 +77,14 @@ fn replica_symbol(model: &Model, group: &Group, node: &Node) -> (&'static str, T
     }
 }
 
-/// Returns how many replicas a node has, and how many groups it leads.
 pub(crate) fn replica_and_leader_counts(groups: &[Group], node: &Node) -> [usize; 2] {
     let hosted = || groups.iter().filter(|group| node.id.is_some_and(|id| group.replicas.contains(&id)));
     [hosted().count(), hosted().filter(|group| group.leader == node.id).count()]
 }
 
 fn table(model: &Model, groups: &[Group], nodes: &[&Node], name_width: usize, mut canvas: Canvas<'_>) {
-    let (world, skin) = (model.shown(), &model.skin);
+    let world = model.shown();
+    let skin = &model.skin;
     let max_width = canvas.width().saturating_sub(TABLE_CELLS);
     let cell = (max_width / nodes.len().max(1)).min(name_width + 2);
     // If there is no room for a column per node, each row lists its replicas by name.
@@ -144,7 +146,10 @@ fn table(model: &Model, groups: &[Group], nodes: &[&Node], name_width: usize, mu
         row
     });
     // Below the table, total each node's replicas and the groups that it leads.
-    for (index, label) in ["has", "leads"].into_iter().enumerate().filter(|_| has_columns) {
+    if !has_columns {
+        return;
+    }
+    for (index, label) in ["has", "leads"].into_iter().enumerate() {
         let sums: String =
             nodes.iter().map(|node| format!("{:>cell$}", replica_and_leader_counts(groups, node)[index])).collect();
         canvas.text(1 + shown.len() + index, Tone::Dim, &format!(" {label:<5}{sums}"));

@@ -42,7 +42,6 @@ use crate::{
     },
 };
 
-/// The width of the election timer's bar.
 const TIMER_CELLS: usize = 8;
 
 /// Maximum width of a column. Only the last column may be wider.
@@ -183,7 +182,6 @@ pub(crate) fn change_of_members(model: &Model, overview: &Overview) -> Option<St
     (!voters.outgoing.is_empty()).then(|| format!("{}; {}", set("old", &voters.outgoing), set("new", &voters.current)))
 }
 
-/// Returns a table of the columns that fit in `max_width` cells.
 fn fit_table(model: &Model, rows: &[NodeLine<'_>], max_width: usize) -> Table<&'static Column> {
     let world = model.shown();
     let widest = |column: &Column| rows.iter().map(|row| width(&(column.cell)(row).0)).max().unwrap_or_default();
@@ -244,7 +242,8 @@ impl NodeLine<'_> {
     }
 
     fn cell(&self, column: &table::Column<&'static Column>) -> Line<'static> {
-        let (model, skin) = (self.model, &self.model.skin);
+        let model = self.model;
+        let skin = &self.model.skin;
         if column.key.title == LOG
             && self.difference().is_some()
             && let Some(bar) = logs::bar::spans(model, self.overview, self.node, column.width)
@@ -281,7 +280,7 @@ impl NodeLine<'_> {
     }
 
     fn replica(&self) -> Option<&Status> {
-        self.node.last_status().filter(|_| self.has_replica)
+        if self.has_replica { self.node.last_status() } else { None }
     }
 
     fn is_gone(&self) -> bool {
@@ -446,7 +445,7 @@ impl NodeLine<'_> {
         }
     }
 
-    /// Describes the node's most important trouble: a lost connection, an injected fault, or a clock or disk problem.
+    /// Describes the node's most important problem: a lost connection, an injected fault, or a clock or disk problem.
     fn fault(&self) -> Cell {
         let world = self.model.shown();
         match (&self.node.conn, &self.node.status) {

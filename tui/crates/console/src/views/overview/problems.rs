@@ -93,7 +93,9 @@ pub(crate) fn draw(model: &Model, overview: &Overview, findings: &[Finding], mut
         if row.object.is_none() {
             line.push_span(shorten(&row.text, max_width + width(&arrow)));
         }
-        if let Some(age) = row.age.as_ref().filter(|_| line.width() + AGE_CELLS <= canvas.width()) {
+        if let Some(age) = &row.age
+            && line.width() + AGE_CELLS <= canvas.width()
+        {
             line.push_span(skin.span(Tone::Dim, fit(&format!("for {age} "), canvas.width() - line.width(), true)));
         }
         tint_row(&mut canvas, above + index, row.tone);
@@ -143,7 +145,8 @@ fn rows(
         below.truncate(spare);
         spare -= below.len();
 
-        let (tone, id) = (verdict::tone(finding), row_id(finding));
+        let tone = verdict::tone(finding);
+        let id = row_id(finding);
         let age =
             finding.since_ms.map(|since_ms| span_ms(model.shown().now.unix_ms.saturating_sub(since_ms).max(1000)));
         rows.push(ProblemLine { tone, id: id.clone(), object: Some(object), text, advice, age });
@@ -154,7 +157,6 @@ fn rows(
     rows
 }
 
-/// Returns the name of the affected object, and a description of the problem.
 fn object_and_text(model: &Model, overview: &Overview, finding: &Finding) -> (String, String) {
     partition(model, overview, finding).unwrap_or_else(|| (finding.object.name().to_owned(), finding.headline()))
 }
@@ -189,7 +191,8 @@ fn effects(model: &Model, finding: &Finding) -> impl Iterator<Item = String> {
     })
 }
 
-/// Returns advice for a problem. We prefer a key that fixes it, and use a short hint if the full advice exceeds `max_width`.
+/// Returns advice for a problem. We prefer a key that fixes it, and use a short hint if the full advice exceeds
+/// `max_width`.
 fn remedy(model: &Model, finding: &Finding, max_width: usize) -> String {
     if finding.kind == Kind::FaultInjected && model.allows(Action::Heal) {
         return format!("{} heals", model.keys.label("heal"));

@@ -69,7 +69,7 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
     for (index, queue) in shown.iter().enumerate() {
         let (state_tone, state) = state(model, queue);
         let is_unhealthy = matches!(state_tone, Tone::Warn | Tone::Bad);
-        // Dim the healthy queues while others are in trouble.
+        // Dim the healthy queues while others have problems.
         let is_dimmed = queue.condition == Condition::Idle || (has_unhealthy && !is_unhealthy);
         let usual = if is_dimmed { Tone::Dim } else { Tone::Plain };
         let cell = |column: &Column<Field>| {
@@ -108,7 +108,6 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
     canvas.overlay_right(1, canvas.height().saturating_sub(1), skin.span(tone, more).into());
 }
 
-/// Explains why the table is empty.
 fn draw_reason(model: &Model, mut canvas: Canvas<'_>) {
     let world = model.shown();
     let why = match world.refusal() {

@@ -41,7 +41,7 @@ const GROWTH_FACTOR: f64 = 1.3;
 
 pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) {
     let world = model.shown();
-    let present = world.work_per_s().filter(|_| world.live() > 0);
+    let present = if world.live() > 0 { world.work_per_s() } else { None };
     let inside = canvas.area.inner(Margin::new(1, 1));
     if inside.is_empty() {
         return;
@@ -93,7 +93,9 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
     if series.iter().flatten().any(|work| *work != Work::default()) {
         let top = count(top as u64);
         let mut ticks = vec![(completed.bottom().saturating_sub(1), "0"), (completed.y, &*top)];
-        ticks.extend(is_mirrored.then(|| (submitted.bottom() - 1, &*top)));
+        if is_mirrored {
+            ticks.push((submitted.bottom() - 1, &*top));
+        }
         for (y, text) in ticks {
             let rect = Rect { x: inside.x + LEGEND_CELLS, y, width: AXIS_CELLS - 1, height: 1 };
             canvas.region(rect).text(0, Tone::Dim, &fit(text, rect.width.into(), true));

@@ -128,7 +128,8 @@ impl Card<'_> {
 
     /// Draws the name and the role. If the role does not fit, draws the term instead and returns false.
     fn draw_title(&self, role: &str, tone: Tone, is_framed: bool, mut row: Canvas<'_>) -> bool {
-        let (model, skin) = (self.model, self.skin());
+        let model = self.model;
+        let skin = self.skin();
         let is_neutral = matches!(tone, Tone::Plain | Tone::Dim);
         let bar = match tone {
             _ if is_framed => skin.style(tone),

@@ -1,8 +1,7 @@
 //! Positions the *cards* (the boxes that represent nodes) in the picture, based only on sizes and node counts.
 //!
 //! The cards normally form a ring. During a partition, each side has its own area, where the cards are stacked in rows
-//! called *tiers*. A *tear* is the zigzag gap between two sides. A *seat* is a card's position, and the *stage* is the
-//! whole drawing area.
+//! called *tiers*. A *tear* is the zigzag gap between two sides.
 
 use ratatui::layout::{Position, Rect, Size};
 
@@ -66,8 +65,7 @@ impl Geometry {
     }
 
     /// Places the sides of a partition next to each other, with a tear between them. `sides` lists each side's card
-    /// indexes. A side's first node gets the top position next to the tear. The stage's first row stays free for the
-    /// sides' names.
+    /// indexes. A side's first node gets the top position next to the tear. The first row is kept for side names.
     pub(super) fn split(bounds: Rect, sides: &[Vec<usize>], name_cells: u16) -> Option<Geometry> {
         let area = Rect { y: bounds.y + 1, height: bounds.height.checked_sub(1)?, ..bounds };
         let nodes = sides.iter().map(Vec::len).sum();
@@ -116,7 +114,7 @@ fn sizes(area: Rect, nodes: usize, name_cells: u16) -> impl Iterator<Item = Size
     widened.chain(plain).filter(leaves_enough_space).map(|(_, size)| size)
 }
 
-/// Places a card of the given size on each seat. Returns `None` if the cards would be too close together.
+/// Places a card of the given size at each position. Returns `None` if the cards would be too close together.
 fn arrange(area: Rect, positions: &[(u16, u16)], Size { width, height }: Size) -> Option<Vec<Rect>> {
     let free_width = area.width.checked_sub(width)?;
     let free_height = area.height.checked_sub(height)?;
@@ -161,7 +159,9 @@ impl Shape {
         let tallest = tiers.iter().map(Vec::len).max()? as u16;
         // The links need two rows between the tiers of large cards.
         let rows_between = if size.height > 3 { 2 } else { 1 };
-        inner.height.checked_sub(tallest * (size.height + rows_between) - rows_between)?;
+        if inner.height < tallest * (size.height + rows_between) - rows_between {
+            return None;
+        }
 
         let mut geometry =
             Geometry { area, cards: vec![Rect::ZERO; sides.iter().map(Vec::len).sum()], ..Geometry::default() };
@@ -183,7 +183,8 @@ impl Shape {
             if index + 1 < sides.len() {
                 geometry.tears.push(tear);
             }
-            (left, side_start) = (tear.right() + 2, side_end);
+            left = tear.right() + 2;
+            side_start = side_end;
         }
         Some(geometry)
     }

@@ -101,7 +101,9 @@ pub(super) fn draw(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
         if message.flight.is_lost && label.width > 1 && message.has_arrived() {
             wires.caption(label, label.y + 1, skin.span(Tone::Bad, format!("{} dropped", skin.glyphs.down)));
         }
-        if let Some(name) = message::name_above(&message.flight.message).filter(|_| label.width > 1) {
+        if let Some(name) = message::name_above(&message.flight.message)
+            && label.width > 1
+        {
             wires.caption(label, label.y.saturating_sub(1), skin.span(Tone::Dim, name));
         }
     }
@@ -155,11 +157,11 @@ fn permanent_links(picture: &Picture<'_>) -> Vec<PermanentLink> {
     let mut links = Vec::new();
     for (from, to) in pairs {
         let is_member = !picture.model.shown().gone(picture.nodes[to].1);
-        if from != to
-            && is_member
-            && picture.tear_between(from, to).is_none()
-            && seen.insert((from.min(to), from.max(to)))
-        {
+        if from == to || !is_member || picture.tear_between(from, to).is_some() {
+            continue;
+        }
+        let is_new = seen.insert((from.min(to), from.max(to)));
+        if is_new {
             links.push(PermanentLink { from, to });
         }
     }
@@ -179,8 +181,10 @@ enum State {
 }
 
 fn state(picture: &Picture<'_>, link: &PermanentLink) -> State {
-    let (world, glyphs) = (picture.model.shown(), &picture.model.skin.glyphs);
-    let (from, to) = (picture.nodes[link.from].1, picture.nodes[link.to].1);
+    let world = picture.model.shown();
+    let glyphs = &picture.model.skin.glyphs;
+    let from = picture.nodes[link.from].1;
+    let to = picture.nodes[link.to].1;
     let Some((from_id, to_id)) = from.id.zip(to.id) else { return State::Healthy };
     let one_way = |sender: &str, receiver: &str| {
         let [sender, receiver] = [sender, receiver].map(|name| world.short_name(name, NAME_CELLS));
@@ -217,7 +221,9 @@ fn add_mark(picture: &Picture<'_>, state: &State, route: &[Position], wires: &mu
         |words| wires.label(route, index, |_| skin.span(tone, format!(" {words} ")).patch_style(skin.tint(tone, 20)));
     if words.and_then(in_words).is_none() {
         wires.label(route, index, |_| skin.span(tone, sign));
-        words.and_then(|words| wires.note(route, index, skin.span(tone, words.clone())));
+        if let Some(words) = words {
+            wires.note(route, index, skin.span(tone, words.clone()));
+        }
     }
 }
 
@@ -285,7 +291,8 @@ impl MessageOnRoute {
 
     /// Writes the message's label on its link, or just an arrow if there is no room or no text. Returns the area used.
     fn add_label(&self, picture: &Picture<'_>, is_crowded: bool, wires: &mut Wires<'_>) -> Option<Rect> {
-        let (model, skin) = (picture.model, &picture.model.skin);
+        let model = picture.model;
+        let skin = &picture.model.skin;
         let message = self.flight.message;
         let arrow = |index: usize| {
             let glyphs = &skin.glyphs;
@@ -312,8 +319,9 @@ impl MessageOnRoute {
         let tone = if self.flight.is_lost { Tone::Bad } else { Tone::Term(message.term) };
         let head = wires.label(&self.route, self.head, |index| skin.span(tone, arrow(index)));
         let may_label_beside = has_words && (!is_crowded || self.is_granted_vote());
-        let beside =
-            may_label_beside.then(|| wires.note(&self.route, self.head, Span::styled(format!(" {words} "), style)));
-        beside.flatten().or(head)
+        if !may_label_beside {
+            return head;
+        }
+        wires.note(&self.route, self.head, Span::styled(format!(" {words} "), style)).or(head)
     }
 }

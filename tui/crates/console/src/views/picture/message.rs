@@ -65,13 +65,15 @@ fn entry_name(model: &Model, message: &SentMessage) -> Option<String> {
 
 /// Draws a popup at the bottom of the canvas that explains the message that the user has opened.
 pub(in crate::views) fn draw_details(model: &Model, flight: &Flight, mut canvas: Canvas<'_>) {
-    let (world, message) = (model.shown(), &flight.message);
+    let world = model.shown();
+    let message = &flight.message;
     let fate = if flight.is_lost { "it is lost" } else { "it is on its way" };
     let sent = format!("Message {}, sent at {}; {fate}.", message.message_id, model.skin.zone.stamp(message.at_ms));
     let cells = canvas.width().min(DETAILS_CELLS_MAX);
     let mut lines = Vec::from_iter(wrap(&meaning(model, message), cells.saturating_sub(4)).into_iter().map(Line::from));
     lines.push(model.skin.span(Tone::Dim, sent).into());
-    let (from, to) = (world.name(NodeId(message.from)), world.name(NodeId(message.to)));
+    let from = world.name(NodeId(message.from));
+    let to = world.name(NodeId(message.to));
     let may_drop = model.keys_control_clock() && flight.can_be_dropped();
     let drops = if may_drop { format!("{} drops it, ", model.keys.label("drop-message")) } else { String::new() };
     let title =

@@ -66,7 +66,7 @@ impl<'a> Picture<'a> {
         let seating = &model.shown().seating;
         let progress = seating.changed_run_ms.map_or(1.0, |at_ms| model.animation_progress(at_ms, SLIDE_MS));
         // When a partition starts or ends, the cards slide to their new places. `before` is the layout that they left.
-        let before = (progress < 1.0).then(|| lay_out(&self.nodes, &seating.before, self.bounds)).flatten();
+        let before = if progress < 1.0 { lay_out(&self.nodes, &seating.before, self.bounds) } else { None };
         let before = before.map(|(_, geometry)| geometry).filter(|before| *before != self.geometry);
 
         // Old tears close during the first half of the animation, and new tears open during the second.
@@ -120,7 +120,8 @@ impl<'a> Picture<'a> {
     /// Returns the first tear on the way from one card to another.
     fn tear_between(&self, from: usize, to: usize) -> Option<usize> {
         let side_of = |card: usize| self.sides.iter().position(|side| side.contains(&card));
-        let (from, to) = (side_of(from)?, side_of(to)?);
+        let from = side_of(from)?;
+        let to = side_of(to)?;
         // Tear `i` lies between side `i` and side `i + 1`.
         (from != to).then(|| if to > from { from } else { from - 1 })
     }
@@ -135,7 +136,7 @@ fn lay_out(nodes: &[(Slot, &Node)], seating: &Sides, bounds: Rect) -> Option<(Ve
     let mut sides = Vec::from_iter(seating.iter().map(|side| Vec::from_iter(side.iter().filter_map(card_of))));
     sides.retain(|side| !side.is_empty());
     let is_partition = sides.len() > 1 && sides.iter().map(Vec::len).sum::<usize>() == nodes.len();
-    let split = is_partition.then(|| Geometry::split(bounds, &sides, name_cells)).flatten();
+    let split = if is_partition { Geometry::split(bounds, &sides, name_cells) } else { None };
     Some(split.map_or((Vec::new(), ring), |geometry| (sides, geometry)))
 }
 

@@ -19,7 +19,6 @@ const ON_LINK: u32 = 20;
 /// The four directions, in the same order as the bits that select a link's glyph.
 pub(super) const DIRECTIONS: [(i32, i32); 4] = [(1, 0), (0, 1), (-1, 0), (0, -1)];
 
-/// Where a link ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     Card(usize),

@@ -19,7 +19,8 @@ const CORNERS: [(usize, usize); 8] = [(7, 0), (6, 85), (7, 30), (5, 100), (8, 5)
 const THICKNESS: usize = 3;
 
 pub(super) fn draw_sides(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
-    let (skin, network) = (&picture.model.skin, &picture.overview.network);
+    let skin = &picture.model.skin;
+    let network = &picture.overview.network;
     for (area, side) in picture.geometry.sides.iter().zip(&picture.sides) {
         let ids = Vec::from_iter(side.iter().filter_map(|card| picture.nodes[*card].1.id));
         let share = network.voters.share(|voter| ids.contains(&voter) && network.up.contains(&voter));

@@ -69,7 +69,6 @@ impl<'a> Canvas<'a> {
         self.region(self.area.rows().nth(row).unwrap_or_default())
     }
 
-    /// Sets whether the panels drawn on this canvas have the keyboard focus.
     pub(in crate::views) fn with_focus(self, has_focus: bool) -> Canvas<'a> {
         Canvas { has_focus, ..self }
     }
@@ -152,7 +151,6 @@ impl<'a> Canvas<'a> {
         }
     }
 
-    /// Highlights a row as selected.
     pub(in crate::views) fn cursor(&mut self, row: usize) {
         let selection = self.skin.selection();
         self.row(row).fill(selection);
@@ -182,8 +180,8 @@ pub(in crate::views) fn scroll_offset(count: usize, rows: usize, cursor: usize) 
     cursor.saturating_sub(rows / 2).min(count.saturating_sub(rows))
 }
 
-/// Wraps text into lines of at most `max_width` cells. The first line starts with the label, and the others are indented to
-/// match.
+/// Wraps text into lines of at most `max_width` cells. The first line starts with the label, and the others are
+/// indented to match.
 pub(in crate::views) fn wrap_with_label(label: Span<'static>, text: &Span<'_>, max_width: usize) -> Vec<Line<'static>> {
     let indent = Span::raw(" ".repeat(label.width()));
     let labels = std::iter::once(label).chain(std::iter::repeat(indent.clone()));
@@ -191,7 +189,8 @@ pub(in crate::views) fn wrap_with_label(label: Span<'static>, text: &Span<'_>, m
     labels.zip(parts).map(|(label, part)| Line::from(vec![label, Span::styled(part, text.style)])).collect()
 }
 
-/// Returns a field's text before, at and after its cursor. If the text exceeds `max_width` cells, its beginning is cut off.
+/// Returns a field's text before, at and after its cursor. If the text exceeds `max_width` cells, its beginning is cut
+/// off.
 pub(in crate::views) fn field_spans(skin: &Skin, field: &Field, max_width: usize) -> [Span<'static>; 3] {
     let (before, after) = field.split_at_cursor();
     let before = escaped(before.as_bytes());

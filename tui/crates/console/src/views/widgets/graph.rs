@@ -44,7 +44,9 @@ pub(in crate::views) fn draw_area(
     growth: Growth,
     mut canvas: Canvas<'_>,
 ) {
-    let (skin, area, rows) = (canvas.skin, canvas.area, canvas.height());
+    let skin = canvas.skin;
+    let area = canvas.area;
+    let rows = canvas.height();
     // The colour gets stronger with the distance from the base, in steps of half a cell.
     let shade_of_half = |half: usize| {
         let percent = SHADE_AT_BASE + (SHADE_AT_EDGE - SHADE_AT_BASE) * half / (2 * rows - 1);
@@ -57,7 +59,8 @@ pub(in crate::views) fn draw_area(
         let height = (value / top * (rows * EIGHTHS) as f64).ceil() as usize;
         for level in 0..height.div_ceil(EIGHTHS).min(rows) {
             let y = if growth == Growth::Up { area.bottom() - 1 - level as u16 } else { area.top() + level as u16 };
-            let (near, far) = (shade_of_half(2 * level), shade_of_half(2 * level + 1));
+            let near = shade_of_half(2 * level);
+            let far = shade_of_half(2 * level + 1);
             let filled = (height - level * EIGHTHS).min(EIGHTHS);
             let (style, character) = match growth {
                 _ if value > top && level + 1 == rows && rows > 1 => {

@@ -63,8 +63,10 @@ impl Canvas<'_> {
 
     /// Draws an empty panel in the centre, on top of the existing content, and returns the canvas inside it.
     pub(in crate::views) fn popup(&mut self, title: &str, width: usize, height: usize) -> Canvas<'_> {
-        let (width, height) = (width.min(self.width()) as u16, height.min(self.height()) as u16);
-        let (x, y) = (self.area.x + (self.area.width - width) / 2, self.area.y + (self.area.height - height) / 2);
+        let width = width.min(self.width()) as u16;
+        let height = height.min(self.height()) as u16;
+        let x = self.area.x + (self.area.width - width) / 2;
+        let y = self.area.y + (self.area.height - height) / 2;
         self.area = Rect { x, y, width, height };
         // Nothing behind the popup should react to clicks.
         self.drawn.hits.clear();

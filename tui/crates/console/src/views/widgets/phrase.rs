@@ -36,7 +36,6 @@ fn find_term(text: &str) -> Option<(usize, usize, u64)> {
     found.min()
 }
 
-/// Returns a highlighted key followed by a description of its action.
 pub(in crate::views) fn key_hint(skin: &Skin, key: &str, action: &str) -> Line<'static> {
     Line::from(vec![skin.span(Tone::Key, key.to_owned()), skin.span(Tone::Dim, format!(" {action}"))])
 }

@@ -41,7 +41,6 @@ impl<K> Table<K> {
         MARGIN + cells + self.gap * self.columns.len().saturating_sub(1) + 1
     }
 
-    /// Returns the number of cells not used by any column.
     pub(in crate::views) fn spare(&self) -> usize {
         self.max_width.saturating_sub(self.width())
     }
@@ -54,7 +53,6 @@ impl<K> Table<K> {
         }
     }
 
-    /// Returns each column with its offset from the left edge.
     pub(in crate::views) fn column_offsets(&self) -> impl Iterator<Item = (usize, &Column<K>)> {
         self.columns.iter().scan(MARGIN, |next, column| {
             let start = *next;
