@@ -86,14 +86,14 @@ impl Change for Bench {
 async fn measure_all(plan: &Plan, running: Option<&Target>, parent: Option<&Path>, out: &Out) -> Result<(), Failure> {
     let (mut violations, mut is_first) = (0, true);
     let mut measure = async |case: &Case| -> Result<Measured, Failure> {
-        let site = match running {
-            Some(target) => Site::of_running(target).await?,
-            None => Site::start(case, parent).await?,
+        let cluster = match running {
+            Some(target) => BenchCluster::of_running(target).await?,
+            None => BenchCluster::start(case, parent).await?,
         };
         if std::mem::take(&mut is_first) {
-            warn_if_unoptimized(&site.snapshot);
+            warn_if_unoptimized(&cluster.snapshot);
         }
-        let measured = raftdeck_bench::measure(case, &site).await.map_err(|error| error.to_string())?;
+        let measured = raftdeck_bench::measure(case, &cluster).await.map_err(|error| error.to_string())?;
         violations += measured.violations();
         Ok(measured)
     };
@@ -136,20 +136,20 @@ fn warn_if_unoptimized(snapshot: &Snapshot) {
 }
 
 /// The cluster that one benchmark case runs against.
-struct Site {
+struct BenchCluster {
     target: Target,
     snapshot: Snapshot,
     /// The temporary cluster, if we started one for this case.
-    own: Option<Temporary>,
+    temporary: Option<Temporary>,
 }
 
-impl Site {
-    async fn of_running(target: &Target) -> Result<Site, Failure> {
-        Ok(Site { target: target.clone(), snapshot: target.snapshot().await?, own: None })
+impl BenchCluster {
+    async fn of_running(target: &Target) -> Result<BenchCluster, Failure> {
+        Ok(BenchCluster { target: target.clone(), snapshot: target.snapshot().await?, temporary: None })
     }
 
     /// Starts a temporary cluster in a new directory under `parent`.
-    async fn start(case: &Case, parent: Option<&Path>) -> Result<Site, Failure> {
+    async fn start(case: &Case, parent: Option<&Path>) -> Result<BenchCluster, Failure> {
         let mut file = new_file(ports::free(usize::from(case.nodes))?);
         file.groups.count = case.groups.into();
         // The benchmark completes the jobs itself.
@@ -157,15 +157,18 @@ impl Site {
         file.handlers.insert(WAITING_HANDLER.to_owned(), Handler { external: true, ..Handler::default() });
         let nodes = Temporary::create("bench", parent, &file)?;
         let snapshot = nodes.start().await?;
-        Ok(Site { target: Target::of_directory(&nodes.directory), snapshot, own: Some(nodes) })
+        Ok(BenchCluster { target: Target::of_directory(&nodes.directory), snapshot, temporary: Some(nodes) })
     }
 
     fn directory(&self) -> Result<&ClusterDirectory, String> {
-        self.own.as_ref().map(|own| &own.directory).ok_or_else(|| "a running cluster is left as it is".to_owned())
+        self.temporary
+            .as_ref()
+            .map(|temporary| &temporary.directory)
+            .ok_or_else(|| "a running cluster is left as it is".to_owned())
     }
 }
 
-impl Cluster for Site {
+impl Cluster for BenchCluster {
     fn addresses(&self) -> Vec<String> {
         self.target.addresses().collect()
     }

@@ -105,7 +105,7 @@ pub fn parser(mut words: impl Iterator<Item = String>) -> clap::Command {
         ));
     }
     let topics = by_topic(&command).into_iter().map(|(topic, verbs)| {
-        let verbs = verbs.into_iter().enumerate().map(|(place, verb)| verb.display_order(place));
+        let verbs = verbs.into_iter().enumerate().map(|(position, verb)| verb.display_order(position));
         // Render the topic as a dummy command, so that clap does the layout and line wrapping.
         let list = clap::Command::new("").disable_help_subcommand(true).subcommands(verbs);
         let list = list.help_template("{subcommands}").render_help().ansi().to_string();
@@ -119,7 +119,7 @@ pub fn parser(mut words: impl Iterator<Item = String>) -> clap::Command {
 }
 
 /// Turns a parse error into a one-line message.
-pub fn refusal(error: &clap::Error) -> String {
+pub fn error_message(error: &clap::Error) -> String {
     let word = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string).unwrap_or_default();
     match ADVICE.iter().find(|(words, _)| words.contains(&&*word)) {
         Some((_, advice)) => format!("there is no command {word}: {advice}"),

@@ -33,7 +33,7 @@ use raftdeck_text::{count, duration, host, ms, shell_line, shell_path};
 use raftdeck_types::round_trip;
 use serde::Serialize;
 
-use crate::backups::restore::Origin;
+use crate::backups::restore::SourceBackup;
 
 /// The offsets of the peer port and the metrics port from the API port.
 const PEER_OFFSET: u16 = 100;
@@ -87,11 +87,11 @@ impl Execute for Init {
     const RUNS: Runs = Runs::InShellOnly("it prepares another cluster");
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let origin = match &self.from {
-            Some(backup) => Some(Origin::read(backup).await?),
+        let source = match &self.from {
+            Some(backup) => Some(SourceBackup::read(backup).await?),
             None => None,
         };
-        run(self, origin.as_ref(), &context.out)
+        run(self, source.as_ref(), &context.out)
     }
 }
 
@@ -151,10 +151,10 @@ struct NodeReport<'a> {
     folder: PathBuf,
 }
 
-fn run(args: &Init, origin: Option<&Origin>, out: &Out) -> Result<Outcome, Failure> {
-    let (file, dir) = (args.file(origin)?, &args.output);
-    let clients = match (&args.clients, origin) {
-        (Some(directory), Some(origin)) => old_clients(directory, origin.cluster_id())?,
+fn run(args: &Init, source: Option<&SourceBackup>, out: &Out) -> Result<Outcome, Failure> {
+    let (file, dir) = (args.file(source)?, &args.output);
+    let clients = match (&args.clients, source) {
+        (Some(directory), Some(source)) => old_clients(directory, source.cluster_id())?,
         _ => Vec::new(),
     };
     if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
@@ -171,10 +171,10 @@ fn run(args: &Init, origin: Option<&Origin>, out: &Out) -> Result<Outcome, Failu
         let folder = machines::directory(&path).join(&node.name);
         NodeReport { name: &node.name, api: &node.api, peer: &node.peer, folder }
     });
-    let settings = origin.map(|origin| origin.notes(&file));
+    let settings = source.map(|source| source.notes(&file));
     let report = InitReport { cluster_id: &file.cluster_id, file: &path, nodes: nodes.collect(), settings };
     // The warning comes last, so that the long list of steps does not push it off the screen.
-    out.print(&report, || steps(&path, &file, origin))?;
+    out.print(&report, || steps(&path, &file, source))?;
     warn_of_few_replicas(&file, out);
     Ok(Outcome::PRINTED)
 }
@@ -193,7 +193,7 @@ fn write(path: &Path, file: &ClusterFile, also: &[String], clients: &[(String, R
 }
 
 impl Init {
-    fn file(&self, origin: Option<&Origin>) -> Result<ClusterFile, Failure> {
+    fn file(&self, source: Option<&SourceBackup>) -> Result<ClusterFile, Failure> {
         let count = self.hosts.len();
         if count > NODES_MAX {
             return Err(Failure::Usage(format!("{count} hosts, the limit is {NODES_MAX}")));
@@ -222,28 +222,33 @@ impl Init {
                 many => GroupSettings { count: many.into(), replicas: groups.replicas.min(count), ..groups },
             },
             nodes: (0..count)
-                .map(|place| self.node(place, &ipv6_hosts, origin))
+                .map(|index| self.node(index, &ipv6_hosts, source))
                 .collect::<Result<_, _>>()
                 .map_err(Failure::Usage)?,
             handlers: self.handlers.as_deref().map(ClusterFile::load_handlers).transpose()?.unwrap_or_default(),
             ..ClusterFile::default()
         };
-        if let Some(origin) = origin {
-            origin.pass_on(&mut file, self.handlers.is_none())?;
+        if let Some(source) = source {
+            source.apply_to(&mut file, self.handlers.is_none())?;
         }
         // A lease must outlast an election.
         file.executor.lease_ms = file.executor.lease_ms.max(8 * election_min_ms);
         Ok(file)
     }
 
-    fn node(&self, place: usize, ipv6_hosts: &BTreeSet<String>, origin: Option<&Origin>) -> Result<NodeEntry, String> {
-        let host = &self.hosts[place];
+    fn node(
+        &self,
+        index: usize,
+        ipv6_hosts: &BTreeSet<String>,
+        source: Option<&SourceBackup>,
+    ) -> Result<NodeEntry, String> {
+        let host = &self.hosts[index];
         // Nodes on the same machine need different ports.
-        let earlier = self.hosts[..place].iter().filter(|other| *other == host).count() as u16;
+        let earlier = self.hosts[..index].iter().filter(|other| *other == host).count() as u16;
         let api = self.base_port + earlier;
-        let etcd = self.etcd_port.or_else(|| origin?.port(|node| node.etcd.as_ref()));
+        let etcd = self.etcd_port.or_else(|| source?.port(|node| node.etcd.as_ref()));
         let etcd = etcd.map(|port| port.saturating_add(10 * earlier));
-        let http = self.http_port.or_else(|| origin?.port(|node| node.http.as_ref()));
+        let http = self.http_port.or_else(|| source?.port(|node| node.http.as_ref()));
         let http = http.map(|port| port.saturating_add(earlier));
         let address = |port| {
             Address::try_from(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
@@ -261,20 +266,20 @@ impl Init {
             listen_peer: listen(api + PEER_OFFSET),
             listen_etcd: etcd.and_then(listen),
             metrics: listen(api + METRICS_OFFSET).or(Some(SocketAddr::new(local, api + METRICS_OFFSET))),
-            ..NodeEntry::new(place as u64 + 1, address(api)?, address(api + PEER_OFFSET)?)
+            ..NodeEntry::new(index as u64 + 1, address(api)?, address(api + PEER_OFFSET)?)
         })
     }
 }
 
 /// Returns the restore command to put before a node's start command, or an empty string if there is no backup.
-fn restore_first(origin: Option<&Origin>, binary: &str, directory: &str, node: &str, data: &str) -> String {
-    let Some(name) = origin.and_then(|origin| origin.path.file_name()) else { return String::new() };
+fn restore_prefix(source: Option<&SourceBackup>, binary: &str, directory: &str, node: &str, data: &str) -> String {
+    let Some(name) = source.and_then(|source| source.path.file_name()) else { return String::new() };
     let backup = shell_line(&[format!("./{}", name.to_string_lossy())]);
     format!("{binary} restore {backup} --cluster {directory}/{CLUSTER_FILE} --node {node} --data {data} && ")
 }
 
 /// Returns the deployment instructions to print.
-fn steps(path: &Path, file: &ClusterFile, origin: Option<&Origin>) -> String {
+fn steps(path: &Path, file: &ClusterFile, source: Option<&SourceBackup>) -> String {
     let each = |line: &dyn Fn(&NodeEntry, &str) -> String| -> String {
         file.nodes.iter().map(|node| format!("     {}\n", line(node, &node.name))).collect()
     };
@@ -287,12 +292,12 @@ fn steps(path: &Path, file: &ClusterFile, origin: Option<&Origin>) -> String {
         let host = node.api.host();
         let to = if host.contains(':') { format!("[{host}]:") } else { format!("{host}:") };
         let mut words = vec!["scp".to_owned(), "-rp".to_owned(), from];
-        words.extend(origin.map(|origin| origin.path.display().to_string()));
+        words.extend(source.map(|source| source.path.display().to_string()));
         words.push(to);
         shell_line(&words)
     });
     let by_hand = each(&|node, name| {
-        let restore = restore_first(origin, "raftdeck", name, name, &format!("{name}/data"));
+        let restore = restore_prefix(source, "raftdeck", name, name, &format!("{name}/data"));
         format!(
             "{restore}raftdeck-node --cluster {name}/{CLUSTER_FILE} --node {name} --data {name}/data    # on {}",
             node.api.host()
@@ -303,7 +308,7 @@ fn steps(path: &Path, file: &ClusterFile, origin: Option<&Origin>) -> String {
             "id raftdeck || sudo useradd --system --user-group raftdeck; sudo cp -r {name}/. /etc/raftdeck && sudo chown -R raftdeck: /etc/raftdeck"
         );
         let restore =
-            restore_first(origin, "sudo raftdeck", "/etc/raftdeck", name, &format!("/var/lib/raftdeck/{name}"));
+            restore_prefix(source, "sudo raftdeck", "/etc/raftdeck", name, &format!("/var/lib/raftdeck/{name}"));
         format!("{install} && {restore}sudo systemctl enable --now raftdeck@{name}    # on {}", node.api.host())
     });
     let (peer, api) = (
@@ -312,7 +317,7 @@ fn steps(path: &Path, file: &ClusterFile, origin: Option<&Origin>) -> String {
     );
     let (nodes, cluster, keys) = (count(file.nodes.len(), "node"), shell_path(path), path.with_file_name(DIRECTORY));
     let metrics = ports(&|node| node.metrics.iter().map(SocketAddr::port).collect());
-    let notes: String = origin.iter().flat_map(|origin| origin.notes(file)).map(|note| note + "\n").collect();
+    let notes: String = source.iter().flat_map(|source| source.notes(file)).map(|note| note + "\n").collect();
     let warning = if file.nodes.len() < 3 { " With fewer than three, none may fail." } else { "" };
     format!(
         "Wrote {}: {nodes} with TLS.{warning}\n\

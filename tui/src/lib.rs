@@ -53,16 +53,16 @@ pub fn main() -> ExitCode {
     let verbs = args::verbs();
     let parsed = help::parser(words).try_get_matches();
     let done = match parsed.and_then(|given| Ok((Cli::from_arg_matches(&given)?, verbs.command(&given)?))) {
-        Ok((mut call, command)) => {
-            call.console_args.verbs = verbs;
-            run(call, command.as_ref())
+        Ok((mut cli, command)) => {
+            cli.console_args.verbs = verbs;
+            run(cli, command.as_ref())
         }
         Err(error) if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) => {
             // Ignore a closed pipe, as in `raftdeck --help | head`.
             let _ = error.print();
             Ok(())
         }
-        Err(error) => Err(Failure::Usage(help::refusal(&error))),
+        Err(error) => Err(Failure::Usage(help::error_message(&error))),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -71,42 +71,42 @@ pub fn main() -> ExitCode {
 }
 
 /// Fills in the cluster options from `--context`, if given. If that context is read-only, returns the reason.
-fn apply_context(call: &mut Cli) -> Result<Option<String>, Failure> {
-    let Some((cluster_args, read_only)) = raftdeck_console::context(&call.console_args).map_err(Failure::Usage)? else {
+fn apply_context(cli: &mut Cli) -> Result<Option<String>, Failure> {
+    let Some((cluster_args, read_only)) = raftdeck_console::context(&cli.console_args).map_err(Failure::Usage)? else {
         return Ok(None);
     };
-    if call.cluster_args != ClusterArgs::default() {
+    if cli.cluster_args != ClusterArgs::default() {
         return Err(Failure::Usage(
             "--context names a cluster and its credentials; leave out the other options for them".into(),
         ));
     }
-    call.cluster_args = cluster_args;
+    cli.cluster_args = cluster_args;
     Ok(read_only)
 }
 
 /// Points the cluster options at the running demo.
-fn apply_demo(call: &mut Cli) -> Result<(), Failure> {
-    if call.cluster_args != ClusterArgs::default() || call.console_args.context.is_some() {
+fn apply_demo(cli: &mut Cli) -> Result<(), Failure> {
+    if cli.cluster_args != ClusterArgs::default() || cli.console_args.context.is_some() {
         return Err(Failure::Usage(
             "--demo names a cluster; leave out the other options for clusters and credentials".into(),
         ));
     }
     let file = temporary::running_demo()?.join(CLUSTER_FILE);
-    call.cluster_args = ClusterArgs { cluster: Some(file), ignores_environment: true, ..ClusterArgs::default() };
+    cli.cluster_args = ClusterArgs { cluster: Some(file), ignores_environment: true, ..ClusterArgs::default() };
     Ok(())
 }
 
 /// Resolves the cluster, enforces read-only mode, and runs the command on a new Tokio runtime.
-fn run(mut call: Cli, command: Option<&Command>) -> Result<(), Failure> {
-    if call.demo {
-        apply_demo(&mut call)?;
+fn run(mut cli: Cli, command: Option<&Command>) -> Result<(), Failure> {
+    if cli.demo {
+        apply_demo(&mut cli)?;
     }
-    let read_only = apply_context(&mut call)?.or(call.console_args.read_only.then(|| "--read-only".to_owned()));
+    let read_only = apply_context(&mut cli)?.or(cli.console_args.read_only.then(|| "--read-only".to_owned()));
     let changes_cluster =
         command.filter(|command| command.changes_cluster()).is_some_and(|command| match command.verb.impact {
             Impact::ReadOnly => false,
             Impact::Changes(_) => true,
-            Impact::ChangesIfNamed => call.cluster_args.name_running(),
+            Impact::ChangesIfNamed => cli.cluster_args.name_running(),
         });
     if changes_cluster && let Some(what) = read_only {
         return Err(Failure::Usage(format!("{what} allows no command that changes the cluster")));
@@ -118,20 +118,20 @@ fn run(mut call: Cli, command: Option<&Command>) -> Result<(), Failure> {
         _ => tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build(),
     };
     let runtime = runtime.map_err(|e| format!("cannot start: {e}"))?;
-    let done = runtime.block_on(dispatch(call, command));
+    let done = runtime.block_on(dispatch(cli, command));
     // A task may still be blocked reading stdin or waiting for a process. We don't need its result.
     runtime.shutdown_background();
     done
 }
 
-async fn dispatch(call: Cli, command: Option<&Command>) -> Result<(), Failure> {
+async fn dispatch(cli: Cli, command: Option<&Command>) -> Result<(), Failure> {
     match command {
         Some(command) => {
-            let context = Context::of_command_line(call.cluster_args, call.json, command.changes_cluster());
+            let context = Context::of_command_line(cli.cluster_args, cli.json, command.changes_cluster());
             shell::run(command.clone(), &context).await
         }
         // Open the console without contacting the nodes first, because a hung node would delay it. The console
         // discovers any missing members by itself.
-        None => Ok(raftdeck_console::run(&Target::find(&call.cluster_args)?, &call.console_args).await?),
+        None => Ok(raftdeck_console::run(&Target::find(&cli.cluster_args)?, &cli.console_args).await?),
     }
 }

@@ -29,12 +29,12 @@ fn page() -> Result<String, Failure> {
     let mut command = Cli::command();
     command.build();
     let topics = help::by_topic(&command);
-    let whole = Man::new(command);
+    let man = Man::new(command);
     let mut page = Vec::new();
-    whole.render_title(&mut page)?;
-    whole.render_name_section(&mut page)?;
-    whole.render_synopsis_section(&mut page)?;
-    whole.render_description_section(&mut page)?;
+    man.render_title(&mut page)?;
+    man.render_name_section(&mut page)?;
+    man.render_synopsis_section(&mut page)?;
+    man.render_description_section(&mut page)?;
     let mut page = String::from_utf8(page)?;
     for (topic, verbs) in topics {
         page += &format!(".SH {}\n", topic.to_uppercase());
@@ -42,7 +42,7 @@ fn page() -> Result<String, Failure> {
             page += &section(verb)?;
         }
     }
-    page += &part(|page| whole.render_options_section(page))?;
+    page += &render_to_string(|page| man.render_options_section(page))?;
     page += FILES;
     Ok(page)
 }
@@ -64,18 +64,18 @@ fn section(verb: clap::Command) -> Result<String, Failure> {
     let name = verb.get_name().to_owned();
     // Hide the global options here, since they are listed once at the end of the page.
     let man = Man::new(verb.mut_args(|argument| {
-        let is_everywhere = argument.is_global_set() || argument.get_id() == "help";
-        argument.hide(is_everywhere)
+        let is_global = argument.is_global_set() || argument.get_id() == "help";
+        argument.hide(is_global)
     }));
-    let synopsis = part(|page| man.render_synopsis_section(page))?;
-    let description = part(|page| man.render_description_section(page))?;
-    let options = part(|page| man.render_options_section(page))?;
+    let synopsis = render_to_string(|page| man.render_synopsis_section(page))?;
+    let description = render_to_string(|page| man.render_description_section(page))?;
+    let options = render_to_string(|page| man.render_options_section(page))?;
     let parts = [synopsis, format!(".PP\n{description}"), options].map(|part| without_headings(&part));
     Ok(format!(".SS {name}\n{}", parts.concat()))
 }
 
 /// Runs one of `clap_mangen`'s render functions, and returns its output as a string.
-fn part(render: impl FnOnce(&mut dyn io::Write) -> io::Result<()>) -> Result<String, Failure> {
+fn render_to_string(render: impl FnOnce(&mut dyn io::Write) -> io::Result<()>) -> Result<String, Failure> {
     let mut page = Vec::new();
     render(&mut page)?;
     Ok(String::from_utf8(page)?)

@@ -50,10 +50,10 @@ pub struct Streams {
     names: BTreeMap<u64, String>,
     /// The topics to print. Empty means all topics.
     topics: &'static [Topic],
-    lost: BTreeSet<Slot>,
+    unreachable: BTreeSet<Slot>,
     inbox: mpsc::Receiver<Msg>,
     /// Buffered lines with their arrival times, ordered by hybrid timestamp and then by order of arrival.
-    waiting: BTreeMap<(u64, u32, u64), (Instant, Line)>,
+    buffered: BTreeMap<(u64, u32, u64), (Instant, Line)>,
     arrived: u64,
     _tasks: JoinSet<()>,
 }
@@ -94,20 +94,32 @@ impl Streams {
             .iter()
             .filter_map(|member| Some((member.id?, member.name.clone()?)))
             .collect::<BTreeMap<_, _>>();
-        let (members, lost) = (target.members.clone(), BTreeSet::new());
-        (Streams { members, names, topics, lost, inbox, waiting: BTreeMap::new(), arrived: 0, _tasks: tasks }, sender)
+        let (members, unreachable) = (target.members.clone(), BTreeSet::new());
+        (
+            Streams {
+                members,
+                names,
+                topics,
+                unreachable,
+                inbox,
+                buffered: BTreeMap::new(),
+                arrived: 0,
+                _tasks: tasks,
+            },
+            sender,
+        )
     }
 
     /// Returns the next line in timestamp order.
     pub async fn next(&mut self) -> Line {
         loop {
-            let next = self.waiting.first_entry();
+            let next = self.buffered.first_entry();
             let due = next.as_ref().map(|next| next.get().0 + REORDER_WINDOW);
             if let Some(next) = next.filter(|_| due.is_some_and(|due| due <= Instant::now())) {
                 return next.remove().1;
             }
             tokio::select! {
-                Some(msg) = self.inbox.recv() => self.take(msg),
+                Some(msg) = self.inbox.recv() => self.handle_message(msg),
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
                 else => std::future::pending().await,
             }
@@ -116,31 +128,33 @@ impl Streams {
 
     /// Takes the lines that are still buffered.
     pub fn rest(&mut self) -> impl Iterator<Item = Line> + use<> {
-        mem::take(&mut self.waiting).into_values().map(|(_, line)| line)
+        mem::take(&mut self.buffered).into_values().map(|(_, line)| line)
     }
 
     /// Buffers the line for a message from a node's stream, if it needs one. An unreachable node is reported only once.
-    fn take(&mut self, msg: Msg) {
+    fn handle_message(&mut self, msg: Msg) {
         let (node, text) = match msg.body {
-            Body::Node(_, NodeMsg::Observed(seen)) => return self.observed(&seen),
-            Body::Node(slot, news) => {
+            Body::Node(_, NodeMsg::Observed(observation)) => return self.observed(&observation),
+            Body::Node(slot, message) => {
                 let Member { name, api, .. } = &self.members[slot.0];
                 let node = name.as_ref().unwrap_or(api).clone();
-                let text = match news {
+                let text = match message {
                     NodeMsg::Snapshot(status) => {
                         let known = status.known.iter().map(|known| (known.node, &known.name));
                         for (id, name) in known.chain([(status.node, &status.name)]) {
                             self.names.entry(id).or_insert_with(|| name.clone());
                         }
-                        self.lost.remove(&slot).then(|| format!("{node} is reachable again (pid {})", status.pid))
+                        self.unreachable
+                            .remove(&slot)
+                            .then(|| format!("{node} is reachable again (pid {})", status.pid))
                     }
                     NodeMsg::Retrying {
                         why,
                         cause: Some(Disconnect::AccessRefused | Disconnect::CertificateExpired),
                         ..
-                    } => self.lost.insert(slot).then(|| format!("{node} refuses access: {why}")),
+                    } => self.unreachable.insert(slot).then(|| format!("{node} refuses access: {why}")),
                     NodeMsg::Retrying { .. } => {
-                        self.lost.insert(slot).then(|| format!("{node} is not reachable at {api}"))
+                        self.unreachable.insert(slot).then(|| format!("{node} is not reachable at {api}"))
                     }
                     NodeMsg::Silent { .. } => Some(format!("{node} is silent: its process or the network hangs")),
                     NodeMsg::Dropped(count) => Some(format!("missed {count} observations of {node}: too slow")),
@@ -156,21 +170,21 @@ impl Streams {
         }
     }
 
-    fn observed(&mut self, seen: &Observation) {
-        let Some(what) = &seen.what else { return };
+    fn observed(&mut self, observation: &Observation) {
+        let Some(what) = &observation.what else { return };
         let name = |id: NodeId| self.names.get(&id.0).cloned().unwrap_or_else(|| id.to_string());
         if (self.topics.is_empty() || self.topics.contains(&kind(what).1))
-            && let Some(text) = describe(seen, &name)
+            && let Some(text) = describe(observation, &name)
         {
-            let (text, node) = (plain(&text), name(NodeId(seen.node)));
-            let Observation { at_ms, seq, term, .. } = *seen;
-            self.insert(seen.logical, Line { at_ms, node, seq, term, text, what: seen.what.clone() });
+            let (text, node) = (plain(&text), name(NodeId(observation.node)));
+            let Observation { at_ms, seq, term, .. } = *observation;
+            self.insert(observation.logical, Line { at_ms, node, seq, term, text, what: observation.what.clone() });
         }
     }
 
     fn insert(&mut self, logical: u32, line: Line) {
         self.arrived += 1;
-        self.waiting.insert((line.at_ms, logical, self.arrived), (Instant::now(), line));
+        self.buffered.insert((line.at_ms, logical, self.arrived), (Instant::now(), line));
     }
 }
 
@@ -222,8 +236,8 @@ mod tests {
         let (mut streams, sender) = Streams::open(&Target::of_addresses(&[]).unwrap(), &[]);
         streams.members.push(Member { id: None, name: Some("n1".into()), api: "h:1".into(), peer: None });
         let why = "the user is disabled".into();
-        let news = NodeMsg::Retrying { at_run_ms: 0, why, cause: Some(Disconnect::AccessRefused) };
-        let msg = Msg { at: Time { run_ms: 0, unix_ms: 1 }, body: Body::Node(Slot(0), news) };
+        let message = NodeMsg::Retrying { at_run_ms: 0, why, cause: Some(Disconnect::AccessRefused) };
+        let msg = Msg { at: Time { run_ms: 0, unix_ms: 1 }, body: Body::Node(Slot(0), message) };
         sender.queue.send(msg).await.unwrap();
         assert_eq!(streams.next().await.text, "n1 refuses access: the user is disabled");
     }

@@ -10,8 +10,8 @@
 //! without a quorum. The file records these gaps, so that `restore` reports them too. An incomplete copy never replaces
 //! an existing file, since that may be the last complete backup.
 
-mod room;
 mod rotation;
+mod space;
 
 use std::{
     cmp::Reverse,
@@ -50,11 +50,11 @@ use serde::Serialize;
 use tempfile::NamedTempFile;
 use tonic::{Code, Status};
 
-use self::room::Room;
+use self::space::SpaceCheck;
 use super::salvage::{CorruptRecords, IDS_SHOWN, has_data, longer_log, loss_lines, rank};
 
 /// How long to wait before telling the user what we are waiting for.
-const SILENT_MAX: Duration = Duration::from_secs(1);
+const PROGRESS_DELAY: Duration = Duration::from_secs(1);
 
 /// Timeout for a node's status. It is longer than for the `status` command, since a busy node may have the newest log.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -118,7 +118,7 @@ async fn run(target: &Target, args: &Backup, out: &Out) -> Result<Outcome, Failu
     let Stored { path, headers, snapshot } =
         if is_stdout { to_stdout(target, args).await? } else { to_file(target, args).await? };
     if first_defect(&headers).is_none() {
-        record(target, &snapshot, out).await;
+        record_backup_time(target, &snapshot, out).await;
     }
     let path = path.display().to_string();
     let (jobs, bytes): (u64, u64) = (headers.iter().map(|h| h.jobs).sum(), headers.iter().map(|h| h.bytes).sum());
@@ -169,7 +169,7 @@ async fn to_file(target: &Target, args: &Backup) -> Result<Stored, Failure> {
     let headers = verify(draft.as_file_mut(), args).with_context(|| name.clone())?;
     let series = args.keep.map(|keep| rotation::Series::new(&args.file, &headers[0].cluster_id, keep as usize));
     let path = series.as_ref().map_or_else(|| args.file.clone(), |series| series.path_at(now_ms()));
-    put_in_place(draft, &path, &headers, args.force).with_context(|| name.clone())?;
+    persist_draft(draft, &path, &headers, args.force).with_context(|| name.clone())?;
     if let Some(series) = series {
         series.prune(&path).with_context(|| format!("{} is written, but older backups remain", path.display()))?;
     }
@@ -200,7 +200,7 @@ pub(super) fn no_temporary_file() -> String {
 }
 
 /// Reports a complete backup to the nodes, for their metrics. Reaching one node is enough, as the others learn from it.
-async fn record(target: &Target, snapshot: &Snapshot, out: &Out) {
+async fn record_backup_time(target: &Target, snapshot: &Snapshot, out: &Out) {
     let mut calls = Vec::new();
     for row in snapshot.nodes.iter().filter(|row| row.answers()) {
         calls.push(one_node::record_backup(&target.credentials, &row.api));
@@ -293,7 +293,7 @@ fn verify(file: &mut File, args: &Backup) -> anyhow::Result<Vec<BackupHeader>> {
 }
 
 /// Syncs the draft and renames it to `path`. Only a complete copy may replace an existing file, and only with `force`.
-fn put_in_place(draft: NamedTempFile, path: &Path, headers: &[BackupHeader], force: bool) -> anyhow::Result<()> {
+fn persist_draft(draft: NamedTempFile, path: &Path, headers: &[BackupHeader], force: bool) -> anyhow::Result<()> {
     draft.as_file().sync_all()?;
     let defect = first_defect(headers);
     if let Some(defect) = &defect {
@@ -324,21 +324,21 @@ fn defect(header: &BackupHeader, group: u64) -> Option<String> {
     }
 }
 
-/// Copies all groups into `file`, and returns the cluster's status at the start. `place` is the prefix for I/O errors.
-async fn copy_all(target: &Target, file: &mut File, place: &str) -> Result<Snapshot, Failure> {
+/// Copies all groups into `file`, and returns the cluster's status at the start. `error_prefix` is the prefix for I/O errors.
+async fn copy_all(target: &Target, file: &mut File, error_prefix: &str) -> Result<Snapshot, Failure> {
     let snapshot = target.ask_with_timeout(STATUS_TIMEOUT).await.reached()?;
     let health = &snapshot.health;
-    let room = Room::of(file, &snapshot)?;
+    let space = SpaceCheck::new(file, &snapshot)?;
     let mut has_copy = false;
     for group in health.groups() {
         let target = Target { group: health.has_several_groups().then_some(group.id), ..target.clone() };
         let timeout = if group.state >= State::NoQuorum { NO_QUORUM_TIMEOUT } else { CALL_TIMEOUT };
-        let is_copied = copy(&target, timeout, file, place, &room).await.map_err(|why| match target.group {
+        let is_copied = copy(&target, timeout, file, error_prefix, &space).await.map_err(|why| match target.group {
             Some(group) => format!("group {}: {}", group.0, why.message()).into(),
             None => why,
         })?;
         if !is_copied {
-            leave_out(&target, &snapshot, group.id, file)?;
+            append_empty_group(&target, &snapshot, group.id, file)?;
         }
         has_copy |= is_copied;
     }
@@ -363,16 +363,16 @@ async fn copy(
     target: &Target,
     quorum_timeout: Duration,
     file: &mut File,
-    place: &str,
-    room: &Room,
+    error_prefix: &str,
+    space: &SpaceCheck,
 ) -> Result<bool, Failure> {
     let mut failures = Vec::new();
     match target.client_of_caller()?.members(quorum_timeout).await {
         Ok(members) => {
             let request = BackupRequest { min_index: members.index, ..BackupRequest::default() };
             let source = |member: &Member| Source { name: name(member), api: member.api.clone(), request };
-            let sources = Vec::from_iter(in_order(&members).into_iter().map(source));
-            if try_sources(target, &sources, file, place, room, &mut failures).await? {
+            let sources = Vec::from_iter(members_by_preference(&members).into_iter().map(source));
+            if try_sources(target, &sources, file, error_prefix, space, &mut failures).await? {
                 return Ok(true);
             }
             // A node that is merely busy may deliver a complete copy later. Settle for an incomplete copy only if every
@@ -380,7 +380,7 @@ async fn copy(
             let is_down = |failure: &SourceFailure| failure.code == Some(Code::Unavailable);
             let is_all_corrupt = failures.iter().all(|failure| failure.is_corrupt() || is_down(failure));
             let Some(corrupt) = failures.iter().find(|failure| is_all_corrupt && failure.is_corrupt()) else {
-                return Err(no_node_can(&failures));
+                return Err(all_sources_failed(&failures));
             };
             target.caller.tell(&format!("no replica is intact, so this copy does without a quorum; {}", corrupt.text));
             failures.clear();
@@ -391,12 +391,12 @@ async fn copy(
         Err(_) => {}
     }
     // There is no quorum or no intact replica, so fall back to the replica with the newest log.
-    let sources = replicas(&target.ask_with_timeout(STATUS_TIMEOUT).await.reached()?);
-    if try_sources(target, &sources, file, place, room, &mut failures).await? {
+    let sources = sources_without_quorum(&target.ask_with_timeout(STATUS_TIMEOUT).await.reached()?);
+    if try_sources(target, &sources, file, error_prefix, space, &mut failures).await? {
         return Ok(true);
     }
     if !failures.iter().all(SourceFailure::is_corrupt) {
-        return Err(no_node_can(&failures));
+        return Err(all_sources_failed(&failures));
     }
     failures.iter().for_each(|failure| target.caller.tell(&failure.text));
     Ok(false)
@@ -416,7 +416,7 @@ impl SourceFailure {
     }
 }
 
-fn no_node_can(failures: &[SourceFailure]) -> Failure {
+fn all_sources_failed(failures: &[SourceFailure]) -> Failure {
     let texts = Vec::from_iter(failures.iter().map(|failure| failure.text.as_str()));
     format!("no node can make a backup: {}", texts.join("; ")).into()
 }
@@ -426,8 +426,8 @@ async fn try_sources(
     target: &Target,
     sources: &[Source],
     file: &mut File,
-    place: &str,
-    room: &Room,
+    error_prefix: &str,
+    space: &SpaceCheck,
     failures: &mut Vec<SourceFailure>,
 ) -> Result<bool, Failure> {
     let start = file.stream_position()?;
@@ -437,16 +437,16 @@ async fn try_sources(
         if source.request.without_corrupt_jobs && !is_corrupt {
             continue;
         }
-        let Err(why) = copy_from(target, source, file, room).await else {
+        let Err(why) = copy_from(target, source, file, space).await else {
             if source.request.with_log {
-                let of_others = failures.iter().filter(|failure| failure.node != source.name);
-                of_others.for_each(|failure| target.caller.tell(&failure.text));
+                let other_failures = failures.iter().filter(|failure| failure.node != source.name);
+                other_failures.for_each(|failure| target.caller.tell(&failure.text));
             }
             return Ok(true);
         };
         // A local write error would recur with any source. After other errors, discard the partial copy and go on.
         if why.is::<io::Error>() {
-            return Err(format!("{place}: {why}").into());
+            return Err(format!("{error_prefix}: {why}").into());
         }
         file.set_len(start)?;
         file.seek(SeekFrom::Start(start))?;
@@ -462,25 +462,26 @@ async fn try_sources(
 
 /// Returns the nodes that have log entries for the group, best source first. Among nodes with equal logs, we first ask
 /// each for a full copy and then for a copy without corrupt jobs. Only then do we move on to an older log.
-fn replicas(snapshot: &Snapshot) -> Vec<Source> {
+fn sources_without_quorum(snapshot: &Snapshot) -> Vec<Source> {
     let all = Vec::from_iter(snapshot.nodes.iter().filter_map(|row| Some((row, selected_replica(row.status()?)))));
-    let usable = all.iter().filter(|(_, own)| has_data(own) && !own.second_copy);
-    let mut asked = Vec::from_iter(usable.flat_map(|(row, own)| [(row, own, false), (row, own, true)]));
-    asked.sort_by_key(|(_, own, is_partial)| (Reverse(rank(own)), *is_partial));
-    let sources = asked.into_iter().map(|(row, own, without_corrupt_jobs)| {
+    let usable = all.iter().filter(|(_, replica)| has_data(replica) && !replica.second_copy);
+    let mut attempts = Vec::from_iter(usable.flat_map(|(row, replica)| [(row, replica, false), (row, replica, true)]));
+    attempts.sort_by_key(|(_, replica, is_partial)| (Reverse(rank(replica)), *is_partial));
+    let sources = attempts.into_iter().map(|(row, replica, without_corrupt_jobs)| {
         let log_node =
-            longer_log(own, all.iter().filter_map(|(row, its)| Some((row.id?.0, its)))).map(|(node, _)| node);
+            longer_log(replica, all.iter().filter_map(|(row, other_replica)| Some((row.id?.0, other_replica))))
+                .map(|(node, _)| node);
         Source {
             name: row.name.clone(),
             api: row.api.clone(),
-            request: BackupRequest { min_index: own.commit.max(1), with_log: true, without_corrupt_jobs, log_node },
+            request: BackupRequest { min_index: replica.commit.max(1), with_log: true, without_corrupt_jobs, log_node },
         }
     });
     sources.collect()
 }
 
 /// Appends an empty database in place of a group that could not be copied.
-fn leave_out(target: &Target, snapshot: &Snapshot, group: GroupId, file: &mut File) -> anyhow::Result<()> {
+fn append_empty_group(target: &Target, snapshot: &Snapshot, group: GroupId, file: &mut File) -> anyhow::Result<()> {
     let health = &snapshot.health;
     let groups = health.groups();
     let directory = tempfile::tempdir()?;
@@ -512,28 +513,28 @@ fn preface(target: &Target, mut header: BackupHeader) -> Vec<u8> {
 }
 
 /// Returns the undamaged members: first the followers, starting with the most complete log, and then the leader.
-fn in_order(members: &MembersReply) -> Vec<&Member> {
+fn members_by_preference(members: &MembersReply) -> Vec<&Member> {
     let mut order: Vec<&Member> = members.members.iter().filter(|member| !member.damaged).collect();
     order.sort_by_key(|member| (member.node == members.leader, Reverse(member.match_index)));
     order
 }
 
 /// Streams one group's backup from a node, and appends it to `file`.
-async fn copy_from(target: &Target, source: &Source, file: &mut File, room: &Room) -> anyhow::Result<()> {
+async fn copy_from(target: &Target, source: &Source, file: &mut File, space: &SpaceCheck) -> anyhow::Result<()> {
     let mut admin = one_node::admin(&target.credentials, &source.api)?;
     let first = async {
         let mut parts =
             admin.backup(one_node::for_group(tonic::Request::new(source.request), target.group)).await?.into_inner();
         Ok::<_, Status>((parts.message().await?, parts))
     };
-    let (first, mut parts) = patiently(&target.caller, &format!("{} copies its state", source.name), first).await?;
+    let (first, mut parts) = with_progress(&target.caller, &format!("{} copies its state", source.name), first).await?;
     let Some(Part::Header(mut header)) = first.and_then(|first| first.part) else {
         anyhow::bail!("expected a header first");
     };
     if source.request.with_log {
         header.set_source(BackupSource::Replica); // Nodes of release 0.2.0 don't set this.
     }
-    room.check(file, header.bytes)?;
+    space.check(file, header.bytes)?;
     let (progress, mut done, total) = (ProgressLine::new(&target.caller), 0, header.bytes);
     let group = target.group.map(|group| format!(" of group {}", group.0)).unwrap_or_default();
     let what = format!("copying MB{group} from {}", source.name);
@@ -551,15 +552,15 @@ async fn copy_from(target: &Target, source: &Source, file: &mut File, room: &Roo
 }
 
 /// Awaits `work`, and tells the user if it takes long. On a terminal, the message includes the elapsed time.
-pub async fn patiently<T>(caller: &Caller, what: &str, work: impl Future<Output = T>) -> T {
+pub async fn with_progress<T>(caller: &Caller, what: &str, work: impl Future<Output = T>) -> T {
     let (mut work, progress, start) = (std::pin::pin!(work), ProgressLine::new(caller), Instant::now());
     while progress.is_shown() {
-        match tokio::time::timeout(SILENT_MAX, &mut work).await {
+        match tokio::time::timeout(PROGRESS_DELAY, &mut work).await {
             Ok(done) => return done,
             Err(_) => progress.show(|| format!("waiting, {what}: {}s", start.elapsed().as_secs())),
         }
     }
-    match tokio::time::timeout(SILENT_MAX, &mut work).await {
+    match tokio::time::timeout(PROGRESS_DELAY, &mut work).await {
         Ok(done) => done,
         Err(_) => {
             caller.tell(&format!("waiting, {what}"));

@@ -34,7 +34,7 @@ impl Change for Release {
         let target = context.target()?;
         let mut held = Vec::new();
         for group in GroupId::all(Reader::of(&target)?.snapshot().await?.group_count()) {
-            if ask(&target, group, EndHoldRequest { trial: true }).await? {
+            if end_hold(&target, group, EndHoldRequest { trial: true }).await? {
                 held.push(group);
             }
         }
@@ -56,7 +56,7 @@ impl Change for Release {
     async fn apply(&self, held: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let target = context.target()?;
         for group in &held {
-            ask(&target, *group, EndHoldRequest { trial: false }).await?;
+            end_hold(&target, *group, EndHoldRequest { trial: false }).await?;
         }
         let text = if held.is_empty() { "the cluster is not held" } else { "the cluster is released" };
         Ok(Outcome::new(&ReleaseReport { changed: !held.is_empty() }, text.to_owned()))
@@ -64,7 +64,7 @@ impl Change for Release {
 }
 
 /// Sends the request to one group. Returns true if the group was held.
-async fn ask(target: &Target, group: GroupId, request: EndHoldRequest) -> Result<bool, Failure> {
+async fn end_hold(target: &Target, group: GroupId, request: EndHoldRequest) -> Result<bool, Failure> {
     let client = Target { group: Some(group), ..target.clone() }.client_of_caller()?;
     let reply = client.end_hold(request, CALL_TIMEOUT).await.map_err(|error| format!("group {}: {error}", group.0))?;
     Ok(reply.was_held)

@@ -45,13 +45,13 @@ use raftdeck_text::{count, ms, now_ms, shell_path};
 use serde::Serialize;
 use tempfile::NamedTempFile;
 
-pub use self::origin::Origin;
+pub use self::origin::SourceBackup;
 use raftdeck_admin::{
     cluster::up::{NewCluster, existing},
     out::Out,
 };
 
-use super::backup::{Gap, gaps, no_temporary_file, patiently};
+use super::backup::{Gap, gaps, no_temporary_file, with_progress};
 
 #[derive(Clone, Debug, Args)]
 pub struct Restore {
@@ -118,48 +118,48 @@ pub struct Checked {
     backup: PathBuf,
     headers: Vec<BackupHeader>,
     notes: Vec<String>,
-    of_etcd: Option<etcd::Converted>,
+    from_etcd: Option<etcd::Converted>,
     /// The temporary copy of stdin, which is deleted on drop.
-    _of_stdin: Option<NamedTempFile>,
+    _stdin_copy: Option<NamedTempFile>,
     start: Instant,
 }
 
 /// Verifies the backup, plans the new cluster, and checks that the two are compatible. Writes no node data.
 async fn check_all(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Result<Checked, Failure> {
     let start = Instant::now();
-    let of_stdin = if args.file == Path::new("-") { Some(copy_stdin()?) } else { None };
-    let source = of_stdin.as_ref().map_or(&*args.file, NamedTempFile::path);
+    let stdin_copy = if args.file == Path::new("-") { Some(copy_stdin()?) } else { None };
+    let source = stdin_copy.as_ref().map_or(&*args.file, NamedTempFile::path);
     let path = source.to_owned();
     let convert = move || etcd::convert(&path).map_err(|error| format!("{}: {error}", path.display()));
-    let of_etcd = blocking("the snapshot is read", convert).await?;
-    let backup = of_etcd.as_ref().map_or(source, |converted| converted.backup.path()).to_owned();
+    let from_etcd = blocking("the snapshot is read", convert).await?;
+    let backup = from_etcd.as_ref().map_or(source, |converted| converted.backup.path()).to_owned();
     let path = backup.clone();
     let headers = blocking("the backup is checked", move || check(&path)).await?;
     let header = &headers[0];
-    let old = settings::of(header).or_else(|why| if args.drop_settings { Ok(None) } else { Err(why) })?;
+    let old = settings::from_header(header).or_else(|why| if args.drop_settings { Ok(None) } else { Err(why) })?;
     let plan = match (&args.node, &args.data) {
         (Some(node), Some(data)) => Plan::for_node(cluster_args, node, data, header)?,
         _ => Plan::for_directory(cluster_args, args, header, old.as_ref().filter(|_| !args.drop_settings))?,
     };
-    let (has, wanted) = (header.groups.max(1) as usize, plan.file.groups.count);
-    if has != wanted && of_etcd.is_none() {
+    let (backed_up, wanted) = (header.groups.max(1) as usize, plan.file.groups.count);
+    if backed_up != wanted && from_etcd.is_none() {
         return Err(format!(
             "the backup has {}, the new cluster has {wanted}; they must be equal",
-            count(has, "group")
+            count(backed_up, "group")
         )
         .into());
     }
-    if !args.drop_settings && of_etcd.is_none() {
+    if !args.drop_settings && from_etcd.is_none() {
         check_settings(args, source, old.as_ref(), &plan, out).await?;
     }
     warn_of_few_replicas(&plan.file, out);
     let has_users = header.source() != BackupSource::None;
-    let notes = of_etcd.as_ref().map_or_else(
+    let notes = from_etcd.as_ref().map_or_else(
         || settings::describe(old.as_ref(), &plan.file, has_users),
         |converted| converted.notes(&plan.file),
     );
     plan.check()?;
-    Ok(Checked { plan, backup, headers, notes, of_etcd, _of_stdin: of_stdin, start })
+    Ok(Checked { plan, backup, headers, notes, from_etcd, _stdin_copy: stdin_copy, start })
 }
 
 #[derive(Serialize)]
@@ -181,7 +181,7 @@ struct RestoreReport<'a> {
 }
 
 async fn write(checked: &Checked, is_held: bool) -> Result<Outcome, Failure> {
-    let Checked { headers, notes, of_etcd, start, .. } = checked;
+    let Checked { headers, notes, from_etcd, start, .. } = checked;
     let plan = checked.plan.clone();
     let backup = checked.backup.clone();
     let header = &headers[0];
@@ -200,7 +200,7 @@ async fn write(checked: &Checked, is_held: bool) -> Result<Outcome, Failure> {
     }
     let took_ms = ms(start.elapsed());
     let nodes = count(names.len(), "node");
-    let what = of_etcd.as_ref().map_or_else(|| format!("{jobs} jobs"), etcd::Converted::describe);
+    let what = from_etcd.as_ref().map_or_else(|| format!("{jobs} jobs"), etcd::Converted::describe);
     let done = format!("{nodes} of cluster {cluster} prepared with {what} in {took_ms} ms");
     let text = match cluster_dir {
         Some(cluster_dir) => format!("{done}; to start it: raftdeck up --dir {}{lines}", shell_path(&cluster_dir)),
@@ -216,7 +216,7 @@ async fn write(checked: &Checked, is_held: bool) -> Result<Outcome, Failure> {
         complete: gaps.is_empty(),
         incomplete_groups: gaps,
         settings: notes,
-        etcd: of_etcd.as_ref(),
+        etcd: from_etcd.as_ref(),
         held: is_held,
         due_jobs,
         schedules,
@@ -261,7 +261,7 @@ pub async fn blocking<T: Send + 'static>(
     what: &str,
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, Failure> {
-    Ok(patiently(&Caller::CommandLine, what, task::spawn_blocking(work)).await??)
+    Ok(with_progress(&Caller::CommandLine, what, task::spawn_blocking(work)).await??)
 }
 
 /// Verifies a whole backup file, and returns the header of each group.
@@ -318,7 +318,7 @@ pub fn node_of_file(cluster_args: &ClusterArgs, name: &str) -> Result<(ClusterFi
 }
 
 /// Fails if the node is set to join an existing cluster, and thus can't bootstrap a new one.
-pub fn check_founder(node: &NodeEntry) -> Result<(), Failure> {
+pub fn check_initial_member(node: &NodeEntry) -> Result<(), Failure> {
     if !node.joins {
         return Ok(());
     }
@@ -338,7 +338,7 @@ pub fn check_id(file: &ClusterFile, old: &str) -> Result<(), Failure> {
 impl Plan {
     fn for_node(cluster_args: &ClusterArgs, name: &str, data: &Path, header: &BackupHeader) -> Result<Plan, Failure> {
         let (file, node) = node_of_file(cluster_args, name)?;
-        check_founder(&node)?;
+        check_initial_member(&node)?;
         check_id(&file, &header.cluster_id)?;
         Ok(Plan { file, nodes: vec![(node, data.to_owned())], cluster_dir: None })
     }
@@ -356,13 +356,13 @@ impl Plan {
             existing(&dir, &args.new, true)?.file
         } else {
             let nodes = u8::try_from(header.voters.max(header.nodes).max(header.replicas)).unwrap_or(u8::MAX);
-            let usual = old.map(|old| old.groups).unwrap_or_default();
+            let defaults = old.map(|old| old.groups).unwrap_or_default();
             // A single-group backup doesn't record a replica count.
-            let replicas = if header.replicas == 0 { usual.replicas } else { header.replicas as usize };
-            let groups = GroupSettings { count: header.groups as usize, replicas, ..usual };
+            let replicas = if header.replicas == 0 { defaults.replicas } else { header.replicas as usize };
+            let groups = GroupSettings { count: header.groups as usize, replicas, ..defaults };
             let mut file = args.new.file(nodes.clamp(1, NODES_MAX as u8), groups)?;
             if let Some(old) = old {
-                settings::take_over(old, &mut file, args.new.handlers.is_none());
+                settings::copy_settings(old, &mut file, args.new.handlers.is_none());
             }
             file
         };
@@ -393,17 +393,17 @@ impl Plan {
         let founders = self.nodes.iter().map(|(node, _)| restore::founders(&self.file, node.id));
         let founders = founders.collect::<Result<Vec<_>, _>>().map_err(|refusal| refusal.to_string())?;
         let directories = self.nodes.iter().map(|(_, data)| open_new(data)).collect::<Result<Vec<_>, _>>()?;
-        for (place, (node, data)) in self.nodes.iter().enumerate() {
+        for (index, (node, data)) in self.nodes.iter().enumerate() {
             let identity = Identity { cluster_id: self.file.cluster_id.clone(), node: node.id };
             let finished_bytes_max = settings::finished_bytes_max(&self.file, node, data);
             let start = restore::Start { is_held, keep: self.file.jobs.clone(), now_ms: now_ms(), finished_bytes_max };
             let restored = File::open(backup)
                 .map_err(Into::into)
-                .and_then(|file| restore::restore(&directories[place], &identity, &founders[place], file, &start));
+                .and_then(|file| restore::restore(&directories[index], &identity, &founders[index], file, &start));
             match restored {
-                Ok(of_node) => forecasts.extend(of_node),
+                Ok(node_forecasts) => forecasts.extend(node_forecasts),
                 Err(error) => {
-                    directories[..place].iter().for_each(Directory::clear);
+                    directories[..index].iter().for_each(Directory::clear);
                     return Err(failed(data, &error));
                 }
             }

@@ -59,8 +59,10 @@ pub(super) fn longer_log<'a>(
     replicas: impl Iterator<Item = (u64, &'a GroupStatus)>,
 ) -> Option<(u64, &'a GroupStatus)> {
     let end = |replica: &GroupStatus| (replica.last_term, replica.last);
-    let longer = replicas.filter(|(_, its)| its.lacks_state && !its.second_copy && end(its) > end(source));
-    longer.max_by_key(|(_, its)| end(its))
+    let longer = replicas.filter(|(_, other_replica)| {
+        other_replica.lacks_state && !other_replica.second_copy && end(other_replica) > end(source)
+    });
+    longer.max_by_key(|(_, other_replica)| end(other_replica))
 }
 
 /// Describes the records that a copy lacks, with one line for each kind of loss.

@@ -6,7 +6,7 @@ use raftdeck_text::values::xml;
 
 use super::{
     plan::Kind,
-    run::{Fault, Record, since},
+    run::{Fault, Record, format_elapsed},
 };
 
 /// The width of the left margin, which holds the labels.
@@ -84,7 +84,7 @@ impl Chart {
     /// Draws a row for each kind of fault. The numbers refer to the table below the chart.
     fn faults(&mut self, faults: &[Fault]) {
         self.title("Faults");
-        for kind in Kind::FAULTS.into_iter().chain(Kind::LASTING).chain(Kind::ACTS) {
+        for kind in Kind::FAULTS.into_iter().chain(Kind::LASTING).chain(Kind::ACTIONS) {
             let of_kind = |(_, fault): &(usize, &Fault)| fault.kind == kind && fault.refused.is_none();
             let of_kind: Vec<(usize, &Fault)> = faults.iter().enumerate().filter(of_kind).collect();
             if of_kind.is_empty() {
@@ -92,11 +92,17 @@ impl Chart {
             }
             self.row_label(kind.name(), self.y);
             let mut last_end = Duration::ZERO;
-            for (place, fault) in of_kind {
+            for (index, fault) in of_kind {
                 // Overlapping faults of the same kind appear as one bar, so only label the first.
-                let number = if fault.from < last_end { String::new() } else { (place + 1).to_string() };
+                let number = if fault.from < last_end { String::new() } else { (index + 1).to_string() };
                 last_end = fault.to;
-                let tip = format!("{}: {} ({} to {})", place + 1, fault.command, since(fault.from), since(fault.to));
+                let tip = format!(
+                    "{}: {} ({} to {})",
+                    index + 1,
+                    fault.command,
+                    format_elapsed(fault.from),
+                    format_elapsed(fault.to)
+                );
                 self.bar("fault", fault.from, fault.to, &number, &tip);
             }
             self.y += ROW;
@@ -150,49 +156,50 @@ impl Chart {
                 svg,
                 "<path class=\"grid\" d=\"M{x:.1} 12V{bottom:.0}\"/><text class=\"time\" x=\"{x:.1}\" y=\"{:.0}\">{}</text>",
                 bottom + 14.0,
-                since(at)
+                format_elapsed(at)
             );
         }
         svg
     }
 
     /// Returns the number of seconds that each point of a curve covers.
-    fn stretch(&self) -> u64 {
+    fn seconds_per_point(&self) -> u64 {
         (self.seconds as u64).div_ceil(POINTS_MAX).max(1)
     }
 
     fn throughput(&mut self, record: &Record) {
-        let stretch = self.stretch();
+        let seconds_per_point = self.seconds_per_point();
         let per_second = |times: &mut dyn Iterator<Item = Duration>| {
-            let mut counts = vec![0_u64; (self.seconds as u64 / stretch) as usize + 1];
+            let mut counts = vec![0_u64; (self.seconds as u64 / seconds_per_point) as usize + 1];
             for at in times {
-                if let Some(count) = counts.get_mut((at.as_secs() / stretch) as usize) {
+                if let Some(count) = counts.get_mut((at.as_secs() / seconds_per_point) as usize) {
                     *count += 1;
                 }
             }
-            counts.into_iter().map(|count| count as f64 / stretch as f64).collect::<Vec<f64>>()
+            counts.into_iter().map(|count| count as f64 / seconds_per_point as f64).collect::<Vec<f64>>()
         };
         let acknowledged = record.submits.iter().filter_map(|submit| Some(submit.at + submit.took?));
         let acknowledged = per_second(&mut acknowledged.into_iter());
         let ended = per_second(&mut record.ends.iter().copied());
         let maximum = acknowledged.iter().chain(&ended).copied().fold(1.0, f64::max);
         self.title("Jobs per second: <tspan class=\"a\">acknowledged</tspan>, <tspan class=\"b\">ended</tspan>");
-        for (part, label) in [(0.0, "0".to_owned()), (1.0, format!("{maximum:.0}"))] {
-            self.level(part, &label);
+        for (fraction, label) in [(0.0, "0".to_owned()), (1.0, format!("{maximum:.0}"))] {
+            self.grid_line(fraction, &label);
         }
         for (class, rates) in [("b", &ended), ("a", &acknowledged)] {
-            let points = rates.iter().enumerate().map(|(place, rate)| (place as u64 * stretch, rate / maximum));
+            let points =
+                rates.iter().enumerate().map(|(index, rate)| (index as u64 * seconds_per_point, rate / maximum));
             self.curve(class, &points.collect::<Vec<_>>());
         }
         self.y += PLOT_HEIGHT + GAP;
     }
 
     fn latency(&mut self, record: &Record) {
-        let stretch = self.stretch();
+        let seconds_per_point = self.seconds_per_point();
         let mut latencies: BTreeMap<u64, Vec<Duration>> = BTreeMap::new();
         for submit in &record.submits {
             if let Some(took) = submit.took {
-                latencies.entry(submit.at.as_secs() / stretch).or_default().push(took);
+                latencies.entry(submit.at.as_secs() / seconds_per_point).or_default().push(took);
             }
         }
         latencies.values_mut().for_each(|latencies| latencies.sort_unstable());
@@ -201,11 +208,14 @@ impl Chart {
              <tspan class=\"c\">no answer</tspan>",
         );
         for (power, label) in ["1 ms", "10 ms", "100 ms", "1 s", "10 s"].into_iter().enumerate() {
-            self.level(power as f64 / LATENCY_DECADES, label);
+            self.grid_line(power as f64 / LATENCY_DECADES, label);
         }
         let height = |latency: Duration| ((latency.as_secs_f64() * 1000.0).log10() / LATENCY_DECADES).clamp(0.0, 1.0);
         let points = |pick: fn(&[Duration]) -> Duration| {
-            latencies.iter().map(|(at, latencies)| (at * stretch, height(pick(latencies)))).collect::<Vec<_>>()
+            latencies
+                .iter()
+                .map(|(at, latencies)| (at * seconds_per_point, height(pick(latencies))))
+                .collect::<Vec<_>>()
         };
         let (slowest, median) = (points(|all| all[all.len() - 1]), points(|all| all[all.len() / 2]));
         self.curve("b", &slowest);
@@ -217,17 +227,17 @@ impl Chart {
         self.y += PLOT_HEIGHT + GAP;
     }
 
-    /// Draws a labelled horizontal grid line at `part`, a fraction of the plot's height.
-    fn level(&mut self, part: f64, label: &str) {
-        let y = self.y + PLOT_HEIGHT * (1.0 - part);
+    /// Draws a labelled horizontal grid line at `fraction`, a fraction of the plot's height.
+    fn grid_line(&mut self, fraction: f64, label: &str) {
+        let y = self.y + PLOT_HEIGHT * (1.0 - fraction);
         self.add(format_args!("<path class=\"grid\" d=\"M{LEFT} {y:.1}H{}\"/>", LEFT + PLOT));
         self.row_label(label, y - 9.0);
     }
 
     /// Draws a curve. Each point is a time in seconds and a fraction of the plot's height.
     fn curve(&mut self, class: &str, points: &[(u64, f64)]) {
-        let point = |(second, part): &(u64, f64)| {
-            let (x, y) = (self.x(Duration::from_secs(*second)), self.y + PLOT_HEIGHT * (1.0 - part));
+        let point = |(second, fraction): &(u64, f64)| {
+            let (x, y) = (self.x(Duration::from_secs(*second)), self.y + PLOT_HEIGHT * (1.0 - fraction));
             format!("{x:.1},{y:.1}")
         };
         let points = points.iter().map(point).collect::<Vec<_>>().join(" ");

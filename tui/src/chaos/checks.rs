@@ -27,15 +27,15 @@ use raftdeck_text::{ms, now_ms};
 use serde::Serialize;
 use tokio::{sync::watch, time::sleep};
 
-use super::acts::retry;
+use super::actions::retry;
 
 const SCHEDULES: usize = 3;
 
 /// How often to check a schedule's history. This is far shorter than the period that the history covers.
-const FIRES_LOOK_EACH: Duration = Duration::from_secs(10);
+const FIRES_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Schedules expire this long after the run, in case we fail to remove them.
-const SCHEDULE_SPARE: Duration = Duration::from_secs(600);
+const SCHEDULE_EXPIRY_MARGIN: Duration = Duration::from_secs(600);
 
 const KEYS: usize = 32;
 
@@ -79,7 +79,7 @@ pub(super) struct Checks {
     pub(super) checked: RefCell<Checked>,
     pub(super) violations: RefCell<Vec<String>>,
     fires: RefCell<[Fires; SCHEDULES]>,
-    written: RefCell<[Written; KEYS]>,
+    written: RefCell<[AcknowledgedPuts; KEYS]>,
     lock: Cell<Holder>,
 }
 
@@ -89,7 +89,7 @@ struct Fires(BTreeMap<u64, u64>);
 
 /// The acknowledged puts of a key.
 #[derive(Clone, Default)]
-struct Written {
+struct AcknowledgedPuts {
     puts: i64,
     revision: i64,
     value: String,
@@ -106,7 +106,7 @@ struct Holder {
 impl Fires {
     /// Checks that no time fired twice or was forgotten, and returns the number of new fires. `jobs` are the newest
     /// jobs in the schedule's queue, and must be listed before reading `history`.
-    fn judge(&mut self, jobs: &[u64], history: &[ScheduleFire]) -> Result<u64, String> {
+    fn check_next(&mut self, jobs: &[u64], history: &[ScheduleFire]) -> Result<u64, String> {
         let now: BTreeMap<u64, u64> =
             history.iter().filter_map(|fire| Some((fire.scheduled_at_ms, fire.job?))).collect();
         let before = std::mem::replace(&mut self.0, now.clone());
@@ -127,9 +127,9 @@ impl Fires {
     }
 }
 
-impl Written {
+impl AcknowledgedPuts {
     /// Returns true if `found` reflects all acknowledged puts. Unacknowledged puts may also have applied, even late.
-    fn is_in(&self, found: Option<&KeyValue>) -> bool {
+    fn is_reflected_in(&self, found: Option<&KeyValue>) -> bool {
         let Some(found) = found else { return self.puts == 0 };
         let is_newest = found.mod_revision == self.revision && found.value == self.value.as_bytes();
         found.version >= self.puts && (is_newest || found.mod_revision > self.revision)
@@ -138,7 +138,7 @@ impl Written {
 
 impl Holder {
     /// Checks that the next holder, which got `token` at `now`, doesn't overlap with this one and has a higher token.
-    fn judge(self, token: i64, now: Instant) -> Result<(), String> {
+    fn check_next(self, token: i64, now: Instant) -> Result<(), String> {
         match self.until.filter(|until| *until > now) {
             Some(until) => {
                 Err(format!("token {token} got it while token {} held it for {} ms more", self.token, ms(until - now)))
@@ -155,7 +155,7 @@ impl Checks {
         Checks { name: format!("chaos-{}", now_ms()), clients, targets, checked, violations, fires, written, lock }
     }
 
-    fn violated(&self, what: String) {
+    fn record_violation(&self, what: String) {
         let mut violations = self.violations.borrow_mut();
         if violations.len() < VIOLATIONS_MAX {
             violations.push(what);
@@ -181,7 +181,7 @@ impl Checks {
                     let change = Some(Change::Remove(true));
                     client.call(ChangeScheduleRequest { name, change, ..Default::default() }, CALL_TIMEOUT).await?;
                 } else if !self.fires.borrow()[number].0.is_empty() {
-                    self.violated(format!("schedule {name} has fired, and is gone"));
+                    self.record_violation(format!("schedule {name} has fired, and is gone"));
                 }
                 Ok(())
             })
@@ -191,8 +191,8 @@ impl Checks {
             return Ok(());
         }
         let keys = self.targets.borrow().keys()?;
-        for place in 0..KEYS {
-            retry(timeout, async || self.check_key(&keys, place).await).await?;
+        for index in 0..KEYS {
+            retry(timeout, async || self.check_key(&keys, index).await).await?;
         }
         retry(timeout, async || Ok(keys.delete(KeyRange::prefix(format!("{}/", self.name))).await?)).await.map(drop)
     }
@@ -209,7 +209,7 @@ impl Checks {
             }),
             overlap: "allow".into(),
             catch_up: "all".into(),
-            end_ms: Some(now_ms() + ms(length + SCHEDULE_SPARE)),
+            end_ms: Some(now_ms() + ms(length + SCHEDULE_EXPIRY_MARGIN)),
             ..Schedule::default()
         };
         let request = SetScheduleRequest { schedule: Some(schedule), replace: false, session: None };
@@ -221,7 +221,7 @@ impl Checks {
             sleep(PAUSE).await;
         }
         loop {
-            sleep(FIRES_LOOK_EACH).await;
+            sleep(FIRES_CHECK_INTERVAL).await;
             let _ = self.check_fires(number).await; // The next check will catch up.
         }
     }
@@ -232,9 +232,9 @@ impl Checks {
             ListRequest { queue: fires_queue(number), limit: 200, allow_empty: true, ..ListRequest::default() };
         let jobs: Vec<u64> = client.list(newest, CALL_TIMEOUT).await?.jobs.iter().map(|job| job.id).collect();
         let status = client.schedules(&name, CALL_TIMEOUT).await?.schedules.pop().unwrap_or_default();
-        match self.fires.borrow_mut()[number].judge(&jobs, &status.history) {
+        match self.fires.borrow_mut()[number].check_next(&jobs, &status.history) {
             Ok(fires) => self.checked.borrow_mut().fires += fires,
-            Err(why) => self.violated(format!("schedule {name}: {why}")),
+            Err(why) => self.record_violation(format!("schedule {name}: {why}")),
         }
         Ok(())
     }
@@ -246,9 +246,9 @@ impl Checks {
             let Ok(keys) = targets.borrow_and_update().keys() else { return };
             while !targets.has_changed().unwrap_or(false) {
                 number += 1;
-                let asked = Instant::now();
+                let poll_start = Instant::now();
                 let pause = if step(&keys, number).await.is_ok() { pause } else { PAUSE };
-                sleep(pause.max(asked.elapsed().min(LOCK_TTL))).await;
+                sleep(pause.max(poll_start.elapsed().min(LOCK_TTL))).await;
             }
         }
     }
@@ -257,34 +257,34 @@ impl Checks {
     async fn write_keys(&self, rate: u32) {
         let newest = Cell::new(0);
         self.with_keys(Duration::from_secs(4) / rate, async |keys, number| {
-            let (place, value) = (number % KEYS, number.to_string());
-            self.check_key(keys, place).await?;
-            let revision = keys.put(self.key(place), value.clone()).await?;
+            let (index, value) = (number % KEYS, number.to_string());
+            self.check_key(keys, index).await?;
+            let revision = keys.put(self.key(index), value.clone()).await?;
             let before = newest.replace(revision);
             if revision <= before {
-                self.violated(format!("a put got revision {revision} after another one had got {before}"));
+                self.record_violation(format!("a put got revision {revision} after another one had got {before}"));
             }
-            let written = &mut self.written.borrow_mut()[place];
-            *written = Written { puts: written.puts + 1, revision, value };
+            let written = &mut self.written.borrow_mut()[index];
+            *written = AcknowledgedPuts { puts: written.puts + 1, revision, value };
             self.checked.borrow_mut().puts += 1;
             Ok(())
         })
         .await;
     }
 
-    fn key(&self, place: usize) -> String {
-        format!("{}/key-{place}", self.name)
+    fn key(&self, index: usize) -> String {
+        format!("{}/key-{index}", self.name)
     }
 
-    async fn check_key(&self, keys: &Keys, place: usize) -> Result<(), Failure> {
-        let found = keys.get(self.key(place)).await?;
-        let written = &mut self.written.borrow_mut()[place];
-        if !written.is_in(found.as_ref()) {
-            let Written { puts, revision, .. } = std::mem::take(written);
+    async fn check_key(&self, keys: &Keys, index: usize) -> Result<(), Failure> {
+        let found = keys.get(self.key(index)).await?;
+        let written = &mut self.written.borrow_mut()[index];
+        if !written.is_reflected_in(found.as_ref()) {
+            let AcknowledgedPuts { puts, revision, .. } = std::mem::take(written);
             let KeyValue { version, mod_revision, .. } = found.unwrap_or_default();
-            self.violated(format!(
+            self.record_violation(format!(
                 "key {} had {puts} acknowledged puts up to revision {revision}, and has {version} up to {mod_revision}",
-                self.key(place)
+                self.key(index)
             ));
         }
         Ok(())
@@ -301,8 +301,8 @@ impl Checks {
             let lease = keys.grant(0, LOCK_TTL).await?;
             let (created, now) = (keys.create(key.clone(), "", lease).await?, Instant::now());
             if let Some(token) = created.filter(|_| now < until) {
-                if let Err(why) = self.lock.replace(Holder { token, until: Some(until) }).judge(token, now) {
-                    self.violated(format!("lock {key}: {why}"));
+                if let Err(why) = self.lock.replace(Holder { token, until: Some(until) }).check_next(token, now) {
+                    self.record_violation(format!("lock {key}: {why}"));
                 }
                 self.checked.borrow_mut().locks += 1;
                 // Abandon the lock on every fourth attempt, so that its lease has to expire.
@@ -336,7 +336,7 @@ mod tests {
                 job: Some(*job),
                 ..ScheduleFire::default()
             };
-            Fires([(10, 1), (20, 2)].into()).judge(jobs, &history.iter().map(fire).collect::<Vec<_>>())
+            Fires([(10, 1), (20, 2)].into()).check_next(jobs, &history.iter().map(fire).collect::<Vec<_>>())
         };
         assert_eq!(after(&[3, 2, 1], &[(20, 2), (30, 3), (40, 4)]), Ok(2));
         assert_eq!(after(&[], &[(10, 1), (20, 3)]).unwrap_err(), "its time 20 has fired twice, as jobs 2 and 3");
@@ -346,20 +346,25 @@ mod tests {
 
     #[test]
     fn a_lost_put_is_noticed_and_a_late_one_is_not() {
-        let written = Written { puts: 2, revision: 7, value: "b".into() };
+        let written = AcknowledgedPuts { puts: 2, revision: 7, value: "b".into() };
         let has = |version, mod_revision, value: &'static str| {
-            written.is_in(Some(&KeyValue { version, mod_revision, value: value.into(), ..KeyValue::default() }))
+            written.is_reflected_in(Some(&KeyValue {
+                version,
+                mod_revision,
+                value: value.into(),
+                ..KeyValue::default()
+            }))
         };
         assert!(has(2, 7, "b") && has(3, 9, "a"));
-        assert!(!has(1, 5, "a") && !has(2, 7, "a") && !has(1, 9, "c") && !written.is_in(None));
+        assert!(!has(1, 5, "a") && !has(2, 7, "a") && !has(1, 9, "c") && !written.is_reflected_in(None));
     }
 
     #[test]
     fn two_holders_at_once_are_noticed() {
         let now = Instant::now();
         let holder = Holder { token: 5, until: Some(now + PAUSE) };
-        assert_eq!(holder.judge(6, now).unwrap_err(), "token 6 got it while token 5 held it for 300 ms more");
-        assert_eq!(holder.judge(6, now + PAUSE), Ok(()));
-        assert_eq!(holder.judge(5, now + PAUSE).unwrap_err(), "token 5 got it after token 5");
+        assert_eq!(holder.check_next(6, now).unwrap_err(), "token 6 got it while token 5 held it for 300 ms more");
+        assert_eq!(holder.check_next(6, now + PAUSE), Ok(()));
+        assert_eq!(holder.check_next(5, now + PAUSE).unwrap_err(), "token 5 got it after token 5");
     }
 }

@@ -30,7 +30,7 @@ use rand::{
 use tokio::time::sleep;
 
 use super::{
-    acts::retry,
+    actions::retry,
     plan::{self, Kind},
 };
 
@@ -80,15 +80,15 @@ pub(super) struct Minority {
 
 /// The faults drawn for one run.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Drawn {
-    pub(super) lasting: Vec<plan::Planned>,
+pub(super) struct MinorityFaults {
+    pub(super) lasting: Vec<plan::PlannedFault>,
     /// Faults to inject on other nodes once the broken ones have recovered.
-    pub(super) afterwards: Vec<plan::Planned>,
+    pub(super) afterwards: Vec<plan::PlannedFault>,
 }
 
 impl Minority {
     /// Draws faults for as many nodes as every group can afford to lose, regardless of replica placement.
-    pub(super) fn draw(&self, seed: u64, snapshot: &Snapshot) -> Result<Drawn, Failure> {
+    pub(super) fn draw(&self, seed: u64, snapshot: &Snapshot) -> Result<MinorityFaults, Failure> {
         if !self.is_throwaway && self.defects.contains(&Defect::CorruptDisk) {
             return Err("--broken-minority corrupt-disk: expected a temporary cluster; add --nodes".into());
         }
@@ -101,7 +101,7 @@ impl Minority {
         Ok(self.draw_among(seed, &nodes, leader.as_deref(), (voters.min(nodes.len()) - 1) / 2))
     }
 
-    fn draw_among(&self, seed: u64, nodes: &[String], leader: Option<&str>, count: usize) -> Drawn {
+    fn draw_among(&self, seed: u64, nodes: &[String], leader: Option<&str>, count: usize) -> MinorityFaults {
         let mut random = StdRng::seed_from_u64(seed);
         let mut order: Vec<&str> = nodes.iter().map(String::as_str).collect();
         order.shuffle(&mut random);
@@ -114,10 +114,10 @@ impl Minority {
             Vec::from_iter(defects.iter().filter(|defect| self.is_throwaway || **defect != Defect::CorruptDisk));
         let faults = broken.iter().map(|node| {
             let kind = defects.choose(&mut random).expect("there are defects").kind();
-            plan::Planned { kind, commands: plan::commands(kind, &[&[*node], healthy].concat(), &mut random) }
+            plan::PlannedFault { kind, commands: plan::commands(kind, &[&[*node], healthy].concat(), &mut random) }
         });
-        let cut = |node| plan::Planned { kind: Kind::Cut, commands: vec![format!("cut {node} --for 1m")] };
-        Drawn { lasting: faults.collect(), afterwards: healthy.iter().take(count).map(cut).collect() }
+        let cut = |node| plan::PlannedFault { kind: Kind::Cut, commands: vec![format!("cut {node} --for 1m")] };
+        MinorityFaults { lasting: faults.collect(), afterwards: healthy.iter().take(count).map(cut).collect() }
     }
 
     /// Returns the command-line options that reproduce these settings.
@@ -141,7 +141,7 @@ pub(super) async fn inject(target: &Target, line: &str) -> Result<(), Failure> {
 }
 
 /// Keeps renewing the faults until the future is dropped. Only returns if a renewal fails.
-pub(super) async fn renew(target: &Target, faults: &[plan::Planned]) -> Failure {
+pub(super) async fn renew(target: &Target, faults: &[plan::PlannedFault]) -> Failure {
     loop {
         sleep(RENEW_INTERVAL).await;
         for line in faults.iter().flat_map(|fault| &fault.commands) {
@@ -200,9 +200,9 @@ impl Probes {
     ) {
         let start = Instant::now();
         loop {
-            let asked = Instant::now();
+            let poll_start = Instant::now();
             let written = retry(max_outage, &write).await;
-            let outage = asked.elapsed();
+            let outage = poll_start.elapsed();
             self.longest_outage.set(self.longest_outage.get().max(outage));
             if written.is_err() || outage > max_outage {
                 let why = written.err().map(|why| format!(": {}", why.message())).unwrap_or_default();

@@ -1,10 +1,10 @@
 //! `chaos`: injects seeded random faults into a real cluster under load, then prints a verdict and writes a report.
 //!
-//! `plan` draws the faults, `run` injects them and checks the outcome, and `report` and `chart` present it. `acts`
+//! `plan` draws the faults, `run` injects them and checks the outcome, and `report` and `chart` present it. `actions`
 //! replaces disks and changes the membership. `checks` exercises schedules, keys and locks, and `audit` rereads
 //! finished jobs. `minority` implements long-lasting faults.
 
-mod acts;
+mod actions;
 mod audit;
 mod chart;
 mod checks;
@@ -135,7 +135,7 @@ async fn run(context: &Context, args: &Chaos, subject: Subject) -> Result<Outcom
     let mut signals = Signals::listen().context("chaos")?;
     let seed = args.seed.unwrap_or_else(|| now_ms() % 1_000_000);
     let path = args.report.clone().unwrap_or_else(|| format!("raftdeck-chaos-{seed}.html").into());
-    let own = match subject {
+    let temporary = match subject {
         Subject::Running => None,
         Subject::Throwaway { nodes, groups } => {
             let mut file = new_file(ports::free(usize::from(nodes))?);
@@ -147,17 +147,18 @@ async fn run(context: &Context, args: &Chaos, subject: Subject) -> Result<Outcom
             file.groups = groups;
             // Keep enough finished jobs for the audit, which would otherwise mistake retention for data loss.
             file.jobs.keep_finished = audit::KEPT_PER_GROUP * file.groups.count as u64;
-            let own = Temporary::create("chaos", context.cluster_args.dir.as_deref(), &file)?;
+            let temporary = Temporary::create("chaos", context.cluster_args.dir.as_deref(), &file)?;
             // If all nodes are running but slow to start, carry on. The run waits for them again.
-            let is_running = || own.directory.file.nodes.iter().all(|node| own.directory.process(node).is_some());
+            let is_running =
+                || temporary.directory.file.nodes.iter().all(|node| temporary.directory.process(node).is_some());
             let start =
-                async { own.start().await.map(drop).or_else(|why| if is_running() { Ok(()) } else { Err(why) }) };
+                async { temporary.start().await.map(drop).or_else(|why| if is_running() { Ok(()) } else { Err(why) }) };
             signals.or("chaos", start).await?;
-            Some(own)
+            Some(temporary)
         }
     };
-    let target = match &own {
-        Some(own) => Target::of_directory(&own.directory),
+    let target = match &temporary {
+        Some(temporary) => Target::of_directory(&temporary.directory),
         None => context.named_target()?,
     };
     let Chaos { length, rate, leader_within, recover_within, .. } = *args;
@@ -167,7 +168,7 @@ async fn run(context: &Context, args: &Chaos, subject: Subject) -> Result<Outcom
         rate,
         leader_within,
         recover_within,
-        is_throwaway: own.is_some(),
+        is_throwaway: temporary.is_some(),
         minority: args.minority(),
     };
     out.note(&format!("chaos with seed {seed} for {}", format_duration(args.length)))?;
@@ -176,12 +177,15 @@ async fn run(context: &Context, args: &Chaos, subject: Subject) -> Result<Outcom
     let record = run::run(&target, &settings, &mut signals, out).await;
     let record = record.inspect_err(|_| drop(fs::remove_file(&path)))?;
     let verdict = record.verdict(seed);
-    fs::write(&path, report::html(&record, &verdict, &args.again(seed))).with_context(|| path.display().to_string())?;
+    fs::write(&path, report::html(&record, &verdict, &args.repeat_command(seed)))
+        .with_context(|| path.display().to_string())?;
     let path = path.display().to_string();
     let mut outcome =
         Outcome::new(&ChaosReport { verdict: &verdict, report: &path }, format!("{verdict}\nreport: {path}"));
     if let Some(first) = verdict.violations.first() {
-        let kept = own.map(|own| format!("; logs and data are kept in {}", own.keep().display())).unwrap_or_default();
+        let kept = temporary
+            .map(|temporary| format!("; logs and data are kept in {}", temporary.keep().display()))
+            .unwrap_or_default();
         outcome.failed = Some(format!("chaos: {} violated, the first: {first}{kept}", verdict.violations.len()));
     }
     Ok(outcome)
@@ -215,7 +219,7 @@ impl Chaos {
     }
 
     /// Returns the command line that reproduces this run's faults.
-    fn again(&self, seed: u64) -> String {
+    fn repeat_command(&self, seed: u64) -> String {
         let options =
             [("nodes", self.nodes), ("groups", self.groups), ("replicas", self.replicas), ("slower", self.slower)];
         let nodes: String =

@@ -10,14 +10,14 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 /// A set of faults that are active at the same time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Round {
-    pub faults: Vec<Planned>,
-    pub lasts: Duration,
+    pub faults: Vec<PlannedFault>,
+    pub duration: Duration,
     /// How long to run without faults after the round.
-    pub calm: Duration,
+    pub quiet_period: Duration,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Planned {
+pub(super) struct PlannedFault {
     pub kind: Kind,
     /// The command lines, without the leading `raftdeck` and without a duration.
     pub commands: Vec<String>,
@@ -46,13 +46,13 @@ pub(super) enum Kind {
 /// An *act*: an operator's action, such as replacing a disk. We pick its nodes when it runs, using the random number
 /// `choice`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Act {
+pub(super) struct Action {
     pub kind: Kind,
     pub choice: usize,
     /// When replacing a disk, keep the id file next to the data directory.
     pub keeps_id: bool,
     /// When removing a node, pick any node instead of the newest.
-    pub hits_any: bool,
+    pub removes_any_node: bool,
 }
 
 impl Kind {
@@ -71,7 +71,7 @@ impl Kind {
     pub(super) const LASTING: [Kind; 3] = [Kind::FullDisk, Kind::HangingDisk, Kind::CorruptDisk];
 
     /// The acts, in the order in which they first occur.
-    pub(super) const ACTS: [Kind; 5] = [Kind::DrainedDisks, Kind::NewDisk, Kind::Add, Kind::Remove, Kind::Drain];
+    pub(super) const ACTIONS: [Kind; 5] = [Kind::DrainedDisks, Kind::NewDisk, Kind::Add, Kind::Remove, Kind::Drain];
 
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -107,8 +107,8 @@ pub(super) fn draw(seed: u64, number: u64, nodes: &[String], leader: Option<&str
     order.shuffle(&mut random);
     // Half of the rounds are aimed at the leader.
     let at_leader = random.random_bool(0.5);
-    if let Some(place) = order.iter().position(|node| at_leader && Some(*node) == leader) {
-        order.swap(0, place);
+    if let Some(index) = order.iter().position(|node| at_leader && Some(*node) == leader) {
+        order.swap(0, index);
     }
     let is_possible = |kind: &Kind| (can_restart || *kind != Kind::Kill) && (nodes.len() > 1 || !kind.needs_link());
     let mut kinds: Vec<Kind> = Kind::FAULTS.into_iter().filter(is_possible).collect();
@@ -116,27 +116,27 @@ pub(super) fn draw(seed: u64, number: u64, nodes: &[String], leader: Option<&str
     kinds.truncate(if random.random_bool(0.3) { 2 } else { 1 });
     // Order kills last, since we can't inject another fault on a dead node.
     kinds.sort_by(|a, b| b.cmp(a));
-    let faults = kinds.into_iter().map(|kind| Planned { kind, commands: commands(kind, &order, &mut random) });
+    let faults = kinds.into_iter().map(|kind| PlannedFault { kind, commands: commands(kind, &order, &mut random) });
     Round {
         faults: faults.collect(),
-        lasts: Duration::from_millis(random.random_range(1_000..8_000)),
-        calm: Duration::from_millis(random.random_range(2_000..5_000)),
+        duration: Duration::from_millis(random.random_range(1_000..8_000)),
+        quiet_period: Duration::from_millis(random.random_range(2_000..5_000)),
     }
 }
 
 /// Draws the act for a round. Each cycle runs every kind once, followed by rounds with a random act or none.
-pub(super) fn draw_act(seed: u64, number: u64) -> Option<Act> {
+pub(super) fn draw_action(seed: u64, number: u64) -> Option<Action> {
     // Invert the seed's bits, so that the acts are independent of the faults.
     let mut random = StdRng::seed_from_u64(!seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(number));
-    let all = Kind::ACTS.len() as u64;
+    let all = Kind::ACTIONS.len() as u64;
     // A cycle has `3 * all` rounds. After the first `all`, half of the draws are out of range, which means no act.
-    let place =
-        Some(number % (3 * all)).filter(|place| *place < all).unwrap_or_else(|| random.random_range(0..2 * all));
-    Some(Act {
-        kind: *Kind::ACTS.get(place as usize)?,
+    let index =
+        Some(number % (3 * all)).filter(|index| *index < all).unwrap_or_else(|| random.random_range(0..2 * all));
+    Some(Action {
+        kind: *Kind::ACTIONS.get(index as usize)?,
         choice: random.random_range(0..1 << 16),
         keeps_id: random.random_bool(0.3),
-        hits_any: random.random_bool(0.1),
+        removes_any_node: random.random_bool(0.1),
     })
 }
 
@@ -151,8 +151,8 @@ pub(super) fn commands(kind: Kind, order: &[&str], random: &mut StdRng) -> Vec<S
     match kind {
         Kind::Kill => {
             // Sometimes kill several nodes, up to all of them, as in a power cut.
-            let dies = if random.random_bool(0.25) { random.random_range(1..=order.len()) } else { 1 };
-            order[..dies].iter().map(|node| format!("kill {node}")).collect()
+            let victims = if random.random_bool(0.25) { random.random_range(1..=order.len()) } else { 1 };
+            order[..victims].iter().map(|node| format!("kill {node}")).collect()
         }
         Kind::Cut => {
             let side = if random.random_bool(0.5) { 1 } else { random.random_range(1..order.len()) };
@@ -217,8 +217,8 @@ mod tests {
 
     #[test]
     fn each_act_has_its_turn_and_some_rounds_have_none() {
-        let kinds: Vec<Option<Kind>> = (0..100).map(|number| Some(draw_act(7, number)?.kind)).collect();
-        assert_eq!(kinds[..5], Kind::ACTS.map(Some));
+        let kinds: Vec<Option<Kind>> = (0..100).map(|number| Some(draw_action(7, number)?.kind)).collect();
+        assert_eq!(kinds[..5], Kind::ACTIONS.map(Some));
         assert!(kinds.contains(&None));
     }
 

@@ -7,7 +7,7 @@ use time::OffsetDateTime;
 
 use super::{
     chart,
-    run::{Fault, Record, Verdict, since},
+    run::{Fault, Record, Verdict, format_elapsed},
 };
 
 const STYLE: &str = "
@@ -59,7 +59,7 @@ fn summary(record: &Record, verdict: &Verdict) -> String {
         outages.fold((Duration::ZERO, Duration::ZERO), |(sum, maximum), one| (sum + one, maximum.max(one)));
     let mut rows = vec![
         ("Cluster", format!("{}, {} nodes, release {}", record.cluster, verdict.nodes, record.version)),
-        ("Time", format!("{} for {}", date(record.started_at_ms), since(record.length))),
+        ("Time", format!("{} for {}", date(record.started_at_ms), format_elapsed(record.length))),
         ("Acknowledged jobs", format!("{}: {ended}, {bad}", jobs.submitted)),
         ("Also checked", verdict.checked.to_string()),
         ("Submits without an answer", jobs.unanswered.to_string()),
@@ -87,7 +87,7 @@ fn date(at_ms: u64) -> String {
 
 fn faults(record: &Record) -> String {
     let mut rows = String::new();
-    for (place, fault) in record.faults.iter().enumerate() {
+    for (index, fault) in record.faults.iter().enumerate() {
         let Fault { kind: _, command, from, to, refused } = fault;
         let (lasted, note) = match refused {
             Some(why) => ("-".to_owned(), format!("<br>not injected: {}", xml(why))),
@@ -103,8 +103,8 @@ fn faults(record: &Record) -> String {
         let _ = writeln!(
             rows,
             "<tr><td class=\"n\">{}</td><td class=\"n\">{}</td><td class=\"n\">{lasted}</td><td><code>{}</code>{note}</td><td class=\"n\">{leader}</td></tr>",
-            place + 1,
-            since(*from),
+            index + 1,
+            format_elapsed(*from),
             xml(command)
         );
     }

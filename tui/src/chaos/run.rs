@@ -44,21 +44,21 @@ use tokio::{
 };
 
 use super::{
-    acts::{Begun, Operator, STATUS_TIMEOUT, look, rest, whole},
-    audit::{self, Finished},
+    actions::{ChosenAction, Operator, STATUS_TIMEOUT, back_off, fetch_snapshot, wait_until_healthy},
+    audit::{self, FinishTimes},
     checks::{Checked, Checks},
-    minority::{self, Drawn, Minority, Probes},
-    plan::{self, Kind, Planned, Round},
+    minority::{self, Minority, MinorityFaults, Probes},
+    plan::{self, Kind, PlannedFault, Round},
 };
 
 /// How often to poll the nodes for their leader. We poll less often if there are several groups.
-const LOOK_EACH: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The poll interval while waiting for a leader to be elected.
-const LEADER_LOOK_EACH: Duration = Duration::from_millis(50);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Faults expire this long after their round, in case we fail to heal them.
-const SPARE: Duration = Duration::from_secs(5);
+const EXPIRY_MARGIN: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
@@ -80,7 +80,7 @@ pub(super) struct Record {
     pub(super) cluster: String,
     /// All nodes that were ever in the cluster.
     pub(super) nodes: Vec<String>,
-    pub(super) first_nodes: usize,
+    pub(super) initial_node_count: usize,
     pub(super) groups: usize,
     pub(super) version: String,
     pub(super) started_at_ms: u64,
@@ -152,21 +152,21 @@ pub(super) async fn run(
     out: &Out,
 ) -> Result<Record, Failure> {
     let snapshot = if settings.is_throwaway {
-        signals.or("chaos", whole(target, settings.recover_within)).await?
+        signals.or("chaos", wait_until_healthy(target, settings.recover_within)).await?
     } else {
-        look(target).await
+        fetch_snapshot(target).await
     };
     let mut record = Record {
         cluster: snapshot.cluster_id().unwrap_or_default(),
-        first_nodes: snapshot.nodes.len(),
+        initial_node_count: snapshot.nodes.len(),
         groups: target.file.as_ref().map_or(snapshot.health.groups().len(), |file| file.groups.count),
         version: snapshot.statuses().next().map(|status| status.version.clone()).unwrap_or_default(),
         started_at_ms: now_ms(),
         ..Record::default()
     };
-    let Drawn { lasting, afterwards } = match &settings.minority {
+    let MinorityFaults { lasting, afterwards } = match &settings.minority {
         Some(minority) => minority.draw(settings.seed, &snapshot)?,
-        None => Drawn::default(),
+        None => MinorityFaults::default(),
     };
     let probes = Probes::default();
     let mut rounds = Rounds::new(target, &snapshot, settings, out)?;
@@ -180,11 +180,11 @@ pub(super) async fn run(
         started_at_ms: record.started_at_ms,
         submits: Vec::new(),
         ends: Vec::new(),
-        finished: Finished::new(),
+        finished: FinishTimes::new(),
         audits: FuturesUnordered::new(),
         audited: 0,
         out,
-        told: 0,
+        violations_printed: 0,
         violations: Vec::new(),
     };
     let watching = watch_leader(&targets, start, &mut record.leaders);
@@ -203,7 +203,7 @@ pub(super) async fn run(
             };
             tokio::select! {
                 done = serving => done?,
-                why = minority::renew(target, &lasting) => rounds.violated(format!("cannot renew {}", why.message())),
+                why = minority::renew(target, &lasting) => rounds.record_violation(format!("cannot renew {}", why.message())),
             }
             // Heal the minority, and keep probing while it recovers.
             rounds.repair().await;
@@ -211,8 +211,8 @@ pub(super) async fn run(
             tokio::select! {
                 // The probes only return on a violation.
                 probed = probe_for(Duration::MAX) => return probed,
-                back = whole(target, settings.recover_within) => if let Err(why) = back {
-                    rounds.violated(format!("a broken node has not come back: {}", why.message()));
+                back = wait_until_healthy(target, settings.recover_within) => if let Err(why) = back {
+                    rounds.record_violation(format!("a broken node has not come back: {}", why.message()));
                     return Ok(());
                 },
             }
@@ -267,14 +267,14 @@ async fn watch_leader(
     leaders: &mut Vec<(Duration, Option<(String, u64)>)>,
 ) {
     loop {
-        let (target, asked) = (targets.borrow().clone(), Instant::now());
-        let snapshot = look(&target).await;
+        let (target, poll_start) = (targets.borrow().clone(), Instant::now());
+        let snapshot = fetch_snapshot(&target).await;
         let leader = snapshot.leader().map(|leader| (snapshot.name(leader.id()), leader.term));
         if leaders.last().is_none_or(|(_, last)| *last != leader) {
             leaders.push((start.elapsed(), leader));
         }
-        rest(asked).await;
-        sleep(if snapshot.health.has_several_groups() { 4 * LOOK_EACH } else { LOOK_EACH }).await;
+        back_off(poll_start).await;
+        sleep(if snapshot.health.has_several_groups() { 4 * POLL_INTERVAL } else { POLL_INTERVAL }).await;
     }
 }
 
@@ -288,12 +288,12 @@ struct Jobs<'a> {
     submits: Vec<Submit>,
     ends: Vec<Duration>,
     /// The jobs for the next audit.
-    finished: Finished,
+    finished: FinishTimes,
     audits: FuturesUnordered<LocalBoxFuture<'a, Vec<String>>>,
     audited: u64,
     out: &'a Out,
     /// How many of the load's violations we have printed so far.
-    told: usize,
+    violations_printed: usize,
     violations: Vec<String>,
 }
 
@@ -325,8 +325,8 @@ impl Jobs<'_> {
     async fn follow(&mut self, time_limit: Option<Duration>) {
         loop {
             tokio::select! {
-                news = timeout(time_limit.unwrap_or(Duration::MAX), self.load.next()) => match news {
-                    Ok(Some(news)) => self.note(&news),
+                event = timeout(time_limit.unwrap_or(Duration::MAX), self.load.next()) => match event {
+                    Ok(Some(event)) => self.record_event(&event),
                     Ok(None) | Err(_) => return,
                 },
                 Some(found) = self.audits.next() => self.violations.extend(found),
@@ -334,8 +334,8 @@ impl Jobs<'_> {
         }
     }
 
-    fn note(&mut self, news: &News) {
-        match *news {
+    fn record_event(&mut self, event: &News) {
+        match *event {
             News::Acknowledged { id: _, after } => {
                 self.submits.push(Submit { at: self.start.elapsed().saturating_sub(after), took: Some(after) });
             }
@@ -347,8 +347,9 @@ impl Jobs<'_> {
             News::Gone { .. } | News::Waited | News::Violation(_) => {}
         }
         // Print the violations that are new since the last call.
-        for what in &self.load.violations[std::mem::replace(&mut self.told, self.load.violations.len())..] {
-            let _ = self.out.note(&format!("{:>6}  {what}", since(self.start.elapsed()))); // Also in the verdict.
+        for what in &self.load.violations[std::mem::replace(&mut self.violations_printed, self.load.violations.len())..]
+        {
+            let _ = self.out.note(&format!("{:>6}  {what}", format_elapsed(self.start.elapsed()))); // Also in the verdict.
         }
         if self.finished.len() >= audit::JOBS_MAX {
             self.audit();
@@ -418,42 +419,44 @@ impl<'a> Rounds<'a> {
             if self.start.elapsed() >= length {
                 break;
             }
-            let act = plan::draw_act(seed, number).filter(|_| self.may_act).and_then(|act| self.operator.choose(act));
-            let place = self.faults.len();
-            if let Some(act) = &act {
-                self.begin(act).await?;
+            let action = plan::draw_action(seed, number)
+                .filter(|_| self.may_act)
+                .and_then(|action| self.operator.choose(action));
+            let index = self.faults.len();
+            if let Some(action) = &action {
+                self.begin(action).await?;
             }
-            let snapshot = look(&self.operator.target).await;
+            let snapshot = fetch_snapshot(&self.operator.target).await;
             let leader = snapshot.selected_group().leader.map(|id| snapshot.name(id));
             let nodes: Vec<String> = snapshot.nodes.iter().map(|row| row.name.clone()).collect();
             let round = plan::draw(seed, number, &nodes, leader.as_deref(), self.operator.target.directory.is_some());
             self.inject(&round).await?;
-            sleep(round.lasts.min(length.saturating_sub(self.start.elapsed()))).await;
+            sleep(round.duration.min(length.saturating_sub(self.start.elapsed()))).await;
             self.repair().await;
             self.await_leaders().await?;
-            if let Some(act) = act.filter(|_| self.may_act) {
-                let done = self.operator.finish(&act).await;
-                self.faults[place].to = self.start.elapsed();
-                self.after(&act, done)?;
+            if let Some(action) = action.filter(|_| self.may_act) {
+                let done = self.operator.finish(&action).await;
+                self.faults[index].to = self.start.elapsed();
+                self.finish_step(&action, done)?;
             }
-            sleep(round.calm).await;
+            sleep(round.quiet_period).await;
         }
         Ok(())
     }
 
-    async fn begin(&mut self, act: &Begun) -> Result<(), Failure> {
-        let (from, command) = (self.start.elapsed(), act.describe());
-        self.say(&command)?;
-        self.faults.push(Fault { kind: act.kind(), command, from, to: from, refused: None });
-        let done = self.operator.begin(act).await;
-        self.after(act, done)?;
+    async fn begin(&mut self, action: &ChosenAction) -> Result<(), Failure> {
+        let (from, command) = (self.start.elapsed(), action.describe());
+        self.print(&command)?;
+        self.faults.push(Fault { kind: action.kind(), command, from, to: from, refused: None });
+        let done = self.operator.begin(action).await;
+        self.finish_step(action, done)?;
         // Wait for the nodes to respond, since a node that has just started can't accept faults yet.
         self.start_nodes().await;
         Ok(())
     }
 
     /// Handles the result of one part of an act, and publishes any membership change that it made.
-    fn after(&mut self, act: &Begun, done: Result<(), Failure>) -> Result<(), Failure> {
+    fn finish_step(&mut self, action: &ChosenAction, done: Result<(), Failure>) -> Result<(), Failure> {
         let target = self.operator.target.clone();
         if target.members != self.targets.borrow().members {
             let new = target.members.iter().filter_map(|member| member.name.clone());
@@ -463,7 +466,7 @@ impl<'a> Rounds<'a> {
         }
         if let Err(why) = done {
             self.may_act = false;
-            self.violated(format!("{}: {}", act.describe(), why.message()));
+            self.record_violation(format!("{}: {}", action.describe(), why.message()));
         }
         Ok(())
     }
@@ -473,26 +476,26 @@ impl<'a> Rounds<'a> {
             let from = self.start.elapsed();
             let mut command = Command::parse(line.split(' '))?;
             if command.duration().is_some() {
-                command.set_duration(round.lasts + SPARE);
+                command.set_duration(round.duration + EXPIRY_MARGIN);
             }
             // Record the kill up front, since it may take effect even if the command fails.
             self.killed.extend(line.strip_prefix("kill ").map(str::to_owned));
             let refused = command.run(&self.operator.target).await.err().map(|failure| failure.message().to_owned());
             let why = refused.as_ref().map(|why| format!(": not injected, {why}")).unwrap_or_default();
             self.faults.push(Fault { kind, command: line.clone(), from, to: from, refused });
-            self.say(&format!("{line}{why}"))?;
+            self.print(&format!("{line}{why}"))?;
         }
         Ok(())
     }
 
     /// Injects long-lasting faults. Fails if any is refused, since the run would prove nothing without them.
-    async fn inject_lasting(&mut self, faults: &[Planned]) -> Result<(), Failure> {
-        for Planned { kind, commands } in faults {
+    async fn inject_lasting(&mut self, faults: &[PlannedFault]) -> Result<(), Failure> {
+        for PlannedFault { kind, commands } in faults {
             for line in commands {
                 minority::inject(&self.operator.target, line).await?;
                 let from = self.start.elapsed();
                 self.faults.push(Fault { kind: *kind, command: line.clone(), from, to: from, refused: None });
-                self.say(line)?;
+                self.print(line)?;
             }
         }
         Ok(())
@@ -525,7 +528,7 @@ impl<'a> Rounds<'a> {
                 seen = Seen::NotYet(format!("{name} does not answer after its start"));
                 if directory.process(node).is_none() {
                     if !self.killed.remove(name) {
-                        self.violated(format!("{name} has ended by itself: {}", directory.last_error(node, 0)));
+                        self.record_violation(format!("{name} has ended by itself: {}", directory.last_error(node, 0)));
                     }
                     if !started.insert(name) {
                         return Err(format!("{name} does not start"));
@@ -536,7 +539,7 @@ impl<'a> Rounds<'a> {
             Ok(seen)
         });
         if let Err(why) = all_answer.await {
-            self.violated(why);
+            self.record_violation(why);
         }
     }
 
@@ -545,49 +548,51 @@ impl<'a> Rounds<'a> {
     async fn await_leaders(&mut self) -> Result<(), Failure> {
         let (healed, at) = (Instant::now(), self.start.elapsed());
         let Settings { leader_within, recover_within, .. } = *self.settings;
-        let (mut unanswered, mut led) = (Duration::ZERO, BTreeMap::new());
+        let (mut unanswered, mut leaders) = (Duration::ZERO, BTreeMap::new());
         let leader = loop {
-            let asked = Instant::now();
-            let snapshot = look(&self.operator.target).await;
+            let poll_start = Instant::now();
+            let snapshot = fetch_snapshot(&self.operator.target).await;
             let health = &snapshot.health;
             let groups = health.groups();
-            led.extend(groups.iter().filter_map(|group| Some((group.id, (snapshot.name(group.leader?), group.term)))));
-            let unled = groups.iter().find(|group| !led.contains_key(&group.id));
-            match led.get(&GroupId::FIRST).filter(|_| unled.is_none()) {
-                Some((name, term)) if led.len() == 1 => break Ok(format!("{name} leads in term {term}")),
-                Some(_) => break Ok(format!("all {} groups have a leader", led.len())),
-                None => sleep(LEADER_LOOK_EACH.max(asked.elapsed())).await,
+            leaders
+                .extend(groups.iter().filter_map(|group| Some((group.id, (snapshot.name(group.leader?), group.term)))));
+            let leaderless = groups.iter().find(|group| !leaders.contains_key(&group.id));
+            match leaders.get(&GroupId::FIRST).filter(|_| leaderless.is_none()) {
+                Some((name, term)) if leaders.len() == 1 => break Ok(format!("{name} leads in term {term}")),
+                Some(_) => break Ok(format!("all {} groups have a leader", leaders.len())),
+                None => sleep(LEADER_POLL_INTERVAL.max(poll_start.elapsed())).await,
             }
             if 2 * snapshot.statuses().count() <= snapshot.nodes.len() {
-                unanswered += asked.elapsed();
+                unanswered += poll_start.elapsed();
             }
             if unanswered >= recover_within {
                 break Err(format!("most nodes did not answer for {}", format_duration(recover_within)));
             }
             if healed.elapsed().saturating_sub(unanswered) >= leader_within {
-                let of = unled.filter(|_| groups.len() > 1).map(|group| format!(" of group {}", group.id.0));
+                let of = leaderless.filter(|_| groups.len() > 1).map(|group| format!(" of group {}", group.id.0));
                 break Err(format!("no leader{} within {}", of.unwrap_or_default(), format_duration(leader_within)));
             }
         };
         let after = healed.elapsed();
         self.heals.push(Heal { at, leader_after: leader.is_ok().then_some(after) });
         match leader {
-            Ok(leader) => self.say(&format!("healed: {leader}, {} ms later", ms(after)))?,
-            Err(why) => self.violated(format!("{why} after the faults had ended at {}", since(at))),
+            Ok(leader) => self.print(&format!("healed: {leader}, {} ms later", ms(after)))?,
+            Err(why) => self.record_violation(format!("{why} after the faults had ended at {}", format_elapsed(at))),
         }
         Ok(())
     }
 
     /// Checks that all groups are fully healthy, and that their replicas have the same state.
     async fn check_nodes(&mut self) {
-        if let Err(why) = self.operator.await_whole().await {
-            self.violated(format!("at the end: {}", why.message()));
+        if let Err(why) = self.operator.wait_until_healthy().await {
+            self.record_violation(format!("at the end: {}", why.message()));
         }
-        let groups = look(&self.operator.target).await.health.groups().len();
+        let groups = fetch_snapshot(&self.operator.target).await.health.groups().len();
         for group in GroupId::all(groups) {
-            let snapshot = look(&Target { group: (groups > 1).then_some(group), ..self.operator.target.clone() }).await;
+            let snapshot =
+                fetch_snapshot(&Target { group: (groups > 1).then_some(group), ..self.operator.target.clone() }).await;
             for peer in snapshot.statuses().flat_map(|status| &status.peers).filter(|peer| peer.differs_at > 0) {
-                self.violated(format!(
+                self.record_violation(format!(
                     "{} has another state than the leader of group {}",
                     snapshot.name(NodeId(peer.node)),
                     group.0
@@ -596,18 +601,18 @@ impl<'a> Rounds<'a> {
         }
     }
 
-    fn violated(&mut self, what: String) {
-        let _ = self.say(&what); // A write error will resurface on the next line we print.
+    fn record_violation(&mut self, what: String) {
+        let _ = self.print(&what); // A write error will resurface on the next line we print.
         self.violations.push(what);
     }
 
-    fn say(&self, text: &str) -> Result<(), Failure> {
-        self.out.note(&format!("{:>6}  {text}", since(self.start.elapsed())))
+    fn print(&self, text: &str) -> Result<(), Failure> {
+        self.out.note(&format!("{:>6}  {text}", format_elapsed(self.start.elapsed())))
     }
 }
 
 /// Formats a time since the start, like `1:05`.
-pub(super) fn since(time: Duration) -> String {
+pub(super) fn format_elapsed(time: Duration) -> String {
     format!("{}:{:02}", time.as_secs() / 60, time.as_secs() % 60)
 }
 
@@ -659,7 +664,7 @@ impl Record {
         Verdict {
             passed: self.violations.is_empty(),
             seed,
-            nodes: self.first_nodes,
+            nodes: self.initial_node_count,
             groups: self.groups,
             seconds: self.length.as_secs(),
             faults,

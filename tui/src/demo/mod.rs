@@ -72,7 +72,7 @@ pub struct Demo {
     #[arg(long)]
     slow: bool,
     #[command(flatten)]
-    place: TabArgs,
+    tab_args: TabArgs,
     /// Stop after this many seconds [default: 20 without a terminal]
     #[arg(long, value_name = "S", value_parser = clap::value_parser!(u64).range(3..=86_400))]
     seconds: Option<u64>,
@@ -101,13 +101,13 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<Outco
     // If another demo process started us inside its own tmux (see `own_tmux`), pass our summary to it for printing.
     if let Some(outer) = Outer::find()? {
         let shown = async {
-            let terminal = args.place.find(Some(TMUX.name), &file.cluster_id, out)?;
+            let terminal = args.tab_args.find(Some(TMUX.name), &file.cluster_id, out)?;
             show(args, file, terminal.as_ref(), console_args, &mut signals).await
         };
         let summary = shown.await.unwrap_or_else(|failure| Summary::of_failure(&failure));
         return Outcome::after_handover(outer.hand_over(&summary));
     }
-    let terminal = find_terminal(&args.place, &file.cluster_id, out)?;
+    let terminal = find_terminal(&args.tab_args, &file.cluster_id, out)?;
     // Without a terminal, or with `--json`, narrate a scripted demo instead of opening the console.
     if !io::stdout().is_terminal() || out.json {
         let nodes = create(&file, terminal.as_ref())?;
@@ -119,7 +119,7 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<Outco
     }
     raftdeck_console::need_terminal("raftdeck demo --json")?;
     let summary = if terminal.as_ref().is_some_and(Terminal::is_own_tmux) {
-        own_tmux::run(args.place.shape().unwrap_or(Shape::Tab), &mut signals).await?
+        own_tmux::run(args.tab_args.shape().unwrap_or(Shape::Tab), &mut signals).await?
     } else {
         show(args, file, terminal.as_ref(), console_args, &mut signals).await?
     };
@@ -128,15 +128,15 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<Outco
 
 /// Finds the terminal in which to show the nodes. Unlike `up`, the demo only opens tabs on request. For panes we prefer
 /// tmux, since no other terminal arranges them around the console.
-fn find_terminal(place: &TabArgs, cluster_id: &str, out: &Out) -> Result<Option<Terminal>, Failure> {
-    match (place.chosen(), place.shape()) {
-        (Some(named), _) => place.find(Some(&named), cluster_id, out),
+fn find_terminal(tab_args: &TabArgs, cluster_id: &str, out: &Out) -> Result<Option<Terminal>, Failure> {
+    match (tab_args.chosen(), tab_args.shape()) {
+        (Some(named), _) => tab_args.find(Some(&named), cluster_id, out),
         (None, None) => Ok(None),
-        (None, Some(Shape::Tab)) => place.find(None, cluster_id, out),
+        (None, Some(Shape::Tab)) => tab_args.find(None, cluster_id, out),
         (None, Some(Shape::Pane)) => {
             let in_tmux =
-                [TMUX.name, OWN_TMUX.name].iter().find_map(|name| place.find(Some(name), cluster_id, out).ok());
-            in_tmux.map_or_else(|| place.find(None, cluster_id, out), Ok)
+                [TMUX.name, OWN_TMUX.name].iter().find_map(|name| tab_args.find(Some(name), cluster_id, out).ok());
+            in_tmux.map_or_else(|| tab_args.find(None, cluster_id, out), Ok)
         }
     }
 }

@@ -73,7 +73,7 @@ const SEED: u64 = 1;
 const SIZE: (u16, u16) = (80, 24);
 
 /// How long a simulated slow reader pauses before each step.
-const READING: Duration = Duration::from_secs(30);
+const READING_PAUSE: Duration = Duration::from_secs(30);
 
 const TABLE: Columns = &[
     column("number", 2),
@@ -120,12 +120,12 @@ async fn run(args: &Learn, console_args: &ConsoleArgs, out: &Out) -> Result<Outc
         }
         Some(entry) if out.json => list(&[entry], out),
         Some(entry) if args.sim || entry.lesson.simulated.is_some() => simulate(&entry, console_args).await,
-        Some(entry) => Outcome::after_handover(take(entry, console_args).await),
+        Some(entry) => Outcome::after_handover(run_on_real_nodes(entry, console_args).await),
     }
 }
 
 /// Opens the lesson in the console, on a temporary cluster.
-async fn take(entry: Entry, console_args: &ConsoleArgs) -> Result<(), Failure> {
+async fn run_on_real_nodes(entry: Entry, console_args: &ConsoleArgs) -> Result<(), Failure> {
     raftdeck_console::need_terminal("raftdeck learn NAME --print")?;
     support::check(&entry.scenario).map_err(|error| format!("{}: {error}", entry.name))?;
     let mut signals = Signals::listen().map_err(|error| format!("learn: {error}"))?;
@@ -184,7 +184,7 @@ async fn check(lessons: Vec<Entry>, is_simulated: bool, verbs: &Verbs, out: &Out
         let start = Instant::now();
         let is_simulated = is_simulated || entry.lesson.simulated.is_some();
         let tested = match is_simulated {
-            true => simulated(&entry).map_err(|error| error.to_string()),
+            true => check_in_simulator(&entry).map_err(|error| error.to_string()),
             false => throwaway::test("learn", verbs.clone(), &entry.scenario, |_| {}).await,
         };
         (entry, is_simulated, tested.err(), start.elapsed())
@@ -204,8 +204,8 @@ async fn check(lessons: Vec<Entry>, is_simulated: bool, verbs: &Verbs, out: &Out
 }
 
 /// Runs a lesson in the simulator twice: without pauses, and with the pauses of a slow reader.
-fn simulated(entry: &Entry) -> Result<(), PlayError> {
-    for scenario in [&entry.scenario, &entry.scenario.with_pauses(READING)] {
+fn check_in_simulator(entry: &Entry) -> Result<(), PlayError> {
+    for scenario in [&entry.scenario, &entry.scenario.with_pauses(READING_PAUSE)] {
         play(scenario, SEED, |_, _, _| {})?;
     }
     Ok(())
@@ -255,11 +255,11 @@ mod tests {
     async fn check_lessons(count: usize) {
         for entry in library::lessons().unwrap().into_iter().filter(|entry| entry.number <= count) {
             if entry.needs_real_nodes() {
-                assert!(simulated(&entry).unwrap_err().to_string().contains("runs only on real nodes"));
+                assert!(check_in_simulator(&entry).unwrap_err().to_string().contains("runs only on real nodes"));
                 continue;
             }
             handout::markdown(&entry, SEED, &Verbs::default()).await.unwrap();
-            simulated(&entry).unwrap_or_else(|error| panic!("{}: {error}", entry.name));
+            check_in_simulator(&entry).unwrap_or_else(|error| panic!("{}: {error}", entry.name));
         }
     }
 }

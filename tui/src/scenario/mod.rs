@@ -75,7 +75,7 @@ impl Change for WithConsole<RunScenario> {
         let Some(Loaded { name, scenario, is_built_in, snapshot, quorum }) = loaded.as_deref() else {
             return Ok((None, Preview::new("List the scenarios?", "", "nothing changes")));
         };
-        fits(scenario, snapshot).map_err(|why| format!("{name}: {why}"))?;
+        check_cluster_matches(scenario, snapshot).map_err(|why| format!("{name}: {why}"))?;
         let destroys_data = destroys_data(scenario);
         if destroys_data && *is_built_in && !waits_for_leader(scenario) {
             let why = "it is written for the simulator, and would destroy the data of real nodes";
@@ -172,7 +172,7 @@ fn destroys_data(scenario: &Scenario) -> bool {
 }
 
 /// Checks that the running cluster has the groups, nodes and speed that the scenario expects.
-fn fits(scenario: &Scenario, snapshot: &Snapshot) -> Result<(), String> {
+fn check_cluster_matches(scenario: &Scenario, snapshot: &Snapshot) -> Result<(), String> {
     for line in &scenario.lines {
         let Some(Statement::Cluster { nodes, timing, groups, .. }) = line.command else { continue };
         let wanted = groups.map_or(1, |groups| groups.count);

@@ -86,7 +86,7 @@ fn groups(text: &str) -> Result<usize, String> {
 /// Maximum number of failing seeds to shrink, since shrinking takes many runs.
 const SHRUNK_MAX: usize = 3;
 
-const PROGRESS_EACH: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Maximum number of runs to spend on shrinking one seed.
 const SHRINK_TRIES_MAX: usize = 200;
@@ -106,7 +106,7 @@ async fn run(args: &Sim, console_args: &ConsoleArgs, out: &Out) -> Result<Outcom
         }
         (None, Some(seed)) if has_console && args.groups == 1 => {
             let options = options(args);
-            let again = again(args, seed, options.only.as_ref());
+            let again = repeat_command(args, seed, options.only.as_ref());
             simulation::of_seed(seed, options, again)
         }
         (None, Some(seed)) => return swarm(args, &(seed..=seed)),
@@ -163,7 +163,7 @@ fn swarm(args: &Sim, seeds: &RangeInclusive<u64>) -> Result<Outcome, Failure> {
         let (done, broken, reported_at) = &mut *progress.lock().expect("no holder panics");
         *done += 1;
         *broken += u64::from(outcome.violation.is_some());
-        if reported_at.elapsed() >= PROGRESS_EACH {
+        if reported_at.elapsed() >= PROGRESS_INTERVAL {
             *reported_at = Instant::now();
             let all = seeds.end() - seeds.start() + 1;
             eprintln!("{done} of {all} seeds after {} s; {broken} violated an invariant", started.elapsed().as_secs());
@@ -172,7 +172,7 @@ fn swarm(args: &Sim, seeds: &RangeInclusive<u64>) -> Result<Outcome, Failure> {
     });
     let wall_s = started.elapsed().as_secs_f64();
     outcomes.iter().flat_map(|outcome| &outcome.transcript).for_each(|line| eprintln!("{line}"));
-    let total = |of: fn(&raftdeck_sim::Outcome) -> u64| outcomes.iter().map(of).sum::<u64>();
+    let total = |counter: fn(&raftdeck_sim::Outcome) -> u64| outcomes.iter().map(counter).sum::<u64>();
     let simulated_s = total(|outcome| outcome.counts.simulated_us) / 1_000_000;
     let (acknowledged, jobs) = (total(|outcome| outcome.counts.acknowledged), total(|outcome| outcome.counts.jobs));
     let (mut faults, mut reached) = (BTreeMap::<&str, u64>::new(), BTreeMap::<&str, u64>::new());
@@ -186,7 +186,7 @@ fn swarm(args: &Sim, seeds: &RangeInclusive<u64>) -> Result<Outcome, Failure> {
         let seed = outcome.seed;
         let shrinks = !args.no_shrink && args.only.is_none() && violations.len() < SHRUNK_MAX;
         let needed = shrinks.then(|| shrink(outcome, &options, SHRINK_TRIES_MAX));
-        let again = again(args, seed, needed.as_ref().or(options.only.as_ref()));
+        let again = repeat_command(args, seed, needed.as_ref().or(options.only.as_ref()));
         violations.push(FailedSeed {
             seed,
             law: violation.to_string(),
@@ -226,7 +226,7 @@ fn swarm(args: &Sim, seeds: &RangeInclusive<u64>) -> Result<Outcome, Failure> {
 }
 
 /// Returns the command line that reproduces a seed.
-fn again(args: &Sim, seed: u64, only: Option<&BTreeSet<u32>>) -> String {
+fn repeat_command(args: &Sim, seed: u64, only: Option<&BTreeSet<u32>>) -> String {
     let groups = match args.groups {
         1 => String::new(),
         ANY_GROUPS => " --groups any".into(),

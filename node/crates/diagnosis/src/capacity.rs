@@ -94,11 +94,11 @@ impl Capacity {
 
     /// Returns the capacities of a group's job service, including each user's quota (their *share*).
     pub fn of_jobs(jobs: &Jobs) -> Vec<Capacity> {
-        let of_queues = jobs.limited_queues().filter_map(|(queue, limits)| {
+        let queue_rows = jobs.limited_queues().filter_map(|(queue, limits)| {
             let row = Capacity::new(Resource::WaitingJobs, jobs.queue_counts(queue).waiting(), limits.waiting?.into());
             Some(Capacity { scope: Scope { queue: queue.to_owned(), ..Scope::default() }, ..row })
         });
-        let mut of_users = Vec::new();
+        let mut user_rows = Vec::new();
         for user in jobs.holders() {
             let share = jobs.share(user);
             let usage = jobs.usage(user);
@@ -109,24 +109,24 @@ impl Capacity {
                 (keys > 0).then(|| Capacity::new(Resource::IdempotencyKeys, keys, keys_max)),
             ];
             let scope = || Scope { user: user.to_string(), ..Scope::default() };
-            of_users.extend(rows.into_iter().flatten().map(|row| Capacity { scope: scope(), ..row }));
+            user_rows.extend(rows.into_iter().flatten().map(|row| Capacity { scope: scope(), ..row }));
         }
         let (keys, keys_max) = jobs.idempotency_keys(None);
-        let of_group = Capacity::new(Resource::IdempotencyKeys, keys, keys_max);
-        [vec![of_group], fullest(of_queues.collect()), fullest(of_users)].concat()
+        let group_row = Capacity::new(Resource::IdempotencyKeys, keys, keys_max);
+        [vec![group_row], fullest(queue_rows.collect()), fullest(user_rows)].concat()
     }
 
     fn percent(&self) -> u64 {
         self.used.saturating_mul(100) / self.limit.max(1)
     }
 
-    fn room(&self) -> u64 {
+    fn free(&self) -> u64 {
         self.limit.saturating_sub(self.used)
     }
 
     /// Returns whether another problem already reports the refusals: `low_disk`, `limit_reached` or `queue_full`.
     fn is_reported_as_full(&self) -> bool {
-        self.room() == 0 && matches!(self.resource, Resource::Disk | Resource::KeyStore | Resource::WaitingJobs)
+        self.free() == 0 && matches!(self.resource, Resource::Disk | Resource::KeyStore | Resource::WaitingJobs)
     }
 
     fn describe(&self) -> String {
@@ -148,15 +148,15 @@ impl Capacity {
     /// Builds the warning. `minutes_left` is the estimated time until the limit, or `None` if usage is not growing.
     fn problem(&self, minutes_left: Option<u64>) -> Problem {
         let outlook = match minutes_left {
-            _ if self.room() == 0 => "the limit is reached".to_owned(),
+            _ if self.free() == 0 => "the limit is reached".to_owned(),
             None => "not growing".to_owned(),
             Some(minutes @ ..=HORIZON_MINUTES) => format!("full in about {} min", minutes.max(1)),
             Some(minutes) => format!("full in about {} h", minutes / 60),
         };
         let holder = self.holder.as_ref().map(|holder| format!("; {holder}")).unwrap_or_default();
         let Scope { node, group, queue, user } = self.scope.clone();
-        let place = if group > 0 { format!(" in group {group}") } else { String::new() };
-        let problem = self.resource.kind().problem(node, format!("{}{place}, {outlook}{holder}", self.describe()));
+        let in_group = if group > 0 { format!(" in group {group}") } else { String::new() };
+        let problem = self.resource.kind().problem(node, format!("{}{in_group}, {outlook}{holder}", self.describe()));
         let mut problem = Problem { group, queue, user, resource: self.resource.name().to_owned(), ..problem };
         if self.resource == Resource::WaitingJobs {
             problem.fix = Fix::RaiseWaiting.into();
@@ -177,7 +177,7 @@ fn fullest(mut rows: Vec<Capacity>) -> Vec<Capacity> {
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     at_ms: u64,
-    room: u64,
+    free: u64,
 }
 
 #[derive(Debug, Default)]
@@ -198,7 +198,7 @@ impl History {
     }
 
     /// Returns the newest sample that is at least `ms` older than `now`.
-    fn before(&self, now: Sample, ms: u64) -> Option<Sample> {
+    fn sample_before(&self, now: Sample, ms: u64) -> Option<Sample> {
         self.samples.iter().rfind(|sample| now.at_ms.saturating_sub(sample.at_ms) >= ms).copied()
     }
 
@@ -207,8 +207,8 @@ impl History {
         let mut slowest = 0;
         let mut to = now;
         for _ in 0..INTERVALS {
-            let from = self.before(to, interval_ms)?;
-            slowest = slowest.max(minutes_left(now.room, from, to)?);
+            let from = self.sample_before(to, interval_ms)?;
+            slowest = slowest.max(minutes_left(now.free, from, to)?);
             to = from;
         }
         Some(slowest)
@@ -216,15 +216,16 @@ impl History {
 
     /// Estimates the minutes until the resource is exhausted, at the most recent rate.
     fn minutes_left(&self, now: Sample) -> Option<u64> {
-        let at_pace_of = |ms| minutes_left(now.room, self.before(now, ms).or(self.samples.front().copied())?, now);
-        at_pace_of(MINUTE_MS).or_else(|| at_pace_of(INTERVAL_MS))
+        let at_rate_over =
+            |ms| minutes_left(now.free, self.sample_before(now, ms).or(self.samples.front().copied())?, now);
+        at_rate_over(MINUTE_MS).or_else(|| at_rate_over(INTERVAL_MS))
     }
 }
 
-/// Returns how many minutes `room` would last at the rate of use between two samples. `None` if usage did not grow.
-fn minutes_left(room: u64, from: Sample, to: Sample) -> Option<u64> {
-    let taken = from.room.saturating_sub(to.room);
-    let ms = (u128::from(room) * u128::from(to.at_ms - from.at_ms)).checked_div(taken.into())?;
+/// Returns how many minutes `free` would last at the rate of use between two samples. `None` if usage did not grow.
+fn minutes_left(free: u64, from: Sample, to: Sample) -> Option<u64> {
+    let consumed = from.free.saturating_sub(to.free);
+    let ms = (u128::from(free) * u128::from(to.at_ms - from.at_ms)).checked_div(consumed.into())?;
     u64::try_from(ms / u128::from(MINUTE_MS)).ok()
 }
 
@@ -240,7 +241,7 @@ impl Forecast {
         for row in table {
             let key = (row.resource, row.scope.clone());
             let mut history = before.remove(&key).unwrap_or_default();
-            let now = Sample { at_ms: uptime_ms, room: row.room() };
+            let now = Sample { at_ms: uptime_ms, free: row.free() };
             history.add(now);
             // Once we have warned, use twice the horizon, so that the warning does not flap.
             let fills_within = |interval_ms, horizon: u64| {

@@ -15,14 +15,14 @@ const WARNS_BEFORE_MS: u64 = 7 * 24 * HOUR_MS;
 const DAY_MS: u64 = 24 * HOUR_MS;
 const DAY_TOKEN_WARNS_BEFORE_MS: u64 = 6 * HOUR_MS;
 
-/// A client counts as active after this many calls, each at least `APART_MS` after the previous one.
+/// A client counts as active after this many calls, each at least `CALL_GAP_MS_MIN` after the previous one.
 const CALLS_MIN: u32 = 3;
-const APART_MS: u64 = 5_000;
+const CALL_GAP_MS_MIN: u64 = 5_000;
 
 /// How long we remember a credential's last use. This is long enough for a program that runs daily.
-const USE_PAUSE_MS_MAX: u64 = 26 * HOUR_MS;
+const USE_RETENTION_MS: u64 = 26 * HOUR_MS;
 /// How long we remember a refusal. Refusals are critical problems, so they expire sooner.
-const REFUSAL_PAUSE_MS_MAX: u64 = 15 * MINUTE_MS;
+const REFUSAL_RETENTION_MS: u64 = 15 * MINUTE_MS;
 
 const USERS_MAX: usize = 2_000;
 const CREDENTIALS_PER_USER_MAX: usize = 8;
@@ -56,7 +56,7 @@ impl Credential {
 
 /// Tracks a series of calls and their typical spacing.
 #[derive(Clone, Copy, Debug)]
-struct Calls {
+struct CallPattern {
     first_ms: u64,
     last_ms: u64,
     count: u32,
@@ -66,15 +66,15 @@ struct Calls {
     pause_ms: u64,
 }
 
-impl Calls {
-    fn new(now_ms: u64) -> Calls {
-        Calls { first_ms: now_ms, last_ms: now_ms, count: 1, counted_ms: now_ms, pause_ms: 0 }
+impl CallPattern {
+    fn new(now_ms: u64) -> CallPattern {
+        CallPattern { first_ms: now_ms, last_ms: now_ms, count: 1, counted_ms: now_ms, pause_ms: 0 }
     }
 
     fn add(&mut self, now_ms: u64) {
         self.last_ms = now_ms;
         let pause_ms = now_ms.saturating_sub(self.counted_ms);
-        if pause_ms >= APART_MS {
+        if pause_ms >= CALL_GAP_MS_MIN {
             self.count = self.count.saturating_add(1);
             self.counted_ms = now_ms;
             self.pause_ms = pause_ms.max(self.pause_ms / 2);
@@ -83,24 +83,24 @@ impl Calls {
 
     /// Returns whether the client is still active at `at_ms`: it has made enough calls, and the last was less than
     /// three typical pauses ago.
-    fn go_on_at(&self, at_ms: u64) -> bool {
+    fn is_active_at(&self, at_ms: u64) -> bool {
         self.count >= CALLS_MIN && at_ms.saturating_sub(self.last_ms) < self.pause_ms.saturating_mul(3)
     }
 }
 
 /// The use of one credential.
 #[derive(Clone, Copy, Debug)]
-struct Use {
-    calls: Calls,
+struct Usage {
+    calls: CallPattern,
     /// When we first refused the credential, unless we have accepted it since.
     refused_ms: Option<u64>,
 }
 
 #[derive(Debug, Default)]
 struct User {
-    uses: BTreeMap<Credential, Use>,
+    uses: BTreeMap<Credential, Usage>,
     /// The user's refused calls, and the reason for the latest refusal.
-    refusals: Option<(Calls, &'static str)>,
+    refusals: Option<(CallPattern, &'static str)>,
     /// A problem from before this node restarted.
     inherited: Option<Problem>,
 }
@@ -113,12 +113,12 @@ impl Credentials {
     /// Records a successful call. If the user has too many credentials, evicts the least recently used.
     pub fn accepted(&mut self, user: &str, credential: Credential, now_ms: u64) {
         let Some(user) = self.user(user) else { return };
-        let used = user.uses.entry(credential).or_insert(Use { calls: Calls::new(now_ms), refused_ms: None });
-        used.calls.add(now_ms);
-        used.refused_ms = None;
+        let usage = user.uses.entry(credential).or_insert(Usage { calls: CallPattern::new(now_ms), refused_ms: None });
+        usage.calls.add(now_ms);
+        usage.refused_ms = None;
         user.inherited = None;
         if user.uses.len() > CREDENTIALS_PER_USER_MAX
-            && let Some((&idle, _)) = user.uses.iter().min_by_key(|(_, used)| used.calls.last_ms)
+            && let Some((&idle, _)) = user.uses.iter().min_by_key(|(_, usage)| usage.calls.last_ms)
         {
             user.uses.remove(&idle);
         }
@@ -127,10 +127,10 @@ impl Credentials {
     /// Records a refusal. Only call this for users that the cluster knows, because the client is not authenticated.
     pub fn refused(&mut self, user: &str, token: Option<[u8; 32]>, why: &'static str, now_ms: u64) {
         let Some(user) = self.user(user) else { return };
-        for (_, used) in user.uses.iter_mut().filter(|(credential, _)| token.is_some() && credential.token == token) {
-            used.refused_ms.get_or_insert(now_ms);
+        for (_, usage) in user.uses.iter_mut().filter(|(credential, _)| token.is_some() && credential.token == token) {
+            usage.refused_ms.get_or_insert(now_ms);
         }
-        let mut calls = user.refusals.map_or(Calls::new(now_ms), |(calls, _)| calls);
+        let mut calls = user.refusals.map_or(CallPattern::new(now_ms), |(calls, _)| calls);
         calls.add(now_ms);
         user.refusals = Some((calls, why));
     }
@@ -153,21 +153,21 @@ impl Credentials {
     /// certificate has expired.
     pub fn problems(&mut self, locked_out: &BTreeSet<String>, now_ms: u64) -> Vec<Problem> {
         self.0.retain(|_, user| {
-            user.inherited.take_if(|problem| now_ms.abs_diff(problem.since_ms) >= USE_PAUSE_MS_MAX);
-            user.uses.retain(|_, used| now_ms.abs_diff(used.calls.last_ms) < USE_PAUSE_MS_MAX);
+            user.inherited.take_if(|problem| now_ms.abs_diff(problem.since_ms) >= USE_RETENTION_MS);
+            user.uses.retain(|_, usage| now_ms.abs_diff(usage.calls.last_ms) < USE_RETENTION_MS);
             user.refusals.take_if(|(calls, _)| {
-                now_ms.abs_diff(calls.last_ms) >= REFUSAL_PAUSE_MS_MAX
-                    || (calls.count >= CALLS_MIN && !calls.go_on_at(now_ms))
+                now_ms.abs_diff(calls.last_ms) >= REFUSAL_RETENTION_MS
+                    || (calls.count >= CALLS_MIN && !calls.is_active_at(now_ms))
             });
             !user.uses.is_empty() || user.refusals.is_some() || user.inherited.is_some()
         });
         let mut refused = Vec::new();
         let mut expiring = Vec::new();
         for (name, user) in &self.0 {
-            let of_user = |problem| Problem { user: name.clone(), ..problem };
-            match user.refused(now_ms).or_else(|| user.lapsed(locked_out.contains(name), now_ms)) {
-                Some(problem) => refused.push(of_user(problem)),
-                None => expiring.extend(user.expiring(now_ms).map(of_user)),
+            let with_user = |problem| Problem { user: name.clone(), ..problem };
+            match user.refused(now_ms).or_else(|| user.ended_while_in_use(locked_out.contains(name), now_ms)) {
+                Some(problem) => refused.push(with_user(problem)),
+                None => expiring.extend(user.expiring(now_ms).map(with_user)),
             }
         }
         refused.into_iter().chain(expiring).take(REPORTED_MAX).collect()
@@ -185,31 +185,31 @@ impl Credentials {
 impl User {
     /// Reports a client that keeps calling and being refused.
     fn refused(&self, now_ms: u64) -> Option<Problem> {
-        let (calls, why) = self.refusals.filter(|(calls, _)| calls.go_on_at(now_ms))?;
+        let (calls, why) = self.refusals.filter(|(calls, _)| calls.is_active_at(now_ms))?;
         let problem = Kind::CredentialRefused.problem(0, format!("requests are refused: {why}"));
         Some(Problem { since_ms: calls.first_ms, last_ms: calls.last_ms, ..problem })
     }
 
     /// Reports a credential that expired or was revoked while in use. We cannot rely on repeated refusals here: a
     /// program may exit at the first one, and a library does not even present an expired certificate.
-    fn lapsed(&self, is_locked_out: bool, now_ms: u64) -> Option<Problem> {
+    fn ended_while_in_use(&self, is_locked_out: bool, now_ms: u64) -> Option<Problem> {
         if is_locked_out && self.inherited.is_some() {
             return self.inherited.clone();
         }
-        self.uses.iter().find_map(|(credential, used)| {
+        self.uses.iter().find_map(|(credential, usage)| {
             // Ignore a token that we never refused. Its client may have switched to a new token on another node.
             let end_ms = if credential.token.is_some() {
-                used.refused_ms?.min(credential.expires_ms)
+                usage.refused_ms?.min(credential.expires_ms)
             } else {
                 credential.expires_ms
             };
-            let is_recent = now_ms.saturating_sub(end_ms.max(used.calls.last_ms)) < REFUSAL_PAUSE_MS_MAX;
+            let is_recent = now_ms.saturating_sub(end_ms.max(usage.calls.last_ms)) < REFUSAL_RETENTION_MS;
             // Only report a credential that has ended, was in use at the time, and has not been replaced. It must have
             // ended recently, unless the user is locked out.
             if end_ms > now_ms
                 || !(is_recent || is_locked_out)
-                || !used.calls.go_on_at(end_ms)
-                || self.is_replaced(used)
+                || !usage.calls.is_active_at(end_ms)
+                || self.is_replaced(usage)
             {
                 return None;
             }
@@ -220,32 +220,32 @@ impl User {
     }
 
     /// Returns whether the user has presented another credential since the last call with this one.
-    fn is_replaced(&self, used: &Use) -> bool {
-        self.uses.values().any(|other| other.calls.last_ms > used.calls.last_ms)
+    fn is_replaced(&self, usage: &Usage) -> bool {
+        self.uses.values().any(|other| other.calls.last_ms > usage.calls.last_ms)
     }
 
     /// Reports a credential that is in use and expires soon.
     fn expiring(&self, now_ms: u64) -> Option<Problem> {
         // Allow a grace period, so that the warning does not flap for a program that calls in bursts.
-        let is_in_use = |used: &Use| {
-            used.calls.go_on_at(now_ms)
-                || (!self.is_replaced(used) && used.calls.go_on_at(now_ms.saturating_sub(2 * MINUTE_MS)))
+        let is_in_use = |usage: &Usage| {
+            usage.calls.is_active_at(now_ms)
+                || (!self.is_replaced(usage) && usage.calls.is_active_at(now_ms.saturating_sub(2 * MINUTE_MS)))
         };
         let mut valid =
-            self.uses.iter().filter(|(credential, used)| credential.expires_ms > now_ms && used.refused_ms.is_none());
-        let (credential, used) = valid.find(|(_, used)| is_in_use(used))?;
+            self.uses.iter().filter(|(credential, usage)| credential.expires_ms > now_ms && usage.refused_ms.is_none());
+        let (credential, usage) = valid.find(|(_, usage)| is_in_use(usage))?;
         // If a short-lived credential replaced an earlier one in time, assume that it is renewed automatically.
-        let lifetime_ms = credential.expires_ms.saturating_sub(used.calls.first_ms);
+        let lifetime_ms = credential.expires_ms.saturating_sub(usage.calls.first_ms);
         let is_short_lived = lifetime_ms < WARNS_BEFORE_MS;
-        let has_taken_over = self.uses.range(..credential).any(|(earlier, before)| {
-            before.calls.first_ms < used.calls.first_ms
-                && before.calls.go_on_at(used.calls.first_ms)
-                && used.calls.first_ms <= earlier.expires_ms
+        let was_renewed_in_time = self.uses.range(..credential).any(|(earlier, before)| {
+            before.calls.first_ms < usage.calls.first_ms
+                && before.calls.is_active_at(usage.calls.first_ms)
+                && usage.calls.first_ms <= earlier.expires_ms
         });
         let left_ms = credential.expires_ms - now_ms;
         let is_day_token = credential.token.is_some() && lifetime_ms <= DAY_MS;
         let warns_before_ms = if is_day_token { DAY_TOKEN_WARNS_BEFORE_MS } else { WARNS_BEFORE_MS };
-        if left_ms > warns_before_ms || (is_short_lived && has_taken_over) {
+        if left_ms > warns_before_ms || (is_short_lived && was_renewed_in_time) {
             return None;
         }
         let kind = if credential.token.is_some() { Kind::TokenExpires } else { Kind::CertificateExpires };

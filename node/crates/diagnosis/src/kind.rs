@@ -503,7 +503,7 @@ impl Kind {
 
     /// Returns the kinds that a single node can report. The others are derived from the statuses of several nodes.
     pub fn of_nodes() -> impl Iterator<Item = Kind> {
-        const OF_CLUSTER: [Kind; 5] = [
+        const CLUSTER_WIDE: [Kind; 5] = [
             Kind::NoQuorum,
             Kind::NoLeader,
             Kind::GroupLost,
@@ -511,7 +511,9 @@ impl Kind {
             Kind::Cause(ProblemCause::AwaitsFounder),
         ];
         let causes = (0..).map_while(|number: i32| ProblemCause::try_from(number).ok()).map(Kind::Cause);
-        causes.chain(DESCRIPTIONS.iter().map(|description| description.kind)).filter(|kind| !OF_CLUSTER.contains(kind))
+        causes
+            .chain(DESCRIPTIONS.iter().map(|description| description.kind))
+            .filter(|kind| !CLUSTER_WIDE.contains(kind))
     }
 
     /// Returns a problem of this kind that concerns a node.
@@ -569,7 +571,7 @@ impl Kind {
 
     /// Returns whether this kind explains late or lost work. The jobs of one queue and handler (a *flow*) have one such
     /// problem, whose kind may change.
-    pub fn is_of_work(self) -> bool {
+    pub fn is_job_problem(self) -> bool {
         matches!(
             self,
             Kind::NoWorker

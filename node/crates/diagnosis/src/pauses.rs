@@ -8,7 +8,7 @@ const GAP_MS_MAX: u64 = 2_500;
 #[derive(Debug, Default)]
 pub struct Pauses {
     last_sample_ms: Option<u64>,
-    has_dropped_last: bool,
+    dropped_last_sample: bool,
 }
 
 /// A gap between two samples during which the node was not running.
@@ -23,7 +23,7 @@ impl Pauses {
     /// We never drop two samples in a row, so that a node that is always slow still reports its problems.
     pub fn before_sample(&mut self, now_ms: u64) -> Option<Pause> {
         let length_ms = now_ms.saturating_sub(self.last_sample_ms.replace(now_ms)?);
-        self.has_dropped_last = length_ms > GAP_MS_MAX && !self.has_dropped_last;
-        self.has_dropped_last.then_some(Pause { length_ms })
+        self.dropped_last_sample = length_ms > GAP_MS_MAX && !self.dropped_last_sample;
+        self.dropped_last_sample.then_some(Pause { length_ms })
     }
 }

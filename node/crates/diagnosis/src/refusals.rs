@@ -36,9 +36,9 @@ impl Refusals {
         self.0.retain(|_, series| now_ms.abs_diff(series.last_ms) < QUIET_MS);
         let mut problems = Vec::new();
         for series in self.0.values() {
-            let may_pass =
+            let is_often_transient =
                 matches!(Kind::of(&series.problem), Kind::Overloaded | Kind::UnknownOutcomes | Kind::ForwardsFail);
-            if !may_pass || series.last_ms.saturating_sub(series.problem.since_ms) >= PERSISTENT_MS {
+            if !is_often_transient || series.last_ms.saturating_sub(series.problem.since_ms) >= PERSISTENT_MS {
                 problems.push(Problem { last_ms: series.last_ms, ..series.problem.clone() });
             }
         }

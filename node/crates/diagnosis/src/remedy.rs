@@ -53,17 +53,21 @@ impl Command {
     /// Returns the arguments to pass to `raftdeck`.
     pub fn words(&self) -> Vec<String> {
         match self {
-            Command::Resume { queue } => on(&["resume"], queue),
-            Command::Terminate { job } => on(&["terminate"], &job.to_string()),
-            Command::Quiet { worker } => on(&["quiet"], worker),
-            Command::Unquiet { worker } => on(&["quiet", "--off"], worker),
-            Command::SetRunning { queue, jobs } => on(&["limit", "--merge", "--running", &jobs.to_string()], queue),
-            Command::SetWaiting { queue, jobs } => on(&["limit", "--merge", "--waiting", &jobs.to_string()], queue),
-            Command::SetRate { queue, jobs, period_ms } => {
-                on(&["limit", "--merge", "--rate", &format!("{jobs}/{}s", *period_ms as f64 / 1000.0)], queue)
+            Command::Resume { queue } => with_name(&["resume"], queue),
+            Command::Terminate { job } => with_name(&["terminate"], &job.to_string()),
+            Command::Quiet { worker } => with_name(&["quiet"], worker),
+            Command::Unquiet { worker } => with_name(&["quiet", "--off"], worker),
+            Command::SetRunning { queue, jobs } => {
+                with_name(&["limit", "--merge", "--running", &jobs.to_string()], queue)
             }
-            Command::CreateToken { user } => on(&["token", "create"], user),
-            Command::Reload { node } => on(&["reload"], node),
+            Command::SetWaiting { queue, jobs } => {
+                with_name(&["limit", "--merge", "--waiting", &jobs.to_string()], queue)
+            }
+            Command::SetRate { queue, jobs, period_ms } => {
+                with_name(&["limit", "--merge", "--rate", &format!("{jobs}/{}s", *period_ms as f64 / 1000.0)], queue)
+            }
+            Command::CreateToken { user } => with_name(&["token", "create"], user),
+            Command::Reload { node } => with_name(&["reload"], node),
             Command::RenewCertificates => words(&["cert", "renew"]),
             Command::Heal => words(&["heal"]),
         }
@@ -90,7 +94,7 @@ fn words(words: &[&str]) -> Vec<String> {
 }
 
 /// Appends a name to a command, after `--` if the name could be mistaken for an option.
-fn on(verb: &[&str], name: &str) -> Vec<String> {
+fn with_name(verb: &[&str], name: &str) -> Vec<String> {
     let separator = if name.starts_with('-') { &["--"][..] } else { &[] };
     words(&[verb, separator, &[name]].concat())
 }
@@ -100,7 +104,7 @@ fn option(flag: &str, name: &str) -> Vec<String> {
     if name.starts_with('-') { vec![format!("{flag}={name}")] } else { words(&[flag, name]) }
 }
 
-fn for_shell(words: &[String]) -> String {
+fn shell_quote(words: &[String]) -> String {
     shlex::try_join(words.iter().map(String::as_str)).unwrap_or_default()
 }
 
@@ -114,7 +118,7 @@ impl Remedy {
     /// Builds the remedy for a problem. `node` is the name of the node that the problem concerns.
     pub fn of(problem: &Problem, node: &str) -> Remedy {
         let queue = &problem.queue;
-        let of_handler = [option("--queue", queue), option("--handler", &problem.handler)].concat();
+        let handler_filter = [option("--queue", queue), option("--handler", &problem.handler)].concat();
         let advice = match Kind::of(problem) {
             Kind::Backlog if !problem.schedule.is_empty() => {
                 "run the schedule less often; if it may skip runs, run `raftdeck {allow}`"
@@ -125,10 +129,10 @@ impl Remedy {
             kind => kind.advice(),
         };
         let advice = advice
-            .replace("NODE", &for_shell(&words(&[node])))
-            .replace("{errors}", &for_shell(&[words(&["errors"]), of_handler].concat()))
-            .replace("{run}", &for_shell(&on(&["schedule", "run"], &problem.schedule)))
-            .replace("{allow}", &for_shell(&on(&["limit", "--merge", "--max-wait", "unlimited"], queue)));
+            .replace("NODE", &shell_quote(&words(&[node])))
+            .replace("{errors}", &shell_quote(&[words(&["errors"]), handler_filter].concat()))
+            .replace("{run}", &shell_quote(&with_name(&["schedule", "run"], &problem.schedule)))
+            .replace("{allow}", &shell_quote(&with_name(&["limit", "--merge", "--max-wait", "unlimited"], queue)));
         Remedy { advice, command: Command::of(problem, node) }
     }
 }
@@ -138,7 +142,7 @@ impl fmt::Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&plain(&self.advice))?;
         match &self.command {
-            Some(command) => write!(f, "; `raftdeck {}` {}", plain(&for_shell(&command.words())), command.effect()),
+            Some(command) => write!(f, "; `raftdeck {}` {}", plain(&shell_quote(&command.words())), command.effect()),
             None => Ok(()),
         }
     }

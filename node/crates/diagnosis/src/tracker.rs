@@ -11,7 +11,7 @@ use raftdeck_shared::wire::{JournalRecord, Problem, ProblemChange};
 use crate::kind::{Kind, Rank, Severity};
 
 /// How long after a restart we wait for the rules to find an earlier problem again, before we record its end.
-const DORMANT_MS: u64 = 30_000;
+const RESTORED_GRACE_MS: u64 = 30_000;
 
 /// How long a problem keeps its reported cause after the rules last found it. A more severe cause replaces it at once.
 const NEW_CAUSE_MS: u64 = 10_000;
@@ -34,8 +34,8 @@ impl Identity {
     pub fn of(problem: &Problem) -> Identity {
         let kind = Kind::of(problem);
         Identity {
-            kind: (!kind.is_of_work()).then_some(kind),
-            node: if Tracker::is_of_group(problem) { 0 } else { problem.node },
+            kind: (!kind.is_job_problem()).then_some(kind),
+            node: if Tracker::is_queue_problem(problem) { 0 } else { problem.node },
             group: problem.group,
             queue: problem.queue.clone(),
             handler: problem.handler.clone(),
@@ -47,7 +47,7 @@ impl Identity {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum State {
     /// The problem has not lasted long enough to be reported.
     Pending {
         first_seen_ms: u64,
@@ -56,7 +56,7 @@ enum Stage {
     /// Another node leads the group and reports the problem. We keep a copy in case we become the leader.
     Copied,
     /// The problem was still open when this node last stopped.
-    Dormant {
+    Restored {
         restored_ms: u64,
     },
 }
@@ -64,27 +64,27 @@ enum Stage {
 #[derive(Debug)]
 struct Tracked {
     problem: Problem,
-    stage: Stage,
+    state: State,
     /// When the rules last found the problem's current cause.
     confirmed_ms: u64,
     /// The highest rank (severity, then kind) with which we have written this problem to the journal.
-    recorded: Option<Rank>,
+    journaled_rank: Option<Rank>,
 }
 
 impl Tracked {
-    fn new(problem: Problem, stage: Stage, now_ms: u64) -> Tracked {
-        Tracked { problem, stage, confirmed_ms: now_ms, recorded: None }
+    fn new(problem: Problem, state: State, now_ms: u64) -> Tracked {
+        Tracked { problem, state, confirmed_ms: now_ms, journaled_rank: None }
     }
 
     fn is_in_journal(&self) -> bool {
-        !matches!(self.stage, Stage::Pending { .. })
+        !matches!(self.state, State::Pending { .. })
     }
 
     /// Returns the journal record for the end of the problem, with our best estimate of when it ended.
     fn end(self, now_ms: u64) -> JournalRecord {
-        let at_ms = match self.stage {
-            Stage::Dormant { restored_ms } => restored_ms,
-            Stage::Reported if self.problem.last_ms > 0 => self.problem.last_ms,
+        let at_ms = match self.state {
+            State::Restored { restored_ms } => restored_ms,
+            State::Reported if self.problem.last_ms > 0 => self.problem.last_ms,
             _ => now_ms,
         };
         record(self.problem, true, at_ms)
@@ -101,7 +101,7 @@ pub struct Tracker(BTreeMap<Identity, Tracked>);
 
 impl Tracker {
     /// Returns whether a problem concerns replicated data, and is thus the same whichever node leads.
-    pub fn is_of_group(problem: &Problem) -> bool {
+    pub fn is_queue_problem(problem: &Problem) -> bool {
         !problem.queue.is_empty()
     }
 
@@ -111,9 +111,13 @@ impl Tracker {
         if change.ended {
             self.0.remove(&Identity::of(problem));
         } else {
-            let stage =
-                if Tracker::is_of_group(problem) { Stage::Copied } else { Stage::Dormant { restored_ms: now_ms } };
-            let tracked = Tracked { recorded: Some(Rank::of(problem)), ..Tracked::new(problem.clone(), stage, now_ms) };
+            let state = if Tracker::is_queue_problem(problem) {
+                State::Copied
+            } else {
+                State::Restored { restored_ms: now_ms }
+            };
+            let tracked =
+                Tracked { journaled_rank: Some(Rank::of(problem)), ..Tracked::new(problem.clone(), state, now_ms) };
             self.0.insert(Identity::of(problem), tracked);
         }
     }
@@ -123,27 +127,27 @@ impl Tracker {
     pub fn update(&mut self, found: Vec<Problem>, copied: Vec<Problem>, now_ms: u64) -> Vec<JournalRecord> {
         let mut before = std::mem::take(&mut self.0);
         let mut records = Vec::new();
-        let pending = Stage::Pending { first_seen_ms: now_ms };
+        let pending = State::Pending { first_seen_ms: now_ms };
         let found = found.into_iter().map(|problem| Tracked::new(problem, pending, now_ms));
-        let copied = copied.into_iter().filter(Tracker::is_of_group);
-        for mut new in found.chain(copied.map(|problem| Tracked::new(problem, Stage::Copied, now_ms))) {
+        let copied = copied.into_iter().filter(Tracker::is_queue_problem);
+        for mut new in found.chain(copied.map(|problem| Tracked::new(problem, State::Copied, now_ms))) {
             let identity = Identity::of(&new.problem);
             if self.0.contains_key(&identity) {
                 continue;
             }
             let mut known = before.remove(&identity);
-            if new.stage == Stage::Copied {
+            if new.state == State::Copied {
                 // A copy with a different start time is a new incident, so end the earlier one.
                 let earlier = known.take_if(|known| known.problem.since_ms != new.problem.since_ms);
                 records.extend(earlier.filter(Tracked::is_in_journal).map(|earlier| earlier.end(now_ms)));
             } else {
                 advance(&mut new, known.as_ref(), now_ms);
             }
-            new.recorded = known.and_then(|known| known.recorded);
+            new.journaled_rank = known.and_then(|known| known.journaled_rank);
             // Write to the journal when a problem is first reported, and again whenever it gets worse.
             let rank = Some(Rank::of(&new.problem));
-            if new.is_in_journal() && rank > new.recorded {
-                new.recorded = rank;
+            if new.is_in_journal() && rank > new.journaled_rank {
+                new.journaled_rank = rank;
                 records.push(record(new.problem.clone(), false, now_ms));
             }
             self.0.insert(identity, new);
@@ -151,9 +155,9 @@ impl Tracker {
         // The remaining problems were not found this time. End them, unless they were never reported or are still
         // dormant.
         for (identity, gone) in before {
-            match gone.stage {
-                Stage::Pending { .. } => {}
-                Stage::Dormant { restored_ms } if now_ms.abs_diff(restored_ms) < DORMANT_MS => {
+            match gone.state {
+                State::Pending { .. } => {}
+                State::Restored { restored_ms } if now_ms.abs_diff(restored_ms) < RESTORED_GRACE_MS => {
                     self.0.insert(identity, gone);
                 }
                 _ => records.push(gone.end(now_ms)),
@@ -165,7 +169,7 @@ impl Tracker {
     /// Excludes a pause of this node from the time that pending problems have lasted.
     pub fn discount(&mut self, pause_ms: u64) {
         for tracked in self.0.values_mut() {
-            if let Stage::Pending { first_seen_ms } = &mut tracked.stage {
+            if let State::Pending { first_seen_ms } = &mut tracked.state {
                 *first_seen_ms += pause_ms;
             }
         }
@@ -175,7 +179,7 @@ impl Tracker {
     pub fn problems(&self) -> Vec<Problem> {
         self.0
             .values()
-            .filter(|tracked| tracked.stage == Stage::Reported)
+            .filter(|tracked| tracked.state == State::Reported)
             .map(|tracked| tracked.problem.clone())
             .collect()
     }
@@ -183,7 +187,7 @@ impl Tracker {
     /// Returns the problems that concern a group's queues, including those that we copied from its leader.
     pub fn of_group(&self, group: u64) -> Vec<Problem> {
         let known = self.0.values().filter(|tracked| tracked.is_in_journal()).map(|tracked| &tracked.problem);
-        known.filter(|problem| Tracker::is_of_group(problem) && problem.group.max(1) == group).cloned().collect()
+        known.filter(|problem| Tracker::is_queue_problem(problem) && problem.group.max(1) == group).cloned().collect()
     }
 
     pub fn start_of(&self, problem: &Problem) -> Option<u64> {
@@ -195,9 +199,9 @@ impl Tracker {
 fn advance(new: &mut Tracked, known: Option<&Tracked>, now_ms: u64) {
     if let Some(known) = known {
         new.problem.since_ms = known.problem.since_ms;
-        new.stage = if known.is_in_journal() { Stage::Reported } else { known.stage };
+        new.state = if known.is_in_journal() { State::Reported } else { known.state };
         // Stick with the known cause for a while. If two causes alternate, each switch would restart the alert.
-        let is_other_cause = known.stage == Stage::Reported && known.problem.kind != new.problem.kind;
+        let is_other_cause = known.state == State::Reported && known.problem.kind != new.problem.kind;
         let is_more_severe = Severity::of(&new.problem) > Severity::of(&known.problem);
         if is_other_cause && !is_more_severe && now_ms.abs_diff(known.confirmed_ms) < NEW_CAUSE_MS {
             new.problem =
@@ -207,9 +211,9 @@ fn advance(new: &mut Tracked, known: Option<&Tracked>, now_ms: u64) {
     } else if new.problem.since_ms == 0 {
         new.problem.since_ms = now_ms;
     }
-    if let Stage::Pending { first_seen_ms } = new.stage
+    if let State::Pending { first_seen_ms } = new.state
         && now_ms.abs_diff(first_seen_ms) >= Kind::of(&new.problem).delay_ms()
     {
-        new.stage = Stage::Reported;
+        new.state = State::Reported;
     }
 }

@@ -41,16 +41,16 @@ fn last_work(jobs: &Jobs, worker: &str) -> Work {
 
 /// What a worker must serve in order to get a job.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Demand<'a> {
+pub(crate) struct Requirements<'a> {
     pub(crate) queue: &'a str,
     pub(crate) handler: &'a str,
     pub(crate) labels: &'a [&'a str],
     pub(crate) priority: u8,
 }
 
-impl<'a> Demand<'a> {
-    pub(crate) fn of(backlog: Backlog<'a>, labels: &'a [&'a str]) -> Demand<'a> {
-        Demand { queue: backlog.queue, handler: backlog.handler(), labels, priority: backlog.priority }
+impl<'a> Requirements<'a> {
+    pub(crate) fn of(backlog: Backlog<'a>, labels: &'a [&'a str]) -> Requirements<'a> {
+        Requirements { queue: backlog.queue, handler: backlog.handler(), labels, priority: backlog.priority }
     }
 }
 
@@ -88,7 +88,7 @@ pub enum Obstacle {
 }
 
 impl Obstacle {
-    pub(crate) fn lets_nothing_start(&self) -> bool {
+    pub(crate) fn blocks_all_jobs(&self) -> bool {
         !matches!(self, Obstacle::RunningLimit(_) | Obstacle::RateLimit(_) | Obstacle::BusyWorkers { .. })
     }
 }
@@ -142,9 +142,9 @@ impl Inspection<'_> {
             JobState::Blocked => "a job, a batch or an event that it depends on is outstanding".to_owned(),
             JobState::Available => self.held_by_key(job).unwrap_or_else(|| {
                 let labels: Vec<&str> = job.options.needs().map(Name::as_str).collect();
-                let demand =
-                    Demand { queue: &job.queue, handler: &job.handler, labels: &labels, priority: job.priority };
-                match self.obstacle(demand, job.available_since_ms()) {
+                let requirements =
+                    Requirements { queue: &job.queue, handler: &job.handler, labels: &labels, priority: job.priority };
+                match self.obstacle(requirements, job.available_since_ms()) {
                     // Don't name the other queue, because whoever reads this job may not have access to it.
                     Obstacle::BusyWorkers { .. } => Obstacle::BusyWorkers { with: None }.to_string(),
                     obstacle => obstacle.to_string(),
@@ -166,8 +166,8 @@ impl Inspection<'_> {
     }
 
     /// Returns what prevents these jobs from starting. `waits_since_ms` is when they became available.
-    pub(crate) fn obstacle(&self, demand: Demand<'_>, waits_since_ms: u64) -> Obstacle {
-        let Demand { queue, handler, .. } = demand;
+    pub(crate) fn obstacle(&self, requirements: Requirements<'_>, waits_since_ms: u64) -> Obstacle {
+        let Requirements { queue, handler, .. } = requirements;
         if self.jobs.is_paused(queue) {
             return Obstacle::Paused;
         }
@@ -175,14 +175,14 @@ impl Inspection<'_> {
             return limit;
         }
         let last_start = self.jobs.activity(queue, handler).and_then(|activity| activity.last_start.as_ref());
-        let is_flowing = last_start.is_some_and(|start| self.age_ms(start.at_ms) < IDLE_MS);
-        let is_stalled = !is_flowing && self.now_ms.saturating_sub(waits_since_ms) >= IDLE_MS;
+        let started_recently = last_start.is_some_and(|start| self.age_ms(start.at_ms) < IDLE_MS);
+        let is_stalled = !started_recently && self.now_ms.saturating_sub(waits_since_ms) >= IDLE_MS;
         // Be slow to blame missing workers. We only say that a worker serves other queues once the jobs have stalled,
         // and a matching job that is running shows that there is a worker.
-        match self.lack_of_workers(demand, last_start.map(|start| start.worker.as_str())) {
+        match self.worker_obstacle(requirements, last_start.map(|start| start.worker.as_str())) {
             Obstacle::OtherQueues(_) if !is_stalled => Obstacle::BusyWorkers { with: None },
             Obstacle::NoWorker { .. } | Obstacle::OtherQueues(_) | Obstacle::Unavailable(_)
-                if self.runs_one(demand) =>
+                if self.has_running_job(requirements) =>
             {
                 Obstacle::BusyWorkers { with: None }
             }
@@ -216,13 +216,13 @@ impl Inspection<'_> {
 
     /// Returns whether these jobs had workers that appear to have stopped cleanly. An unregistered worker cannot
     /// announce that it is stopping, so we assume that it did unless one of its leases has expired.
-    pub(crate) fn have_workers_stopped(&self, Demand { queue, handler, labels, .. }: Demand<'_>) -> bool {
+    pub(crate) fn have_workers_stopped(&self, Requirements { queue, handler, labels, .. }: Requirements<'_>) -> bool {
         let activity = self.jobs.activity(queue, handler);
         let Some((activity, start)) = activity.and_then(|activity| Some((activity, activity.last_start.as_ref()?)))
         else {
             // We have seen no start. Either there never was a worker, or this replica has restarted since.
             let mut registered =
-                self.jobs.workers().filter(|(_, worker, _)| worker.handlers.iter().any(|own| own == handler));
+                self.jobs.workers().filter(|(_, worker, _)| worker.handlers.iter().any(|name| name == handler));
             let has_completed = self.jobs.queue_counts(queue).get(JobState::Completed) > 0;
             let was_served = self.jobs.has_handler(handler) || (has_completed && !self.jobs.has_activity(queue));
             return was_served && labels.is_empty() && registered.all(|(_, worker, _)| worker.stopping);
@@ -233,7 +233,7 @@ impl Inspection<'_> {
     }
 
     /// Returns whether a matching job is running. After a restart, that is the only sign of an unregistered worker.
-    fn runs_one(&self, Demand { queue, handler, labels, .. }: Demand<'_>) -> bool {
+    fn has_running_job(&self, Requirements { queue, handler, labels, .. }: Requirements<'_>) -> bool {
         if self.jobs.queue_counts(queue).get(JobState::Running) == 0 {
             return false;
         }
@@ -248,9 +248,9 @@ impl Inspection<'_> {
 
     /// Explains why no worker has claimed the jobs. An idle worker would have, so each worker that could run them must
     /// be busy, gone, or serving other queues.
-    fn lack_of_workers(&self, demand: Demand<'_>, last_worker: Option<&str>) -> Obstacle {
-        let Demand { handler, labels, priority, .. } = demand;
-        let lately_ms = self.now_ms.saturating_sub(IDLE_MS);
+    fn worker_obstacle(&self, requirements: Requirements<'_>, last_worker: Option<&str>) -> Obstacle {
+        let Requirements { handler, labels, priority, .. } = requirements;
+        let recent_since_ms = self.now_ms.saturating_sub(IDLE_MS);
         // If we cannot run the handler but another node can, that node shows up as the last worker.
         let unavailable = self.executors.unavailable.get(handler);
         // Collect the workers that could run the jobs: the last one that did, the executors, and registered workers.
@@ -262,7 +262,7 @@ impl Inspection<'_> {
             }
         }
         let registered = self.jobs.workers().filter(|(_, worker, _)| {
-            worker.handlers.iter().any(|own| own == handler)
+            worker.handlers.iter().any(|name| name == handler)
                 && labels.iter().all(|label| worker.labels.contains_key(*label))
         });
         // A label's capacity or an executor's per-handler limit also lets newer jobs overtake, so in those cases we
@@ -275,16 +275,18 @@ impl Inspection<'_> {
         for name in unregistered.into_iter().chain(registered.map(|(name, ..)| name)) {
             if self.jobs.is_worker_quiet(name) {
                 quiet.get_or_insert(name);
-            } else if labels.is_empty() && !is_executor(name) && self.jobs.has_kept_up_since(name, priority, lately_ms)
+            } else if labels.is_empty()
+                && !is_executor(name)
+                && self.jobs.has_kept_up_since(name, priority, recent_since_ms)
             {
                 elsewhere.get_or_insert(name);
-            } else if self.jobs.has_worked_since(name, lately_ms) || self.elsewhere.contains_key(name) {
+            } else if self.jobs.has_worked_since(name, recent_since_ms) || self.elsewhere.contains_key(name) {
                 let work = last_work(self.jobs, name).max(self.elsewhere.get(name).cloned().unwrap_or_default());
-                let is_other = work.started_ms > lately_ms && work.queue != demand.queue;
+                let works_on_other_queue = work.started_ms > recent_since_ms && work.queue != requirements.queue;
                 // If the last worker has gone silent, a worker in a long run elsewhere may not be its replacement.
                 let is_last_lost = absent.is_some() && absent == last_worker.map(|last| (last, Presence::Registered));
-                if is_other || work.queue == demand.queue || !is_last_lost {
-                    return Obstacle::BusyWorkers { with: is_other.then_some(work.queue) };
+                if works_on_other_queue || work.queue == requirements.queue || !is_last_lost {
+                    return Obstacle::BusyWorkers { with: works_on_other_queue.then_some(work.queue) };
                 }
             } else if absent.is_none_or(|(_, presence)| presence == Presence::Left) {
                 // Prefer to name a worker that is up but not claiming over the stopped worker that it replaced.

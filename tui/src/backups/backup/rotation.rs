@@ -58,7 +58,7 @@ fn headers_of(path: &Path) -> Vec<BackupHeader> {
 ///
 /// A backup's *origin* identifies the history that it belongs to, and contains a timestamp. Releases up to 0.4.0
 /// recorded no origin. For their backups, we check whether the origin of `next` is newer than the backup.
-fn begins_anew(earlier: &BackupHeader, next: &BackupHeader) -> bool {
+fn starts_new_history(earlier: &BackupHeader, next: &BackupHeader) -> bool {
     let is_other_origin = match earlier.origin {
         0 => earlier.jobs > 0 && next.origin > Origin::new(0, earlier.at_ms, NodeId(0)).id,
         origin => origin != next.origin,
@@ -99,7 +99,11 @@ impl Series {
         // Compare each surplus backup with its successor, and keep it if the successor starts a new history.
         for pair in others.windows(2).take(surplus) {
             let path = &pair[0];
-            if !headers_of(path).iter().zip(&headers_of(&pair[1])).any(|(own, next)| begins_anew(own, next)) {
+            if !headers_of(path)
+                .iter()
+                .zip(&headers_of(&pair[1]))
+                .any(|(earlier, next)| starts_new_history(earlier, next))
+            {
                 fs::remove_file(path).with_context(|| path.display().to_string())?;
             }
         }
@@ -120,14 +124,14 @@ mod tests {
     fn only_the_oldest_files_of_the_same_cluster_are_deleted() {
         let directory = tempfile::tempdir().unwrap();
         let series = Series::new(directory.path(), "shop", 2);
-        let own = [1, 2, 3, 4].map(|days| series.path_at(days * 86_400_000));
+        let earlier = [1, 2, 3, 4].map(|days| series.path_at(days * 86_400_000));
         let foreign = [Series::new(directory.path(), "shop-2", 2).path_at(0), directory.path().join("shop-1.backup")];
-        for path in own.iter().chain(&foreign) {
+        for path in earlier.iter().chain(&foreign) {
             fs::write(path, "").unwrap();
         }
         // The clock has gone back, so the new file has the oldest name.
-        series.prune(&own[0]).unwrap();
-        assert_eq!(own.map(|path| path.exists()), [true, false, false, true]);
+        series.prune(&earlier[0]).unwrap();
+        assert_eq!(earlier.map(|path| path.exists()), [true, false, false, true]);
         assert!(foreign.iter().all(|path| path.exists()));
     }
 

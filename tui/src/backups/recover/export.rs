@@ -107,13 +107,13 @@ pub(super) fn run(export: &Export, to: Option<&Path>) -> Result<Outcome, Failure
         let temp_dir = tempfile::tempdir()?;
         let mut copy = Directory::open(&temp_dir.path().join("copy"))?;
         // A backup needs every group, so we write an empty database for a group that has nothing readable.
-        let (sealed, header) = match describe(export, group, &copy, &mut file) {
+        let (sealed, header) = match export_group(export, group, &copy, &mut file) {
             Ok(Some((row, sealed, header))) => {
                 rows.push(row);
                 (sealed, BackupHeader { node: name.to_owned(), source: BackupSource::Replica.into(), ..header })
             }
-            nothing => {
-                rows.extend(nothing.err().map(|why| GroupExport {
+            unreadable => {
+                rows.extend(unreadable.err().map(|why| GroupExport {
                     report: GroupReport::Failed { group: group.0, error: why.to_string() },
                     text: format!("group {}: cannot be read: {why}", group.0),
                 }));
@@ -124,7 +124,7 @@ pub(super) fn run(export: &Export, to: Option<&Path>) -> Result<Outcome, Failure
                 (sealed, BackupHeader { source: BackupSource::None.into(), ..header })
             }
         };
-        headers.push(of_cluster(&file, group, header));
+        headers.push(with_cluster_info(&file, group, header));
         if let Some(draft) = &mut draft {
             draft.write_all(&backup::preface(&headers[group.position()]))?;
             sealed.write_to(&copy, draft)?;
@@ -150,7 +150,7 @@ pub(super) fn run(export: &Export, to: Option<&Path>) -> Result<Outcome, Failure
 
 /// Exports one group into `copy` and describes the result. Also merges the settings from the log into `file`, because a
 /// restored cluster uses the cluster file in its backup.
-fn describe(
+fn export_group(
     export: &Export,
     group: GroupId,
     copy: &Directory,
@@ -205,7 +205,7 @@ fn describe(
 }
 
 /// Adds the cluster's id and layout to a group's header. Only the first group's header holds the cluster file.
-fn of_cluster(file: &ClusterFile, group: GroupId, header: BackupHeader) -> BackupHeader {
+fn with_cluster_info(file: &ClusterFile, group: GroupId, header: BackupHeader) -> BackupHeader {
     let cluster_file = if group == GroupId::FIRST { file.to_toml() } else { String::new() };
     let mut header = BackupHeader { cluster_id: file.cluster_id.clone(), at_ms: now_ms(), cluster_file, ..header };
     if file.groups.count > 1 {

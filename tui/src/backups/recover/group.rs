@@ -32,7 +32,7 @@ use serde::Serialize;
 
 use super::Recover;
 use crate::backups::{
-    backup::patiently,
+    backup::with_progress,
     salvage::{CorruptRecords, IDS_SHOWN, has_data, longer_log, loss_lines, rank},
 };
 
@@ -48,7 +48,7 @@ struct Plan {
     name: String,
     api: String,
     /// The chosen node's current replica.
-    own: GroupStatus,
+    replica: GroupStatus,
     /// The nodes whose replicas may have data that the source lacks.
     lost: Vec<String>,
     /// The running replica with the newest log, if we are recovering from a different source.
@@ -58,14 +58,14 @@ struct Plan {
 }
 
 /// The plan for each group, and what its trial run was able to keep.
-pub(super) struct Tried(Vec<(Plan, RecoverReply)>);
+pub(super) struct TrialRuns(Vec<(Plan, RecoverReply)>);
 
 /// Plans the recovery of each named group and does a trial run, without changing anything.
-pub(super) async fn try_all(target: &Target, args: &Recover) -> Result<Tried, Failure> {
+pub(super) async fn plan_and_try_all(target: &Target, args: &Recover) -> Result<TrialRuns, Failure> {
     let mut ids: Vec<GroupId> = args.group.iter().copied().map(GroupId).collect();
     ids.sort_unstable();
     ids.dedup();
-    let snapshot = gather(target).await?;
+    let snapshot = fetch_snapshot(target).await?;
     let mut plans =
         ids.iter().map(|id| plan(&snapshot, *id, args, args.node.as_deref())).collect::<Result<Vec<_>, _>>()?;
     if ids[0] != GroupId::FIRST && !snapshot.health.first().state.can_commit() {
@@ -74,36 +74,36 @@ pub(super) async fn try_all(target: &Target, args: &Recover) -> Result<Tried, Fa
     // Announcing a recovery can't be undone, so do a trial run for every group first.
     let mut trials = Vec::new();
     for plan in &mut plans {
-        trials.push(try_out(target, &snapshot, args, plan).await?);
+        trials.push(best_trial(target, &snapshot, args, plan).await?);
     }
-    Ok(Tried(plans.into_iter().zip(trials).collect()))
+    Ok(TrialRuns(plans.into_iter().zip(trials).collect()))
 }
 
-impl Tried {
+impl TrialRuns {
     pub(super) fn report(&self) -> Outcome {
-        Outcome::of_each(self.0.iter().map(|(plan, kept)| Ok(report(plan, kept, false))).collect())
+        Outcome::of_each(self.0.iter().map(|(plan, result)| Ok(report(plan, result, false))).collect())
     }
 
     pub(super) async fn recover(&self, target: &Target, out: &Out) -> Result<Outcome, Failure> {
         for (plan, _) in &self.0 {
             let group = plan.request.group;
             let halted = |why: Failure| format!("{}; group {group} may be halted until it is recovered", why.message());
-            let kept = execute(target, plan).await.map_err(halted)?;
+            let result = execute(target, plan).await.map_err(halted)?;
             // Report each group at once, because the recovery of the next one may fail.
-            report(plan, &kept, true).print(out)?;
+            report(plan, &result, true).print(out)?;
         }
         Ok(Outcome::PRINTED)
     }
 }
 
-async fn gather(target: &Target) -> Result<Snapshot, Failure> {
+async fn fetch_snapshot(target: &Target) -> Result<Snapshot, Failure> {
     let snapshot = target.ask_with_timeout(STATUS_TIMEOUT).await.reached();
     Ok(snapshot.map_err(|why| format!("{}; start the nodes that are left first", why.message()))?)
 }
 
 /// Does a trial run of a plan, which changes nothing. If the trial fails or would drop corrupt jobs, tries the other
 /// replicas with an equal log, and replaces `chosen` with the one that loses least.
-async fn try_out(
+async fn best_trial(
     target: &Target,
     snapshot: &Snapshot,
     args: &Recover,
@@ -114,36 +114,37 @@ async fn try_out(
         return first;
     }
     let others = snapshot.nodes.iter().filter_map(|row| plan(snapshot, id, args, Some(&row.name)).ok());
-    let equals = others
-        .filter(|other| other.name != chosen.name && !other.own.second_copy && rank(&other.own) == rank(&chosen.own));
-    // `kept` is the best trial result so far, and `whys` collects the errors of failed trials.
-    let (mut kept, mut whys) = first.map_or_else(|why| (None, vec![why]), |kept| (Some(kept), Vec::new()));
+    let equals = others.filter(|other| {
+        other.name != chosen.name && !other.replica.second_copy && rank(&other.replica) == rank(&chosen.replica)
+    });
+    // `result` is the best trial result so far, and `errors` collects the errors of failed trials.
+    let (mut result, mut errors) = first.map_or_else(|why| (None, vec![why]), |result| (Some(result), Vec::new()));
     for other in Vec::from_iter(equals) {
-        let losses = kept.as_ref().map(losses_of);
+        let losses = result.as_ref().map(losses_of);
         // Stop if nothing is lost. Also stop if we chose a leader that can't commit, as its followers would refuse.
-        if losses.as_ref().is_some_and(Losses::is_empty) || is_stuck_leader(chosen, &chosen.own) {
+        if losses.as_ref().is_some_and(Losses::is_empty) || is_stuck_leader(chosen, &chosen.replica) {
             break;
         }
         match trial(target, &other).await? {
-            Ok(its) if losses.is_none_or(|losses| losses_of(&its).weight() < losses.weight()) => {
-                (*chosen, kept) = (other, Some(its));
+            Ok(other_replica) if losses.is_none_or(|losses| losses_of(&other_replica).weight() < losses.weight()) => {
+                (*chosen, result) = (other, Some(other_replica));
             }
             Ok(_) => {}
-            Err(why) => whys.push(why),
+            Err(why) => errors.push(why),
         }
     }
     let (name, group) = (&chosen.name, id.0);
-    let failed = Vec::from_iter(whys.iter().map(Failure::message)).join("; ");
-    let kept = kept.ok_or_else(|| format!("group {group}: {failed}"))?;
-    if whys.is_empty() {
-        return Ok(kept);
+    let failed = Vec::from_iter(errors.iter().map(Failure::message)).join("; ");
+    let result = result.ok_or_else(|| format!("group {group}: {failed}"))?;
+    if errors.is_empty() {
+        return Ok(result);
     }
     // A failed replica only matters if our best result loses data, since that replica might have had the data.
-    if losses_of(&kept).is_empty() {
+    if losses_of(&result).is_empty() {
         print_to_stderr(&format!("group {group}: not used: {failed}"));
-        return Ok(kept);
+        return Ok(result);
     }
-    let jobs = match kept.corrupt_jobs {
+    let jobs = match result.corrupt_jobs {
         0 => "corrupt tables".to_owned(),
         jobs => count(jobs as usize, "corrupt job"),
     };
@@ -154,8 +155,11 @@ async fn try_out(
 /// Does a trial run on one replica. An inner error means that this replica failed. An outer error means that the group
 /// may still have a leader, in which case no replica may be used.
 async fn trial(target: &Target, plan: &Plan) -> Result<Result<RecoverReply, Failure>, Failure> {
-    let has_no_leader =
-        || until(target, plan, "still hears a leader", |own| !own.in_touch || is_stuck_leader(plan, own));
+    let has_no_leader = || {
+        wait_for_replica(target, plan, "still hears a leader", |replica| {
+            !replica.in_touch || is_stuck_leader(plan, replica)
+        })
+    };
     has_no_leader().await?;
     let tried = ask_node(target, plan, true).await;
     if tried.is_err() {
@@ -166,8 +170,8 @@ async fn trial(target: &Target, plan: &Plan) -> Result<Result<RecoverReply, Fail
 
 /// Returns true if the chosen node is a leader that can't commit. This only ends our wait; the node itself decides
 /// whether to allow the recovery.
-fn is_stuck_leader(plan: &Plan, own: &GroupStatus) -> bool {
-    own.leader == plan.request.node && own.commit_stalled_ms > 0
+fn is_stuck_leader(plan: &Plan, replica: &GroupStatus) -> bool {
+    replica.leader == plan.request.node && replica.commit_stalled_ms > 0
 }
 
 /// Plans the recovery of a group from `node`, or from the best replica if no node is named.
@@ -181,13 +185,15 @@ fn plan(snapshot: &Snapshot, id: GroupId, args: &Recover, node: Option<&str>) ->
     }
     let reported =
         Vec::from_iter(snapshot.statuses().filter_map(|status| Some((status, reports::replica(status, id)?))));
-    let replicas = || reported.iter().map(|(status, own)| (*status, &**own));
-    let (status, own) = match node {
+    let replicas = || reported.iter().map(|(status, replica)| (*status, &**replica));
+    let (status, replica) = match node {
         Some(name) => {
             let node = snapshot.node(name)?.id;
             replicas().find(|(status, _)| Some(status.id()) == node).ok_or_else(|| format!("{name} does not answer"))?
         }
-        None => replicas().max_by_key(|(status, own)| preference(group, status, own)).ok_or("no node answers")?,
+        None => {
+            replicas().max_by_key(|(status, replica)| preference(group, status, replica)).ok_or("no node answers")?
+        }
     };
     let name = snapshot.name(status.id());
     let source = match () {
@@ -199,8 +205,10 @@ fn plan(snapshot: &Snapshot, id: GroupId, args: &Recover, node: Option<&str>) ->
             return Err(format!("group 1 has no replica, and cannot begin empty: {how}").into());
         }
         () if args.empty || group.state == State::Lost => RecoverySource::Empty,
-        () if has_data(own) => RecoverySource::Replica,
-        () if replicas().any(|(_, its)| its.lacks_state) && !replicas().any(|(_, its)| has_data(its)) => {
+        () if has_data(replica) => RecoverySource::Replica,
+        () if replicas().any(|(_, other_replica)| other_replica.lacks_state)
+            && !replicas().any(|(_, other_replica)| has_data(other_replica)) =>
+        {
             let how = "start one that has, or stop them and run `raftdeck recover NODE --merge`";
             return Err(format!("no node that answers has the state of group {number}: {how}").into());
         }
@@ -212,12 +220,15 @@ fn plan(snapshot: &Snapshot, id: GroupId, args: &Recover, node: Option<&str>) ->
         }
     };
     // Use a generation above any that a node has or has been told to expect.
-    let generation = replicas().map(|(_, own)| own.generation.max(own.wanted_generation)).max().unwrap_or(0) + 1;
+    let generation =
+        replicas().map(|(_, replica)| replica.generation.max(replica.wanted_generation)).max().unwrap_or(0) + 1;
     let longer = match source {
-        RecoverySource::Replica => longer_log(own, replicas().map(|(status, its)| (status.node, its))),
+        RecoverySource::Replica => {
+            longer_log(replica, replicas().map(|(status, other_replica)| (status.node, other_replica)))
+        }
         RecoverySource::SetAside | RecoverySource::Empty => None,
     };
-    let other_log = longer.map(|(node, its)| (snapshot.name(NodeId(node)), its.last));
+    let other_log = longer.map(|(node, other_replica)| (snapshot.name(NodeId(node)), other_replica.last));
     let answering = snapshot.statuses().map(|status| status.node).collect();
     let request = RecoverRequest {
         group: number,
@@ -230,30 +241,35 @@ fn plan(snapshot: &Snapshot, id: GroupId, args: &Recover, node: Option<&str>) ->
     };
     // Nothing is lost with a replica that is reachable, undamaged, and no further ahead than the source.
     let is_covered = |node: u64| {
-        let has_no_more = |its: &GroupStatus| has_data(its) && !its.damaged && rank(its) <= rank(own);
-        source == RecoverySource::Replica && replicas().any(|(status, its)| status.node == node && has_no_more(its))
+        let has_no_more = |other_replica: &GroupStatus| {
+            has_data(other_replica) && !other_replica.damaged && rank(other_replica) <= rank(replica)
+        };
+        source == RecoverySource::Replica
+            && replicas().any(|(status, other_replica)| status.node == node && has_no_more(other_replica))
     };
     let lost = group.replicas.iter().filter(|node| !is_covered(node.0)).map(|node| snapshot.name(*node)).collect();
     let api = snapshot.node(&name)?.api.clone();
     let passed_over = replicas()
-        .filter(|(_, its)| {
-            has_data(its) && !its.second_copy && (source != RecoverySource::Replica || rank(its) > rank(own))
+        .filter(|(_, other_replica)| {
+            has_data(other_replica)
+                && !other_replica.second_copy
+                && (source != RecoverySource::Replica || rank(other_replica) > rank(replica))
         })
-        .max_by_key(|(status, its)| preference(group, status, its))
-        .map(|(status, its)| (snapshot.name(status.id()), its.clone()));
-    Ok(Plan { request, name, api, own: own.clone(), lost, passed_over, other_log })
+        .max_by_key(|(status, other_replica)| preference(group, status, other_replica))
+        .map(|(status, other_replica)| (snapshot.name(status.id()), other_replica.clone()));
+    Ok(Plan { request, name, api, replica: replica.clone(), lost, passed_over, other_log })
 }
 
 /// Ranks a replica as a source. Between equal logs, prefers the replica that the group would keep anyway.
-fn preference(group: &Group, status: &Status, own: &GroupStatus) -> impl Ord + use<> {
+fn preference(group: &Group, status: &Status, replica: &GroupStatus) -> impl Ord + use<> {
     let is_placed = group.replicas.iter().any(|node| node.0 == status.node);
-    (rank(own), own.leader == status.node, is_placed, !status.draining.contains(&status.node))
+    (rank(replica), replica.leader == status.node, is_placed, !status.draining.contains(&status.node))
 }
 
 async fn ask_node(target: &Target, plan: &Plan, trial: bool) -> Result<RecoverReply, Failure> {
     let (Plan { name, api, .. }, request) = (plan, RecoverRequest { trial, ..plan.request.clone() });
     let mut groups = GroupsClient::new(target.credentials.channel(api)?);
-    let reply = patiently(&Caller::CommandLine, &format!("{name} copies its state"), groups.recover(request)).await;
+    let reply = with_progress(&Caller::CommandLine, &format!("{name} copies its state"), groups.recover(request)).await;
     Ok(reply.map_err(|status| format!("{name}: {}", one_node::why(&status)))?.into_inner())
 }
 
@@ -262,27 +278,32 @@ async fn execute(target: &Target, plan: &Plan) -> Result<RecoverReply, Failure> 
     let request = &plan.request;
     if GroupId(request.group) != GroupId::FIRST {
         target.client_of_caller()?.announce_recovery(request.clone(), CALL_TIMEOUT).await?;
-        until(target, plan, "has not learned of the recovery", |own| own.wanted_generation >= request.generation)
-            .await?;
+        wait_for_replica(target, plan, "has not learned of the recovery", |replica| {
+            replica.wanted_generation >= request.generation
+        })
+        .await?;
     }
-    let kept = ask_node(target, plan, false).await?;
-    until(target, plan, "does not lead the new generation yet", |own| own.in_touch && own.commit == own.last).await?;
-    Ok(kept)
+    let result = ask_node(target, plan, false).await?;
+    wait_for_replica(target, plan, "does not lead the new generation yet", |replica| {
+        replica.in_touch && replica.commit == replica.last
+    })
+    .await?;
+    Ok(result)
 }
 
-/// Waits until the replica on the chosen node satisfies `holds`.
-async fn until(
+/// Waits until the replica on the chosen node satisfies `condition`.
+async fn wait_for_replica(
     target: &Target,
     plan: &Plan,
     not_yet: &str,
-    holds: impl Fn(&GroupStatus) -> bool,
+    condition: impl Fn(&GroupStatus) -> bool,
 ) -> Result<(), Failure> {
     let id = GroupId(plan.request.group);
     poll::until(STEP_TIMEOUT, async || {
         let status = one_node::status(&target.credentials, &plan.api, STATUS_TIMEOUT).await.ok();
-        let own = status.as_ref().and_then(|status| reports::replica(status, id));
-        Ok(match own {
-            Some(own) if holds(&own) => Seen::Done(()),
+        let replica = status.as_ref().and_then(|status| reports::replica(status, id));
+        Ok(match replica {
+            Some(replica) if condition(&replica) => Seen::Done(()),
             _ => Seen::NotYet(format!("group {}: {} {not_yet}", id.0, plan.name)),
         })
     })
@@ -310,34 +331,38 @@ struct PassedOver<'a> {
 }
 
 /// Reports which data the recovered group keeps, and what may be missing.
-fn report(plan: &Plan, kept: &RecoverReply, is_done: bool) -> Outcome {
-    let RecoverReply { last, corrupt_jobs, corrupt_ids, corrupt_tables } = kept.clone();
-    let Plan { request, name, own, passed_over, other_log, .. } = plan;
-    let losses = losses_of(kept);
+fn report(plan: &Plan, result: &RecoverReply, is_done: bool) -> Outcome {
+    let RecoverReply { last, corrupt_jobs, corrupt_ids, corrupt_tables } = result.clone();
+    let Plan { request, name, replica, passed_over, other_log, .. } = plan;
+    let losses = losses_of(result);
     // The other replica's log was used if the recovered log ends where that log does.
-    let used_log = other_log.as_ref().filter(|(_, its_last)| *its_last == last).map(|(node, _)| node);
+    let used_log = other_log.as_ref().filter(|(_, other_last)| *other_last == last).map(|(node, _)| node);
     let lost = Vec::from_iter(plan.lost.iter().filter(|node| Some(*node) != used_log).map(String::as_str));
     let (group, source) = (request.group, request.source());
-    let holds_jobs = group > 1 || own.replicas.is_empty(); // A lone group has no placement table.
+    let holds_jobs = group > 1 || replica.replicas.is_empty(); // A lone group has no placement table.
     let continues = if is_done { "continues" } else { "would continue" };
     let up_to = format!(" up to index {last}");
-    let jobs = |its: &GroupStatus| {
-        if holds_jobs { format!(" (about {})", count(its.live_jobs as usize, "unfinished job")) } else { String::new() }
+    let jobs = |other_replica: &GroupStatus| {
+        if holds_jobs {
+            format!(" (about {})", count(other_replica.live_jobs as usize, "unfinished job"))
+        } else {
+            String::new()
+        }
     };
-    let (with, missing) = match source {
+    let (kept_data, missing) = match source {
         RecoverySource::Replica => {
-            let with = match used_log {
+            let kept_data = match used_log {
                 Some(node) => format!("with its state and the log of {node}{up_to}"),
-                None => format!("with its log{up_to}{}", jobs(own)),
+                None => format!("with its log{up_to}{}", jobs(replica)),
             };
-            (with, format!("what only {} had", lost.join(", ")))
+            (kept_data, format!("what only {} had", lost.join(", ")))
         }
         RecoverySource::SetAside => (format!("with the files that it set aside{up_to}"), "all that came later".into()),
         RecoverySource::Empty => ("empty".to_owned(), "everything that the group had".into()),
     };
     let what = if holds_jobs { "jobs, results, schedules and keys" } else { "keys, locks and users" };
     let mut lines = vec![
-        format!("group {group} {continues} on {name}, {with}"),
+        format!("group {group} {continues} on {name}, {kept_data}"),
         format!("  may be missing: {missing} ({what}); a job whose end is missing runs again"),
         "  job ids and tokens continue far higher; a lost replica that returns sets its data aside".to_owned(),
     ];
@@ -345,29 +370,33 @@ fn report(plan: &Plan, kept: &RecoverReply, is_done: bool) -> Outcome {
         let command = format!("raftdeck recover NODE --set-aside --group {group}");
         lines.push(format!("  if a node still has *.damaged files of this group, `{command}` keeps their data"));
     }
-    if own.damaged && source == RecoverySource::Replica {
+    if replica.damaged && source == RecoverySource::Replica {
         lines.push(format!("  the disk of {name} has lost entries, too"));
     }
     let ids_max = if is_done { usize::MAX } else { IDS_SHOWN };
     lines.extend(loss_lines(&losses, ids_max).iter().map(|line| format!("  {line}")));
-    if let (Some((node, its_last)), None) = (other_log, used_log) {
+    if let (Some((node, other_last)), None) = (other_log, used_log) {
         let how = if is_done {
             format!("`raftdeck recover {node} --set-aside` reads it")
         } else {
             format!("to keep it, stop the nodes and run `raftdeck recover {node} --merge` instead")
         };
-        lines.push(format!("  not used: the log of {node} up to index {its_last}; {how}"));
+        lines.push(format!("  not used: the log of {node} up to index {other_last}; {how}"));
     }
-    if has_data(own) && (source != RecoverySource::Replica || !losses.is_empty()) {
+    if has_data(replica) && (source != RecoverySource::Replica || !losses.is_empty()) {
         lines.push(format!("  the replica of {name} is set aside, and replaces older such data of this group"));
     }
-    if let Some((node, its)) = passed_over {
+    if let Some((node, other_replica)) = passed_over {
         let how = if is_done {
             format!("`raftdeck recover {node} --set-aside` reads it once {node} has set it aside")
         } else {
             format!("to use it, name {node} as the node, and give no other source")
         };
-        lines.push(format!("  not used: the log of {node} up to index {}{}; {how}", its.last, jobs(its)));
+        lines.push(format!(
+            "  not used: the log of {node} up to index {}{}; {how}",
+            other_replica.last,
+            jobs(other_replica)
+        ));
     }
     lines.extend(is_done.then(|| "  make a new backup now".into()));
     let report = RecoveryReport {
@@ -378,7 +407,7 @@ fn report(plan: &Plan, kept: &RecoverReply, is_done: bool) -> Outcome {
         lost_members: lost,
         recovered: is_done,
         corrupt: CorruptRecords { corrupt_jobs, corrupt_ids, corrupt_tables },
-        passed_over: passed_over.as_ref().map(|(node, its)| PassedOver { node, last: its.last }),
+        passed_over: passed_over.as_ref().map(|(node, other_replica)| PassedOver { node, last: other_replica.last }),
         source: match source {
             RecoverySource::Replica => "replica",
             RecoverySource::SetAside => "set aside",

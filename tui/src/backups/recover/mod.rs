@@ -40,7 +40,7 @@ use serde::Serialize;
 
 use self::export::Export;
 use super::{
-    restore::{blocking, check_founder, check_id, node_of_file},
+    restore::{blocking, check_id, check_initial_member, node_of_file},
     salvage::{CorruptRecords, IDS_SHOWN, loss_lines},
 };
 
@@ -82,8 +82,8 @@ impl Change for Recover {
     const SHOWN: Shown = Shown::Page;
     const STATUSES: Statuses = Statuses::Unused;
 
-    type Facts = Arc<Surveyed>;
-    type Plan = Arc<Surveyed>;
+    type Facts = Arc<CheckedRecovery>;
+    type Plan = Arc<CheckedRecovery>;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
         if let Some(to) = &self.to
@@ -98,12 +98,12 @@ impl Change for Recover {
             return Err(why.into());
         }
         let report = context.for_preview(async { recovery.report_in_one_line() }).await?.unwrap_or_default();
-        Ok(Arc::new(Surveyed { recovery, report }))
+        Ok(Arc::new(CheckedRecovery { recovery, report }))
     }
 
-    fn plan(&self, _: &Snapshot, surveyed: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, checked: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let source = self.node.as_deref().unwrap_or("the newest replica");
-        let after = match (&surveyed.recovery, &self.to) {
+        let after = match (&checked.recovery, &self.to) {
             (Recovery::Merge { .. }, _) => {
                 "each group that lacks its state has one again; logs and votes stay".to_owned()
             }
@@ -114,28 +114,28 @@ impl Change for Recover {
             (Recovery::Groups(_), _) if self.empty => "the groups continue without any data".to_owned(),
             (Recovery::Groups(_) | Recovery::NewCluster(_), _) => format!("only what {source} has is left"),
         };
-        Ok((Arc::clone(surveyed), Preview::new(format!("Recover from {source}?"), &surveyed.report, after)))
+        Ok((Arc::clone(checked), Preview::new(format!("Recover from {source}?"), &checked.report, after)))
     }
 
-    async fn apply(&self, surveyed: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        match &surveyed.recovery {
+    async fn apply(&self, checked: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        match &checked.recovery {
             Recovery::Groups(groups) => groups.recover(&context.target()?, &context.out).await,
             Recovery::Export(files) => export::run(files, self.to.as_deref()),
             Recovery::Merge { file, node, directories } => merge::run(file, node, directories, self.accept_data_loss),
-            Recovery::NewCluster(new) => begin(new).await,
+            Recovery::NewCluster(new) => create_new_cluster(new).await,
         }
     }
 }
 
 /// A recovery that has been checked and is ready to run.
-pub struct Surveyed {
+pub struct CheckedRecovery {
     recovery: Recovery,
     /// A summary of the surviving data. Empty unless a preview is shown.
     report: String,
 }
 
 enum Recovery {
-    Groups(group::Tried),
+    Groups(group::TrialRuns),
     Export(Export),
     Merge { file: ClusterFile, node: Box<NodeEntry>, directories: Vec<Directory> },
     NewCluster(Box<NewCluster>),
@@ -189,7 +189,7 @@ impl Recovery {
 async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Failure> {
     let cluster_args = &context.cluster_args;
     let Some(name) = args.node.as_ref().filter(|_| args.group.is_empty()) else {
-        return Ok(Recovery::Groups(group::try_all(&context.target()?, args).await?));
+        return Ok(Recovery::Groups(group::plan_and_try_all(&context.target()?, args).await?));
     };
     // An export doesn't look the node up, because it may have been removed from the cluster file.
     let only_exports = args.set_aside || (args.merge.is_some() && args.to.is_some());
@@ -224,8 +224,8 @@ async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Fa
     if let Some(named) = &args.merge {
         let mut others = named.clone();
         if let Some(cluster_dir) = &cluster_dir {
-            let homes = file.nodes.iter().filter(|other| other.id != node.id).map(|other| cluster_dir.home(other));
-            others.extend(homes.filter(|home| home.is_dir()));
+            let data_dirs = file.nodes.iter().filter(|other| other.id != node.id).map(|other| cluster_dir.home(other));
+            others.extend(data_dirs.filter(|home| home.is_dir()));
         }
         let directories = [vec![directory], merge::open_all(&others)?].concat();
         if args.to.is_some() {
@@ -239,19 +239,19 @@ async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Fa
         return Err(format!("this cluster has several groups: {how}").into());
     }
     if let Some(cluster_dir) = &cluster_dir {
-        check_silent(cluster_dir, &node).await?;
+        check_others_stopped(cluster_dir, &node).await?;
     }
     let name = node.name.clone();
     let failed = move |error| format!("{name}: {error}");
-    let surveyed = directory.clone();
-    let survivor = blocking("the log is read", move || survey(&surveyed).map_err(failed)).await?;
+    let checked = directory.clone();
+    let survivor = blocking("the log is read", move || survey(&checked).map_err(failed)).await?;
     if survivor.identity.node != node.id {
         return Err(format!("{}: it belongs to {}, not to {}", data.display(), survivor.identity, node.name).into());
     }
     let cluster_id = match &cluster_dir {
         Some(_) => new_cluster_id(),
         None => {
-            check_founder(&node)?;
+            check_initial_member(&node)?;
             check_id(&file, &survivor.identity.cluster_id)?;
             if file.founders().count() > 1 {
                 return Err(format!("the cluster file must have {} alone; add the others later", node.name).into());
@@ -264,7 +264,7 @@ async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Fa
 }
 
 /// Turns the survivor into the only member of a new cluster.
-async fn begin(new: &NewCluster) -> Result<Outcome, Failure> {
+async fn create_new_cluster(new: &NewCluster) -> Result<Outcome, Failure> {
     let NewCluster { cluster_id, file, node, survivor, data, directory, cluster_dir } = new;
     let name = node.name.clone();
     let failed = move |error| format!("{name}: {error}");
@@ -283,7 +283,7 @@ async fn begin(new: &NewCluster) -> Result<Outcome, Failure> {
 }
 
 /// Fails if another node in the cluster directory is running, since the old cluster may then still be alive.
-async fn check_silent(cluster_dir: &ClusterDirectory, survivor: &NodeEntry) -> Result<(), Failure> {
+async fn check_others_stopped(cluster_dir: &ClusterDirectory, survivor: &NodeEntry) -> Result<(), Failure> {
     let others: Vec<&NodeEntry> = cluster_dir.file.nodes.iter().filter(|node| node.id != survivor.id).collect();
     let answers = join_all(others.iter().map(|node| ready::identify(cluster_dir, node))).await;
     match others.iter().zip(answers).find(|(_, answer)| matches!(answer, Answer::Node(_))) {

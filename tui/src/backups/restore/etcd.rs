@@ -88,12 +88,12 @@ impl Converted {
         let space = (mb >= limit)
             .then(|| format!("the keys take {mb} MB, and keys.store_mb is {limit}: raise it, or writes are refused"));
         let budget = memory::budget(file);
-        let room = budget.share(GroupId::FIRST, budget.state_bytes, 0) / 1_000_000;
+        let budget_mb = budget.share(GroupId::FIRST, budget.state_bytes, 0) / 1_000_000;
         let mb = self.memory_bytes / 1_000_000;
         // Warn from half of the memory budget on, well before the limit is reached.
-        let memory = (mb >= room / 2).then(|| {
+        let memory = (mb >= budget_mb / 2).then(|| {
             format!(
-                "the keys and their history take {mb} MB of memory, and the memory budget on this machine leaves {room} MB: \
+                "the keys and their history take {mb} MB of memory, and the memory budget on this machine leaves {budget_mb} MB: \
                  near that limit, history is dropped and writes are refused"
             )
         });

@@ -11,24 +11,24 @@ use raftdeck_shared::{
 use super::{blocking, check, check_id, etcd, gaps, settings};
 
 /// The backup that a new cluster will be restored from.
-pub struct Origin {
+pub struct SourceBackup {
     /// The backup's path. It is absolute, so that `scp` can't mistake it for a host or an option.
     pub path: PathBuf,
     headers: Vec<BackupHeader>,
     settings: Option<ClusterFile>,
 }
 
-impl Origin {
+impl SourceBackup {
     /// Reads and verifies the whole backup, so that the operator doesn't copy a corrupt file to the machines.
-    pub async fn read(path: &Path) -> Result<Origin, Failure> {
+    pub async fn read(path: &Path) -> Result<SourceBackup, Failure> {
         let file = path.to_owned();
         let read = move || {
-            let of_etcd = etcd::convert(&file).map_err(|error| format!("{}: {error}", file.display()))?;
-            check(of_etcd.as_ref().map_or(&*file, |converted| converted.backup.path()))
+            let from_etcd = etcd::convert(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+            check(from_etcd.as_ref().map_or(&*file, |converted| converted.backup.path()))
         };
         let headers = blocking("the backup is checked", read).await?;
-        let settings = settings::of(&headers[0])?;
-        Ok(Origin { path: absolute(path)?, headers, settings })
+        let settings = settings::from_header(&headers[0])?;
+        Ok(SourceBackup { path: absolute(path)?, headers, settings })
     }
 
     pub fn cluster_id(&self) -> &str {
@@ -42,7 +42,7 @@ impl Origin {
 
     /// Copies the old cluster's groups and settings into `file`. Keeps the timing in `file`, which was chosen for the
     /// new network.
-    pub fn pass_on(&self, file: &mut ClusterFile, with_handlers: bool) -> Result<(), Failure> {
+    pub fn apply_to(&self, file: &mut ClusterFile, with_handlers: bool) -> Result<(), Failure> {
         check_id(file, self.cluster_id())?;
         let header = &self.headers[0];
         if header.groups > 1 {
@@ -52,7 +52,7 @@ impl Origin {
         }
         if let Some(old) = &self.settings {
             let timing = file.timing;
-            settings::take_over(old, file, with_handlers);
+            settings::copy_settings(old, file, with_handlers);
             file.timing = timing;
         }
         Ok(())

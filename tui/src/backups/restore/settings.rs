@@ -13,7 +13,7 @@ use raftdeck_shared::{
 use raftdeck_text::{count, shell_line};
 
 /// Returns the cluster file stored in a backup. Backups in format 1 have none.
-pub(super) fn of(header: &BackupHeader) -> Result<Option<ClusterFile>, String> {
+pub(super) fn from_header(header: &BackupHeader) -> Result<Option<ClusterFile>, String> {
     let parsed =
         (!header.cluster_file.is_empty()).then(|| ClusterFile::from_toml_unchecked(&header.cluster_file)).transpose();
     parsed.map_err(|error: toml::de::Error| {
@@ -24,7 +24,7 @@ pub(super) fn of(header: &BackupHeader) -> Result<Option<ClusterFile>, String> {
 
 /// Copies the old cluster's settings to a new local cluster, except those already set by command-line options.
 /// Addresses, certificates and the permission to inject faults are never copied.
-pub(super) fn take_over(old: &ClusterFile, new: &mut ClusterFile, with_handlers: bool) {
+pub(super) fn copy_settings(old: &ClusterFile, new: &mut ClusterFile, with_handlers: bool) {
     if old.tls.is_some() {
         new.tls = Some(TlsSettings { certificates: certificates::DIRECTORY.into(), ..TlsSettings::default() });
     }
@@ -116,17 +116,17 @@ fn counts_per_group(file: &ClusterFile) -> bool {
 }
 
 fn retention(jobs: &JobSettings, queue: Option<&String>) -> [(&'static str, u64); 2] {
-    let own = queue.and_then(|queue| jobs.queues.get(queue)).copied().unwrap_or_default();
+    let per_queue = queue.and_then(|queue| jobs.queues.get(queue)).copied().unwrap_or_default();
     [
-        ("keep_finished", own.keep_finished.unwrap_or(jobs.keep_finished)),
-        ("keep_finished_days", own.keep_finished_days.unwrap_or(jobs.keep_finished_days).into()),
+        ("keep_finished", per_queue.keep_finished.unwrap_or(jobs.keep_finished)),
+        ("keep_finished_days", per_queue.keep_finished_days.unwrap_or(jobs.keep_finished_days).into()),
     ]
 }
 
 /// Returns the disk space that a node allows for the finished jobs of one group.
 pub(super) fn finished_bytes_max(file: &ClusterFile, node: &NodeEntry, data: &Path) -> Option<u64> {
     let budget = memory::budget(file);
-    let of_node = match file.jobs.keep_finished_mb {
+    let node_bytes = match file.jobs.keep_finished_mb {
         Some(mb) => mb.saturating_mul(MB),
         None => ConfigSources::finished_bytes_of_disk(
             file,
@@ -135,14 +135,14 @@ pub(super) fn finished_bytes_max(file: &ClusterFile, node: &NodeEntry, data: &Pa
             budget.all_logs_bytes_max(),
         ),
     };
-    Some(of_node / budget.replicas_with_jobs())
+    Some(node_bytes / budget.replicas_with_jobs())
 }
 
 /// Describes the new settings for the operator. Lists every handler, because nodes will run whatever the backup says.
 pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile, has_users: bool) -> Vec<String> {
     let JobSettings { keep_finished, keep_finished_days, queues, .. } = &new.jobs;
     let scope = if counts_per_group(new) { " in each group" } else { "" };
-    let own =
+    let per_queue =
         if queues.is_empty() { String::new() } else { format!("; other limits for {}", count(queues.len(), "queue")) };
     let size = new.jobs.keep_finished_mb.map(|mb| format!(", in {mb} MB")).unwrap_or_default();
     let tokens = if has_users { "tokens stay valid" } else { "new tokens" };
@@ -151,7 +151,7 @@ pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile, has_users: 
             Some(_) => format!("TLS: on; callers need the certificates of the new cluster, and {tokens}"),
             None => "TLS: off".to_owned(),
         },
-        format!("retention: {keep_finished} finished jobs{scope}, for {keep_finished_days} days{size}{own}"),
+        format!("retention: {keep_finished} finished jobs{scope}, for {keep_finished_days} days{size}{per_queue}"),
     ];
     lines.extend(new.handlers.iter().map(|(name, handler)| plain(&format!("handler {name}: {}", action(handler)))));
     let Some(old) = old else {
@@ -242,7 +242,7 @@ mod tests {
     fn settings_that_clients_depend_on_are_named_when_they_are_dropped() {
         let old = file("http_hosts = ['jobs.example']\n[tls]\ncertificates = 'certs'\netcd_authorities = 'etcd.crt'");
         let mut new = file("");
-        take_over(&old, &mut new, true);
+        copy_settings(&old, &mut new, true);
         let text = describe(Some(&old), &new, true).join("\n");
         assert!(text.contains("the setting http_hosts") && text.contains("the setting tls.etcd_authorities"), "{text}");
         assert!(!describe(Some(&old), &old, true).join("\n").contains("dropped"));
@@ -262,7 +262,7 @@ mod tests {
             "the new cluster has no handler count",
         ];
         assert_eq!(lost, expected);
-        take_over(&old, &mut new, true);
+        copy_settings(&old, &mut new, true);
         assert_eq!(losses(&old, &new), []);
         let lines = describe(Some(&old), &new, true);
         assert!(lines[2].starts_with("handler count: runs wc ") && !lines[2].contains('\u{1b}'), "{lines:?}");

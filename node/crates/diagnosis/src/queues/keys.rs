@@ -8,8 +8,8 @@ use raftdeck_shared::wire::Problem;
 
 use super::{
     WATCHED_MAX,
-    lateness::{STANDSTILL_DIVISOR, Situation, Watch},
-    report::{VISITED_MAX, about},
+    lateness::{LatenessInput, LatenessTracker, STALL_DIVISOR},
+    report::{VISITED_MAX, queue_problem},
     trend::{Sample, Trend},
 };
 use crate::{
@@ -22,7 +22,7 @@ const HELD_JOBS_MIN: u64 = 20;
 
 /// The trend of the held jobs in each queue that has many.
 #[derive(Debug, Default)]
-pub(super) struct HeldJobs(BTreeMap<Name, Watch>);
+pub(super) struct HeldJobs(BTreeMap<Name, LatenessTracker>);
 
 impl HeldJobs {
     /// Samples each queue's held jobs, and returns the problems. `known` has the problems reported so far.
@@ -36,19 +36,20 @@ impl HeldJobs {
             let sample = Sample { at_ms: now_ms, unfinished: held, completed: jobs.queue_counts(queue).finished() };
             let known = known.iter().find(|known| *queue == known.queue && Kind::of(known) == Kind::HeldByKeys);
             let since_ms = known.map_or(now_ms, |known| known.since_ms);
-            let new = || Watch { trend: Trend::new(sample, since_ms), drained_ms: 0 };
-            let mut watch = before.remove(queue).unwrap_or_else(new);
-            watch.trend.add(sample);
+            let new = || LatenessTracker { trend: Trend::new(sample, since_ms), drained_ms: 0 };
+            let mut tracker = before.remove(queue).unwrap_or_else(new);
+            tracker.trend.add(sample);
 
-            let situation = Situation { is_known: known.is_some(), ..situation(inspection, queue, held, &watch.trend) };
-            let throttled = if situation.rate_limit.is_some() { ", throttled by a rate limit" } else { "" };
+            let input =
+                LatenessInput { is_reported: known.is_some(), ..input(inspection, queue, held, &tracker.trend) };
+            let throttled = if input.rate_limit.is_some() { ", throttled by a rate limit" } else { "" };
             let detail = format!("{held} jobs wait behind their ordering keys{throttled}");
-            problems.extend(watch.judge(situation).map(|severity| Problem {
-                since_ms: watch.trend.since_ms,
+            problems.extend(tracker.evaluate(input).map(|severity| Problem {
+                since_ms: tracker.trend.since_ms,
                 critical: Some(severity == Severity::Critical),
-                ..about(Kind::HeldByKeys, queue, "", detail)
+                ..queue_problem(Kind::HeldByKeys, queue, "", detail)
             }));
-            self.0.insert(queue.clone(), watch);
+            self.0.insert(queue.clone(), tracker);
         }
         problems
     }
@@ -65,8 +66,8 @@ fn rate_limit(inspection: Inspection<'_>, queue: &str) -> Option<Rate> {
     (keys > 0).then(|| Rate { jobs: rate.jobs.saturating_mul(keys), ..rate })
 }
 
-/// Summarises the state of a queue's `held` jobs for `Watch::judge`.
-fn situation(inspection: Inspection<'_>, queue: &str, held: u64, trend: &Trend) -> Situation {
+/// Summarises the state of a queue's `held` jobs for `Watch::evaluate`.
+fn input(inspection: Inspection<'_>, queue: &str, held: u64, trend: &Trend) -> LatenessInput {
     let jobs = inspection.jobs;
     let counts = jobs.queue_counts(queue);
     let rate_limit = rate_limit(inspection, queue);
@@ -80,13 +81,13 @@ fn situation(inspection: Inspection<'_>, queue: &str, held: u64, trend: &Trend) 
         && rate_limit.is_none()
         && counts.get(JobState::Running) == 0
         && counts.get(JobState::Available) == held;
-    Situation {
+    LatenessInput {
         now_ms: inspection.now_ms,
         max_wait_ms,
         age_ms: waited_ms,
         overdue: (waited_ms >= max_wait_ms && needs_too_long).then_some(Severity::Critical),
-        stands_still: is_blocked && waited_ms >= max_wait_ms / STANDSTILL_DIVISOR,
+        is_stalled: is_blocked && waited_ms >= max_wait_ms / STALL_DIVISOR,
         rate_limit,
-        is_known: false,
+        is_reported: false,
     }
 }

@@ -13,25 +13,25 @@ use crate::{kind::Kind, waiting::Inspection};
 const CRITICAL_ONE_IN: u64 = 100;
 
 /// How long we keep reporting a loss if we cannot tell how often it recurs.
-const LOSS_COUNTS_MS: u64 = 120_000;
+const LOSS_REPORTED_FOR_MS: u64 = 120_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Losses {
+pub(super) struct LossDetector {
     /// The problems that were reported before this node began its scan as leader. `None` before the first step.
     inherited: Option<Vec<Inherited>>,
 }
 
 /// The losses found by one step of the scan.
-pub(super) struct Lost {
-    pub(super) of_flows: BTreeMap<FlowId, Problem>,
+pub(super) struct LossProblems {
+    pub(super) by_flow: BTreeMap<FlowId, Problem>,
     /// If several schedules of one flow are failing, the problems of all but the first. Each schedule is reported until
     /// it next succeeds.
-    pub(super) of_further_schedules: Vec<Problem>,
+    pub(super) extra_schedules: Vec<Problem>,
 }
 
-impl Losses {
+impl LossDetector {
     /// Finds the current losses. `known` has the problems reported so far.
-    pub(super) fn examine(&mut self, inspection: Inspection<'_>, known: &[Problem]) -> Lost {
+    pub(super) fn examine(&mut self, inspection: Inspection<'_>, known: &[Problem]) -> LossProblems {
         let mut found = BTreeMap::new();
         for (flow, activity) in inspection.jobs.activities() {
             let problem = discards(inspection, &flow, activity)
@@ -42,13 +42,13 @@ impl Losses {
         let mut schedules = Vec::from_iter(lost_runs(inspection.jobs));
 
         // Keep the inherited problems that no rule has found again, unless there is evidence that they have ended.
-        let known = known.iter().map(|problem| Inherited::of(inspection, problem));
+        let known = known.iter().map(|problem| Inherited::new(inspection, problem));
         let inherited = self.inherited.get_or_insert_with(|| known.collect());
         let is_found = |old: &Problem| match Kind::of(old) {
             Kind::ScheduleFailing => schedules.iter().any(|new| new.schedule == old.schedule),
             _ => found.contains_key(&flow_of(old)),
         };
-        inherited.retain(|old| !is_found(&old.problem) && old.lasts(inspection));
+        inherited.retain(|old| !is_found(&old.problem) && old.is_still_open(inspection));
         for Inherited { problem, .. } in inherited {
             if Kind::of(problem) == Kind::ScheduleFailing {
                 schedules.push(problem.clone());
@@ -58,37 +58,38 @@ impl Losses {
         }
 
         // A failing schedule replaces its flow's other problem, but keeps that problem's severity.
-        let mut of_further_schedules = Vec::new();
+        let mut extra_schedules = Vec::new();
         for mut problem in schedules {
             let flow = flow_of(&problem);
             let other = found.get(&flow);
             problem.critical = other.map_or(problem.critical.or(Some(false)), |other| other.critical);
             if other.is_some_and(|other| Kind::of(other) == Kind::ScheduleFailing) {
-                of_further_schedules.push(problem);
+                extra_schedules.push(problem);
             } else {
                 found.insert(flow, problem);
             }
         }
-        Lost { of_flows: found, of_further_schedules }
+        LossProblems { by_flow: found, extra_schedules }
     }
 }
 
 /// Reports a flow that is discarding more jobs than its queue tolerates.
 fn discards(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> Option<Problem> {
-    let goes_on = |discards: &&Discards| !discards.series.is_over(activity.completed, inspection.now_ms);
-    let Discards { series, reason, .. } = activity.losses.excessive_discards().find(goes_on)?;
+    let is_ongoing = |discards: &&Discards| !discards.series.is_over(activity.completed, inspection.now_ms);
+    let Discards { series, reason, .. } = activity.losses.excessive_discards().find(is_ongoing)?;
     let finished = series.count + series.completed_meanwhile();
-    let counted = |one: &str, many: &str| {
+    let describe_discards = |one: &str, many: &str| {
         let detail = match series.count {
             1 => format!("job {} of {} {one}", series.last_job, flow.handler),
             count => format!("{count} of {finished} jobs of {} {many}", flow.handler),
         };
-        cause::of_flow(Kind::JobsDiscarded, flow, detail)
+        cause::flow_problem(Kind::JobsDiscarded, flow, detail)
     };
     let problem = if *reason == DiscardReason::Expired {
-        counted("expired before it ran", "expired before they ran")
+        describe_discards("expired before it ran", "expired before they ran")
     } else {
-        cause::failures(inspection, flow, activity).unwrap_or_else(|| counted("was discarded", "were discarded"))
+        cause::failures(inspection, flow, activity)
+            .unwrap_or_else(|| describe_discards("was discarded", "were discarded"))
     };
     // Include earlier completions. Otherwise a single loss after many successes would count as 100 %.
     let completed_before = series.completed_before().min(CRITICAL_ONE_IN);
@@ -104,14 +105,18 @@ fn discards(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> O
 /// Reports workers that are lost repeatedly. Losing one is harmless unless its retried jobs become late.
 fn lost_workers(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> Option<Problem> {
     let series = activity.losses.workers.as_ref().filter(|series| series.count > 1)?;
-    if inspection.age_ms(series.last_ms) >= LOSS_COUNTS_MS.max(3 * series.mean_interval_ms()) {
+    if inspection.age_ms(series.last_ms) >= LOSS_REPORTED_FOR_MS.max(3 * series.mean_interval_ms()) {
         return None;
     }
     let job = inspection.jobs.job(series.last_job).filter(|job| !job.state.is_final());
     let worker = series.worker.as_deref().unwrap_or_default();
     let problem = job.and_then(|job| cause::poison_job(&job)).unwrap_or_else(|| {
         let detail = format!("workers keep getting lost: {} times, last {worker}", series.count);
-        Problem { worker: worker.to_owned(), last_ms: series.last_ms, ..cause::of_flow(Kind::WorkerLost, flow, detail) }
+        Problem {
+            worker: worker.to_owned(),
+            last_ms: series.last_ms,
+            ..cause::flow_problem(Kind::WorkerLost, flow, detail)
+        }
     });
     Some(Problem { since_ms: series.first_ms, critical: Some(false), ..problem })
 }
@@ -142,12 +147,12 @@ struct Inherited {
 }
 
 impl Inherited {
-    fn of(Inspection { now_ms, .. }: Inspection<'_>, problem: &Problem) -> Inherited {
+    fn new(Inspection { now_ms, .. }: Inspection<'_>, problem: &Problem) -> Inherited {
         Inherited { problem: Problem { node: 0, ..problem.clone() }, at_ms: now_ms }
     }
 
     /// Returns whether the problem should stay open, because we have no evidence that it has ended.
-    fn lasts(&self, inspection: Inspection<'_>) -> bool {
+    fn is_still_open(&self, inspection: Inspection<'_>) -> bool {
         let jobs = inspection.jobs;
         let Problem { queue, handler, schedule, job, last_ms, .. } = &self.problem;
         let age_ms = inspection.age_ms(self.at_ms);
@@ -157,9 +162,9 @@ impl Inherited {
             // A problem without `last_ms` is about late work, which we can detect again from the jobs themselves.
             _ if *last_ms == 0 || jobs.is_dismissed(queue, JobId(*job), *last_ms) => false,
             Kind::HandlerFailing | Kind::JobsDiscarded => {
-                completed == 0 || (completed < super::SEVERAL && age_ms < LOSS_COUNTS_MS)
+                completed == 0 || (completed < super::SIGNIFICANT_COUNT && age_ms < LOSS_REPORTED_FOR_MS)
             }
-            kind => kind.is_of_work() && age_ms < LOSS_COUNTS_MS,
+            kind => kind.is_job_problem() && age_ms < LOSS_REPORTED_FOR_MS,
         }
     }
 }

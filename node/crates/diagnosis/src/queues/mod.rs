@@ -26,10 +26,10 @@ pub use self::report::REPORTED_MAX;
 use self::{
     cause::Cause,
     keys::HeldJobs,
-    lateness::{Situation, Watch},
-    losses::Losses,
-    report::{Report, VISITED_MAX, about},
-    runs::{LongRuns, Runs},
+    lateness::{LatenessInput, LatenessTracker},
+    losses::LossDetector,
+    report::{Report, VISITED_MAX, queue_problem},
+    runs::{LongRuns, RunScanner},
     work::{BACKLOG_FROM_MS, DueWork},
 };
 use crate::{
@@ -38,7 +38,7 @@ use crate::{
 };
 
 /// The minimum number of jobs or attempts that we consider significant rather than chance.
-const SEVERAL: u64 = 5;
+const SIGNIFICANT_COUNT: u64 = 5;
 
 /// A full queue keeps counting as full until it drops below this percentage of its limit.
 const STAYS_FULL_PERCENT: u64 = 75;
@@ -47,7 +47,7 @@ const STAYS_FULL_PERCENT: u64 = 75;
 const WATCHED_MAX: usize = 1_000;
 
 /// Maximum number of flows that one step judges, in addition to those that are already late.
-const JUDGED_MAX: usize = 100;
+const EVALUATED_MAX: usize = 100;
 
 /// Judging a flow may scan all registered workers. With many workers, we judge fewer flows to stay within this budget.
 const WORKER_VISITS_MAX: usize = 20_000;
@@ -63,15 +63,15 @@ pub struct Scan {
     last_lane: LaneId,
     /// Where the search for flows with setbacks (failed, snoozed or lost attempts) resumes.
     last_with_setbacks: FlowId,
-    has_begun: bool,
+    has_started: bool,
     held: HeldJobs,
-    runs: Runs,
-    losses: Losses,
+    runs: RunScanner,
+    losses: LossDetector,
 }
 
 #[derive(Debug)]
 struct Flow {
-    watch: Watch,
+    tracker: LatenessTracker,
     /// The limit that the queue recently reached. A throttled queue briefly has room after each job, so we keep this.
     limit: Option<Obstacle>,
     /// When a queue or key limit last held the jobs back.
@@ -82,29 +82,29 @@ impl Scan {
     /// Runs one step of the scan and returns the current problems. `known` has the group's job problems so far.
     pub fn step(&mut self, inspection: Inspection<'_>, known: &[Problem]) -> Vec<Problem> {
         // On the first step, treat the flows that already have problems as late, so that we judge them right away.
-        if !std::mem::replace(&mut self.has_begun, true) {
-            self.late.extend(known.iter().filter(|problem| Kind::of(problem).is_of_work()).map(flow_of));
+        if !std::mem::replace(&mut self.has_started, true) {
+            self.late.extend(known.iter().filter(|problem| Kind::of(problem).is_job_problem()).map(flow_of));
         }
         let runs = self.runs.find_long(inspection, known);
-        self.flows.retain(|id, flow| flow.follow(&DueWork::of(inspection, id, &runs)));
+        self.flows.retain(|id, flow| flow.add_sample(&DueWork::measure(inspection, id, &runs)));
         let mut found = self.find_flows(inspection, &runs);
         let was_late = std::mem::take(&mut self.late);
         found.retain(|id| !was_late.contains(id));
 
         // Judge the flows that were late and those that we just found. Merge a late flow's losses into its problem.
-        let mut lost = self.losses.examine(inspection, known);
+        let mut loss_problems = self.losses.examine(inspection, known);
         let mut report = Report::default();
         for id in was_late.iter().chain(&found).filter(|id| !is_meant_to_fail(inspection.jobs, id)) {
-            let work = DueWork::of(inspection, id, &runs);
+            let work = DueWork::measure(inspection, id, &runs);
             let problem = match self.flows.get_mut(id) {
-                Some(flow) => flow.judge(work, was_late.contains(id), known),
-                None => Flow::of(&work).judge(work, was_late.contains(id), known),
+                Some(flow) => flow.evaluate(work, was_late.contains(id), known),
+                None => Flow::new(&work).evaluate(work, was_late.contains(id), known),
             };
-            if problem.is_some_and(|late| report.add(with_loss(late, lost.of_flows.remove(id)))) {
+            if problem.is_some_and(|late| report.add(with_loss(late, loss_problems.by_flow.remove(id)))) {
                 self.late.insert(id.clone());
             }
         }
-        let losses = lost.of_flows.into_values().chain(lost.of_further_schedules);
+        let losses = loss_problems.by_flow.into_values().chain(loss_problems.extra_schedules);
         let losses = losses.filter(|problem| !is_meant_to_fail(inspection.jobs, &flow_of(problem)));
         // Jobs also pile up behind their keys when the jobs ahead are late. Only report that separately if it is worse.
         let mut held = self.held.examine(inspection, known);
@@ -123,51 +123,54 @@ impl Scan {
     /// Starts watching the next flows that have due work, and returns those whose work is old enough to be judged.
     fn find_flows(&mut self, inspection: Inspection<'_>, runs: &LongRuns<'_>) -> BTreeSet<FlowId> {
         let jobs = inspection.jobs;
-        let judged_max = (WORKER_VISITS_MAX / jobs.workers().size_hint().0.max(1)).clamp(1, JUDGED_MAX);
-        let mut judged = BTreeSet::new();
+        let evaluated_max = (WORKER_VISITS_MAX / jobs.workers().size_hint().0.max(1)).clamp(1, EVALUATED_MAX);
+        let mut to_evaluate = BTreeSet::new();
         let mut young = Vec::new();
         // Search the next backlogs. Old ones are judged now, while for young ones we only start tracking the trend.
         let after = std::mem::take(&mut self.last_lane);
         for (visited, backlog) in (1..).zip(jobs.backlogs_after(&after)) {
             let age_ms = inspection.age_ms(backlog.oldest_ms);
             if age_ms >= IDLE_MS {
-                judged.insert(backlog.flow());
-            } else if age_ms >= BACKLOG_FROM_MS && young.len() < JUDGED_MAX && !self.flows.contains_key(&backlog.flow())
+                to_evaluate.insert(backlog.flow());
+            } else if age_ms >= BACKLOG_FROM_MS
+                && young.len() < EVALUATED_MAX
+                && !self.flows.contains_key(&backlog.flow())
             {
                 young.push(backlog.flow());
             }
-            if visited >= VISITED_MAX || judged.len() >= judged_max {
+            if visited >= VISITED_MAX || to_evaluate.len() >= evaluated_max {
                 self.last_lane = backlog.lane();
                 break;
             }
         }
         // Add the next flows with setbacks, and those with long runs. At the end of the list, the search starts over.
-        let next = Vec::from_iter(jobs.flows_with_setbacks_after(&self.last_with_setbacks).take(judged_max).cloned());
-        self.last_with_setbacks = next.get(judged_max - 1).cloned().unwrap_or_default();
-        judged.extend(next);
-        judged.extend(runs.keys().take(judged_max).cloned());
+        let next =
+            Vec::from_iter(jobs.flows_with_setbacks_after(&self.last_with_setbacks).take(evaluated_max).cloned());
+        self.last_with_setbacks = next.get(evaluated_max - 1).cloned().unwrap_or_default();
+        to_evaluate.extend(next);
+        to_evaluate.extend(runs.keys().take(evaluated_max).cloned());
 
-        for id in judged.iter().chain(&young) {
+        for id in to_evaluate.iter().chain(&young) {
             if self.flows.len() < WATCHED_MAX && !self.flows.contains_key(id) {
-                self.flows.insert(id.clone(), Flow::of(&DueWork::of(inspection, id, runs)));
+                self.flows.insert(id.clone(), Flow::new(&DueWork::measure(inspection, id, runs)));
             }
         }
-        judged
+        to_evaluate
     }
 }
 
 impl Flow {
-    fn of(work: &DueWork<'_>) -> Flow {
+    fn new(work: &DueWork<'_>) -> Flow {
         // A restart forgets the last start, so we don't know how long these jobs have been stalled.
         let was_served = work.inspection.jobs.queue_counts(&work.flow.queue).get(JobState::Completed) > 0;
-        let is_unknown = was_served && !work.inspection.jobs.has_activity(&work.flow.queue);
-        let limited_ms = if work.has_key_rate() || is_unknown { work.inspection.now_ms } else { 0 };
-        Flow { watch: Watch::of(work), limit: None, limited_ms }
+        let is_last_start_unknown = was_served && !work.inspection.jobs.has_activity(&work.flow.queue);
+        let limited_ms = if work.has_key_rate() || is_last_start_unknown { work.inspection.now_ms } else { 0 };
+        Flow { tracker: LatenessTracker::new(work), limit: None, limited_ms }
     }
 
     /// Adds a sample. Returns whether the flow still needs to be watched.
-    fn follow(&mut self, work: &DueWork<'_>) -> bool {
-        self.watch.trend.add(work.sample());
+    fn add_sample(&mut self, work: &DueWork<'_>) -> bool {
+        self.tracker.trend.add(work.sample());
         let inspection = work.inspection;
         if let Some(limit) = inspection.reached_limit(&work.flow.queue) {
             self.limit = Some(limit);
@@ -176,36 +179,38 @@ impl Flow {
             self.limit = None;
         }
         // With a per-key rate limit, the limit is the bottleneck as long as recent completions cover the waiting jobs.
-        if work.has_key_rate() && work.waiting() as f64 <= self.watch.trend.latest().completions {
+        if work.has_key_rate() && work.waiting() as f64 <= self.tracker.trend.latest().completions {
             self.limited_ms = inspection.now_ms;
         }
         if work.backlog_age_ms() >= BACKLOG_FROM_MS {
             return true;
         }
         // There is no backlog yet. Reset its start time, since a flow may have a few retries at all times.
-        self.watch.trend.since_ms = inspection.now_ms;
+        self.tracker.trend.since_ms = inspection.now_ms;
         work.setbacks.is_some() || !work.runs.is_empty()
     }
 
     /// Returns the flow's problem if its work is late.
-    fn judge(&mut self, work: DueWork<'_>, was_late: bool, known: &[Problem]) -> Option<Problem> {
+    fn evaluate(&mut self, work: DueWork<'_>, was_late: bool, known: &[Problem]) -> Option<Problem> {
         let work = &DueWork { limited_ms: self.limited_ms, was_late, ..work };
-        let cause = Cause::of(work, self.limit.as_ref())?;
+        let cause = Cause::find(work, self.limit.as_ref())?;
         if work.has_key_rate() && matches!(cause, Cause::Waiting(..)) {
-            self.watch.drained_ms = self.watch.drained_ms.max(self.limited_ms);
+            self.tracker.drained_ms = self.tracker.drained_ms.max(self.limited_ms);
         }
-        let problem = cause.describe(work, &self.watch.trend);
+        let problem = cause.describe(work, &self.tracker.trend);
         // Check whether this continues a reported problem. A pause or limit is reported for the whole queue, and a flow
         // that was only briefly late has not been reported.
-        let is_known =
-            known.iter().filter(|known| Kind::of(known).is_of_work() && known.queue == work.flow.queue).any(|known| {
-                let is_of_flow = known.handler.is_empty() || known.handler == work.flow.handler;
-                let goes_on = was_late || problem.handler.is_empty();
+        let is_reported = known
+            .iter()
+            .filter(|known| Kind::of(known).is_job_problem() && known.queue == work.flow.queue)
+            .any(|known| {
+                let is_same_flow = known.handler.is_empty() || known.handler == work.flow.handler;
+                let is_ongoing = was_late || problem.handler.is_empty();
                 // A backlog that drains at its rate limit is normal, so don't treat it as the tail of an outage.
                 let is_normal = cause.rate_limit().is_some() && Kind::of(known) != Kind::Throttled;
-                is_of_flow && goes_on && !is_normal
+                is_same_flow && is_ongoing && !is_normal
             });
-        let severity = self.watch.judge(Situation::of(work, &cause, &self.watch.trend, is_known))?;
+        let severity = self.tracker.evaluate(LatenessInput::new(work, &cause, &self.tracker.trend, is_reported))?;
         Some(Problem { critical: Some(severity == Severity::Critical), ..problem })
     }
 }
@@ -240,7 +245,7 @@ fn full_queues(jobs: &Jobs, known: &[Problem]) -> impl Iterator<Item = Problem> 
         let percent = if was_full { STAYS_FULL_PERCENT } else { 100 };
         (100 * jobs.queue_counts(queue).waiting() >= percent * u64::from(limit)).then(|| {
             let detail = format!("submits are refused at the limit of {limit} waiting");
-            cause::raising(Fix::RaiseWaiting, limit, about(Kind::QueueFull, queue, "", detail))
+            cause::with_doubled_limit(Fix::RaiseWaiting, limit, queue_problem(Kind::QueueFull, queue, "", detail))
         })
     })
 }

@@ -20,22 +20,22 @@ pub(crate) struct Report {
 impl Report {
     /// Adds a problem, unless it is a duplicate or there are too many of its kind. Returns whether it was added.
     pub(crate) fn add(&mut self, problem: Problem) -> bool {
-        let alike = self.found.iter().filter(|found| found.kind == problem.kind).count();
-        let is_wanted = alike < REPORTED_MAX && !contains(&self.found, &problem);
-        if is_wanted {
+        let similar = self.found.iter().filter(|found| found.kind == problem.kind).count();
+        let should_add = similar < REPORTED_MAX && !contains(&self.found, &problem);
+        if should_add {
             self.found.push(problem);
         }
-        is_wanted
+        should_add
     }
 }
 
 /// Returns whether `problems` already has this problem. We ignore the group, since a report only covers one group.
 fn contains(problems: &[Problem], wanted: &Problem) -> bool {
-    let mut alike = problems.iter().filter(|problem| problem.queue == wanted.queue);
-    alike.any(|problem| Identity::of(&Problem { group: wanted.group, ..problem.clone() }) == Identity::of(wanted))
+    let mut similar = problems.iter().filter(|problem| problem.queue == wanted.queue);
+    similar.any(|problem| Identity::of(&Problem { group: wanted.group, ..problem.clone() }) == Identity::of(wanted))
 }
 
 /// Creates a problem about a queue and, unless `handler` is empty, one of its handlers.
-pub(crate) fn about(kind: Kind, queue: &str, handler: &str, detail: impl Into<String>) -> Problem {
+pub(crate) fn queue_problem(kind: Kind, queue: &str, handler: &str, detail: impl Into<String>) -> Problem {
     Problem { queue: queue.to_owned(), handler: handler.to_owned(), ..kind.problem(0, detail) }
 }

@@ -11,14 +11,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftdeck_jobs::{FlowId, HistoryKind, Job, JobId, Name};
 use raftdeck_shared::wire::Problem;
 
-use super::{lateness::STANDSTILL_DIVISOR, report::VISITED_MAX, work::Skipped};
+use super::{lateness::STALL_DIVISOR, report::VISITED_MAX, work::SkippedRuns};
 use crate::{
     kind::Kind,
     waiting::{IDLE_MS, Inspection},
 };
 
 #[derive(Debug, Default)]
-pub(super) struct Runs {
+pub(super) struct RunScanner {
     /// Where the search resumes.
     last_job: u64,
     /// The long runs that the last step found.
@@ -47,7 +47,7 @@ pub(super) struct LongRun<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Symptom {
     /// No timeout covers the run, and it has made no progress for a third of the maximum wait.
-    Silent,
+    NoProgress,
     IgnoresCancel,
     /// The run itself is fine, but its schedule has been skipping runs for longer than the maximum wait.
     Overruns,
@@ -56,7 +56,7 @@ pub(super) enum Symptom {
 /// The long runs of each flow, oldest first.
 pub(super) type LongRuns<'a> = BTreeMap<FlowId, Vec<LongRun<'a>>>;
 
-impl Runs {
+impl RunScanner {
     /// Returns the runs that may be stuck. To bound the work, we only examine the runs found last time, those that
     /// `known` problems are about, and the next slice of the running jobs.
     pub(super) fn find_long<'a>(&mut self, inspection: Inspection<'a>, known: &[Problem]) -> LongRuns<'a> {
@@ -97,11 +97,11 @@ impl Runs {
         if timeout_ms.is_none_or(|timeout_ms| inspection.age_ms(started_ms) > timeout_ms) {
             let progress_ms = self.last_progress_ms(job, known_ms.unwrap_or(inspection.now_ms), inspection.now_ms);
             let since_ms = started_ms.max(progress_ms.unwrap_or(0));
-            if inspection.age_ms(since_ms) >= max_wait_ms / STANDSTILL_DIVISOR {
-                return Some(run(Symptom::Silent, since_ms));
+            if inspection.age_ms(since_ms) >= max_wait_ms / STALL_DIVISOR {
+                return Some(run(Symptom::NoProgress, since_ms));
             }
         }
-        let skipped = Skipped::behind(job, inspection)?;
+        let skipped = SkippedRuns::blocked_by(job, inspection)?;
         (inspection.age_ms(skipped.first_ms) >= max_wait_ms).then(|| run(Symptom::Overruns, started_ms))
     }
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use raftdeck_jobs::Rate;
 
-use super::SEVERAL;
+use super::SIGNIFICANT_COUNT;
 
 const SAMPLE_MS: u64 = 5_000;
 
@@ -87,13 +87,13 @@ impl Trend {
     }
 
     /// Returns the newest sample that is at least `ms` old.
-    fn ago(&self, ms: u64) -> Option<&Sample> {
+    fn sample_ago(&self, ms: u64) -> Option<&Sample> {
         self.samples.iter().rfind(|sample| self.now.at_ms.saturating_sub(sample.at_ms) >= ms)
     }
 
     /// Returns the interval covering the last `ms`, or all samples if they do not reach back that far.
     fn last(&self, ms: u64) -> Interval {
-        Interval::between(self.ago(ms).unwrap_or(&self.samples[0]), &self.now)
+        Interval::between(self.sample_ago(ms).unwrap_or(&self.samples[0]), &self.now)
     }
 
     pub(super) fn latest(&self) -> Interval {
@@ -102,18 +102,20 @@ impl Trend {
 
     /// Splits the last `span_ms` into three intervals. Returns `None` if the samples do not reach back that far.
     fn thirds(&self, span_ms: u64, limit: Option<Rate>) -> Option<[Interval; 3]> {
-        let bounds = [self.ago(span_ms)?, self.ago(span_ms / 3 * 2)?, self.ago(span_ms / 3)?, &self.now];
+        let bounds =
+            [self.sample_ago(span_ms)?, self.sample_ago(span_ms / 3 * 2)?, self.sample_ago(span_ms / 3)?, &self.now];
         Some([0, 1, 2].map(|third| Interval::between(bounds[third], bounds[third + 1]).at_rate(limit)))
     }
 
     /// Returns the whole window if the backlog rose in each third of it, so that a single bulk submit does not count as
-    /// growth. Each third must account for over a tenth of the rise. With `is_moving`, jobs must also have completed in
+    /// growth. Each third must account for over a tenth of the rise. With `needs_completions`, jobs must also have completed in
     /// each third.
-    fn growth(&self, span_ms: u64, limit: Option<Rate>, is_moving: bool) -> Option<Interval> {
-        let whole = self.last(span_ms).at_rate(limit);
-        let rises =
-            |third: &Interval| third.rise > whole.rise.max(0.0) / 10.0 && (third.completions > 0.0 || !is_moving);
-        self.thirds(span_ms, limit)?.iter().all(rises).then_some(whole)
+    fn growth(&self, span_ms: u64, limit: Option<Rate>, needs_completions: bool) -> Option<Interval> {
+        let window = self.last(span_ms).at_rate(limit);
+        let rises = |third: &Interval| {
+            third.rise > window.rise.max(0.0) / 10.0 && (third.completions > 0.0 || !needs_completions)
+        };
+        self.thirds(span_ms, limit)?.iter().all(rises).then_some(window)
     }
 
     pub(super) fn grows(&self) -> bool {
@@ -124,19 +126,19 @@ impl Trend {
     /// `age_ms` is the age of the oldest job.
     pub(super) fn falls_behind(&self, age_ms: u64, max_wait_ms: u64, limit: Option<Rate>) -> bool {
         [SHORT_MS, MEDIUM_MS, LONG_MS].into_iter().any(|span_ms| {
-            let Some(whole) = self.growth(span_ms, limit, true) else { return false };
+            let Some(window) = self.growth(span_ms, limit, true) else { return false };
             let unfinished = self.now.unfinished as f64;
-            let is_beyond_chance = whole.rise > GROWTH_DEVIATIONS * (whole.arrivals() + whole.completions).sqrt();
+            let is_significant = window.rise > GROWTH_DEVIATIONS * (window.arrivals() + window.completions).sqrt();
             // At this completion rate, clearing the backlog would take at least the maximum wait.
-            let needs_too_long = 1000.0 * unfinished * whole.seconds / whole.completions >= max_wait_ms as f64;
+            let needs_too_long = 1000.0 * unfinished * window.seconds / window.completions >= max_wait_ms as f64;
             if span_ms == SHORT_MS {
                 // This may be an import that is about to end, so only judge the backlog's current size.
-                return is_beyond_chance && needs_too_long;
+                return is_significant && needs_too_long;
             }
             // Also catch a slow pile-up, which is not statistically significant next to the many completions.
-            let has_doubled = 2.0 * whole.rise >= unfinished + SEVERAL as f64;
-            let piles_up = has_doubled && age_ms >= span_ms.max(max_wait_ms / 3) && whole.completions > whole.rise;
-            piles_up || is_beyond_chance && (needs_too_long || age_ms >= max_wait_ms / 20)
+            let has_doubled = 2.0 * window.rise >= unfinished + SIGNIFICANT_COUNT as f64;
+            let piles_up = has_doubled && age_ms >= span_ms.max(max_wait_ms / 3) && window.completions > window.rise;
+            piles_up || is_significant && (needs_too_long || age_ms >= max_wait_ms / 20)
         })
     }
 
@@ -148,13 +150,13 @@ impl Trend {
         };
         // Use the median of the three, which ignores the bulk that created the backlog.
         thirds.sort_by(|one, other| one.rise.total_cmp(&other.rise));
-        self.ends_in_time(thirds[1])
+        self.drains_in_time(thirds[1])
     }
 
     /// Returns whether we don't know the arrival rate yet, but the rate limit would drain the current backlog in time.
     pub(super) fn may_drain(&self, limit: Option<Rate>) -> bool {
         let without_arrivals = Interval { seconds: 1.0, rise: 0.0, completions: 0.0 }.at_rate(limit);
-        self.ago(LONG_MS).is_none() && self.ends_in_time(without_arrivals)
+        self.sample_ago(LONG_MS).is_none() && self.drains_in_time(without_arrivals)
     }
 
     /// Returns whether the backlog shrank significantly over the last `span_ms`, and fast enough to be gone in a day.
@@ -164,19 +166,19 @@ impl Trend {
         let arrivals = interval.arrivals().max(self.latest().arrivals().min(1.0));
         // Require completions, because a backlog also shrinks when jobs expire or are discarded.
         interval.completions > 0.0
-            && self.ago(SHORT_MS / 3).is_some()
+            && self.sample_ago(SHORT_MS / 3).is_some()
             && -interval.rise > DRAIN_DEVIATIONS * arrivals.sqrt()
-            && self.ends_in_time(interval)
+            && self.drains_in_time(interval)
     }
 
-    /// Returns whether the backlog would be gone within `DRAIN_SECONDS_MAX` if it kept changing as it did in `pace`.
-    fn ends_in_time(&self, pace: Interval) -> bool {
-        self.now.unfinished as f64 * pace.seconds < -pace.rise * DRAIN_SECONDS_MAX
+    /// Returns whether the backlog would be gone within `DRAIN_SECONDS_MAX` if it kept changing as it did in `interval`.
+    fn drains_in_time(&self, interval: Interval) -> bool {
+        self.now.unfinished as f64 * interval.seconds < -interval.rise * DRAIN_SECONDS_MAX
     }
 
     /// Returns whether jobs complete at least as fast as they arrive.
-    pub(super) fn is_level(&self) -> bool {
+    pub(super) fn keeps_up(&self) -> bool {
         let recent = self.last(MEDIUM_MS);
-        self.ago(MEDIUM_MS).is_some() && recent.completions > 0.0 && recent.rise <= 0.0
+        self.sample_ago(MEDIUM_MS).is_some() && recent.completions > 0.0 && recent.rise <= 0.0
     }
 }

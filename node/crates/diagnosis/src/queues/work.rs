@@ -8,7 +8,7 @@ use std::sync::Arc;
 use raftdeck_jobs::{Activity, Backlog, Fire, FlowId, FlowSetbacks, Job, Name};
 
 use super::{
-    SEVERAL,
+    SIGNIFICANT_COUNT,
     runs::{LongRun, LongRuns},
     trend::Sample,
 };
@@ -37,7 +37,7 @@ pub(super) struct DueWork<'a> {
 }
 
 /// A job that has had a setback.
-pub(super) struct Retried {
+pub(super) struct RetriedJob {
     pub(super) job: Arc<Job>,
     pub(super) since_ms: u64,
     /// How long the job has been due. A running attempt is not counted until it has failed. Time spent waiting for a
@@ -46,15 +46,15 @@ pub(super) struct Retried {
 }
 
 /// The runs that a schedule has skipped because its last job has not finished.
-pub(super) struct Skipped {
+pub(super) struct SkippedRuns {
     pub(super) schedule: Name,
     pub(super) runs: u64,
     pub(super) first_ms: u64,
 }
 
-impl Skipped {
+impl SkippedRuns {
     /// Returns the runs that were skipped because of this job. `None` if there are none, or the schedule is paused.
-    pub(super) fn behind(job: &Job, inspection: Inspection<'_>) -> Option<Skipped> {
+    pub(super) fn blocked_by(job: &Job, inspection: Inspection<'_>) -> Option<SkippedRuns> {
         let (schedule, at_ms) = job.options.scheduled()?;
         let (_, state) = inspection.jobs.schedule(schedule)?;
         if state.last_job != Some(job.id) || state.paused.is_some() {
@@ -66,13 +66,17 @@ impl Skipped {
         let (first_ms, _) = skipped.next()?;
         let runs = 1 + skipped.count() as u64;
         // The history of a frequent schedule may no longer reach back to the job.
-        let is_whole = inspection.jobs.schedule_history(schedule).next().is_some_and(|(ms, _)| ms <= at_ms);
-        Some(Skipped { schedule: schedule.clone(), runs, first_ms: if is_whole { first_ms } else { at_ms } })
+        let history_is_complete = inspection.jobs.schedule_history(schedule).next().is_some_and(|(ms, _)| ms <= at_ms);
+        Some(SkippedRuns {
+            schedule: schedule.clone(),
+            runs,
+            first_ms: if history_is_complete { first_ms } else { at_ms },
+        })
     }
 }
 
 impl<'a> DueWork<'a> {
-    pub(super) fn of(inspection: Inspection<'a>, flow: &'a FlowId, runs: &'a LongRuns<'a>) -> DueWork<'a> {
+    pub(super) fn measure(inspection: Inspection<'a>, flow: &'a FlowId, runs: &'a LongRuns<'a>) -> DueWork<'a> {
         let jobs = inspection.jobs;
         DueWork {
             inspection,
@@ -98,8 +102,8 @@ impl<'a> DueWork<'a> {
     /// Returns the number of due jobs: those that wait, have had a setback, or have been running for too long. We
     /// subtract the overlaps, so that each job counts once.
     pub(super) fn jobs(&self) -> u64 {
-        let set_back = self.setbacks.map_or(0, |setbacks| setbacks.jobs() - setbacks.available());
-        self.waiting() + set_back + self.overdue_runs().filter(|run| run.job.setback().is_none()).count() as u64
+        let retrying = self.setbacks.map_or(0, |setbacks| setbacks.jobs() - setbacks.available());
+        self.waiting() + retrying + self.overdue_runs().filter(|run| run.job.setback().is_none()).count() as u64
     }
 
     /// Iterates over the long runs that have lasted for at least the maximum wait.
@@ -119,15 +123,15 @@ impl<'a> DueWork<'a> {
     }
 
     /// Returns the few jobs with setbacks that have been due for the longest.
-    pub(super) fn oldest_retried(&self) -> Vec<Retried> {
-        let oldest = self.setbacks.into_iter().flat_map(FlowSetbacks::oldest_first).take(SEVERAL as usize);
+    pub(super) fn oldest_retried(&self) -> Vec<RetriedJob> {
+        let oldest = self.setbacks.into_iter().flat_map(FlowSetbacks::oldest_first).take(SIGNIFICANT_COUNT as usize);
         let retried = oldest.filter_map(|(since_ms, id)| {
             let job = self.inspection.jobs.job(id)?;
             let mut until_ms = job.lease.as_ref().map_or(self.inspection.now_ms, |lease| lease.claimed_at_ms);
             if self.inspection.jobs.queue_limits(&job.queue).has_rate() && !self.all_attempts_fail() {
                 until_ms = until_ms.min(job.run_at_ms);
             }
-            Some(Retried { job, since_ms, age_ms: until_ms.saturating_sub(since_ms) })
+            Some(RetriedJob { job, since_ms, age_ms: until_ms.saturating_sub(since_ms) })
         });
         retried.collect()
     }
@@ -137,7 +141,7 @@ impl<'a> DueWork<'a> {
         let (in_a_row, completed) =
             self.activity.map_or((0, 0), |activity| (activity.setbacks_in_a_row, activity.completed));
         // A restart forgets the failures, so assume that they continue until we see a completion.
-        in_a_row >= SEVERAL || (self.was_late && completed == 0)
+        in_a_row >= SIGNIFICANT_COUNT || (self.was_late && completed == 0)
     }
 
     /// Returns whether the queue has a per-key rate limit. Jobs then only enter the flow once that limit lets them
@@ -159,7 +163,7 @@ impl<'a> DueWork<'a> {
     }
 
     /// Returns since when none of a backlog's jobs has started, even though the queue's limits allowed it.
-    pub(super) fn untouched_since_ms(&self, backlog: Backlog<'_>) -> u64 {
+    pub(super) fn stalled_since_ms(&self, backlog: Backlog<'_>) -> u64 {
         // Ignore the flow's last start if the backlog needs labels. That job may have needed different ones.
         let last_start_ms = self.last_start_ms().filter(|_| backlog.labels().is_empty());
         backlog.oldest_ms.max(self.limited_ms).max(last_start_ms.unwrap_or(0))

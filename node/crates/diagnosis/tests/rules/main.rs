@@ -96,7 +96,7 @@ fn every_cause_of_a_queue_has_an_alert_and_every_alert_a_cause() {
     let rules = include_str!("../../../../../config/monitoring/alerts.yaml");
     let selectors = rules.split("{cause=").skip(1).map(|rest| rest.split('"').nth(1).unwrap());
     let selected = Vec::from_iter(selectors.flat_map(|names| names.split('|')));
-    for kind in Kind::of_nodes().filter(|kind| kind.is_of_work()) {
+    for kind in Kind::of_nodes().filter(|kind| kind.is_job_problem()) {
         assert!(selected.contains(&&*kind.name()), "{kind:?}");
     }
     for name in selected {

@@ -10,10 +10,10 @@ use super::Finding;
 
 /// Drops redundant findings, nests each effect under its root cause, and sorts the worst problems first.
 pub(super) fn arrange(all: Vec<Finding>, is_injected: impl Fn(&Finding) -> bool) -> Vec<Finding> {
-    let is_repeated = |finding: &Finding| all.iter().any(|other| repeats(finding, other));
-    let repeated: Vec<bool> = all.iter().map(is_repeated).collect();
+    let is_duplicate = |finding: &Finding| all.iter().any(|other| is_duplicate_of(finding, other));
+    let duplicates: Vec<bool> = all.iter().map(is_duplicate).collect();
     let mut all: Vec<Finding> =
-        all.into_iter().zip(repeated).filter(|(_, is_repeated)| !is_repeated).map(|(finding, _)| finding).collect();
+        all.into_iter().zip(duplicates).filter(|(_, is_duplicate)| !is_duplicate).map(|(finding, _)| finding).collect();
     all.sort_by_key(|finding| finding.kind);
 
     // Give each finding at most one direct cause: another finding that explains it, or else the injected faults.
@@ -21,14 +21,14 @@ pub(super) fn arrange(all: Vec<Finding>, is_injected: impl Fn(&Finding) -> bool)
     let cause =
         |effect| all.iter().position(|cause| explains(cause, effect)).or(faults.filter(|_| is_injected(effect)));
     let causes: Vec<Option<usize>> = all.iter().map(cause).collect();
-    let roots: Vec<usize> = (0..all.len()).map(|at| root(&causes, at)).collect();
+    let roots: Vec<usize> = (0..all.len()).map(|index| root(&causes, index)).collect();
     let mut arranged = Vec::new();
-    for (at, finding) in all.iter().enumerate() {
+    for (index, finding) in all.iter().enumerate() {
         // List only root causes. A missing vote with no known cause is just a node that is still connecting.
-        if roots[at] != at || finding.kind == Kind::QuorumAtRisk {
+        if roots[index] != index || finding.kind == Kind::QuorumAtRisk {
             continue;
         }
-        let effects = (0..all.len()).filter(|other| *other != at && roots[*other] == at);
+        let effects = (0..all.len()).filter(|other| *other != index && roots[*other] == index);
         let effects: Vec<Finding> = effects.map(|other| all[other].clone()).collect();
         // An effect may be noticed before its cause: a node misses its leader before connections to that node time out.
         let early = effects.iter().filter(|effect| effect.kind == Kind::CutOff);
@@ -42,12 +42,12 @@ pub(super) fn arrange(all: Vec<Finding>, is_injected: impl Fn(&Finding) -> bool)
 /// Follows the chain of causes from `start` to its root. If the chain is a cycle, as with two isolated nodes that
 /// explain each other, `start` is its own root.
 pub(super) fn root(causes: &[Option<usize>], start: usize) -> usize {
-    let mut chain = std::iter::successors(Some(start), |at| causes[*at]).take(causes.len());
-    chain.find(|at| causes[*at].is_none()).unwrap_or(start)
+    let mut chain = std::iter::successors(Some(start), |index| causes[*index]).take(causes.len());
+    chain.find(|index| causes[*index].is_none()).unwrap_or(start)
 }
 
 /// Returns true if `finding` only says what `other` says, but less precisely.
-pub(super) fn repeats(finding: &Finding, other: &Finding) -> bool {
+pub(super) fn is_duplicate_of(finding: &Finding, other: &Finding) -> bool {
     finding.object == other.object
         && match finding.kind {
             Kind::Unreachable => other.kind.is_connection_failure() || other.kind == Kind::Silent,
@@ -64,7 +64,7 @@ pub(super) fn explains(cause: &Finding, effect: &Finding) -> bool {
         return cause.kind == Kind::CutOff && effect.seen_from == std::slice::from_ref(&cause.node);
     }
     let is_same_object = cause.object == effect.object;
-    let is_of_same_queue = cause.kind.is_of_work() && cause.queue == effect.queue;
+    let is_same_queue = cause.kind.is_job_problem() && cause.queue == effect.queue;
     let is_absent = cause.kind.is_connection_failure() || matches!(cause.kind, Kind::Unreachable | Kind::Silent);
     let is_slow = matches!(cause.kind, Kind::SlowDisk | Kind::SlowLink | Kind::Cause(ProblemCause::TooFar));
     let has_bad_disk = matches!(cause.kind, Kind::LowDisk | Kind::Corrupt | Kind::Resyncing | Kind::SecondCopy);
@@ -92,8 +92,8 @@ pub(super) fn explains(cause: &Finding, effect: &Finding) -> bool {
             Kind::CredentialRefused => user_of_worker(&effect.worker) == Some(cause.object.name()),
             _ => false,
         },
-        Kind::HeldByKeys => is_of_same_queue && cause.kind != Kind::HeldByKeys,
-        Kind::QueueFull | Kind::NearLimit => is_of_same_queue,
+        Kind::HeldByKeys => is_same_queue && cause.kind != Kind::HeldByKeys,
+        Kind::QueueFull | Kind::NearLimit => is_same_queue,
         _ => false,
     }
 }

@@ -89,7 +89,7 @@ impl Finding {
     }
 
     /// Merges another report of the same problem into this finding, keeping the earlier start and the higher severity.
-    pub(super) fn absorb(&mut self, other: Finding) {
+    pub(super) fn merge_report(&mut self, other: Finding) {
         self.since_ms = self.since_ms.into_iter().chain(other.since_ms).min();
         self.own_severity = self.own_severity.max(other.own_severity);
         self.groups.extend(other.groups);

@@ -24,7 +24,7 @@ use crate::{health::Health, snapshot::Snapshot};
 
 /// Maximum number of problems that we keep. The same limit applies to downtimes, and to *gaps*: the periods in which a
 /// node had no leader.
-const KEPT_MAX: usize = 5_000;
+const RECORDS_MAX: usize = 5_000;
 
 /// A gap shorter than this is just a leadership transfer, not an incident.
 const TRANSFER_MS_MAX: u64 = 250;
@@ -76,7 +76,7 @@ impl Incident {
         let other = &next.finding;
         let are_schedules = own.kind == Kind::ScheduleFailing && other.kind == Kind::ScheduleFailing;
         // Jobs waiting behind their keys are an effect of late work, not an explanation for it.
-        let is_explanation = |kind: Kind| kind.is_of_work() && kind != Kind::HeldByKeys;
+        let is_explanation = |kind: Kind| kind.is_job_problem() && kind != Kind::HeldByKeys;
         if is_explanation(own.kind) && is_explanation(other.kind) && !are_schedules {
             return own.queue == other.queue
                 && (own.handler == other.handler || own.handler.is_empty() || other.handler.is_empty());
@@ -85,20 +85,20 @@ impl Incident {
     }
 
     /// Returns true if `other` is an effect or a duplicate of this incident, and should be nested under it.
-    fn accounts_for(&self, other: &Incident) -> bool {
+    fn subsumes(&self, other: &Incident) -> bool {
         // An outage remains a separate incident with its own times, whatever caused it.
         if other.finding.kind == Kind::NoLeader || other.is_downtime {
             return false;
         }
         let is_leaderless = matches!(self.finding.kind, Kind::NoLeader | Kind::NoQuorum);
-        let is_related = effects::repeats(&other.finding, &self.finding)
+        let is_related = effects::is_duplicate_of(&other.finding, &self.finding)
             || effects::explains(&self.finding, &other.finding)
             || (is_leaderless
                 && other.finding.kind == Kind::CutOff
                 && other.until_ms <= self.until_ms.saturating_add(RESTART_MS_MAX));
         let overlaps = other.since_ms() <= self.until_ms && self.since_ms() <= other.until_ms;
         is_related
-            && !effects::repeats(&self.finding, &other.finding)
+            && !effects::is_duplicate_of(&self.finding, &other.finding)
             && overlaps
             && other.until_ms <= self.until_ms.saturating_add(RELATED_MS)
     }
@@ -106,35 +106,37 @@ impl Incident {
 
 /// One problem, merged from the journal records of all nodes that reported it.
 #[derive(Clone, Debug)]
-struct Recorded {
+struct MergedProblem {
     /// The problem's highest-ranking description. Among records of equal rank, the earliest wins.
     problem: Problem,
     /// The rank and time of the record that `problem` came from. `None` if we have only seen the record of the
     /// problem's end, whose text may describe the recovery instead.
-    explained: Option<(Rank, Reverse<u64>)>,
+    description_rank: Option<(Rank, Reverse<u64>)>,
     severity: Severity,
-    reporters: BTreeMap<u64, Account>,
+    reporters: BTreeMap<u64, NodeRecord>,
 }
 
 /// One node's latest record of when a problem began and ended.
 #[derive(Clone, Copy, Debug, Default)]
-struct Account {
-    begun_ms: u64,
+struct NodeRecord {
+    started_ms: u64,
     is_copy: bool,
     ended_ms: Option<u64>,
 }
 
-impl Recorded {
+impl MergedProblem {
     /// Returns when the problem ended. Followers learn of the end after the leader, so we take the earliest end. But we
     /// skip an end if another node found the problem again afterwards.
     fn until_ms(&self) -> u64 {
         let is_found_after = |node: u64, ms: u64| {
-            self.reporters.iter().any(|(other, account)| *other != node && !account.is_copy && account.begun_ms > ms)
+            self.reporters
+                .iter()
+                .any(|(other, node_record)| *other != node && !node_record.is_copy && node_record.started_ms > ms)
         };
         let ends = self
             .reporters
             .iter()
-            .filter_map(|(node, account)| account.ended_ms.filter(|ms| !is_found_after(*node, *ms)));
+            .filter_map(|(node, node_record)| node_record.ended_ms.filter(|ms| !is_found_after(*node, *ms)));
         ends.min().unwrap_or(ONGOING)
     }
 }
@@ -156,7 +158,7 @@ struct Absence {
 
 /// The current state of the cluster.
 #[derive(Clone, Copy, Debug)]
-struct Present<'a> {
+struct Current<'a> {
     snapshot: &'a Snapshot,
     findings: &'a [Finding],
 }
@@ -165,7 +167,7 @@ struct Present<'a> {
 #[derive(Clone, Debug, Default)]
 pub struct History {
     /// Keyed by start time.
-    problems: BTreeMap<(u64, Identity), Recorded>,
+    problems: BTreeMap<(u64, Identity), MergedProblem>,
     /// Keyed by end time and node.
     downtimes: BTreeMap<(u64, u64), Downtime>,
     gaps: BTreeMap<GapId, Option<u64>>,
@@ -178,24 +180,24 @@ impl History {
             // Skip this one, since the missing voter is already an incident.
             && Kind::of(problem) != Kind::QuorumAtRisk
         {
-            let new = || Recorded {
+            let new = || MergedProblem {
                 problem: problem.clone(),
-                explained: None,
+                description_rank: None,
                 severity: Severity::Warning,
                 reporters: BTreeMap::new(),
             };
-            let recorded = self.problems.entry((problem.since_ms, Identity::of(problem))).or_insert_with(new);
-            recorded.severity = recorded.severity.max(Severity::of(problem));
-            let explained = Some((Rank::of(problem), Reverse(record.at_ms)));
-            if !change.ended && explained > recorded.explained {
-                recorded.problem = problem.clone();
-                recorded.explained = explained;
+            let merged = self.problems.entry((problem.since_ms, Identity::of(problem))).or_insert_with(new);
+            merged.severity = merged.severity.max(Severity::of(problem));
+            let description_rank = Some((Rank::of(problem), Reverse(record.at_ms)));
+            if !change.ended && description_rank > merged.description_rank {
+                merged.problem = problem.clone();
+                merged.description_rank = description_rank;
             }
-            let account = recorded.reporters.entry(node).or_default();
+            let node_record = merged.reporters.entry(node).or_default();
             if change.ended {
-                account.ended_ms = Some(record.at_ms);
+                node_record.ended_ms = Some(record.at_ms);
             } else {
-                *account = Account { begun_ms: record.at_ms, is_copy: problem.node != node, ended_ms: None };
+                *node_record = NodeRecord { started_ms: record.at_ms, is_copy: problem.node != node, ended_ms: None };
             }
         }
         if let Some(downtime) = record.downtime {
@@ -212,8 +214,8 @@ impl History {
 
     /// Returns the incidents, newest first.
     pub fn incidents(&self, snapshot: &Snapshot, findings: &[Finding]) -> Vec<Incident> {
-        let present = Present { snapshot, findings };
-        let mut all = Vec::from_iter(self.problems.values().map(|recorded| self.of_problem(recorded, present)));
+        let current = Current { snapshot, findings };
+        let mut all = Vec::from_iter(self.problems.values().map(|merged| self.problem_incident(merged, current)));
         for ((_, node), downtime) in &self.downtimes {
             if downtime.crashed || downtime.until_ms.saturating_sub(downtime.since_ms) >= RESTART_MS_MAX {
                 let detail = if downtime.crashed { "was down after a crash" } else { "was down" };
@@ -221,47 +223,46 @@ impl History {
                     since_ms: downtime.since_ms,
                     ..Kind::Cause(ProblemCause::ClosedPort).problem(*node, detail)
                 };
-                all.push(Incident { is_downtime: true, ..own_incident(&problem, downtime.until_ms, present) });
+                all.push(Incident { is_downtime: true, ..new_incident(&problem, downtime.until_ms, current) });
             }
         }
-        all.extend(self.leaderless(present));
+        all.extend(self.leaderless(current));
         all.sort_by_key(Incident::since_ms);
-        let mut all = without_effects(joined(all));
+        let mut all = nest_effects(merge_overlapping(all));
         all.sort_by_key(|incident| Reverse(incident.since_ms()));
         all
     }
 
     /// Converts a recorded problem into an incident, and estimates its end if no node recorded one.
-    fn of_problem(&self, recorded: &Recorded, present: Present<'_>) -> Incident {
-        let mut incident = own_incident(&recorded.problem, recorded.until_ms(), present);
+    fn problem_incident(&self, merged: &MergedProblem, current: Current<'_>) -> Incident {
+        let mut incident = new_incident(&merged.problem, merged.until_ms(), current);
         let finding = &mut incident.finding;
-        finding.own_severity = recorded.severity;
+        finding.own_severity = merged.severity;
         if finding.queue.is_empty() {
-            finding.seen_from = recorded
+            finding.seen_from = merged
                 .reporters
                 .keys()
-                .filter(|node| **node != recorded.problem.node)
-                .map(|node| present.snapshot.name(NodeId(*node)))
+                .filter(|node| **node != merged.problem.node)
+                .map(|node| current.snapshot.name(NodeId(*node)))
                 .collect();
         }
         if incident.until_ms != ONGOING {
             return incident;
         }
-        let mut current = present.findings.iter().flat_map(Finding::with_effects);
-        let is_reported = present
+        let mut current_findings = current.findings.iter().flat_map(Finding::with_effects);
+        let is_reported = current
             .snapshot
             .statuses()
             .flat_map(|status| &status.problems)
-            .any(|problem| problem.since_ms == recorded.problem.since_ms && problem.kind == recorded.problem.kind);
+            .any(|problem| problem.since_ms == merged.problem.since_ms && problem.kind == merged.problem.kind);
         // Without a leader nobody reports a queue's problems, so we cannot tell whether this one has ended.
-        let is_unknown = !finding.queue.is_empty() && recorded.problem.critical.is_some();
-        let is_current = current.any(|now| now.is_same(finding) && now.since_ms <= finding.since_ms);
+        let is_unknown = !finding.queue.is_empty() && merged.problem.critical.is_some();
+        let is_current = current_findings.any(|now| now.is_same(finding) && now.since_ms <= finding.since_ms);
         if !is_current && !is_reported && !is_unknown {
             // The reporters stopped without recording the end. Assume that it ended when the last of them stopped.
-            let ends = recorded
-                .reporters
-                .iter()
-                .map(|(node, account)| self.next_stop_ms(*node, account.begun_ms).unwrap_or(account.begun_ms));
+            let ends = merged.reporters.iter().map(|(node, node_record)| {
+                self.next_stop_ms(*node, node_record.started_ms).unwrap_or(node_record.started_ms)
+            });
             incident.until_ms = ends.max().unwrap_or(ONGOING);
         }
         incident
@@ -270,25 +271,25 @@ impl History {
     /// Returns when the node went down, for its first downtime that ended after `after_ms`.
     fn next_stop_ms(&self, node: u64, after_ms: u64) -> Option<u64> {
         let mut later = self.downtimes.range((after_ms.saturating_add(1), 0)..);
-        later.find(|((_, of), _)| *of == node).map(|(_, downtime)| downtime.since_ms)
+        later.find(|((_, down_node), _)| *down_node == node).map(|(_, downtime)| downtime.since_ms)
     }
 
     /// Returns the periods in which a group had no leader, meaning that no majority of its voters had one.
-    fn leaderless(&self, present: Present<'_>) -> Vec<Incident> {
+    fn leaderless(&self, current: Current<'_>) -> Vec<Incident> {
         let mut down = Vec::from_iter(self.downtimes.iter().map(|((_, node), downtime)| Absence {
             node: *node,
             since_ms: downtime.since_ms,
             until_ms: downtime.until_ms,
         }));
         // A node that is still down has not recorded its downtime yet, so use its peers' reports.
-        let answers = |node: u64| present.snapshot.statuses().any(|status| status.node == node);
-        let reported = present.snapshot.statuses().flat_map(|status| &status.problems);
+        let answers = |node: u64| current.snapshot.statuses().any(|status| status.node == node);
+        let reported = current.snapshot.statuses().flat_map(|status| &status.problems);
         for problem in reported.filter(|problem| Kind::of(problem).is_connection_failure() && !answers(problem.node)) {
             down.push(Absence { node: problem.node, since_ms: problem.since_ms, until_ms: ONGOING });
         }
 
         let mut incidents = Vec::new();
-        for (group, voters) in voters_by_group(&present.snapshot.health) {
+        for (group, voters) in voters_by_group(&current.snapshot.health) {
             let gaps = self.gaps.iter().filter(|(gap, _)| gap.group == group.max(1)).map(|(gap, until_ms)| Absence {
                 node: gap.node,
                 since_ms: gap.since_ms,
@@ -304,7 +305,7 @@ impl History {
                     group,
                     ..kind.problem(voters.first().copied().unwrap_or(0), detail)
                 };
-                incidents.push(own_incident(&problem, span.end, present));
+                incidents.push(new_incident(&problem, span.end, current));
             }
         }
         incidents
@@ -312,8 +313,8 @@ impl History {
 }
 
 /// Creates an incident with no reporter other than the affected node.
-fn own_incident(problem: &Problem, until_ms: u64, present: Present<'_>) -> Incident {
-    let node = present.snapshot.name(NodeId(problem.node));
+fn new_incident(problem: &Problem, until_ms: u64, current: Current<'_>) -> Incident {
+    let node = current.snapshot.name(NodeId(problem.node));
     Incident { finding: Finding::of(problem, node.clone(), &node), until_ms, is_downtime: false }
 }
 
@@ -354,7 +355,7 @@ fn without_majority(voters: &BTreeSet<u64>, absences: impl Iterator<Item = Absen
 }
 
 /// Merges overlapping reports of the same problem. The input and the output are sorted by start time.
-fn joined(all: Vec<Incident>) -> Vec<Incident> {
+fn merge_overlapping(all: Vec<Incident>) -> Vec<Incident> {
     let mut joined: Vec<Incident> = Vec::new();
     let mut open: Vec<usize> = Vec::new();
     for mut next in all {
@@ -367,7 +368,7 @@ fn joined(all: Vec<Incident>) -> Vec<Incident> {
             if rank(&next.finding) > rank(&first.finding) {
                 std::mem::swap(&mut first.finding, &mut next.finding);
             }
-            first.finding.absorb(next.finding);
+            first.finding.merge_report(next.finding);
         } else {
             open.push(joined.len());
             joined.push(next);
@@ -377,13 +378,13 @@ fn joined(all: Vec<Incident>) -> Vec<Incident> {
 }
 
 /// Nests each incident under the incident that caused it, if any. The input must be sorted by start time.
-fn without_effects(mut all: Vec<Incident>) -> Vec<Incident> {
+fn nest_effects(mut all: Vec<Incident>) -> Vec<Incident> {
     let starts = Vec::from_iter(all.iter().map(Incident::since_ms));
     let causes = Vec::from_iter(all.iter().map(|effect| {
         // Only an incident that began within `RELATED_MS` of the effect can be its cause.
         let first = starts.partition_point(|ms| ms.saturating_add(RELATED_MS) < effect.since_ms());
         let end = starts.partition_point(|ms| *ms <= effect.since_ms().saturating_add(RELATED_MS));
-        (first..end).find(|cause| all[*cause].accounts_for(effect))
+        (first..end).find(|cause| all[*cause].subsumes(effect))
     }));
     let roots = Vec::from_iter((0..all.len()).map(|position| effects::root(&causes, position)));
     for (position, root) in roots.iter().enumerate().filter(|(position, root)| position != *root) {
@@ -403,7 +404,7 @@ fn without_effects(mut all: Vec<Incident>) -> Vec<Incident> {
 }
 
 fn evict_oldest<K: Ord, V>(records: &mut BTreeMap<K, V>) {
-    if records.len() > KEPT_MAX {
+    if records.len() > RECORDS_MAX {
         records.pop_first();
     }
 }

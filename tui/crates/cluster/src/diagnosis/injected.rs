@@ -43,31 +43,31 @@ pub fn describe(statuses: &[&Status], name_of: &dyn Fn(u64) -> String) -> String
     let mut parts = Vec::new();
     // A cut appears under both of its sides. Describe it only once, with the smaller side first.
     let mut named = Nodes::new();
-    for (side, peers) in bundles(&cuts) {
+    for (side, peers) in group_by_peers(&cuts) {
         if !peers.is_subset(&named) {
             parts.push(format!("cut {} / {}", list(&side), list(&(&peers - &named))));
         }
         named.extend(side);
     }
-    for (from, to) in bundles(&one_way_cuts) {
+    for (from, to) in group_by_peers(&one_way_cuts) {
         parts.push(format!("one-way cut {} -> {}", list(&from), list(&to)));
     }
     for (what, links) in &link_faults {
-        parts.extend(bundles(links).iter().map(|(from, to)| format!("{} -> {}: {what}", list(from), list(to))));
+        parts.extend(group_by_peers(links).iter().map(|(from, to)| format!("{} -> {}: {what}", list(from), list(to))));
     }
     parts.extend(node_faults.iter().map(|(what, nodes)| format!("{}: {what}", list(nodes))));
     parts.join("; ")
 }
 
 /// Groups the nodes that have the same peers into (nodes, peers) pairs, smallest group first.
-fn bundles(links: &Links) -> Vec<(Nodes, Nodes)> {
+fn group_by_peers(links: &Links) -> Vec<(Nodes, Nodes)> {
     let mut by_peers: BTreeMap<&Nodes, Nodes> = BTreeMap::new();
     for (node, peers) in links {
         by_peers.entry(peers).or_default().insert(*node);
     }
-    let mut bundles = Vec::from_iter(by_peers.into_iter().map(|(peers, nodes)| (nodes, peers.clone())));
-    bundles.sort_by_key(|(nodes, _)| (nodes.len(), nodes.first().copied()));
-    bundles
+    let mut groups = Vec::from_iter(by_peers.into_iter().map(|(peers, nodes)| (nodes, peers.clone())));
+    groups.sort_by_key(|(nodes, _)| (nodes.len(), nodes.first().copied()));
+    groups
 }
 
 /// Returns true if an active fault may have caused `finding`. A cluster-wide finding is only blamed on a fault if all
@@ -81,14 +81,14 @@ pub(super) fn explains(
     let mut active = statuses.iter().flat_map(|status| status.faults.iter().map(|fault| (status.node, fault)));
     active.any(|(node, fault)| {
         let mut ends = faults::peer(fault).map(|peer| peer.0).into_iter().chain([node]);
-        let is_concerned = match &finding.object {
+        let is_affected = match &finding.object {
             Object::Cluster => all_answer,
             Object::Node(name) => {
                 ends.any(|end| name_of(end) == *name && statuses.iter().any(|status| status.node == end))
             }
             Object::Queue(_) | Object::Schedule(_) | Object::Worker(_) | Object::User(_) => false,
         };
-        is_concerned && faults::kind(fault).is_some_and(|fault| can_cause(fault, finding.kind))
+        is_affected && faults::kind(fault).is_some_and(|fault| can_cause(fault, finding.kind))
     })
 }
 

@@ -32,9 +32,9 @@ pub fn diagnose(snapshot: &Snapshot) -> Vec<Finding> {
     let statuses = Vec::from_iter(usable.filter_map(|node| node.last_status.as_deref()));
     let members = || statuses.iter().flat_map(|status| &status.known);
     let name_of = |id: u64| {
-        let met = nodes.iter().find(|node| node.id == Some(NodeId(id))).map(|node| node.name.clone());
+        let connected = nodes.iter().find(|node| node.id == Some(NodeId(id))).map(|node| node.name.clone());
         let listed = || members().find(|member| member.node == id).map(|member| plain(&member.name));
-        met.or_else(listed).unwrap_or_else(|| format!("n{id}"))
+        connected.or_else(listed).unwrap_or_else(|| format!("n{id}"))
     };
     let mut findings = Vec::new();
     for node in &nodes {
@@ -48,11 +48,11 @@ pub fn diagnose(snapshot: &Snapshot) -> Vec<Finding> {
             }
             (None, Some(status)) => {
                 // Older nodes do not run these diagnosis rules, so we also run them here on the status.
-                let evident = NodeSample::of_status(status).problems();
+                let derived = NodeSample::of_status(status).problems();
                 // Leaders report `QuorumAtRisk` for alerting. Ignore that: `quorum::add` detects it sooner and in more
                 // detail from the combined statuses.
                 let reported = status.problems.iter().filter(|problem| Kind::of(problem) != Kind::QuorumAtRisk);
-                for problem in reported.chain(&evident) {
+                for problem in reported.chain(&derived) {
                     merge(&mut findings, Finding::of(problem, name_of(problem.node), &node.name));
                 }
             }
@@ -72,7 +72,7 @@ pub fn diagnose(snapshot: &Snapshot) -> Vec<Finding> {
 /// Adds a finding, merging it with any that has the same object and kind, even if from another node or group.
 fn merge(findings: &mut Vec<Finding>, new: Finding) {
     match findings.iter_mut().find(|known| known.is_same(&new)) {
-        Some(known) => known.absorb(new),
+        Some(known) => known.merge_report(new),
         None => findings.push(new),
     }
 }

@@ -43,7 +43,7 @@ pub(super) fn add(
     };
     // A new cluster has not held an election yet, so we only report the members that it is waiting for.
     if statuses.iter().all(|status| status.term == 0) {
-        for node in awaited_founders(statuses, newest) {
+        for node in unreachable_initial_members(statuses, newest) {
             findings.push(finding(
                 Kind::Cause(ProblemCause::AwaitsFounder),
                 node,
@@ -75,7 +75,7 @@ pub(super) fn add(
         {
             continue;
         }
-        let since_ms = absorb_cut_offs(findings, &ids).or(stalled_ms.map(|ms| newest.at_ms.saturating_sub(ms)));
+        let since_ms = remove_cut_offs(findings, &ids).or(stalled_ms.map(|ms| newest.at_ms.saturating_sub(ms)));
         let detail = format!("{words}{}: requests are refused", in_groups(&ids));
         merge(findings, Finding { since_ms, groups: ids, ..finding(kind, newest.node, &detail) });
     }
@@ -104,7 +104,7 @@ fn is_cut_off_in(finding: &Finding, groups: &BTreeSet<u64>) -> bool {
 
 /// If a whole group has no leader, no individual node is cut off. Removes those findings for `groups`, and returns when
 /// the last node lost its leader.
-fn absorb_cut_offs(findings: &mut Vec<Finding>, groups: &BTreeSet<u64>) -> Option<u64> {
+fn remove_cut_offs(findings: &mut Vec<Finding>, groups: &BTreeSet<u64>) -> Option<u64> {
     let mut since_ms = None;
     findings.retain_mut(|finding| {
         if !is_cut_off_in(finding, groups) {
@@ -126,7 +126,7 @@ fn in_groups(groups: &BTreeSet<u64>) -> String {
 }
 
 /// Returns the initial members that no node can reach.
-fn awaited_founders(statuses: &[&Status], newest: &Status) -> Vec<u64> {
+fn unreachable_initial_members(statuses: &[&Status], newest: &Status) -> Vec<u64> {
     let links = || statuses.iter().flat_map(|status| &status.peers);
     let is_reached = |node: &u64| links().any(|peer| peer.node == *node && peer.link() == LinkState::Up);
     let is_alone = |node: &u64| statuses.iter().all(|status| status.node == *node);

@@ -106,12 +106,12 @@ impl Group {
         let outdated = Replica::all(&reports.outdated, id);
         let unknown = GroupStatus::default();
         let newest = newest_log(&all);
-        let log = newest.or_else(|| newest_log(&outdated)).map_or(&unknown, |replica| &replica.own);
-        let tables = all.iter().map(|replica| &*replica.own);
-        let table = tables.max_by_key(|own| (own.epoch, own.replicas.len())).unwrap_or(log);
+        let log = newest.or_else(|| newest_log(&outdated)).map_or(&unknown, |replica| &replica.summary);
+        let tables = all.iter().map(|replica| &*replica.summary);
+        let table = tables.max_by_key(|summary| (summary.epoch, summary.replicas.len())).unwrap_or(log);
 
         let replicas = nodes(if table.replicas.is_empty() { &log.voters } else { &table.replicas });
-        let knows_members = newest.is_some_and(Replica::names_all_members);
+        let knows_members = newest.is_some_and(Replica::lists_learners);
         let members = knows_members.then(|| nodes(&[&log.voters[..], &log.learners, &table.replicas].concat()));
         let moving = table.moving.map(|moving| (NodeId(moving.from), NodeId(moving.to)));
         // The group's log completes a move before the placement table shows it.
@@ -121,23 +121,23 @@ impl Group {
         network.voters = voters(log, if expected.is_empty() { &reports.listed } else { &expected });
         network.resyncing = resyncing(&all, log, &network);
         for replica in &all {
-            network.stalled.extend(stalled(replica.report.status, &replica.own.stalled_nodes));
+            network.stalled.extend(stalled(replica.report.status, &replica.summary.stalled_nodes));
         }
 
         // Ignore former members, whose last term says nothing about the group. Learners and a leader that is removing
         // itself still count, because they are in touch with the group.
-        let takes_part = |replica: &&Replica<'_>| expected.contains(&replica.node) || replica.own.in_touch;
+        let takes_part = |replica: &&Replica<'_>| expected.contains(&replica.node) || replica.summary.in_touch;
         let running = Vec::from_iter(all.iter().filter(|replica| !replica.is_frozen).filter(takes_part));
         let leader = leader::find(reports, &running, &network);
-        let highest_term = running.iter().map(|replica| replica.own.term).max().unwrap_or(log.term);
+        let highest_term = running.iter().map(|replica| replica.summary.term).max().unwrap_or(log.term);
 
         // A replica is missing unless it answers, stores entries, and follows the leader if there is one.
         let mut missing = expected.clone();
         let mut answering = Vec::new();
-        for Replica { node, own, .. } in running.into_iter().filter(|replica| expected.contains(&replica.node)) {
-            answering.push(&**own);
+        for Replica { node, summary, .. } in running.into_iter().filter(|replica| expected.contains(&replica.node)) {
+            answering.push(&**summary);
             let stores = !network.resyncing.contains(node) && !network.stalled.contains(node);
-            let follows = own.in_touch && log.voters.contains(&node.0);
+            let follows = summary.in_touch && log.voters.contains(&node.0);
             if stores && (follows || leader.is_none()) {
                 missing.remove(node);
             }
@@ -149,7 +149,7 @@ impl Group {
             wanted_leader: (table.wanted_leader != 0).then_some(NodeId(table.wanted_leader)),
             term: leader.map_or(highest_term, |leader| leader.term),
             commit: log.commit,
-            behind: answering.iter().map(|own| log.commit.saturating_sub(own.last)).max(),
+            behind: answering.iter().map(|summary| log.commit.saturating_sub(summary.last)).max(),
             live_jobs: log.live_jobs,
             state: if is_lost(&all, &replicas) { State::Lost } else { State::Ok },
             newest: newest.map(|replica| replica.node),
@@ -165,7 +165,7 @@ impl Group {
     }
 
     /// Updates the leader, the missing replicas and the state after a predicted change to the network.
-    pub(crate) fn follow_network(&mut self) {
+    pub(crate) fn update_from_network(&mut self) {
         self.leader.take_if(|leader| !self.network.can_lead(*leader));
         self.missing.extend(self.network.down());
         self.update_state();
@@ -190,8 +190,9 @@ fn nodes(ids: &[u64]) -> Nodes {
 
 /// Returns the replica with the newest log, which knows the members best: a membership applies once it is logged.
 fn newest_log<'a, 'b>(replicas: &'a [Replica<'b>]) -> Option<&'a Replica<'b>> {
-    let with_voters = replicas.iter().filter(|replica| !replica.own.voters.is_empty());
-    with_voters.max_by_key(|Replica { own, .. }| (!own.second_copy, own.commit, own.last_term, own.last))
+    let with_voters = replicas.iter().filter(|replica| !replica.summary.voters.is_empty());
+    with_voters
+        .max_by_key(|Replica { summary, .. }| (!summary.second_copy, summary.commit, summary.last_term, summary.last))
 }
 
 /// Returns the voters according to the log, or `expected` if the log is empty. The table alone is not enough: a replica
@@ -208,13 +209,13 @@ fn voters(log: &GroupStatus, expected: &Nodes) -> Voters {
 fn resyncing(all: &[Replica<'_>], log: &GroupStatus, network: &Network) -> Nodes {
     // Empty replicas can only elect a leader if all of them take part.
     let awaits_bootstrap =
-        log.last == 0 && all.iter().all(|replica| replica.own.leader == 0) && !network.down().is_empty();
+        log.last == 0 && all.iter().all(|replica| replica.summary.leader == 0) && !network.down().is_empty();
     let mut resyncing = Nodes::new();
-    for Replica { node, own, .. } in all {
+    for Replica { node, summary, .. } in all {
         // A new data directory stays empty until the group has removed its vote and readmitted it as a learner.
-        let knows_no_members = own.voters.is_empty() && own.replicas.is_empty();
-        let has_lost_log = own.last == 0 && (log.commit > 0 || knows_no_members);
-        if awaits_bootstrap || own.damaged || has_lost_log {
+        let knows_no_members = summary.voters.is_empty() && summary.replicas.is_empty();
+        let has_lost_log = summary.last == 0 && (log.commit > 0 || knows_no_members);
+        if awaits_bootstrap || summary.damaged || has_lost_log {
             resyncing.insert(*node);
         }
     }
@@ -223,8 +224,8 @@ fn resyncing(all: &[Replica<'_>], log: &GroupStatus, network: &Network) -> Nodes
 
 /// Returns true if every replica reports that it is empty. A replica that does not answer may still have its data.
 fn is_lost(all: &[Replica<'_>], replicas: &Nodes) -> bool {
-    all.iter().all(|replica| replica.own.last == 0)
-        && all.iter().any(|replica| replica.own.emptied && replicas.contains(&replica.node))
+    all.iter().all(|replica| replica.summary.last == 0)
+        && all.iter().any(|replica| replica.summary.emptied && replicas.contains(&replica.node))
         && replicas.iter().all(|node| all.iter().any(|replica| replica.node == *node))
 }
 
@@ -327,8 +328,8 @@ mod tests {
     fn two_voters_that_stay_are_a_quorum_during_a_move() {
         let joint = after(|nodes| {
             nodes.truncate(2);
-            for own in nodes.iter_mut().map(|node| &mut node.groups[0]) {
-                (own.voters, own.joining, own.leaving) = (vec![1, 2, 3, 4], vec![4], vec![3]);
+            for summary in nodes.iter_mut().map(|node| &mut node.groups[0]) {
+                (summary.voters, summary.joining, summary.leaving) = (vec![1, 2, 3, 4], vec![4], vec![3]);
             }
         });
         assert_eq!(joint, (State::Degraded, Some(1)));

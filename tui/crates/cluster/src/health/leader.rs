@@ -27,22 +27,22 @@ pub(crate) struct Leader {
 /// Returns the group's leader, if any. `replicas` are the replicas that take part in the group.
 pub(crate) fn find(reports: &Reports<'_>, replicas: &[&Replica<'_>], network: &Network) -> Option<Leader> {
     let term = effective_term(&network.voters, replicas)?;
-    let in_term = || replicas.iter().filter(|replica| replica.own.term == term);
+    let in_term = || replicas.iter().filter(|replica| replica.summary.term == term);
     if let Some(replica) = in_term().find(|replica| replica.claims_to_lead() && network.can_lead(replica.node)) {
         return Some(Leader { node: replica.node, term });
     }
 
     // No node claims to lead, but perhaps only this program cannot reach the leader. Ask the followers.
-    let node = NodeId(in_term().find(|replica| replica.own.leader != 0)?.own.leader);
+    let node = NodeId(in_term().find(|replica| replica.summary.leader != 0)?.summary.leader);
     if reports.statuses().any(|status| status.node == node.0) || !network.can_lead(node) {
         return None;
     }
     let last_report = reports.outdated.iter().find(|report| report.status.node == node.0);
     let mut followers = Vec::new();
-    for Replica { node: follower, report, own, .. } in in_term() {
-        let is_informed =
+    for Replica { node: follower, report, summary, .. } in in_term() {
+        let is_late_enough =
             last_report.is_none_or(|last| report.received_ms.saturating_sub(last.received_ms) > REPORTS_APART_MS);
-        if is_informed && own.leader == node.0 && own.in_touch && hears(report.status, node.0) {
+        if is_late_enough && summary.leader == node.0 && summary.in_touch && hears(report.status, node.0) {
             followers.push(*follower);
         }
     }
@@ -55,11 +55,11 @@ pub(crate) fn find(reports: &Reports<'_>, replicas: &[&Replica<'_>], network: &N
 /// This is usually the highest term. But if a candidate's requests never get out, because its disk hangs or its links
 /// have just broken, it stays alone in its term while the others keep committing.
 fn effective_term(voters: &Voters, replicas: &[&Replica<'_>]) -> Option<u64> {
-    let all = || replicas.iter().map(|replica| &*replica.own);
-    let newest = all().filter(|own| own.leader != 0).max_by_key(|own| own.term)?;
+    let all = || replicas.iter().map(|replica| &*replica.summary);
+    let newest = all().filter(|summary| summary.leader != 0).max_by_key(|summary| summary.term)?;
     let follows = |voter: NodeId| match replicas.iter().find(|replica| replica.node == voter) {
-        Some(replica) => replica.own.term == newest.term && replica.own.leader == newest.leader,
+        Some(replica) => replica.summary.term == newest.term && replica.summary.leader == newest.leader,
         None => voter.0 == newest.leader,
     };
-    if voters.majority(follows) { Some(newest.term) } else { all().map(|own| own.term).max() }
+    if voters.majority(follows) { Some(newest.term) } else { all().map(|summary| summary.term).max() }
 }

@@ -131,7 +131,7 @@ impl Health {
                     Disruption::RemoveVoter(node) => *network = network.without_member(node),
                 }
             }
-            group.follow_network();
+            group.update_from_network();
         }
         after
     }

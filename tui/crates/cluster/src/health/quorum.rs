@@ -76,10 +76,10 @@ impl Voters {
         self.current.contains(&node) || self.outgoing.contains(&node)
     }
 
-    /// Counts the voters that match `is`. During a membership change, returns the count of the old or new voters,
+    /// Counts the voters that match `matches`. During a membership change, returns the count of the old or new voters,
     /// whichever has the smaller margin.
-    pub fn share(&self, is: impl Fn(NodeId) -> bool) -> VoteCount {
-        let share = |set: &Nodes| VoteCount { have: set.iter().filter(|node| is(**node)).count(), of: set.len() };
+    pub fn share(&self, matches: impl Fn(NodeId) -> bool) -> VoteCount {
+        let share = |set: &Nodes| VoteCount { have: set.iter().filter(|node| matches(**node)).count(), of: set.len() };
         let current = share(&self.current);
         match share(&self.outgoing) {
             outgoing if outgoing.of > 0 && outgoing.margin() < current.margin() => outgoing,
@@ -87,9 +87,9 @@ impl Voters {
         }
     }
 
-    /// Returns true if a majority matches `is`. During a change, both the old and the new voters need a majority.
-    pub fn majority(&self, is: impl Fn(NodeId) -> bool) -> bool {
-        self.share(is).is_majority()
+    /// Returns true if a majority matches `matches`. During a change, both the old and the new voters need a majority.
+    pub fn majority(&self, matches: impl Fn(NodeId) -> bool) -> bool {
+        self.share(matches).is_majority()
     }
 
     /// Describes what a candidate needs, such as `3 of 5 votes`.
@@ -126,7 +126,7 @@ pub(crate) fn stalled(status: &NodeStatus, reported: &[u64]) -> impl Iterator<It
 /// Returns true if the node's disk hangs, so that it cannot store entries for any group.
 fn has_hanging_disk(status: &NodeStatus) -> bool {
     // All groups on a node share one log, so if it hangs for one group, it would hang for an idle group too.
-    let hangs = status.groups.iter().any(|own| own.stalled_nodes.contains(&status.node));
+    let hangs = status.groups.iter().any(|summary| summary.stalled_nodes.contains(&status.node));
     // An idle node may not have noticed an injected stall yet.
     let will_hang = |fault: &Fault| matches!(fault, Fault::DiskStall(stall) if stall.write_ms >= HANGING_WRITE_MS);
     hangs || active_faults(status).any(will_hang)
@@ -214,8 +214,8 @@ impl Network {
         for &node in &self.up {
             let is_linked =
                 |side: &Nodes| side.iter().any(|other| !self.cuts.contains(&(node.min(*other), node.max(*other))));
-            let (linked, apart): (Vec<Nodes>, _) = sides.into_iter().partition(is_linked);
-            sides = apart;
+            let (linked, unlinked): (Vec<Nodes>, _) = sides.into_iter().partition(is_linked);
+            sides = unlinked;
             sides.push(linked.into_iter().flatten().chain([node]).collect());
         }
         sides.sort_by_key(|side| (std::cmp::Reverse(side.len()), side.first().copied()));

@@ -57,7 +57,7 @@ impl<'a> Reports<'a> {
 pub(crate) struct Replica<'a> {
     pub node: NodeId,
     pub report: Report<'a>,
-    pub own: Cow<'a, GroupStatus>,
+    pub summary: Cow<'a, GroupStatus>,
     pub is_frozen: bool,
 }
 
@@ -66,20 +66,20 @@ impl<'a> Replica<'a> {
         let mut replicas = Vec::with_capacity(reports.len());
         for &report in reports {
             let status = report.status;
-            if let Some(own) = replica(status, group) {
-                replicas.push(Replica { node: NodeId(status.node), report, own, is_frozen: is_frozen(status) });
+            if let Some(summary) = replica(status, group) {
+                replicas.push(Replica { node: NodeId(status.node), report, summary, is_frozen: is_frozen(status) });
             }
         }
         replicas
     }
 
     /// Whether the status also lists the learners. Statuses of release 0.1 do not.
-    pub(crate) fn names_all_members(&self) -> bool {
+    pub(crate) fn lists_learners(&self) -> bool {
         self.report.status.membership.is_some() || !self.report.status.groups.is_empty()
     }
 
     pub(crate) fn claims_to_lead(&self) -> bool {
-        self.own.leader == self.node.0 && self.own.in_touch
+        self.summary.leader == self.node.0 && self.summary.in_touch
     }
 }
 

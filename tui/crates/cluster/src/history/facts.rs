@@ -21,7 +21,7 @@ use std::collections::VecDeque;
 use raftdeck_shared::wire::observation::What;
 
 use super::{
-    significance::{Significance, mark},
+    significance::{Significance, significance_of},
     thinning::{self, AROUND_SHOWN_MS, Candidate},
 };
 use crate::world::{
@@ -35,11 +35,11 @@ use crate::world::{
 /// How far back the history of a running cluster goes.
 pub const KEPT_MS: u64 = 600_000;
 
-/// Maximum size of a running cluster's history, as estimated by [`weight`].
-const KEPT_BYTES: usize = 24 << 20;
+/// Maximum size of a running cluster's history, as estimated by [`estimated_bytes`].
+const LIVE_BYTES_MAX: usize = 24 << 20;
 
 /// Maximum size of a simulation's history. This is larger, because more happens in a simulation.
-const KEPT_SIMULATED_BYTES: usize = 96 << 20;
+const SIMULATED_BYTES_MAX: usize = 96 << 20;
 
 /// The number of facts between checkpoints. This bounds how many facts a step back has to replay.
 const CHECKPOINT_EVERY: u64 = 8192;
@@ -67,24 +67,24 @@ impl Moment {
         self.stamp.at_ms
     }
 
-    /// Converts the moment to run time and Unix time, using `came`, the time at which its fact arrived.
-    fn time(self, came: Time) -> Time {
+    /// Converts the moment to run time and Unix time, using `arrived_at`, the time at which its fact arrived.
+    fn time(self, arrived_at: Time) -> Time {
         let at_ms = self.at_ms();
-        Time { run_ms: came.run_ms.saturating_add(at_ms).saturating_sub(came.unix_ms), unix_ms: at_ms }
+        Time { run_ms: arrived_at.run_ms.saturating_add(at_ms).saturating_sub(arrived_at.unix_ms), unix_ms: at_ms }
     }
 }
 
 /// A record in the history, with its place in time and its significance.
 #[derive(Clone, Debug)]
-struct Kept {
+struct StoredRecord {
     moment: Moment,
     /// The time at which a past world applies this record. Never later than the next record's.
     applied_at: Time,
     record: Record,
-    mark: Significance,
+    significance: Significance,
 }
 
-impl Kept {
+impl StoredRecord {
     fn time(&self) -> Time {
         self.moment.time(self.record.at)
     }
@@ -94,7 +94,7 @@ impl Kept {
 pub struct History {
     /// Position of the oldest record.
     pub(super) first: u64,
-    records: VecDeque<Kept>,
+    records: VecDeque<StoredRecord>,
     /// Each checkpoint is the world just before the record at that position. The first is at or before `first`.
     checkpoints: VecDeque<(u64, World)>,
     checkpoint_every: u64,
@@ -126,12 +126,12 @@ impl Default for History {
 impl History {
     /// Creates the history of a running cluster.
     pub fn of_live(world: World) -> History {
-        History::new(world, KEPT_MS, KEPT_BYTES)
+        History::new(world, KEPT_MS, LIVE_BYTES_MAX)
     }
 
     /// Creates the history of a simulation that is about to begin.
     pub fn of_simulation(world: World) -> History {
-        History::new(world, u64::MAX, KEPT_SIMULATED_BYTES)
+        History::new(world, u64::MAX, SIMULATED_BYTES_MAX)
     }
 
     /// Builds a recording's history. Also returns the world at the end of the recording.
@@ -178,26 +178,26 @@ impl History {
 
     /// Adds a record and returns its moment. `after` is the live world, with the record already applied.
     pub fn push(&mut self, record: Record, after: &World) -> Moment {
-        let bytes = weight(&record.fact);
+        let bytes = estimated_bytes(&record.fact);
         self.bytes += bytes;
         self.bytes_since_checkpoint += bytes;
         let now_ms = record.at.run_ms;
         let broken = after.checks.broken.len();
-        let mark = match mark(&record.fact) {
+        let significance = match significance_of(&record.fact) {
             _ if broken > self.broken => Significance::Broken,
-            Significance::Turn if self.repeats_fault(&record) => Significance::Event,
-            mark => mark,
+            Significance::TurningPoint if self.note_fault_report(&record) => Significance::Event,
+            significance => significance,
         };
         self.broken = broken;
         self.clock.clone_from(&after.clock);
         let moment = self.moment(&record);
         // Use a binary search: a node that was unreachable for a minute reports that whole minute at once, and each of
         // those facts belongs some ten thousand records back.
-        let place = self.records.partition_point(|kept| kept.moment <= moment);
-        let position = self.first + place as u64;
+        let index = self.records.partition_point(|stored| stored.moment <= moment);
+        let position = self.first + index as u64;
         // Apply the record at its arrival time or its own timestamp, whichever is earlier. Cap that at the next
         // record's time, so that time never runs backwards during a replay.
-        let next = self.records.get(place).map(|next| next.applied_at);
+        let next = self.records.get(index).map(|next| next.applied_at);
         let times = [Some(record.at), Some(moment.time(record.at)), next].into_iter().flatten();
         let applied_at = times.min_by_key(|time| time.run_ms).unwrap_or(record.at);
         // If the record arrived late, the checkpoints after it do not include it yet.
@@ -205,7 +205,7 @@ impl History {
             *at += 1;
             world.apply(applied_at, &record.fact);
         }
-        self.records.insert(place, Kept { moment, applied_at, record, mark });
+        self.records.insert(index, StoredRecord { moment, applied_at, record, significance });
         // We can only drop records up to a checkpoint. Add one early if large facts are filling up the history.
         let is_filling = self.bytes_since_checkpoint > self.max_bytes / 6;
         if is_filling || self.end() >= self.checkpoints.back().map_or(0, |(at, _)| *at) + self.checkpoint_every {
@@ -228,41 +228,42 @@ impl History {
     /// Drops the least valuable facts. The newest stretches stay whole and keep their positions, because a recording or
     /// a simulation's search may not have processed them yet.
     fn thin(&mut self) {
-        let Some(&(whole_from, _)) = self.checkpoints.iter().nth_back(1) else { return };
-        let older = self.records.range(..(whole_from - self.first) as usize);
-        let candidates = Vec::from_iter(older.map(|Kept { moment, record, mark, .. }| Candidate {
+        let Some(&(unthinned_from, _)) = self.checkpoints.iter().nth_back(1) else { return };
+        let older = self.records.range(..(unthinned_from - self.first) as usize);
+        let candidates = Vec::from_iter(older.map(|StoredRecord { moment, record, significance, .. }| Candidate {
             at_ms: moment.at_ms(),
             fact: &record.fact,
-            mark: *mark,
-            bytes: weight(&record.fact),
+            significance: *significance,
+            bytes: estimated_bytes(&record.fact),
         }));
         let is_dropped = thinning::choose(&candidates, self.shown_ms, self.bytes - self.thinned_bytes());
         // Shift the positions of the older records forward over the gaps, so that newer records keep their positions.
         let first = self.first;
-        let dropped_from =
-            |position: u64| is_dropped.iter().skip((position - first) as usize).filter(|is| **is).count() as u64;
+        let dropped_from = |position: u64| {
+            is_dropped.iter().skip((position - first) as usize).filter(|dropped| **dropped).count() as u64
+        };
         self.first += dropped_from(first);
         for (position, _) in &mut self.checkpoints {
             *position += dropped_from(*position);
         }
         let mut is_dropped = is_dropped.into_iter();
         self.records.retain(|_| is_dropped.next() != Some(true));
-        self.bytes = self.records.iter().map(|kept| weight(&kept.record.fact)).sum();
+        self.bytes = self.records.iter().map(|stored| estimated_bytes(&stored.record.fact)).sum();
 
         // A checkpoint takes as much memory as thousands of facts, so merge stretches that have become short.
-        let stretch_min = self.records.len() as u64 / THINNED_CHECKPOINTS;
+        let segment_len_min = self.records.len() as u64 / THINNED_CHECKPOINTS;
         let mut next_from = 0;
         self.checkpoints.retain(|(position, _)| {
-            let stays = *position >= next_from.min(whole_from);
+            let stays = *position >= next_from.min(unthinned_from);
             if stays {
-                next_from = position + stretch_min;
+                next_from = position + segment_len_min;
             }
             stays
         });
     }
 
     /// Returns true if the record reports a fault that another record has just reported.
-    fn repeats_fault(&mut self, record: &Record) -> bool {
+    fn note_fault_report(&mut self, record: &Record) -> bool {
         let is_observed = match &record.fact {
             Fact::Did { .. } => false,
             Fact::Node(_, NodeMsg::Observed(o))
@@ -288,8 +289,8 @@ impl History {
                 return;
             }
             self.checkpoints.pop_front();
-            for gone in self.records.drain(..(upto - self.first) as usize) {
-                self.bytes -= weight(&gone.record.fact);
+            for dropped in self.records.drain(..(upto - self.first) as usize) {
+                self.bytes -= estimated_bytes(&dropped.record.fact);
             }
             self.first = upto;
         }
@@ -335,57 +336,57 @@ impl History {
     /// Advances a world by applying the records between two positions.
     pub fn forward(&self, world: &mut World, from: u64, to: u64) {
         for position in from.max(self.first)..to.min(self.end()) {
-            let Kept { applied_at, record, .. } = &self.records[(position - self.first) as usize];
+            let StoredRecord { applied_at, record, .. } = &self.records[(position - self.first) as usize];
             world.apply(*applied_at, &record.fact);
         }
     }
 
     /// Returns the position after all records up to a moment.
     pub fn position(&self, upto: Moment) -> u64 {
-        self.first + self.records.partition_point(|kept| kept.moment <= upto) as u64
+        self.first + self.records.partition_point(|stored| stored.moment <= upto) as u64
     }
 
     /// Returns the hybrid time at the end of the millisecond `run_ms`.
     pub fn moment_at(&self, run_ms: u64) -> Moment {
         // Use the preceding record to convert from run time to Unix time.
-        let at = self.records.partition_point(|kept| kept.time().run_ms <= run_ms);
+        let at = self.records.partition_point(|stored| stored.time().run_ms <= run_ms);
         let Some(near) = self.records.get(at.saturating_sub(1)) else { return Moment::default() };
         let Time { run_ms: near_ms, unix_ms } = near.time();
         let at_ms = unix_ms.saturating_add(run_ms).saturating_sub(near_ms);
         Moment { stamp: Stamp { at_ms, logical: u32::MAX, node: u64::MAX, seq: u64::MAX }, arrivals: u64::MAX }
     }
 
-    /// Finds the first matching record at or after `position`. With `back`, finds the last one before `position`.
-    pub fn find(&self, position: u64, back: bool, fits: impl Fn(&Fact, Significance) -> bool) -> Option<u64> {
+    /// Finds the first matching record at or after `position`. With `backwards`, finds the last one before `position`.
+    pub fn find(&self, position: u64, backwards: bool, matches: impl Fn(&Fact, Significance) -> bool) -> Option<u64> {
         let at = usize::try_from(position.clamp(self.first, self.end()) - self.first).ok()?;
-        let fits = |at: &usize| fits(&self.records[*at].record.fact, self.records[*at].mark);
-        let found = if back { (0..at).rev().find(fits) } else { (at..self.records.len()).find(fits) };
+        let matches = |at: &usize| matches(&self.records[*at].record.fact, self.records[*at].significance);
+        let found = if backwards { (0..at).rev().find(matches) } else { (at..self.records.len()).find(matches) };
         found.map(|at| self.first + at as u64)
     }
 
     /// Returns the record at a position, unless it has been dropped.
-    fn at(&self, position: u64) -> Option<&Kept> {
+    fn at(&self, position: u64) -> Option<&StoredRecord> {
         self.records.get(usize::try_from(position.checked_sub(self.first)?).ok()?)
     }
 
     /// Returns the fact at a position, and its significance.
     pub(super) fn fact(&self, position: u64) -> Option<(&Fact, Significance)> {
-        self.at(position).map(|kept| (&kept.record.fact, kept.mark))
+        self.at(position).map(|stored| (&stored.record.fact, stored.significance))
     }
 
     /// Returns the time and the moment of the record at a position.
     pub fn place(&self, position: u64) -> Option<(Time, Moment)> {
-        self.at(position).map(|kept| (kept.time(), kept.moment))
+        self.at(position).map(|stored| (stored.time(), stored.moment))
     }
 
     /// Returns the records that arrived after the first `arrivals` records, in order of arrival.
     pub fn since(&self, arrivals: u64) -> Vec<&Record> {
         let new = usize::try_from(self.arrivals - arrivals).unwrap_or(usize::MAX);
         // New facts are near the end of the history, so this ends early.
-        let mut found: Vec<&Kept> =
-            self.records.iter().rev().filter(|kept| kept.moment.arrivals > arrivals).take(new).collect();
-        found.sort_by_key(|kept| kept.moment.arrivals);
-        found.into_iter().map(|kept| &kept.record).collect()
+        let mut found: Vec<&StoredRecord> =
+            self.records.iter().rev().filter(|stored| stored.moment.arrivals > arrivals).take(new).collect();
+        found.sort_by_key(|stored| stored.moment.arrivals);
+        found.into_iter().map(|stored| &stored.record).collect()
     }
 
     /// Converts a time of day, in milliseconds since midnight, to the run time of its latest occurrence in the history.
@@ -393,16 +394,16 @@ impl History {
         const DAY_MS: u64 = 86_400_000;
         let (first, last) = self.span()?;
         // How long before the newest record the clock last showed that time of day.
-        let back = (last.unix_ms % DAY_MS + DAY_MS - of_day_ms % DAY_MS) % DAY_MS;
-        let at = last.run_ms.checked_sub(back)?;
+        let ago_ms = (last.unix_ms % DAY_MS + DAY_MS - of_day_ms % DAY_MS) % DAY_MS;
+        let at = last.run_ms.checked_sub(ago_ms)?;
         (at >= first.run_ms).then_some(at)
     }
 }
 
 /// Estimates a fact's memory use in bytes.
-fn weight(fact: &Fact) -> usize {
+fn estimated_bytes(fact: &Fact) -> usize {
     // The ring buffer doubles when it grows, so it may be half empty.
-    2 * size_of::<Kept>()
+    2 * size_of::<StoredRecord>()
         + match fact {
             Fact::Node(_, NodeMsg::Snapshot(status) | NodeMsg::Status(status)) => status.weight(),
             // Add an allowance for the reference counts, the boot id and a short list.
@@ -413,8 +414,8 @@ fn weight(fact: &Fact) -> usize {
             }
             Fact::Jobs(page) => 400 * page.jobs.len(),
             Fact::Job(job) => 1_000 + 120 * job.history.len(),
-            Fact::Keys(_, Some(Ok(of))) => {
-                200 * (1 + of.locks.len() + of.keys.len() + of.leases.len() + of.watches.len())
+            Fact::Keys(_, Some(Ok(summary))) => {
+                200 * (1 + summary.locks.len() + summary.keys.len() + summary.leases.len() + summary.watches.len())
             }
             _ => 60,
         }
@@ -504,7 +505,7 @@ mod tests {
     }
 
     fn kept_in(history: &History, run_ms: std::ops::Range<u64>) -> usize {
-        history.records.iter().filter(|kept| run_ms.contains(&kept.record.at.run_ms)).count()
+        history.records.iter().filter(|stored| run_ms.contains(&stored.record.at.run_ms)).count()
     }
 
     #[test]
@@ -527,11 +528,11 @@ mod tests {
         let (history, _) = History::of_records(
             acts.iter().enumerate().map(|(at, act)| record(at as u64, *act)).collect::<Vec<_>>().into_iter(),
         );
-        let turn = |_: &Fact, mark: Significance| mark >= Significance::Turn;
+        let turn = |_: &Fact, significance: Significance| significance >= Significance::TurningPoint;
         assert_eq!(history.find(0, false, turn), Some(1));
         assert_eq!(history.find(2, false, turn), Some(4));
         assert_eq!(history.find(5, false, turn), None);
         assert_eq!(history.find(4, true, turn), Some(1));
-        assert_eq!(history.find(4, true, |_, mark| mark >= Significance::Event), Some(3));
+        assert_eq!(history.find(4, true, |_, significance| significance >= Significance::Event), Some(3));
     }
 }

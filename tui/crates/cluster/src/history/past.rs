@@ -63,8 +63,8 @@ impl Playback {
         format!("{}x", SPEEDS[self.speed] as f64 / 100.0)
     }
 
-    pub fn change_speed(&mut self, by: isize) {
-        self.speed = self.speed.saturating_add_signed(by).min(SPEEDS.len() - 1);
+    pub fn change_speed(&mut self, step: isize) {
+        self.speed = self.speed.saturating_add_signed(step).min(SPEEDS.len() - 1);
     }
 
     /// Picks the lowest speed, at least normal speed, that reaches `run_ms` within `within_ms`.
@@ -82,20 +82,21 @@ impl Playback {
     /// Advances playback by the time that has passed until `now`, but not beyond `end_ms`.
     pub fn play(&mut self, history: &History, now: Time, end_ms: u64) {
         // Milliseconds times a speed in percent gives hundredths of a millisecond, the unit of `at_cms`.
-        let by = now.run_ms.saturating_sub(self.moved_run_ms).saturating_mul(SPEEDS[self.speed]);
+        let step = now.run_ms.saturating_sub(self.moved_run_ms).saturating_mul(SPEEDS[self.speed]);
         self.moved_run_ms = now.run_ms;
         // Skip periods in which the cluster's clock was stopped, since there is nothing to play.
-        let skipped = history.clock.standstill_left_ms(self.world.now.unix_ms).saturating_mul(100);
-        let at_cms = self.at_cms.saturating_add(by).saturating_add(skipped).min(end_ms.saturating_mul(100));
+        let skipped = history.clock.stopped_for_ms(self.world.now.unix_ms).saturating_mul(100);
+        let at_cms = self.at_cms.saturating_add(step).saturating_add(skipped).min(end_ms.saturating_mul(100));
         let upto = history.moment_at(at_cms / 100);
-        let Some(mut replay) = self.replay.take() else { return self.go(history, at_cms, upto) };
+        let Some(mut replay) = self.replay.take() else { return self.seek(history, at_cms, upto) };
         // A slow replay freezes time at each interesting record. Once such a stop is over, move on to the next one.
-        if !replay.holds(by.div_ceil(100)) {
+        if !replay.advance_stop(step.div_ceil(100)) {
             let has_messages = !self.world.traffic.is_empty();
-            if let Some(position) = replay.stop(history, self.position..history.position(upto), has_messages) {
+            if let Some(position) = replay.begin_next_stop(history, self.position..history.position(upto), has_messages)
+            {
                 self.show_record(history, position);
             } else {
-                self.go(history, at_cms, upto);
+                self.seek(history, at_cms, upto);
                 self.playing = self.at_ms() < replay.until_ms.min(end_ms);
             }
         }
@@ -120,18 +121,18 @@ impl Playback {
     }
 
     pub fn show(&mut self, history: &History, run_ms: u64) {
-        self.go(history, run_ms.saturating_mul(100), history.moment_at(run_ms));
+        self.seek(history, run_ms.saturating_mul(100), history.moment_at(run_ms));
     }
 
     /// Seeks so that the record at `position` is the newest one shown.
     pub fn show_record(&mut self, history: &History, position: u64) {
         if let Some((time, moment)) = history.place(position) {
-            self.go(history, time.run_ms.saturating_mul(100), moment);
+            self.seek(history, time.run_ms.saturating_mul(100), moment);
         }
     }
 
     /// Seeks to a moment.
-    fn go(&mut self, history: &History, at_cms: u64, upto: Moment) {
+    fn seek(&mut self, history: &History, at_cms: u64, upto: Moment) {
         self.replay = None;
         let position = history.position(upto);
         // Going forwards, we can keep the current world, unless the records that follow it may have been dropped.

@@ -44,7 +44,7 @@ const LIST_MAX: usize = 4096;
 const VERSION: u32 = 3;
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Head {
+struct Header {
     raftdeck: String,
     version: u32,
 }
@@ -64,7 +64,7 @@ impl Writer {
     pub fn begin(path: &Path, world: &World, history: &History) -> io::Result<Writer> {
         let out = BufWriter::new(File::options().write(true).create_new(true).mode(0o600).open(path)?);
         let mut writer = Writer { out, path: path.to_owned(), arrivals: history.arrivals, written: 0 };
-        writer.line(&Head { raftdeck: "recording".into(), version: VERSION })?;
+        writer.line(&Header { raftdeck: "recording".into(), version: VERSION })?;
         if let Some(group) = world.selected {
             writer.fact(world.now, Fact::Group(group))?;
         }
@@ -77,8 +77,8 @@ impl Writer {
                 writer.fact(world.now, Fact::Node(slot, NodeMsg::Snapshot(Arc::clone(status))))?;
             }
             if let Conn::Retrying { at_run_ms, why, cause } = &node.conn {
-                let news = NodeMsg::Retrying { at_run_ms: *at_run_ms, why: why.clone(), cause: *cause };
-                writer.fact(world.now, Fact::Node(slot, news))?;
+                let message = NodeMsg::Retrying { at_run_ms: *at_run_ms, why: why.clone(), cause: *cause };
+                writer.fact(world.now, Fact::Node(slot, message))?;
             }
         }
         Ok(writer)
@@ -86,7 +86,7 @@ impl Writer {
 
     fn fact(&mut self, at: Time, fact: Fact) -> io::Result<()> {
         self.written += 1;
-        self.line(&Record { at, fact: without_data(fact) })
+        self.line(&Record { at, fact: redact(fact) })
     }
 
     fn line(&mut self, value: &impl Serialize) -> io::Result<()> {
@@ -108,7 +108,7 @@ impl Writer {
 }
 
 /// Removes the values of keys, the payloads, results and steps of jobs, and the keys that not every viewer may see.
-fn without_data(mut fact: Fact) -> Fact {
+fn redact(mut fact: Fact) -> Fact {
     const REMOVED: &str = "(not recorded)";
     match &mut fact {
         Fact::Keys(_, Some(Ok(summary))) => {
@@ -159,18 +159,18 @@ fn parse(mut input: impl io::BufRead) -> Result<Vec<Record>, (usize, String)> {
             return Err((number, format!("a line of more than {LINE_MAX} bytes")));
         }
         if number == 1 {
-            let head: Head =
+            let header: Header =
                 serde_json::from_str(&text).map_err(|_| (1, "this is not a recording of raftdeck".to_owned()))?;
-            if head.raftdeck != "recording" || head.version > VERSION {
-                return Err((1, format!("expected version {VERSION} or older, got version {}", head.version)));
+            if header.raftdeck != "recording" || header.version > VERSION {
+                return Err((1, format!("expected version {VERSION} or older, got version {}", header.version)));
             }
-            version = head.version;
+            version = header.version;
             continue;
         }
         if read == 0 {
             break;
         }
-        match record(&text, version) {
+        match parse_record(&text, version) {
             Ok(mut record) => {
                 // Never let time run backwards.
                 record.at.run_ms = record.at.run_ms.max(records.last().map_or(0, |before| before.at.run_ms));
@@ -183,24 +183,24 @@ fn parse(mut input: impl io::BufRead) -> Result<Vec<Record>, (usize, String)> {
     Ok(records)
 }
 
-fn record(line: &str, version: u32) -> serde_json::Result<Record> {
+fn parse_record(line: &str, version: u32) -> serde_json::Result<Record> {
     let mut value: Value = serde_json::from_str(line)?;
     if version == 1 {
         value = old_recording::upgrade(value)?;
     }
-    make_safe(&mut value);
+    sanitize(&mut value);
     serde_json::from_value(value)
 }
 
 /// Sanitises a value as we do for network input, by making its texts safe to draw and truncating its lists.
-fn make_safe(value: &mut Value) {
+fn sanitize(value: &mut Value) {
     match value {
         Value::String(text) => *text = clean(text),
         Value::Array(list) => {
             list.truncate(LIST_MAX);
-            list.iter_mut().for_each(make_safe);
+            list.iter_mut().for_each(sanitize);
         }
-        Value::Object(fields) => fields.values_mut().for_each(make_safe),
+        Value::Object(fields) => fields.values_mut().for_each(sanitize),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
@@ -219,18 +219,18 @@ mod tests {
         for guarded in [false, true] {
             let keys = vec![KeyRow { key: "db/password".into(), value: "hunter2".into(), ..Default::default() }];
             let summary = Arc::new(KeysSummary { keys, guarded, ..Default::default() });
-            let line = serde_json::to_string(&without_data(Fact::Keys(crate::world::fact::Slot(0), Some(Ok(summary)))))
-                .unwrap();
+            let line =
+                serde_json::to_string(&redact(Fact::Keys(crate::world::fact::Slot(0), Some(Ok(summary))))).unwrap();
             assert!(!line.contains("hunter2") && line.contains("db/password") != guarded, "{line}");
         }
     }
 
     #[test]
     fn an_incomplete_last_line_is_ignored_and_any_other_invalid_line_is_an_error() {
-        let head = "{\"raftdeck\":\"recording\",\"version\":1}\n";
+        let header = "{\"raftdeck\":\"recording\",\"version\":1}\n";
         let line = "{\"run\":1,\"unix\":2,\"you\":\"YOU kill n1\"}\n";
-        assert_eq!(parsed(&format!("{head}{line}{line}{{\"run\":3,\"un")), Ok(2));
-        let (at, _) = parsed(&format!("{head}{line}{{\"run\":3\n{line}")).unwrap_err();
+        assert_eq!(parsed(&format!("{header}{line}{line}{{\"run\":3,\"un")), Ok(2));
+        let (at, _) = parsed(&format!("{header}{line}{{\"run\":3\n{line}")).unwrap_err();
         assert_eq!(at, 3);
         assert_eq!(parsed("[]\n").unwrap_err(), (1, "this is not a recording of raftdeck".into()));
         assert!(parsed("{\"raftdeck\":\"recording\",\"version\":9}\n").unwrap_err().1.contains("version 9"));

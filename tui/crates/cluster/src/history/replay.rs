@@ -15,7 +15,7 @@ use crate::world::{
 };
 
 /// How long time stands still at each stop.
-const HOLD_MS: u64 = 900;
+const STOP_MS: u64 = 900;
 
 /// How long a message takes to travel. This is shorter than a stop, to leave time to read the message.
 const TRAVEL_MS: u64 = 600;
@@ -29,13 +29,13 @@ pub struct Replay {
     pub from_ms: u64,
     pub(super) until_ms: u64,
     /// The kinds of message that have already caused a stop. Otherwise a busy cluster would stop hundreds of times.
-    seen: BTreeSet<Novelty>,
-    hold: Option<Hold>,
+    seen: BTreeSet<MessageKey>,
+    stop: Option<ActiveStop>,
 }
 
 /// Identifies a kind of message on one link in one term. The replay stops only for the first message of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Novelty {
+struct MessageKey {
     from: u64,
     to: u64,
     term: u64,
@@ -45,7 +45,7 @@ struct Novelty {
 
 /// A stop in progress, during which the cluster's time is frozen.
 #[derive(Clone, Copy, Debug)]
-struct Hold {
+struct ActiveStop {
     /// The first of the messages being animated. `None` if we stopped for another event, such as a role change.
     first: Option<SentMessage>,
     passed_ms: u64,
@@ -57,13 +57,14 @@ impl Replay {
         let time = |position: u64| history.place(position).map_or(0, |(time, _)| time.run_ms);
         let wall_ms = |position: u64| history.place(position).map_or(0, |(time, _)| time.unix_ms);
         let between_ms = |from: u64, until: u64| history.clock.span_ms(wall_ms(from), wall_ms(until));
-        let is_part = |fact: &Fact, _| is_fault(fact) || matches!(new_role(fact), Some(Role::Candidate | Role::Leader));
+        let is_fault_or_election =
+            |fact: &Fact, _| is_fault(fact) || matches!(new_role(fact), Some(Role::Candidate | Role::Leader));
         // Allow a generous gap: the timeout is random, and an isolated leader waits as long again before it steps down.
         let gap_max_ms = 5 * election_timeout_ms;
 
         // Walk back to the first related fault or candidacy, stopping at a long gap or at the previous leader's win.
-        let mut first = history.find(before, true, is_part)?;
-        while let Some(earlier) = history.find(first, true, is_part) {
+        let mut first = history.find(before, true, is_fault_or_election)?;
+        while let Some(earlier) = history.find(first, true, is_fault_or_election) {
             let gap_ms = between_ms(earlier, first);
             let belongs = if is_fault(history.fact(first)?.0) {
                 gap_ms <= SAME_FAULT_MS
@@ -78,7 +79,8 @@ impl Replay {
         // Then walk forward until a leader is elected.
         let mut last = first;
         while new_role(history.fact(last)?.0) != Some(Role::Leader)
-            && let Some(later) = history.find(last + 1, false, |fact, mark| is_part(fact, mark) && !is_fault(fact))
+            && let Some(later) = history
+                .find(last + 1, false, |fact, significance| is_fault_or_election(fact, significance) && !is_fault(fact))
             && between_ms(last, later) <= gap_max_ms
         {
             last = later;
@@ -91,27 +93,27 @@ impl Replay {
             from_ms: time(first).saturating_sub(lead_in_ms),
             until_ms: time(last).saturating_add(aftermath_ms),
             seen: BTreeSet::new(),
-            hold: None,
+            stop: None,
         })
     }
 
     pub(super) fn stretched(&self) -> Option<Stretched> {
-        let Hold { first, passed_ms } = self.hold?;
+        let ActiveStop { first, passed_ms } = self.stop?;
         Some(Stretched { first: traffic::stamp(&first?), progress: (passed_ms as f32 / TRAVEL_MS as f32).min(1.0) })
     }
 
     /// Lets `ms` pass at the current stop. Returns true if the stop is not over yet.
-    pub(super) fn holds(&mut self, ms: u64) -> bool {
-        self.hold = self
-            .hold
-            .map(|hold| Hold { passed_ms: hold.passed_ms + ms, ..hold })
-            .filter(|hold| hold.passed_ms < HOLD_MS);
-        self.hold.is_some()
+    pub(super) fn advance_stop(&mut self, ms: u64) -> bool {
+        self.stop = self
+            .stop
+            .map(|stop| ActiveStop { passed_ms: stop.passed_ms + ms, ..stop })
+            .filter(|stop| stop.passed_ms < STOP_MS);
+        self.stop.is_some()
     }
 
     /// Begins the next stop within `positions`, and returns the position of its last record. Consecutive messages of
     /// one kind travel together. Older nodes report no messages, so if there are none we stop at each vote instead.
-    pub(super) fn stop(
+    pub(super) fn begin_next_stop(
         &mut self,
         history: &History,
         positions: std::ops::Range<u64>,
@@ -119,20 +121,20 @@ impl Replay {
     ) -> Option<u64> {
         let mut last = None;
         for position in positions {
-            let (fact, mark) = history.fact(position)?;
+            let (fact, significance) = history.fact(position)?;
             let message = match fact {
                 Fact::Node(_, NodeMsg::Sent(message)) if self.is_new(message) => Some(*message),
-                _ if mark >= Significance::Turn && !is_fault(fact) => None,
+                _ if significance >= Significance::TurningPoint && !is_fault(fact) => None,
                 _ if !has_messages && matches!(observed(fact), Some(What::VoteCast(vote)) if !vote.pre) => None,
                 _ => continue,
             };
-            let hold = self.hold.get_or_insert(Hold { first: message, passed_ms: 0 });
+            let stop = self.stop.get_or_insert(ActiveStop { first: message, passed_ms: 0 });
             if last.is_some()
-                && (message.is_none() || hold.first.map(|first| first.kind) != message.map(|next| next.kind))
+                && (message.is_none() || stop.first.map(|first| first.kind) != message.map(|next| next.kind))
             {
                 break;
             }
-            self.seen.extend(message.as_ref().map(novelty));
+            self.seen.extend(message.as_ref().map(message_key));
             last = Some(position);
         }
         last
@@ -141,17 +143,18 @@ impl Replay {
     /// Returns true if the message is worth a stop, and we have not stopped for one like it yet.
     fn is_new(&self, message: &SentMessage) -> bool {
         // An old leader's messages are only of interest if they are lost.
-        let is_of_new_leader =
+        let is_from_new_leader =
             || self.seen.iter().any(|seen| seen.kind == MessageKind::Vote && seen.term == message.term);
-        let matters =
-            traffic::is_of_election(message) || message.lost || (!traffic::is_heartbeat(message) && is_of_new_leader());
-        matters && !traffic::is_slow(message) && !self.seen.contains(&novelty(message))
+        let matters = traffic::is_election_message(message)
+            || message.lost
+            || (!traffic::is_heartbeat(message) && is_from_new_leader());
+        matters && !traffic::is_slow(message) && !self.seen.contains(&message_key(message))
     }
 }
 
-fn novelty(message: &SentMessage) -> Novelty {
+fn message_key(message: &SentMessage) -> MessageKey {
     let SentMessage { from, to, term, refusal, .. } = *message;
-    Novelty { from, to, term, kind: message.kind(), refusal }
+    MessageKey { from, to, term, kind: message.kind(), refusal }
 }
 
 fn new_role(fact: &Fact) -> Option<Role> {

@@ -5,7 +5,7 @@ use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::wire::{Role, observation::What};
 
 use crate::world::{
-    events::event_text::{Weight, weigh},
+    events::event_text::{Prominence, tone_and_prominence},
     fact::{Fact, NodeMsg},
 };
 
@@ -14,31 +14,33 @@ use crate::world::{
 pub enum Significance {
     Nothing,
     /// An observation that has no line of its own in the events pane.
-    Seen,
+    Detail,
     Event,
     /// A turning point: a fault, an operator's command, or a node becoming a candidate or the leader.
-    Turn,
+    TurningPoint,
     /// An invariant was broken.
     Broken,
 }
 
-pub(super) fn mark(fact: &Fact) -> Significance {
+pub(super) fn significance_of(fact: &Fact) -> Significance {
     match fact {
         Fact::Broken(_) => Significance::Broken,
         Fact::Script { action: ActionKind::Comment | ActionKind::Request | ActionKind::Check, .. } => {
             Significance::Event
         }
-        Fact::Script { .. } | Fact::Did { .. } => Significance::Turn,
+        Fact::Script { .. } | Fact::Did { .. } => Significance::TurningPoint,
         Fact::Own(_, _) | Fact::Refused(_) | Fact::Node(_, NodeMsg::Dropped(_)) => Significance::Event,
         Fact::Node(_, NodeMsg::Observed(o)) => match &o.what {
             Some(What::DiskDamaged(_) | What::DiskRepaired(_) | What::FaultStarted(_) | What::FaultEnded(_)) => {
-                Significance::Turn
+                Significance::TurningPoint
             }
             // A pre-candidate does not count: a node that is cut off asks for pre-votes twice a second.
-            Some(What::RoleChanged(new)) if matches!(new.role(), Role::Candidate | Role::Leader) => Significance::Turn,
-            _ => match weigh(o, false).1 {
-                Weight::Headline | Weight::Echo => Significance::Event,
-                Weight::Work | Weight::Detail => Significance::Seen,
+            Some(What::RoleChanged(new)) if matches!(new.role(), Role::Candidate | Role::Leader) => {
+                Significance::TurningPoint
+            }
+            _ => match tone_and_prominence(o, false).1 {
+                Prominence::Headline | Prominence::Echo => Significance::Event,
+                Prominence::Work | Prominence::Detail => Significance::Detail,
             },
         },
         _ => Significance::Nothing,

@@ -19,9 +19,11 @@ pub struct Stop {
 }
 
 impl Stop {
-    pub const OBSERVATION: Stop = Stop { name: "observation", fits: |_, mark| mark >= Significance::Seen };
-    pub const EVENT: Stop = Stop { name: "event", fits: |_, mark| mark >= Significance::Event };
-    pub const TURN: Stop = Stop { name: "fault or election", fits: |_, mark| mark >= Significance::Turn };
+    pub const OBSERVATION: Stop =
+        Stop { name: "observation", fits: |_, significance| significance >= Significance::Detail };
+    pub const EVENT: Stop = Stop { name: "event", fits: |_, significance| significance >= Significance::Event };
+    pub const TURN: Stop =
+        Stop { name: "fault or election", fits: |_, significance| significance >= Significance::TurningPoint };
 
     pub const CAMPAIGN: Stop =
         Stop { name: "campaign", fits: |fact, _| becomes(fact, Role::PreCandidate) || becomes(fact, Role::Candidate) };
@@ -32,7 +34,7 @@ impl Stop {
         Stop { name: "leader", fits: |fact, _| becomes(fact, Role::Leader) },
         Stop { name: "commit", fits: |fact, _| matches!(observed(fact), Some(What::Committed(_))) },
         Stop { name: "fault", fits: |fact, _| is_fault(fact) },
-        Stop { name: "violation", fits: |_, mark| mark == Significance::Broken },
+        Stop { name: "violation", fits: |_, significance| significance == Significance::Broken },
         Stop::EVENT,
     ];
 }

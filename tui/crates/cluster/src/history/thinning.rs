@@ -11,24 +11,24 @@ use super::significance::Significance;
 use crate::world::fact::{Fact, NodeMsg, Slot};
 
 /// Facts this close to a *turn* (a fault, an operator's command or an election) are kept longer.
-const AROUND_TURN_MS: u64 = 2_000;
+const NEAR_TURNING_POINT_MS: u64 = 2_000;
 
 /// Facts this close to the time that the user is viewing are kept longer.
 pub(super) const AROUND_SHOWN_MS: u64 = 15_000;
 
 /// Each node's first status report in an interval of this length is kept longer than its other reports.
-const SPARSE_STATUS_MS: u64 = 5_000;
+const STATUS_SAMPLE_MS: u64 = 5_000;
 
 /// How much a fact is worth keeping. Facts are dropped in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Worth {
+enum Priority {
     Routine,
-    WorkAroundTurn,
-    WorkAroundShown,
-    Sparse,
-    AroundTurn,
+    TrafficNearTurningPoint,
+    TrafficNearShown,
+    SampledStatus,
+    NearTurningPoint,
     Event,
-    AroundShown,
+    NearShown,
 }
 
 /// A fact that may be dropped, with its time, significance and estimated size.
@@ -36,7 +36,7 @@ enum Worth {
 pub(super) struct Candidate<'a> {
     pub(super) at_ms: u64,
     pub(super) fact: &'a Fact,
-    pub(super) mark: Significance,
+    pub(super) significance: Significance,
     pub(super) bytes: usize,
 }
 
@@ -44,38 +44,43 @@ pub(super) struct Candidate<'a> {
 /// and connection changes are never dropped.
 pub(super) fn choose(facts: &[Candidate<'_>], shown_ms: Option<u64>, mut excess_bytes: usize) -> Vec<bool> {
     let mut ranking = Ranking {
-        turns_ms: facts.iter().filter(|fact| fact.mark >= Significance::Turn).map(|fact| fact.at_ms).collect(),
+        turning_points_ms: facts
+            .iter()
+            .filter(|fact| fact.significance >= Significance::TurningPoint)
+            .map(|fact| fact.at_ms)
+            .collect(),
         shown_ms,
         last_periods: BTreeMap::new(),
     };
-    let mut ranked = Vec::from_iter(facts.iter().enumerate().filter_map(|(at, fact)| Some((ranking.worth(fact)?, at))));
+    let mut ranked =
+        Vec::from_iter(facts.iter().enumerate().filter_map(|(index, fact)| Some((ranking.priority(fact)?, index))));
     ranked.sort_unstable();
     let mut is_dropped = vec![false; facts.len()];
-    for (_, at) in ranked {
+    for (_, index) in ranked {
         if excess_bytes == 0 {
             break;
         }
-        is_dropped[at] = true;
-        excess_bytes = excess_bytes.saturating_sub(facts[at].bytes);
+        is_dropped[index] = true;
+        excess_bytes = excess_bytes.saturating_sub(facts[index].bytes);
     }
     is_dropped
 }
 
 struct Ranking {
-    turns_ms: Vec<u64>,
+    turning_points_ms: Vec<u64>,
     shown_ms: Option<u64>,
-    /// The number of the [`SPARSE_STATUS_MS`] interval in which each node last reported. `None` after a disconnect.
+    /// The number of the [`STATUS_SAMPLE_MS`] interval in which each node last reported. `None` after a disconnect.
     last_periods: BTreeMap<Slot, Option<u64>>,
 }
 
 impl Ranking {
     /// Ranks a fact, or returns `None` if it must be kept. Must be called on the facts in order.
-    fn worth(&mut self, candidate: &Candidate<'_>) -> Option<Worth> {
-        let Candidate { at_ms, fact, mark, .. } = *candidate;
-        let period = Some(at_ms / SPARSE_STATUS_MS);
+    fn priority(&mut self, candidate: &Candidate<'_>) -> Option<Priority> {
+        let Candidate { at_ms, fact, significance, .. } = *candidate;
+        let period = Some(at_ms / STATUS_SAMPLE_MS);
         // First rank the fact by its kind. A disconnect is always kept, but the failed retries after it are routine.
-        let own = match fact {
-            _ if mark >= Significance::Turn => return None,
+        let by_kind = match fact {
+            _ if significance >= Significance::TurningPoint => return None,
             Fact::Member { .. } | Fact::Moved { .. } | Fact::Group(_) => return None,
             Fact::Node(_, NodeMsg::Silent { .. } | NodeMsg::Heard) => return None,
             Fact::Node(slot, NodeMsg::Snapshot(_)) => {
@@ -86,30 +91,33 @@ impl Ranking {
                 return None;
             }
             Fact::Node(slot, NodeMsg::Status(_)) if self.last_periods.insert(*slot, period) != Some(period) => {
-                Worth::Sparse
+                Priority::SampledStatus
             }
-            Fact::Journal(_) => Worth::Sparse,
-            Fact::Submit(..) => Worth::Event,
-            _ if mark == Significance::Event => Worth::Event,
-            _ => Worth::Routine,
+            Fact::Journal(_) => Priority::SampledStatus,
+            Fact::Submit(..) => Priority::Event,
+            _ if significance == Significance::Event => Priority::Event,
+            _ => Priority::Routine,
         };
         // Then raise its rank if it is close to a turn or to the time being viewed.
-        let next_turn = self.turns_ms.partition_point(|turn_ms| turn_ms.saturating_add(AROUND_TURN_MS) < at_ms);
-        let is_around_turn =
-            self.turns_ms.get(next_turn).is_some_and(|turn_ms| turn_ms.abs_diff(at_ms) <= AROUND_TURN_MS);
-        let is_around_shown = self.shown_ms.is_some_and(|shown_ms| shown_ms.abs_diff(at_ms) <= AROUND_SHOWN_MS);
-        let by_place = match (is_work(fact), is_around_shown, is_around_turn) {
-            (true, true, _) => Worth::WorkAroundShown,
-            (true, false, true) => Worth::WorkAroundTurn,
-            (false, true, _) => Worth::AroundShown,
-            (false, false, true) => Worth::AroundTurn,
-            (_, false, false) => Worth::Routine,
+        let next_point =
+            self.turning_points_ms.partition_point(|point_ms| point_ms.saturating_add(NEAR_TURNING_POINT_MS) < at_ms);
+        let is_near_turning_point = self
+            .turning_points_ms
+            .get(next_point)
+            .is_some_and(|point_ms| point_ms.abs_diff(at_ms) <= NEAR_TURNING_POINT_MS);
+        let is_near_shown = self.shown_ms.is_some_and(|shown_ms| shown_ms.abs_diff(at_ms) <= AROUND_SHOWN_MS);
+        let by_time = match (is_traffic(fact), is_near_shown, is_near_turning_point) {
+            (true, true, _) => Priority::TrafficNearShown,
+            (true, false, true) => Priority::TrafficNearTurningPoint,
+            (false, true, _) => Priority::NearShown,
+            (false, false, true) => Priority::NearTurningPoint,
+            (_, false, false) => Priority::Routine,
         };
-        Some(own.max(by_place))
+        Some(by_kind.max(by_time))
     }
 }
 
 /// Returns true for appends, commits and job changes, of which a busy cluster has thousands per second.
-fn is_work(fact: &Fact) -> bool {
+fn is_traffic(fact: &Fact) -> bool {
     matches!(fact, Fact::Node(_, NodeMsg::Observed(o)) if matches!(o.what, Some(What::Appended(_) | What::Committed(_) | What::Job(_))))
 }

@@ -9,7 +9,7 @@ use raftdeck_shared::ids::{Index, Term};
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of entries that we keep of a log.
-const CELLS_MAX: u64 = 4096;
+const ENTRIES_MAX: u64 = 4096;
 
 /// Maximum number of ranges that we keep of a log.
 const RANGES_MAX: usize = 64;
@@ -23,7 +23,7 @@ pub struct Tail(Vec<Range>);
 
 impl Tail {
     /// Builds a tail from entries in any order. If two have the same index, the lower term wins.
-    pub fn of(mut cells: Vec<(Index, Term)>) -> Tail {
+    pub fn from_entries(mut cells: Vec<(Index, Term)>) -> Tail {
         cells.sort_unstable();
         cells.dedup_by_key(|cell| cell.0);
         let mut tail = Tail::default();
@@ -34,7 +34,7 @@ impl Tail {
     /// Appends a range, extending the last range if the new one continues it in the same term.
     fn push(&mut self, (first, last, term): Range) {
         match self.0.last_mut() {
-            Some((_, end, of)) if *of == term && end.0.checked_add(1) == Some(first.0) => *end = last,
+            Some((_, end, range_term)) if *range_term == term && end.0.checked_add(1) == Some(first.0) => *end = last,
             Some(_) | None => self.0.push((first, last, term)),
         }
     }
@@ -78,7 +78,7 @@ impl Tail {
     pub fn append(&mut self, index: Index, term: Term) {
         self.cut(index);
         self.push((index, index, term));
-        self.compact(Index(index.0.saturating_sub(CELLS_MAX - 1)));
+        self.compact(Index(index.0.saturating_sub(ENTRIES_MAX - 1)));
     }
 
     /// Removes the entries before this index.
@@ -117,8 +117,8 @@ impl TryFrom<Vec<Range>> for Tail {
             ranges.iter().all(|(first, last, _)| first <= last) && ranges.windows(2).all(|pair| pair[0].1 < pair[1].0);
         let cells =
             ranges.iter().fold(0_u64, |sum, (first, last, _)| sum.saturating_add(last.0.saturating_sub(first.0)));
-        if !ordered || cells > CELLS_MAX {
-            return Err(format!("a log tail must be ascending and of at most {CELLS_MAX} entries"));
+        if !ordered || cells > ENTRIES_MAX {
+            return Err(format!("a log tail must be ascending and of at most {ENTRIES_MAX} entries"));
         }
         Ok(Tail(ranges))
     }
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     fn tail(cells: &[(u64, u64)]) -> Tail {
-        Tail::of(cells.iter().map(|(index, term)| (Index(*index), Term(*term))).collect())
+        Tail::from_entries(cells.iter().map(|(index, term)| (Index(*index), Term(*term))).collect())
     }
 
     #[test]
@@ -155,7 +155,7 @@ mod tests {
         grown.cut(Index(8));
         assert_eq!(grown, tail(&[(7, 2)]));
         (8..=9_000).for_each(|index| grown.append(Index(index), Term(2)));
-        assert_eq!((grown.cells().count() as u64, grown.term_at(Index(9_000))), (CELLS_MAX, Some(Term(2))));
+        assert_eq!((grown.cells().count() as u64, grown.term_at(Index(9_000))), (ENTRIES_MAX, Some(Term(2))));
         grown.cut(Index(0));
         assert_eq!(grown, Tail::default());
     }

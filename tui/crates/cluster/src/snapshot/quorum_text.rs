@@ -11,9 +11,9 @@ use crate::health::{
 const GROUPS_NAMED_MAX: usize = 12;
 
 impl Snapshot {
-    /// Lists the names of the groups that match `is_meant`, if any.
-    pub fn group_names(&self, is_meant: impl Fn(&Group) -> bool) -> Option<String> {
-        group_names(&self.health, is_meant)
+    /// Lists the names of the groups that match `matches`, if any.
+    pub fn group_names(&self, matches: impl Fn(&Group) -> bool) -> Option<String> {
+        group_names(&self.health, matches)
     }
 
     /// Describes the present quorum in one line.
@@ -27,11 +27,11 @@ impl Snapshot {
             return self.describe_voters(&health.first().network);
         }
         let all = health.groups().len();
-        let kept = health.groups().iter().filter(|group| group.has_quorum()).count();
+        let with_quorum = health.groups().iter().filter(|group| group.has_quorum()).count();
         match group_names(health, |group| !group.has_quorum()) {
             None => format!("quorum in all {all} groups"),
-            Some(lost) if kept == 0 => format!("NO QUORUM in {lost}"),
-            Some(lost) => format!("NO QUORUM in {lost}; quorum in {kept} of {all} groups"),
+            Some(lost) if with_quorum == 0 => format!("NO QUORUM in {lost}"),
+            Some(lost) => format!("NO QUORUM in {lost}; quorum in {with_quorum} of {all} groups"),
         }
     }
 
@@ -44,18 +44,20 @@ impl Snapshot {
 
     /// Says which voters are connected, whether they are enough, and which are missing.
     fn describe_voters(&self, network: &Network) -> String {
-        let best = network.strongest();
-        let share = network.voters.share(|voter| best.contains(&voter));
+        let connected_voters = network.strongest();
+        let votes = network.voters.share(|voter| connected_voters.contains(&voter));
         let verdict = if network.has_quorum() { "quorum" } else { "NO QUORUM" };
-        let connected = if best.is_empty() { "none".to_owned() } else { self.names(&best, " ") };
-        let mut line = format!("{connected} connected: {} of {} voters, {verdict}", share.have, share.of);
+        let connected =
+            if connected_voters.is_empty() { "none".to_owned() } else { self.names(&connected_voters, " ") };
+        let mut line = format!("{connected} connected: {} of {} voters, {verdict}", votes.have, votes.of);
         // List each missing voter under one reason only: down, else resyncing, else stalled, else cut off.
         let down = network.down();
-        let others: Nodes = &(&network.voters.all() - &best) - &down;
+        let others: Nodes = &(&network.voters.all() - &connected_voters) - &down;
         let resyncing = &others & &network.resyncing;
         let stalled = &(&others - &resyncing) & &network.stalled;
-        let apart = &(&others - &resyncing) - &stalled;
-        for (nodes, what) in [(apart, "cut off"), (resyncing, "resyncing"), (stalled, "not storing"), (down, "down")] {
+        let cut_off = &(&others - &resyncing) - &stalled;
+        for (nodes, what) in [(cut_off, "cut off"), (resyncing, "resyncing"), (stalled, "not storing"), (down, "down")]
+        {
             if !nodes.is_empty() {
                 line.push_str(&format!("; {} {what}", self.names(&nodes, " ")));
             }
@@ -64,9 +66,9 @@ impl Snapshot {
     }
 }
 
-fn group_names(health: &Health, is_meant: impl Fn(&Group) -> bool) -> Option<String> {
-    let meant = health.groups().iter().filter(|group| is_meant(group));
-    let names = Vec::from_iter(meant.map(|group| group.id.to_string()));
+fn group_names(health: &Health, matches: impl Fn(&Group) -> bool) -> Option<String> {
+    let matching = health.groups().iter().filter(|group| matches(group));
+    let names = Vec::from_iter(matching.map(|group| group.id.to_string()));
     match names.len() {
         0 => None,
         all @ 2.. if all == health.groups().len() => Some(format!("all {all} groups")),

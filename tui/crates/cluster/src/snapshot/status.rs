@@ -56,7 +56,7 @@ impl Status {
     /// Converts a status message for the console: sanitises its strings, bounds its lists and compacts its log tail.
     pub fn from_wire(mut message: NodeStatus) -> Status {
         let cells = std::mem::take(&mut message.log_tail).into_iter().rev().take(TAIL_MAX);
-        let tail = Tail::of(cells.map(|cell| (Index(cell.index), Term(cell.term))).collect());
+        let tail = Tail::from_entries(cells.map(|cell| (Index(cell.index), Term(cell.term))).collect());
         message.name = name_or_number(&message.name, message.node);
         message.cluster_id = clean(&message.cluster_id);
         message.voters.truncate(LIST_MAX);
@@ -93,15 +93,16 @@ impl Status {
         let GroupStatus { term, leader, commit, last, voters, damaged, .. } =
             self.groups.get(group.position()).cloned().unwrap_or_default();
         let role = if leader == self.node { Role::Leader } else { Role::Follower }.into();
-        let mut of =
+        let mut message =
             NodeStatus { group: group.0, role, term, leader, commit, last, voters, damaged, ..self.message.clone() };
         // Clear the fields that describe the previously selected group and that the summary cannot replace.
-        (of.voted_for, of.durable, of.applied, of.heard_ms, of.election_timeout_ms) = Default::default();
-        (of.membership, of.queues, of.other_queues, of.commit_latency) = Default::default();
-        of.first = 0;
-        of.entries.clear();
-        of.peers.iter_mut().for_each(|peer| peer.match_index = 0);
-        Status { message: of, tail: Tail::default() }
+        (message.voted_for, message.durable, message.applied, message.heard_ms, message.election_timeout_ms) =
+            Default::default();
+        (message.membership, message.queues, message.other_queues, message.commit_latency) = Default::default();
+        message.first = 0;
+        message.entries.clear();
+        message.peers.iter_mut().for_each(|peer| peer.match_index = 0);
+        Status { message, tail: Tail::default() }
     }
 
     pub(super) fn forget_other_groups(&mut self) {
@@ -204,11 +205,11 @@ impl Status {
     }
 
     /// Applies an observation that is newer than this status. The terms of appended entries come from `leader`'s log.
-    pub fn observe(&mut self, o: &Observation, leader: Option<&Status>) {
+    pub fn observe(&mut self, observation: &Observation, leader: Option<&Status>) {
         let Status { message, tail } = self;
-        match &o.what {
+        match &observation.what {
             Some(What::RoleChanged(changed)) => {
-                (message.role, message.term) = (changed.role, o.term);
+                (message.role, message.term) = (changed.role, observation.term);
                 match changed.role() {
                     Role::Leader => message.leader = message.node,
                     Role::Candidate => (message.leader, message.voted_for) = (0, message.node),
@@ -216,7 +217,7 @@ impl Status {
                 }
             }
             Some(What::TermChanged(_)) => {
-                (message.role, message.term) = (Role::Follower.into(), o.term);
+                (message.role, message.term) = (Role::Follower.into(), observation.term);
                 (message.leader, message.voted_for) = (0, 0);
             }
             Some(What::LeaderFound(found)) => message.leader = found.leader,
@@ -228,7 +229,7 @@ impl Status {
                 message.last = new.last;
                 for index in (new.first.max(new.last.saturating_sub(APPENDED_MAX))..=new.last).map(Index) {
                     let term = leader.and_then(|leader| leader.tail.term_at(index));
-                    tail.append(index, term.unwrap_or(Term(o.term)));
+                    tail.append(index, term.unwrap_or(Term(observation.term)));
                 }
             }
             Some(What::Discarded(old)) => {
@@ -261,7 +262,7 @@ impl Status {
         }
         // A sequence number of 0 means that the node does not report one, so leave it at 0.
         if message.observation_seq > 0 {
-            message.observation_seq = o.seq;
+            message.observation_seq = observation.seq;
         }
     }
 

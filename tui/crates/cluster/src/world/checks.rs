@@ -44,63 +44,69 @@ pub struct Checks {
 
 impl Checks {
     /// Checks a node's status against everything that the nodes have reported so far.
-    pub fn status(&mut self, s: &Status) {
-        if s.role() == Role::Leader {
-            self.leader(Term(s.term), s.id(), &s.name);
+    pub fn status(&mut self, current: &Status) {
+        if current.role() == Role::Leader {
+            self.leader(Term(current.term), current.id(), &current.name);
         }
         // With several groups, a replica can move away and be deleted, which legitimately resets its commit index.
-        let was_deleted = !s.groups.is_empty() && (s.commit == 0 || s.damaged);
-        let before = self.commits.insert(s.id(), (s.boot_id.clone(), s.commit));
+        let was_deleted = !current.groups.is_empty() && (current.commit == 0 || current.damaged);
+        let before = self.commits.insert(current.id(), (current.boot_id.clone(), current.commit));
         if let Some((boot, commit)) = &before
-            && *boot == s.boot_id
+            && *boot == current.boot_id
             && !was_deleted
         {
             self.commits_compared += 1;
-            if *commit > s.commit {
-                self.found(format!("{}: commit fell from {commit} to {}", s.name, s.commit));
+            if *commit > current.commit {
+                self.record_violation(format!("{}: commit fell from {commit} to {}", current.name, current.commit));
             }
         }
         // We compare the whole tail each time, but count each entry only once.
         let counted = before.map_or(0, |(_, commit)| commit);
-        for (index, term) in s.tail.cells().filter(|(index, _)| index.0 <= s.commit) {
-            let (seen, reporter) = *self.committed.entry(index).or_insert((term, s.id()));
+        for (index, term) in current.tail.cells().filter(|(index, _)| index.0 <= current.commit) {
+            let (seen, reporter) = *self.committed.entry(index).or_insert((term, current.id()));
             if seen != term {
-                self.found(format!("entry {index}: {seen} committed on {reporter}, {term} on {}", s.name));
-            } else if reporter != s.id() && index.0 > counted {
+                self.record_violation(format!(
+                    "entry {index}: {seen} committed on {reporter}, {term} on {}",
+                    current.name
+                ));
+            } else if reporter != current.id() && index.0 > counted {
                 self.entries_agreed += 1;
             }
         }
-        if s.applied > 0 {
-            let (hash, reporter) = *self.states.entry(s.applied).or_insert((s.state_hash, s.id()));
-            if hash != s.state_hash {
-                let (applied, other) = (s.applied, s.state_hash);
-                self.found(format!("state after {applied}: {hash:016x} on {reporter}, {other:016x} on {}", s.name));
-            } else if reporter != s.id() {
+        if current.applied > 0 {
+            let (hash, reporter) = *self.states.entry(current.applied).or_insert((current.state_hash, current.id()));
+            if hash != current.state_hash {
+                let (applied, other) = (current.applied, current.state_hash);
+                self.record_violation(format!(
+                    "state after {applied}: {hash:016x} on {reporter}, {other:016x} on {}",
+                    current.name
+                ));
+            } else if reporter != current.id() {
                 self.states_agreed += 1;
             }
         }
-        forget(&mut self.leaders);
-        forget(&mut self.committed);
-        forget(&mut self.states);
+        evict_oldest(&mut self.leaders);
+        evict_oldest(&mut self.committed);
+        evict_oldest(&mut self.states);
     }
 
     /// Records that a node led a term, and checks that no other node led the same term.
     pub fn leader(&mut self, term: Term, id: NodeId, name: &str) {
         let first = *self.leaders.entry(term).or_insert(id);
         if first != id {
-            self.found(format!("{term}: both {first} and {name} lead"));
+            self.record_violation(format!("{term}: both {first} and {name} lead"));
         }
     }
 
     /// Adds the evidence of a broken invariant.
-    pub fn found(&mut self, evidence: String) {
+    pub fn record_violation(&mut self, evidence: String) {
         if self.broken.len() < BROKEN_MAX && !self.broken.contains(&evidence) {
             self.broken.push(evidence);
         }
     }
 }
 
-fn forget<K: Ord, V>(map: &mut BTreeMap<K, V>) {
+fn evict_oldest<K: Ord, V>(map: &mut BTreeMap<K, V>) {
     while map.len() > REMEMBERED_MAX {
         map.pop_first();
     }

@@ -35,15 +35,15 @@ impl Clock {
     }
 
     /// Counts the settings that took effect at or before `wall_ms`.
-    fn made_until(&self, wall_ms: u64) -> usize {
+    fn settings_until(&self, wall_ms: u64) -> usize {
         self.0.partition_point(|setting| setting.since_ms <= wall_ms)
     }
 
     /// Converts a wall time to cluster time. Before the first setting, the clock is assumed to run at normal speed.
     pub fn time_at(&self, wall_ms: u64) -> u64 {
         let Some(first) = self.0.front() else { return wall_ms };
-        match self.made_until(wall_ms).checked_sub(1) {
-            Some(place) => self.0[place].time_at(wall_ms),
+        match self.settings_until(wall_ms).checked_sub(1) {
+            Some(index) => self.0[index].time_at(wall_ms),
             None => first.time_ms.saturating_sub(first.since_ms - wall_ms),
         }
     }
@@ -54,9 +54,9 @@ impl Clock {
     }
 
     /// If the clock is stopped at `wall_ms`, returns how much longer it stays stopped. Otherwise returns 0.
-    pub(crate) fn standstill_left_ms(&self, wall_ms: u64) -> u64 {
-        let next = self.made_until(wall_ms);
-        match next.checked_sub(1).map(|place| self.0[place]) {
+    pub(crate) fn stopped_for_ms(&self, wall_ms: u64) -> u64 {
+        let next = self.settings_until(wall_ms);
+        match next.checked_sub(1).map(|index| self.0[index]) {
             Some(setting) if setting.speed_at(wall_ms) == 0 => {
                 self.0.get(next).map_or(u64::MAX, |next| next.since_ms).min(setting.until_ms) - wall_ms
             }

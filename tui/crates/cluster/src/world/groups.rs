@@ -123,7 +123,7 @@ impl World {
         self.checks.broken = broken;
         self.events.forget_group();
         (self.traffic, self.entries, self.followed) = Default::default();
-        self.list_journal();
+        self.add_journal_events();
         self.outages.forget_group();
         for node in &mut self.nodes {
             (node.log, node.keys) = Default::default();

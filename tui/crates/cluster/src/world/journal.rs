@@ -39,7 +39,7 @@ impl World {
                 continue;
             }
             if let Some(change) = &record.problem {
-                self.list_problem(record.at_ms, node, change);
+                self.add_problem_event(record.at_ms, node, change);
             }
             let journal = Arc::make_mut(&mut self.journal);
             journal.history.add(node.0, record);
@@ -48,7 +48,7 @@ impl World {
                 if journal.observations.len() > RECORDS_MAX {
                     journal.observations.pop_first();
                 }
-                self.list_observation(&observation);
+                self.add_observation_event(&observation);
             }
         }
         self.figures.expire(self.now.unix_ms);
@@ -63,12 +63,12 @@ impl World {
     }
 
     /// Adds the journal's observations of a newly selected group to the events.
-    pub(super) fn list_journal(&mut self) {
+    pub(super) fn add_journal_events(&mut self) {
         let journal = Arc::clone(&self.journal);
-        journal.observations.values().for_each(|observation| self.list_observation(observation));
+        journal.observations.values().for_each(|observation| self.add_observation_event(observation));
     }
 
-    fn list_observation(&mut self, observation: &Arc<Observation>) {
+    fn add_observation_event(&mut self, observation: &Arc<Observation>) {
         if observation.group == 0 || observation.group == self.group().0 {
             self.timeline.observed(observation);
             self.events.insert(Stamp::of(observation), Event::of(observation, false));
@@ -76,7 +76,7 @@ impl World {
     }
 
     /// Adds an event for the start or the end of a problem.
-    fn list_problem(&mut self, at_ms: u64, reporter: NodeId, change: &ProblemChange) {
+    fn add_problem_event(&mut self, at_ms: u64, reporter: NodeId, change: &ProblemChange) {
         let Some(problem) = &change.problem else { return };
         // Skip faults, lost connections and elections. They have their own events, whose times are more exact.
         let kind = Kind::of(problem);

@@ -35,12 +35,12 @@ pub struct Leadership {
     pub lost: Option<Time>,
 }
 
-/// A change of leader. `without_ms` is how long the cluster had none.
+/// A change of leader. `leaderless_ms` is how long the cluster had none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Change {
     pub leader: NodeId,
     pub term: Term,
-    pub without_ms: u64,
+    pub leaderless_ms: u64,
     pub elected_at_ms: u64,
 }
 
@@ -56,7 +56,7 @@ impl Leadership {
     }
 
     /// Records where a candidate's log ends when it asks for votes or pre-votes.
-    pub fn asked(&mut self, term: Term, candidate: &Status) {
+    pub fn record_request(&mut self, term: Term, candidate: &Status) {
         self.logs.insert((term, candidate.id()), candidate.log_end());
         if self.logs.len() > CANDIDATES_MAX {
             self.logs.pop_first();
@@ -70,8 +70,8 @@ impl Leadership {
         }
     }
 
-    fn record_contact(&mut self, by: NodeId, at_ms: u64) {
-        let last = self.last_contact_at_ms.entry(by).or_default();
+    fn record_contact(&mut self, follower: NodeId, at_ms: u64) {
+        let last = self.last_contact_at_ms.entry(follower).or_default();
         *last = at_ms.max(*last);
     }
 
@@ -114,10 +114,13 @@ impl Leadership {
             voters.majority(|node| Some(node) == old || heard(node))
         };
         let by_majority_at_ms = last_contact_at_ms.values().copied().filter(by_majority).max();
-        let elected = self.elected.filter(|(of, node, _)| (*of, *node) == (term, id));
+        let elected = self.elected.filter(|(their_term, node, _)| (*their_term, *node) == (term, id));
         let elected_at_ms = elected.map_or(leader.at_ms, |(_, _, at_ms)| at_ms);
-        let lost_at_ms =
-            self.last_transfer.filter(|(of, _)| *of == term).map(|(_, at_ms)| at_ms).or(by_majority_at_ms)?;
-        Some(Change { leader: id, term, without_ms: elected_at_ms.saturating_sub(lost_at_ms), elected_at_ms })
+        let lost_at_ms = self
+            .last_transfer
+            .filter(|(their_term, _)| *their_term == term)
+            .map(|(_, at_ms)| at_ms)
+            .or(by_majority_at_ms)?;
+        Some(Change { leader: id, term, leaderless_ms: elected_at_ms.saturating_sub(lost_at_ms), elected_at_ms })
     }
 }

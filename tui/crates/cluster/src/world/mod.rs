@@ -50,7 +50,7 @@ use self::{
     groups::GroupLeaders,
     journal::Journal,
     leadership::{Change, Leadership},
-    log::{entries::Entries, followed::Followed, news::LogNews},
+    log::{captions::RecentLogChanges, entries::Entries, followed::Followed},
     messages::{
         lost::{Losses, on_the_way},
         trace::Trace,
@@ -95,7 +95,7 @@ pub struct World {
     pub traffic: Traffic,
     pub entries: Entries,
     pub followed: Followed,
-    log_news: LogNews,
+    recent_log_changes: RecentLogChanges,
     pub losses: Losses,
     pub outages: Outages,
     pub journal: Arc<Journal>,
@@ -144,8 +144,8 @@ impl World {
 
     /// Finds a node by its name or id.
     pub fn called(&self, word: &str) -> Option<Slot> {
-        let fits = |n: &Node| n.name == word || n.id.is_some_and(|id| id.0.to_string() == word);
-        self.slots().find(|(_, n)| fits(n)).map(|(slot, _)| slot)
+        let matches = |n: &Node| n.name == word || n.id.is_some_and(|id| id.0.to_string() == word);
+        self.slots().find(|(_, n)| matches(n)).map(|(slot, _)| slot)
     }
 
     /// Returns the queues as reported by the leader, or else by the node that has applied the most entries.
@@ -259,10 +259,10 @@ impl World {
             self.snapshot.take();
         }
         // Vote requests that have gone unanswered for too long count as lost.
-        while let Some(asked) = self.losses.expired(self.cluster_ms()) {
-            for (to, fault) in asked.silent {
-                if let Some(why) = fault.or_else(|| self.silence(to)) {
-                    self.losses.request(Arc::clone(&asked.request), to, why);
+        while let Some(pending) = self.losses.pop_expired(self.cluster_ms()) {
+            for (to, fault) in pending.silent {
+                if let Some(why) = fault.or_else(|| self.no_reply_reason(to)) {
+                    self.losses.record_lost_request(Arc::clone(&pending.request), to, why);
                 }
             }
         }
@@ -270,7 +270,7 @@ impl World {
 
     /// Explains why a node did not reply to a candidate. Returns `None` if only this console cannot reach it, since it
     /// may have replied.
-    fn silence(&self, id: NodeId) -> Option<String> {
+    fn no_reply_reason(&self, id: NodeId) -> Option<String> {
         if self.by_id(id).is_some_and(Node::live) {
             return Some("unknown reason".into());
         }
@@ -294,10 +294,10 @@ impl World {
                     self.snapshot.take();
                 }
             }
-            Fact::Node(slot, news) => {
+            Fact::Node(slot, message) => {
                 if let Some(node) = self.node(*slot) {
                     let commit = node.last_status().map(|status| status.commit);
-                    self.node_message(*slot, news);
+                    self.node_message(*slot, message);
                     self.nodes[slot.0].note_commit(commit, self.now);
                 }
             }
@@ -314,7 +314,7 @@ impl World {
                 if action.is_fault() || *action == ActionKind::Change {
                     self.outages.begin(self.now.unix_ms, text.clone());
                 }
-                self.timeline.acted(self.now.unix_ms, *action);
+                self.timeline.mark_action(self.now.unix_ms, *action);
                 self.note(Tone::You, text.clone());
             }
             Fact::Script { text, action } => self.script(text, *action),
@@ -325,7 +325,7 @@ impl World {
                 self.note(Tone::Bad, text.clone());
             }
             Fact::Broken(evidence) => {
-                self.checks.found(evidence.clone());
+                self.checks.record_violation(evidence.clone());
                 self.timeline.mark(self.now.unix_ms, TimelineEvent::Broken);
                 self.note(Tone::Bad, format!("BROKEN: {evidence}"));
             }
@@ -340,7 +340,7 @@ impl World {
         if action.is_fault() {
             self.outages.begin(self.now.unix_ms, text.to_owned());
         }
-        self.timeline.acted(self.now.unix_ms, action);
+        self.timeline.mark_action(self.now.unix_ms, action);
         if action == ActionKind::Comment {
             self.note(Tone::Title, text.to_owned());
             return;
@@ -351,20 +351,20 @@ impl World {
     }
 
     /// Handles a message from a node's stream. Match arms that return early skip updating the derived state.
-    fn node_message(&mut self, slot: Slot, news: &NodeMsg) {
+    fn node_message(&mut self, slot: Slot, message: &NodeMsg) {
         let (now, group) = (self.now, self.group());
-        let is_other = |id: u64| id != 0 && id != group.0;
+        let is_other_group = |id: u64| id != 0 && id != group.0;
         let node = &mut self.nodes[slot.0];
-        match news {
+        match message {
             // Ignore messages about another group, which were in flight when the selection changed.
-            NodeMsg::Observed(o) | NodeMsg::Earlier(o) if is_other(o.group) => return,
-            NodeMsg::Status(status) if is_other(status.group) => return,
-            NodeMsg::Snapshot(status) if is_other(status.group) => {
+            NodeMsg::Observed(o) | NodeMsg::Earlier(o) if is_other_group(o.group) => return,
+            NodeMsg::Status(status) if is_other_group(status.group) => return,
+            NodeMsg::Snapshot(status) if is_other_group(status.group) => {
                 self.first_status(slot, &Arc::new(status.in_group(group)));
             }
-            NodeMsg::Sent(message) if is_other(message.group) || !node.connected() => return,
+            NodeMsg::Sent(message) if is_other_group(message.group) || !node.connected() => return,
             NodeMsg::Sent(message) => return self.traffic.add(*message),
-            NodeMsg::Earlier(o) => return self.earlier(o),
+            NodeMsg::Earlier(o) => return self.add_earlier_observation(o),
             NodeMsg::Connecting => node.conn = Conn::Connecting,
             NodeMsg::Retrying { at_run_ms, why, cause } => {
                 let was_live = node.connected();
@@ -384,20 +384,23 @@ impl World {
             NodeMsg::Status(status) if node.connected() => {
                 let is_routine = node.live_status().is_some_and(|before| {
                     status.is_routine_after(before)
-                        && node.ahead.iter().all(|(ahead, _)| ahead.is_routine_after(before))
+                        && node
+                            .deferred_status
+                            .iter()
+                            .all(|(deferred_status, _)| deferred_status.is_routine_after(before))
                 });
                 node.conn = Conn::Live;
                 let new = (Arc::clone(status), now);
                 // Hold back a status until its observations have arrived. We hold only one, since the observations may
                 // have been lost. With several groups we do not wait at all, because most observations are never sent
                 // to us.
-                let due = if status.groups.is_empty() && node.seen_seq > 0 && status.observation_seq > node.seen_seq {
-                    node.ahead.replace(new)
+                let ready = if status.groups.is_empty() && node.seen_seq > 0 && status.observation_seq > node.seen_seq {
+                    node.deferred_status.replace(new)
                 } else {
-                    node.ahead = None;
+                    node.deferred_status = None;
                     Some(new)
                 };
-                self.accept_status(slot, due);
+                self.accept_status(slot, ready);
                 // While nothing changes, update the derived state at most once per `TRACK_EVERY_MS`.
                 let is_settled = self.leadership.lost.is_none() && self.group_leaders.is_complete();
                 if is_routine && is_settled && now.run_ms.saturating_sub(self.tracked_run_ms) < TRACK_EVERY_MS {
@@ -409,8 +412,8 @@ impl World {
             NodeMsg::Dropped(count) => {
                 node.dropped = node.dropped.saturating_add(*count);
                 let text = format!("-- missed {count} events of {} --", node.name);
-                let due = node.ahead.take();
-                self.accept_status(slot, due);
+                let ready = node.deferred_status.take();
+                self.accept_status(slot, ready);
                 self.note(Tone::Warn, text);
             }
             NodeMsg::Observed(o) => {
@@ -428,9 +431,9 @@ impl World {
         }
         self.snapshot.take();
         self.track_group_leaders();
-        self.leadership();
+        self.track_leadership();
         self.track_seating();
-        self.track_troubles();
+        self.track_fault_periods();
         self.track_work();
         self.track_queues();
         self.tracked_run_ms = now.run_ms;
@@ -462,13 +465,13 @@ impl World {
     }
 
     /// Stores a node's status, preserving any changes made by newer observations.
-    fn accept_status(&mut self, slot: Slot, due: Option<(Arc<Status>, Time)>) {
-        let Some((mut status, came)) = due else { return };
+    fn accept_status(&mut self, slot: Slot, ready: Option<(Arc<Status>, Time)>) {
+        let Some((mut status, received_at)) = ready else { return };
         self.checks.status(&status);
         self.clock.learn(status.clock.unwrap_or_default());
-        self.name_entries(&status);
+        self.record_entries(&status);
         let node = &mut self.nodes[slot.0];
-        self.losses.counted(node.last_status(), &status);
+        self.losses.record_drops(node.last_status(), &status);
         // If the status has no sequence number, compare timestamps instead.
         let is_newer = |known: &&Status| match status.observation_seq {
             0 => node.seen_at_ms >= status.at_ms,
@@ -478,7 +481,7 @@ impl World {
             status = Arc::new(status.with_observed(newer));
         }
         let committed = node.last_status().map_or(0, |status| status.commit);
-        node.status = Some((status, came));
+        node.status = Some((status, received_at));
         node.follow_log(Index(committed));
     }
 
@@ -504,10 +507,10 @@ impl World {
         (node.version, node.peer) = (status.version.clone(), own.map(|own| own.peer.clone()).unwrap_or_default());
         node.conn = Conn::Live;
         node.failed = false;
-        node.ahead = None;
-        // A new process numbers its observations from 1 again. `reborn` means that we have already noticed the restart.
-        let begun = std::mem::take(&mut node.reborn);
-        if rebooted && !begun {
+        node.deferred_status = None;
+        // A new process numbers its observations from 1 again. `has_restarted` means that we have already noticed the restart.
+        let restart_noticed = std::mem::take(&mut node.has_restarted);
+        if rebooted && !restart_noticed {
             node.seen_seq = 0;
         } else if before.is_none() {
             // We did not request older observations, so do not wait for them.
@@ -518,18 +521,18 @@ impl World {
             let text = format!("console: {} {text}", node.name);
             self.note(Tone::Good, text);
         }
-        self.name_entries(status);
+        self.record_entries(status);
     }
 
     /// Records what the log entries in a status do, and follows any new jobs among them.
-    fn name_entries(&mut self, status: &Status) {
+    fn record_entries(&mut self, status: &Status) {
         for job in status.entries.iter().filter_map(|summary| self.entries.add(summary)) {
-            self.followed.appeared(job);
+            self.followed.add_job_entry(job);
         }
     }
 
     /// Handles an observation that was made before its group was selected.
-    fn earlier(&mut self, o: &Arc<Observation>) {
+    fn add_earlier_observation(&mut self, o: &Arc<Observation>) {
         if o.new_role() == Some(Role::Leader) {
             self.checks.leader(Term(o.term), NodeId(o.node), &self.name(NodeId(o.node)));
         }
@@ -552,7 +555,7 @@ impl World {
             if o.seq != 1 || o.at_ms <= node.seen_at_ms {
                 return;
             }
-            node.reborn = true;
+            node.has_restarted = true;
         }
         (node.seen_seq, node.seen_at_ms) = (o.seq, o.at_ms);
         // An old leader may not have reported stepping down yet, so also compare the term.
@@ -572,14 +575,14 @@ impl World {
                 }
                 Role::Follower | Role::Unspecified => {}
             },
-            Some(What::VoteCast(vote)) => self.losses.answered(o, vote),
+            Some(What::VoteCast(vote)) => self.losses.record_reply(o, vote),
             Some(What::PeerDisconnected(link)) => self.leadership.link_lost(id, NodeId(link.peer), o.at_ms),
             Some(What::Appended(new)) if by_leader => self.outages.appended(o.at_ms, term, new.last),
             Some(What::Committed(new)) if by_leader => self.outages.committed(o.at_ms, term, new.index),
             Some(What::Job(changed)) if by_leader => {
                 let term = self.nodes[slot.0].log.term_at(Index(changed.index));
                 if let Some(job) = term.and_then(|term| self.entries.applied(term, changed)) {
-                    self.followed.appeared(job);
+                    self.followed.add_job_entry(job);
                 }
             }
             Some(What::NodeStarted(_)) => self.traffic.forget(id, o.at_ms),
@@ -594,11 +597,11 @@ impl World {
             _ => {}
         }
         if self.traffic.is_slow() {
-            self.log_news.add(o);
+            self.recent_log_changes.add(o);
         }
         self.timeline.observed(o);
         self.events.insert(Stamp::of(o), Event::of(o, by_leader));
-        self.changed_by(slot, o);
+        self.apply_to_status(slot, o);
     }
 
     /// Starts waiting for replies to a candidate's request. Some voters' replies may be here already, if their streams
@@ -608,24 +611,24 @@ impl World {
         let candidate = NodeId(request.node);
         let pre = request.new_role() == Some(Role::PreCandidate);
         if let Some(asking) = self.nodes.iter().find(|n| n.id == Some(candidate)).and_then(Node::last_status) {
-            self.leadership.asked(Term(request.term.saturating_add(pre.into())), asking);
+            self.leadership.record_request(Term(request.term.saturating_add(pre.into())), asking);
         }
         let status = |id| self.by_id(id).and_then(Node::last_status);
         let silent = voters.into_iter().filter(|voter| *voter != candidate);
         let silent =
             silent.map(|voter| (voter, on_the_way(status(candidate), status(voter)))).collect::<BTreeMap<_, _>>();
-        self.losses.asked(request, silent, self.cluster_ms());
+        self.losses.record_request(request, silent, self.cluster_ms());
     }
 
     /// Applies an observation to its node's status, so that the tables and logs are as current as the events.
-    fn changed_by(&mut self, slot: Slot, o: &Observation) {
+    fn apply_to_status(&mut self, slot: Slot, o: &Observation) {
         let is_leader = |s: &&Arc<Status>| s.role() == Role::Leader && s.term == o.term && s.node != o.node;
         let leader = self.nodes.iter().filter_map(|n| Some(&n.status.as_ref()?.0)).find(is_leader).cloned();
         let node = &mut self.nodes[slot.0];
         if let Some((status, _)) = &mut node.status {
             let seq = status.observation_seq;
             let is_known = if seq > 0 { o.seq <= seq } else { o.at_ms < status.at_ms };
-            if !is_known && !node.reborn {
+            if !is_known && !node.has_restarted {
                 let committed = Index(status.commit);
                 Arc::make_mut(status).observe(o, leader.as_deref());
                 if matches!(o.what, Some(What::Appended(_) | What::Discarded(_) | What::SnapshotInstalled(_))) {
@@ -634,12 +637,12 @@ impl World {
             }
         }
         // A status that we held back can be used once its observations have arrived.
-        let due = node.ahead.take_if(|(status, _)| status.observation_seq <= o.seq);
-        self.accept_status(slot, due);
+        let ready = node.deferred_status.take_if(|(status, _)| status.observation_seq <= o.seq);
+        self.accept_status(slot, ready);
     }
 
     /// Tracks when the cluster loses its leader and when it has one again.
-    fn leadership(&mut self) {
+    fn track_leadership(&mut self) {
         let now = self.now;
         let slot = self.leader();
         let leader = slot.and_then(|slot| self.nodes[slot.0].last_status());
@@ -651,16 +654,17 @@ impl World {
             self.outages.end(now.unix_ms);
         }
         let statuses = self.nodes.iter().filter_map(Node::live_status);
-        if let Some(Change { leader, term, without_ms, elected_at_ms }) = self.leadership.update(leader, statuses, now)
+        if let Some(Change { leader, term, leaderless_ms, elected_at_ms }) =
+            self.leadership.update(leader, statuses, now)
         {
-            let without_ms = self.clock.span_ms(elected_at_ms.saturating_sub(without_ms), elected_at_ms);
-            let gap = span_ms(without_ms);
+            let leaderless_ms = self.clock.span_ms(elected_at_ms.saturating_sub(leaderless_ms), elected_at_ms);
+            let gap = span_ms(leaderless_ms);
             self.events.announce(term);
-            self.outages.leader_changed(term, without_ms, elected_at_ms);
-            let of = if self.has_groups() { format!("{}: ", self.group()) } else { String::new() };
+            self.outages.leader_changed(term, leaderless_ms, elected_at_ms);
+            let group_prefix = if self.has_groups() { format!("{}: ", self.group()) } else { String::new() };
             self.note(
                 Tone::Good,
-                format!("{of}{} wins term {} after {gap} without a leader", self.name(leader), term.0),
+                format!("{group_prefix}{} wins term {} after {gap} without a leader", self.name(leader), term.0),
             );
         }
     }

@@ -55,14 +55,14 @@ pub struct Node {
     /// Everything we know of the node's log, which is more than the tail in a single status.
     pub log: Tail,
     /// A status that is held back until the observations it includes have arrived.
-    pub(super) ahead: Option<(Arc<Status>, Time)>,
+    pub(super) deferred_status: Option<(Arc<Status>, Time)>,
     /// The sequence number of the latest *observation* (a single event, such as a vote) from the node's current
     /// process.
     pub seen_seq: u64,
     /// That observation's timestamp, by the hybrid logical clock.
     pub(super) seen_at_ms: u64,
     /// True if the process has restarted but has not sent a status yet.
-    pub(super) reborn: bool,
+    pub(super) has_restarted: bool,
     /// The number of observations that never arrived.
     pub dropped: u64,
     pub keys: Option<KeysRead>,

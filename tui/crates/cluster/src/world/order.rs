@@ -76,18 +76,22 @@ impl Order {
 /// Keeps the `count` most important nodes in `slots`, preserving their order. The leader, the node under the cursor and
 /// nodes in trouble are dropped last.
 pub fn most_important(world: &World, overview: &Overview, slots: &mut Vec<Slot>, cursor: Slot, count: usize) {
-    let near = slots.iter().position(|slot| *slot == cursor).unwrap_or_default();
+    let cursor_index = slots.iter().position(|slot| *slot == cursor).unwrap_or_default();
     let rank = |(at, slot): &(usize, Slot)| {
         let node = &world.nodes[slot.0];
-        let is_apart = overview.side(node) > Some(0) || overview.stale.contains(slot);
+        let is_cut_off = overview.side(node) > Some(0) || overview.stale.contains(slot);
         // In a partition the nodes on every side have cuts, so cuts do not count as trouble.
         let has_fault = node
             .last_status()
             .is_some_and(|status| status.faults.iter().any(|f| overview.sides.is_empty() || faults::cut(f).is_none()));
         // Rank a node by the first of these reasons that applies, and then by its distance from the cursor.
-        let reasons =
-            [overview.leader == Some(*slot), *slot == cursor, !node.live() && !world.gone(node), is_apart || has_fault];
-        (reasons.iter().position(|holds| *holds).unwrap_or(reasons.len()), at.abs_diff(near))
+        let reasons = [
+            overview.leader == Some(*slot),
+            *slot == cursor,
+            !node.live() && !world.gone(node),
+            is_cut_off || has_fault,
+        ];
+        (reasons.iter().position(|holds| *holds).unwrap_or(reasons.len()), at.abs_diff(cursor_index))
     };
     let mut ranked = Vec::from_iter(slots.iter().copied().enumerate());
     ranked.sort_by_cached_key(rank);

@@ -13,7 +13,7 @@ use raftdeck_text::span_ms;
 const KEPT_MAX: usize = 100;
 
 /// Causes within this time belong to one outage.
-const TOGETHER_MS: u64 = 2_000;
+const MERGE_WINDOW_MS: u64 = 2_000;
 
 /// The maximum number of causes that an outage keeps.
 const CAUSES_MAX: usize = 6;
@@ -65,8 +65,9 @@ impl Outage {
         while let Some(peers) =
             cuts.values().rev().max_by_key(|peers| peers.len()).filter(|peers| !peers.is_empty()).cloned()
         {
-            let side: BTreeSet<String> = cuts.extract_if(.., |_, own| *own == peers).map(|(node, _)| node).collect();
-            cuts.values_mut().for_each(|own| own.retain(|peer| !side.contains(peer)));
+            let side: BTreeSet<String> =
+                cuts.extract_if(.., |_, cut_from| *cut_from == peers).map(|(node, _)| node).collect();
+            cuts.values_mut().for_each(|cut_from| cut_from.retain(|peer| !side.contains(peer)));
             causes.push(format!("{} cut from {}", names(&side), names(&peers)));
         }
         [causes, self.causes.clone()].concat().join("; ")
@@ -124,18 +125,18 @@ impl Outages {
 
     /// Records a command. It begins a new outage, or is added as a cause of one that has only just begun.
     pub fn begin(&mut self, at_ms: u64, what: String) {
-        let outage = self.at(at_ms);
+        let outage = self.outage_at(at_ms);
         outage.is_commanded = true;
         outage.add(what);
     }
 
     pub fn fault(&mut self, at_ms: u64, cause: Cause) {
-        self.at(at_ms).caused_by(cause);
+        self.outage_at(at_ms).caused_by(cause);
     }
 
     /// Returns the outage that a cause at `at_ms` belongs to, creating it if needed.
-    fn at(&mut self, at_ms: u64) -> &mut Outage {
-        if self.all.back().is_none_or(|last| at_ms.saturating_sub(last.last_ms) > TOGETHER_MS) {
+    fn outage_at(&mut self, at_ms: u64) -> &mut Outage {
+        if self.all.back().is_none_or(|last| at_ms.saturating_sub(last.last_ms) > MERGE_WINDOW_MS) {
             let overlaps = self.open().map(|open| open.overlaps = true).count() > 0;
             let term = self.committed.map_or(Term(0), |(term, _)| term);
             self.all.push_back(Outage { at_ms, overlaps, term, ..Outage::default() });
@@ -147,7 +148,7 @@ impl Outages {
     }
 
     fn open(&mut self) -> impl Iterator<Item = &mut Outage> {
-        self.all.iter_mut().filter(|i| i.over_ms.is_none())
+        self.all.iter_mut().filter(|outage| outage.over_ms.is_none())
     }
 
     /// Records that a leader has appended entries, which now await a commit.
@@ -162,7 +163,7 @@ impl Outages {
     pub fn committed(&mut self, at_ms: u64, term: Term, index: u64) {
         // If some entries are still uncommitted, the wait for the next commit starts now.
         let since_ms = std::mem::replace(&mut self.awaited_since_ms, (self.appended > (term, index)).then_some(at_ms));
-        for open in self.open().filter(|i| at_ms > i.at_ms) {
+        for open in self.open().filter(|outage| at_ms > outage.at_ms) {
             let waited_ms = at_ms.saturating_sub(since_ms.unwrap_or(at_ms).max(open.at_ms));
             open.stall_ms = open.stall_ms.max(Some(waited_ms));
             if term >= open.term {
@@ -172,15 +173,15 @@ impl Outages {
         self.committed = self.committed.filter(|(known, _)| *known >= term).or(Some((term, at_ms)));
     }
 
-    /// Records that a leader was elected after `without_ms` without one. The new leader may have committed already.
-    pub fn leader_changed(&mut self, term: Term, without_ms: u64, elected_at_ms: u64) {
-        let lost_ms = elected_at_ms.saturating_sub(without_ms);
-        let first_ms = self.committed.filter(|(of, _)| *of >= term).map(|(_, at_ms)| at_ms);
+    /// Records that a leader was elected after `leaderless_ms` without one. The new leader may have committed already.
+    pub fn leader_changed(&mut self, term: Term, leaderless_ms: u64, elected_at_ms: u64) {
+        let lost_ms = elected_at_ms.saturating_sub(leaderless_ms);
+        let first_ms = self.committed.filter(|(commit_term, _)| *commit_term >= term).map(|(_, at_ms)| at_ms);
         if first_ms.is_none() {
             self.awaited_since_ms = Some(self.awaited_since_ms.unwrap_or(lost_ms).min(lost_ms));
         }
         for open in self.open() {
-            open.leaderless_ms = open.leaderless_ms.saturating_add(without_ms);
+            open.leaderless_ms = open.leaderless_ms.saturating_add(leaderless_ms);
             open.stall_ms = open.stall_ms.max(first_ms.map(|at_ms| at_ms.saturating_sub(lost_ms.max(open.at_ms))));
             if term > open.term {
                 (open.term, open.recovered_ms) = (term, first_ms.map(|at_ms| at_ms.saturating_sub(open.at_ms)));
@@ -188,12 +189,12 @@ impl Outages {
         }
     }
 
-    /// Records that all groups have a leader again, after `without_ms` in which at least one had none.
-    pub fn groups_lead_again(&mut self, without_ms: u64) {
+    /// Records that all groups have a leader again, after `leaderless_ms` in which at least one had none.
+    pub fn groups_lead_again(&mut self, leaderless_ms: u64) {
         for open in self.open() {
             (open.leaderless_ms, open.stall_ms) =
-                (open.leaderless_ms.max(without_ms), open.stall_ms.max(Some(without_ms)));
-            open.recovered_ms = open.recovered_ms.map(|ms| ms.max(without_ms));
+                (open.leaderless_ms.max(leaderless_ms), open.stall_ms.max(Some(leaderless_ms)));
+            open.recovered_ms = open.recovered_ms.map(|ms| ms.max(leaderless_ms));
         }
     }
 
@@ -209,7 +210,7 @@ impl Outages {
 
     /// Call this when no faults remain and all nodes are back. Ends the open outages, unless one has just begun.
     pub fn end(&mut self, at_ms: u64) {
-        if self.all.back().is_some_and(|newest| at_ms.saturating_sub(newest.last_ms) > TOGETHER_MS) {
+        if self.all.back().is_some_and(|newest| at_ms.saturating_sub(newest.last_ms) > MERGE_WINDOW_MS) {
             self.open().for_each(|open| open.over_ms = Some(at_ms.saturating_sub(open.at_ms)));
         }
     }
@@ -226,7 +227,7 @@ mod tests {
     }
 
     fn measured(outages: &Outages) -> Vec<(u64, Option<u64>, Option<u64>)> {
-        outages.newest().map(|i| (i.leaderless_ms, i.stall_ms, i.recovered_ms)).collect()
+        outages.newest().map(|outage| (outage.leaderless_ms, outage.stall_ms, outage.recovered_ms)).collect()
     }
 
     #[test]

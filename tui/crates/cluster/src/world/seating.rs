@@ -21,18 +21,19 @@ pub struct Seating {
     pub sides: Sides,
     pub before: Sides,
     pub changed_run_ms: Option<u64>,
-    apart_since_run_ms: Option<u64>,
+    partitioned_since_run_ms: Option<u64>,
 }
 
 impl World {
     pub(super) fn track_seating(&mut self) {
         let now_ms = self.now.run_ms;
         let found = self.snapshot().selected_group().network.sides();
-        let apart_since_ms = (!found.is_empty()).then(|| self.seating.apart_since_run_ms.unwrap_or(now_ms));
-        self.seating.apart_since_run_ms = apart_since_ms;
+        let partitioned_since_ms = (!found.is_empty()).then(|| self.seating.partitioned_since_run_ms.unwrap_or(now_ms));
+        self.seating.partitioned_since_run_ms = partitioned_since_ms;
         let is_confirmed =
             |since_ms: u64| self.health().has_faults() || now_ms.saturating_sub(since_ms) >= CONFIRMED_AFTER_MS;
-        let sides = if apart_since_ms.is_some_and(is_confirmed) { self.seated(found) } else { Sides::new() };
+        let sides =
+            if partitioned_since_ms.is_some_and(is_confirmed) { self.arrange_sides(found) } else { Sides::new() };
         if sides != self.seating.sides {
             self.seating.before = std::mem::replace(&mut self.seating.sides, sides);
             self.seating.changed_run_ms = Some(now_ms);
@@ -40,7 +41,7 @@ impl World {
     }
 
     /// Orders the sides for display, and assigns the nodes that are down to a side.
-    fn seated(&self, mut found: Vec<Nodes>) -> Sides {
+    fn arrange_sides(&self, mut found: Vec<Nodes>) -> Sides {
         let network = &self.snapshot().selected_group().network;
         // A side that can elect a leader comes first.
         found.sort_by_key(|side| !side.iter().any(|node| network.can_lead(*node)));
@@ -51,8 +52,8 @@ impl World {
             let old_side = self.seating.sides.iter().find(|side| side.contains(&node));
             let was_beside = |side: &Vec<NodeId>| old_side.is_some_and(|old| old.contains(&side[0]));
             let is_linked = |side: &Vec<NodeId>| side.iter().all(|other| !self.is_cut(*other, node));
-            let place = sides.iter().position(was_beside).or_else(|| sides.iter().position(is_linked));
-            sides[place.unwrap_or_default()].push(node);
+            let side_index = sides.iter().position(was_beside).or_else(|| sides.iter().position(is_linked));
+            sides[side_index.unwrap_or_default()].push(node);
         }
         // Sort each side by id, then move the node that led most recently to the front.
         let last_led = |node: &NodeId| self.checks.leaders.iter().rev().find(|(_, leader)| *leader == node);

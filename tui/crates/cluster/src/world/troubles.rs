@@ -10,7 +10,7 @@ use super::{World, events::timeline::TimelineEvent, node::Node};
 const KEPT_MAX: usize = 100;
 
 /// A trouble shorter than this is treated as the start of the next one. A partition, for example, arrives link by link.
-const PRELUDE_MS: u64 = 1_500;
+const MERGE_BELOW_MS: u64 = 1_500;
 
 /// If more nodes than this are affected, we show their count instead of their names.
 const NAMES_MAX: usize = 2;
@@ -33,7 +33,7 @@ pub struct Trouble {
 /// The troubles, oldest first. Only the newest can be ongoing.
 #[derive(Clone, Debug, Default)]
 pub struct Troubles {
-    seen: VecDeque<Trouble>,
+    periods: VecDeque<Trouble>,
     /// When this console began to watch.
     since_ms: Option<u64>,
 }
@@ -56,32 +56,34 @@ impl Trouble {
 
 impl World {
     /// Starts, updates or ends the current trouble to match the cluster's state.
-    pub(super) fn track_troubles(&mut self) {
+    pub(super) fn track_fault_periods(&mut self) {
         let now_ms = self.now.unix_ms;
-        let cause = self.trouble();
+        let cause = self.current_cause();
         self.troubles.since_ms.get_or_insert(now_ms);
-        let seen = &mut self.troubles.seen;
-        let open = seen.back_mut().filter(|last| last.until_ms.is_none());
+        let periods = &mut self.troubles.periods;
+        let open = periods.back_mut().filter(|last| last.until_ms.is_none());
         match (open, cause) {
             (Some(open), Some(cause)) if open.cause == cause => {}
-            (Some(open), Some(cause)) if now_ms.saturating_sub(open.from_ms) < PRELUDE_MS => open.cause = cause,
+            (Some(open), Some(cause)) if now_ms.saturating_sub(open.from_ms) < MERGE_BELOW_MS => open.cause = cause,
             // Links also heal one by one, and the last few are not worth a band of their own.
-            (Some(open), None) if open.cause == Cause::Fault && now_ms.saturating_sub(open.from_ms) < PRELUDE_MS => {
-                seen.pop_back();
+            (Some(open), None)
+                if open.cause == Cause::Fault && now_ms.saturating_sub(open.from_ms) < MERGE_BELOW_MS =>
+            {
+                periods.pop_back();
             }
             (open, cause) => {
                 if let Some(open) = open {
                     open.until_ms = Some(now_ms);
                 }
-                seen.extend(cause.map(|cause| Trouble { cause, from_ms: now_ms, until_ms: None }));
+                periods.extend(cause.map(|cause| Trouble { cause, from_ms: now_ms, until_ms: None }));
             }
         }
-        if seen.len() > KEPT_MAX {
-            seen.pop_front();
+        if periods.len() > KEPT_MAX {
+            periods.pop_front();
         }
     }
 
-    fn trouble(&self) -> Option<Cause> {
+    fn current_cause(&self) -> Option<Cause> {
         let is_up = |id: NodeId| self.health().is_up(id);
         // A node that has never reported may not have been started yet.
         let is_down =
@@ -114,7 +116,7 @@ impl World {
                 _ => {}
             }
         }
-        all.extend(self.troubles.seen.iter().cloned());
+        all.extend(self.troubles.periods.iter().cloned());
         all
     }
 }

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// After this time, the caption describes the cluster's state rather than the last event.
-const NEWS_MS: u64 = 12_000;
+const RECENT_MS: u64 = 12_000;
 
 /// The time that we allow for reading a caption. Pre-votes do not replace it sooner, because a cut-off node requests
 /// them constantly.
@@ -29,7 +29,7 @@ pub type Caption = (Tone, String);
 impl World {
     /// Chooses the caption to show now. Describes a recent event if there is one, and otherwise the cluster's state.
     pub fn caption(&self, overview: &Overview) -> Caption {
-        let missing = Vec::from_iter(self.missing_first_members(overview).into_iter().map(|node| self.name(node)));
+        let missing = Vec::from_iter(self.missing_initial_members(overview).into_iter().map(|node| self.name(node)));
         if self.live() > 0 && !missing.is_empty() {
             return (
                 Tone::Warn,
@@ -40,25 +40,26 @@ impl World {
             return split;
         }
         // An event is news if it is recent, and no node has gone down since.
-        let down = self.nodes.iter().filter(|node| self.is_down(overview, node)).max_by_key(|node| last_sign_ms(node));
-        let is_news = |at_ms| at_ms >= down.map_or(0, last_sign_ms) && self.age_ms(at_ms) <= NEWS_MS;
-        let recent = || self.events.rare().rev().take_while(|o| is_news(o.at_ms));
-        let is_read = |o: &Observation| self.age_ms(o.at_ms) > READING_MS;
+        let down = self.nodes.iter().filter(|node| self.is_down(overview, node)).max_by_key(|node| last_heard_ms(node));
+        let is_recent = |at_ms| at_ms >= down.map_or(0, last_heard_ms) && self.age_ms(at_ms) <= RECENT_MS;
+        let recent = || self.events.rare().rev().take_while(|o| is_recent(o.at_ms));
+        let has_been_read = |o: &Observation| self.age_ms(o.at_ms) > READING_MS;
         let is_beyond_pre_votes =
             overview.leader.is_some() || self.live_statuses().any(|status| status.role() == Role::Candidate);
-        let unread = recent().take_while(|o| !is_read(o)).filter(|o| !is_of_pre_vote(o) && is_beyond_pre_votes);
+        let unread = recent().take_while(|o| !has_been_read(o)).filter(|o| !is_pre_vote_step(o) && is_beyond_pre_votes);
         // When pre-votes keep failing, show why they were refused rather than each new attempt.
-        let is_try = |o: &Observation| is_of_pre_vote(o) || self.explain(overview, o).is_none();
+        let is_pre_vote_or_uncaptioned = |o: &Observation| is_pre_vote_step(o) || self.explain(overview, o).is_none();
         let is_progress = |o: &Observation| match &o.what {
             Some(What::VoteCast(vote)) => vote.refusal() == VoteRefusal::None && self.explain(overview, o).is_some(),
             _ => false,
         };
-        let refusals = recent().take_while(|o| is_try(o) && !is_progress(o)).filter(|o| refuses_stale_log(o));
+        let refusals =
+            recent().take_while(|o| is_pre_vote_or_uncaptioned(o) && !is_progress(o)).filter(|o| refuses_stale_log(o));
         // In order of preference: an event that is still being read, a refused pre-vote, or the newest event.
-        let mut by_rank = unread.chain(refusals).chain(recent());
-        let event = by_rank.find_map(|o| Some((o.at_ms, self.explain(overview, o)?)));
-        let (event_ms, caption) = event.unwrap_or_else(|| (0, self.state(overview)));
-        self.log_caption(|at_ms| is_news(at_ms) && at_ms > event_ms.saturating_add(SAME_CAUSE_MS)).unwrap_or(caption)
+        let mut by_preference = unread.chain(refusals).chain(recent());
+        let event = by_preference.find_map(|o| Some((o.at_ms, self.explain(overview, o)?)));
+        let (event_ms, caption) = event.unwrap_or_else(|| (0, self.state_caption(overview)));
+        self.log_caption(|at_ms| is_recent(at_ms) && at_ms > event_ms.saturating_add(SAME_CAUSE_MS)).unwrap_or(caption)
     }
 
     /// Describes a term with several candidates and no winner. Returns `None` once a node tries for the next term.
@@ -71,13 +72,13 @@ impl World {
             return None;
         }
         let votes_for = |node| in_term().filter(|status| status.voted_for == node).count();
-        let most = candidates.iter().map(|candidate| votes_for(candidate.node)).max()?;
+        let most_votes = candidates.iter().map(|candidate| votes_for(candidate.node)).max()?;
         // A candidate can still win if the nodes that have not voted yet would give it a majority.
         let undecided = self.live_statuses().filter(|status| status.term < term || status.voted_for == 0).count();
         let needed = overview.network.voters.share(|_| true).needed();
-        if most >= needed {
+        if most_votes >= needed {
             None
-        } else if most + undecided >= needed {
+        } else if most_votes + undecided >= needed {
             let names = Vec::from_iter(candidates.iter().map(|candidate| &*candidate.name)).join(" and ");
             Some((Tone::Warn, format!("{names} are candidates in term {term}, and each node has only one vote.")))
         } else {
@@ -89,7 +90,7 @@ impl World {
     }
 
     /// Returns the initial members that a new cluster is still waiting for.
-    fn missing_first_members(&self, overview: &Overview) -> Vec<NodeId> {
+    fn missing_initial_members(&self, overview: &Overview) -> Vec<NodeId> {
         if self.live_statuses().any(|status| status.term > 0) {
             return Vec::new();
         }
@@ -102,14 +103,14 @@ impl World {
     }
 
     /// Returns a caption for the cluster's current state.
-    fn state(&self, overview: &Overview) -> Caption {
+    fn state_caption(&self, overview: &Overview) -> Caption {
         if self.live() == 0 {
             return (Tone::Warn, "No node reports to this console.".into());
         }
         let reached = overview.network.strongest().len();
         let needed = overview.network.voters.share(|_| true).needed();
-        let names = |fits: &dyn Fn(&Node) -> bool| {
-            Vec::from_iter(self.nodes.iter().filter(|node| fits(node)).map(|node| &*node.name)).join(" ")
+        let names = |matches: &dyn Fn(&Node) -> bool| {
+            Vec::from_iter(self.nodes.iter().filter(|node| matches(node)).map(|node| &*node.name)).join(" ")
         };
         let down = names(&|node| self.is_down(overview, node));
         let down = if down.is_empty() { down } else { format!("Down: {down}. ") };
@@ -156,14 +157,14 @@ impl World {
             What::FaultStarted(started) => match faults::kind(started)? {
                 Fault::ElectionTimeout(_) | Fault::Kill(_) => return None,
                 Fault::Pause(_) => (Tone::Bad, format!("{node} is frozen. To the others it looks dead.")),
-                Fault::Cut(_) | Fault::OneWayCut(_) if overview.leader.is_none() => self.state(overview),
+                Fault::Cut(_) | Fault::OneWayCut(_) if overview.leader.is_none() => self.state_caption(overview),
                 Fault::Cut(_) | Fault::OneWayCut(_) => {
                     (Tone::Warn, "Messages are lost at the cut, but the leader still has a majority.".into())
                 }
                 _ => (Tone::Warn, event_text::text(o, &|id| self.name(id))),
             },
             What::FaultEnded(ended) if matches!(faults::kind(ended)?, Fault::ElectionTimeout(_)) => return None,
-            What::FaultEnded(_) if overview.leader.is_none() => self.state(overview),
+            What::FaultEnded(_) if overview.leader.is_none() => self.state_caption(overview),
             What::FaultEnded(_) if self.faults() == (0, 0) => (Tone::Plain, "The last fault is healed.".into()),
             What::NodeStarted(_) if overview.term == Term(0) => return None,
             What::NodeStarted(_) => {
@@ -189,10 +190,10 @@ impl World {
         let term = format!("term {}", o.term);
         let needed = overview.network.voters.share(|_| true).needed();
         let text = match (role, cause.reason()) {
-            (Role::Leader, _) if overview.leader.is_none() => return Some(self.state(overview)),
+            (Role::Leader, _) if overview.leader.is_none() => return Some(self.state_caption(overview)),
             (Role::Leader, _) => {
                 let voters = Vec::from_iter(self.votes(NodeId(o.node)).into_iter().map(|voter| self.name(voter)));
-                let of = if voters.len() == cause.votes as usize {
+                let voter_list = if voters.len() == cause.votes as usize {
                     format!(": {}", voters.join(" "))
                 } else {
                     String::new()
@@ -200,7 +201,7 @@ impl World {
                 let all = overview.network.voters.all().len();
                 return Some((
                     Tone::Good,
-                    format!("{node} wins {term} with a majority, {} of {all} votes{of}.", cause.votes),
+                    format!("{node} wins {term} with a majority, {} of {all} votes{voter_list}.", cause.votes),
                 ));
             }
             (Role::PreCandidate, _) if !overview.network.can_lead(NodeId(o.node)) => {
@@ -296,7 +297,7 @@ impl World {
     }
 }
 
-fn is_of_pre_vote(o: &Observation) -> bool {
+fn is_pre_vote_step(o: &Observation) -> bool {
     o.new_role() == Some(Role::PreCandidate) || matches!(&o.what, Some(What::VoteCast(vote)) if vote.pre)
 }
 
@@ -305,6 +306,6 @@ fn refuses_stale_log(o: &Observation) -> bool {
 }
 
 /// Returns the time of the node's last status or observation.
-fn last_sign_ms(node: &Node) -> u64 {
+fn last_heard_ms(node: &Node) -> u64 {
     node.last_status().map_or(0, |status| status.at_ms).max(node.seen_at_ms)
 }

@@ -1,5 +1,5 @@
 //! An [`Event`] is something that a node observed or that the console did. This module decides its text, its tone
-//! (colour), and its [`Weight`], which says how prominently it is shown.
+//! (colour), and its [`Prominence`], which says how prominently it is shown.
 //!
 //! There may be thousands of observations per second, and few are ever read. So we compute an event's weight
 //! immediately, but only format its text when it is first shown.
@@ -20,7 +20,7 @@ use crate::faults;
 
 /// How an event is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Weight {
+pub enum Prominence {
     /// Always shown, on its own line.
     Headline,
     /// Merged into one line with its neighbours. Used when the leader commits entries or a job changes.
@@ -43,7 +43,7 @@ pub(crate) const CUT_TEMPLATES: [&str; 2] = ["\u{e000} cut off from \u{e001}", "
 #[derive(Clone, Debug)]
 pub struct Event {
     pub tone: Tone,
-    pub weight: Weight,
+    pub prominence: Prominence,
     /// Cached, because each frame checks thousands of events and should not have to look at their observations.
     pub is_about_jobs: bool,
     source: Arc<Source>,
@@ -57,15 +57,15 @@ enum Source {
 
 impl Event {
     pub fn own(tone: Tone, text: String) -> Event {
-        Event { tone, weight: Weight::Headline, is_about_jobs: false, source: Arc::new(Source::Console(text)) }
+        Event { tone, prominence: Prominence::Headline, is_about_jobs: false, source: Arc::new(Source::Console(text)) }
     }
 
     /// Creates an event from an observation. `by_leader` is true if the leader of its term made the observation.
     pub fn of(o: &Arc<Observation>, by_leader: bool) -> Event {
-        let (tone, weight) = weigh(o, by_leader);
+        let (tone, prominence) = tone_and_prominence(o, by_leader);
         Event {
             tone,
-            weight,
+            prominence,
             is_about_jobs: matches!(o.what, Some(What::Job(_))),
             source: Arc::new(Source::Node(Arc::clone(o), OnceLock::new())),
         }
@@ -92,7 +92,11 @@ impl Event {
         match &observation.what {
             Some(What::RoleChanged(changed)) => changed.role() == Role::Leader,
             // The injected fault has its own event.
-            Some(What::Operator(asked)) if matches!(asked.request, Some(Request::InjectFault(_))) => false,
+            Some(What::Operator(operator_request))
+                if matches!(operator_request.request, Some(Request::InjectFault(_))) =>
+            {
+                false
+            }
             // A change begins with a learner or a joint configuration. Other entries only confirm the members.
             Some(What::MembershipChanged(changed)) => {
                 changed.membership.as_ref().is_some_and(|new| !new.outgoing.is_empty() || !new.learners.is_empty())
@@ -100,16 +104,16 @@ impl Event {
             Some(What::VoteCast(_) | What::PeerConnected(_) | What::PeerDisconnected(_) | What::TransferStarted(_)) => {
                 false
             }
-            _ => matches!(self.weight, Weight::Headline | Weight::Echo),
+            _ => matches!(self.prominence, Prominence::Headline | Prominence::Echo),
         }
     }
 
     /// Returns the short, one-line form used in the list of notable events. Nodes that start together share a line.
-    pub(crate) fn in_brief(&self, names: Names<'_>) -> Event {
+    pub(crate) fn shortened(&self, names: Names<'_>) -> Event {
         let Some(o) = self.observation() else { return self.clone() };
         let node = || clean(&names(NodeId(o.node)));
         let text = match &o.what {
-            Some(What::NodeStarted(_)) => return Event { weight: Weight::Echo, ..Event::of(o, false) },
+            Some(What::NodeStarted(_)) => return Event { prominence: Prominence::Echo, ..Event::of(o, false) },
             Some(What::RoleChanged(won)) => match won.cause.map_or(0, |cause| cause.votes) {
                 0 | 1 => format!("{} wins term {}", node(), o.term),
                 votes => format!("{} wins term {} with {votes} votes", node(), o.term),
@@ -125,14 +129,15 @@ impl Event {
     /// Returns true if there may be hundreds of events of this kind per second.
     pub fn is_frequent(&self) -> bool {
         let topic = self.observation().and_then(|o| Some(kind(o.what.as_ref()?).1));
-        self.weight != Weight::Headline && matches!(topic, Some(Topic::Entries | Topic::Replication | Topic::Jobs))
+        self.prominence != Prominence::Headline
+            && matches!(topic, Some(Topic::Entries | Topic::Replication | Topic::Jobs))
     }
 
     /// Returns the event's text. The text is cached, so nodes keep the names they had when it was first shown.
     pub fn text(&self, names: Names<'_>) -> String {
-        match (self.weight, self.observation()) {
-            (Weight::Echo, Some(o)) if has_common_text(o) => text(o, names),
-            (Weight::Echo, Some(o)) => {
+        match (self.prominence, self.observation()) {
+            (Prominence::Echo, Some(o)) if has_common_text(o) => text(o, names),
+            (Prominence::Echo, Some(o)) => {
                 let peer = peer(o).map_or_else(String::new, names);
                 fill(self.template(names), &names(NodeId(o.node)), &peer)
             }
@@ -144,7 +149,7 @@ impl Event {
     pub fn template(&self, names: Names<'_>) -> &str {
         match &*self.source {
             Source::Console(text) => text,
-            Source::Node(o, template) if self.weight == Weight::Echo => template.get_or_init(|| {
+            Source::Node(o, template) if self.prominence == Prominence::Echo => template.get_or_init(|| {
                 let peer = peer(o);
                 let marked = |id: NodeId| match id {
                     id if id.0 == o.node => NODE.into(),
@@ -208,8 +213,8 @@ pub fn peer(o: &Observation) -> Option<NodeId> {
 }
 
 /// Returns true if the request injects or heals a fault, other than a kill.
-fn sets_faults(asked: &OperatorRequest) -> bool {
-    match &asked.request {
+fn sets_faults(operator_request: &OperatorRequest) -> bool {
+    match &operator_request.request {
         Some(Request::InjectFault(spec)) => !matches!(spec.fault, Some(Fault::Kill(_))),
         Some(Request::HealFaults(_)) => true,
         _ => false,
@@ -218,42 +223,42 @@ fn sets_faults(asked: &OperatorRequest) -> bool {
 
 /// Returns an observation's tone and weight. Only the leader's commits and job changes count as work, since the other
 /// nodes just repeat them.
-pub fn weigh(o: &Observation, by_leader: bool) -> (Tone, Weight) {
-    let Some(what) = &o.what else { return (Tone::Dim, Weight::Detail) };
+pub fn tone_and_prominence(o: &Observation, by_leader: bool) -> (Tone, Prominence) {
+    let Some(what) = &o.what else { return (Tone::Dim, Prominence::Detail) };
     match what {
         What::RoleChanged(changed) => match changed.role() {
-            Role::Leader => (Tone::Good, Weight::Headline),
-            Role::Candidate => (Tone::Plain, Weight::Headline),
-            Role::PreCandidate => (Tone::Warn, Weight::Echo),
+            Role::Leader => (Tone::Good, Prominence::Headline),
+            Role::Candidate => (Tone::Plain, Prominence::Headline),
+            Role::PreCandidate => (Tone::Warn, Prominence::Echo),
             Role::Follower | Role::Unspecified => match &changed.cause {
-                Some(cause) if cause.reason() == Reason::ElectionLost => (Tone::Plain, Weight::Echo),
-                _ => (Tone::Plain, Weight::Headline),
+                Some(cause) if cause.reason() == Reason::ElectionLost => (Tone::Plain, Prominence::Echo),
+                _ => (Tone::Plain, Prominence::Headline),
             },
         },
         // A granted pre-vote is only a detail: many nodes grant one, and it binds none of them.
         What::VoteCast(vote) => match (vote.refusal() == VoteRefusal::None, vote.pre) {
-            (true, true) => (Tone::Plain, Weight::Detail),
-            (true, false) => (Tone::Good, Weight::Headline),
-            (false, true) => (Tone::Warn, Weight::Echo),
-            (false, false) => (Tone::Warn, Weight::Headline),
+            (true, true) => (Tone::Plain, Prominence::Detail),
+            (true, false) => (Tone::Good, Prominence::Headline),
+            (false, true) => (Tone::Warn, Prominence::Echo),
+            (false, false) => (Tone::Warn, Prominence::Headline),
         },
-        What::MembershipChanged(_) => (Tone::Plain, Weight::Echo),
+        What::MembershipChanged(_) => (Tone::Plain, Prominence::Echo),
         // The nodes report the fault itself, so the request is only a detail. Kills are the exception.
-        What::Operator(asked) if sets_faults(asked) => (Tone::Plain, Weight::Detail),
-        What::DiskRepaired(_) | What::SnapshotInstalled(_) => (Tone::Good, Weight::Headline),
-        What::NodeStarted(_) => (Tone::Plain, Weight::Headline),
-        What::DiskDamaged(_) => (Tone::Bad, Weight::Headline),
-        What::Discarded(_) | What::TransferStarted(_) | What::TransferEnded(_) => (Tone::Warn, Weight::Headline),
-        What::PeerConnected(_) | What::FaultEnded(_) => (Tone::Good, Weight::Echo),
-        What::PeerDisconnected(_) => (Tone::Warn, Weight::Echo),
-        What::FaultStarted(_) => (Tone::Bad, Weight::Echo),
+        What::Operator(operator_request) if sets_faults(operator_request) => (Tone::Plain, Prominence::Detail),
+        What::DiskRepaired(_) | What::SnapshotInstalled(_) => (Tone::Good, Prominence::Headline),
+        What::NodeStarted(_) => (Tone::Plain, Prominence::Headline),
+        What::DiskDamaged(_) => (Tone::Bad, Prominence::Headline),
+        What::Discarded(_) | What::TransferStarted(_) | What::TransferEnded(_) => (Tone::Warn, Prominence::Headline),
+        What::PeerConnected(_) | What::FaultEnded(_) => (Tone::Good, Prominence::Echo),
+        What::PeerDisconnected(_) => (Tone::Warn, Prominence::Echo),
+        What::FaultStarted(_) => (Tone::Bad, Prominence::Echo),
         What::Job(changed) if matches!(changed.event, Some(jobs_changed::Event::Due(_))) => {
-            (Tone::Plain, Weight::Detail)
+            (Tone::Plain, Prominence::Detail)
         }
-        What::Committed(_) | What::Job(_) if by_leader => (Tone::Plain, Weight::Work),
+        What::Committed(_) | What::Job(_) if by_leader => (Tone::Plain, Prominence::Work),
         _ => match kind(what).1 {
-            Topic::Membership | Topic::Node | Topic::Unspecified => (Tone::Warn, Weight::Headline),
-            _ => (Tone::Plain, Weight::Detail),
+            Topic::Membership | Topic::Node | Topic::Unspecified => (Tone::Warn, Prominence::Headline),
+            _ => (Tone::Plain, Prominence::Detail),
         },
     }
 }
@@ -275,13 +280,13 @@ mod tests {
     #[test]
     fn an_unknown_observation_is_a_detail() {
         let unknown = Event::of(&Arc::default(), true);
-        assert_eq!((unknown.weight, unknown.text(&|id| id.to_string())), (Weight::Detail, String::new()));
+        assert_eq!((unknown.prominence, unknown.text(&|id| id.to_string())), (Prominence::Detail, String::new()));
     }
 
     #[test]
     fn commits_of_followers_are_details() {
-        assert_eq!(event(committed(), true).weight, Weight::Work);
-        assert_eq!(event(committed(), false).weight, Weight::Detail);
+        assert_eq!(event(committed(), true).prominence, Prominence::Work);
+        assert_eq!(event(committed(), false).prominence, Prominence::Detail);
     }
 
     #[test]

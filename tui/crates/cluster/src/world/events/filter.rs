@@ -25,12 +25,14 @@ pub type Fields = &'static [(&'static str, Takes)];
 
 impl Takes {
     /// Checks the value typed for a field. The error describes the expected syntax.
-    fn check(self, name: &str, how: How, value: &str) -> Result<(), String> {
+    fn check(self, name: &str, comparison: Comparison, value: &str) -> Result<(), String> {
         let is_valid = match self {
-            Takes::Text | Takes::JobQuery => how == How::Has,
-            Takes::Any => how == How::Has || value.parse::<u64>().is_ok(),
+            Takes::Text | Takes::JobQuery => comparison == Comparison::Contains,
+            Takes::Any => comparison == Comparison::Contains || value.parse::<u64>().is_ok(),
             Takes::Number => value.parse::<u64>().is_ok(),
-            Takes::Kind => how == How::Has && KINDS.into_iter().chain(["lost"]).any(|kind| kind.contains(value)),
+            Takes::Kind => {
+                comparison == Comparison::Contains && KINDS.into_iter().chain(["lost"]).any(|kind| kind.contains(value))
+            }
         };
         if is_valid && !value.is_empty() {
             return Ok(());
@@ -46,19 +48,19 @@ impl Takes {
 
 /// How a field is compared with a value: `:` (contains), `<` or `>`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum How {
-    Has,
+enum Comparison {
+    Contains,
     Below,
     Above,
 }
 
-impl How {
-    fn holds(self, has: &str, value: &str) -> bool {
-        let numbers = || Some((has.parse::<f64>().ok()?, value.parse::<f64>().ok()?));
+impl Comparison {
+    fn matches(self, actual: &str, value: &str) -> bool {
+        let numbers = || Some((actual.parse::<f64>().ok()?, value.parse::<f64>().ok()?));
         match self {
-            How::Has => has.contains(value),
-            How::Below => numbers().is_some_and(|(has, value)| has < value),
-            How::Above => numbers().is_some_and(|(has, value)| has > value),
+            Comparison::Contains => actual.contains(value),
+            Comparison::Below => numbers().is_some_and(|(actual, value)| actual < value),
+            Comparison::Above => numbers().is_some_and(|(actual, value)| actual > value),
         }
     }
 }
@@ -66,17 +68,17 @@ impl How {
 /// One whitespace-separated word of a filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Word {
-    not: bool,
+    is_negated: bool,
     /// The field to compare. If `None`, we search for the value in the line's text.
-    field: Option<(&'static str, How)>,
+    field: Option<(&'static str, Comparison)>,
     /// The value to look for, in lower case.
     value: String,
 }
 
 /// Splits a word such as `term>6` into field, comparison and value.
-fn split(word: &str) -> Option<(&str, How, &str)> {
-    let by = |by: char, how| word.split_once(by).map(|(name, value)| (name, how, value));
-    by(':', How::Has).or_else(|| by('>', How::Above)).or_else(|| by('<', How::Below))
+fn split(word: &str) -> Option<(&str, Comparison, &str)> {
+    let by = |by: char, comparison| word.split_once(by).map(|(name, value)| (name, comparison, value));
+    by(':', Comparison::Contains).or_else(|| by('>', Comparison::Above)).or_else(|| by('<', Comparison::Below))
 }
 
 /// A parsed filter. An empty filter matches every line.
@@ -99,20 +101,20 @@ impl Filter {
         }
         let mut words = Vec::new();
         for typed in text.split_whitespace() {
-            let (not, word) = typed.strip_prefix('!').map_or((false, typed), |rest| (true, rest));
+            let (is_negated, word) = typed.strip_prefix('!').map_or((false, typed), |rest| (true, rest));
             let word = word.to_lowercase();
-            let field = split(&word).and_then(|(name, how, value)| {
+            let field = split(&word).and_then(|(name, comparison, value)| {
                 let (name, takes) = fields.iter().find(|(known, _)| *known == name)?;
-                Some((*name, *takes, how, value))
+                Some((*name, *takes, comparison, value))
             });
             match field {
-                Some((name, takes, how, value)) => {
-                    let valid = takes.check(name, how, value);
+                Some((name, takes, comparison, value)) => {
+                    let valid = takes.check(name, comparison, value);
                     valid.map_err(|expected| format!("{typed} is not a filter: expected {expected}"))?;
-                    words.push(Word { not, field: Some((name, how)), value: value.to_owned() });
+                    words.push(Word { is_negated, field: Some((name, comparison)), value: value.to_owned() });
                 }
                 None if word.is_empty() => {}
-                None => words.push(Word { not, field: None, value: word }),
+                None => words.push(Word { is_negated, field: None, value: word }),
             }
         }
         Ok(Filter { words, text: text.to_owned(), ..Filter::default() })
@@ -143,10 +145,10 @@ impl Filter {
     /// compares yields `None`.
     pub fn parts(&self) -> impl Iterator<Item = Option<(&'static str, &str)>> {
         self.words.iter().map(|word| match word.field {
-            _ if word.not => None,
+            _ if word.is_negated => None,
             None => Some(("", &*word.value)),
-            Some((name, How::Has)) => Some((name, &*word.value)),
-            Some((_, How::Below | How::Above)) => None,
+            Some((name, Comparison::Contains)) => Some((name, &*word.value)),
+            Some((_, Comparison::Below | Comparison::Above)) => None,
         })
     }
 
@@ -159,11 +161,13 @@ impl Filter {
         }
         let text = text.to_lowercase();
         self.words.iter().all(|word| {
-            let holds = match word.field {
+            let is_match = match word.field {
                 None => text.contains(&word.value),
-                Some((name, how)) => field(name).is_some_and(|has| how.holds(&has.to_lowercase(), &word.value)),
+                Some((name, comparison)) => {
+                    field(name).is_some_and(|actual| comparison.matches(&actual.to_lowercase(), &word.value))
+                }
             };
-            holds != word.not
+            is_match != word.is_negated
         })
     }
 }

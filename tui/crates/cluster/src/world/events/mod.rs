@@ -4,7 +4,7 @@
 //! therefore never sorts before its cause, whichever stream delivers it first. The console stamps its own events after
 //! everything that it has received.
 //!
-//! The long form has a line for every event. The short form depends on each event's [`Weight`]. A *headline* gets its
+//! The long form has a line for every event. The short form depends on each event's [`Prominence`]. A *headline* gets its
 //! own line. *Echoes*, the same event from several nodes, are merged. *Details* are hidden. *Work*, meaning the
 //! leader's commits and job changes, shares one growing line until the next headline. That keeps an election on screen
 //! even after a thousand jobs.
@@ -29,7 +29,7 @@ use raftdeck_text::{
 };
 
 use self::{
-    event_text::{CUT_TEMPLATES, Event, Weight, fill, peer},
+    event_text::{CUT_TEMPLATES, Event, Prominence, fill, peer},
     filter::{Fields, Filter, Takes},
 };
 
@@ -63,7 +63,7 @@ pub struct Events {
     /// Events about entries and jobs. They are kept separately, because hundreds arrive per second.
     frequent: VecDeque<(Stamp, Event)>,
     /// A summary of the evicted events that belong to the oldest work line, so that eviction does not change its text.
-    dropped: Option<Work>,
+    evicted_work: Option<WorkLine>,
     /// The newest stamp of any event: this console's side of the hybrid clock.
     clock: Stamp,
     /// The number of events that the console itself has added.
@@ -80,36 +80,36 @@ impl Events {
     /// Adds an event unless it is a duplicate. The same event may arrive from both a node's stream and its journal.
     pub fn insert(&mut self, stamp: Stamp, event: Event) {
         self.clock = self.clock.max(stamp);
-        let kept = if event.is_frequent() { &mut self.frequent } else { &mut self.rare };
-        let place = kept.partition_point(|(at, _)| *at <= stamp);
-        if kept.range(..place).rev().take_while(|(at, _)| *at == stamp).any(|(_, known)| known.is_same(&event)) {
+        let buffer = if event.is_frequent() { &mut self.frequent } else { &mut self.rare };
+        let index = buffer.partition_point(|(at, _)| *at <= stamp);
+        if buffer.range(..index).rev().take_while(|(at, _)| *at == stamp).any(|(_, known)| known.is_same(&event)) {
             return;
         }
-        kept.insert(place, (stamp, event));
+        buffer.insert(index, (stamp, event));
         if self.rare.len() > KEPT_MAX {
             self.rare.pop_front();
         }
-        // When we evict a work event, fold it into `dropped`. Start a new summary if the event begins a new line.
+        // When we evict a work event, fold it into `evicted_work`. Start a new summary if the event begins a new line.
         if self.frequent.len() > KEPT_MAX
-            && let Some(oldest) = self.frequent.pop_front().filter(|(_, event)| event.weight == Weight::Work)
+            && let Some(oldest) = self.frequent.pop_front().filter(|(_, event)| event.prominence == Prominence::Work)
         {
-            let begun = self.dropped.take().filter(|work| !self.has_ended_before(work, oldest.0));
-            self.dropped.insert(begun.unwrap_or_else(|| Work::new(oldest.0, &oldest.1))).add(&[&oldest]);
+            let summary = self.evicted_work.take().filter(|work| !self.has_ended_before(work, oldest.0));
+            self.evicted_work.insert(summary.unwrap_or_else(|| WorkLine::new(oldest.0, &oldest.1))).add(&[&oldest]);
         }
     }
 
     /// Forgets the selected group's events, keeping only those about node processes and this console.
     pub fn forget_group(&mut self) {
         self.rare.retain(|(_, event)| event.observation().is_none_or(|o| o.group == 0));
-        (self.frequent, self.dropped) = Default::default();
+        (self.frequent, self.evicted_work) = Default::default();
         self.announced.clear();
     }
 
     /// Returns true if the `work` line ends before `next`, because another node leads or a headline lies between.
-    fn has_ended_before(&self, work: &Work, next: Stamp) -> bool {
+    fn has_ended_before(&self, work: &WorkLine, next: Stamp) -> bool {
         let from = self.rare.partition_point(|(at, _)| *at < work.last);
         let mut between = self.rare.range(from..).take_while(|(at, _)| *at < next);
-        work.first.0.node != next.node || between.any(|(_, event)| event.weight == Weight::Headline)
+        work.first.0.node != next.node || between.any(|(_, event)| event.prominence == Prominence::Headline)
     }
 
     /// Adds one of the console's own events, stamped after everything that it has received.
@@ -126,13 +126,13 @@ impl Events {
 
     /// Returns all events, oldest first.
     fn all(&self) -> impl Iterator<Item = &(Stamp, Event)> {
-        merged(self.rare.iter(), self.frequent.iter())
+        merge_sorted(self.rare.iter(), self.frequent.iter())
     }
 
     /// Returns the nodes' observations at or after `from`, oldest first.
     pub fn since(&self, from: Stamp) -> impl Iterator<Item = &Arc<Observation>> {
-        let later = |kept: &VecDeque<(Stamp, Event)>| kept.partition_point(|(at, _)| *at < from)..;
-        let all = merged(self.rare.range(later(&self.rare)), self.frequent.range(later(&self.frequent)));
+        let later = |buffer: &VecDeque<(Stamp, Event)>| buffer.partition_point(|(at, _)| *at < from)..;
+        let all = merge_sorted(self.rare.range(later(&self.rare)), self.frequent.range(later(&self.frequent)));
         all.filter_map(|(_, event)| event.observation())
     }
 
@@ -146,36 +146,38 @@ impl Events {
         self.all().filter_map(|(_, event)| event.observation())
     }
 
-    /// All lines, oldest first: one for each event if `every` is set, otherwise the short form.
-    fn lines(&self, every: bool, names: Names<'_>) -> Vec<Line> {
+    /// All lines, oldest first: one for each event if `show_all` is set, otherwise the short form.
+    fn lines(&self, show_all: bool, names: Names<'_>) -> Vec<Line> {
         let mut lines = Vec::new();
-        let mut run = PendingEvents::default();
-        let mut dropped = self.dropped.as_ref().filter(|_| !every);
-        let is_shown = |(_, event): &&(Stamp, Event)| every || event.weight != Weight::Detail;
-        for kept @ (stamp, event) in merged(self.rare.iter().filter(is_shown), self.frequent.iter().filter(is_shown)) {
+        let mut pending = PendingEvents::default();
+        let mut evicted_work = self.evicted_work.as_ref().filter(|_| !show_all);
+        let is_shown = |(_, event): &&(Stamp, Event)| show_all || event.prominence != Prominence::Detail;
+        for stamped @ (stamp, event) in
+            merge_sorted(self.rare.iter().filter(is_shown), self.frequent.iter().filter(is_shown))
+        {
             // Resume the oldest work line from the summary of its evicted events.
-            if let Some(work) = dropped.take_if(|work| work.last < *stamp) {
-                run.work = Some(work.clone());
+            if let Some(work) = evicted_work.take_if(|work| work.last < *stamp) {
+                pending.work = Some(work.clone());
             }
-            match event.weight {
-                Weight::Work if !every => {
+            match event.prominence {
+                Prominence::Work if !show_all => {
                     // Each leader gets its own work line.
-                    if run.work.as_ref().is_some_and(|work| work.first.0.node != stamp.node) {
-                        lines.extend(std::mem::take(&mut run).lines(names));
+                    if pending.work.as_ref().is_some_and(|work| work.first.0.node != stamp.node) {
+                        lines.extend(std::mem::take(&mut pending).lines(names));
                     }
-                    run.work.get_or_insert_with(|| Work::new(*stamp, event));
-                    run.later_work.push(kept);
+                    pending.work.get_or_insert_with(|| WorkLine::new(*stamp, event));
+                    pending.later_work.push(stamped);
                 }
-                Weight::Echo if !every => run.echo(*stamp, event, names),
+                Prominence::Echo if !show_all => pending.echo(*stamp, event, names),
                 _ => {
-                    lines.extend(std::mem::take(&mut run).lines(names));
+                    lines.extend(std::mem::take(&mut pending).lines(names));
                     lines.push(Line::of(*stamp, event, event.text(names)));
                 }
             }
         }
-        run.work = run.work.or(dropped.cloned());
-        lines.extend(run.lines(names));
-        if !every {
+        pending.work = pending.work.or(evicted_work.cloned());
+        lines.extend(pending.lines(names));
+        if !show_all {
             join_repeated(&mut lines);
         }
         lines
@@ -198,13 +200,13 @@ impl Events {
         notable
             .rev()
             .take(NOTABLE_MAX)
-            .for_each(|(stamp, event)| newest.rare.push_front((*stamp, event.in_brief(names))));
+            .for_each(|(stamp, event)| newest.rare.push_front((*stamp, event.shortened(names))));
         newest.lines(false, names)
     }
 
     /// The lines that match a filter, oldest first.
-    pub fn wanted(&self, every: bool, filter: Option<&Filter>, names: Names<'_>) -> Vec<Line> {
-        let mut lines = self.lines(every, names);
+    pub fn wanted(&self, show_all: bool, filter: Option<&Filter>, names: Names<'_>) -> Vec<Line> {
+        let mut lines = self.lines(show_all, names);
         if let Some(filter) = filter {
             lines.retain(|line| {
                 filter.wants(&line.text, |field| match field {
@@ -219,7 +221,7 @@ impl Events {
 }
 
 /// Merges two sorted sequences of events.
-fn merged<'a>(
+fn merge_sorted<'a>(
     rare: impl Iterator<Item = &'a (Stamp, Event)>,
     frequent: impl Iterator<Item = &'a (Stamp, Event)>,
 ) -> impl Iterator<Item = &'a (Stamp, Event)> {
@@ -264,23 +266,23 @@ fn join_repeated(lines: &mut Vec<Line>) {
 /// The fields of a line that a filter can name.
 pub const FIELDS: Fields = &[("node", Takes::Text), ("term", Takes::Number)];
 
-/// Returns the number of rows up to and including `held`, the row pinned to the bottom of a scrolled list. If no row is
+/// Returns the number of rows up to and including `pinned`, the row pinned to the bottom of a scrolled list. If no row is
 /// pinned, counts all rows.
-pub fn shown<T>(rows: &[T], held: Option<Stamp>, stamp: fn(&T) -> Stamp) -> usize {
-    held.map_or(rows.len(), |held| rows.partition_point(|row| stamp(row) <= held))
+pub fn shown<T>(rows: &[T], pinned: Option<Stamp>, stamp: fn(&T) -> Stamp) -> usize {
+    pinned.map_or(rows.len(), |pinned| rows.partition_point(|row| stamp(row) <= pinned))
 }
 
 /// Scrolls a list by `by` rows (up if negative) and returns the row to pin. Scrolling down to the newest row unpins it.
-pub fn scrolled<T>(rows: &[T], held: Option<Stamp>, by: isize, stamp: fn(&T) -> Stamp) -> Option<Stamp> {
-    let Some(last) = rows.len().checked_sub(1) else { return held.filter(|_| by < 0) };
-    let to = shown(rows, held, stamp).saturating_sub(1).saturating_add_signed(by).min(last);
+pub fn scrolled<T>(rows: &[T], pinned: Option<Stamp>, by: isize, stamp: fn(&T) -> Stamp) -> Option<Stamp> {
+    let Some(last) = rows.len().checked_sub(1) else { return pinned.filter(|_| by < 0) };
+    let to = shown(rows, pinned, stamp).saturating_sub(1).saturating_add_signed(by).min(last);
     (to < last || by < 0).then(|| stamp(&rows[to]))
 }
 
 /// The events since the last headline that have not been turned into lines yet.
 #[derive(Default)]
 struct PendingEvents<'a> {
-    work: Option<Work>,
+    work: Option<WorkLine>,
     /// Work events that have not been added to `work` yet.
     later_work: Vec<&'a (Stamp, Event)>,
     echoes: Vec<Echo<'a>>,
@@ -361,7 +363,7 @@ impl Echo<'_> {
 
 /// One leader's commits and job changes, which share a line.
 #[derive(Clone, Debug)]
-struct Work {
+struct WorkLine {
     first: (Stamp, Event),
     last: Stamp,
     events: u64,
@@ -370,9 +372,9 @@ struct Work {
     last_job: Option<Event>,
 }
 
-impl Work {
-    fn new(stamp: Stamp, first: &Event) -> Work {
-        Work { first: (stamp, first.clone()), last: stamp, events: 0, commits: None, last_job: None }
+impl WorkLine {
+    fn new(stamp: Stamp, first: &Event) -> WorkLine {
+        WorkLine { first: (stamp, first.clone()), last: stamp, events: 0, commits: None, last_job: None }
     }
 
     fn add(&mut self, later: &[&(Stamp, Event)]) {
@@ -443,18 +445,18 @@ mod tests {
         seen(node, What::PeerConnected(wire::PeerConnected { peer }))
     }
 
-    fn lines(events: &Events, every: bool) -> Vec<Line> {
-        events.lines(every, &|id| id.to_string())
+    fn lines(events: &Events, show_all: bool) -> Vec<Line> {
+        events.lines(show_all, &|id| id.to_string())
     }
 
-    fn scroll(events: &Events, held: Option<Stamp>, by: isize) -> Option<Stamp> {
-        scrolled(&lines(events, false), held, by, |line| line.stamp)
+    fn scroll(events: &Events, pinned: Option<Stamp>, by: isize) -> Option<Stamp> {
+        scrolled(&lines(events, false), pinned, by, |line| line.stamp)
     }
 
     /// The number of lines below the selected one.
-    fn newer(events: &Events, held: Option<Stamp>) -> usize {
+    fn newer(events: &Events, pinned: Option<Stamp>) -> usize {
         let lines = lines(events, false);
-        lines.len() - shown(&lines, held, |line| line.stamp)
+        lines.len() - shown(&lines, pinned, |line| line.stamp)
     }
 
     fn texts(events: &Events) -> Vec<String> {
@@ -495,9 +497,9 @@ mod tests {
             events.insert(stamp(at as u64, 1, 2), commits(2, 9));
         }
         assert_eq!(texts(&events), ["n1 n2 n3 connected to n5", "n2 commits 9"]);
-        let held = scroll(&events, None, -1);
+        let pinned = scroll(&events, None, -1);
         events.insert(stamp(8, 0, 4), connects(4, 5));
-        assert_eq!(newer(&events, held), 1, "the selected line includes the new event and does not move");
+        assert_eq!(newer(&events, pinned), 1, "the selected line includes the new event and does not move");
         events.note(9, Tone::You, "YOU heal".into());
         events.insert(stamp(10, 0, 1), connects(1, 5));
         assert_eq!(texts(&events).len(), 4, "events on both sides of a headline have lines of their own");
@@ -607,13 +609,13 @@ mod tests {
         for at in 0..10 {
             events.insert(stamp(at, 0, 1), own(&format!("e{at}")));
         }
-        let held = scroll(&events, None, -3);
-        assert_eq!(held, Some(stamp(6, 0, 1)));
+        let pinned = scroll(&events, None, -3);
+        assert_eq!(pinned, Some(stamp(6, 0, 1)));
         for at in 10..14 {
             events.insert(stamp(at, 0, 1), own(&format!("e{at}")));
         }
-        assert_eq!(newer(&events, held), 7);
-        assert_eq!(scroll(&events, held, 100), None);
+        assert_eq!(newer(&events, pinned), 7);
+        assert_eq!(scroll(&events, pinned, 100), None);
     }
 
     #[test]

@@ -38,7 +38,7 @@ impl Timeline {
     }
 
     /// Marks an action of the operator or of a scenario.
-    pub(crate) fn acted(&mut self, at_ms: u64, action: ActionKind) {
+    pub(crate) fn mark_action(&mut self, at_ms: u64, action: ActionKind) {
         match action {
             ActionKind::Kill => self.mark(at_ms, TimelineEvent::Down),
             ActionKind::Fault => self.mark(at_ms, TimelineEvent::Fault),

@@ -42,11 +42,11 @@ pub struct Followed {
 struct Submit {
     id: u64,
     /// The addresses of the nodes, in the order in which they were first asked.
-    asked: Vec<String>,
+    contacted: Vec<String>,
     is_retrying: bool,
     /// The job entries that appeared while the submit was waiting for its reply.
     candidates: Vec<EntryId>,
-    told: Option<Told>,
+    outcome: Option<Told>,
 }
 
 /// One coloured part of the line that describes the job.
@@ -59,13 +59,13 @@ impl Followed {
     }
 
     /// Handles a new log entry with a job. It may belong to our newest pending submit, or else to another client.
-    pub(crate) fn appeared(&mut self, entry: EntryId) {
+    pub(crate) fn add_job_entry(&mut self, entry: EntryId) {
         let is_confirmed =
-            |submit: &Submit| matches!(submit.told, Some(Told::Done { index, .. }) if index == entry.index.0);
+            |submit: &Submit| matches!(submit.outcome, Some(Told::Done { index, .. }) if index == entry.index.0);
         if self.submits.iter().any(is_confirmed) {
             return;
         }
-        match self.submits.iter_mut().filter(|submit| submit.told.is_none()).max_by_key(|submit| submit.id) {
+        match self.submits.iter_mut().filter(|submit| submit.outcome.is_none()).max_by_key(|submit| submit.id) {
             Some(submit) if submit.candidates.len() < CANDIDATES_MAX => submit.candidates.push(entry),
             Some(_) => {}
             None => self.other = Some(entry),
@@ -73,7 +73,7 @@ impl Followed {
     }
 
     /// Makes `submit` the one that we follow.
-    fn turn_to(&mut self, submit: Submit) {
+    fn follow(&mut self, submit: Submit) {
         self.other = None;
         self.submits.push_back(submit);
         if self.submits.len() > SUBMITS_MAX {
@@ -81,8 +81,8 @@ impl Followed {
         }
     }
 
-    fn take(&mut self, fits: impl Fn(&Submit) -> bool) -> Option<Submit> {
-        self.submits.remove(self.submits.iter().position(fits)?)
+    fn take(&mut self, matches: impl Fn(&Submit) -> bool) -> Option<Submit> {
+        self.submits.remove(self.submits.iter().position(matches)?)
     }
 }
 
@@ -92,19 +92,19 @@ impl World {
         match step {
             Step::Began => {}
             Step::Sent { api } => {
-                submit.asked.push(api.clone());
+                submit.contacted.push(api.clone());
                 submit.is_retrying = false;
             }
             Step::Failed { api, why } => {
                 submit.is_retrying = true;
                 self.note(Tone::Plain, format!("client retries; {}: {why}", self.name_at(api)));
             }
-            Step::Ended(told) => submit.told = Some(told.clone()),
-            Step::Left if submit.asked.is_empty() => return,
-            Step::Left => drop(submit.told.get_or_insert_with(|| Told::Unknown("it stopped waiting".into()))),
+            Step::Ended(outcome) => submit.outcome = Some(outcome.clone()),
+            Step::Left if submit.contacted.is_empty() => return,
+            Step::Left => drop(submit.outcome.get_or_insert_with(|| Told::Unknown("it stopped waiting".into()))),
         }
         self.followed.last_step_ms = self.now.unix_ms;
-        self.followed.turn_to(submit);
+        self.followed.follow(submit);
     }
 
     /// Call this before a node discards its entries from `from` on. If one holds a job, we follow that job again.
@@ -113,7 +113,7 @@ impl World {
         let is_discarded = |entry: &EntryId| entry.index >= from && log.term_at(entry.index) == Some(entry.term);
         let Some(entry) = self.entries.with_jobs().rfind(is_discarded) else { return };
         match self.followed.take(|submit| submit.candidates.contains(&entry)) {
-            Some(submit) => self.followed.turn_to(submit),
+            Some(submit) => self.followed.follow(submit),
             None => self.followed.other = Some(entry),
         }
     }
@@ -140,7 +140,7 @@ impl World {
         if self.has_groups() {
             return None;
         }
-        if let Some(Told::Done { index, .. }) = submit.told {
+        if let Some(Told::Done { index, .. }) = submit.outcome {
             let mut committed = self.nodes.iter().filter(|node| node.last_status().is_some_and(|s| s.commit >= index));
             let index = Index(index);
             let in_log = committed.find_map(|node| Some(EntryId { term: node.log.term_at(index)?, index }));
@@ -148,13 +148,13 @@ impl World {
         }
         // No reply names the entry. Accept a candidate only if its leader is a node that we contacted, and it is the
         // only candidate in its term.
-        let was_asked = |entry: &&EntryId| {
+        let was_contacted = |entry: &&EntryId| {
             let leader = self.checks.leaders.get(&entry.term).and_then(|leader| self.by_id(*leader));
-            leader.is_some_and(|leader| submit.asked.contains(&leader.api))
+            leader.is_some_and(|leader| submit.contacted.contains(&leader.api))
         };
-        let newest = submit.candidates.iter().rfind(was_asked)?;
-        let of_term = submit.candidates.iter().filter(|entry| entry.term == newest.term).count();
-        (of_term == 1 && submit.candidates.len() < CANDIDATES_MAX).then_some(*newest)
+        let newest = submit.candidates.iter().rfind(was_contacted)?;
+        let in_same_term = submit.candidates.iter().filter(|entry| entry.term == newest.term).count();
+        (in_same_term == 1 && submit.candidates.len() < CANDIDATES_MAX).then_some(*newest)
     }
 
     fn entry_phrase(&self, overview: &Overview, entry: EntryId) -> Option<Phrase> {
@@ -173,14 +173,15 @@ impl World {
 
     fn client_phrase(&self, submit: &Submit, with_reason: bool) -> Option<Phrase> {
         let age_ms = self.age_ms(self.followed.last_step_ms);
-        if matches!(submit.told, Some(Told::Refused(_))) && age_ms >= REFUSAL_MS {
+        if matches!(submit.outcome, Some(Told::Refused(_))) && age_ms >= REFUSAL_MS {
             return None;
         }
-        let last = self.name_at(submit.asked.last()?);
-        let asked = Vec::from_iter(submit.asked.iter().map(|api| self.name_at(api))).join(" ");
-        let tried = if with_reason && submit.asked.len() > 1 { format!(" (tried {asked})") } else { String::new() };
+        let last = self.name_at(submit.contacted.last()?);
+        let contacted = Vec::from_iter(submit.contacted.iter().map(|api| self.name_at(api))).join(" ");
+        let tried =
+            if with_reason && submit.contacted.len() > 1 { format!(" (tried {contacted})") } else { String::new() };
         let reason = |why: &str| if with_reason { format!(" ({why})") } else { String::new() };
-        Some(match &submit.told {
+        Some(match &submit.outcome {
             None if submit.is_retrying => (Tone::You, format!("Client retries{tried}")),
             None => (Tone::You, format!("Client waits for {last}{tried}")),
             Some(Told::Done { job, .. }) if with_reason => {

@@ -45,7 +45,7 @@ pub fn reference<'a>(world: &'a World, overview: &Overview) -> Option<&'a Node> 
 /// Returns true if the leader will overwrite the node's entry at `index`.
 pub fn conflicts(node: &Node, leader: &Node, index: Index) -> bool {
     let Some(term) = node.log.term_at(index) else { return false };
-    let differs = leader.log.term_at(index).is_some_and(|there| there != term);
+    let differs = leader.log.term_at(index).is_some_and(|leader_term| leader_term != term);
     // An entry beyond the end of the leader's log conflicts too, if the leader has a later term.
     let is_beyond = leader.last_status().is_some_and(|status| index.0 > status.last && status.term > term.0);
     differs || is_beyond
@@ -60,7 +60,7 @@ pub fn log_ends(world: &World, overview: &Overview, node: &Node) -> Option<(u64,
     let is_leader = node.live() && overview.leader.and_then(|slot| world.node(slot)?.id) == Some(status.id());
     let followers = world.nodes.iter().filter(|other| is_leader && keeps_up(world, overview, other));
     let ends = followers.filter_map(Node::live_status).map(|other| (other.last, other.commit));
-    Some(ends.fold((status.last, status.commit), |own, other| (own.0.max(other.0), own.1.max(other.1))))
+    Some(ends.fold((status.last, status.commit), |this, other| (this.0.max(other.0), this.1.max(other.1))))
 }
 
 /// Returns true if a node is the leader, or follows the leader with no fault or lag problem.
@@ -71,11 +71,11 @@ pub fn keeps_up(world: &World, overview: &Overview, node: &Node) -> bool {
         problem.node == status.node && matches!(Kind::of(problem), Kind::FollowerBehind | Kind::Silent)
     };
     let is_on_its_side = overview.sides.iter().all(|side| side.contains(&leader.id()) == side.contains(&status.id()));
-    let is_hindered = status.faults.iter().any(|own| faults::peer(own).is_none_or(|peer| peer == leader.id()));
+    let has_fault = status.faults.iter().any(|this| faults::peer(this).is_none_or(|peer| peer == leader.id()));
     status.leader == leader.node
         && status.term == leader.term
         && status.log_end().0 == leader.log_end().0
         && is_on_its_side
-        && !is_hindered
+        && !has_fault
         && !leader.problems.iter().any(is_laggard)
 }

@@ -25,7 +25,7 @@ use crate::{
 const ANSWER_TIMEOUT_MS: u64 = 1_000;
 
 /// Messages that a fault drops within this time share one row in the messages view.
-const TOGETHER_MS: u64 = 1_000;
+const MERGE_WINDOW_MS: u64 = 1_000;
 
 /// Maximum number of losses that we keep. The same limit applies to pending vote requests.
 const KEPT_MAX: usize = 500;
@@ -53,14 +53,14 @@ impl Lost {
     /// Returns the short label for the message chart.
     pub fn word(&self) -> String {
         match &self.what {
-            Loss::Request(request) => format!("{}? lost: {}", vote(request), self.why),
+            Loss::Request(request) => format!("{}? lost: {}", vote_kind(request), self.why),
             Loss::Dropped { count, .. } => format!("{count} lost: {}", self.why),
         }
     }
 
     pub fn sentence(&self, name: &dyn Fn(NodeId) -> String) -> String {
         let what = match &self.what {
-            Loss::Request(request) => format!("the {} request", vote(request)),
+            Loss::Request(request) => format!("the {} request", vote_kind(request)),
             Loss::Dropped { count: 1, .. } => "1 message".into(),
             Loss::Dropped { count, .. } => format!("{count} messages"),
         };
@@ -80,13 +80,13 @@ impl Lost {
     }
 }
 
-fn vote(request: &Observation) -> &'static str {
+fn vote_kind(request: &Observation) -> &'static str {
     if request.new_role() == Some(Role::PreCandidate) { "pre-vote" } else { "vote" }
 }
 
 /// A vote request that is waiting for replies.
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct PendingRequest {
     pub request: Arc<Observation>,
     /// The voters that have not replied, each with any known fault on its link.
     pub silent: BTreeMap<NodeId, Option<String>>,
@@ -96,47 +96,52 @@ pub struct Asked {
 #[derive(Clone, Debug, Default)]
 pub struct Losses {
     pub kept: VecDeque<Lost>,
-    asked: VecDeque<Asked>,
+    pending: VecDeque<PendingRequest>,
 }
 
 impl Losses {
     pub fn has_pending(&self) -> bool {
-        !self.asked.is_empty()
+        !self.pending.is_empty()
     }
 
     /// Records a candidate's request, and the voters that have not replied yet.
-    pub fn asked(&mut self, request: &Arc<Observation>, silent: BTreeMap<NodeId, Option<String>>, cluster_ms: u64) {
+    pub fn record_request(
+        &mut self,
+        request: &Arc<Observation>,
+        silent: BTreeMap<NodeId, Option<String>>,
+        cluster_ms: u64,
+    ) {
         let until_cluster_ms = cluster_ms.saturating_add(ANSWER_TIMEOUT_MS);
-        push(&mut self.asked, Asked { request: Arc::clone(request), silent, until_cluster_ms });
+        push(&mut self.pending, PendingRequest { request: Arc::clone(request), silent, until_cluster_ms });
     }
 
     /// Records a voter's reply. If we had already declared the request lost, takes that back.
-    pub fn answered(&mut self, answer: &Observation, vote: &VoteCast) {
+    pub fn record_reply(&mut self, answer: &Observation, vote: &VoteCast) {
         let voter = NodeId(answer.node);
-        let fits = |request: &Observation| {
+        let matches = |request: &Observation| {
             let pre = request.new_role() == Some(Role::PreCandidate);
             (request.node, pre) == (vote.candidate, vote.pre) && Stamp::of(request) <= Stamp::of(answer)
         };
-        for asked in self.asked.iter_mut().filter(|asked| fits(&asked.request)) {
-            asked.silent.remove(&voter);
+        for pending in self.pending.iter_mut().filter(|pending| matches(&pending.request)) {
+            pending.silent.remove(&voter);
         }
-        self.kept.retain(|lost| !matches!(&lost.what, Loss::Request(request) if lost.to == voter && fits(request)));
+        self.kept.retain(|lost| !matches!(&lost.what, Loss::Request(request) if lost.to == voter && matches(request)));
     }
 
     /// Removes and returns the next request that has timed out.
-    pub fn expired(&mut self, cluster_ms: u64) -> Option<Asked> {
-        self.asked.pop_front_if(|asked| asked.until_cluster_ms <= cluster_ms)
+    pub fn pop_expired(&mut self, cluster_ms: u64) -> Option<PendingRequest> {
+        self.pending.pop_front_if(|pending| pending.until_cluster_ms <= cluster_ms)
     }
 
     /// Records that a vote request to `to` was lost.
-    pub fn request(&mut self, request: Arc<Observation>, to: NodeId, why: String) {
+    pub fn record_lost_request(&mut self, request: Arc<Observation>, to: NodeId, why: String) {
         // Use a sequence number far above any real one, so that the loss sorts directly after the request.
         let stamp = Stamp { seq: (u64::MAX / 4 * 3).saturating_add(to.0), ..Stamp::of(&request) };
         push(&mut self.kept, Lost { stamp, from: NodeId(request.node), to, what: Loss::Request(request), why });
     }
 
     /// Records the messages that a node's faults dropped between two statuses.
-    pub fn counted(&mut self, before: Option<&Status>, after: &Status) {
+    pub fn record_drops(&mut self, before: Option<&Status>, after: &Status) {
         let dropped = |fault: &Fault| fault.effect.map_or(0, |effect| effect.dropped);
         for fault in &after.faults {
             let Some(to) = faults::peer(fault) else { continue };
@@ -148,7 +153,7 @@ impl Losses {
             let same = |lost: &&mut Lost| {
                 matches!(lost.what, Loss::Dropped { fault: id, .. } if id == fault.id)
                     && lost.from == after.id()
-                    && after.at_ms.saturating_sub(lost.stamp.at_ms) < TOGETHER_MS
+                    && after.at_ms.saturating_sub(lost.stamp.at_ms) < MERGE_WINDOW_MS
             };
             if let Some(Lost { what: Loss::Dropped { count: sum, .. }, .. }) = self.kept.iter_mut().rev().find(same) {
                 *sum = sum.saturating_add(count);
@@ -172,8 +177,8 @@ fn push<T>(kept: &mut VecDeque<T>, new: T) {
 /// Describes a fault that could stop messages from `from` reaching `to`, if either node reports one.
 pub fn on_the_way(from: Option<&Status>, to: Option<&Status>) -> Option<String> {
     let (a, b) = (from.map(Status::id), to.map(Status::id));
-    let find = |status: Option<&Status>, fits: &dyn Fn(&Fault) -> bool| {
-        status?.faults.iter().find(|fault| fits(fault)).map(faults::describe)
+    let find = |status: Option<&Status>, matches: &dyn Fn(&Fault) -> bool| {
+        status?.faults.iter().find(|fault| matches(fault)).map(faults::describe)
     };
     find(from, &|fault| faults::peer(fault).is_some_and(|peer| Some(peer) == b))
         .or_else(|| find(to, &|fault| faults::cut(fault).is_some_and(|peer| Some(peer) == a)))

@@ -105,14 +105,16 @@ impl<'a> Trace<'a> {
         let until_ms = election.won.map_or(u64::MAX, |(_, at_ms)| at_ms.saturating_add(COMMIT_MS));
         let later = || self.events.since(election.begun()).take_while(move |o| o.at_ms <= until_ms);
         // The index of the first entry that the winner appended in its new term.
-        let own = election.won.and_then(|(leader, at_ms)| {
+        let first_index = election.won.and_then(|(leader, at_ms)| {
             let mut soon = later().take_while(|o| o.at_ms <= at_ms.saturating_add(FIRST_ENTRY_MS));
             soon.find_map(|o| match &o.what {
                 Some(What::Appended(new)) if (o.node, o.term) == (leader.0, term) => Some(new.first),
                 _ => None,
             })
         });
-        let ends = |o: &Observation| election.has_won(NodeId(o.node)) && own.is_some_and(|own| has_committed(o, own));
+        let ends_election = |o: &Observation| {
+            election.has_won(NodeId(o.node)) && first_index.is_some_and(|first_index| has_committed(o, first_index))
+        };
         let has_row = |o: &&Arc<Observation>| match &o.what {
             Some(What::RoleChanged(new)) => match new.role() {
                 Role::PreCandidate => o.term.checked_add(1) == Some(term),
@@ -120,14 +122,16 @@ impl<'a> Trace<'a> {
                 Role::Follower | Role::Unspecified => false,
             },
             Some(What::VoteCast(vote)) => vote.asked_term == term && (vote.pre || !election.pre),
-            Some(What::Appended(new)) => o.term == term && own.is_some_and(|own| (new.first..=new.last).contains(&own)),
-            Some(What::Committed(_)) => ends(o),
+            Some(What::Appended(new)) => {
+                o.term == term && first_index.is_some_and(|first_index| (new.first..=new.last).contains(&first_index))
+            }
+            Some(What::Committed(_)) => ends_election(o),
             _ => false,
         };
         let mut rows = Vec::new();
         for o in later().filter(has_row) {
             rows.extend(with_acks(o));
-            if ends(o) {
+            if ends_election(o) {
                 break;
             }
         }
@@ -176,13 +180,13 @@ impl<'a> Trace<'a> {
     /// first match shortly after `o`.
     pub fn cause(self, o: &Observation) -> Option<&'a Arc<Observation>> {
         let at = Stamp::of(o);
-        let before = |fits: &dyn Fn(&Observation) -> bool| {
-            self.events.observations().take_while(|other| Stamp::of(other) < at).filter(|other| fits(other)).last()
+        let before = |matches: &dyn Fn(&Observation) -> bool| {
+            self.events.observations().take_while(|other| Stamp::of(other) < at).filter(|other| matches(other)).last()
         };
-        let near = |fits: &dyn Fn(&Observation) -> bool| {
+        let near = |matches: &dyn Fn(&Observation) -> bool| {
             let after = self.events.observations().skip_while(|other| Stamp::of(other) <= at);
             let mut soon = after.take_while(|other| other.at_ms <= at.at_ms.saturating_add(LATE_MS));
-            before(fits).or_else(|| soon.find(|other| fits(other)))
+            before(matches).or_else(|| soon.find(|other| matches(other)))
         };
         let became = |node: u64, role: Role| before(&|other| other.node == node && other.new_role() == Some(role));
         let won = |pre: bool| {
@@ -335,13 +339,13 @@ mod tests {
     fn an_append_is_caused_by_the_leader_of_its_term() {
         let mut trace = Observed::default();
         trace.observed(&seen(1, 2, 0, role(Role::Leader)));
-        let own = seen(2, 2, 0, appended(8, 9));
+        let first_index = seen(2, 2, 0, appended(8, 9));
         let far = seen(3, 3, 5, appended(9, 9));
         let commit = seen(4, 2, 0, What::Committed(wire::EntriesCommitted { index: 9, on_disk: Vec::new() }));
-        for o in [&own, &far, &commit] {
+        for o in [&first_index, &far, &commit] {
             trace.observed(o);
         }
-        assert_eq!((trace.trace().sender(&own), trace.trace().sender(&far)), (None, Some(NodeId(2))));
+        assert_eq!((trace.trace().sender(&first_index), trace.trace().sender(&far)), (None, Some(NodeId(2))));
         assert_eq!(trace.trace().cause(&far).map(|c| c.seq), Some(2));
         assert_eq!(trace.trace().cause(&commit).map(|c| c.seq), Some(3));
         assert_eq!(trace.trace().rows(&BTreeSet::from([Hidden::Appends])).count(), 1);

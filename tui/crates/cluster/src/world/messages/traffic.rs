@@ -60,7 +60,7 @@ impl Flight {
 
 /// A message's priority. Each direction of a link shows only the message with the highest weight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Weight {
+enum Priority {
     Heartbeat,
     Arrived,
     Travelling,
@@ -72,10 +72,10 @@ impl Traffic {
     pub(crate) fn add(&mut self, message: SentMessage) {
         // A message that an operator has dropped is reported a second time.
         if message.lost {
-            self.0.retain(|kept| *kept != SentMessage { lost: false, ..message });
+            self.0.retain(|known| *known != SentMessage { lost: false, ..message });
         }
-        let place = self.0.partition_point(|kept| stamp(kept) <= stamp(&message));
-        self.0.insert(place, message);
+        let index = self.0.partition_point(|known| stamp(known) <= stamp(&message));
+        self.0.insert(index, message);
         if self.0.len() > KEPT_MAX {
             self.0.pop_front();
         }
@@ -108,14 +108,14 @@ pub fn is_heartbeat(message: &SentMessage) -> bool {
     matches!(message.kind(), MessageKind::Heartbeat | MessageKind::HeartbeatReply)
 }
 
-pub fn is_of_election(message: &SentMessage) -> bool {
+pub fn is_election_message(message: &SentMessage) -> bool {
     use MessageKind::{PreVote, PreVoteRequest, TimeoutNow, Vote, VoteRequest};
     matches!(message.kind(), PreVoteRequest | PreVote | VoteRequest | Vote | TimeoutNow)
 }
 
 /// Returns true for a message that is too fast to watch and is not part of an election.
 fn is_routine(message: &SentMessage) -> bool {
-    !is_slow(message) && !is_of_election(message)
+    !is_slow(message) && !is_election_message(message)
 }
 
 /// Returns true if the overview shows this message. Routine heartbeats are omitted, to keep an idle screen still.
@@ -133,7 +133,7 @@ pub enum Pace {
     Stretched(Stretched),
 }
 
-fn is_of_vote(message: &SentMessage) -> bool {
+fn is_vote_message(message: &SentMessage) -> bool {
     matches!(message.kind(), MessageKind::VoteRequest | MessageKind::Vote)
 }
 
@@ -181,10 +181,10 @@ impl World {
             let status = self.by_id(id).and_then(Node::live_status);
             status.into_iter().flat_map(|status| &status.faults)
         };
-        let stops_outgoing = faults(from).any(|own| {
-            faults::peer(own) == Some(to) && matches!(faults::kind(own), Some(Fault::Cut(_) | Fault::OneWayCut(_)))
+        let stops_outgoing = faults(from).any(|fault| {
+            faults::peer(fault) == Some(to) && matches!(faults::kind(fault), Some(Fault::Cut(_) | Fault::OneWayCut(_)))
         });
-        stops_outgoing || faults(to).any(|own| faults::cut(own) == Some(from))
+        stops_outgoing || faults(to).any(|fault| faults::cut(fault) == Some(from))
     }
 
     /// Returns the wanted messages that are in flight or have just arrived, at most one per direction of each link.
@@ -195,18 +195,18 @@ impl World {
         };
         let mut shown = self.recent_messages(pace, is_wanted);
         // Several nodes may have asked for pre-votes. Once the real vote has begun, hide those.
-        if let Some(term) = shown.iter().filter(|message| is_of_vote(message)).map(|message| message.term).max() {
-            shown.retain(|message| is_of_vote(message) || !is_of_election(message) || message.term > term);
+        if let Some(term) = shown.iter().filter(|message| is_vote_message(message)).map(|message| message.term).max() {
+            shown.retain(|message| is_vote_message(message) || !is_election_message(message) || message.term > term);
         }
         let rank = |message: &SentMessage| {
-            let weight = match message.kind() {
-                _ if is_heartbeat(message) => Weight::Heartbeat,
-                _ if !self.is_travelling(message) => Weight::Arrived,
-                MessageKind::Vote => Weight::Vote,
-                _ if is_of_election(message) => Weight::Election,
-                _ => Weight::Travelling,
+            let priority = match message.kind() {
+                _ if is_heartbeat(message) => Priority::Heartbeat,
+                _ if !self.is_travelling(message) => Priority::Arrived,
+                MessageKind::Vote => Priority::Vote,
+                _ if is_election_message(message) => Priority::Election,
+                _ => Priority::Travelling,
             };
-            (stretch(message).is_some(), weight, stamp(message))
+            (stretch(message).is_some(), priority, stamp(message))
         };
         // Keep the highest-ranking message in each direction of each link.
         let mut lanes: BTreeMap<(u64, u64), &SentMessage> = BTreeMap::new();

@@ -53,7 +53,7 @@ pub fn elections<'a>(observations: impl Iterator<Item = &'a Observation>) -> Vec
                 };
                 // If this election follows the node's pre-vote for the same term, the campaign began with that
                 // pre-vote.
-                let asked_before = newest.get(&o.node).filter(|(of, _)| !pre && *of == (Reverse(term), true));
+                let asked_before = newest.get(&o.node).filter(|(key, _)| !pre && *key == (Reverse(term), true));
                 let begun = asked_before.map_or(Stamp::of(o), |(_, begun)| *begun);
                 newest.insert(o.node, ((Reverse(term), pre), begun));
                 let election = elections.entry((Reverse(term), pre)).or_insert_with(|| Election::new(term, pre));
@@ -63,7 +63,7 @@ pub fn elections<'a>(observations: impl Iterator<Item = &'a Observation>) -> Vec
             }
             Some(What::VoteCast(vote)) if vote.candidate != o.node => {
                 let election = newest.get(&vote.candidate).filter(|((_, pre), _)| *pre == vote.pre);
-                if let Some(election) = election.and_then(|(of, _)| elections.get_mut(of)) {
+                if let Some(election) = election.and_then(|(key, _)| elections.get_mut(key)) {
                     election.cast.push((Stamp::of(o), *vote));
                 }
             }
@@ -97,7 +97,7 @@ impl Election {
     /// Returns true if the candidate won before this voter's reply arrived.
     pub fn is_late(&self, candidate: NodeId, voter: NodeId) -> bool {
         let is_counted = |voter| voter == candidate || self.received.contains(&(candidate, voter));
-        let has_reported = self.received.iter().any(|(of, _)| *of == candidate);
+        let has_reported = self.received.iter().any(|(key, _)| *key == candidate);
         self.has_won(candidate) && has_reported && !is_counted(voter)
     }
 

@@ -63,12 +63,12 @@ pub struct Queue<'a> {
 
 #[derive(Clone, Debug, Default)]
 pub struct KnownQueues {
-    by_name: BTreeMap<String, Known>,
+    by_name: BTreeMap<String, QueueHistory>,
 }
 
 /// What we remember about a queue. All times count from the console's start.
 #[derive(Clone, Debug)]
-struct Known {
+struct QueueHistory {
     status: Arc<QueueStatus>,
     listed_until_ms: u64,
     strained_until_ms: u64,
@@ -77,9 +77,9 @@ struct Known {
     totals: VecDeque<(u64, u64)>,
 }
 
-impl Known {
-    fn new(status: Arc<QueueStatus>) -> Known {
-        Known { status, listed_until_ms: 0, strained_until_ms: 0, active_until_ms: 0, totals: VecDeque::new() }
+impl QueueHistory {
+    fn new(status: Arc<QueueStatus>) -> QueueHistory {
+        QueueHistory { status, listed_until_ms: 0, strained_until_ms: 0, active_until_ms: 0, totals: VecDeque::new() }
     }
 
     fn count_completed(&mut self, run_ms: u64) {
@@ -146,19 +146,19 @@ impl World {
 
         let mut queues = Vec::new();
         for name in names {
-            let known = self.known_queues.by_name.get(name);
+            let history = self.known_queues.by_name.get(name);
             let group = self.group_of(name);
             let problem = problems.iter().copied().find(|problem| problem.queue == *name);
-            let condition = match (problem.map(Finding::severity), known) {
+            let condition = match (problem.map(Finding::severity), history) {
                 _ if group.state > State::Electing => Condition::Down,
                 (Some(Severity::Critical), _) => Condition::Critical,
                 (Some(_), _) => Condition::Warning,
-                (None, Some(known)) if self.now.run_ms < known.strained_until_ms => Condition::Strained,
-                (None, Some(known)) if self.now.run_ms < known.active_until_ms => Condition::Active,
+                (None, Some(history)) if self.now.run_ms < history.strained_until_ms => Condition::Strained,
+                (None, Some(history)) if self.now.run_ms < history.active_until_ms => Condition::Active,
                 (None, _) => Condition::Idle,
             };
-            let status = known.map(|known| &*known.status);
-            let recently_completed = known.map(Known::recently_completed).unwrap_or_default();
+            let status = history.map(|history| &*history.status);
+            let recently_completed = history.map(QueueHistory::recently_completed).unwrap_or_default();
             queues.push(Queue { name, status, group, problem, condition, recently_completed });
         }
         queues.sort_by_key(|queue| (queue.condition, queue.name));
@@ -176,27 +176,27 @@ impl World {
         let listed_until_ms = run_ms.saturating_add(REPORT_TIMEOUT_MS);
         let mut by_name = std::mem::take(&mut self.known_queues.by_name);
         for status in self.reported_queues().into_iter().map(Arc::new) {
-            let known = by_name.entry(status.name.clone()).or_insert_with(|| Known::new(Arc::clone(&status)));
+            let history = by_name.entry(status.name.clone()).or_insert_with(|| QueueHistory::new(Arc::clone(&status)));
             // Count new failures only if the previous report had per-handler figures. A follower's report has none.
-            if !known.status.handlers.is_empty() {
-                let failed = failed(&status).saturating_sub(failed(&known.status)) as f64;
+            if !history.status.handlers.is_empty() {
+                let failed = failed(&status).saturating_sub(failed(&history.status)) as f64;
                 self.throughput.add(run_ms, Work { failed, ..Work::default() });
             }
             if fails_often(&status) || waits_long(&status, self.now.unix_ms) {
-                known.strained_until_ms = run_ms.saturating_add(HOLD_MS);
+                history.strained_until_ms = run_ms.saturating_add(HOLD_MS);
             }
             if is_active(&status) {
-                known.active_until_ms = run_ms.saturating_add(HOLD_MS);
+                history.active_until_ms = run_ms.saturating_add(HOLD_MS);
             }
-            known.listed_until_ms = listed_until_ms;
-            known.status = status;
-            known.count_completed(run_ms);
+            history.listed_until_ms = listed_until_ms;
+            history.status = status;
+            history.count_completed(run_ms);
         }
-        by_name.retain(|name, known| {
+        by_name.retain(|name, history| {
             if self.group_of(name).leader.is_none() {
-                known.listed_until_ms = listed_until_ms;
+                history.listed_until_ms = listed_until_ms;
             }
-            run_ms < known.listed_until_ms
+            run_ms < history.listed_until_ms
         });
         self.known_queues.by_name = by_name;
     }

@@ -14,24 +14,24 @@ const SAME_DISK_TOLERANCE_BYTES: u64 = 256 * MB;
 
 /// Checks whether a backup fits on its destination disk.
 #[derive(Debug, Default)]
-pub(super) struct Room {
+pub(super) struct SpaceCheck {
     /// The name of a node on the same disk, and the number of bytes to keep free for it.
     neighbour: Option<(String, u64)>,
 }
 
-impl Room {
-    pub(super) fn of(file: &File, snapshot: &Snapshot) -> io::Result<Room> {
+impl SpaceCheck {
+    pub(super) fn new(file: &File, snapshot: &Snapshot) -> io::Result<SpaceCheck> {
         let disks =
             snapshot.statuses().filter_map(|status| Some((plain(&status.name).to_string(), status.disk_space?)));
-        Ok(Room::beside(free_bytes(file)?, disks))
+        Ok(SpaceCheck::with_neighbours(free_bytes(file)?, disks))
     }
 
     /// Finds the node on our disk that needs the most free space, if any node shares the disk.
-    fn beside(free_bytes: u64, disks: impl Iterator<Item = (String, DiskSpace)>) -> Room {
+    fn with_neighbours(free_bytes: u64, disks: impl Iterator<Item = (String, DiskSpace)>) -> SpaceCheck {
         let neighbours = disks.filter(|(_, disk)| disk.free_bytes.abs_diff(free_bytes) <= SAME_DISK_TOLERANCE_BYTES);
         // Keep 1.5 times the node's free space limit. At exactly the limit, the node would refuse the next submit.
-        let kept = neighbours.map(|(node, disk)| (node, disk.limit_bytes.saturating_add(disk.limit_bytes / 2)));
-        Room { neighbour: kept.max_by_key(|(_, bytes)| *bytes) }
+        let reserved = neighbours.map(|(node, disk)| (node, disk.limit_bytes.saturating_add(disk.limit_bytes / 2)));
+        SpaceCheck { neighbour: reserved.max_by_key(|(_, bytes)| *bytes) }
     }
 
     /// Fails unless `bytes` more can be written to the disk that holds `file`.
@@ -40,15 +40,17 @@ impl Room {
     }
 
     fn check_against(&self, free_bytes: u64, bytes: u64) -> io::Result<()> {
-        let (kept_bytes, for_whom) = match &self.neighbour {
-            Some((node, kept)) => (*kept, format!(", of which {node} on the same disk needs {} MB", kept / MB)),
+        let (reserved_bytes, reserved_note) = match &self.neighbour {
+            Some((node, reserved)) => {
+                (*reserved, format!(", of which {node} on the same disk needs {} MB", reserved / MB))
+            }
             None => (0, String::new()),
         };
-        if free_bytes.saturating_sub(kept_bytes) >= bytes {
+        if free_bytes.saturating_sub(reserved_bytes) >= bytes {
             return Ok(());
         }
         let why = format!(
-            "no room for a copy of {} MB: {} MB are free{for_whom}; delete older backups, or use another disk",
+            "no room for a copy of {} MB: {} MB are free{reserved_note}; delete older backups, or use another disk",
             bytes.div_ceil(MB),
             free_bytes / MB
         );
@@ -70,7 +72,8 @@ mod tests {
     fn space_is_kept_only_for_a_node_on_the_same_disk() {
         let check = |node_free_mb: u64, copy_mb: u64| {
             let disk = DiskSpace { free_bytes: node_free_mb * MB, limit_bytes: 200 * MB };
-            Room::beside(1_000 * MB, [("n1".into(), disk)].into_iter()).check_against(1_000 * MB, copy_mb * MB)
+            SpaceCheck::with_neighbours(1_000 * MB, [("n1".into(), disk)].into_iter())
+                .check_against(1_000 * MB, copy_mb * MB)
         };
         assert!(check(1_010, 700).is_ok());
         assert!(check(1_010, 701).unwrap_err().to_string().contains("n1 on the same disk needs 300 MB"));

@@ -31,13 +31,13 @@ use raftdeck_shared::{
     wire::{GroupStatus, place_request::Change},
 };
 
-use super::plan::{Act, Kind};
+use super::plan::{Action, Kind};
 
 /// Timeout for a node's status, long enough for an overloaded machine.
 pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long to wait before retrying a failed command.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 pub(super) struct Operator {
     /// The cluster, with its current members.
@@ -45,28 +45,28 @@ pub(super) struct Operator {
     /// The timeout for each step.
     timeout: Duration,
     /// The cluster's initial nodes.
-    founders: Vec<NodeId>,
+    initial_members: Vec<NodeId>,
     /// For each group except group 1, the nodes that held its replicas at the start.
-    first_nodes: Vec<Vec<String>>,
+    initial_replicas: Vec<Vec<String>>,
     /// The highest node number used so far.
-    newest: u64,
+    last_node_number: u64,
 }
 
 /// An act, and the nodes chosen for it.
-pub(super) struct Begun {
-    act: Act,
+pub(super) struct ChosenAction {
+    action: Action,
     nodes: Vec<String>,
 }
 
-impl Begun {
+impl ChosenAction {
     pub(super) fn kind(&self) -> Kind {
-        self.act.kind
+        self.action.kind
     }
 
     pub(super) fn describe(&self) -> String {
         let nodes = self.nodes.join(" ");
-        match self.act.kind {
-            Kind::NewDisk if self.act.keeps_id => format!("empty the data directory of {nodes}"),
+        match self.action.kind {
+            Kind::NewDisk if self.action.keeps_id => format!("empty the data directory of {nodes}"),
             Kind::NewDisk => format!("replace the disk of {nodes}"),
             Kind::DrainedDisks => format!("drain {nodes}, then replace their disks in turn"),
             kind => format!("{} {nodes}", kind.name()),
@@ -76,11 +76,11 @@ impl Begun {
 
 impl Operator {
     pub(super) fn new(target: &Target, snapshot: &Snapshot, timeout: Duration) -> Operator {
-        let founders: Vec<NodeId> = snapshot.nodes.iter().filter_map(|row| row.id).collect();
+        let initial_members: Vec<NodeId> = snapshot.nodes.iter().filter_map(|row| row.id).collect();
         let names = |nodes: &Nodes| nodes.iter().map(|id| snapshot.name(*id)).collect();
-        let first_nodes = snapshot.health.groups().iter().skip(1).map(|group| names(&group.replicas)).collect();
-        let newest = founders.iter().map(|id| id.0).max().unwrap_or_default();
-        Operator { target: target.clone(), timeout, founders, first_nodes, newest }
+        let initial_replicas = snapshot.health.groups().iter().skip(1).map(|group| names(&group.replicas)).collect();
+        let last_node_number = initial_members.iter().map(|id| id.0).max().unwrap_or_default();
+        Operator { target: target.clone(), timeout, initial_members, initial_replicas, last_node_number }
     }
 
     fn directory(&self) -> Result<&ClusterDirectory, Failure> {
@@ -88,44 +88,44 @@ impl Operator {
     }
 
     /// Chooses the nodes for an act. Returns `None` if the act isn't possible at the cluster's current size.
-    pub(super) fn choose(&mut self, act: Act) -> Option<Begun> {
+    pub(super) fn choose(&mut self, action: Action) -> Option<ChosenAction> {
         let file = self.target.file.as_ref()?;
         let all: Vec<String> = file.nodes.iter().map(|node| node.name.clone()).collect();
         let has_groups = file.groups.count > 1;
         let voters = if has_groups { file.groups.replicas } else { all.len() };
         // The number of nodes that we can drain while every group still has room for all its replicas.
         let spare = all.len().saturating_sub(voters);
-        let any = vec![all[act.choice % all.len()].clone()];
-        let nodes = match act.kind {
+        let any = vec![all[action.choice % all.len()].clone()];
+        let nodes = match action.kind {
             Kind::NewDisk if voters >= 3 => any,
             Kind::Drain if spare > 0 => any,
             Kind::DrainedDisks if spare > 0 => {
-                let first = self.first_nodes.get(act.choice % self.first_nodes.len().max(1))?;
+                let first = self.initial_replicas.get(action.choice % self.initial_replicas.len().max(1))?;
                 first.iter().filter(|name| all.contains(name)).take(spare).cloned().collect()
             }
-            Kind::Add if all.len() <= self.founders.len() => {
-                self.newest += 1;
-                vec![format!("n{}", self.newest)]
+            Kind::Add if all.len() <= self.initial_members.len() => {
+                self.last_node_number += 1;
+                vec![format!("n{}", self.last_node_number)]
             }
             // Usually remove the node that we added, to keep the initial members intact. Once one of those is gone, a
             // node with a new disk no longer considers itself an initial member.
-            Kind::Remove if all.len() > self.founders.len() && act.hits_any => any,
-            Kind::Remove if all.len() > self.founders.len() => all.last().into_iter().cloned().collect(),
+            Kind::Remove if all.len() > self.initial_members.len() && action.removes_any_node => any,
+            Kind::Remove if all.len() > self.initial_members.len() => all.last().into_iter().cloned().collect(),
             _ => Vec::new(),
         };
-        (!nodes.is_empty()).then_some(Begun { act, nodes })
+        (!nodes.is_empty()).then_some(ChosenAction { action, nodes })
     }
 
     /// Performs the part of an act that comes before the faults.
-    pub(super) async fn begin(&mut self, Begun { act, nodes }: &Begun) -> Result<(), Failure> {
-        self.await_whole().await?;
-        match act.kind {
-            Kind::NewDisk => self.replace_disk(&nodes[0], act.keeps_id),
-            Kind::Add => self.insist(&format!("add {}", nodes[0])).await,
-            _ if self.first_nodes.is_empty() => Ok(()),
+    pub(super) async fn begin(&mut self, ChosenAction { action, nodes }: &ChosenAction) -> Result<(), Failure> {
+        self.wait_until_healthy().await?;
+        match action.kind {
+            Kind::NewDisk => self.replace_disk(&nodes[0], action.keeps_id),
+            Kind::Add => self.run_with_retries(&format!("add {}", nodes[0])).await,
+            _ if self.initial_replicas.is_empty() => Ok(()),
             _ => {
                 for name in nodes {
-                    let (id, target) = (self.directory()?.node(name)?.id, self.quiet());
+                    let (id, target) = (self.directory()?.node(name)?.id, self.silent_target());
                     retry(self.timeout, async || placing::change(&target, Change::Drain(id.0)).await).await?;
                 }
                 Ok(())
@@ -134,35 +134,36 @@ impl Operator {
     }
 
     /// Performs the rest of an act, and waits until all groups are fully healthy again.
-    pub(super) async fn finish(&mut self, Begun { act, nodes }: &Begun) -> Result<(), Failure> {
-        if act.kind == Kind::Remove {
+    pub(super) async fn finish(&mut self, ChosenAction { action, nodes }: &ChosenAction) -> Result<(), Failure> {
+        if action.kind == Kind::Remove {
             self.remove(&nodes[0]).await?;
         }
-        if matches!(act.kind, Kind::Drain | Kind::DrainedDisks) {
+        if matches!(action.kind, Kind::Drain | Kind::DrainedDisks) {
             for name in nodes {
-                self.insist(&format!("drain {name} --within 30s")).await?;
+                self.run_with_retries(&format!("drain {name} --within 30s")).await?;
             }
-            for name in nodes.iter().filter(|_| act.kind == Kind::DrainedDisks) {
-                self.await_whole().await?;
+            for name in nodes.iter().filter(|_| action.kind == Kind::DrainedDisks) {
+                self.wait_until_healthy().await?;
                 self.replace_disk(name, false)?;
             }
-            self.await_whole().await?;
+            self.wait_until_healthy().await?;
             for name in nodes {
-                self.insist(&format!("drain {name} --undo")).await?;
+                self.run_with_retries(&format!("drain {name} --undo")).await?;
             }
         }
-        self.await_whole().await
+        self.wait_until_healthy().await
     }
 
     async fn remove(&mut self, name: &str) -> Result<(), Failure> {
         let node = self.directory()?.node(name)?.clone();
-        self.insist(&format!("remove {name}")).await?;
+        self.run_with_retries(&format!("remove {name}")).await?;
         let directory = self.directory()?;
         directory.forget(&node);
         // If all initial nodes remain, mark exactly those as initial members in the cluster file again.
-        if self.founders.iter().all(|id| directory.file.by_id(*id).is_some()) {
-            directory
-                .change(|file| file.nodes.iter_mut().for_each(|node| node.joins = !self.founders.contains(&node.id)))?;
+        if self.initial_members.iter().all(|id| directory.file.by_id(*id).is_some()) {
+            directory.change(|file| {
+                file.nodes.iter_mut().for_each(|node| node.joins = !self.initial_members.contains(&node.id))
+            })?;
         }
         self.reload()
     }
@@ -183,7 +184,7 @@ impl Operator {
     }
 
     /// Retries a command until it succeeds or times out. These commands resume where an earlier attempt stopped.
-    async fn insist(&mut self, line: &str) -> Result<(), Failure> {
+    async fn run_with_retries(&mut self, line: &str) -> Result<(), Failure> {
         let (command, dir) = (Command::parse(line.split(' '))?, self.directory()?.dir.clone());
         let run = async || {
             let target = Target { caller: Caller::Silent, ..Target::of_directory(&ClusterDirectory::open(&dir)?) };
@@ -194,7 +195,7 @@ impl Operator {
         done.map_err(|why| format!("{line}: {}", why.message()).into())
     }
 
-    fn quiet(&self) -> Target {
+    fn silent_target(&self) -> Target {
         Target { caller: Caller::Silent, ..self.target.clone() }
     }
 
@@ -209,37 +210,37 @@ impl Operator {
         Ok(())
     }
 
-    pub(super) async fn await_whole(&self) -> Result<(), Failure> {
-        whole(&self.target, self.timeout).await.map(drop)
+    pub(super) async fn wait_until_healthy(&self) -> Result<(), Failure> {
+        wait_until_healthy(&self.target, self.timeout).await.map(drop)
     }
 }
 
 /// Waits until the cluster is fully healthy: all members respond, all groups are ok, and all replicas have caught up.
-pub(super) async fn whole(target: &Target, timeout: Duration) -> Result<Snapshot, Failure> {
+pub(super) async fn wait_until_healthy(target: &Target, timeout: Duration) -> Result<Snapshot, Failure> {
     let mut commits = BTreeMap::new();
     poll::until(timeout, async || {
-        let asked = Instant::now();
-        let snapshot = look(target).await;
-        let Some(why) = gap(&snapshot, &mut commits) else { return Ok(Seen::Done(snapshot)) };
-        rest(asked).await;
+        let poll_start = Instant::now();
+        let snapshot = fetch_snapshot(target).await;
+        let Some(why) = unhealthy_reason(&snapshot, &mut commits) else { return Ok(Seen::Done(snapshot)) };
+        back_off(poll_start).await;
         Ok(Seen::NotYet(why))
     })
     .await
 }
 
 /// Fetches the status of all nodes, with a timeout that allows for an overloaded machine.
-pub(super) async fn look(target: &Target) -> Snapshot {
+pub(super) async fn fetch_snapshot(target: &Target) -> Snapshot {
     target.ask_with_timeout(STATUS_TIMEOUT).await.snapshot()
 }
 
-/// Sleeps in proportion to how long the poll that began at `asked` took, so that we poll a slow machine less often.
-pub(super) async fn rest(asked: Instant) {
-    tokio::time::sleep((2 * asked.elapsed()).min(STATUS_TIMEOUT)).await;
+/// Sleeps in proportion to how long the poll that began at `poll_start` took, so that we poll a slow machine less often.
+pub(super) async fn back_off(poll_start: Instant) {
+    tokio::time::sleep((2 * poll_start.elapsed()).min(STATUS_TIMEOUT)).await;
 }
 
 /// Returns the reason why the cluster is not fully healthy, if any. `commits` remembers each group's commit index when
 /// it was first seen healthy; its replicas must catch up to that index.
-fn gap(snapshot: &Snapshot, commits: &mut BTreeMap<u64, u64>) -> Option<String> {
+fn unhealthy_reason(snapshot: &Snapshot, commits: &mut BTreeMap<u64, u64>) -> Option<String> {
     let members: Vec<_> = snapshot.nodes.iter().filter(|row| !snapshot.is_removed(row.id)).collect();
     if let Some(row) = members.iter().find(|row| !row.answers()) {
         return Some(format!("{} does not answer", row.name));
@@ -260,7 +261,7 @@ fn gap(snapshot: &Snapshot, commits: &mut BTreeMap<u64, u64>) -> Option<String> 
         let commit = *commits.entry(id).or_insert(group.commit);
         let statuses = members.iter().filter_map(|row| row.status());
         let mut replicas = statuses.filter(|status| id == 1 || group.uses(NodeId(status.node)));
-        let is_behind = |own: &GroupStatus| own.commit < commit.max(1);
+        let is_behind = |replica: &GroupStatus| replica.commit < commit.max(1);
         if let Some(status) =
             replicas.find(|status| reports::replica(status, group.id).as_deref().is_none_or(is_behind))
         {
@@ -275,7 +276,7 @@ pub(super) async fn retry<T>(timeout: Duration, work: impl AsyncFn() -> Result<T
     poll::until(timeout, async || match work().await {
         Ok(done) => Ok(Seen::Done(done)),
         Err(why) => {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             Ok(Seen::NotYet(why.message().to_owned()))
         }
     })

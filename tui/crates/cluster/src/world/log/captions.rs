@@ -17,9 +17,9 @@ const KEPT_MAX: usize = 36;
 
 /// The last appends, commits and compactions, oldest first.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LogNews(VecDeque<Arc<Observation>>);
+pub(crate) struct RecentLogChanges(VecDeque<Arc<Observation>>);
 
-impl LogNews {
+impl RecentLogChanges {
     pub(crate) fn add(&mut self, o: &Arc<Observation>) {
         if matches!(o.what, Some(What::Appended(_) | What::Committed(_) | What::Compacted(_))) {
             self.0.push_back(Arc::clone(o));
@@ -31,14 +31,14 @@ impl LogNews {
 }
 
 impl World {
-    /// Returns the caption for the latest log change whose wall time passes `is_news`.
-    pub(crate) fn log_caption(&self, is_news: impl Fn(u64) -> bool) -> Option<Caption> {
-        let news = || self.log_news.0.iter().rev().filter(|o| is_news(o.at_ms));
+    /// Returns the caption for the latest log change whose wall time passes `is_recent`.
+    pub(crate) fn log_caption(&self, is_recent: impl Fn(u64) -> bool) -> Option<Caption> {
+        let recent = || self.recent_log_changes.0.iter().rev().filter(|o| is_recent(o.at_ms));
         // Only describe a follower's append or commit if the leader's is recent too. Otherwise the follower is just
         // catching up on old entries.
         let is_by_leader = |o: &Observation| self.checks.leaders.get(&Term(o.term)) == Some(&NodeId(o.node));
-        let has_cause = news().any(|o| is_by_leader(o) && self.explain_log(o).is_some());
-        news().filter(|o| has_cause || matches!(o.what, Some(What::Compacted(_)))).find_map(|o| self.explain_log(o))
+        let has_cause = recent().any(|o| is_by_leader(o) && self.explain_log(o).is_some());
+        recent().filter(|o| has_cause || matches!(o.what, Some(What::Compacted(_)))).find_map(|o| self.explain_log(o))
     }
 
     fn explain_log(&self, o: &Observation) -> Option<Caption> {
