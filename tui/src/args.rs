@@ -48,7 +48,6 @@ pub struct Cli {
     pub console_args: ConsoleArgs,
 }
 
-/// Returns all commands of the program.
 pub fn verbs() -> Verbs {
     Verbs::new(FIRST.iter().chain(command::VERBS).chain(LATER), FAMILIES)
 }

@@ -29,7 +29,6 @@ pub struct Bench {
     args: Args,
 }
 
-/// The cluster to measure.
 #[derive(Debug)]
 pub enum Subject {
     Throwaway,
@@ -84,13 +83,15 @@ impl Change for Bench {
 }
 
 async fn measure_all(plan: &Plan, running: Option<&Target>, parent: Option<&Path>, out: &Out) -> Result<(), Failure> {
-    let (mut violations, mut is_first) = (0, true);
+    let mut violations = 0;
+    let mut is_first = true;
     let mut measure = async |case: &Case| -> Result<Measured, Failure> {
         let cluster = match running {
             Some(target) => BenchCluster::of_running(target).await?,
             None => BenchCluster::start(case, parent).await?,
         };
-        if std::mem::take(&mut is_first) {
+        if is_first {
+            is_first = false;
             warn_if_unoptimized(&cluster.snapshot);
         }
         let measured = raftdeck_bench::measure(case, &cluster).await.map_err(|error| error.to_string())?;

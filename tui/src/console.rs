@@ -139,7 +139,6 @@ struct SvgReport<'a> {
     bytes: usize,
 }
 
-/// Writes a picture to a new file.
 pub(super) fn write_svg(picture: &Path, svg: &str) -> Result<Outcome, Failure> {
     let file = picture.display().to_string();
     let written = File::create_new(picture).and_then(|mut file| file.write_all(svg.as_bytes()));

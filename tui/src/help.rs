@@ -79,7 +79,6 @@ const ADVICE: [(&[&str], &str); 2] = [
 
 const OTHER: &str = "Other commands";
 
-/// Returns the topics with their commands.
 pub fn by_topic(command: &clap::Command) -> Vec<(&'static str, Vec<clap::Command>)> {
     let find = |name: &&str| command.find_subcommand(name).cloned();
     let listed = TOPICS.iter().map(|(topic, names)| (*topic, names.iter().filter_map(find).collect()));

@@ -124,7 +124,6 @@ fn ipv6_only(hosts: &[String]) -> BTreeSet<String> {
     std::iter::from_fn(|| found.recv_timeout(LOOKUP_TIMEOUT).ok()).collect()
 }
 
-/// Returns the name and the role of each client of the old cluster.
 fn old_clients(directory: &Path, cluster_id: &str) -> Result<Vec<(String, Role)>, String> {
     let clients = Vec::from_iter(paths(directory)?.iter().filter_map(|path| client_in(directory, path, cluster_id)));
     if clients.is_empty() {
@@ -152,7 +151,8 @@ struct NodeReport<'a> {
 }
 
 fn run(args: &Init, source: Option<&SourceBackup>, out: &Out) -> Result<Outcome, Failure> {
-    let (file, dir) = (args.file(source)?, &args.output);
+    let file = args.file(source)?;
+    let dir = &args.output;
     let clients = match (&args.clients, source) {
         (Some(directory), Some(source)) => old_clients(directory, source.cluster_id())?,
         _ => Vec::new(),
@@ -160,7 +160,8 @@ fn run(args: &Init, source: Option<&SourceBackup>, out: &Out) -> Result<Outcome,
     if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(format!("{} is not empty; name another directory with --output", dir.display()).into());
     }
-    let (path, was_there) = (dir.join(CLUSTER_FILE), dir.exists());
+    let path = dir.join(CLUSTER_FILE);
+    let was_there = dir.exists();
     fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     if let Err(why) = write(&path, &file, &args.also, &clients) {
         // The directory was empty or missing before. Restore that state, so that the user can try again.
@@ -311,11 +312,11 @@ fn steps(path: &Path, file: &ClusterFile, source: Option<&SourceBackup>) -> Stri
             restore_prefix(source, "sudo raftdeck", "/etc/raftdeck", name, &format!("/var/lib/raftdeck/{name}"));
         format!("{install} && {restore}sudo systemctl enable --now raftdeck@{name}    # on {}", node.api.host())
     });
-    let (peer, api) = (
-        ports(&|node| vec![node.peer.port()]),
-        ports(&|node| node.etcd.iter().chain(&node.http).chain([&node.api]).map(Address::port).collect()),
-    );
-    let (nodes, cluster, keys) = (count(file.nodes.len(), "node"), shell_path(path), path.with_file_name(DIRECTORY));
+    let peer = ports(&|node| vec![node.peer.port()]);
+    let api = ports(&|node| node.etcd.iter().chain(&node.http).chain([&node.api]).map(Address::port).collect());
+    let nodes = count(file.nodes.len(), "node");
+    let cluster = shell_path(path);
+    let keys = path.with_file_name(DIRECTORY);
     let metrics = ports(&|node| node.metrics.iter().map(SocketAddr::port).collect());
     let notes: String = source.iter().flat_map(|source| source.notes(file)).map(|note| note + "\n").collect();
     let warning = if file.nodes.len() < 3 { " With fewer than three, none may fail." } else { "" };

@@ -94,7 +94,8 @@ impl Streams {
             .iter()
             .filter_map(|member| Some((member.id?, member.name.clone()?)))
             .collect::<BTreeMap<_, _>>();
-        let (members, unreachable) = (target.members.clone(), BTreeSet::new());
+        let members = target.members.clone();
+        let unreachable = BTreeSet::new();
         (
             Streams {
                 members,
@@ -115,7 +116,9 @@ impl Streams {
         loop {
             let next = self.buffered.first_entry();
             let due = next.as_ref().map(|next| next.get().0 + REORDER_WINDOW);
-            if let Some(next) = next.filter(|_| due.is_some_and(|due| due <= Instant::now())) {
+            if let Some(next) = next
+                && due.is_some_and(|due| due <= Instant::now())
+            {
                 return next.remove().1;
             }
             tokio::select! {
@@ -126,7 +129,6 @@ impl Streams {
         }
     }
 
-    /// Takes the lines that are still buffered.
     pub fn rest(&mut self) -> impl Iterator<Item = Line> + use<> {
         mem::take(&mut self.buffered).into_values().map(|(_, line)| line)
     }
@@ -176,7 +178,8 @@ impl Streams {
         if (self.topics.is_empty() || self.topics.contains(&kind(what).1))
             && let Some(text) = describe(observation, &name)
         {
-            let (text, node) = (plain(&text), name(NodeId(observation.node)));
+            let text = plain(&text);
+            let node = name(NodeId(observation.node));
             let Observation { at_ms, seq, term, .. } = *observation;
             self.insert(observation.logical, Line { at_ms, node, seq, term, text, what: observation.what.clone() });
         }

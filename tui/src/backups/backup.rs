@@ -121,9 +121,13 @@ async fn run(target: &Target, args: &Backup, out: &Out) -> Result<Outcome, Failu
         record_backup_time(target, &snapshot, out).await;
     }
     let path = path.display().to_string();
-    let (jobs, bytes): (u64, u64) = (headers.iter().map(|h| h.jobs).sum(), headers.iter().map(|h| h.bytes).sum());
-    let (BackupHeader { groups, node, cluster_id, .. }, index) = (&headers[0], source_index(&headers[0]));
-    let (node, cluster, took_ms) = (plain(node), plain(cluster_id), ms(start.elapsed()));
+    let jobs: u64 = headers.iter().map(|header| header.jobs).sum();
+    let bytes: u64 = headers.iter().map(|header| header.bytes).sum();
+    let BackupHeader { groups, node, cluster_id, .. } = &headers[0];
+    let index = source_index(&headers[0]);
+    let node = plain(node);
+    let cluster = plain(cluster_id);
+    let took_ms = ms(start.elapsed());
     let (gaps, lines) = gaps(&headers);
     let report = BackupReport {
         file: &path,
@@ -235,9 +239,11 @@ pub struct Gap {
 
 /// Describes the groups whose data may be incomplete. Returns values for a report, and lines to append to its text.
 pub fn gaps(headers: &[BackupHeader]) -> (Vec<Gap>, String) {
-    let (mut gaps, mut lines) = (Vec::new(), String::new());
+    let mut gaps = Vec::new();
+    let mut lines = String::new();
     for (header, id) in headers.iter().zip(1..) {
-        let (node, index) = (plain(&header.node), source_index(header));
+        let node = plain(&header.node);
+        let index = source_index(header);
         let group = if headers.len() > 1 { format!("group {id}") } else { "the cluster".to_owned() };
         match header.source() {
             BackupSource::Quorum | BackupSource::Etcd => {}
@@ -324,7 +330,7 @@ fn defect(header: &BackupHeader, group: u64) -> Option<String> {
     }
 }
 
-/// Copies all groups into `file`, and returns the cluster's status at the start. `error_prefix` is the prefix for I/O errors.
+/// Copies all groups into `file`, and returns the cluster's status at the start.
 async fn copy_all(target: &Target, file: &mut File, error_prefix: &str) -> Result<Snapshot, Failure> {
     let snapshot = target.ask_with_timeout(STATUS_TIMEOUT).await.reached()?;
     let health = &snapshot.health;
@@ -506,7 +512,10 @@ fn append_empty_group(target: &Target, snapshot: &Snapshot, group: GroupId, file
 
 /// Encodes a group's header. If the node sent no settings, records those of the caller's cluster file instead.
 fn preface(target: &Target, mut header: BackupHeader) -> Vec<u8> {
-    if let Some(file) = target.file.as_ref().filter(|_| header.group <= 1 && header.cluster_file.is_empty()) {
+    if header.group <= 1
+        && header.cluster_file.is_empty()
+        && let Some(file) = &target.file
+    {
         header.cluster_file = file.to_toml();
     }
     backup::preface(&header)
@@ -535,7 +544,9 @@ async fn copy_from(target: &Target, source: &Source, file: &mut File, space: &Sp
         header.set_source(BackupSource::Replica); // Nodes of release 0.2.0 don't set this.
     }
     space.check(file, header.bytes)?;
-    let (progress, mut done, total) = (ProgressLine::new(&target.caller), 0, header.bytes);
+    let progress = ProgressLine::new(&target.caller);
+    let mut done = 0;
+    let total = header.bytes;
     let group = target.group.map(|group| format!(" of group {}", group.0)).unwrap_or_default();
     let what = format!("copying MB{group} from {}", source.name);
     file.write_all(&preface(target, header))?;
@@ -553,7 +564,9 @@ async fn copy_from(target: &Target, source: &Source, file: &mut File, space: &Sp
 
 /// Awaits `work`, and tells the user if it takes long. On a terminal, the message includes the elapsed time.
 pub async fn with_progress<T>(caller: &Caller, what: &str, work: impl Future<Output = T>) -> T {
-    let (mut work, progress, start) = (std::pin::pin!(work), ProgressLine::new(caller), Instant::now());
+    let mut work = std::pin::pin!(work);
+    let progress = ProgressLine::new(caller);
+    let start = Instant::now();
     while progress.is_shown() {
         match tokio::time::timeout(PROGRESS_DELAY, &mut work).await {
             Ok(done) => return done,

@@ -103,7 +103,6 @@ impl Change for Restore {
     }
 }
 
-/// The directories to prepare.
 #[derive(Clone)]
 struct Plan {
     file: ClusterFile,
@@ -139,9 +138,11 @@ async fn check_all(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Res
     let old = settings::from_header(header).or_else(|why| if args.drop_settings { Ok(None) } else { Err(why) })?;
     let plan = match (&args.node, &args.data) {
         (Some(node), Some(data)) => Plan::for_node(cluster_args, node, data, header)?,
-        _ => Plan::for_directory(cluster_args, args, header, old.as_ref().filter(|_| !args.drop_settings))?,
+        _ if args.drop_settings => Plan::for_directory(cluster_args, args, header, None)?,
+        _ => Plan::for_directory(cluster_args, args, header, old.as_ref())?,
     };
-    let (backed_up, wanted) = (header.groups.max(1) as usize, plan.file.groups.count);
+    let backed_up = header.groups.max(1) as usize;
+    let wanted = plan.file.groups.count;
     if backed_up != wanted && from_etcd.is_none() {
         return Err(format!(
             "the backup has {}, the new cluster has {wanted}; they must be equal",
@@ -186,10 +187,12 @@ async fn write(checked: &Checked, is_held: bool) -> Result<Outcome, Failure> {
     let backup = checked.backup.clone();
     let header = &headers[0];
     let names: Vec<String> = plan.nodes.iter().map(|(node, _)| node.name.clone()).collect();
-    let (cluster, cluster_dir) = (plan.file.cluster_id.clone(), plan.cluster_dir.clone());
+    let cluster = plan.file.cluster_id.clone();
+    let cluster_dir = plan.cluster_dir.clone();
     let forecasts = blocking("the state is written for each node", move || plan.execute(&backup, is_held)).await?;
     let forecast = forecasts.values().copied().fold(RestoreForecast::default(), RestoreForecast::plus);
-    let (index, jobs) = (super::backup::source_index(header), headers.iter().map(|header| header.jobs).sum::<u64>());
+    let index = super::backup::source_index(header);
+    let jobs = headers.iter().map(|header| header.jobs).sum::<u64>();
     let (gaps, mut lines) = gaps(headers);
     lines.extend(notes.iter().map(|note| format!("\n{note}")));
     if is_held {
@@ -286,7 +289,9 @@ async fn check_settings(
         let path = source.to_owned();
         let count = move || count_users(&path).map_err(|error| format!("{}: {error}", path.display()));
         let users = blocking("the users of the backup are read", count).await?;
-        losses.extend((users > 0).then_some(settings::Loss::Users(users)));
+        if users > 0 {
+            losses.push(settings::Loss::Users(users));
+        }
     }
     if !losses.iter().any(settings::Loss::is_refused) {
         losses.iter().for_each(|loss| out.warn(&loss.to_string()));

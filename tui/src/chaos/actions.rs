@@ -1,7 +1,7 @@
-//! Operator actions ("acts") on a throwaway cluster: replacing disks, and draining, adding and removing nodes.
+//! Operator actions on a throwaway cluster: replacing disks, and draining, adding and removing nodes.
 //!
-//! An act begins before the faults of its round and finishes after them, so that the faults hit replica moves and
-//! resyncs in progress.
+//! A run consists of rounds of faults. An action begins before the faults of its round and finishes after them, so that
+//! the faults hit replica moves and resyncs in progress.
 //!
 //! Invariant: a disk is only replaced while all groups are fully healthy, so every group keeps a majority of its disks.
 
@@ -36,7 +36,6 @@ use super::plan::{Action, Kind};
 /// Timeout for a node's status, long enough for an overloaded machine.
 pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long to wait before retrying a failed command.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 pub(super) struct Operator {
@@ -44,15 +43,12 @@ pub(super) struct Operator {
     pub(super) target: Target,
     /// The timeout for each step.
     timeout: Duration,
-    /// The cluster's initial nodes.
     initial_members: Vec<NodeId>,
     /// For each group except group 1, the nodes that held its replicas at the start.
     initial_replicas: Vec<Vec<String>>,
-    /// The highest node number used so far.
     last_node_number: u64,
 }
 
-/// An act, and the nodes chosen for it.
 pub(super) struct ChosenAction {
     action: Action,
     nodes: Vec<String>,
@@ -87,7 +83,7 @@ impl Operator {
         self.target.local("chaos")
     }
 
-    /// Chooses the nodes for an act. Returns `None` if the act isn't possible at the cluster's current size.
+    /// Chooses the nodes for an action. Returns `None` if the action isn't possible at the cluster's current size.
     pub(super) fn choose(&mut self, action: Action) -> Option<ChosenAction> {
         let file = self.target.file.as_ref()?;
         let all: Vec<String> = file.nodes.iter().map(|node| node.name.clone()).collect();
@@ -116,7 +112,7 @@ impl Operator {
         (!nodes.is_empty()).then_some(ChosenAction { action, nodes })
     }
 
-    /// Performs the part of an act that comes before the faults.
+    /// Performs the part of an action that comes before the faults.
     pub(super) async fn begin(&mut self, ChosenAction { action, nodes }: &ChosenAction) -> Result<(), Failure> {
         self.wait_until_healthy().await?;
         match action.kind {
@@ -125,7 +121,8 @@ impl Operator {
             _ if self.initial_replicas.is_empty() => Ok(()),
             _ => {
                 for name in nodes {
-                    let (id, target) = (self.directory()?.node(name)?.id, self.silent_target());
+                    let id = self.directory()?.node(name)?.id;
+                    let target = self.silent_target();
                     retry(self.timeout, async || placing::change(&target, Change::Drain(id.0)).await).await?;
                 }
                 Ok(())
@@ -133,7 +130,7 @@ impl Operator {
         }
     }
 
-    /// Performs the rest of an act, and waits until all groups are fully healthy again.
+    /// Performs the rest of an action, and waits until all groups are fully healthy again.
     pub(super) async fn finish(&mut self, ChosenAction { action, nodes }: &ChosenAction) -> Result<(), Failure> {
         if action.kind == Kind::Remove {
             self.remove(&nodes[0]).await?;
@@ -142,9 +139,11 @@ impl Operator {
             for name in nodes {
                 self.run_with_retries(&format!("drain {name} --within 30s")).await?;
             }
-            for name in nodes.iter().filter(|_| action.kind == Kind::DrainedDisks) {
-                self.wait_until_healthy().await?;
-                self.replace_disk(name, false)?;
+            if action.kind == Kind::DrainedDisks {
+                for name in nodes {
+                    self.wait_until_healthy().await?;
+                    self.replace_disk(name, false)?;
+                }
             }
             self.wait_until_healthy().await?;
             for name in nodes {
@@ -185,7 +184,8 @@ impl Operator {
 
     /// Retries a command until it succeeds or times out. These commands resume where an earlier attempt stopped.
     async fn run_with_retries(&mut self, line: &str) -> Result<(), Failure> {
-        let (command, dir) = (Command::parse(line.split(' '))?, self.directory()?.dir.clone());
+        let command = Command::parse(line.split(' '))?;
+        let dir = self.directory()?.dir.clone();
         let run = async || {
             let target = Target { caller: Caller::Silent, ..Target::of_directory(&ClusterDirectory::open(&dir)?) };
             command.run(&target).await.map(drop)
@@ -233,7 +233,7 @@ pub(super) async fn fetch_snapshot(target: &Target) -> Snapshot {
     target.ask_with_timeout(STATUS_TIMEOUT).await.snapshot()
 }
 
-/// Sleeps in proportion to how long the poll that began at `poll_start` took, so that we poll a slow machine less often.
+/// Sleeps in proportion to how long the last poll took, so that we poll a slow machine less often.
 pub(super) async fn back_off(poll_start: Instant) {
     tokio::time::sleep((2 * poll_start.elapsed()).min(STATUS_TIMEOUT)).await;
 }

@@ -59,10 +59,12 @@ async fn audit_group(client: &Client, mut unconfirmed: FinishTimes) -> Result<Ve
         before_id = if page.more { page.next_before } else { 0 };
     }
     // Fetch the rest one by one, to tell lost jobs from jobs that ran again.
-    let (mut gone, mut changed) = (Vec::new(), Vec::new());
+    let mut gone = Vec::new();
+    let mut changed = Vec::new();
     for (id, at_ms) in unconfirmed {
         match client.get(JobId(id), 0, CALL_TIMEOUT).await.map(|reply| reply.job) {
-            Ok(Some(job)) => changed.extend((job.finished_at_ms != Some(at_ms)).then_some(id)),
+            Ok(Some(job)) if job.finished_at_ms == Some(at_ms) => {}
+            Ok(Some(_)) => changed.push(id),
             Ok(None) | Err(ClientError::Refused { code: Code::NotFound, .. }) => gone.push(id),
             Err(error) => return Err(error.into()),
         }

@@ -67,7 +67,8 @@ impl Chart {
     }
 
     fn bar(&mut self, class: &str, from: Duration, to: Duration, text: &str, tip: &str) {
-        let (x, y) = (self.x(from), self.y);
+        let x = self.x(from);
+        let y = self.y;
         let width = (self.x(to) - x).max(2.0);
         let height = ROW - 3.0;
         self.add(format_args!(
@@ -76,7 +77,8 @@ impl Chart {
         ));
         // Only label the bar if the text fits, at about 7 units per character.
         if width > 7.0 * text.len() as f64 + 3.0 {
-            let (x, y) = (x + width / 2.0, y + 11.5);
+            let x = x + width / 2.0;
+            let y = y + 11.5;
             self.add(format_args!("<text class=\"bar\" x=\"{x:.1}\" y=\"{y:.1}\">{}</text>", xml(text)));
         }
     }
@@ -134,7 +136,8 @@ impl Chart {
     fn outages(&self, record: &Record, bottom: f64) -> String {
         let mut svg = String::new();
         for (from, to, _) in record.leaderships().filter(|(_, _, leader)| leader.is_none()) {
-            let (x, width) = (self.x(from), (self.x(to) - self.x(from)).max(1.0));
+            let x = self.x(from);
+            let width = (self.x(to) - self.x(from)).max(1.0);
             let _ = writeln!(
                 svg,
                 "<rect class=\"outage\" x=\"{x:.1}\" y=\"12\" width=\"{width:.1}\" height=\"{:.0}\"/>",
@@ -217,17 +220,19 @@ impl Chart {
                 .map(|(at, latencies)| (at * seconds_per_point, height(pick(latencies))))
                 .collect::<Vec<_>>()
         };
-        let (slowest, median) = (points(|all| all[all.len() - 1]), points(|all| all[all.len() / 2]));
+        let slowest = points(|all| all[all.len() - 1]);
+        let median = points(|all| all[all.len() / 2]);
         self.curve("b", &slowest);
         self.curve("a", &median);
         for submit in record.submits.iter().filter(|submit| submit.took.is_none()) {
-            let (x, y) = (self.x(submit.at), self.y);
+            let x = self.x(submit.at);
+            let y = self.y;
             self.add(format_args!("<circle class=\"c\" cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"2.5\"/>"));
         }
         self.y += PLOT_HEIGHT + GAP;
     }
 
-    /// Draws a labelled horizontal grid line at `fraction`, a fraction of the plot's height.
+    /// Draws a labelled horizontal grid line at a fraction of the plot's height.
     fn grid_line(&mut self, fraction: f64, label: &str) {
         let y = self.y + PLOT_HEIGHT * (1.0 - fraction);
         self.add(format_args!("<path class=\"grid\" d=\"M{LEFT} {y:.1}H{}\"/>", LEFT + PLOT));
@@ -237,7 +242,8 @@ impl Chart {
     /// Draws a curve. Each point is a time in seconds and a fraction of the plot's height.
     fn curve(&mut self, class: &str, points: &[(u64, f64)]) {
         let point = |(second, fraction): &(u64, f64)| {
-            let (x, y) = (self.x(Duration::from_secs(*second)), self.y + PLOT_HEIGHT * (1.0 - fraction));
+            let x = self.x(Duration::from_secs(*second));
+            let y = self.y + PLOT_HEIGHT * (1.0 - fraction);
             format!("{x:.1},{y:.1}")
         };
         let points = points.iter().map(point).collect::<Vec<_>>().join(" ");

@@ -87,7 +87,6 @@ pub(super) struct Checks {
 #[derive(Default)]
 struct Fires(BTreeMap<u64, u64>);
 
-/// The acknowledged puts of a key.
 #[derive(Clone, Default)]
 struct AcknowledgedPuts {
     puts: i64,
@@ -227,7 +226,8 @@ impl Checks {
     }
 
     async fn check_fires(&self, number: usize) -> Result<(), Failure> {
-        let (client, name) = (self.clients.borrow().clone(), format!("{}-{number}", self.name));
+        let client = self.clients.borrow().clone();
+        let name = format!("{}-{number}", self.name);
         let newest =
             ListRequest { queue: fires_queue(number), limit: 200, allow_empty: true, ..ListRequest::default() };
         let jobs: Vec<u64> = client.list(newest, CALL_TIMEOUT).await?.jobs.iter().map(|job| job.id).collect();
@@ -241,7 +241,8 @@ impl Checks {
 
     /// Runs `step` repeatedly, creating a new client whenever the cluster's nodes change.
     async fn with_keys(&self, pause: Duration, step: impl AsyncFn(&Keys, usize) -> Result<(), Failure>) {
-        let (mut targets, mut number) = (self.targets.clone(), 0);
+        let mut targets = self.targets.clone();
+        let mut number = 0;
         loop {
             let Ok(keys) = targets.borrow_and_update().keys() else { return };
             while !targets.has_changed().unwrap_or(false) {
@@ -257,7 +258,8 @@ impl Checks {
     async fn write_keys(&self, rate: u32) {
         let newest = Cell::new(0);
         self.with_keys(Duration::from_secs(4) / rate, async |keys, number| {
-            let (index, value) = (number % KEYS, number.to_string());
+            let index = number % KEYS;
+            let value = number.to_string();
             self.check_key(keys, index).await?;
             let revision = keys.put(self.key(index), value.clone()).await?;
             let before = newest.replace(revision);
@@ -299,9 +301,13 @@ impl Checks {
             }
             let until = Instant::now() + LOCK_TRUSTED;
             let lease = keys.grant(0, LOCK_TTL).await?;
-            let (created, now) = (keys.create(key.clone(), "", lease).await?, Instant::now());
-            if let Some(token) = created.filter(|_| now < until) {
-                if let Err(why) = self.lock.replace(Holder { token, until: Some(until) }).check_next(token, now) {
+            let created = keys.create(key.clone(), "", lease).await?;
+            let now = Instant::now();
+            if let Some(token) = created
+                && now < until
+            {
+                let previous = self.lock.replace(Holder { token, until: Some(until) });
+                if let Err(why) = previous.check_next(token, now) {
                     self.record_violation(format!("lock {key}: {why}"));
                 }
                 self.checked.borrow_mut().locks += 1;

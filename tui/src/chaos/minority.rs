@@ -67,7 +67,6 @@ impl Defect {
     }
 }
 
-/// The settings for `--broken-minority`.
 #[derive(Clone, Debug)]
 pub(super) struct Minority {
     /// The defects to draw from. Empty means all of them.
@@ -78,7 +77,6 @@ pub(super) struct Minority {
     pub(super) is_throwaway: bool,
 }
 
-/// The faults drawn for one run.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct MinorityFaults {
     pub(super) lasting: Vec<plan::PlannedFault>,

@@ -140,7 +140,8 @@ async fn run(context: &Context, args: &Chaos, subject: Subject) -> Result<Outcom
         Subject::Throwaway { nodes, groups } => {
             let mut file = new_file(ports::free(usize::from(nodes))?);
             file.enable_faults = true;
-            let (factor, timing) = (u64::from(args.slower.unwrap_or(1)), &mut file.timing);
+            let factor = u64::from(args.slower.unwrap_or(1));
+            let timing = &mut file.timing;
             let Timing { tick_ms, heartbeat_ms, election_min_ms, election_max_ms, .. } = timing;
             [tick_ms, heartbeat_ms, election_min_ms, election_max_ms].into_iter().for_each(|ms| *ms *= factor);
             file.executor.lease_ms = factor * LEASE_MS;
@@ -201,7 +202,8 @@ impl Chaos {
     }
 
     fn group_settings(&self, nodes: u8) -> Result<GroupSettings, Failure> {
-        let (count, default) = (self.groups.unwrap_or(1).into(), GroupSettings::default());
+        let count = self.groups.unwrap_or(1).into();
+        let default = GroupSettings::default();
         match self.replicas {
             Some(replicas) if replicas > nodes => {
                 Err(Failure::Usage(format!("--replicas is {replicas}, the limit is the number of nodes, {nodes}")))

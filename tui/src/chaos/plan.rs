@@ -43,8 +43,7 @@ pub(super) enum Kind {
     Remove,
 }
 
-/// An *act*: an operator's action, such as replacing a disk. We pick its nodes when it runs, using the random number
-/// `choice`.
+/// An operator's action, such as replacing a disk. We pick its nodes when it runs, using the random number `choice`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Action {
     pub kind: Kind,
@@ -70,7 +69,7 @@ impl Kind {
     /// The faults that are only used for a broken minority.
     pub(super) const LASTING: [Kind; 3] = [Kind::FullDisk, Kind::HangingDisk, Kind::CorruptDisk];
 
-    /// The acts, in the order in which they first occur.
+    /// The actions, in the order in which they first occur.
     pub(super) const ACTIONS: [Kind; 5] = [Kind::DrainedDisks, Kind::NewDisk, Kind::Add, Kind::Remove, Kind::Drain];
 
     pub(super) fn name(self) -> &'static str {
@@ -124,14 +123,14 @@ pub(super) fn draw(seed: u64, number: u64, nodes: &[String], leader: Option<&str
     }
 }
 
-/// Draws the act for a round. Each cycle runs every kind once, followed by rounds with a random act or none.
+/// Draws the action for a round. Each cycle runs every kind once, followed by rounds with a random action or none.
 pub(super) fn draw_action(seed: u64, number: u64) -> Option<Action> {
-    // Invert the seed's bits, so that the acts are independent of the faults.
+    // Invert the seed's bits, so that the actions are independent of the faults.
     let mut random = StdRng::seed_from_u64(!seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(number));
     let all = Kind::ACTIONS.len() as u64;
-    // A cycle has `3 * all` rounds. After the first `all`, half of the draws are out of range, which means no act.
-    let index =
-        Some(number % (3 * all)).filter(|index| *index < all).unwrap_or_else(|| random.random_range(0..2 * all));
+    // A cycle has `3 * all` rounds. After the first `all`, half of the draws are out of range, which means no action.
+    let round_in_cycle = number % (3 * all);
+    let index = if round_in_cycle < all { round_in_cycle } else { random.random_range(0..2 * all) };
     Some(Action {
         kind: *Kind::ACTIONS.get(index as usize)?,
         choice: random.random_range(0..1 << 16),
@@ -145,7 +144,8 @@ pub(super) const FLIP: &str = "flip ";
 
 /// Returns the command lines for a fault. The first node in `order` is the victim.
 pub(super) fn commands(kind: Kind, order: &[&str], random: &mut StdRng) -> Vec<String> {
-    let (victim, others) = (order[0], &order[1..]);
+    let victim = order[0];
+    let others = &order[1..];
     let peers = if random.random_bool(0.5) { others } else { &others[..others.len().min(1)] };
     let mut ms = |from: u32, to: u32| format!("{}ms", random.random_range(from..to));
     match kind {
@@ -159,12 +159,14 @@ pub(super) fn commands(kind: Kind, order: &[&str], random: &mut StdRng) -> Vec<S
             vec![format!("cut {} / {}", order[..side].join(","), order[side..].join(","))]
         }
         Kind::OneWayCut => {
-            let (from, to) = (victim.to_owned(), others.join(","));
+            let from = victim.to_owned();
+            let to = others.join(",");
             let (from, to) = if random.random_bool(0.5) { (from, to) } else { (to, from) };
             vec![format!("cut {from} / {to} --one-way")]
         }
         Kind::SlowLink => {
-            let (delay, jitter) = (ms(10, 300), ms(1, 100));
+            let delay = ms(10, 300);
+            let jitter = ms(1, 100);
             let loss = random.random_range(1..20);
             let link = |peer: &&str| format!("link {victim} {peer} --delay {delay} --jitter {jitter} --loss {loss}%");
             peers.iter().map(link).collect()

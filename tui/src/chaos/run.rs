@@ -54,7 +54,6 @@ use super::{
 /// How often to poll the nodes for their leader. We poll less often if there are several groups.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The poll interval while waiting for a leader to be elected.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Faults expire this long after their round, in case we fail to heal them.
@@ -170,7 +169,9 @@ pub(super) async fn run(
     };
     let probes = Probes::default();
     let mut rounds = Rounds::new(target, &snapshot, settings, out)?;
-    let (start, clients, targets) = (rounds.start, rounds.clients.subscribe(), rounds.targets.subscribe());
+    let start = rounds.start;
+    let clients = rounds.clients.subscribe();
+    let targets = rounds.targets.subscribe();
     let checks = Checks::new(clients.clone(), targets.clone());
     let mut jobs = Jobs {
         load: Load::with_children(clients.clone(), settings.rate, queues(record.groups)),
@@ -267,7 +268,8 @@ async fn watch_leader(
     leaders: &mut Vec<(Duration, Option<(String, u64)>)>,
 ) {
     loop {
-        let (target, poll_start) = (targets.borrow().clone(), Instant::now());
+        let target = targets.borrow().clone();
+        let poll_start = Instant::now();
         let snapshot = fetch_snapshot(&target).await;
         let leader = snapshot.leader().map(|leader| (snapshot.name(leader.id()), leader.term));
         if leaders.last().is_none_or(|(_, last)| *last != leader) {
@@ -292,7 +294,6 @@ struct Jobs<'a> {
     audits: FuturesUnordered<LocalBoxFuture<'a, Vec<String>>>,
     audited: u64,
     out: &'a Out,
-    /// How many of the load's violations we have printed so far.
     violations_printed: usize,
     violations: Vec<String>,
 }
@@ -342,15 +343,16 @@ impl Jobs<'_> {
             News::Unanswered => self.submits.push(Submit { at: self.start.elapsed(), took: None }),
             News::Ended { id, finished_at_ms, .. } => {
                 self.ends.push(Duration::from_millis(finished_at_ms.saturating_sub(self.started_at_ms)));
-                self.finished.extend(self.settings.is_throwaway.then_some((id, finished_at_ms)));
+                if self.settings.is_throwaway {
+                    self.finished.insert(id, finished_at_ms);
+                }
             }
             News::Gone { .. } | News::Waited | News::Violation(_) => {}
         }
-        // Print the violations that are new since the last call.
-        for what in &self.load.violations[std::mem::replace(&mut self.violations_printed, self.load.violations.len())..]
-        {
+        for what in &self.load.violations[self.violations_printed..] {
             let _ = self.out.note(&format!("{:>6}  {what}", format_elapsed(self.start.elapsed()))); // Also in the verdict.
         }
+        self.violations_printed = self.load.violations.len();
         if self.finished.len() >= audit::JOBS_MAX {
             self.audit();
         }
@@ -372,7 +374,7 @@ impl Jobs<'_> {
     }
 }
 
-/// Runs the rounds: injects and heals the faults, and performs the operator actions (*acts*) around them.
+/// Runs the rounds: injects and heals the faults, and performs the operator actions around them.
 struct Rounds<'a> {
     operator: Operator,
     /// Publishes membership changes to the workloads, since another program may soon reuse a removed node's port.
@@ -419,9 +421,8 @@ impl<'a> Rounds<'a> {
             if self.start.elapsed() >= length {
                 break;
             }
-            let action = plan::draw_action(seed, number)
-                .filter(|_| self.may_act)
-                .and_then(|action| self.operator.choose(action));
+            let drawn = if self.may_act { plan::draw_action(seed, number) } else { None };
+            let action = drawn.and_then(|action| self.operator.choose(action));
             let index = self.faults.len();
             if let Some(action) = &action {
                 self.begin(action).await?;
@@ -434,7 +435,9 @@ impl<'a> Rounds<'a> {
             sleep(round.duration.min(length.saturating_sub(self.start.elapsed()))).await;
             self.repair().await;
             self.await_leaders().await?;
-            if let Some(action) = action.filter(|_| self.may_act) {
+            if self.may_act
+                && let Some(action) = action
+            {
                 let done = self.operator.finish(&action).await;
                 self.faults[index].to = self.start.elapsed();
                 self.finish_step(&action, done)?;
@@ -445,7 +448,8 @@ impl<'a> Rounds<'a> {
     }
 
     async fn begin(&mut self, action: &ChosenAction) -> Result<(), Failure> {
-        let (from, command) = (self.start.elapsed(), action.describe());
+        let from = self.start.elapsed();
+        let command = action.describe();
         self.print(&command)?;
         self.faults.push(Fault { kind: action.kind(), command, from, to: from, refused: None });
         let done = self.operator.begin(action).await;
@@ -455,7 +459,7 @@ impl<'a> Rounds<'a> {
         Ok(())
     }
 
-    /// Handles the result of one part of an act, and publishes any membership change that it made.
+    /// Handles the result of one part of an action, and publishes any membership change that it made.
     fn finish_step(&mut self, action: &ChosenAction, done: Result<(), Failure>) -> Result<(), Failure> {
         let target = self.operator.target.clone();
         if target.members != self.targets.borrow().members {
@@ -507,13 +511,14 @@ impl<'a> Rounds<'a> {
             let _ = heal.run(&self.operator.target).await; // Fails if all nodes are down, leaving no faults.
         }
         self.start_nodes().await;
-        let (to, all) = (self.start.elapsed(), self.faults.len());
-        self.faults[std::mem::replace(&mut self.first_active, all)..].iter_mut().for_each(|fault| fault.to = to);
+        let now = self.start.elapsed();
+        self.faults[self.first_active..].iter_mut().for_each(|fault| fault.to = now);
+        self.first_active = self.faults.len();
     }
 
     /// Starts any local nodes that aren't running, and waits until all nodes respond.
     async fn start_nodes(&mut self) {
-        let _ = self.operator.reload(); // An interrupted act may have changed the cluster file.
+        let _ = self.operator.reload(); // An interrupted action may have changed the cluster file.
         let Some(directory) = self.operator.target.directory.clone() else { return };
         let mut started = BTreeSet::new();
         let all_answer = poll::until(self.settings.recover_within, async || {
@@ -546,9 +551,11 @@ impl<'a> Rounds<'a> {
     /// Waits for every group to elect a leader. Time during which no majority responds doesn't count against
     /// `leader_within`, since nodes on an overloaded machine have no chance to hold an election.
     async fn await_leaders(&mut self) -> Result<(), Failure> {
-        let (healed, at) = (Instant::now(), self.start.elapsed());
+        let healed = Instant::now();
+        let at = self.start.elapsed();
         let Settings { leader_within, recover_within, .. } = *self.settings;
-        let (mut unanswered, mut leaders) = (Duration::ZERO, BTreeMap::new());
+        let mut unanswered = Duration::ZERO;
+        let mut leaders = BTreeMap::new();
         let leader = loop {
             let poll_start = Instant::now();
             let snapshot = fetch_snapshot(&self.operator.target).await;
@@ -557,11 +564,15 @@ impl<'a> Rounds<'a> {
             leaders
                 .extend(groups.iter().filter_map(|group| Some((group.id, (snapshot.name(group.leader?), group.term)))));
             let leaderless = groups.iter().find(|group| !leaders.contains_key(&group.id));
-            match leaders.get(&GroupId::FIRST).filter(|_| leaderless.is_none()) {
-                Some((name, term)) if leaders.len() == 1 => break Ok(format!("{name} leads in term {term}")),
-                Some(_) => break Ok(format!("all {} groups have a leader", leaders.len())),
-                None => sleep(LEADER_POLL_INTERVAL.max(poll_start.elapsed())).await,
+            if leaderless.is_none()
+                && let Some((name, term)) = leaders.get(&GroupId::FIRST)
+            {
+                break Ok(match leaders.len() {
+                    1 => format!("{name} leads in term {term}"),
+                    count => format!("all {count} groups have a leader"),
+                });
             }
+            sleep(LEADER_POLL_INTERVAL.max(poll_start.elapsed())).await;
             if 2 * snapshot.statuses().count() <= snapshot.nodes.len() {
                 unanswered += poll_start.elapsed();
             }
@@ -569,8 +580,11 @@ impl<'a> Rounds<'a> {
                 break Err(format!("most nodes did not answer for {}", format_duration(recover_within)));
             }
             if healed.elapsed().saturating_sub(unanswered) >= leader_within {
-                let of = leaderless.filter(|_| groups.len() > 1).map(|group| format!(" of group {}", group.id.0));
-                break Err(format!("no leader{} within {}", of.unwrap_or_default(), format_duration(leader_within)));
+                let of_group = match leaderless {
+                    Some(group) if groups.len() > 1 => format!(" of group {}", group.id.0),
+                    _ => String::new(),
+                };
+                break Err(format!("no leader{of_group} within {}", format_duration(leader_within)));
             }
         };
         let after = healed.elapsed();
@@ -637,7 +651,9 @@ impl fmt::Display for Verdict {
         if let Some(outage_ms) = self.longest_outage_ms {
             writeln!(f, "longest outage of a group with the minority broken: {outage_ms} ms")?;
         }
-        let (p50, p99, max) = (self.submit_p50_ms, self.submit_p99_ms, self.submit_max_ms);
+        let p50 = self.submit_p50_ms;
+        let p99 = self.submit_p99_ms;
+        let max = self.submit_max_ms;
         write!(f, "latency of a submit: median {p50} ms, 99 % within {p99} ms, slowest {max} ms")
     }
 }

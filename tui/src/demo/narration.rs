@@ -25,7 +25,6 @@ use raftdeck_text::count;
 use super::RATE;
 use crate::Streams;
 
-/// The default length of the demo, in seconds.
 const SECONDS_DEFAULT: u64 = 20;
 
 /// Timeout for electing a new leader, long enough for slow motion.

@@ -35,7 +35,8 @@ const LOCK_HELD_FOR: Duration = Duration::from_secs(8);
 
 /// Starts the sample activity, which runs until the returned set is dropped.
 pub(crate) async fn start(target: &Target) -> Result<JoinSet<()>, Failure> {
-    let (client, keys) = (Arc::new(target.client()?), target.keys()?);
+    let client = Arc::new(target.client()?);
+    let keys = target.keys()?;
     let mut tasks = JoinSet::new();
     let options = Options { queues: vec![QUEUE.into()], lease_ms: LEASE_MS, ..Options::default() };
     let worker = Worker::new("encoder-1", Arc::clone(&client), options)

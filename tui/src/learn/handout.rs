@@ -16,7 +16,8 @@ use raftdeck_sim::play;
 use raftdeck_text::count;
 
 pub async fn markdown(entry: &Entry, seed: u64, verbs: &Verbs) -> Result<String, Failure> {
-    let (lesson, name) = (&entry.lesson, &entry.name);
+    let lesson = &entry.lesson;
+    let name = &entry.name;
     let mut page = Page::default();
     let (sender, lines) = mpsc::channel();
     let report = move |line: &Line| drop(sender.send(line.clone()));
@@ -33,7 +34,8 @@ pub async fn markdown(entry: &Entry, seed: u64, verbs: &Verbs) -> Result<String,
         }
     }
     page.end_commands();
-    let (steps, minutes) = (count(lesson.steps.len(), "step"), count(lesson.minutes(), "minute"));
+    let steps = count(lesson.steps.len(), "step");
+    let minutes = count(lesson.minutes(), "minute");
     let (place, sim) = if lesson.simulated.is_some() { ("in the simulator", " --sim") } else { ("on real nodes", "") };
     let intro = format!("{steps}, about {minutes}. To see it {place}: `raftdeck learn {name}{sim}`");
     let answers = if page.answers.is_empty() { String::new() } else { format!("\n## Answers\n{}", page.answers) };

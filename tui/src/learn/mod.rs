@@ -66,7 +66,6 @@ impl Execute for WithConsole<Learn> {
     }
 }
 
-/// The seed of simulated lessons.
 const SEED: u64 = 1;
 
 /// The size of an `--svg` picture, in columns and rows.
@@ -98,7 +97,9 @@ async fn run(args: &Learn, console_args: &ConsoleArgs, out: &Out) -> Result<Outc
     if let Some(entry) = &chosen {
         crate::scenario::check::parse(&entry.name, &entry.text, &console_args.verbs, out)?;
     }
-    if let Some(entry) = chosen.as_ref().filter(|_| args.sim || args.svg.is_some()) {
+    if let Some(entry) = &chosen
+        && (args.sim || args.svg.is_some())
+    {
         entry.scenario.check_simulated().map_err(|error| format!("{}: {}", entry.name, error.message))?;
     }
     match chosen {
@@ -179,7 +180,8 @@ struct Tested<'a> {
 
 /// Runs lessons as tests, and prints how each of them ended.
 async fn check(lessons: Vec<Entry>, is_simulated: bool, verbs: &Verbs, out: &Out) -> Result<Outcome, Failure> {
-    let (all, mut failed) = (lessons.len(), 0);
+    let all = lessons.len();
+    let mut failed = 0;
     let tests = lessons.into_iter().map(|entry| async move {
         let start = Instant::now();
         let is_simulated = is_simulated || entry.lesson.simulated.is_some();

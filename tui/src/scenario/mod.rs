@@ -108,7 +108,6 @@ struct Listed {
     runs_on: &'static str,
 }
 
-/// Lists the built-in scenarios.
 fn list(out: &Out) -> Result<Outcome, Failure> {
     let scenarios: Result<Vec<_>, String> = library::scenarios()
         .map(|(name, text)| {

@@ -95,7 +95,8 @@ async fn run(args: &Sim, console_args: &ConsoleArgs, out: &Out) -> Result<Outcom
     let has_console = io::stdout().is_terminal() && io::stdin().is_terminal() && !out.json && !args.trace;
     let simulation = match (&args.file, args.seed) {
         (Some(file), seed) => {
-            let (text, seed) = (library::read(file)?, seed.unwrap_or(1));
+            let text = library::read(file)?;
+            let seed = seed.unwrap_or(1);
             let failed = |e: &dyn Display| format!("{file}: {e}");
             let scenario = crate::scenario::check::parse(file, &text, &console_args.verbs, out)?;
             if !has_console {
@@ -174,7 +175,8 @@ fn swarm(args: &Sim, seeds: &RangeInclusive<u64>) -> Result<Outcome, Failure> {
     outcomes.iter().flat_map(|outcome| &outcome.transcript).for_each(|line| eprintln!("{line}"));
     let total = |counter: fn(&raftdeck_sim::Outcome) -> u64| outcomes.iter().map(counter).sum::<u64>();
     let simulated_s = total(|outcome| outcome.counts.simulated_us) / 1_000_000;
-    let (acknowledged, jobs) = (total(|outcome| outcome.counts.acknowledged), total(|outcome| outcome.counts.jobs));
+    let acknowledged = total(|outcome| outcome.counts.acknowledged);
+    let jobs = total(|outcome| outcome.counts.jobs);
     let (mut faults, mut reached) = (BTreeMap::<&str, u64>::new(), BTreeMap::<&str, u64>::new());
     for counts in outcomes.iter().map(|outcome| &outcome.counts) {
         counts.faults.iter().for_each(|(kind, times)| *faults.entry(kind).or_default() += times);
@@ -225,7 +227,6 @@ fn swarm(args: &Sim, seeds: &RangeInclusive<u64>) -> Result<Outcome, Failure> {
     Ok(Outcome { failed, ..Outcome::new(&report, text) })
 }
 
-/// Returns the command line that reproduces a seed.
 fn repeat_command(args: &Sim, seed: u64, only: Option<&BTreeSet<u32>>) -> String {
     let groups = match args.groups {
         1 => String::new(),

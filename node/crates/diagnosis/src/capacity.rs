@@ -173,7 +173,7 @@ fn fullest(mut rows: Vec<Capacity>) -> Vec<Capacity> {
     rows
 }
 
-/// How much of a resource was free (its *room*) at one time.
+/// How much of a resource was free at one time.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     at_ms: u64,
@@ -202,7 +202,7 @@ impl History {
         self.samples.iter().rfind(|sample| now.at_ms.saturating_sub(sample.at_ms) >= ms).copied()
     }
 
-    /// Estimates the minutes until the resource is exhausted, if its free room has been shrinking steadily.
+    /// Estimates the minutes until the resource is exhausted, if the free amount has been shrinking steadily.
     fn steady_minutes_left(&self, now: Sample, interval_ms: u64) -> Option<u64> {
         let mut slowest = 0;
         let mut to = now;
@@ -229,7 +229,6 @@ fn minutes_left(free: u64, from: Sample, to: Sample) -> Option<u64> {
     u64::try_from(ms / u128::from(MINUTE_MS)).ok()
 }
 
-/// The usage history of each capacity.
 #[derive(Debug, Default)]
 pub struct Forecast(BTreeMap<(Resource, Scope), History>);
 

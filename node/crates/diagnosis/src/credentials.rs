@@ -88,7 +88,6 @@ impl CallPattern {
     }
 }
 
-/// The use of one credential.
 #[derive(Clone, Copy, Debug)]
 struct Usage {
     calls: CallPattern,
@@ -204,13 +203,9 @@ impl User {
                 credential.expires_ms
             };
             let is_recent = now_ms.saturating_sub(end_ms.max(usage.calls.last_ms)) < REFUSAL_RETENTION_MS;
-            // Only report a credential that has ended, was in use at the time, and has not been replaced. It must have
-            // ended recently, unless the user is locked out.
-            if end_ms > now_ms
-                || !(is_recent || is_locked_out)
-                || !usage.calls.is_active_at(end_ms)
-                || self.is_replaced(usage)
-            {
+            let ended_in_use = end_ms <= now_ms && usage.calls.is_active_at(end_ms);
+            let still_matters = is_recent || is_locked_out;
+            if !ended_in_use || !still_matters || self.is_replaced(usage) {
                 return None;
             }
             let how = if end_ms == credential.expires_ms { "has expired" } else { "was revoked" };

@@ -516,7 +516,6 @@ impl Kind {
             .filter(|kind| !CLUSTER_WIDE.contains(kind))
     }
 
-    /// Returns a problem of this kind that concerns a node.
     pub fn problem(self, node: u64, detail: impl Into<String>) -> Problem {
         Problem { cause: self.cause().into(), kind: self.name(), node, detail: detail.into(), ..Problem::default() }
     }
@@ -569,7 +568,7 @@ impl Kind {
         )
     }
 
-    /// Returns whether this kind explains late or lost work. The jobs of one queue and handler (a *flow*) have one such
+    /// Returns whether this kind explains late or lost work. The jobs of one queue and handler have one such
     /// problem, whose kind may change.
     pub fn is_job_problem(self) -> bool {
         matches!(

@@ -23,7 +23,8 @@ impl Pauses {
     /// We never drop two samples in a row, so that a node that is always slow still reports its problems.
     pub fn before_sample(&mut self, now_ms: u64) -> Option<Pause> {
         let length_ms = now_ms.saturating_sub(self.last_sample_ms.replace(now_ms)?);
-        self.dropped_last_sample = length_ms > GAP_MS_MAX && !self.dropped_last_sample;
-        self.dropped_last_sample.then_some(Pause { length_ms })
+        let should_drop = length_ms > GAP_MS_MAX && !self.dropped_last_sample;
+        self.dropped_last_sample = should_drop;
+        should_drop.then_some(Pause { length_ms })
     }
 }

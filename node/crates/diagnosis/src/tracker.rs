@@ -152,8 +152,8 @@ impl Tracker {
             }
             self.0.insert(identity, new);
         }
-        // The remaining problems were not found this time. End them, unless they were never reported or are still
-        // dormant.
+        // The remaining problems were not found this time. End them, unless they were never reported or were only
+        // just restored.
         for (identity, gone) in before {
             match gone.state {
                 State::Pending { .. } => {}

@@ -12,7 +12,6 @@ use raftdeck_shared::{
 /// since the node may see different mounts. The node's measurement is up to a second old.
 const SAME_DISK_TOLERANCE_BYTES: u64 = 256 * MB;
 
-/// Checks whether a backup fits on its destination disk.
 #[derive(Debug, Default)]
 pub(super) struct SpaceCheck {
     /// The name of a node on the same disk, and the number of bytes to keep free for it.

@@ -31,7 +31,6 @@ use crate::backups::{
 /// A marker file that the node writes next to data from release 0.2.0. It means that retention counts per group.
 const PER_GROUP_MARKER: &str = "keep-finished-per-group";
 
-/// The files to read.
 pub(super) struct Export {
     pub(super) file: ClusterFile,
     pub(super) name: String,
@@ -55,7 +54,6 @@ impl Export {
         acknowledged_in_mark(&mark, self.file.groups.count)?.get(group.position()).copied()
     }
 
-    /// Returns true if at least one group has files to export.
     pub(super) fn has_files(&self) -> Result<bool, Failure> {
         for group in GroupId::all(self.file.groups.count) {
             if self.scope == Scope::All || set_aside::has(&self.directories[0], group)? {
@@ -66,7 +64,6 @@ impl Export {
     }
 }
 
-/// A report on the export of one group, as JSON and as text.
 struct GroupExport {
     report: GroupReport<ExportedGroup>,
     text: String,
@@ -102,7 +99,8 @@ pub(super) fn run(export: &Export, to: Option<&Path>) -> Result<Outcome, Failure
         file.jobs.keep_finished_per.get_or_insert(RetentionScope::Group);
     }
     let mut draft = to.map(|to| new_draft(to).with_context(|| to.display().to_string())).transpose()?;
-    let (mut rows, mut headers) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut headers = Vec::new();
     for group in GroupId::all(file.groups.count) {
         let temp_dir = tempfile::tempdir()?;
         let mut copy = Directory::open(&temp_dir.path().join("copy"))?;
@@ -131,7 +129,7 @@ pub(super) fn run(export: &Export, to: Option<&Path>) -> Result<Outcome, Failure
         }
     }
     let has_data = headers.iter().any(|header| header.source() == BackupSource::Replica);
-    let written = to.filter(|_| has_data);
+    let written = if has_data { to } else { None };
     if let Some((draft, to)) = draft.zip(written) {
         draft.as_file().sync_all()?;
         draft.persist_noclobber(to).with_context(|| to.display().to_string())?;
@@ -209,8 +207,10 @@ fn with_cluster_info(file: &ClusterFile, group: GroupId, header: BackupHeader) -
     let cluster_file = if group == GroupId::FIRST { file.to_toml() } else { String::new() };
     let mut header = BackupHeader { cluster_id: file.cluster_id.clone(), at_ms: now_ms(), cluster_file, ..header };
     if file.groups.count > 1 {
-        (header.group, header.groups) = (group.0, file.groups.count as u32);
-        (header.replicas, header.nodes) = (file.groups.replicas as u32, file.nodes.len() as u32);
+        header.group = group.0;
+        header.groups = file.groups.count as u32;
+        header.replicas = file.groups.replicas as u32;
+        header.nodes = file.nodes.len() as u32;
     }
     header
 }

@@ -42,7 +42,6 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for each step, such as a node learning of the new generation, or the group electing that node.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The plan for recovering one group.
 struct Plan {
     request: RecoverRequest,
     name: String,
@@ -109,7 +108,8 @@ async fn best_trial(
     args: &Recover,
     chosen: &mut Plan,
 ) -> Result<RecoverReply, Failure> {
-    let (first, id) = (trial(target, chosen).await?, GroupId(chosen.request.group));
+    let first = trial(target, chosen).await?;
+    let id = GroupId(chosen.request.group);
     if args.node.is_some() || chosen.request.source() != RecoverySource::Replica {
         return first;
     }
@@ -117,7 +117,7 @@ async fn best_trial(
     let equals = others.filter(|other| {
         other.name != chosen.name && !other.replica.second_copy && rank(&other.replica) == rank(&chosen.replica)
     });
-    // `result` is the best trial result so far, and `errors` collects the errors of failed trials.
+    // `result` is the best trial so far.
     let (mut result, mut errors) = first.map_or_else(|why| (None, vec![why]), |result| (Some(result), Vec::new()));
     for other in Vec::from_iter(equals) {
         let losses = result.as_ref().map(losses_of);
@@ -133,7 +133,8 @@ async fn best_trial(
             Err(why) => errors.push(why),
         }
     }
-    let (name, group) = (&chosen.name, id.0);
+    let name = &chosen.name;
+    let group = id.0;
     let failed = Vec::from_iter(errors.iter().map(Failure::message)).join("; ");
     let result = result.ok_or_else(|| format!("group {group}: {failed}"))?;
     if errors.is_empty() {
@@ -267,7 +268,8 @@ fn preference(group: &Group, status: &Status, replica: &GroupStatus) -> impl Ord
 }
 
 async fn ask_node(target: &Target, plan: &Plan, trial: bool) -> Result<RecoverReply, Failure> {
-    let (Plan { name, api, .. }, request) = (plan, RecoverRequest { trial, ..plan.request.clone() });
+    let Plan { name, api, .. } = plan;
+    let request = RecoverRequest { trial, ..plan.request.clone() };
     let mut groups = GroupsClient::new(target.credentials.channel(api)?);
     let reply = with_progress(&Caller::CommandLine, &format!("{name} copies its state"), groups.recover(request)).await;
     Ok(reply.map_err(|status| format!("{name}: {}", one_node::why(&status)))?.into_inner())
@@ -338,7 +340,8 @@ fn report(plan: &Plan, result: &RecoverReply, is_done: bool) -> Outcome {
     // The other replica's log was used if the recovered log ends where that log does.
     let used_log = other_log.as_ref().filter(|(_, other_last)| *other_last == last).map(|(node, _)| node);
     let lost = Vec::from_iter(plan.lost.iter().filter(|node| Some(*node) != used_log).map(String::as_str));
-    let (group, source) = (request.group, request.source());
+    let group = request.group;
+    let source = request.source();
     let holds_jobs = group > 1 || replica.replicas.is_empty(); // A lone group has no placement table.
     let continues = if is_done { "continues" } else { "would continue" };
     let up_to = format!(" up to index {last}");
@@ -398,7 +401,9 @@ fn report(plan: &Plan, result: &RecoverReply, is_done: bool) -> Outcome {
             jobs(other_replica)
         ));
     }
-    lines.extend(is_done.then(|| "  make a new backup now".into()));
+    if is_done {
+        lines.push("  make a new backup now".into());
+    }
     let report = RecoveryReport {
         group,
         node: name,

@@ -127,7 +127,6 @@ impl Change for Recover {
     }
 }
 
-/// A recovery that has been checked and is ready to run.
 pub struct CheckedRecovery {
     recovery: Recovery,
     /// A summary of the surviving data. Empty unless a preview is shown.
@@ -188,8 +187,9 @@ impl Recovery {
 /// Determines which kind of recovery the arguments ask for, and checks that it is possible.
 async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Failure> {
     let cluster_args = &context.cluster_args;
-    let Some(name) = args.node.as_ref().filter(|_| args.group.is_empty()) else {
-        return Ok(Recovery::Groups(group::plan_and_try_all(&context.target()?, args).await?));
+    let name = match &args.node {
+        Some(name) if args.group.is_empty() => name,
+        _ => return Ok(Recovery::Groups(group::plan_and_try_all(&context.target()?, args).await?)),
     };
     // An export doesn't look the node up, because it may have been removed from the cluster file.
     let only_exports = args.set_aside || (args.merge.is_some() && args.to.is_some());
@@ -268,7 +268,8 @@ async fn create_new_cluster(new: &NewCluster) -> Result<Outcome, Failure> {
     let NewCluster { cluster_id, file, node, survivor, data, directory, cluster_dir } = new;
     let name = node.name.clone();
     let failed = move |error| format!("{name}: {error}");
-    let (old, id) = (survivor.clone(), cluster_id.clone());
+    let old = survivor.clone();
+    let id = cluster_id.clone();
     let recovered = directory.clone();
     let new_file = file.clone();
     blocking("the new cluster is begun", move || recover(&recovered, &old, &id, &new_file).map_err(failed)).await?;

@@ -75,37 +75,45 @@ pub(super) fn convert(path: &Path) -> anyhow::Result<Option<Converted>> {
 
 impl Converted {
     pub(super) fn describe(&self) -> String {
-        let (keys, leases, users) = (count(self.keys, "key"), count(self.leases, "lease"), count(self.users, "user"));
+        let keys = count(self.keys, "key");
+        let leases = count(self.leases, "lease");
+        let users = count(self.users, "user");
         format!("{keys} of etcd at revision {}, {leases} and {users}", self.revision)
     }
 
     /// Returns notes on what the operator must do before clients can use the new cluster.
     pub(super) fn notes(&self, file: &ClusterFile) -> Vec<String> {
-        let (mb, limit) = (self.bytes / 1_000_000, file.keys.store_mb);
+        let mb = self.bytes / 1_000_000;
+        let limit = file.keys.store_mb;
+        let mut notes = Vec::new();
         let has_port = file.nodes.iter().any(|node| node.etcd.is_some());
-        let port =
-            (!has_port).then(|| "no node has a port for clients of etcd; `raftdeck up --etcd-port P` adds one".into());
-        let space = (mb >= limit)
-            .then(|| format!("the keys take {mb} MB, and keys.store_mb is {limit}: raise it, or writes are refused"));
+        if !has_port {
+            notes.push("no node has a port for clients of etcd; `raftdeck up --etcd-port P` adds one".into());
+        }
+        if mb >= limit {
+            notes.push(format!("the keys take {mb} MB, and keys.store_mb is {limit}: raise it, or writes are refused"));
+        }
         let budget = memory::budget(file);
         let budget_mb = budget.share(GroupId::FIRST, budget.state_bytes, 0) / 1_000_000;
         let mb = self.memory_bytes / 1_000_000;
         // Warn from half of the memory budget on, well before the limit is reached.
-        let memory = (mb >= budget_mb / 2).then(|| {
+        if mb >= budget_mb / 2 {
+            notes.push(
             format!(
                 "the keys and their history take {mb} MB of memory, and the memory budget on this machine leaves {budget_mb} MB: \
                  near that limit, history is dropped and writes are refused"
-            )
-        });
-        let (changes, kept) = (self.changes, file.keys.keep_changes);
+            ));
+        }
+        let changes = self.changes;
+        let kept = file.keys.keep_changes;
         // Warn if the history is at least twice as long as what the new cluster keeps.
-        let history = (changes / 2 >= kept && file.keys.keep_for_s == 0).then(|| {
-            format!(
+        if changes / 2 >= kept && file.keys.keep_for_s == 0 {
+            notes.push(format!(
                 "the history has {changes} changes, and keys.keep_changes is {kept}: \
                  raise it before the first start, or the oldest are dropped"
-            )
-        });
-        [port, space, memory, history].into_iter().flatten().collect()
+            ));
+        }
+        notes
     }
 }
 

@@ -14,9 +14,10 @@ use raftdeck_text::{count, shell_line};
 
 /// Returns the cluster file stored in a backup. Backups in format 1 have none.
 pub(super) fn from_header(header: &BackupHeader) -> Result<Option<ClusterFile>, String> {
-    let parsed =
-        (!header.cluster_file.is_empty()).then(|| ClusterFile::from_toml_unchecked(&header.cluster_file)).transpose();
-    parsed.map_err(|error: toml::de::Error| {
+    if header.cluster_file.is_empty() {
+        return Ok(None);
+    }
+    ClusterFile::from_toml_unchecked(&header.cluster_file).map(Some).map_err(|error: toml::de::Error| {
         let why = plain(error.message());
         format!("the settings in the backup cannot be read: {why}; --drop-settings restores without them")
     })
@@ -34,8 +35,11 @@ pub(super) fn copy_settings(old: &ClusterFile, new: &mut ClusterFile, with_handl
     if with_handlers {
         new.handlers.clone_from(&old.handlers);
     }
-    (new.jobs, new.keys, new.log) = (old.jobs.clone(), old.keys, old.log);
-    (new.disk, new.executor) = (old.disk, old.executor);
+    new.jobs = old.jobs.clone();
+    new.keys = old.keys;
+    new.log = old.log;
+    new.disk = old.disk;
+    new.executor = old.executor;
     new.groups.sessions_need_group = old.groups.sessions_need_group;
     let keeps_zones = new.nodes.len() == old.nodes.len() && new.nodes.iter().all(|node| node.zone.is_empty());
     for (node, before) in new.nodes.iter_mut().zip(&old.nodes) {
@@ -87,13 +91,18 @@ impl fmt::Display for Loss {
 
 /// Compares two cluster files, and returns the protections and handlers that only `old` has.
 pub(super) fn losses(old: &ClusterFile, new: &ClusterFile) -> Vec<Loss> {
-    let mut losses = Vec::from_iter((old.tls.is_some() && new.tls.is_none()).then_some(Loss::Tls));
+    let mut losses = Vec::new();
+    if old.tls.is_some() && new.tls.is_none() {
+        losses.push(Loss::Tls);
+    }
     let queues: BTreeSet<&String> = old.jobs.queues.keys().chain(new.jobs.queues.keys()).collect();
     // Compare the default retention first (`None`), and then that of each queue with its own settings.
     for queue in [None].into_iter().chain(queues.into_iter().map(Some)) {
         for ((name, old), (_, new)) in retention(&old.jobs, queue).into_iter().zip(retention(&new.jobs, queue)) {
             let setting = queue.map_or_else(|| name.to_owned(), |queue| format!("{name} of queue {queue}"));
-            losses.extend((new < old).then_some(Loss::Retention { setting, old, new }));
+            if new < old {
+                losses.push(Loss::Retention { setting, old, new });
+            }
         }
     }
     match (old.jobs.keep_finished_mb, new.jobs.keep_finished_mb) {
@@ -158,10 +167,11 @@ pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile, has_users: 
         lines.push("the backup has no settings: check those above before the start, which deletes older jobs".into());
         return lines;
     };
-    let (had, has) = (labels(old), labels(new));
+    let had = labels(old);
+    let has = labels(new);
     lines.extend(losses(old, new).iter().map(|loss| format!("dropped: {loss}")));
     lines.extend(had.difference(&has).map(|label| format!("dropped: no node has the label {}", plain(label))));
-    if let Some(mb) = old.memory.budget_mb.filter(|_| new.memory.budget_mb.is_none()) {
+    if let (Some(mb), None) = (old.memory.budget_mb, new.memory.budget_mb) {
         lines.push(format!("dropped: the memory budget of {mb} MB, which was for the old machines"));
     }
     let kept = machine_settings(new);

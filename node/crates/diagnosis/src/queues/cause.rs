@@ -53,7 +53,11 @@ impl<'a> Cause<'a> {
         }
         let running = inspection.jobs.queue_counts(&work.flow.queue).get(JobState::Running);
         let waits_for_slots = waiting.as_ref().is_some_and(|waiting| waiting.rate_limit().is_none());
-        if let Some(run) = work.runs.first().filter(|_| waits_for_slots && 2 * work.runs.len() as u64 >= running) {
+        let fill_half_the_slots = 2 * work.runs.len() as u64 >= running;
+        if waits_for_slots
+            && fill_half_the_slots
+            && let Some(run) = work.runs.first()
+        {
             return Some(Cause::Stuck(run));
         }
         // Otherwise blame retries, if they dominate the flow or there is no other cause.
@@ -65,8 +69,10 @@ impl<'a> Cause<'a> {
         let attempts_fail =
             work.all_attempts_fail() || work.activity.is_some_and(|activity| activity.outcomes.mostly_fail());
         let most_are_retried = 2 * work.setbacks.map_or(0, FlowSetbacks::jobs) > work.jobs();
-        let other = waiting.or(stuck).filter(|_| !attempts_fail && !most_are_retried);
-        Some(other.unwrap_or(Cause::Retried(retried)))
+        if attempts_fail || most_are_retried {
+            return Some(Cause::Retried(retried));
+        }
+        waiting.or(stuck).or(Some(Cause::Retried(retried)))
     }
 
     pub(super) fn rate_limit(&self) -> Option<Rate> {
@@ -76,7 +82,6 @@ impl<'a> Cause<'a> {
         }
     }
 
-    /// Builds the problem that reports this cause.
     pub(super) fn describe(&self, work: &DueWork<'_>, trend: &Trend) -> Problem {
         match self {
             Cause::Waiting(backlog, obstacle) if obstacle.blocks_all_jobs() => {
@@ -134,12 +139,11 @@ fn backlog_problem(work: &DueWork<'_>, backlog: Backlog<'_>, obstacle: &Obstacle
     }
 }
 
-/// Builds the problem for jobs that keep having setbacks.
 fn retry_problem(work: &DueWork<'_>, oldest: &Job) -> Problem {
     let flow = work.flow;
     let handler = &flow.handler;
     // If all attempts are failing, report the latest kind of setback. The oldest job's may be unrelated.
-    let latest = work.activity.filter(|_| work.all_attempts_fail()).and_then(|activity| activity.last_setback);
+    let latest = if work.all_attempts_fail() { work.activity.and_then(|activity| activity.last_setback) } else { None };
     let mut problem = match (latest.or(oldest.setback()), oldest.options.scheduled()) {
         (Some(Setback::Snoozed), _) => {
             flow_problem(Kind::JobsSnoozed, flow, format!("{handler} keeps snoozing its jobs"))
@@ -194,7 +198,8 @@ pub(super) fn failing_worker(inspection: Inspection<'_>, flow: &FlowId, activity
 
 /// Reports a job that has lost its worker at least `POISON_FROM` times in a row.
 pub(super) fn poison_job(job: &Job) -> Option<Problem> {
-    let lost = job.lost_attempts().max(if job.lease.is_none() && job.end.settled.is_none() { job.attempt } else { 0 });
+    let has_no_reported_outcome = job.lease.is_none() && job.end.settled.is_none();
+    let lost = job.lost_attempts().max(if has_no_reported_outcome { job.attempt } else { 0 });
     let detail = format!("job {} has lost its worker {lost} times in a row", job.id);
     (lost >= POISON_FROM).then(|| Problem { job: job.id.0, ..flow_problem(Kind::PoisonJob, &job.flow(), detail) })
 }
@@ -235,7 +240,6 @@ fn with_skipped_runs(mut problem: Problem, job: &Job, work: &DueWork<'_>) -> Pro
     problem
 }
 
-/// Adds a suggestion to double `limit` to a problem.
 pub(super) fn with_doubled_limit(fix: Fix, limit: u32, problem: Problem) -> Problem {
     Problem { fix: fix.into(), fix_jobs: limit.saturating_mul(2), ..problem }
 }
@@ -244,7 +248,6 @@ fn format_rate(per_second: f64) -> String {
     if per_second < 0.1 { format!("{:.1}/min", 60.0 * per_second) } else { format!("{per_second:.1}/s") }
 }
 
-/// Formats a duration.
 fn format_duration(ms: u64) -> String {
     match ms {
         ..1_000 => format!("{ms} ms"),

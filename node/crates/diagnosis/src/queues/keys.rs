@@ -66,7 +66,7 @@ fn rate_limit(inspection: Inspection<'_>, queue: &str) -> Option<Rate> {
     (keys > 0).then(|| Rate { jobs: rate.jobs.saturating_mul(keys), ..rate })
 }
 
-/// Summarises the state of a queue's `held` jobs for `Watch::evaluate`.
+/// Summarises the state of a queue's `held` jobs for `LatenessTracker::evaluate`.
 fn input(inspection: Inspection<'_>, queue: &str, held: u64, trend: &Trend) -> LatenessInput {
     let jobs = inspection.jobs;
     let counts = jobs.queue_counts(queue);

@@ -1,5 +1,5 @@
 //! Decides whether due work is late. It is late if it has stalled, if it is falling behind, or if it is older than the
-//! queue's maximum wait and not draining.
+//! queue's maximum wait and not draining. A *run* is a running attempt at a job.
 //!
 //! A worker that has not registered cannot announce that it is stopping, so it counts as stopped unless one of its
 //! leases expires.
@@ -26,7 +26,6 @@ const PAUSED_DIVISOR: u64 = 20;
 /// A few runs that make no progress but hold up no other jobs are reported after this multiple of the maximum wait.
 const LONE_RUN_FACTOR: u64 = 4;
 
-/// The inputs for deciding whether some work is late.
 #[derive(Clone, Copy, Default)]
 pub(super) struct LatenessInput {
     pub(super) now_ms: u64,
@@ -35,11 +34,9 @@ pub(super) struct LatenessInput {
     pub(super) age_ms: u64,
     /// The severity, if any of the work is older than the maximum wait.
     pub(super) overdue: Option<Severity>,
-    /// Whether the work has stalled.
     pub(super) is_stalled: bool,
     /// The rate limit that holds the work back.
     pub(super) rate_limit: Option<Rate>,
-    /// Whether the problem has already been reported.
     pub(super) is_reported: bool,
 }
 
@@ -124,9 +121,9 @@ fn overdue(work: &DueWork<'_>) -> Option<Severity> {
     let skipped_ms = blocking_jobs
         .filter_map(|job| Some(inspection.age_ms(SkippedRuns::blocked_by(job, inspection)?.first_ms)))
         .max();
-    if work.backlog_age_ms().max(skipped_ms.unwrap_or(0)) >= max_wait_ms
-        || (overdue_retries >= SIGNIFICANT_COUNT && !only_snooze)
-    {
+    let has_waited_too_long = work.backlog_age_ms().max(skipped_ms.unwrap_or(0)) >= max_wait_ms;
+    let many_keep_failing = overdue_retries >= SIGNIFICANT_COUNT && !only_snooze;
+    if has_waited_too_long || many_keep_failing {
         return Some(Severity::Critical);
     }
     let lone_run_ms = max_wait_ms.saturating_mul(LONE_RUN_FACTOR);

@@ -1,7 +1,7 @@
 //! Checks whether a group's work is getting done. A *flow* is the jobs of one queue and handler. Each flow has at most
 //! one problem, unless several of its schedules are failing.
 //!
-//! `work` measures the jobs that are due but unfinished, and `lateness` decides whether they are late. `losses` judges
+//! `work` measures the jobs that are due but unfinished, and `lateness` decides whether they are late. `losses` checks
 //! discarded jobs. `cause` only provides explanations.
 //!
 //! The replica is blocked while we scan, so the scan is incremental. Each step examines the flows that we already
@@ -46,10 +46,10 @@ const STAYS_FULL_PERCENT: u64 = 75;
 /// Maximum number of flows whose trend we track.
 const WATCHED_MAX: usize = 1_000;
 
-/// Maximum number of flows that one step judges, in addition to those that are already late.
+/// Maximum number of flows that one step evaluates, in addition to those that are already late.
 const EVALUATED_MAX: usize = 100;
 
-/// Judging a flow may scan all registered workers. With many workers, we judge fewer flows to stay within this budget.
+/// Evaluating a flow may scan all registered workers. With many workers, we evaluate fewer flows to keep this budget.
 const WORKER_VISITS_MAX: usize = 20_000;
 
 /// The state of the incremental scan. A node starts a new scan whenever it becomes the leader.
@@ -81,8 +81,9 @@ struct Flow {
 impl Scan {
     /// Runs one step of the scan and returns the current problems. `known` has the group's job problems so far.
     pub fn step(&mut self, inspection: Inspection<'_>, known: &[Problem]) -> Vec<Problem> {
-        // On the first step, treat the flows that already have problems as late, so that we judge them right away.
-        if !std::mem::replace(&mut self.has_started, true) {
+        // On the first step, treat the flows that already have problems as late, to evaluate them right away.
+        if !self.has_started {
+            self.has_started = true;
             self.late.extend(known.iter().filter(|problem| Kind::of(problem).is_job_problem()).map(flow_of));
         }
         let runs = self.runs.find_long(inspection, known);
@@ -91,7 +92,7 @@ impl Scan {
         let was_late = std::mem::take(&mut self.late);
         found.retain(|id| !was_late.contains(id));
 
-        // Judge the flows that were late and those that we just found. Merge a late flow's losses into its problem.
+        // Evaluate the flows that were late or were just found. Merge a late flow's losses into its problem.
         let mut loss_problems = self.losses.examine(inspection, known);
         let mut report = Report::default();
         for id in was_late.iter().chain(&found).filter(|id| !is_meant_to_fail(inspection.jobs, id)) {
@@ -100,7 +101,9 @@ impl Scan {
                 Some(flow) => flow.evaluate(work, was_late.contains(id), known),
                 None => Flow::new(&work).evaluate(work, was_late.contains(id), known),
             };
-            if problem.is_some_and(|late| report.add(with_loss(late, loss_problems.by_flow.remove(id)))) {
+            let Some(late) = problem else { continue };
+            let was_added = report.add(with_loss(late, loss_problems.by_flow.remove(id)));
+            if was_added {
                 self.late.insert(id.clone());
             }
         }
@@ -120,13 +123,13 @@ impl Scan {
         !self.flows.is_empty()
     }
 
-    /// Starts watching the next flows that have due work, and returns those whose work is old enough to be judged.
+    /// Starts watching the next flows that have due work, and returns those whose work is old enough to evaluate.
     fn find_flows(&mut self, inspection: Inspection<'_>, runs: &LongRuns<'_>) -> BTreeSet<FlowId> {
         let jobs = inspection.jobs;
         let evaluated_max = (WORKER_VISITS_MAX / jobs.workers().size_hint().0.max(1)).clamp(1, EVALUATED_MAX);
         let mut to_evaluate = BTreeSet::new();
         let mut young = Vec::new();
-        // Search the next backlogs. Old ones are judged now, while for young ones we only start tracking the trend.
+        // Search the next backlogs. Old ones are evaluated now. For young ones we only start tracking the trend.
         let after = std::mem::take(&mut self.last_lane);
         for (visited, backlog) in (1..).zip(jobs.backlogs_after(&after)) {
             let age_ms = inspection.age_ms(backlog.oldest_ms);
@@ -219,7 +222,6 @@ fn flow_of(problem: &Problem) -> FlowId {
     FlowId { queue: problem.queue.as_str().into(), handler: problem.handler.as_str().into() }
 }
 
-/// Merges a late flow's problem with its loss, if it has one.
 fn with_loss(late: Problem, loss: Option<Problem>) -> Problem {
     let Some(loss) = loss else { return late };
     let critical = late.critical.max(loss.critical);

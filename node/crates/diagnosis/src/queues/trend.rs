@@ -108,8 +108,8 @@ impl Trend {
     }
 
     /// Returns the whole window if the backlog rose in each third of it, so that a single bulk submit does not count as
-    /// growth. Each third must account for over a tenth of the rise. With `needs_completions`, jobs must also have completed in
-    /// each third.
+    /// growth. Each third must account for over a tenth of the rise. With `needs_completions`, jobs must also have
+    /// completed in each third.
     fn growth(&self, span_ms: u64, limit: Option<Rate>, needs_completions: bool) -> Option<Interval> {
         let window = self.last(span_ms).at_rate(limit);
         let rises = |third: &Interval| {
@@ -138,14 +138,16 @@ impl Trend {
             // Also catch a slow pile-up, which is not statistically significant next to the many completions.
             let has_doubled = 2.0 * window.rise >= unfinished + SIGNIFICANT_COUNT as f64;
             let piles_up = has_doubled && age_ms >= span_ms.max(max_wait_ms / 3) && window.completions > window.rise;
-            piles_up || is_significant && (needs_too_long || age_ms >= max_wait_ms / 20)
+            let threatens_max_wait = needs_too_long || age_ms >= max_wait_ms / 20;
+            piles_up || (is_significant && threatens_max_wait)
         })
     }
 
     /// Returns whether the backlog will be gone within a day. With a rate limit, we can compute that once we know the
     /// arrival rate. Otherwise we have to see the backlog shrink.
     pub(super) fn drains(&self, limit: Option<Rate>) -> bool {
-        let Some(mut thirds) = self.thirds(LONG_MS, limit).filter(|_| limit.is_some()) else {
+        let thirds = if limit.is_some() { self.thirds(LONG_MS, limit) } else { None };
+        let Some(mut thirds) = thirds else {
             return [SHORT_MS / 3, SHORT_MS, MEDIUM_MS, LONG_MS].into_iter().any(|span_ms| self.has_shrunk(span_ms));
         };
         // Use the median of the three, which ignores the bulk that created the backlog.
@@ -171,7 +173,7 @@ impl Trend {
             && self.drains_in_time(interval)
     }
 
-    /// Returns whether the backlog would be gone within `DRAIN_SECONDS_MAX` if it kept changing as it did in `interval`.
+    /// Returns whether the backlog would be gone within `DRAIN_SECONDS_MAX` if it kept changing as in `interval`.
     fn drains_in_time(&self, interval: Interval) -> bool {
         self.now.unfinished as f64 * interval.seconds < -interval.rise * DRAIN_SECONDS_MAX
     }

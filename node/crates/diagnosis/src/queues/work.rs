@@ -36,7 +36,6 @@ pub(super) struct DueWork<'a> {
     pub(super) was_late: bool,
 }
 
-/// A job that has had a setback.
 pub(super) struct RetriedJob {
     pub(super) job: Arc<Job>,
     pub(super) since_ms: u64,
@@ -165,7 +164,7 @@ impl<'a> DueWork<'a> {
     /// Returns since when none of a backlog's jobs has started, even though the queue's limits allowed it.
     pub(super) fn stalled_since_ms(&self, backlog: Backlog<'_>) -> u64 {
         // Ignore the flow's last start if the backlog needs labels. That job may have needed different ones.
-        let last_start_ms = self.last_start_ms().filter(|_| backlog.labels().is_empty());
+        let last_start_ms = if backlog.labels().is_empty() { self.last_start_ms() } else { None };
         backlog.oldest_ms.max(self.limited_ms).max(last_start_ms.unwrap_or(0))
     }
 }

@@ -18,8 +18,10 @@ pub(super) fn arrange(all: Vec<Finding>, is_injected: impl Fn(&Finding) -> bool)
 
     // Give each finding at most one direct cause: another finding that explains it, or else the injected faults.
     let faults = all.iter().position(|finding| finding.kind == Kind::FaultInjected);
-    let cause =
-        |effect| all.iter().position(|cause| explains(cause, effect)).or(faults.filter(|_| is_injected(effect)));
+    let cause = |effect| {
+        let injected = if faults.is_some() && is_injected(effect) { faults } else { None };
+        all.iter().position(|cause| explains(cause, effect)).or(injected)
+    };
     let causes: Vec<Option<usize>> = all.iter().map(cause).collect();
     let roots: Vec<usize> = (0..all.len()).map(|index| root(&causes, index)).collect();
     let mut arranged = Vec::new();

@@ -7,7 +7,6 @@ use raftdeck_shared::wire::{Problem, ProblemCause};
 use raftdeck_text::{cells::clean, span_ms};
 use serde::{Serialize, Serializer};
 
-/// The object that a problem affects.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Object {
     Cluster,
@@ -74,7 +73,6 @@ impl Finding {
         self.remedy.to_string()
     }
 
-    /// Returns the command that the remedy suggests, if any.
     pub fn command(&self) -> Option<&Command> {
         self.remedy.command.as_ref()
     }
@@ -143,7 +141,6 @@ impl Finding {
         std::iter::once(self).chain(&self.effects)
     }
 
-    /// Returns the highest severity of this problem and its effects.
     pub fn severity(&self) -> Severity {
         self.effects.iter().map(Finding::severity).fold(self.own_severity, Severity::max)
     }

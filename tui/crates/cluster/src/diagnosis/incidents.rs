@@ -156,7 +156,6 @@ struct Absence {
     until_ms: u64,
 }
 
-/// The current state of the cluster.
 #[derive(Clone, Copy, Debug)]
 struct Current<'a> {
     snapshot: &'a Snapshot,

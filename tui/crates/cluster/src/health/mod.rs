@@ -89,12 +89,10 @@ impl Health {
         self.groups.len() > 1
     }
 
-    /// Whether every group has a quorum.
     pub fn has_quorum(&self) -> bool {
         self.groups.iter().all(Group::has_quorum)
     }
 
-    /// Whether every group has a leader that commits.
     pub fn can_commit(&self) -> bool {
         self.groups.iter().all(|group| group.state.can_commit())
     }

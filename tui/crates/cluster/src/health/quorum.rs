@@ -26,7 +26,6 @@ const CONTACT_TIMEOUT_MS: u64 = 1_000;
 
 pub type Nodes = BTreeSet<NodeId>;
 
-/// The nodes that vote.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Voters {
     /// The voters. During a membership change, these are the new voters.
@@ -67,7 +66,6 @@ impl Voters {
         }
     }
 
-    /// Returns the old and the new voters together.
     pub fn all(&self) -> Nodes {
         &self.current | &self.outgoing
     }
@@ -76,7 +74,7 @@ impl Voters {
         self.current.contains(&node) || self.outgoing.contains(&node)
     }
 
-    /// Counts the voters that match `matches`. During a membership change, returns the count of the old or new voters,
+    /// Counts the voters that match. During a membership change, returns the count of the old or new voters,
     /// whichever has the smaller margin.
     pub fn share(&self, matches: impl Fn(NodeId) -> bool) -> VoteCount {
         let share = |set: &Nodes| VoteCount { have: set.iter().filter(|node| matches(**node)).count(), of: set.len() };
@@ -87,7 +85,7 @@ impl Voters {
         }
     }
 
-    /// Returns true if a majority matches `matches`. During a change, both the old and the new voters need a majority.
+    /// Returns true if a majority matches. During a change, both the old and the new voters need a majority.
     pub fn majority(&self, matches: impl Fn(NodeId) -> bool) -> bool {
         self.share(matches).is_majority()
     }
@@ -95,13 +93,11 @@ impl Voters {
     /// Describes what a candidate needs, such as `3 of 5 votes`.
     pub fn needed(&self) -> String {
         let needed = |set: &Nodes| format!("{} of {}", set.len() / 2 + 1, set.len());
-        match self.outgoing.is_empty() {
-            true => format!("{} votes", needed(&self.current)),
-            false => {
-                let (new, old) = (needed(&self.current), needed(&self.outgoing));
-                format!("{new} votes of the new members and {old} of the old ones")
-            }
+        let current = needed(&self.current);
+        if self.outgoing.is_empty() {
+            return format!("{current} votes");
         }
+        format!("{current} votes of the new members and {} of the old ones", needed(&self.outgoing))
     }
 }
 
@@ -154,8 +150,12 @@ impl Network {
         for status in statuses {
             let node = NodeId(status.node);
             network.up.insert(node);
-            frozen.extend(is_frozen(status).then_some(node));
-            network.stalled.extend(has_hanging_disk(status).then_some(node));
+            if is_frozen(status) {
+                frozen.insert(node);
+            }
+            if has_hanging_disk(status) {
+                network.stalled.insert(node);
+            }
             broken_links(status).for_each(|peer| network.cut(node, peer));
             let connected = status.peers.iter().filter(|peer| peer.link() == LinkState::Up);
             network.up.extend(connected.map(|peer| NodeId(peer.node)));
@@ -227,7 +227,6 @@ impl Network {
         self.has_quorum() && self.voters.all().into_iter().all(|node| self.without(node).has_quorum())
     }
 
-    /// Returns the voters that are not running.
     pub fn down(&self) -> Nodes {
         &self.voters.all() - &self.up
     }

@@ -3,12 +3,12 @@
 //! the world, called *checkpoints*.
 //!
 //! Facts are ordered by their hybrid logical clock rather than by arrival, because one node's stream is always a little
-//! ahead of another's. Each fact has a [`Moment`]. For a node's observation, this comes from the node's timestamp.
-//! Other facts are placed right after everything that was known when they arrived. The world at a past moment is the
-//! result of exactly the facts up to that moment.
+//! ahead of another's. Each fact has a [`Moment`]. For an *observation* (a single event on a node, such as a vote),
+//! this comes from the node's timestamp. Other facts are placed right after everything that was known when they
+//! arrived. The world at a past moment is the result of exactly the facts up to that moment.
 //!
 //! To show a moment, we take the last checkpoint before it and replay the facts from there. A running cluster's history
-//! is bounded. When it is full, we *thin* it by dropping the least important facts. Old facts expire in *stretches*,
+//! is bounded. When it is full, we *thin* it by dropping the least important facts. Old facts expire in *segments*,
 //! each of which runs from one checkpoint to the next. A recording's history is kept in full.
 //!
 //! Invariants:
@@ -62,7 +62,6 @@ pub struct Moment {
 }
 
 impl Moment {
-    /// Returns the moment in Unix milliseconds.
     pub fn at_ms(self) -> u64 {
         self.stamp.at_ms
     }
@@ -124,12 +123,10 @@ impl Default for History {
 }
 
 impl History {
-    /// Creates the history of a running cluster.
     pub fn of_live(world: World) -> History {
         History::new(world, KEPT_MS, LIVE_BYTES_MAX)
     }
 
-    /// Creates the history of a simulation that is about to begin.
     pub fn of_simulation(world: World) -> History {
         History::new(world, u64::MAX, SIMULATED_BYTES_MAX)
     }
@@ -183,11 +180,13 @@ impl History {
         self.bytes_since_checkpoint += bytes;
         let now_ms = record.at.run_ms;
         let broken = after.checks.broken.len();
-        let significance = match significance_of(&record.fact) {
-            _ if broken > self.broken => Significance::Broken,
-            Significance::TurningPoint if self.note_fault_report(&record) => Significance::Event,
-            significance => significance,
-        };
+        let mut significance = if broken > self.broken { Significance::Broken } else { significance_of(&record.fact) };
+        if significance == Significance::TurningPoint {
+            let is_repeat = self.note_fault_report(&record);
+            if is_repeat {
+                significance = Significance::Event;
+            }
+        }
         self.broken = broken;
         self.clock.clone_from(&after.clock);
         let moment = self.moment(&record);
@@ -225,8 +224,8 @@ impl History {
         self.max_bytes / 4 * 3
     }
 
-    /// Drops the least valuable facts. The newest stretches stay whole and keep their positions, because a recording or
-    /// a simulation's search may not have processed them yet.
+    /// Drops the least valuable facts. The newest segments are not thinned and keep their positions, because a
+    /// recording or a simulation's search may not have processed them yet.
     fn thin(&mut self) {
         let Some(&(unthinned_from, _)) = self.checkpoints.iter().nth_back(1) else { return };
         let older = self.records.range(..(unthinned_from - self.first) as usize);
@@ -250,7 +249,7 @@ impl History {
         self.records.retain(|_| is_dropped.next() != Some(true));
         self.bytes = self.records.iter().map(|stored| estimated_bytes(&stored.record.fact)).sum();
 
-        // A checkpoint takes as much memory as thousands of facts, so merge stretches that have become short.
+        // A checkpoint takes as much memory as thousands of facts, so merge segments that have become short.
         let segment_len_min = self.records.len() as u64 / THINNED_CHECKPOINTS;
         let mut next_from = 0;
         self.checkpoints.retain(|(position, _)| {
@@ -262,7 +261,7 @@ impl History {
         });
     }
 
-    /// Returns true if the record reports a fault that another record has just reported.
+    /// Remembers when a fault was last reported. Returns true if this record only repeats a recent report.
     fn note_fault_report(&mut self, record: &Record) -> bool {
         let is_observed = match &record.fact {
             Fact::Did { .. } => false,
@@ -277,7 +276,7 @@ impl History {
         is_observed && before.is_some_and(|before| record.at.run_ms.saturating_sub(before) <= SAME_FAULT_MS)
     }
 
-    /// Drops the oldest stretch between checkpoints, until the history fits and has no expired stretch at its start.
+    /// Drops the oldest segment between checkpoints, until the history fits and has no expired segment at its start.
     fn drop_old(&mut self, now_ms: u64, max_bytes: usize) {
         while let Some(upto) = self.checkpoints.get(1).map(|(at, _)| *at) {
             let has_expired = self.at(upto.saturating_sub(1)).is_none_or(|newest| {
@@ -364,17 +363,14 @@ impl History {
         found.map(|at| self.first + at as u64)
     }
 
-    /// Returns the record at a position, unless it has been dropped.
     fn at(&self, position: u64) -> Option<&StoredRecord> {
         self.records.get(usize::try_from(position.checked_sub(self.first)?).ok()?)
     }
 
-    /// Returns the fact at a position, and its significance.
     pub(super) fn fact(&self, position: u64) -> Option<(&Fact, Significance)> {
         self.at(position).map(|stored| (&stored.record.fact, stored.significance))
     }
 
-    /// Returns the time and the moment of the record at a position.
     pub fn place(&self, position: u64) -> Option<(Time, Moment)> {
         self.at(position).map(|stored| (stored.time(), stored.moment))
     }
@@ -400,7 +396,6 @@ impl History {
     }
 }
 
-/// Estimates a fact's memory use in bytes.
 fn estimated_bytes(fact: &Fact) -> usize {
     // The ring buffer doubles when it grows, so it may be half empty.
     2 * size_of::<StoredRecord>()

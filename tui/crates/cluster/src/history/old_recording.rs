@@ -18,7 +18,8 @@ const TONES: [Tone; 4] = [Tone::Plain, Tone::Good, Tone::Warn, Tone::Bad];
 pub(super) fn upgrade(line: Value) -> serde_json::Result<Value> {
     let mut line: Map<String, Value> = serde_json::from_value(line)?;
     let mut take = |name: &str| line.remove(name).unwrap_or_default();
-    let (at, slot) = (json!({"run_ms": take("run"), "unix_ms": take("unix")}), take("node"));
+    let at = json!({"run_ms": take("run"), "unix_ms": take("unix")});
+    let slot = take("node");
     let Some((name, fact)) = line.into_iter().next() else { return Ok(Value::Null) };
     let (name, fact) = match name.as_str() {
         "you" => ("did", json!({"text": fact, "action": action(fact.as_str().unwrap_or_default())})),
@@ -42,7 +43,10 @@ fn status(mut old: Value) -> Value {
         Some(Value::Array(items)) => items,
         _ => Vec::new(),
     };
-    let (tail, faults, outgoing, members) = (take("tail"), take("faults"), take("outgoing"), take("members"));
+    let tail = take("tail");
+    let faults = take("faults");
+    let outgoing = take("outgoing");
+    let members = take("members");
     let mut message = renamed(old, &[("id", "node"), ("seq", "observation_seq"), ("matched", "match_index")]);
     if let Some(fields) = message.as_object_mut() {
         fields.insert("faults".into(), faults.iter().map(fault).collect());

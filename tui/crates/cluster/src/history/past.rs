@@ -131,7 +131,6 @@ impl Playback {
         }
     }
 
-    /// Seeks to a moment.
     fn seek(&mut self, history: &History, at_cms: u64, upto: Moment) {
         self.replay = None;
         let position = history.position(upto);
@@ -141,7 +140,9 @@ impl Playback {
         } else {
             self.world = history.world_at(position);
         }
-        (self.upto, self.position, self.at_cms) = (upto, position, at_cms);
+        self.upto = upto;
+        self.position = position;
+        self.at_cms = at_cms;
         self.world.clock.clone_from(&history.clock);
         // Advance the world's clock, so that ages are relative to the moment shown rather than to the last fact.
         let passed = self.at_ms().saturating_sub(self.world.now.run_ms);

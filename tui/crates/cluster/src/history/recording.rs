@@ -34,7 +34,6 @@ use crate::world::{
 /// Maximum size of a recording that we read.
 const BYTES_MAX: u64 = 512 << 20;
 
-/// Maximum length of a line.
 const LINE_MAX: usize = 1 << 20;
 
 /// Maximum number of items that we read from a list.
@@ -69,7 +68,8 @@ impl Writer {
             writer.fact(world.now, Fact::Group(group))?;
         }
         for node in &world.nodes {
-            let (name, api) = (node.name.clone(), node.api.clone());
+            let name = node.name.clone();
+            let api = node.api.clone();
             writer.fact(world.now, Fact::Member { id: node.id, name, api })?;
         }
         for (slot, node) in world.slots() {

@@ -129,9 +129,8 @@ impl Replay {
                 _ => continue,
             };
             let stop = self.stop.get_or_insert(ActiveStop { first: message, passed_ms: 0 });
-            if last.is_some()
-                && (message.is_none() || stop.first.map(|first| first.kind) != message.map(|next| next.kind))
-            {
+            let is_same_kind = stop.first.zip(message).is_some_and(|(first, next)| first.kind == next.kind);
+            if last.is_some() && !is_same_kind {
                 break;
             }
             self.seen.extend(message.as_ref().map(message_key));

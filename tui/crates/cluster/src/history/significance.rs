@@ -16,7 +16,7 @@ pub enum Significance {
     /// An observation that has no line of its own in the events pane.
     Detail,
     Event,
-    /// A turning point: a fault, an operator's command, or a node becoming a candidate or the leader.
+    /// A fault, an operator's command, or a node becoming a candidate or the leader.
     TurningPoint,
     /// An invariant was broken.
     Broken,

@@ -10,7 +10,7 @@ use raftdeck_shared::wire::observation::What;
 use super::significance::Significance;
 use crate::world::fact::{Fact, NodeMsg, Slot};
 
-/// Facts this close to a *turn* (a fault, an operator's command or an election) are kept longer.
+/// Facts this close to a turning point (a fault, an operator's command or an election) are kept longer.
 const NEAR_TURNING_POINT_MS: u64 = 2_000;
 
 /// Facts this close to the time that the user is viewing are kept longer.
@@ -19,7 +19,7 @@ pub(super) const AROUND_SHOWN_MS: u64 = 15_000;
 /// Each node's first status report in an interval of this length is kept longer than its other reports.
 const STATUS_SAMPLE_MS: u64 = 5_000;
 
-/// How much a fact is worth keeping. Facts are dropped in this order.
+/// Facts are dropped in this order. *Traffic* means appends, commits and job changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Priority {
     Routine,
@@ -87,18 +87,23 @@ impl Ranking {
                 self.last_periods.insert(*slot, period);
                 return None;
             }
-            Fact::Node(slot, NodeMsg::Retrying { .. }) if self.last_periods.insert(*slot, None) != Some(None) => {
-                return None;
+            Fact::Node(slot, NodeMsg::Retrying { .. }) => {
+                let was_disconnected = self.last_periods.insert(*slot, None) == Some(None);
+                if !was_disconnected {
+                    return None;
+                }
+                Priority::Routine
             }
-            Fact::Node(slot, NodeMsg::Status(_)) if self.last_periods.insert(*slot, period) != Some(period) => {
-                Priority::SampledStatus
+            Fact::Node(slot, NodeMsg::Status(_)) => {
+                let previous = self.last_periods.insert(*slot, period);
+                if previous == Some(period) { Priority::Routine } else { Priority::SampledStatus }
             }
             Fact::Journal(_) => Priority::SampledStatus,
             Fact::Submit(..) => Priority::Event,
             _ if significance == Significance::Event => Priority::Event,
             _ => Priority::Routine,
         };
-        // Then raise its rank if it is close to a turn or to the time being viewed.
+        // Then raise its rank if it is close to a turning point or to the time being viewed.
         let next_point =
             self.turning_points_ms.partition_point(|point_ms| point_ms.saturating_add(NEAR_TURNING_POINT_MS) < at_ms);
         let is_near_turning_point = self

@@ -8,10 +8,8 @@
 use raftdeck_shared::ids::{Index, Term};
 use serde::{Deserialize, Serialize};
 
-/// Maximum number of entries that we keep of a log.
 const ENTRIES_MAX: u64 = 4096;
 
-/// Maximum number of ranges that we keep of a log.
 const RANGES_MAX: usize = 64;
 
 /// A run of entries with the same term: (first index, last index, term).
@@ -63,7 +61,6 @@ impl Tail {
         Some(self.0[before + 1].0)
     }
 
-    /// Returns the oldest index in the tail.
     pub fn first(&self) -> Option<Index> {
         self.0.first().map(|range| range.0)
     }

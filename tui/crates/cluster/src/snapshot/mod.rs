@@ -71,7 +71,6 @@ impl Snapshot {
         Snapshot::new(nodes, GroupId::FIRST)
     }
 
-    /// Finds the node that an operator names.
     pub fn node(&self, name: &str) -> Result<&Node, String> {
         find_node(&self.nodes, name, |node| node.name.clone(), |node| Some(node.id?.0))
     }
@@ -94,7 +93,6 @@ impl Snapshot {
         ids.into_iter().map(|id| self.name(*id)).collect::<Vec<_>>().join(between)
     }
 
-    /// The statuses of the nodes that answer.
     pub fn statuses(&self) -> impl Iterator<Item = &Status> + Clone {
         self.nodes.iter().filter_map(Node::status)
     }

@@ -44,9 +44,8 @@ impl Node {
         self.reach == Reach::Up
     }
 
-    /// Returns the node's status if the node answers.
     pub fn status(&self) -> Option<&Status> {
-        self.last_status.as_deref().filter(|_| self.answers())
+        if self.answers() { self.last_status.as_deref() } else { None }
     }
 
     pub fn check_reachable(&self) -> Result<(), String> {

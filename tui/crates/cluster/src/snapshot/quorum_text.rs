@@ -11,12 +11,10 @@ use crate::health::{
 const GROUPS_NAMED_MAX: usize = 12;
 
 impl Snapshot {
-    /// Lists the names of the groups that match `matches`, if any.
     pub fn group_names(&self, matches: impl Fn(&Group) -> bool) -> Option<String> {
         group_names(&self.health, matches)
     }
 
-    /// Describes the present quorum in one line.
     pub fn quorum(&self) -> String {
         self.describe_quorum(&self.health)
     }

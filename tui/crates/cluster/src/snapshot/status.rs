@@ -83,7 +83,8 @@ impl Status {
             queue.handlers.iter_mut().for_each(|figures| figures.handler = clean(&figures.handler));
         }
         for known in &mut message.known {
-            (known.name, known.api) = (name_or_number(&known.name, known.node), clean(&known.api));
+            known.name = name_or_number(&known.name, known.node);
+            known.api = clean(&known.api);
         }
         Status { message, tail }
     }
@@ -191,10 +192,15 @@ impl Status {
     fn without_ages(&self) -> Status {
         let mut status = self.clone();
         let message = &mut status.message;
-        (message.at_ms, message.uptime_ms, message.observation_seq, message.remembered) = (0, 0, 0, 0);
+        message.at_ms = 0;
+        message.uptime_ms = 0;
+        message.observation_seq = 0;
+        message.remembered = 0;
         message.known.clear();
         // A follower picks a new random election timeout each time it hears from the leader.
-        (message.heard_ms, message.election_left_ms, message.election_timeout_ms) = (0, 0, 0);
+        message.heard_ms = 0;
+        message.election_left_ms = 0;
+        message.election_timeout_ms = 0;
         for peer in &mut message.peers {
             let PeerStatus { node, match_index, link, heard_ms, .. } = *peer;
             // Only keep whether the peer was heard recently.
@@ -209,7 +215,8 @@ impl Status {
         let Status { message, tail } = self;
         match &observation.what {
             Some(What::RoleChanged(changed)) => {
-                (message.role, message.term) = (changed.role, observation.term);
+                message.role = changed.role;
+                message.term = observation.term;
                 match changed.role() {
                     Role::Leader => message.leader = message.node,
                     Role::Candidate => (message.leader, message.voted_for) = (0, message.node),
@@ -217,8 +224,10 @@ impl Status {
                 }
             }
             Some(What::TermChanged(_)) => {
-                (message.role, message.term) = (Role::Follower.into(), observation.term);
-                (message.leader, message.voted_for) = (0, 0);
+                message.role = Role::Follower.into();
+                message.term = observation.term;
+                message.leader = 0;
+                message.voted_for = 0;
             }
             Some(What::LeaderFound(found)) => message.leader = found.leader,
             Some(What::VoteCast(vote)) if vote.refusal() == VoteRefusal::None && !vote.pre => {

@@ -76,7 +76,8 @@ impl Checks {
         if current.applied > 0 {
             let (hash, reporter) = *self.states.entry(current.applied).or_insert((current.state_hash, current.id()));
             if hash != current.state_hash {
-                let (applied, other) = (current.applied, current.state_hash);
+                let applied = current.applied;
+                let other = current.state_hash;
                 self.record_violation(format!(
                     "state after {applied}: {hash:016x} on {reporter}, {other:016x} on {}",
                     current.name
@@ -98,7 +99,6 @@ impl Checks {
         }
     }
 
-    /// Adds the evidence of a broken invariant.
     pub fn record_violation(&mut self, evidence: String) {
         if self.broken.len() < BROKEN_MAX && !self.broken.contains(&evidence) {
             self.broken.push(evidence);

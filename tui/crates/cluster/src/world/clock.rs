@@ -81,7 +81,6 @@ impl World {
         was_offered && self.live_statuses().all(|status| status.clock.is_some())
     }
 
-    /// Returns the clock's current speed, in percent.
     pub fn speed_percent(&self) -> u32 {
         self.clock.newest().speed_at(self.now.unix_ms)
     }

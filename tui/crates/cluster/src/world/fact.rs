@@ -32,7 +32,6 @@ pub struct Slot(pub usize);
 
 pub type KeysRead = Result<Arc<KeysSummary>, String>;
 
-/// A fact and the time it arrived.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Record {
     pub at: Time,

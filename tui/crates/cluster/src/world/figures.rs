@@ -58,7 +58,6 @@ impl Figures {
         self.0.is_empty()
     }
 
-    /// Returns the unix time of the oldest sample.
     pub fn oldest_ms(&self) -> Option<u64> {
         self.0.keys().next().copied()
     }
@@ -90,8 +89,10 @@ impl Figures {
     pub(super) fn expire(&mut self, now_ms: u64) {
         let mut minute = None;
         self.0.retain(|at_ms, _| {
-            let is_first = minute.replace(at_ms / MINUTE_MS) != Some(at_ms / MINUTE_MS);
-            now_ms.abs_diff(*at_ms) <= if is_first { DAY_MS } else { HOUR_MS }
+            let is_first_of_minute = minute != Some(at_ms / MINUTE_MS);
+            minute = Some(at_ms / MINUTE_MS);
+            let max_age_ms = if is_first_of_minute { DAY_MS } else { HOUR_MS };
+            now_ms.abs_diff(*at_ms) <= max_age_ms
         });
     }
 

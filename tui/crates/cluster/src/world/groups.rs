@@ -77,7 +77,6 @@ impl World {
         if self.has_groups() { self.snapshot().is_in(group, node.id) } else { None }
     }
 
-    /// Whether a node has a replica of the selected group.
     pub fn has_replica(&self, node: &Node) -> bool {
         self.is_in(self.group(), node) != Some(false)
     }

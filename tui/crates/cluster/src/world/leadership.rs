@@ -16,7 +16,6 @@ use raftdeck_shared::{
 use super::fact::Time;
 use crate::snapshot::status::Status;
 
-/// Maximum number of candidates that we remember.
 const CANDIDATES_MAX: usize = 256;
 
 #[derive(Clone, Debug, Default)]
@@ -35,7 +34,6 @@ pub struct Leadership {
     pub lost: Option<Time>,
 }
 
-/// A change of leader. `leaderless_ms` is how long the cluster had none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Change {
     pub leader: NodeId,
@@ -45,7 +43,6 @@ pub struct Change {
 }
 
 impl Leadership {
-    /// Records that a node was elected.
     pub fn elected(&mut self, term: Term, id: NodeId, at_ms: u64) {
         self.elected = self.elected.max(Some((term, id, at_ms)));
     }
@@ -100,7 +97,8 @@ impl Leadership {
             return None;
         };
         self.lost = None;
-        let (id, term) = (leader.id(), Term(leader.term));
+        let id = leader.id();
+        let term = Term(leader.term);
         let before = self.last.replace((id, term));
         if before == self.last {
             return None;
@@ -108,7 +106,8 @@ impl Leadership {
         // We have a new leader. Find the last time at which a majority, counting the old leader, still heard the old
         // leader.
         let last_contact_at_ms = std::mem::take(&mut self.last_contact_at_ms);
-        let (old, voters) = (before.map(|(id, _)| id), leader.voters());
+        let old = before.map(|(id, _)| id);
+        let voters = leader.voters();
         let by_majority = |at_ms: &u64| {
             let heard = |node| last_contact_at_ms.get(&node).is_some_and(|heard_ms| heard_ms >= at_ms);
             voters.majority(|node| Some(node) == old || heard(node))

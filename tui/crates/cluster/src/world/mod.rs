@@ -142,7 +142,6 @@ impl World {
         raftdeck_text::abbreviation::abbreviate(name, &all, cells, '~')
     }
 
-    /// Finds a node by its name or id.
     pub fn called(&self, word: &str) -> Option<Slot> {
         let matches = |n: &Node| n.name == word || n.id.is_some_and(|id| id.0.to_string() == word);
         self.slots().find(|(_, n)| matches(n)).map(|(slot, _)| slot)
@@ -189,15 +188,17 @@ impl World {
 
     /// Returns the reason if the nodes refuse our credentials and none is live. We then know nothing of the cluster.
     pub fn refusal(&self) -> Option<&str> {
-        let refusal = self.nodes.iter().find_map(|node| match &node.conn {
+        if self.live() > 0 {
+            return None;
+        }
+        self.nodes.iter().find_map(|node| match &node.conn {
             node::Conn::Retrying {
                 why,
                 cause: Some(node::Disconnect::AccessRefused | node::Disconnect::CertificateExpired),
                 ..
             } => Some(why.as_str()),
             _ => None,
-        });
-        refusal.filter(|_| self.live() == 0)
+        })
     }
 
     pub fn removed(&self, node: &Node) -> bool {
@@ -225,7 +226,6 @@ impl World {
         self.nodes.iter().filter_map(Node::last_status).any(|status| status.message_delay_ms > 0)
     }
 
-    /// Returns the highest log index on any node.
     pub fn last_index(&self) -> Index {
         Index(self.nodes.iter().filter_map(Node::last_status).map(|s| s.last).max().unwrap_or_default())
     }
@@ -352,7 +352,8 @@ impl World {
 
     /// Handles a message from a node's stream. Match arms that return early skip updating the derived state.
     fn node_message(&mut self, slot: Slot, message: &NodeMsg) {
-        let (now, group) = (self.now, self.group());
+        let now = self.now;
+        let group = self.group();
         let is_other_group = |id: u64| id != 0 && id != group.0;
         let node = &mut self.nodes[slot.0];
         match message {
@@ -504,11 +505,12 @@ impl World {
         node.id = Some(status.id());
         node.name.clone_from(&status.name);
         let own = status.known.iter().find(|known| known.node == status.node);
-        (node.version, node.peer) = (status.version.clone(), own.map(|own| own.peer.clone()).unwrap_or_default());
+        node.version = status.version.clone();
+        node.peer = own.map(|own| own.peer.clone()).unwrap_or_default();
         node.conn = Conn::Live;
         node.failed = false;
         node.deferred_status = None;
-        // A new process numbers its observations from 1 again. `has_restarted` means that we have already noticed the restart.
+        // A new process numbers its observations from 1 again.
         let restart_noticed = std::mem::take(&mut node.has_restarted);
         if rebooted && !restart_noticed {
             node.seen_seq = 0;
@@ -526,8 +528,10 @@ impl World {
 
     /// Records what the log entries in a status do, and follows any new jobs among them.
     fn record_entries(&mut self, status: &Status) {
-        for job in status.entries.iter().filter_map(|summary| self.entries.add(summary)) {
-            self.followed.add_job_entry(job);
+        for summary in &status.entries {
+            if let Some(job) = self.entries.add(summary) {
+                self.followed.add_job_entry(job);
+            }
         }
     }
 
@@ -557,10 +561,12 @@ impl World {
             }
             node.has_restarted = true;
         }
-        (node.seen_seq, node.seen_at_ms) = (o.seq, o.at_ms);
+        node.seen_seq = o.seq;
+        node.seen_at_ms = o.at_ms;
         // An old leader may not have reported stepping down yet, so also compare the term.
         let by_leader = node.last_status().is_some_and(|s| s.role() == Role::Leader && s.term == o.term);
-        let (id, term) = (NodeId(o.node), Term(o.term));
+        let id = NodeId(o.node);
+        let term = Term(o.term);
         match &o.what {
             Some(What::RoleChanged(changed)) => match changed.role() {
                 Role::Leader => {

@@ -81,12 +81,11 @@ pub struct Discard {
 
 impl Discard {
     pub fn term_at(&self, index: Index) -> Option<Term> {
-        self.old_log.term_at(index).filter(|_| index >= self.from)
+        if index >= self.from { self.old_log.term_at(index) } else { None }
     }
 }
 
 impl Node {
-    /// Creates a node that has not reported anything yet.
     pub fn new(id: Option<NodeId>, name: String, api: String) -> Node {
         Node { id, name, api, ..Node::default() }
     }
@@ -105,9 +104,8 @@ impl Node {
         self.status.as_ref().map(|(status, _)| &**status)
     }
 
-    /// Returns the node's last status, if the node is live.
     pub fn live_status(&self) -> Option<&Status> {
-        self.last_status().filter(|_| self.live())
+        if self.live() { self.last_status() } else { None }
     }
 
     /// Merges the current status's log tail into `log`. `committed` is the commit index that we knew before.

@@ -15,7 +15,6 @@ const KEPT_MAX: usize = 100;
 /// Causes within this time belong to one outage.
 const MERGE_WINDOW_MS: u64 = 2_000;
 
-/// The maximum number of causes that an outage keeps.
 const CAUSES_MAX: usize = 6;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,7 +58,8 @@ impl Outage {
 
     /// Describes the outage's causes. Nodes that were cut off from the same peers are named as one side.
     pub fn name(&self) -> String {
-        let (mut causes, mut cuts) = (Vec::new(), self.cuts.clone());
+        let mut causes = Vec::new();
+        let mut cuts = self.cuts.clone();
         let names = |nodes: &BTreeSet<String>| Vec::from_iter(nodes.iter().map(String::as_str)).join(" ");
         // Repeatedly take the node with the most cuts, and group it with all nodes that have the same cuts.
         while let Some(peers) =
@@ -118,7 +118,6 @@ pub struct Outages {
 }
 
 impl Outages {
-    /// Returns the outages, newest first.
     pub fn newest(&self) -> impl Iterator<Item = &Outage> {
         self.all.iter().rev()
     }
@@ -137,7 +136,8 @@ impl Outages {
     /// Returns the outage that a cause at `at_ms` belongs to, creating it if needed.
     fn outage_at(&mut self, at_ms: u64) -> &mut Outage {
         if self.all.back().is_none_or(|last| at_ms.saturating_sub(last.last_ms) > MERGE_WINDOW_MS) {
-            let overlaps = self.open().map(|open| open.overlaps = true).count() > 0;
+            let overlaps = self.open().next().is_some();
+            self.open().for_each(|open| open.overlaps = true);
             let term = self.committed.map_or(Term(0), |(term, _)| term);
             self.all.push_back(Outage { at_ms, overlaps, term, ..Outage::default() });
             self.all.drain(..self.all.len().saturating_sub(KEPT_MAX));
@@ -162,7 +162,9 @@ impl Outages {
     /// Records a leader's commit, which ends the current stall of each open outage.
     pub fn committed(&mut self, at_ms: u64, term: Term, index: u64) {
         // If some entries are still uncommitted, the wait for the next commit starts now.
-        let since_ms = std::mem::replace(&mut self.awaited_since_ms, (self.appended > (term, index)).then_some(at_ms));
+        let has_uncommitted = self.appended > (term, index);
+        let since_ms = self.awaited_since_ms;
+        self.awaited_since_ms = has_uncommitted.then_some(at_ms);
         for open in self.open().filter(|outage| at_ms > outage.at_ms) {
             let waited_ms = at_ms.saturating_sub(since_ms.unwrap_or(at_ms).max(open.at_ms));
             open.stall_ms = open.stall_ms.max(Some(waited_ms));
@@ -170,7 +172,9 @@ impl Outages {
                 open.recovered_ms.get_or_insert(if open.leaderless_ms > 0 { at_ms - open.at_ms } else { waited_ms });
             }
         }
-        self.committed = self.committed.filter(|(known, _)| *known >= term).or(Some((term, at_ms)));
+        if self.committed.is_none_or(|(known, _)| known < term) {
+            self.committed = Some((term, at_ms));
+        }
     }
 
     /// Records that a leader was elected after `leaderless_ms` without one. The new leader may have committed already.
@@ -184,7 +188,8 @@ impl Outages {
             open.leaderless_ms = open.leaderless_ms.saturating_add(leaderless_ms);
             open.stall_ms = open.stall_ms.max(first_ms.map(|at_ms| at_ms.saturating_sub(lost_ms.max(open.at_ms))));
             if term > open.term {
-                (open.term, open.recovered_ms) = (term, first_ms.map(|at_ms| at_ms.saturating_sub(open.at_ms)));
+                open.term = term;
+                open.recovered_ms = first_ms.map(|at_ms| at_ms.saturating_sub(open.at_ms));
             }
         }
     }
@@ -192,8 +197,8 @@ impl Outages {
     /// Records that all groups have a leader again, after `leaderless_ms` in which at least one had none.
     pub fn groups_lead_again(&mut self, leaderless_ms: u64) {
         for open in self.open() {
-            (open.leaderless_ms, open.stall_ms) =
-                (open.leaderless_ms.max(leaderless_ms), open.stall_ms.max(Some(leaderless_ms)));
+            open.leaderless_ms = open.leaderless_ms.max(leaderless_ms);
+            open.stall_ms = open.stall_ms.max(Some(leaderless_ms));
             open.recovered_ms = open.recovered_ms.map(|ms| ms.max(leaderless_ms));
         }
     }

@@ -39,7 +39,7 @@ impl World {
         if let Some(split) = self.split_vote(overview) {
             return split;
         }
-        // An event is news if it is recent, and no node has gone down since.
+        // Only describe an event if it is recent, and no node has gone down since.
         let down = self.nodes.iter().filter(|node| self.is_down(overview, node)).max_by_key(|node| last_heard_ms(node));
         let is_recent = |at_ms| at_ms >= down.map_or(0, last_heard_ms) && self.age_ms(at_ms) <= RECENT_MS;
         let recent = || self.events.rare().rev().take_while(|o| is_recent(o.at_ms));
@@ -89,7 +89,6 @@ impl World {
         }
     }
 
-    /// Returns the initial members that a new cluster is still waiting for.
     fn missing_initial_members(&self, overview: &Overview) -> Vec<NodeId> {
         if self.live_statuses().any(|status| status.term > 0) {
             return Vec::new();
@@ -102,7 +101,6 @@ impl World {
         node.failed && !self.gone(node) && !node.id.is_some_and(|id| overview.up(id))
     }
 
-    /// Returns a caption for the cluster's current state.
     fn state_caption(&self, overview: &Overview) -> Caption {
         if self.live() == 0 {
             return (Tone::Warn, "No node reports to this console.".into());

@@ -1,7 +1,7 @@
 //! An [`Event`] is something that a node observed or that the console did. This module decides its text, its tone
-//! (colour), and its [`Prominence`], which says how prominently it is shown.
+//! (colour), and its [`Prominence`].
 //!
-//! There may be thousands of observations per second, and few are ever read. So we compute an event's weight
+//! There may be thousands of observations per second, and few are ever read. So we compute an event's prominence
 //! immediately, but only format its text when it is first shown.
 
 use std::sync::{Arc, OnceLock};
@@ -18,7 +18,6 @@ use raftdeck_text::{cells::clean, tone::Tone};
 
 use crate::faults;
 
-/// How an event is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prominence {
     /// Always shown, on its own line.
@@ -32,7 +31,7 @@ pub enum Prominence {
     Detail,
 }
 
-/// In the template of a [`Weight::Echo`], these characters are placeholders for the node and its peer.
+/// In the template of a [`Prominence::Echo`], these characters are placeholders for the node and its peer.
 const NODE: char = '\u{e000}';
 const PEER: char = '\u{e001}';
 
@@ -192,7 +191,6 @@ fn common_text(o: &Observation, names: Names<'_>) -> Option<String> {
     })
 }
 
-/// Replaces the node and peer placeholders in a template with names.
 pub fn fill(template: &str, nodes: &str, peers: &str) -> String {
     clean(&template.replace(NODE, nodes).replace(PEER, peers))
 }
@@ -221,8 +219,7 @@ fn sets_faults(operator_request: &OperatorRequest) -> bool {
     }
 }
 
-/// Returns an observation's tone and weight. Only the leader's commits and job changes count as work, since the other
-/// nodes just repeat them.
+/// Only the leader's commits and job changes count as work, since the other nodes just repeat them.
 pub fn tone_and_prominence(o: &Observation, by_leader: bool) -> (Tone, Prominence) {
     let Some(what) = &o.what else { return (Tone::Dim, Prominence::Detail) };
     match what {

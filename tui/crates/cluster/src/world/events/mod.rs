@@ -1,10 +1,10 @@
 //! Keeps the events of all nodes in causal order, and turns them into lines for display.
 //!
-//! Each node stamps its observations with a hybrid clock that is never behind any message it has received. An effect
-//! therefore never sorts before its cause, whichever stream delivers it first. The console stamps its own events after
-//! everything that it has received.
+//! Each node stamps its events (*observations*) with a hybrid clock that is never behind any message it has received.
+//! An effect therefore never sorts before its cause, whichever stream delivers it first. The console stamps its own
+//! events after everything that it has received.
 //!
-//! The long form has a line for every event. The short form depends on each event's [`Prominence`]. A *headline* gets its
+//! The long form has a line per event. The short form depends on each event's [`Prominence`]. A *headline* gets its
 //! own line. *Echoes*, the same event from several nodes, are merged. *Details* are hidden. *Work*, meaning the
 //! leader's commits and job changes, shares one growing line until the next headline. That keeps an election on screen
 //! even after a thousand jobs.
@@ -93,15 +93,19 @@ impl Events {
         if self.frequent.len() > KEPT_MAX
             && let Some(oldest) = self.frequent.pop_front().filter(|(_, event)| event.prominence == Prominence::Work)
         {
-            let summary = self.evicted_work.take().filter(|work| !self.has_ended_before(work, oldest.0));
-            self.evicted_work.insert(summary.unwrap_or_else(|| WorkLine::new(oldest.0, &oldest.1))).add(&[&oldest]);
+            let (stamp, event) = &oldest;
+            let ongoing = self.evicted_work.take().filter(|work| !self.has_ended_before(work, *stamp));
+            let mut summary = ongoing.unwrap_or_else(|| WorkLine::new(*stamp, event));
+            summary.add(&[&oldest]);
+            self.evicted_work = Some(summary);
         }
     }
 
     /// Forgets the selected group's events, keeping only those about node processes and this console.
     pub fn forget_group(&mut self) {
         self.rare.retain(|(_, event)| event.observation().is_none_or(|o| o.group == 0));
-        (self.frequent, self.evicted_work) = Default::default();
+        self.frequent = VecDeque::new();
+        self.evicted_work = None;
         self.announced.clear();
     }
 
@@ -150,7 +154,7 @@ impl Events {
     fn lines(&self, show_all: bool, names: Names<'_>) -> Vec<Line> {
         let mut lines = Vec::new();
         let mut pending = PendingEvents::default();
-        let mut evicted_work = self.evicted_work.as_ref().filter(|_| !show_all);
+        let mut evicted_work = if show_all { None } else { self.evicted_work.as_ref() };
         let is_shown = |(_, event): &&(Stamp, Event)| show_all || event.prominence != Prominence::Detail;
         for stamped @ (stamp, event) in
             merge_sorted(self.rare.iter().filter(is_shown), self.frequent.iter().filter(is_shown))
@@ -220,12 +224,12 @@ impl Events {
     }
 }
 
-/// Merges two sorted sequences of events.
 fn merge_sorted<'a>(
     rare: impl Iterator<Item = &'a (Stamp, Event)>,
     frequent: impl Iterator<Item = &'a (Stamp, Event)>,
 ) -> impl Iterator<Item = &'a (Stamp, Event)> {
-    let (mut rare, mut frequent) = (rare.peekable(), frequent.peekable());
+    let mut rare = rare.peekable();
+    let mut frequent = frequent.peekable();
     std::iter::from_fn(move || match (rare.peek(), frequent.peek()) {
         (Some((a, _)), Some((b, _))) if b < a => frequent.next(),
         (Some(_), _) => rare.next(),
@@ -266,15 +270,14 @@ fn join_repeated(lines: &mut Vec<Line>) {
 /// The fields of a line that a filter can name.
 pub const FIELDS: Fields = &[("node", Takes::Text), ("term", Takes::Number)];
 
-/// Returns the number of rows up to and including `pinned`, the row pinned to the bottom of a scrolled list. If no row is
-/// pinned, counts all rows.
+/// Counts the rows up to and including the one that is pinned to the bottom of a scrolled list, or all rows if none is.
 pub fn shown<T>(rows: &[T], pinned: Option<Stamp>, stamp: fn(&T) -> Stamp) -> usize {
     pinned.map_or(rows.len(), |pinned| rows.partition_point(|row| stamp(row) <= pinned))
 }
 
 /// Scrolls a list by `by` rows (up if negative) and returns the row to pin. Scrolling down to the newest row unpins it.
 pub fn scrolled<T>(rows: &[T], pinned: Option<Stamp>, by: isize, stamp: fn(&T) -> Stamp) -> Option<Stamp> {
-    let Some(last) = rows.len().checked_sub(1) else { return pinned.filter(|_| by < 0) };
+    let Some(last) = rows.len().checked_sub(1) else { return if by < 0 { pinned } else { None } };
     let to = shown(rows, pinned, stamp).saturating_sub(1).saturating_add_signed(by).min(last);
     (to < last || by < 0).then(|| stamp(&rows[to]))
 }
@@ -292,7 +295,8 @@ impl<'a> PendingEvents<'a> {
     /// Adds an echo, merging it with the same event from other nodes.
     fn echo(&mut self, stamp: Stamp, event: &'a Event, names: Names<'_>) {
         let Some(o) = event.observation() else { return };
-        let (node, template) = (names(NodeId(o.node)), event.template(names));
+        let node = names(NodeId(o.node));
+        let template = event.template(names);
         let peers = Vec::from_iter(peer(o).map(names));
         match self.echoes.iter_mut().find(|e| e.peers == peers && e.template == template) {
             Some(echo) => {

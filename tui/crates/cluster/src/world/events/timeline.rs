@@ -37,7 +37,6 @@ impl Timeline {
         }
     }
 
-    /// Marks an action of the operator or of a scenario.
     pub(crate) fn mark_action(&mut self, at_ms: u64, action: ActionKind) {
         match action {
             ActionKind::Kill => self.mark(at_ms, TimelineEvent::Down),

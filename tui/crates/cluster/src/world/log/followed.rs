@@ -72,7 +72,6 @@ impl Followed {
         }
     }
 
-    /// Makes `submit` the one that we follow.
     fn follow(&mut self, submit: Submit) {
         self.other = None;
         self.submits.push_back(submit);
@@ -124,11 +123,14 @@ impl World {
 
     /// Describes the most recently active job. Without `with_others`, only this console's recent submits count.
     pub fn followed_job(&self, overview: &Overview, with_others: bool) -> Vec<Phrase> {
-        if let Some(entry) = self.followed.other.filter(|_| with_others) {
+        if with_others && let Some(entry) = self.followed.other {
             return Vec::from_iter(self.entry_phrase(overview, entry));
         }
         let is_recent = self.age_ms(self.followed.last_step_ms) < RECENT_MS;
-        let Some(submit) = self.followed.submits.back().filter(|_| with_others || is_recent) else { return Vec::new() };
+        if !with_others && !is_recent {
+            return Vec::new();
+        }
+        let Some(submit) = self.followed.submits.back() else { return Vec::new() };
         let entry = self.entry_of(submit).and_then(|entry| self.entry_phrase(overview, entry));
         let client = self.client_phrase(submit, entry.is_none());
         entry.into_iter().chain(client).collect()

@@ -31,7 +31,7 @@ pub fn difference(world: &World, overview: &Overview, node: &Node) -> Option<Dif
     // change in one of the logs, so we only check those indexes.
     let starts = node.log.changes().chain(reference.log.changes()).chain([status.commit.saturating_add(1)]);
     let is_conflict = |index: &u64| *index > status.commit && conflicts(node, reference, Index(*index));
-    let first_conflict = starts.filter(|_| overview.leader.is_some()).filter(is_conflict).min();
+    let first_conflict = if overview.leader.is_some() { starts.filter(is_conflict).min() } else { None };
     let agreed = first_conflict.map_or(status.last, |index| index - 1);
     Some(Difference { behind: reference_last.saturating_sub(agreed), conflicting: status.last.saturating_sub(agreed) })
 }
@@ -58,9 +58,16 @@ pub fn conflicts(node: &Node, leader: &Node, index: Index) -> bool {
 pub fn log_ends(world: &World, overview: &Overview, node: &Node) -> Option<(u64, u64)> {
     let status = node.last_status()?;
     let is_leader = node.live() && overview.leader.and_then(|slot| world.node(slot)?.id) == Some(status.id());
-    let followers = world.nodes.iter().filter(|other| is_leader && keeps_up(world, overview, other));
-    let ends = followers.filter_map(Node::live_status).map(|other| (other.last, other.commit));
-    Some(ends.fold((status.last, status.commit), |this, other| (this.0.max(other.0), this.1.max(other.1))))
+    let mut last = status.last;
+    let mut commit = status.commit;
+    if is_leader {
+        let followers = world.nodes.iter().filter(|other| keeps_up(world, overview, other));
+        for follower in followers.filter_map(Node::live_status) {
+            last = last.max(follower.last);
+            commit = commit.max(follower.commit);
+        }
+    }
+    Some((last, commit))
 }
 
 /// Returns true if a node is the leader, or follows the leader with no fault or lag problem.
@@ -71,7 +78,7 @@ pub fn keeps_up(world: &World, overview: &Overview, node: &Node) -> bool {
         problem.node == status.node && matches!(Kind::of(problem), Kind::FollowerBehind | Kind::Silent)
     };
     let is_on_its_side = overview.sides.iter().all(|side| side.contains(&leader.id()) == side.contains(&status.id()));
-    let has_fault = status.faults.iter().any(|this| faults::peer(this).is_none_or(|peer| peer == leader.id()));
+    let has_fault = status.faults.iter().any(|fault| faults::peer(fault).is_none_or(|peer| peer == leader.id()));
     status.leader == leader.node
         && status.term == leader.term
         && status.log_end().0 == leader.log_end().0

@@ -133,7 +133,6 @@ impl Losses {
         self.pending.pop_front_if(|pending| pending.until_cluster_ms <= cluster_ms)
     }
 
-    /// Records that a vote request to `to` was lost.
     pub fn record_lost_request(&mut self, request: Arc<Observation>, to: NodeId, why: String) {
         // Use a sequence number far above any real one, so that the loss sorts directly after the request.
         let stamp = Stamp { seq: (u64::MAX / 4 * 3).saturating_add(to.0), ..Stamp::of(&request) };
@@ -176,7 +175,8 @@ fn push<T>(kept: &mut VecDeque<T>, new: T) {
 
 /// Describes a fault that could stop messages from `from` reaching `to`, if either node reports one.
 pub fn on_the_way(from: Option<&Status>, to: Option<&Status>) -> Option<String> {
-    let (a, b) = (from.map(Status::id), to.map(Status::id));
+    let a = from.map(Status::id);
+    let b = to.map(Status::id);
     let find = |status: Option<&Status>, matches: &dyn Fn(&Fault) -> bool| {
         status?.faults.iter().find(|fault| matches(fault)).map(faults::describe)
     };

@@ -1,4 +1,4 @@
-//! Reconstructs the messages between nodes from their observations. These are the rows of the messages view.
+//! Reconstructs the rows of the messages view from *observations*: the events that nodes report, such as a vote.
 //!
 //! A node observes what it receives, not what it sends, so [`lost`](super::lost) has to infer the messages that never
 //! arrived. An observation does not name the sender of an append or the client of a job. We derive both from the leader
@@ -78,24 +78,23 @@ pub fn acks(o: &Observation) -> &[u64] {
     }
 }
 
-/// Returns `None` if the observation has no row. Otherwise returns the category under which it can be hidden, if any.
-fn group(o: &Observation) -> Option<Option<Hidden>> {
-    let what = o.what.as_ref()?;
+/// Returns whether the observation has a row, given the categories that the operator has hidden.
+fn is_shown(o: &Observation, hidden: &BTreeSet<Hidden>) -> bool {
+    let Some(what) = &o.what else { return false };
     match kind(what).1 {
-        Topic::Entries | Topic::Replication => Some(Some(Hidden::Appends)),
-        Topic::Votes => Some(Some(Hidden::Votes)),
-        Topic::Jobs => Some(Some(Hidden::Jobs)),
-        Topic::Leadership => (!matches!(what, What::TermChanged(_))).then_some(None),
-        Topic::Membership | Topic::Node | Topic::Faults => Some(None),
-        Topic::Links | Topic::Unspecified => None,
+        Topic::Entries | Topic::Replication => !hidden.contains(&Hidden::Appends),
+        Topic::Votes => !hidden.contains(&Hidden::Votes),
+        Topic::Jobs => !hidden.contains(&Hidden::Jobs),
+        Topic::Leadership => !matches!(what, What::TermChanged(_)),
+        Topic::Membership | Topic::Node | Topic::Faults => true,
+        Topic::Links | Topic::Unspecified => false,
     }
 }
 
 impl<'a> Trace<'a> {
     /// Returns the observations that have a row, oldest first, leaving out the `hidden` categories.
     pub fn rows(self, hidden: &BTreeSet<Hidden>) -> impl Iterator<Item = &'a Arc<Observation>> {
-        let is_shown = |o: &&Arc<Observation>| group(o).is_some_and(|group| group.is_none_or(|g| !hidden.contains(&g)));
-        self.events.observations().filter(is_shown)
+        self.events.observations().filter(|o| is_shown(o, hidden))
     }
 
     /// Returns the rows of an election, from the first pre-vote to the winner's first commit. That commit ends the

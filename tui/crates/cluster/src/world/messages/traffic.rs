@@ -42,7 +42,6 @@ pub struct Stretched {
     pub progress: f32,
 }
 
-/// A message in flight.
 #[derive(Clone, Copy, Debug)]
 pub struct Flight {
     pub message: SentMessage,
@@ -58,7 +57,7 @@ impl Flight {
     }
 }
 
-/// A message's priority. Each direction of a link shows only the message with the highest weight.
+/// Each direction of a link shows only the message with the highest priority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Priority {
     Heartbeat,
@@ -228,7 +227,8 @@ impl World {
                 None if matches!(pace, Pace::Running) => self.age_ms(message.at_ms) as f32 / SAMPLE_MS as f32,
                 None => 1.0,
             };
-            let (from, to) = (NodeId(message.from), NodeId(message.to));
+            let from = NodeId(message.from);
+            let to = NodeId(message.to);
             let is_cut = self.is_cut(from, to);
             // Hide a message that had passed the cut before the cut began. Also hide a dead sender's messages, since
             // delayed messages die with their sender.

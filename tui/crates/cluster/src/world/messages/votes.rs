@@ -81,8 +81,15 @@ pub fn elections<'a>(observations: impl Iterator<Item = &'a Observation>) -> Vec
 
 impl Election {
     fn new(term: Term, pre: bool) -> Election {
-        let (candidates, cast, received) = Default::default();
-        Election { term, pre, at_ms: 0, candidates, won: None, received, cast }
+        Election {
+            term,
+            pre,
+            at_ms: 0,
+            candidates: BTreeMap::new(),
+            won: None,
+            received: BTreeSet::new(),
+            cast: Vec::new(),
+        }
     }
 
     /// Returns when the first candidate began its campaign.

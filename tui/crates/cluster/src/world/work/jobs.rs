@@ -38,7 +38,8 @@ pub fn clean_job(mut job: Job) -> Job {
     job.result.truncate(BYTES_MAX);
     job.history.truncate(HISTORY_MAX);
     for step in &mut job.history {
-        (step.what, step.note) = (clean(&step.what), clean(error_line(&step.note)));
+        step.what = clean(&step.what);
+        step.note = clean(error_line(&step.note));
     }
     job
 }
