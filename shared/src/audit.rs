@@ -52,9 +52,9 @@ pub fn request(entry: &Observation) -> Option<&OperatorRequest> {
 }
 
 /// Removes key names from an entry. For etcd calls, they are stored in `arguments`.
-pub fn hide_keys(asked: &mut OperatorRequest) {
-    if matches!(asked.request, Some(Request::Etcd(_))) {
-        asked.arguments.clear();
+pub fn hide_keys(operator_request: &mut OperatorRequest) {
+    if matches!(operator_request.request, Some(Request::Etcd(_))) {
+        operator_request.arguments.clear();
     }
 }
 
@@ -64,8 +64,8 @@ pub fn hide_keys(asked: &mut OperatorRequest) {
 /// The disk failed, or is full.
 pub fn append(mut file: &File, lines: &str) -> io::Result<()> {
     let mut last = [b'\n'];
-    if let Some(place) = file.metadata()?.len().checked_sub(1) {
-        file.read_exact_at(&mut last, place)?;
+    if let Some(offset) = file.metadata()?.len().checked_sub(1) {
+        file.read_exact_at(&mut last, offset)?;
     }
     // A crash or a full disk may have torn the last line. Start a new line so that our entry stays readable.
     let start = if last == [b'\n'] { "" } else { "\n" };
@@ -98,12 +98,13 @@ impl Page {
     }
 
     pub fn add(&mut self, mut entry: Observation, names: Names<'_>) {
-        let Some(What::Operator(asked)) = &mut entry.what else { return };
-        if asked.id.is_empty() {
+        let Some(What::Operator(operator_request)) = &mut entry.what else { return };
+        if operator_request.id.is_empty() {
             // Entries from earlier releases have no id, so derive one.
-            asked.id = id(entry.at_ms, &format!("n{}", entry.node), crc32fast::hash(&asked.encode_to_vec()).into());
+            operator_request.id =
+                id(entry.at_ms, &format!("n{}", entry.node), crc32fast::hash(&operator_request.encode_to_vec()).into());
         }
-        let id = asked.id.clone();
+        let id = operator_request.id.clone();
         if id < self.complete_from || self.entries.contains_key(&id) || !self.matches(&entry, names) {
             return;
         }
@@ -113,7 +114,7 @@ impl Page {
         while (self.entries.len() > self.search.limit as usize || self.bytes > PAGE_BYTES)
             && let Some(second) = self.entries.keys().nth(1)
         {
-            self.begin_at(second.clone());
+            self.drop_older_than(second.clone());
         }
     }
 
@@ -121,7 +122,7 @@ impl Page {
     pub fn merge(&mut self, page: AuditReply, names: Names<'_>) {
         // If that node has more entries, drop everything older than its page, or the result would have a hidden gap.
         if let Some(oldest) = page.requests.first().and_then(request).filter(|_| page.more) {
-            self.begin_at(oldest.id.clone());
+            self.drop_older_than(oldest.id.clone());
         }
         page.requests.into_iter().for_each(|entry| self.add(entry, names));
     }
@@ -132,7 +133,7 @@ impl Page {
     }
 
     /// Drops the entries that are older than `id`, and records that the page is only complete from there on.
-    fn begin_at(&mut self, id: String) {
+    fn drop_older_than(&mut self, id: String) {
         while let Some(oldest) = self.entries.first_entry().filter(|oldest| *oldest.key() < id) {
             self.bytes -= oldest.remove().encoded_len();
         }
@@ -144,10 +145,10 @@ impl Page {
     /// Returns true if the entry passes all of the search's filters. An empty filter passes every entry.
     fn matches(&self, entry: &Observation, names: Names<'_>) -> bool {
         let SearchAuditRequest { before, user, outcome, text, since_ms, until_ms, .. } = &self.search;
-        let Some(asked) = request(entry) else { return false };
-        (before.is_empty() || asked.id < *before)
-            && (user.is_empty() || asked.principal == *user)
-            && (outcome.is_empty() || asked.outcome == *outcome)
+        let Some(operator_request) = request(entry) else { return false };
+        (before.is_empty() || operator_request.id < *before)
+            && (user.is_empty() || operator_request.principal == *user)
+            && (outcome.is_empty() || operator_request.outcome == *outcome)
             && entry.at_ms >= *since_ms
             && (*until_ms == 0 || entry.at_ms <= *until_ms)
             && (text.is_empty() || describe(entry, names).is_some_and(|line| line.to_lowercase().contains(text)))
@@ -162,8 +163,8 @@ mod tests {
     fn the_pages_of_several_nodes_have_each_entry_once_although_they_are_cut_by_bytes() {
         let entry = |at_ms: u64| {
             let detail = "x".repeat(if at_ms.is_multiple_of(4) { PAGE_BYTES / 2 } else { 0 });
-            let asked = OperatorRequest { id: id(at_ms, "g1a", 0), detail, ..Default::default() };
-            Observation { at_ms, what: Some(What::Operator(Box::new(asked))), ..Default::default() }
+            let operator_request = OperatorRequest { id: id(at_ms, "g1a", 0), detail, ..Default::default() };
+            Observation { at_ms, what: Some(What::Operator(Box::new(operator_request))), ..Default::default() }
         };
         let mut search = SearchAuditRequest { limit: 5, ..Default::default() };
         let mut seen = Vec::new();

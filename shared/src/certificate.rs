@@ -64,8 +64,8 @@ impl Files {
     /// Like [`Files::of_node`], but falls back to the file names that Kubernetes and cert-manager use.
     #[must_use]
     pub fn of_running_node(directory: &Path, name: &str) -> Files {
-        let (own, common) = (Files::of_node(directory, name), Files::beside(&directory.join("tls.crt")));
-        if !own.certificate.exists() && common.certificate.exists() { common } else { own }
+        let (named, fallback) = (Files::of_node(directory, name), Files::beside(&directory.join("tls.crt")));
+        if !named.certificate.exists() && fallback.certificate.exists() { fallback } else { named }
     }
 
     #[must_use]
@@ -97,22 +97,22 @@ impl Certificate {
     /// # Errors
     /// A file is missing or invalid. The error names the file and the problem.
     pub fn load(files: &Files) -> Result<Certificate, String> {
-        let at = |path: &Path, why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
-        let own = |why: &dyn std::fmt::Display| at(&files.certificate, why);
+        let in_file = |path: &Path, why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
+        let in_certificate = |why: &dyn std::fmt::Display| in_file(&files.certificate, why);
         let chain = read_certificates(&files.certificate)?;
-        let identity = Identity::of(&chain[0]).map_err(|why| own(&why))?;
+        let identity = Identity::of(&chain[0]).map_err(|why| in_certificate(&why))?;
         let authorities = read_authorities(&files.authorities)?;
-        if expires(&chain[0]).map_err(|why| own(&why))? <= SystemTime::now() {
-            return Err(own(&"the certificate has expired; `raftdeck cert` makes a new one"));
+        if expires(&chain[0]).map_err(|why| in_certificate(&why))? <= SystemTime::now() {
+            return Err(in_certificate(&"the certificate has expired; `raftdeck cert` makes a new one"));
         }
-        verify(&chain, &authorities, &files.authorities).map_err(|why| own(&why))?;
-        let expires = chain_expires(&chain).map_err(|why| own(&why))?;
+        verify(&chain, &authorities, &files.authorities).map_err(|why| in_certificate(&why))?;
+        let expires = chain_expires(&chain).map_err(|why| in_certificate(&why))?;
         check_private(&files.key)?;
         let key = CertifiedKey::from_der(chain, read_key(&files.key)?, &provider()).map_err(|why| match why {
             rustls::Error::InconsistentKeys(_) => {
-                at(&files.key, &format!("it is not the key of {}", files.certificate.display()))
+                in_file(&files.key, &format!("it is not the key of {}", files.certificate.display()))
             }
-            _ => at(&files.key, &format!("expected a key of {KEY_KINDS}")),
+            _ => in_file(&files.key, &format!("expected a key of {KEY_KINDS}")),
         })?;
         Ok(Certificate { identity, expires, key: Arc::new(key), authorities })
     }
@@ -148,15 +148,15 @@ impl Certificate {
 /// # Errors
 /// The certificate is not valid. The error says why.
 pub fn verify(chain: &[CertificateDer<'_>], authorities: &RootCertStore, file: &Path) -> Result<(), String> {
-    let (own, between) = chain.split_first().ok_or("there is no certificate")?;
-    let is_node = matches!(Identity::of(own)?.owner, Owner::Node(_));
-    let (own, file) = (EndEntityCert::try_from(own).map_err(|why| why.to_string())?, file.display());
+    let (leaf, intermediates) = chain.split_first().ok_or("there is no certificate")?;
+    let is_node = matches!(Identity::of(leaf)?.owner, Owner::Node(_));
+    let (leaf, file) = (EndEntityCert::try_from(leaf).map_err(|why| why.to_string())?, file.display());
     // Every certificate needs the first usage. A node also accepts connections, so it needs the second too.
     let usages = [(KeyUsage::client_auth(), "clientAuth"), (KeyUsage::server_auth(), "serverAuth")];
     let algorithms = provider().signature_verification_algorithms.all;
     usages.into_iter().take(1 + usize::from(is_node)).try_for_each(|(usage, name)| {
         use webpki::Error::*;
-        let verified = own.verify_for_usage(algorithms, &authorities.roots, between, UnixTime::now(), usage, None, None);
+        let verified = leaf.verify_for_usage(algorithms, &authorities.roots, intermediates, UnixTime::now(), usage, None, None);
         verified.map(drop).map_err(|why| match why {
             RequiredEkuNotFoundContext(_) if is_node => format!("it lacks the extended key usage {name}; a node needs serverAuth and clientAuth"),
             RequiredEkuNotFoundContext(_) => format!("it lacks the extended key usage {name}"),
@@ -222,9 +222,9 @@ fn read_pem(path: &Path) -> std::io::Result<Vec<u8>> {
 pub fn expires(certificate: &CertificateDer<'_>) -> Result<SystemTime, String> {
     let certificate = EndEntityCert::try_from(certificate).map_err(|why| why.to_string())?;
     // webpki reveals the expiry time only in the error `CertExpired`, so verify at a time far in the future.
-    let never = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
-    let late = certificate.verify_for_usage(&[], &[], &[], never, KeyUsage::client_auth(), None, None);
-    match late.map(drop) {
+    let far_future = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
+    let verified = certificate.verify_for_usage(&[], &[], &[], far_future, KeyUsage::client_auth(), None, None);
+    match verified.map(drop) {
         Err(webpki::Error::CertExpired { not_after, .. }) => Ok(UNIX_EPOCH + Duration::from_secs(not_after.as_secs())),
         Ok(()) | Err(_) => Err("its end cannot be read".into()),
     }
@@ -236,17 +236,17 @@ pub fn expires(certificate: &CertificateDer<'_>) -> Result<SystemTime, String> {
 /// # Errors
 /// The certificate cannot be parsed.
 pub fn chain_expires(chain: &[CertificateDer<'_>]) -> Result<SystemTime, String> {
-    let (own, between) = chain.split_first().ok_or("there is no certificate")?;
-    let ends = between.iter().filter_map(|ca| expires(ca).ok());
-    Ok(ends.filter(|end| *end > SystemTime::now()).fold(expires(own)?, SystemTime::min))
+    let (leaf, intermediates) = chain.split_first().ok_or("there is no certificate")?;
+    let ends = intermediates.iter().filter_map(|ca| expires(ca).ok());
+    Ok(ends.filter(|end| *end > SystemTime::now()).fold(expires(leaf)?, SystemTime::min))
 }
 
 /// Refuses a private key that others can read. A key owned by root may be group-readable, as on container platforms.
 fn check_private(path: &Path) -> Result<(), String> {
     let file = fs::metadata(path).map_err(|why| format!("{}: {why}", path.display()))?;
     // The permission bits that must be clear. The mask for root leaves out the group's read bit.
-    let (others, path) = (if file.uid() == 0 { 0o037 } else { 0o077 }, path.display());
-    match file.mode() & others {
+    let (forbidden_bits, path) = (if file.uid() == 0 { 0o037 } else { 0o077 }, path.display());
+    match file.mode() & forbidden_bits {
         0 => Ok(()),
         _ => {
             Err(format!("{path}: others can read this private key (mode {:o}): chmod 600 {path}", file.mode() & 0o777))

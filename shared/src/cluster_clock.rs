@@ -15,8 +15,8 @@ impl ClusterClock {
     /// Converts a wall time to the cluster's time.
     #[must_use]
     pub fn time_at(&self, wall_ms: u64) -> u64 {
-        let held_ms = wall_ms.min(self.until_ms).saturating_sub(self.since_ms);
-        let scaled_ms = held_ms.saturating_mul(self.speed_percent.into()) / u64::from(Self::NORMAL_SPEED);
+        let at_set_speed_ms = wall_ms.min(self.until_ms).saturating_sub(self.since_ms);
+        let scaled_ms = at_set_speed_ms.saturating_mul(self.speed_percent.into()) / u64::from(Self::NORMAL_SPEED);
         self.time_ms.saturating_add(scaled_ms).saturating_add(wall_ms.saturating_sub(self.until_ms))
     }
 

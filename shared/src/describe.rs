@@ -30,7 +30,7 @@ pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
     let term = Term(observation.term);
     Some(match observation.what.as_ref()? {
         What::RoleChanged(changed) => {
-            let does = match changed.role() {
+            let action = match changed.role() {
                 Role::Leader => format!("becomes leader of {term}"),
                 Role::Candidate => format!("starts an election for {term}"),
                 Role::PreCandidate => {
@@ -40,17 +40,17 @@ pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
                 Role::Follower => format!("becomes follower in {term}"),
                 Role::Unspecified => format!("changes its role in {term}"),
             };
-            format!("{node} {does}{}", because(changed.cause.as_ref(), names))
+            format!("{node} {action}{}", cause_suffix(changed.cause.as_ref(), names))
         }
-        What::TermChanged(changed) => format!("{node} enters {term}{}", because(changed.cause.as_ref(), names)),
+        What::TermChanged(changed) => format!("{node} enters {term}{}", cause_suffix(changed.cause.as_ref(), names)),
         What::LeaderFound(found) => format!("{node} follows {} in {term}", name(found.leader)),
         What::VoteCast(vote) => {
-            let (candidate, asked) = (name(vote.candidate), Term(vote.asked_term));
+            let (candidate, asked_term) = (name(vote.candidate), Term(vote.asked_term));
             match (refusal(vote.refusal(), vote.refused_for, names), vote.pre) {
-                (None, true) => format!("{node} would vote for {candidate} in {asked}"),
-                (None, false) => format!("{node} votes for {candidate} in {asked}"),
-                (Some(why), true) => format!("{node} declines the pre-vote of {candidate} for {asked}: {why}"),
-                (Some(why), false) => format!("{node} declines to vote for {candidate} in {asked}: {why}"),
+                (None, true) => format!("{node} would vote for {candidate} in {asked_term}"),
+                (None, false) => format!("{node} votes for {candidate} in {asked_term}"),
+                (Some(why), true) => format!("{node} declines the pre-vote of {candidate} for {asked_term}: {why}"),
+                (Some(why), false) => format!("{node} declines to vote for {candidate} in {asked_term}: {why}"),
             }
         }
         What::VoteReceived(vote) => {
@@ -84,7 +84,7 @@ pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
         }
         What::Committed(entries) => format!("{node} commits entries up to {}", entries.index),
         What::ReplicationChanged(changed) => {
-            let (peer, why) = (name(changed.peer), because(changed.cause.as_ref(), names));
+            let (peer, why) = (name(changed.peer), cause_suffix(changed.cause.as_ref(), names));
             match changed.replication() {
                 Replication::Probing => format!("{node} probes {peer} for the last matching entry{why}"),
                 Replication::Streaming => format!("{node} replicates to {peer}"),
@@ -133,13 +133,13 @@ pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
         What::StateDiffers(differs) => {
             format!("{node} finds that the state of {} differs at entry {}", name(differs.peer), differs.index)
         }
-        What::Operator(asked) => {
-            let from = &asked.from;
-            let who = if asked.principal.is_empty() { from } else { &format!("{} ({from})", asked.principal) };
-            format!("{who} asked {node} to {}", operator_request(asked, names)?)
+        What::Operator(operation) => {
+            let from = &operation.from;
+            let who = if operation.principal.is_empty() { from } else { &format!("{} ({from})", operation.principal) };
+            format!("{who} asked {node} to {}", operator_request(operation, names)?)
         }
-        What::FaultStarted(fault) => fault_on(&node, fault, names, ""),
-        What::FaultEnded(fault) => fault_on(&node, fault, names, "ended"),
+        What::FaultStarted(fault) => describe_fault(&node, fault, names, ""),
+        What::FaultEnded(fault) => describe_fault(&node, fault, names, "ended"),
         What::Job(event) => format!("{node}: {}", job_events::describe(event)?),
         What::Note(text) => format!("{node} {text}"),
     })
@@ -251,25 +251,25 @@ pub fn refusal(refusal: VoteRefusal, node: u64, names: Names<'_>) -> Option<Stri
 
 /// Describes a request and its arguments. Mentions the outcome only if the request did not simply succeed.
 #[must_use]
-pub fn operator_request(asked: &crate::wire::OperatorRequest, names: Names<'_>) -> Option<String> {
-    let mut text = match (&asked.bulk, &asked.request) {
+pub fn operator_request(operation: &crate::wire::OperatorRequest, names: Names<'_>) -> Option<String> {
+    let mut text = match (&operation.bulk, &operation.request) {
         (Some(bulk), _) => bulk_action(bulk),
         (None, Some(typed)) => request(typed, names),
-        (None, None) if let Some(share) = &asked.share => share_change(share),
-        (None, None) if !asked.config_change.is_empty() => crate::plain::plain(&asked.config_change),
-        (None, None) if asked.local_command.is_empty() => return None,
-        (None, None) => asked.local_command.clone(),
+        (None, None) if let Some(share) = &operation.share => share_change(share),
+        (None, None) if !operation.config_change.is_empty() => crate::plain::plain(&operation.config_change),
+        (None, None) if operation.local_command.is_empty() => return None,
+        (None, None) => operation.local_command.clone(),
     };
-    if !asked.arguments.is_empty() {
-        text += &format!(" ({})", crate::plain::plain(&asked.arguments.join(" ")));
+    if !operation.arguments.is_empty() {
+        text += &format!(" ({})", crate::plain::plain(&operation.arguments.join(" ")));
     }
-    match &*asked.outcome {
+    match &*operation.outcome {
         crate::audit::REFUSED => text += ": refused",
-        crate::audit::UNKNOWN if asked.bulk.is_none() => text += ": outcome unknown",
+        crate::audit::UNKNOWN if operation.bulk.is_none() => text += ": outcome unknown",
         _ => {}
     }
-    if !asked.detail.is_empty() {
-        text += &format!(": {}", crate::plain::plain(&asked.detail));
+    if !operation.detail.is_empty() {
+        text += &format!(": {}", crate::plain::plain(&operation.detail));
     }
     Some(text)
 }
@@ -356,7 +356,7 @@ fn message_error(refused: &MessageRefused, term: Term, names: Names<'_>) -> Stri
 }
 
 /// Returns `: REASON` to append to a sentence, or an empty string if the cause is unknown.
-fn because(cause: Option<&Cause>, names: Names<'_>) -> String {
+fn cause_suffix(cause: Option<&Cause>, names: Names<'_>) -> String {
     let Some(cause) = cause else { return String::new() };
     let node = || names(NodeId(cause.node));
     let why = match cause.reason() {
@@ -382,7 +382,7 @@ fn because(cause: Option<&Cause>, names: Names<'_>) -> String {
 }
 
 /// Describes a fault that has started or, if `ended` is not empty, a fault that has ended.
-fn fault_on(node: &str, fault: &Fault, names: Names<'_>, ended: &str) -> String {
+fn describe_fault(node: &str, fault: &Fault, names: Names<'_>, ended: &str) -> String {
     let kind = fault.spec.as_ref().and_then(|spec| spec.fault.as_ref());
     let on = match kind.and_then(faults::peer) {
         Some(peer) => format!("fault on {node} → {}", names(NodeId(peer))),

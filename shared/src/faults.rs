@@ -32,27 +32,29 @@ pub const LABEL_MAX: usize = 200;
 /// # Errors
 /// A parameter is out of range, or the fault would have no effect.
 pub fn check(fault: &Fault) -> Result<(), String> {
-    let within = |what: &str, value: u64, max: u64, unit: &str| {
+    let check_limit = |what: &str, value: u64, max: u64, unit: &str| {
         if value > max { Err(format!("{what} is {value} {unit}, the limit is {max}")) } else { Ok(()) }
     };
     match fault {
         Fault::Link(link) => {
             let LinkFault { peer: _, delay_ms, jitter_ms, loss_ppm, duplicate_ppm, reorder_ppm, flap_ms } = *link;
             for (what, ms) in [("delay", delay_ms), ("jitter", jitter_ms)] {
-                within(what, ms.into(), millis(DELAY_MAX), "ms")?;
+                check_limit(what, ms.into(), millis(DELAY_MAX), "ms")?;
             }
-            within("flap period", flap_ms.into(), millis(TTL_MAX), "ms")?;
-            let parts = [("loss", loss_ppm), ("duplicates", duplicate_ppm), ("reordering", reorder_ppm)];
-            for (what, part) in parts {
-                within(what, part.into(), WHOLE_PPM.into(), "ppm")?;
+            check_limit("flap period", flap_ms.into(), millis(TTL_MAX), "ms")?;
+            let rates = [("loss", loss_ppm), ("duplicates", duplicate_ppm), ("reordering", reorder_ppm)];
+            for (what, ppm) in rates {
+                check_limit(what, ppm.into(), WHOLE_PPM.into(), "ppm")?;
             }
             let nothing = LinkFault { peer: link.peer, ..LinkFault::default() };
             if *link == nothing { Err("a link fault without any number does nothing".into()) } else { Ok(()) }
         }
         Fault::DiskStall(stall) if stall.write_ms == 0 => Err("a stall of 0 ms does nothing".into()),
-        Fault::DiskStall(stall) => within("stall", stall.write_ms.into(), millis(STALL_MAX), "ms"),
+        Fault::DiskStall(stall) => check_limit("stall", stall.write_ms.into(), millis(STALL_MAX), "ms"),
         Fault::Clock(clock) if clock.offset_ms == 0 => Err("a clock offset of 0 ms does nothing".into()),
-        Fault::Clock(clock) => within("clock offset", clock.offset_ms.unsigned_abs(), millis(CLOCK_OFFSET_MAX), "ms"),
+        Fault::Clock(clock) => {
+            check_limit("clock offset", clock.offset_ms.unsigned_abs(), millis(CLOCK_OFFSET_MAX), "ms")
+        }
         Fault::Kill(_)
         | Fault::Cut(_)
         | Fault::OneWayCut(_)
@@ -108,11 +110,11 @@ pub fn words(fault: &Fault) -> String {
             let LinkFault { peer: _, delay_ms, jitter_ms, loss_ppm, duplicate_ppm, reorder_ppm, flap_ms } = *link;
             let flaps = (flap_ms > 0).then(|| format!("down and up every {}", duration(flap_ms.into())));
             let times = [("delay", delay_ms), ("jitter up to", jitter_ms)].into_iter().filter(|(_, ms)| *ms > 0);
-            let parts = [("loss", loss_ppm), ("duplicates", duplicate_ppm), ("reordering", reorder_ppm)];
-            let parts = parts.into_iter().filter(|(_, part)| *part > 0);
+            let rates = [("loss", loss_ppm), ("duplicates", duplicate_ppm), ("reordering", reorder_ppm)];
+            let rates = rates.into_iter().filter(|(_, ppm)| *ppm > 0);
             let times = times.map(|(what, ms)| format!("{what} {ms} ms"));
-            let parts = parts.map(|(what, part)| format!("{what} {}", percent(part)));
-            flaps.into_iter().chain(times).chain(parts).collect::<Vec<_>>().join(", ")
+            let rates = rates.map(|(what, ppm)| format!("{what} {}", percent(ppm)));
+            flaps.into_iter().chain(times).chain(rates).collect::<Vec<_>>().join(", ")
         }
         Fault::DiskStall(stall) => format!("each log write delayed by {} ms", stall.write_ms),
         Fault::Clock(clock) => {
@@ -144,21 +146,21 @@ pub fn effect(fault: &Fault, done: &FaultEffect) -> String {
             format!("{} dropped", count(done.dropped, "message"))
         }
         Fault::Link(_) if done.messages > 0 => {
-            let mut said = count(done.messages, "message");
+            let mut text = count(done.messages, "message");
             let counts = [(done.dropped, "dropped"), (done.duplicated, "doubled"), (done.reordered, "held back")];
             for (number, what) in counts.into_iter().filter(|(number, _)| *number > 0) {
-                let _ = write!(said, ", {number} {what}"); // Writing to a String cannot fail.
+                let _ = write!(text, ", {number} {what}"); // Writing to a String cannot fail.
             }
             if let Some(mean_us) = done.delayed_us.checked_div(done.delayed) {
                 let _ = write!(
-                    said,
+                    text,
                     ", {} delayed by {}.{} ms on average",
                     done.delayed,
                     mean_us / 1000,
                     mean_us / 100 % 10
                 );
             }
-            said
+            text
         }
         Fault::Pause(_) if done.stalls > 0 => format!("frozen for {}", ms(done.stalled_ms)),
         Fault::DiskStall(_) if done.stalls > 0 => {

@@ -19,11 +19,11 @@ impl WorkersReply {
         for worker in next.workers {
             // A worker may be registered in several groups. It only counts as quiet if it is quiet in all of them.
             match self.workers.binary_search_by(|known| known.name.cmp(&worker.name)) {
-                Ok(place) => {
-                    self.workers[place].running += worker.running;
-                    self.workers[place].quiet &= worker.quiet;
+                Ok(index) => {
+                    self.workers[index].running += worker.running;
+                    self.workers[index].quiet &= worker.quiet;
                 }
-                Err(place) => self.workers.insert(place, worker),
+                Err(index) => self.workers.insert(index, worker),
             }
         }
         self.applied = 0;

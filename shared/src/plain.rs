@@ -9,7 +9,7 @@
 pub fn plain(text: &str) -> String {
     let uncoloured = without_colours(text.as_bytes());
     let text = String::from_utf8_lossy(&uncoloured);
-    text.chars().map(|c| if c.is_whitespace() { ' ' } else { c }).filter(|c| !hostile(*c)).collect()
+    text.chars().map(|c| if c.is_whitespace() { ' ' } else { c }).filter(|c| !is_unsafe(*c)).collect()
 }
 
 /// Removes whole colour sequences (SGR), such as `ESC [31m`. The result is not yet safe to print.
@@ -42,7 +42,7 @@ pub fn escaped(bytes: &[u8]) -> String {
     let mut line = String::new();
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
-            if hostile(c) {
+            if is_unsafe(c) {
                 line.extend(c.escape_default());
             } else {
                 line.push(c);
@@ -54,10 +54,10 @@ pub fn escaped(bytes: &[u8]) -> String {
 }
 
 /// Returns true if a character controls the terminal or changes the writing direction.
-fn hostile(c: char) -> bool {
-    let turns_text =
+fn is_unsafe(c: char) -> bool {
+    let changes_direction =
         matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    turns_text || c.is_control()
+    changes_direction || c.is_control()
 }
 
 /// Truncates and escapes an unvalidated name for use in an error message.

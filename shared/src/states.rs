@@ -57,8 +57,11 @@ impl QueueStatus {
         self.sum(JobState::is_final)
     }
 
-    fn sum(&self, is: impl Fn(JobState) -> bool) -> u64 {
-        JobState::ALL.into_iter().filter(|state| is(*state)).fold(0, |sum, state| sum.saturating_add(self.count(state)))
+    fn sum(&self, includes: impl Fn(JobState) -> bool) -> u64 {
+        JobState::ALL
+            .into_iter()
+            .filter(|state| includes(*state))
+            .fold(0, |sum, state| sum.saturating_add(self.count(state)))
     }
 }
 

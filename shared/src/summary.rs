@@ -77,7 +77,7 @@ pub struct Tally {
     /// In the order in which they were first seen.
     groups: Vec<JobGroup>,
     /// The index into `groups` for each state, handler and pattern.
-    places: BTreeMap<(i32, String, String), usize>,
+    indexes: BTreeMap<(i32, String, String), usize>,
 }
 
 impl Tally {
@@ -87,8 +87,8 @@ impl Tally {
         }
         self.jobs += group.jobs;
         let key = (group.state, group.handler.clone(), group.pattern.clone());
-        let place = *self.places.entry(key).or_insert(self.groups.len());
-        match self.groups.get_mut(place) {
+        let index = *self.indexes.entry(key).or_insert(self.groups.len());
+        match self.groups.get_mut(index) {
             Some(known) => known.jobs += group.jobs,
             None => self.groups.push(group),
         }

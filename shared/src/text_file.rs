@@ -59,9 +59,9 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
         _ => {
             let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
             String::from_utf8(bytes.into()).map_err(|error| {
-                let place = error.utf8_error().valid_up_to();
-                let line = bytes[..place].split(|byte| *byte == b'\n').count();
-                format!("line {line} has the byte 0x{:02X}, which is not UTF-8; save the file as UTF-8", bytes[place])
+                let offset = error.utf8_error().valid_up_to();
+                let line = bytes[..offset].split(|byte| *byte == b'\n').count();
+                format!("line {line} has the byte 0x{:02X}, which is not UTF-8; save the file as UTF-8", bytes[offset])
             })
         }
     }

@@ -20,7 +20,7 @@ use tonic::{Code, Request, Status, metadata::AsciiMetadataValue};
 use super::{
     Channel, ClientError, LEADER_HEADER, admin, describe,
     groups::NO_GROUP,
-    requester::{is_refusal_of_proxy, is_undecided},
+    requester::{is_outcome_unknown, is_refusal_of_proxy},
 };
 use crate::{
     calls::INVALID_HEADER,
@@ -36,18 +36,18 @@ struct Release(u32, u32);
 
 impl Release {
     /// Used for a node that does not report its release. All requests to such a node are allowed.
-    const UNTOLD: Release = Release(u32::MAX, 0);
+    const UNKNOWN: Release = Release(u32::MAX, 0);
 
     /// Earlier releases refuse all forwarded calls.
     const FIRST_WITH_FORWARDING: Release = Release(0, 3);
 
-    fn of(node: &NodeStatus) -> Release {
+    fn of_node(node: &NodeStatus) -> Release {
         let mut numbers = node.version.split('.').map(str::parse::<u32>);
         match (numbers.next(), numbers.next()) {
             // Release 0.2.0 reports its version as 0.1.0. We recognise it because it also reports disk space.
             (Some(Ok(0)), Some(Ok(1))) if node.disk_space.is_some() => Release(0, 2),
             (Some(Ok(major)), Some(Ok(minor))) => Release(major, minor),
-            _ => Release::UNTOLD,
+            _ => Release::UNKNOWN,
         }
     }
 }
@@ -130,7 +130,7 @@ impl AddedField {
     /// Fails if the node's release is older than this field.
     fn check(self, node: &NodeStatus) -> Result<(), Status> {
         let AddedField { name, since } = self;
-        let release = Release::of(node);
+        let release = Release::of_node(node);
         if release >= since {
             return Ok(());
         }
@@ -186,7 +186,7 @@ impl NodeRelease {
                 return Ok(());
             }
             let node = self.status(group).await?;
-            *known = Release::of(&node);
+            *known = Release::of_node(&node);
             match field.check(&node) {
                 // A follower would only redirect the request, and its leader may already have been upgraded.
                 Err(refusal) if group != NO_GROUP && node.role() != wire::Role::Leader => {
@@ -208,7 +208,7 @@ impl NodeRelease {
                 Ok(NodeStatus::default())
             }
             // Only the status request has an unknown outcome. The caller's request was never sent.
-            Err(status) if is_undecided(&status) => Err(Status::failed_precondition(describe(&status))),
+            Err(status) if is_outcome_unknown(&status) => Err(Status::failed_precondition(describe(&status))),
             Err(status) => Err(status),
         }
     }

@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::{
     Channel, LEADER_HEADER,
-    guess::Ask,
+    guess::ProbeTargets,
     is_from_other_cluster, never_sent,
     routes::{Route, Routes, header},
     search,
@@ -26,9 +26,9 @@ pub(super) struct Attempt {
     /// How long the request asks the node to wait, as in a long poll.
     pub(super) wait: Duration,
     /// Whether to abandon the attempt if its node is silent and another node is found to be the leader.
-    pub(super) may_leave: bool,
+    pub(super) may_abandon: bool,
     /// Whether the attempt was abandoned in that way.
-    pub(super) has_left: bool,
+    pub(super) is_abandoned: bool,
 }
 
 impl Attempt {
@@ -39,8 +39,8 @@ impl Attempt {
             started: Instant::now(),
             limit,
             wait: Duration::ZERO,
-            may_leave: false,
-            has_left: false,
+            may_abandon: false,
+            is_abandoned: false,
         }
     }
 
@@ -58,10 +58,10 @@ impl Attempt {
 
     /// Checks that the node responds, by asking it who the leader is. We do this before a request that cannot be
     /// retried elsewhere, because the kernel accepts connections and data even for a suspended process.
-    pub(super) async fn ask_who_leads(&mut self, channel: Channel) -> Result<(), Status> {
+    pub(super) async fn probe(&mut self, channel: Channel) -> Result<(), Status> {
         let routes = self.routes.clone();
-        self.may_leave = true;
-        self.reply(search::ask(&routes, channel)).await?;
+        self.may_abandon = true;
+        self.reply(search::probe(&routes, channel)).await?;
         self.record_reply();
         Ok(())
     }
@@ -78,12 +78,12 @@ impl Attempt {
         }
         let mut known = self.routes.lock();
         // The node is silent if it has not answered any of the search's probes since this attempt began.
-        let is_silent = known.answered_question_at.get(&self.address).is_none_or(|at| *at <= self.started);
+        let is_silent = known.probe_answered_at.get(&self.address).is_none_or(|at| *at <= self.started);
         let guess = known.guess(self.routes.group);
         // The search has confirmed another leader, so there is nothing left to search for.
         if guess.is_confirmed() && guess.address != self.address {
-            if self.may_leave && is_silent {
-                self.has_left = true;
+            if self.may_abandon && is_silent {
+                self.is_abandoned = true;
                 return Err(Status::deadline_exceeded(format!("no reply, and {} leads", guess.address)));
             }
             return Ok(left);
@@ -97,7 +97,7 @@ impl Attempt {
         }
         drop(known);
         if now >= slow_at {
-            search::begin(&self.routes, Ask::Guess);
+            search::begin(&self.routes, ProbeTargets::Guess);
         }
         Ok(left.min(CHECK_EVERY))
     }
@@ -132,13 +132,13 @@ impl Attempt {
     /// Records that the node has neither executed nor refused the request, as far as we know.
     pub(super) fn record_failure(&self, status: &Status) {
         let was_guess = self.routes.guessed() == self.address;
-        self.routes.leave(&self.address);
+        self.routes.move_guess_from(&self.address);
         if is_from_other_cluster(status) {
             self.routes.record_foreign(&self.address, status);
         }
         // We could not reach the presumed leader at all, so probe all nodes right away.
         if was_guess && never_sent(status) {
-            search::begin(&self.routes, Ask::All);
+            search::begin(&self.routes, ProbeTargets::All);
         }
     }
 }

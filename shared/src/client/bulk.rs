@@ -7,8 +7,8 @@ use tonic::{Code, Response, Status, Streaming};
 
 use super::{
     API_MESSAGE_BYTES_MAX, Channel, Client, ClientError, describe,
-    lists::older_node,
-    requester::{Deadline, Repeat, is_undecided},
+    lists::older_node_error,
+    requester::{Deadline, Repeat, is_outcome_unknown},
     routes::Route,
 };
 use crate::{
@@ -170,9 +170,9 @@ impl Client {
     }
 
     /// Starts an action on any node, and reads the stream of replies to its end.
-    pub(super) async fn follow_action<Begun: Future<Output = Result<Response<Streaming<BulkReply>>, Status>>>(
+    pub(super) async fn follow_action<Started: Future<Output = Result<Response<Streaming<BulkReply>>, Status>>>(
         &self,
-        begin: impl Fn(BulkActionsClient<Channel>) -> Begun,
+        begin: impl Fn(BulkActionsClient<Channel>) -> Started,
         timeout: Duration,
         mut progress: impl FnMut(&BulkReply),
     ) -> Result<BulkReply, ClientError> {
@@ -180,10 +180,10 @@ impl Client {
             begin(BulkActionsClient::new(route.channel).max_decoding_message_size(API_MESSAGE_BYTES_MAX))
         };
         let deadline = Deadline::after(timeout);
-        let begun = self.requester.attempt(deadline, timeout, Repeat::Forbidden, attempt).await;
-        let mut replies = match begun.map_err(ClientError::from) {
-            Err(ClientError::Refused { code: Code::Unimplemented, .. }) => return Err(older_node()),
-            begun => begun?.into_inner(),
+        let started = self.requester.attempt(deadline, timeout, Repeat::Forbidden, attempt).await;
+        let mut replies = match started.map_err(ClientError::from) {
+            Err(ClientError::Refused { code: Code::Unimplemented, .. }) => return Err(older_node_error()),
+            started => started?.into_inner(),
         };
         let mut done = 0;
         loop {
@@ -202,7 +202,7 @@ impl Client {
             // A node cuts off the stream when the user's permissions change, even in the middle of the action.
             let is_cut_off = matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied);
             // If any job may have been changed, the outcome is unknown. Otherwise we can report that nothing was done.
-            return Err(if done > 0 || is_cut_off || is_undecided(&status) {
+            return Err(if done > 0 || is_cut_off || is_outcome_unknown(&status) {
                 // Add the count if the connection broke (the status has a source). A node's own errors include it.
                 let count = if std::error::Error::source(&status).is_some() || is_silent {
                     format!("stopped after at least {done} jobs: ")

@@ -39,7 +39,7 @@ const FRAMES_WAITING_MAX: usize = 2;
 const FORWARDED_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A queued call, with the channel for its outcome.
-struct Asked {
+struct QueuedCall {
     group: GroupId,
     content: Content,
     answer: oneshot::Sender<Result<Outcome, Status>>,
@@ -70,7 +70,7 @@ impl Content {
 
 /// Whether a stream carries the client's own calls or forwarded calls.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Whose {
+pub(super) enum StreamKind {
     Own,
     /// Calls that a node forwards for its callers.
     Forwarded,
@@ -79,32 +79,32 @@ pub(super) enum Whose {
 /// Sends calls to one node. Clones share the stream.
 #[derive(Clone, Debug)]
 pub(super) struct CallStream {
-    asked: mpsc::Sender<Asked>,
+    queue: mpsc::Sender<QueuedCall>,
     /// Notified when the caller of a cancellable call stops waiting.
-    gone: Arc<Notify>,
+    caller_gone: Arc<Notify>,
 }
 
-/// A caller's wait for an outcome. Notifies `gone` if dropped before the outcome arrives.
-struct Awaited<'a> {
+/// A caller's wait for an outcome. Notifies `caller_gone` if dropped before the outcome arrives.
+struct AnswerWait<'a> {
     answered: oneshot::Receiver<Result<Outcome, Status>>,
-    gone: Option<&'a Notify>,
+    caller_gone: Option<&'a Notify>,
 }
 
-impl Drop for Awaited<'_> {
+impl Drop for AnswerWait<'_> {
     fn drop(&mut self) {
-        if let Some(gone) = self.gone.filter(|_| !self.answered.is_terminated()) {
+        if let Some(caller_gone) = self.caller_gone.filter(|_| !self.answered.is_terminated()) {
             self.answered.close();
-            gone.notify_one();
+            caller_gone.notify_one();
         }
     }
 }
 
 impl CallStream {
-    pub(super) fn new(channel: Channel, whose: Whose) -> CallStream {
-        let (asked, waiting) = mpsc::channel(CALLS_MAX);
-        let gone = Arc::default();
-        task::spawn(run(channel, whose, waiting, Arc::clone(&gone)));
-        CallStream { asked, gone }
+    pub(super) fn new(channel: Channel, kind: StreamKind) -> CallStream {
+        let (queue, queued) = mpsc::channel(CALLS_MAX);
+        let caller_gone = Arc::default();
+        task::spawn(run(channel, kind, queued, Arc::clone(&caller_gone)));
+        CallStream { queue, caller_gone }
     }
 
     /// Sends a call and waits for its outcome.
@@ -118,10 +118,10 @@ impl CallStream {
     /// Like `call`, but fails only if the node did not answer. A failure reported by the node is an `Outcome`.
     pub(super) async fn send(&self, group: GroupId, content: Content) -> Result<Outcome, Status> {
         let (answer, answered) = oneshot::channel();
-        let mut awaited = Awaited { answered, gone: content.is_cancellable().then_some(&self.gone) };
+        let mut wait = AnswerWait { answered, caller_gone: content.is_cancellable().then_some(&self.caller_gone) };
         let ended = || Status::unavailable("the stream of calls ended");
-        self.asked.send(Asked { group, content, answer }).await.map_err(|_| ended())?;
-        (&mut awaited.answered).await.map_err(|_| ended())?
+        self.queue.send(QueuedCall { group, content, answer }).await.map_err(|_| ended())?;
+        (&mut wait.answered).await.map_err(|_| ended())?
     }
 }
 
@@ -135,7 +135,7 @@ struct Pending {
 
 impl Pending {
     /// Numbers a call, adds it to the frame, and remembers its caller.
-    fn add(&mut self, frame: &mut wire::ForwardFrame, Asked { group, content, answer }: Asked) {
+    fn add(&mut self, frame: &mut wire::ForwardFrame, QueuedCall { group, content, answer }: QueuedCall) {
         self.last += 1;
         self.callers.insert(self.last, answer);
         let request = match content {
@@ -154,7 +154,7 @@ impl Pending {
     }
 
     /// Delivers each answer in the frame to its caller.
-    fn answered(&mut self, frame: wire::AnswerFrame) {
+    fn deliver(&mut self, frame: wire::AnswerFrame) {
         for wire::Answer { number, outcome } in frame.answers {
             let Some(caller) = self.callers.remove(&number) else { continue };
             let _ = caller.send(outcome.ok_or_else(|| Status::unknown("an answer without an outcome")));
@@ -167,12 +167,12 @@ impl Pending {
 
     /// Builds a frame that cancels the calls whose callers have gone. They stay pending until the node answers.
     fn cancel(&self) -> wire::ForwardFrame {
-        let gone = self.callers.iter().filter(|(_, caller)| caller.is_closed());
-        wire::ForwardFrame { cancelled: gone.map(|(number, _)| *number).collect(), ..Default::default() }
+        let abandoned = self.callers.iter().filter(|(_, caller)| caller.is_closed());
+        wire::ForwardFrame { cancelled: abandoned.map(|(number, _)| *number).collect(), ..Default::default() }
     }
 
     /// Fails all pending calls because the stream broke.
-    fn broken(&mut self, status: &Status) {
+    fn fail_all(&mut self, status: &Status) {
         for (_, caller) in self.callers.drain() {
             let _ = caller.send(Err(status.clone()));
         }
@@ -180,17 +180,17 @@ impl Pending {
 }
 
 /// Opens a stream whenever there are calls to send, until the client is dropped.
-async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>, gone: Arc<Notify>) {
-    while let Some(first) = waiting.recv().await {
+async fn run(channel: Channel, kind: StreamKind, mut queued: mpsc::Receiver<QueuedCall>, caller_gone: Arc<Notify>) {
+    while let Some(first) = queued.recv().await {
         if first.answer.is_closed() {
             continue;
         }
         let mut pending = Pending::default();
         let (frames, outgoing) = mpsc::channel(FRAMES_WAITING_MAX);
-        let frame = batch(first, &mut waiting, &mut pending);
+        let frame = batch(first, &mut queued, &mut pending);
         let (channel, outgoing) = (channel.clone(), ReceiverStream::new(outgoing));
-        let opened = match whose {
-            Whose::Own => {
+        let opened = match kind {
+            StreamKind::Own => {
                 // Queue the frame first, because a node may not accept the stream until it has read a frame.
                 let _ = frames.try_send(frame);
                 jobs(channel)
@@ -200,7 +200,7 @@ async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>,
             // Forwarded calls may have no session, so they cannot always be retried, and a stopping node may be closing
             // this connection. Hold them back until the stream is open, so that an earlier failure is known to have
             // done nothing.
-            Whose::Forwarded => {
+            StreamKind::Forwarded => {
                 let _ = frames.try_send(wire::ForwardFrame::default());
                 match GroupsClient::new(channel)
                     .max_decoding_message_size(FORWARD_BYTES_MAX)
@@ -219,19 +219,19 @@ async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>,
             }
         };
         let status = match opened {
-            Ok(answers) => exchange(whose, &mut pending, &mut waiting, &gone, frames, answers.into_inner()).await,
+            Ok(answers) => exchange(kind, &mut pending, &mut queued, &caller_gone, frames, answers.into_inner()).await,
             Err(status) => status,
         };
-        pending.broken(&status);
+        pending.fail_all(&status);
     }
 }
 
 /// Sends calls and receives answers until the stream ends. Returns the reason.
 async fn exchange(
-    whose: Whose,
+    kind: StreamKind,
     pending: &mut Pending,
-    waiting: &mut mpsc::Receiver<Asked>,
-    gone: &Notify,
+    queued: &mut mpsc::Receiver<QueuedCall>,
+    caller_gone: &Notify,
     frames: mpsc::Sender<wire::ForwardFrame>,
     mut answers: Streaming<wire::AnswerFrame>,
 ) -> Status {
@@ -247,26 +247,26 @@ async fn exchange(
             biased;
             frame = answers.message() => match frame {
                 Ok(Some(frame)) if frame.answers.is_empty() => is_stopping = true,
-                Ok(Some(frame)) => pending.answered(frame),
+                Ok(Some(frame)) => pending.deliver(frame),
                 Ok(None) => return Status::unavailable("the node closed the stream of calls"),
                 // A status with a source comes from the transport, not from the node.
                 Err(status) if status.source().is_some() => return Status::unavailable("the connection was lost"),
                 Err(status) => return Status::unavailable(format!("the stream of calls broke: {}", status.message())),
             },
-            () = gone.notified() => must_cancel = true,
+            () = caller_gone.notified() => must_cancel = true,
             Ok(permit) = frames.reserve(), if must_cancel => {
                 must_cancel = false;
                 permit.send(pending.cancel());
             }
             // Build a frame only once the connection can take it, so that more calls can join the batch. No arm may
             // block, because a node stops reading calls while we are not reading its answers.
-            next = async { Some((frames.reserve().await.ok()?, waiting.recv().await?)) }, if takes_calls => match next {
+            next = async { Some((frames.reserve().await.ok()?, queued.recv().await?)) }, if takes_calls => match next {
                 Some((_, first)) if first.answer.is_closed() => {}
                 Some((_, first)) if is_stopping => drop(first.answer.send(Err(stopping()))),
-                Some((permit, first)) => permit.send(batch(first, waiting, pending)),
+                Some((permit, first)) => permit.send(batch(first, queued, pending)),
                 None => return Status::unavailable("the stream of calls broke"),
             },
-            _ = idle_checks.tick(), if matches!(whose, Whose::Forwarded) && pending.callers.is_empty() => {
+            _ = idle_checks.tick(), if matches!(kind, StreamKind::Forwarded) && pending.callers.is_empty() => {
                 // If no call was added since the previous check, the stream has been idle for a whole interval.
                 if std::mem::replace(&mut last_at_check, pending.last) == pending.last {
                     return Status::unavailable("the stream of calls was idle");
@@ -283,12 +283,12 @@ fn stopping() -> Status {
 }
 
 /// Builds a frame from `first` and the calls queued behind it.
-fn batch(first: Asked, waiting: &mut mpsc::Receiver<Asked>, pending: &mut Pending) -> wire::ForwardFrame {
+fn batch(first: QueuedCall, queued: &mut mpsc::Receiver<QueuedCall>, pending: &mut Pending) -> wire::ForwardFrame {
     let mut bytes = first.content.bytes();
     let mut frame = wire::ForwardFrame::default();
     pending.add(&mut frame, first);
     while frame.calls.len() < FRAME_CALLS_MAX && bytes < FRAME_FULL_BYTES && pending.has_room() {
-        let Ok(next) = waiting.try_recv() else { break };
+        let Ok(next) = queued.try_recv() else { break };
         if next.answer.is_closed() {
             continue; // Its caller has stopped waiting.
         }

@@ -7,7 +7,7 @@ use tonic::{Response, Status};
 
 use super::{
     CLAIM_WAIT_MAX, Client, ClientError, jobs, reply_to,
-    requester::{ATTEMPT_MAX, Deadline, Repeat, is_undecided},
+    requester::{ATTEMPT_TIMEOUT, Deadline, Repeat, is_outcome_unknown},
     routes::Route,
 };
 use crate::{
@@ -25,12 +25,12 @@ impl Client {
     /// # Errors
     /// See [`ClientError`].
     pub async fn claim(&self, request: ClaimRequest) -> Result<ClaimReply, ClientError> {
-        let attempt_max = wait(&request) + ATTEMPT_MAX;
+        let base_timeout = poll_wait(&request) + ATTEMPT_TIMEOUT;
         if self.has_one_group() {
-            let outcome = self.call_with(request.into_call(), 2 * attempt_max, attempt_max).await?;
+            let outcome = self.call_with(request.into_call(), 2 * base_timeout, base_timeout).await?;
             return reply_to::<ClaimRequest>(outcome);
         }
-        Box::pin(self.claim_by(&request, Deadline::after(2 * attempt_max))).await
+        Box::pin(self.claim_in_groups(&request, Deadline::after(2 * base_timeout))).await
     }
 
     /// Like [`Client::claim`] for a single group, but stops waiting once `stop` is true. Simply dropping a claim could
@@ -40,15 +40,15 @@ impl Client {
         request: ClaimRequest,
         stop: &watch::Receiver<bool>,
     ) -> Result<ClaimReply, ClientError> {
-        let attempt_max = wait(&request) + ATTEMPT_MAX;
-        let deadline = Deadline::after(2 * attempt_max).with_wait(wait(&request));
+        let base_timeout = poll_wait(&request) + ATTEMPT_TIMEOUT;
+        let deadline = Deadline::after(2 * base_timeout).with_wait(poll_wait(&request));
         let stopped = async || drop(stop.clone().wait_for(|stop| *stop).await);
-        // `is_sent` is true while some attempt may have leased jobs that we have not yet received.
-        let (is_sent, request) = (watch::Sender::new(false), &request);
+        // `may_have_leased` is true while some attempt may have leased jobs that we have not yet received.
+        let (may_have_leased, request) = (watch::Sender::new(false), &request);
         let attempt = |route: Route, session| {
-            let (is_sent, stopped) = (&is_sent, &stopped);
+            let (may_have_leased, stopped) = (&may_have_leased, &stopped);
             async move {
-                let was_sent = is_sent.send_replace(true);
+                let earlier_may_have_leased = may_have_leased.send_replace(true);
                 let reply = tokio::select! {
                     biased;
                     reply = self.send(route.clone(), request.clone(), session) => reply,
@@ -58,29 +58,33 @@ impl Client {
                     }
                 };
                 // Once an attempt has an unknown outcome, only a reply can tell us whether it leased jobs.
-                let is_decided = |status: &Status| !is_undecided(status);
-                is_sent.send_replace(was_sent || !reply.as_ref().is_err_and(is_decided));
+                let had_no_effect = |status: &Status| !is_outcome_unknown(status);
+                may_have_leased.send_replace(earlier_may_have_leased || !reply.as_ref().is_err_and(had_no_effect));
                 reply
             }
         };
         // After a stop, we can return without a reply as soon as no attempt can have leased jobs.
         let can_end = async {
             stopped().await;
-            drop(is_sent.subscribe().wait_for(|is| !is).await);
+            drop(may_have_leased.subscribe().wait_for(|is| !is).await);
         };
         tokio::select! {
             biased;
-            reply = self.in_session(deadline, attempt_max, attempt) => reply,
+            reply = self.in_session(deadline, base_timeout, attempt) => reply,
             () = can_end => Ok(ClaimReply::default()),
         }
     }
 
     /// Sends a claim to the groups that hold its queues, in a cluster that may have several groups.
-    pub(super) async fn claim_by(&self, claim: &ClaimRequest, deadline: Deadline) -> Result<ClaimReply, ClientError> {
+    pub(super) async fn claim_in_groups(
+        &self,
+        claim: &ClaimRequest,
+        deadline: Deadline,
+    ) -> Result<ClaimReply, ClientError> {
         let groups = GroupSet::of_queues(&claim.queues, self.group_count(deadline.timeout).await?);
-        let client = self.of_groups(groups);
-        let attempt_max = wait(claim) + client.attempt_max();
-        reply_to::<ClaimRequest>(client.call_with(claim.clone().into_call(), deadline.left(), attempt_max).await?)
+        let client = self.client_for_groups(groups);
+        let base_timeout = poll_wait(claim) + client.base_timeout();
+        reply_to::<ClaimRequest>(client.call_with(claim.clone().into_call(), deadline.left(), base_timeout).await?)
     }
 
     /// Waits until a job can be claimed, as of a log index after `after_index`. Returns false if the wait expires.
@@ -90,19 +94,19 @@ impl Client {
         after_index: u64,
         timeout: Duration,
     ) -> Result<bool, ClientError> {
-        let end = Deadline::after(wait(&claim));
+        let end = Deadline::after(poll_wait(&claim));
         let attempt = |route: Route, limit| {
             let claim = Some(ClaimRequest { wait_ms: end.left().as_millis() as u64, ..claim.clone() });
             let request = self.request(AwaitJobsRequest { claim, after_index }, limit);
             async move { jobs(route.channel).await_jobs(request).await.map(Response::into_inner) }
         };
-        let deadline = Deadline::after(timeout).with_wait(wait(&claim));
+        let deadline = Deadline::after(timeout).with_wait(poll_wait(&claim));
         let reply = self.requester.attempt(deadline, timeout, Repeat::Allowed, attempt).await;
         reply.map(|reply| reply.available).map_err(|failed| ClientError::from(failed).before_sending())
     }
 }
 
 /// Returns how long the node may wait for a job before it answers this claim.
-pub(super) fn wait(claim: &ClaimRequest) -> Duration {
+pub(super) fn poll_wait(claim: &ClaimRequest) -> Duration {
     Duration::from_millis(claim.wait_ms).min(CLAIM_WAIT_MAX)
 }

@@ -15,7 +15,7 @@ impl Client {
     /// See [`ClientError`].
     pub async fn config(&self, timeout: Duration) -> Result<GetConfigReply, ClientError> {
         let get = |channel, request| async move { ConfigurationClient::new(channel).get_config(request).await };
-        self.ask(timeout, Repeat::Allowed, GetConfigRequest {}, get).await
+        self.call_leader(timeout, Repeat::Allowed, GetConfigRequest {}, get).await
     }
 
     /// Replaces the settings of the cluster.
@@ -28,7 +28,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<ChangeReply, ClientError> {
         let apply = |channel, request| async move { ConfigurationClient::new(channel).apply_config(request).await };
-        self.ask(timeout, Repeat::Forbidden, request, apply).await
+        self.call_leader(timeout, Repeat::Forbidden, request, apply).await
     }
 
     /// Changes some of a member's addresses, and returns all of its current addresses.
@@ -41,6 +41,6 @@ impl Client {
         timeout: Duration,
     ) -> Result<MemberAddress, ClientError> {
         let set = |channel, request| async move { ConfigurationClient::new(channel).set_addresses(request).await };
-        self.ask(timeout, Repeat::Forbidden, request, set).await
+        self.call_leader(timeout, Repeat::Forbidden, request, set).await
     }
 }

@@ -58,10 +58,10 @@ impl Credentials {
     /// Authenticates with a certificate, and accepts only nodes of that certificate's cluster.
     #[must_use]
     pub fn new(certificate: &Certificate) -> Credentials {
-        Credentials::of(config_for(certificate), Bearer::default())
+        Credentials::tls(config_for(certificate), Bearer::default())
     }
 
-    fn of(config: Arc<ClientConfig>, token: Bearer) -> Credentials {
+    fn tls(config: Arc<ClientConfig>, token: Bearer) -> Credentials {
         Credentials::Tls { current: Arc::new(RwLock::new(config)), forwarded_by: None, token }
     }
 
@@ -71,7 +71,7 @@ impl Credentials {
     /// The file cannot be used. The error names the file and the problem.
     pub fn anonymous(authorities: &Path) -> Result<Credentials, String> {
         let authorities = read_authorities(authorities)?;
-        Ok(Credentials::of(config(None, authorities, None), Bearer::default()))
+        Ok(Credentials::tls(config(None, authorities, None), Bearer::default()))
     }
 
     /// Authenticates with a token instead of a certificate. Accepts nodes whose certificates these authorities signed.
@@ -79,7 +79,7 @@ impl Credentials {
     /// # Errors
     /// The file cannot be used, or the token is malformed.
     pub fn with_token(authorities: &Path, token: &str) -> Result<Credentials, String> {
-        Ok(Credentials::of(config(None, read_authorities(authorities)?, None), Bearer::new(token)?))
+        Ok(Credentials::tls(config(None, read_authorities(authorities)?, None), Bearer::new(token)?))
     }
 
     /// Sets a fallback host. If a node's name does not resolve on this machine, the client tries the same port at each
@@ -120,9 +120,9 @@ fn config(
     key: Option<Arc<CertifiedKey>>,
 ) -> Arc<ClientConfig> {
     let provider = provider();
-    let nodes = Nodes { cluster, authorities, algorithms: provider.signature_verification_algorithms };
+    let verifier = NodeVerifier { cluster, authorities, algorithms: provider.signature_verification_algorithms };
     let config = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS13]);
-    let config = config.expect("ring has TLS 1.3").dangerous().with_custom_certificate_verifier(Arc::new(nodes));
+    let config = config.expect("ring has TLS 1.3").dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match key {
         Some(key) => config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
         None => config.with_no_client_auth(),
@@ -134,23 +134,23 @@ fn config(
 
 /// A verifier that accepts the nodes of `cluster`, or of any cluster if that is `None`.
 #[derive(Debug)]
-struct Nodes {
+struct NodeVerifier {
     cluster: Option<String>,
     authorities: Arc<RootCertStore>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for Nodes {
+impl ServerCertVerifier for NodeVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let parsed = ParsedCertificate::try_from(certificate)?;
-        verify_server_cert_signed_by_trust_anchor(&parsed, &self.authorities, between, now, self.algorithms.all)?;
+        verify_server_cert_signed_by_trust_anchor(&parsed, &self.authorities, intermediates, now, self.algorithms.all)?;
         let identity = Identity::of(certificate).map_err(Error::General)?;
         match &self.cluster {
             Some(cluster) if identity.cluster != *cluster => {

@@ -17,7 +17,7 @@ use tonic::Code;
 
 use super::{
     Client, ClientError, parts,
-    requester::{ATTEMPT_MAX, Deadline, Repeat},
+    requester::{ATTEMPT_TIMEOUT, Deadline, Repeat},
     routes::Route,
 };
 use crate::{
@@ -74,7 +74,7 @@ impl Client {
             let request = self.request(request.clone(), limit);
             async move { GroupsClient::new(route.channel).deliver(request).await.map(drop) }
         };
-        Ok(self.requester.attempt(Deadline::after(timeout), ATTEMPT_MAX, Repeat::Allowed, attempt).await?)
+        Ok(self.requester.attempt(Deadline::after(timeout), ATTEMPT_TIMEOUT, Repeat::Allowed, attempt).await?)
     }
 
     /// Returns true if this client is bound to one group, or the cluster is known to have only one.
@@ -83,7 +83,7 @@ impl Client {
     }
 
     /// Returns the client that holds the sessions for `group`.
-    pub(crate) fn of(&self, group: GroupId) -> &Client {
+    pub(crate) fn group_client(&self, group: GroupId) -> &Client {
         let Some(router) = self.router.as_ref().filter(|_| !self.has_one_group()) else { return self };
         let all = || GroupId::all(GROUPS_MAX).map(|group| self.in_group(group)).collect();
         &router.clients.get_or_init(all)[group.position()]
@@ -91,9 +91,9 @@ impl Client {
 
     /// Returns the client for a set of groups. For more than one group, that is the client that lets a node do the
     /// routing.
-    pub(super) fn of_groups(&self, groups: GroupSet) -> &Client {
+    pub(super) fn client_for_groups(&self, groups: GroupSet) -> &Client {
         if let Some(group) = groups.only() {
-            return self.of(group);
+            return self.group_client(group);
         }
         let router = self.router.as_ref().expect("this client routes");
         router.unrouted.get_or_init(|| Box::new(self.in_group(NO_GROUP)))
@@ -101,9 +101,9 @@ impl Client {
 
     /// Returns the timeout for a first attempt. It is doubled if a node forwards the call, since that node may first
     /// wait for a group that is down.
-    pub(super) fn attempt_max(&self) -> Duration {
-        let is_passed_on = self.router.is_none() && self.requester.routes.group == NO_GROUP;
-        if is_passed_on { 2 * ATTEMPT_MAX } else { ATTEMPT_MAX }
+    pub(super) fn base_timeout(&self) -> Duration {
+        let is_forwarded = self.router.is_none() && self.requester.routes.group == NO_GROUP;
+        if is_forwarded { 2 * ATTEMPT_TIMEOUT } else { ATTEMPT_TIMEOUT }
     }
 
     /// Iterates over the groups, rotating the starting point on each call.
@@ -133,7 +133,7 @@ impl Client {
     /// Executes an operation in the groups that it concerns.
     pub(super) fn route(&self, request: Request, deadline: Deadline) -> BoxFuture<'_, Result<Outcome, ClientError>> {
         Box::pin(async move {
-            let one = async { self.call_with(request.clone(), deadline.timeout, ATTEMPT_MAX).await };
+            let one = async { self.call_with(request.clone(), deadline.timeout, ATTEMPT_TIMEOUT).await };
             self.one_or_several(one, |count| self.call_groups(&request, count, deadline)).await
         })
     }
@@ -143,19 +143,24 @@ impl Client {
         let scope = Scope::of(request, count);
         let scope = scope.map_err(|message| ClientError::Refused { code: Code::InvalidArgument, message })?;
         let groups = match (request, scope) {
-            (Request::Claim(claim), _) => return self.claim_by(claim, deadline).await.map(Outcome::Claim),
+            (Request::Claim(claim), _) => return self.claim_in_groups(claim, deadline).await.map(Outcome::Claim),
             (_, Scope::Any(groups)) => self.in_turn(groups).take(1).collect(),
             (_, Scope::Each(groups) | Scope::Split(groups)) => groups,
         };
-        let client = self.of_groups(groups);
+        let client = self.client_for_groups(groups);
         // Whether we could split this request into one request per group, should the node refuse to do so.
-        let has_parts = groups.only().is_none() && !matches!(request, Request::ChangeSchedule(_));
-        match client.call_with(request.clone(), deadline.left(), client.attempt_max()).await {
+        let can_split = groups.only().is_none() && !matches!(request, Request::ChangeSchedule(_));
+        match client.call_with(request.clone(), deadline.left(), client.base_timeout()).await {
             // Split the request ourselves. A 0.2.0 node does not forward, and no node accepts more leases in one
             // request than a single group does.
-            Err(ClientError::Refused { code: Code::InvalidArgument, .. }) if has_parts => {
-                let call =
-                    |group| self.of(group).call_with(parts::part(request, group, count), deadline.left(), ATTEMPT_MAX);
+            Err(ClientError::Refused { code: Code::InvalidArgument, .. }) if can_split => {
+                let call = |group| {
+                    self.group_client(group).call_with(
+                        parts::part(request, group, count),
+                        deadline.left(),
+                        ATTEMPT_TIMEOUT,
+                    )
+                };
                 parts::merge(request, count, groups.iter().zip(join_all(groups.iter().map(call)).await).collect())
             }
             // Only some leases were renewed. Fail, so that the caller does not assume that all of them were.

@@ -33,13 +33,13 @@ pub(super) struct Guess {
 
 #[derive(Clone, Copy, Debug)]
 struct Search {
-    asks_all_at: Instant,
+    probes_all_at: Instant,
     ends_at: Instant,
 }
 
 /// Which addresses a search asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ask {
+pub(super) enum ProbeTargets {
     /// Ask only the guessed node at first, so that a leader that is merely busy can end the search early.
     Guess,
     All,
@@ -112,13 +112,13 @@ impl Guess {
     }
 
     /// Starts or extends the search, and returns which addresses to ask now.
-    pub(super) fn search(&mut self, at_first: Ask, now: Instant) -> Ask {
-        let asks_all_at = match (at_first, self.search) {
-            (Ask::All, _) => now,
-            (Ask::Guess, Some(search)) if now < search.ends_at => search.asks_all_at,
-            (Ask::Guess, _) => now + self.slow_after / 2,
+    pub(super) fn search(&mut self, initial_targets: ProbeTargets, now: Instant) -> ProbeTargets {
+        let probes_all_at = match (initial_targets, self.search) {
+            (ProbeTargets::All, _) => now,
+            (ProbeTargets::Guess, Some(search)) if now < search.ends_at => search.probes_all_at,
+            (ProbeTargets::Guess, _) => now + self.slow_after / 2,
         };
-        self.search = Some(Search { asks_all_at, ends_at: now + SEARCH_OUTLASTS_CALL });
-        if now < asks_all_at { Ask::Guess } else { Ask::All }
+        self.search = Some(Search { probes_all_at, ends_at: now + SEARCH_OUTLASTS_CALL });
+        if now < probes_all_at { ProbeTargets::Guess } else { ProbeTargets::All }
     }
 }

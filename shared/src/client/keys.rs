@@ -20,7 +20,7 @@ use super::{
     Channel, ClientError, ClusterCredentials, Credentials,
     attempt::Attempt,
     describe, is_from_other_cluster, never_sent,
-    requester::{ATTEMPT_MAX, Repeat, is_undecided},
+    requester::{ATTEMPT_TIMEOUT, Repeat, is_outcome_unknown},
     routes::{Purpose, Route, Routes},
 };
 use crate::{
@@ -118,7 +118,7 @@ struct Headers {
 #[derive(Default)]
 struct Login {
     /// Whether a node has issued a token or told us that none is needed.
-    is_answered: bool,
+    is_resolved: bool,
     token: Option<AsciiMetadataValue>,
 }
 
@@ -224,7 +224,7 @@ impl Keys {
             target_union: Some(pb::compare::TargetUnion::CreateRevision(revision)),
             ..Default::default()
         });
-        self.put_after(compare, put).await
+        self.put_when(compare, put).await
     }
 
     /// Writes a key if it was last modified at `revision`, where 0 means that the key does not exist. Returns the new
@@ -242,11 +242,11 @@ impl Keys {
             target_union: Some(pb::compare::TargetUnion::ModRevision(revision)),
             ..Default::default()
         };
-        self.put_after(Some(compare), put).await
+        self.put_when(Some(compare), put).await
     }
 
     /// Performs `put` in a transaction if `compare` holds. Returns the new revision, or `None` if it does not hold.
-    async fn put_after(&self, compare: Option<pb::Compare>, put: pb::PutRequest) -> Result<Option<i64>, ClientError> {
+    async fn put_when(&self, compare: Option<pb::Compare>, put: pb::PutRequest) -> Result<Option<i64>, ClientError> {
         let success = vec![pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }];
         let reply = self.txn(pb::TxnRequest { compare: Vec::from_iter(compare), success, failure: Vec::new() }).await?;
         Ok(reply.succeeded.then(|| reply.header.unwrap_or_default().revision))
@@ -263,7 +263,7 @@ impl Keys {
     }
 
     pub async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse, ClientError> {
-        self.repeat(request, |node, request| async { kv(node).range(request).await }).await
+        self.call_idempotent(request, |node, request| async { kv(node).range(request).await }).await
     }
 
     /// Reads a whole range, page by page, at a single revision. Returns the keys and that revision.
@@ -301,8 +301,10 @@ impl Keys {
         let request = pb::WatchRequest { request_union: Some(pb::watch_request::RequestUnion::CreateRequest(request)) };
         // Do not require a leader, so that the watch survives an election.
         let keys = Keys { headers: Headers { needs_leader: false, ..self.headers.clone() }, ..self.clone() };
-        keys.repeat(request, |node, request| async { WatchClient::new(node).watch(tokio_stream::once(request)).await })
-            .await
+        keys.call_idempotent(request, |node, request| async {
+            WatchClient::new(node).watch(tokio_stream::once(request)).await
+        })
+        .await
     }
 
     /// Waits for the first change that the watch sees. Returns false if the watch fails first.
@@ -343,9 +345,9 @@ impl Keys {
     }
 
     /// Moves on to the next node after the caller has timed out, unless the search has already found a responsive node.
-    pub(super) fn leave_slow_node(&self) {
+    pub(super) fn skip_slow_node(&self) {
         if self.is_guess_new_or_slow() {
-            self.routes.leave(&self.routes.guessed());
+            self.routes.move_guess_from(&self.routes.guessed());
         }
     }
 
@@ -354,13 +356,13 @@ impl Keys {
     }
 
     /// Sends a read-only request, which is safe to retry at the next node after any node failure.
-    async fn repeat<R: Clone, T, F>(&self, request: R, send: impl Fn(Node, R) -> F) -> Result<T, ClientError>
+    async fn call_idempotent<R: Clone, T, F>(&self, request: R, send: impl Fn(Node, R) -> F) -> Result<T, ClientError>
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let started = Instant::now();
         loop {
-            match self.attempts(request.clone(), Repeat::Allowed, &send).await {
+            match self.send_with_retries(request.clone(), Repeat::Allowed, &send).await {
                 Err(ClientError::Unknown(_)) if started.elapsed() < self.retry_for => sleep(PAUSE).await,
                 reply => return reply.map_err(ClientError::before_sending),
             }
@@ -372,12 +374,12 @@ impl Keys {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        self.attempts(request, Repeat::Forbidden, send).await
+        self.send_with_retries(request, Repeat::Forbidden, send).await
     }
 
     /// Tries one node after another, logging in when needed. Retries only while the request is known to have had no
     /// effect, and for at most `retry_for`.
-    async fn attempts<R: Clone, T, F>(
+    async fn send_with_retries<R: Clone, T, F>(
         &self,
         request: R,
         repeat: Repeat,
@@ -389,13 +391,13 @@ impl Keys {
         let (started, mut failures, mut has_logged_in) = (Instant::now(), 0, false);
         let mut foreign_node = None;
         loop {
-            let route = if self.is_guess_new_or_slow() { self.answering_node().await? } else { self.routes.next()? };
+            let route = if self.is_guess_new_or_slow() { self.responsive_node().await? } else { self.routes.next()? };
             let mut attempt = Attempt::new(&self.routes, &route, NODE_TIMEOUT);
-            attempt.may_leave = repeat == Repeat::Allowed;
+            attempt.may_abandon = repeat == Repeat::Allowed;
             let node = || InterceptedService::new(route.channel.clone(), self.headers.clone());
             // Log in before the first request. If we have a certificate, the node would never ask for a login, and
             // would treat us as the user named in the certificate.
-            let logs_in_first = self.user().is_some() && !self.headers.login().is_answered;
+            let logs_in_first = self.user().is_some() && !self.headers.login().is_resolved;
             let reply = match logs_in_first {
                 true => Err(Status::invalid_argument(NO_USER)),
                 false => attempt.reply(pin!(send(node(), request.clone()))).await,
@@ -416,7 +418,7 @@ impl Keys {
                     Err(failure) => status = failure,
                 }
             }
-            if !never_sent(&status) && !is_undecided(&status) {
+            if !never_sent(&status) && !is_outcome_unknown(&status) {
                 attempt.record_reply();
             }
             // Move on even after a refusal, which may be specific to this node.
@@ -426,11 +428,11 @@ impl Keys {
             }
             // Retry only if the request is known to have had no effect.
             let has_no_leader = status.code() == Code::Unavailable && status.message().ends_with("no leader");
-            match never_sent(&status) || has_no_leader || (needs_login && is_undecided(&status)) {
+            match never_sent(&status) || has_no_leader || (needs_login && is_outcome_unknown(&status)) {
                 true if may_retry => failures += 1,
                 true if has_no_leader => return Err(ClientError::NotDone(describe(&status))),
                 true => return Err(ClientError::NotDone(foreign_node.unwrap_or_else(|| describe(&status)))),
-                false if is_undecided(&status) => return Err(ClientError::Unknown(describe(&status))),
+                false if is_outcome_unknown(&status) => return Err(ClientError::Unknown(describe(&status))),
                 false => return Err(ClientError::refused(&status)),
             }
             // Pause after each full round of the nodes.
@@ -441,12 +443,12 @@ impl Keys {
     }
 
     /// Picks a node that responds. The last node is returned unchecked if none of the others respond.
-    fn answering_node(&self) -> BoxFuture<'_, Result<Route, ClientError>> {
+    fn responsive_node(&self) -> BoxFuture<'_, Result<Route, ClientError>> {
         Box::pin(async move {
             for _ in 1..self.routes.address_count() {
                 let route = self.routes.next()?;
-                let mut attempt = Attempt::new(&self.routes, &route, ATTEMPT_MAX);
-                match attempt.ask_who_leads(route.channel.clone()).await {
+                let mut attempt = Attempt::new(&self.routes, &route, ATTEMPT_TIMEOUT);
+                match attempt.probe(route.channel.clone()).await {
                     Ok(()) => return Ok(route),
                     // The actual request will be refused too, with an error that names the other cluster.
                     Err(status) if is_from_other_cluster(&status) => return Ok(route),
@@ -476,7 +478,7 @@ impl Keys {
             }
             Err(status) => return Err(status),
         };
-        *self.headers.login() = Login { is_answered: true, token };
+        *self.headers.login() = Login { is_resolved: true, token };
         Ok(())
     }
 }

@@ -139,7 +139,7 @@ impl Client {
         let reply = reply.map_err(ClientError::before_sending)?;
         // A node that does not set `next_before_ms` is too old to know queries, and has ignored ours.
         if reply.next_before_ms.is_none() && !request.query.is_empty() {
-            return Err(older_node());
+            return Err(older_node_error());
         }
         Ok(reply)
     }
@@ -157,11 +157,11 @@ impl Client {
                 Ok(jobs(route.channel).list(request).await?.into_inner())
             }
         };
-        Ok(self.requester.attempt(deadline, self.attempt_max(), Repeat::Allowed, attempt).await?)
+        Ok(self.requester.attempt(deadline, self.base_timeout(), Repeat::Allowed, attempt).await?)
     }
 }
 
-pub(super) fn older_node() -> ClientError {
+pub(super) fn older_node_error() -> ClientError {
     let message = "a node runs a release without queries and bulk actions; upgrade the nodes first".into();
     ClientError::Refused { code: Code::Unimplemented, message }
 }

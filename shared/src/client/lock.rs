@@ -24,10 +24,10 @@ use crate::etcd::etcdserverpb::{
 };
 
 /// How long to wait before telling the caller who holds the lock.
-const SILENT_WAIT_MAX: Duration = Duration::from_secs(1);
+const REPORT_WAIT_AFTER: Duration = Duration::from_secs(1);
 
 /// How often a watch is restarted, in case its node has been cut off from the cluster.
-const WATCH_MAX: Duration = Duration::from_secs(10);
+const WATCH_RESTART_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The pause before retrying a failed request.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -96,11 +96,11 @@ pub struct Lock {
 impl Lock {
     /// Creates the lease. If this program dies, its lock or key is freed after `ttl`, rounded down to whole seconds.
     pub async fn new(keys: &Keys, ttl: Duration) -> Result<Lock, ClientError> {
-        let (asked, ttl) = (Instant::now(), Duration::from_secs(ttl.as_secs().max(1)));
-        let (lease, own) = (keys.grant(0, ttl).await?, keys.clone());
+        let (sent_at, ttl) = (Instant::now(), Duration::from_secs(ttl.as_secs().max(1)));
+        let (lease, task_keys) = (keys.grant(0, ttl).await?, keys.clone());
         let ((report, lease_lost), mut renewal) = (watch::channel(None), JoinSet::new());
         renewal.spawn(async move {
-            report.send_replace(Some(renew(&own, lease, ttl, asked).await));
+            report.send_replace(Some(renew(&task_keys, lease, ttl, sent_at).await));
         });
         Ok(Lock { keys: keys.clone(), lease, held: None, lease_lost, _renewal: renewal })
     }
@@ -157,7 +157,9 @@ impl Lock {
             match self.keys.create(key.to_owned(), value.to_owned(), self.lease).await {
                 Ok(Some(created)) => return Ok(created),
                 Ok(None) => match self.keys.get(key.to_owned()).await? {
-                    Some(own) if own.lease == self.lease && own.value == value => return Ok(own.create_revision),
+                    Some(existing) if existing.lease == self.lease && existing.value == value => {
+                        return Ok(existing.create_revision);
+                    }
                     Some(_) => return Err(LockError::Exists(key.to_owned())),
                     None => {}
                 },
@@ -175,12 +177,12 @@ impl Lock {
     /// Waits until our key no longer exists with its original creation revision. Never returns if we hold no key.
     async fn key_deleted(&self) {
         let Some((key, created)) = &self.held else { return std::future::pending().await };
-        let (own, mut seen) = (KeyRange::one(key.clone()), *created);
+        let (own_key, mut revision) = (KeyRange::one(key.clone()), *created);
         loop {
-            self.next_deletion(own.clone(), seen, WATCH_MAX).await;
-            match self.keys.range(own.clone().read()).await {
+            self.next_deletion(own_key.clone(), revision, WATCH_RESTART_INTERVAL).await;
+            match self.keys.range(own_key.clone().read()).await {
                 Ok(found) if found.kvs.iter().all(|key| key.create_revision != *created) => return,
-                Ok(found) => seen = found.header.unwrap_or_default().revision,
+                Ok(found) => revision = found.header.unwrap_or_default().revision,
                 Err(_) => sleep(PAUSE).await,
             }
         }
@@ -210,8 +212,8 @@ impl Lock {
         };
         loop {
             let holders = self.keys.range(oldest.clone()).await?;
-            if let Some(plain) = holders.kvs.iter().find(|key| key.lease == 0) {
-                return Err(LockError::OrdinaryKey(String::from_utf8_lossy(&plain.key).into_owned()));
+            if let Some(unleased) = holders.kvs.iter().find(|key| key.lease == 0) {
+                return Err(LockError::OrdinaryKey(String::from_utf8_lossy(&unleased.key).into_owned()));
             }
             if let Some(other) = holders.kvs.first().map(|key| lock_limit(&key.value)).filter(|other| *other != limit) {
                 return Err(LockError::OtherLimit(other));
@@ -223,13 +225,13 @@ impl Lock {
             if holders.kvs.len() < limit {
                 return Err(LockError::Lost(Lost::KeyDeleted));
             }
-            if let Some(on_wait) = on_wait.take_if(|_| started.elapsed() >= SILENT_WAIT_MAX) {
+            if let Some(on_wait) = on_wait.take_if(|_| started.elapsed() >= REPORT_WAIT_AFTER) {
                 on_wait(&holders.kvs);
             }
             // With a single holder, watch only our predecessor. A higher limit would need several watches, so watch the
             // whole queue instead.
             let ahead = if limit == 1 { self.predecessor(&oldest, token).await } else { None };
-            let timeout = if on_wait.is_some() { SILENT_WAIT_MAX } else { WATCH_MAX };
+            let timeout = if on_wait.is_some() { REPORT_WAIT_AFTER } else { WATCH_RESTART_INTERVAL };
             self.next_deletion(
                 ahead.unwrap_or_else(|| queue.clone()),
                 holders.header.unwrap_or_default().revision,
@@ -252,23 +254,23 @@ impl Lock {
 }
 
 /// Keeps renewing a lease. Returns once the lease has expired or may have expired.
-async fn renew(keys: &Keys, lease: i64, ttl: Duration, mut renewed: Instant) -> Lost {
+async fn renew(keys: &Keys, lease: i64, ttl: Duration, mut renewed_at: Instant) -> Lost {
     loop {
         // Renew after a third of the TTL, and give each attempt a quarter, so that there is time to try another node.
-        // `renewed` is when the last successful renewal was sent.
+        // `renewed_at` is when the last successful renewal was sent.
         let attempts = async {
-            sleep((ttl / 3).saturating_sub(renewed.elapsed())).await;
+            sleep((ttl / 3).saturating_sub(renewed_at.elapsed())).await;
             loop {
-                let asked = Instant::now();
+                let sent_at = Instant::now();
                 match timeout(ttl / 4, keys.renew(lease)).await {
-                    Ok(Ok(exists)) => return exists.then_some(asked),
+                    Ok(Ok(exists)) => return exists.then_some(sent_at),
                     Ok(Err(_)) => sleep(PAUSE).await,
-                    Err(_) => keys.leave_slow_node(),
+                    Err(_) => keys.skip_slow_node(),
                 }
             }
         };
-        match timeout(ttl.saturating_sub(renewed.elapsed()), attempts).await {
-            Ok(Some(asked)) => renewed = asked,
+        match timeout(ttl.saturating_sub(renewed_at.elapsed()), attempts).await {
+            Ok(Some(sent_at)) => renewed_at = sent_at,
             Ok(None) => return Lost::LeaseEnded,
             Err(_) => return Lost::NoAnswer,
         }

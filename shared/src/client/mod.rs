@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status};
 use self::{
     added_fields::AddedField,
     groups::{NO_GROUP, Router},
-    requester::{ATTEMPT_MAX, Deadline, Failed, PAUSE, Repeat, Requester},
+    requester::{ATTEMPT_TIMEOUT, Deadline, Failed, PAUSE, Repeat, Requester},
     routes::{Purpose, Route, Routes},
     sessions::Sessions,
 };
@@ -182,7 +182,7 @@ impl Client {
     #[must_use]
     pub fn with_sessions(self, pool: SessionPool) -> Client {
         let group = self.router.is_none().then_some(self.requester.routes.group);
-        Client { sessions: pool.of(group), session_pool: Some(pool), ..self }
+        Client { sessions: pool.for_group(group), session_pool: Some(pool), ..self }
     }
 
     /// Returns a client that sends all calls to one Raft group. The two clients share their connections.
@@ -193,7 +193,7 @@ impl Client {
             on_wait: self.requester.on_wait,
             listener: self.requester.listener.clone(),
         };
-        let sessions = self.session_pool.as_ref().map(|pool| pool.of(Some(group))).unwrap_or_default();
+        let sessions = self.session_pool.as_ref().map(|pool| pool.for_group(Some(group))).unwrap_or_default();
         Client { requester, sessions, session_pool: None, router: None, origin: self.origin.clone() }
     }
 
@@ -206,7 +206,7 @@ impl Client {
     /// See [`ClientError`].
     pub async fn call<O: OperationRequest>(&self, request: O, timeout: Duration) -> Result<O::Reply, ClientError> {
         let outcome = if self.has_one_group() {
-            self.call_with(request.into_call(), timeout, ATTEMPT_MAX)
+            self.call_with(request.into_call(), timeout, ATTEMPT_TIMEOUT)
         } else {
             self.route(request.into_call(), Deadline::after(timeout))
         };
@@ -261,7 +261,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<wire::Settled, ClientError> {
         let lease = Some(wire::LeaseRef { job: job.0, token: token.0 });
-        first(self.ack_all(vec![wire::Ack { lease, result }], timeout).await?)
+        only_outcome(self.ack_all(vec![wire::Ack { lease, result }], timeout).await?)
     }
 
     /// Completes many jobs and returns an outcome for each.
@@ -277,7 +277,7 @@ impl Client {
     /// # Errors
     /// See [`ClientError`]. A stale lease is reported in the reply, not as an error.
     pub async fn fail(&self, failure: wire::Failure, timeout: Duration) -> Result<wire::Settled, ClientError> {
-        first(self.call(wire::FailRequest { failures: vec![failure], session: None }, timeout).await?.settled)
+        only_outcome(self.call(wire::FailRequest { failures: vec![failure], session: None }, timeout).await?.settled)
     }
 
     /// Returns an unfinished job to its queue, to run again after `delay_ms`. The attempt does not count.
@@ -290,7 +290,9 @@ impl Client {
         delay_ms: u64,
         timeout: Duration,
     ) -> Result<wire::Settled, ClientError> {
-        first(self.call(wire::ReleaseRequest { leases: vec![lease], delay_ms, session: None }, timeout).await?.settled)
+        only_outcome(
+            self.call(wire::ReleaseRequest { leases: vec![lease], delay_ms, session: None }, timeout).await?.settled,
+        )
     }
 
     /// Cancels a job.
@@ -331,12 +333,13 @@ impl Client {
         &self,
         request: wire::call::Request,
         timeout: Duration,
-        attempt_max: Duration,
+        base_timeout: Duration,
     ) -> BoxFuture<'_, Result<wire::answer::Outcome, ClientError>> {
-        let wait = if let wire::call::Request::Claim(claim) = &request { claims::wait(claim) } else { Duration::ZERO };
+        let wait =
+            if let wire::call::Request::Claim(claim) = &request { claims::poll_wait(claim) } else { Duration::ZERO };
         let deadline = Deadline::after(timeout).with_wait(wait);
         Box::pin(
-            self.in_session(deadline, attempt_max, move |route, session| self.send(route, request.clone(), session)),
+            self.in_session(deadline, base_timeout, move |route, session| self.send(route, request.clone(), session)),
         )
     }
 
@@ -360,7 +363,7 @@ impl Client {
     async fn in_session<Rep, Fut: Future<Output = Result<Rep, Status>>>(
         &self,
         deadline: Deadline,
-        attempt_max: Duration,
+        base_timeout: Duration,
         send: impl Fn(Route, wire::SessionCall) -> Fut,
     ) -> Result<Rep, ClientError> {
         loop {
@@ -370,7 +373,7 @@ impl Client {
             };
             let call = session.call();
             let attempt = |route, _| send(route, call);
-            match self.requester.attempt(deadline, attempt_max, Repeat::Allowed, attempt).await {
+            match self.requester.attempt(deadline, base_timeout, Repeat::Allowed, attempt).await {
                 Ok(reply) => return Ok(reply),
                 Err(Failed::SessionExpired { maybe_done, error }) => {
                     let was_new = session.expired();
@@ -427,7 +430,7 @@ impl Client {
             let reply = rpc(jobs(route.channel), request);
             async move { reply.await.map(Response::into_inner) }
         };
-        self.requester.attempt(deadline, self.attempt_max(), Repeat::Allowed, attempt).await
+        self.requester.attempt(deadline, self.base_timeout(), Repeat::Allowed, attempt).await
     }
 }
 
@@ -436,7 +439,7 @@ fn reply_to<O: OperationRequest>(outcome: wire::answer::Outcome) -> Result<O::Re
 }
 
 /// Returns the outcome of a request that named a single lease.
-fn first(settled: Vec<wire::Settled>) -> Result<wire::Settled, ClientError> {
+fn only_outcome(settled: Vec<wire::Settled>) -> Result<wire::Settled, ClientError> {
     settled.into_iter().next().ok_or_else(|| ClientError::Unknown("the node replied without an outcome".into()))
 }
 

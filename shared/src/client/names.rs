@@ -22,7 +22,7 @@ struct Name {
     /// The result of the last successful lookup.
     last: Vec<SocketAddr>,
     /// Receives the result of the lookup in flight, if there is one.
-    under_way: Option<watch::Receiver<Option<Answer>>>,
+    in_flight: Option<watch::Receiver<Option<Answer>>>,
 }
 
 fn names() -> MutexGuard<'static, BTreeMap<String, Name>> {
@@ -54,17 +54,17 @@ fn with_port(mut addresses: Vec<SocketAddr>, port: u16) -> Vec<SocketAddr> {
 fn begin(host: &str) -> Result<watch::Receiver<Option<Answer>>, String> {
     let mut all = names();
     if all.len() >= NAMES_MAX {
-        all.retain(|_, name| name.under_way.is_some());
+        all.retain(|_, name| name.in_flight.is_some());
     }
     let name = all.entry(host.to_owned()).or_default();
-    if let Some(answer) = &name.under_way {
+    if let Some(answer) = &name.in_flight {
         return Ok(answer.clone());
     }
     let ((answers, answer), host) = (watch::channel(None), host.to_owned());
     let lookup = move || {
         let found = resolve(&host);
         if let Some(name) = names().get_mut(&host) {
-            name.under_way = None;
+            name.in_flight = None;
             if let Ok(found) = &found {
                 name.last.clone_from(found);
             }
@@ -72,7 +72,7 @@ fn begin(host: &str) -> Result<watch::Receiver<Option<Answer>>, String> {
         answers.send_replace(Some(found));
     };
     thread::Builder::new().name("lookup".into()).spawn(lookup).map_err(|error| error.to_string())?;
-    Ok(name.under_way.insert(answer).clone())
+    Ok(name.in_flight.insert(answer).clone())
 }
 
 fn resolve(host: &str) -> Answer {

@@ -18,7 +18,7 @@ use super::{
 use crate::wire::{self, access_client::AccessClient, groups_client::GroupsClient};
 
 /// The timeout for an attempt at one node, slightly longer than the node's own timeout.
-const ATTEMPT_MAX: Duration = Duration::from_secs(6);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(6);
 
 impl Client {
     /// Lists the members of the cluster.
@@ -27,8 +27,9 @@ impl Client {
     /// See [`ClientError`].
     pub async fn members(&self, timeout: Duration) -> Result<wire::MembersReply, ClientError> {
         let request = wire::MembersRequest {};
-        let reply =
-            self.ask(timeout, Repeat::Allowed, request, |c, r| async move { admin(c).members(r).await }).await?;
+        let reply = self
+            .call_leader(timeout, Repeat::Allowed, request, |c, r| async move { admin(c).members(r).await })
+            .await?;
         self.requester.routes.learn(reply.members.iter().map(|member| member.api.as_str()));
         Ok(reply)
     }
@@ -42,7 +43,7 @@ impl Client {
         request: wire::AddMemberRequest,
         timeout: Duration,
     ) -> Result<wire::ChangeReply, ClientError> {
-        self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).add_member(r).await }).await
+        self.call_leader(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).add_member(r).await }).await
     }
 
     /// Starts removing a member. The leader refuses if too few voters are responding to commit the change.
@@ -51,7 +52,8 @@ impl Client {
     /// See [`ClientError`].
     pub async fn remove_member(&self, node: u64, timeout: Duration) -> Result<wire::ChangeReply, ClientError> {
         let request = wire::RemoveMemberRequest { node, force: false };
-        self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).remove_member(r).await }).await
+        self.call_leader(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).remove_member(r).await })
+            .await
     }
 
     /// Starts removing a member, even if the cluster then cannot commit anything until more voters return.
@@ -60,7 +62,8 @@ impl Client {
     /// See [`ClientError`].
     pub async fn force_remove_member(&self, node: u64, timeout: Duration) -> Result<wire::ChangeReply, ClientError> {
         let request = wire::RemoveMemberRequest { node, force: true };
-        self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).remove_member(r).await }).await
+        self.call_leader(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).remove_member(r).await })
+            .await
     }
 
     /// Asks the leader whether it would add or remove a member.
@@ -72,7 +75,8 @@ impl Client {
         request: wire::CheckMemberChangeRequest,
         timeout: Duration,
     ) -> Result<wire::CheckMemberChangeReply, ClientError> {
-        self.ask(timeout, Repeat::Allowed, request, |c, r| async move { admin(c).check_member_change(r).await }).await
+        self.call_leader(timeout, Repeat::Allowed, request, |c, r| async move { admin(c).check_member_change(r).await })
+            .await
     }
 
     /// Transfers leadership to another node.
@@ -85,7 +89,13 @@ impl Client {
         timeout: Duration,
     ) -> Result<wire::TransferLeadershipReply, ClientError> {
         let request = wire::TransferLeadershipRequest { node };
-        self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).transfer_leadership(r).await }).await
+        self.call_leader(
+            timeout,
+            Repeat::Forbidden,
+            request,
+            |c, r| async move { admin(c).transfer_leadership(r).await },
+        )
+        .await
     }
 
     /// Changes the placement table of a cluster with several groups.
@@ -98,7 +108,8 @@ impl Client {
         timeout: Duration,
     ) -> Result<wire::PlaceReply, ClientError> {
         let request = wire::PlaceRequest { change: Some(change), force: false };
-        self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { GroupsClient::new(c).place(r).await }).await
+        self.call_leader(timeout, Repeat::Forbidden, request, |c, r| async move { GroupsClient::new(c).place(r).await })
+            .await
     }
 
     /// Asks the leader whether it would change the placement table.
@@ -112,7 +123,7 @@ impl Client {
     ) -> Result<wire::CheckPlaceReply, ClientError> {
         let request = wire::PlaceRequest { change: Some(change), force: false };
         let check = |c, r| async move { GroupsClient::new(c).check_place(r).await };
-        self.ask(timeout, Repeat::Allowed, request, check).await
+        self.call_leader(timeout, Repeat::Allowed, request, check).await
     }
 
     /// Performs the first step in recovering a group that has lost its quorum.
@@ -125,7 +136,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<wire::PlaceReply, ClientError> {
         let announce = |c, r| async move { GroupsClient::new(c).announce_recovery(r).await };
-        self.ask(timeout, Repeat::Forbidden, request, announce).await
+        self.call_leader(timeout, Repeat::Forbidden, request, announce).await
     }
 
     /// Lets this client's group start working, if it was restored with a hold.
@@ -137,7 +148,7 @@ impl Client {
         request: wire::EndHoldRequest,
         timeout: Duration,
     ) -> Result<wire::EndHoldReply, ClientError> {
-        self.ask(timeout, Repeat::Allowed, request, |c, r| async move { admin(c).end_hold(r).await }).await
+        self.call_leader(timeout, Repeat::Allowed, request, |c, r| async move { admin(c).end_hold(r).await }).await
     }
 
     /// Lists the users.
@@ -146,7 +157,7 @@ impl Client {
     /// See [`ClientError`].
     pub async fn users(&self, timeout: Duration) -> Result<wire::UsersReply, ClientError> {
         let users = |c, r| async move { AccessClient::new(c).max_decoding_message_size(usize::MAX).users(r).await };
-        self.ask(timeout, Repeat::Allowed, wire::UsersRequest {}, users).await
+        self.call_leader(timeout, Repeat::Allowed, wire::UsersRequest {}, users).await
     }
 
     /// Records certificates in the cluster's list of who has access. The timeout applies to each batch.
@@ -162,7 +173,7 @@ impl Client {
         for batch in certificates.chunks(crate::issuer::RECORDED_AT_ONCE_MAX) {
             let request = wire::RecordCertificatesRequest { certificates: batch.to_vec() };
             let record = |c, r| async move { AccessClient::new(c).record_certificates(r).await };
-            self.ask(timeout, Repeat::Allowed, request, record).await?;
+            self.call_leader(timeout, Repeat::Allowed, request, record).await?;
         }
         Ok(())
     }
@@ -179,7 +190,7 @@ impl Client {
     ) -> Result<(), ClientError> {
         let request = wire::CheckUserChangeRequest { request: Some(request) };
         let check = |c, r| async move { AccessClient::new(c).check_user_change(r).await };
-        self.ask(timeout, Repeat::Allowed, request, check).await.map(drop)
+        self.call_leader(timeout, Repeat::Allowed, request, check).await.map(drop)
     }
 
     /// Changes a user or its tokens.
@@ -196,12 +207,12 @@ impl Client {
             NodeRelease::new(channel.clone()).admit(field, self.requester.routes.group).await?;
             AccessClient::new(channel).change_user(request).await
         };
-        self.ask(timeout, Repeat::Forbidden, request, change).await
+        self.call_leader(timeout, Repeat::Forbidden, request, change).await
     }
 
     /// Sends a request to the leader, using a new connection for each attempt. An existing connection may just have
     /// broken, which would leave the outcome unknown. If a new connection is refused, we know that nothing was done.
-    pub(super) async fn ask<Req, Rep, Rpc, Fut>(
+    pub(super) async fn call_leader<Req, Rep, Rpc, Fut>(
         &self,
         timeout: Duration,
         repeat: Repeat,
@@ -221,6 +232,6 @@ impl Client {
                 reply.await.map(Response::into_inner)
             }
         };
-        Ok(self.requester.attempt(Deadline::after(timeout), ATTEMPT_MAX, repeat, attempt).await?)
+        Ok(self.requester.attempt(Deadline::after(timeout), ATTEMPT_TIMEOUT, repeat, attempt).await?)
     }
 }

@@ -54,26 +54,26 @@ pub fn sum(request: &Request, count: usize, replies: Vec<Outcome>) -> Outcome {
     let mut sum = replies.into_iter().reduce(add).expect("no scope is empty");
     // The replies list the jobs group by group, and we must restore the order of the request. Sorting the request's
     // (group, position) pairs gives the original position of each item in the replies.
-    let mut places = Vec::new();
+    let mut positions = Vec::new();
     retain_jobs(&mut request.clone(), |job| {
-        places.push((GroupSet::of_job(job, count).only(), places.len()));
+        positions.push((GroupSet::of_job(job, count).only(), positions.len()));
         true
     });
-    places.sort_unstable();
-    let places = places.into_iter().map(|(_, place)| place);
+    positions.sort_unstable();
+    let positions = positions.into_iter().map(|(_, position)| position);
     match &mut sum {
-        Outcome::Heartbeat(reply) => arrange(&mut reply.renewals, places),
-        Outcome::Ack(reply) | Outcome::Fail(reply) | Outcome::Release(reply) => arrange(&mut reply.settled, places),
+        Outcome::Heartbeat(reply) => reorder(&mut reply.renewals, positions),
+        Outcome::Ack(reply) | Outcome::Fail(reply) | Outcome::Release(reply) => reorder(&mut reply.settled, positions),
         _ => {}
     }
     sum
 }
 
-/// Reorders `items`. `places` gives the new position of each item.
-fn arrange<T>(items: &mut Vec<T>, places: impl Iterator<Item = usize>) {
-    let mut placed = Vec::from_iter(places.zip(items.drain(..)));
-    placed.sort_by_key(|(place, _)| *place);
-    items.extend(placed.into_iter().map(|(_, item)| item));
+/// Reorders `items`. `positions` gives the new position of each item.
+fn reorder<T>(items: &mut Vec<T>, positions: impl Iterator<Item = usize>) {
+    let mut positioned = Vec::from_iter(positions.zip(items.drain(..)));
+    positioned.sort_by_key(|(position, _)| *position);
+    items.extend(positioned.into_iter().map(|(_, item)| item));
 }
 
 /// Merges one more group's reply into `sum`. The log index becomes 0, because each group has its own log.

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Maximum number of retries in flight.
-const PARALLEL: usize = 32;
+const CONCURRENT_RETRIES_MAX: usize = 32;
 
 impl wire::Job {
     /// Returns the names by which other jobs refer to this job in `waits_for`: its own and its batch's.
@@ -41,7 +41,7 @@ pub struct Revived {
 }
 
 impl Revived {
-    fn of(reply: wire::BulkReply) -> Revived {
+    fn from_reply(reply: wire::BulkReply) -> Revived {
         Revived {
             retried: reply.dependents.into_iter().map(JobId).collect(),
             refused: reply.refusals.into_iter().map(|(id, why)| (JobId(id), why)).collect(),
@@ -75,16 +75,16 @@ impl Client {
             Err(ClientError::Refused { code: Code::Unimplemented, .. }) => wire::BulkReply::default(),
             reply => reply?,
         };
-        if let Some(own) = reply.retry.take() {
-            return Ok((own, Revived::of(reply)));
+        if let Some(job_reply) = reply.retry.take() {
+            return Ok((job_reply, Revived::from_reply(reply)));
         }
         // The node runs an older release and has done nothing, so retry in two steps.
-        let own = self.call(wire::RetryRequest { keep_waiting: true, ..request }, timeout).await?;
-        if !own.frees_dependents() {
-            return Ok((own, Revived::default()));
+        let job_reply = self.call(wire::RetryRequest { keep_waiting: true, ..request }, timeout).await?;
+        if !job_reply.frees_dependents() {
+            return Ok((job_reply, Revived::default()));
         }
         match self.retry_dependents(&[JobId(request.id)], timeout).await {
-            Ok(revived) => Ok((own, revived)),
+            Ok(revived) => Ok((job_reply, revived)),
             Err(error) => Err(ClientError::Unknown(format!("it was retried, but not all its dependents: {error}"))),
         }
     }
@@ -101,7 +101,7 @@ impl Client {
             service.retry_dependents(wire::RetryDependentsRequest { parents, progress: true, retry: None }).await
         };
         match self.follow_action(begin, timeout, |_| ()).await {
-            Ok(reply) => Ok(Revived::of(reply)),
+            Ok(reply) => Ok(Revived::from_reply(reply)),
             // The node runs an older release.
             Err(ClientError::Refused { code: Code::Unimplemented, .. }) => {
                 self.retry_dependents_with(parents, timeout, |retry| self.call(retry, timeout)).await
@@ -132,7 +132,7 @@ impl Client {
         let groups = GroupSet::all(self.group_count(timeout).await?);
         let mut requests = Vec::from_iter(groups.iter().map(|group| (group, request.clone())));
         while let Some((group, request)) = requests.pop() {
-            let page = match self.of(group).list_group(request.clone(), Deadline::after(timeout)).await {
+            let page = match self.group_client(group).list_group(request.clone(), Deadline::after(timeout)).await {
                 // An older leader requires a queue name, so search the parents' queues.
                 Err(ClientError::Refused { code: Code::PermissionDenied, .. }) if request.queue.is_empty() => {
                     let mut queues = BTreeSet::new();
@@ -174,7 +174,7 @@ impl Client {
                 );
                 async move { (id, retry.await) }
             }));
-            let mut retries = stream::iter(retries).buffered(PARALLEL);
+            let mut retries = stream::iter(retries).buffered(CONCURRENT_RETRIES_MAX);
             level.clear();
             while let Some((id, reply)) = retries.next().await {
                 match reply {

@@ -10,7 +10,7 @@ use tonic::Response;
 
 use super::{
     Client, ClientError, jobs,
-    requester::{ATTEMPT_MAX, Deadline, Repeat},
+    requester::{ATTEMPT_TIMEOUT, Deadline, Repeat},
     routes::Route,
 };
 use crate::{
@@ -21,10 +21,10 @@ use crate::{
 };
 
 /// How long a single request waits for a job. Keeping this short lets us move on from a node that hangs.
-const WAIT_AT_ONCE: Duration = Duration::from_secs(5);
+const WAIT_PER_REQUEST: Duration = Duration::from_secs(5);
 
 /// The minimum interval between requests, in case a node answers without waiting.
-const WAIT_PAUSE: Duration = Duration::from_millis(100);
+const REQUEST_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 impl Client {
     /// Reads a job, as of log index `min_index` or later in the job's group.
@@ -33,7 +33,7 @@ impl Client {
     /// See [`ClientError`].
     pub async fn get(&self, id: JobId, min_index: u64, timeout: Duration) -> Result<wire::GetReply, ClientError> {
         let request = wire::GetRequest { id: id.0, min_index, wait_ms: 0 };
-        self.of_job(id)
+        self.client_for_job(id)
             .read_as(Method::Get, request, Deadline::after(timeout), |mut c, r| async move { c.get(r).await })
             .await
     }
@@ -46,17 +46,18 @@ impl Client {
     pub async fn wait(&self, id: JobId, timeout: Duration) -> Result<Option<wire::Job>, ClientError> {
         let end = Deadline::after(timeout);
         loop {
-            let client = self.of_job(id);
+            let client = self.client_for_job(id);
             let attempt = |route: Route, limit| {
-                let wait_ms = millis(end.left().min(WAIT_AT_ONCE));
+                let wait_ms = millis(end.left().min(WAIT_PER_REQUEST));
                 let request = client.request(wire::GetRequest { id: id.0, min_index: 0, wait_ms }, limit);
                 async move { jobs(route.channel).get(request).await.map(Response::into_inner) }
             };
-            let pause = Deadline::after(WAIT_PAUSE);
-            let deadline = Deadline::after(end.left().max(ATTEMPT_MAX))
-                .with_grace(ATTEMPT_MAX)
-                .with_wait(end.left().min(WAIT_AT_ONCE));
-            let reply = client.requester.attempt(deadline, WAIT_AT_ONCE + ATTEMPT_MAX, Repeat::Allowed, attempt).await;
+            let pause = Deadline::after(REQUEST_INTERVAL_MIN);
+            let deadline = Deadline::after(end.left().max(ATTEMPT_TIMEOUT))
+                .with_grace(ATTEMPT_TIMEOUT)
+                .with_wait(end.left().min(WAIT_PER_REQUEST));
+            let reply =
+                client.requester.attempt(deadline, WAIT_PER_REQUEST + ATTEMPT_TIMEOUT, Repeat::Allowed, attempt).await;
             let job = match reply.map_err(|failed| ClientError::from(failed).before_sending()) {
                 // An interactive client fails immediately while all nodes are down, but we keep waiting.
                 Err(ClientError::NotDone(_)) if !end.left().is_zero() => None,
@@ -71,9 +72,9 @@ impl Client {
     }
 
     /// Returns the client for a job's group. Until the group count is known, returns `self` and relies on redirects.
-    fn of_job(&self, id: JobId) -> &Client {
+    fn client_for_job(&self, id: JobId) -> &Client {
         let group = self.requester.routes.group_count().and_then(|count| GroupSet::of_job(id.0, count).only());
-        group.map_or(self, |group| self.of(group))
+        group.map_or(self, |group| self.group_client(group))
     }
 
     /// Reads one schedule with its history, or all schedules if the name is empty.
@@ -121,7 +122,7 @@ impl Client {
         queue: &str,
         read: impl Fn(&'a Client) -> F,
     ) -> Result<T, ClientError> {
-        let several = |count| read(self.of_groups(GroupSet::of_queue(queue, count)));
+        let several = |count| read(self.client_for_groups(GroupSet::of_queue(queue, count)));
         Box::pin(self.one_or_several(read(self), several)).await
     }
 }

@@ -23,7 +23,7 @@ use super::{
 use crate::wire::ProblemCause;
 
 /// The timeout for the first attempt at a node. It doubles each time it expires, so that a distant node can answer.
-pub(super) const ATTEMPT_MAX: Duration = Duration::from_secs(2);
+pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Pause before the next attempt when no node knows a leader, or a node does not answer.
 pub(super) const PAUSE: Duration = Duration::from_millis(40);
@@ -32,7 +32,7 @@ pub(super) const PAUSE: Duration = Duration::from_millis(40);
 const PAUSE_FULL: Duration = Duration::from_millis(200);
 
 /// How long an interactive client waits before telling the user about the delay.
-const SILENT_WAIT_MAX: Duration = Duration::from_secs(1);
+const REPORT_WAIT_AFTER: Duration = Duration::from_secs(1);
 
 const UNKNOWN_CALL: &str = "expected the api port of a current node, not its etcd or peer port";
 
@@ -105,21 +105,21 @@ enum Verdict {
 }
 
 /// Returns the HTTP status if a proxy answered instead of a node. Tonic only exposes it in the error text.
-fn status_of_proxy(status: &Status) -> Option<u16> {
+fn proxy_http_status(status: &Status) -> Option<u16> {
     const WITHOUT_BODY: &str = "grpc-status header missing, mapped from HTTP status code ";
     const WITH_BODY: &str = "while receiving response with status: ";
     let text = status.message();
-    let of_page = || Some(text.strip_prefix("protocol error: ")?.split_once(WITH_BODY)?.1);
-    text.strip_prefix(WITHOUT_BODY).or_else(of_page)?.get(..3)?.parse().ok()
+    let from_error_page = || Some(text.strip_prefix("protocol error: ")?.split_once(WITH_BODY)?.1);
+    text.strip_prefix(WITHOUT_BODY).or_else(from_error_page)?.get(..3)?.parse().ok()
 }
 
 /// Returns true if a proxy refused to forward the request, and would refuse again.
 pub(super) fn is_refusal_of_proxy(status: &Status) -> bool {
-    matches!(status_of_proxy(status), Some(401 | 403 | 404 | 413))
+    matches!(proxy_http_status(status), Some(401 | 403 | 404 | 413))
 }
 
 impl Verdict {
-    fn of(status: &Status, repeat: Repeat) -> Verdict {
+    fn classify(status: &Status, repeat: Repeat) -> Verdict {
         match status.code() {
             _ if is_refusal_of_proxy(status) => Verdict::Refused,
             _ if is_failure_of_connection(status) => Verdict::Unknown,
@@ -148,8 +148,8 @@ impl Verdict {
 }
 
 /// Returns true if a failed attempt may nevertheless have been executed.
-pub(super) fn is_undecided(status: &Status) -> bool {
-    matches!(Verdict::of(status, Repeat::Allowed), Verdict::Unknown)
+pub(super) fn is_outcome_unknown(status: &Status) -> bool {
+    matches!(Verdict::classify(status, Repeat::Allowed), Verdict::Unknown)
 }
 
 /// Sends requests to the nodes of a cluster.
@@ -179,7 +179,7 @@ pub trait AttemptListener: std::fmt::Debug + Send + Sync {
 #[doc(hidden)]
 #[must_use]
 pub fn error_of_attempt(status: &Status) -> ClientError {
-    match Verdict::of(status, Repeat::Allowed) {
+    match Verdict::classify(status, Repeat::Allowed) {
         Verdict::NotSent => ClientError::NotDone(describe(status)),
         Verdict::Unknown => ClientError::Unknown(describe(status)),
         Verdict::NotLeader | Verdict::Full | Verdict::Refused => ClientError::refused(status),
@@ -199,7 +199,7 @@ impl Requester {
     pub(super) async fn attempt<Rep, Fut>(
         &self,
         deadline: Deadline,
-        attempt_max: Duration,
+        base_timeout: Duration,
         repeat: Repeat,
         make: impl Fn(Route, Duration) -> Fut,
     ) -> Result<Rep, Failed>
@@ -207,11 +207,12 @@ impl Requester {
         Fut: Future<Output = Result<Rep, Status>>,
     {
         let mut attempts = Attempts::new(self, deadline, repeat);
-        let attempt_max = self.attempt_timeout(attempt_max);
+        let base_timeout = self.attempt_timeout(base_timeout);
         // This loop is compiled once per request type, so keep as much code as possible in the methods of `Attempts`.
         loop {
-            let route = if attempts.asks_first() { attempts.answering_node().await? } else { attempts.next_node()? };
-            let mut attempt = attempts.begin(&route, attempt_max);
+            let route =
+                if attempts.probes_first() { attempts.responsive_node().await? } else { attempts.next_node()? };
+            let mut attempt = attempts.begin(&route, base_timeout);
             let limit = attempt.limit;
             let status = match attempt.reply(pin!(make(route, limit))).await {
                 Ok(reply) => {
@@ -233,7 +234,7 @@ impl Requester {
 enum Sent {
     Request,
     /// Only a probe asking who the leader is.
-    Question,
+    Probe,
 }
 
 /// The state of one request across its attempts.
@@ -246,7 +247,7 @@ struct Attempts<'a> {
     /// Whether an earlier attempt may have been executed.
     maybe_done: bool,
     /// The error message, if the cluster was full.
-    full: Option<String>,
+    full_message: Option<String>,
     /// The nodes that have refused a connection since we last reached any node.
     refused_by: BTreeSet<Arc<str>>,
     /// The increased timeout for each node that has timed out.
@@ -255,11 +256,11 @@ struct Attempts<'a> {
     was_redirected: bool,
     /// Whether we may abandon an attempt for another leader. Allowed only once, or a large request on a slow link could
     /// bounce between two addresses of the same leader.
-    may_leave: bool,
+    may_abandon: bool,
     /// Why we cannot connect to a node, if the reason is anything other than a closed port.
-    obstacle: Option<String>,
+    connect_error: Option<String>,
     /// The address and error of the last attempt.
-    last: String,
+    last_error: String,
     /// Whether we have already told the user about the delay.
     is_reported: bool,
 }
@@ -272,13 +273,13 @@ impl Attempts<'_> {
             deadline,
             repeat,
             maybe_done: false,
-            full: None,
+            full_message: None,
             refused_by: BTreeSet::new(),
             timeouts: BTreeMap::new(),
             was_redirected: false,
-            may_leave: repeat == Repeat::Allowed,
-            obstacle: None,
-            last: String::new(),
+            may_abandon: repeat == Repeat::Allowed,
+            connect_error: None,
+            last_error: String::new(),
             is_reported: false,
         }
     }
@@ -293,30 +294,30 @@ impl Attempts<'_> {
 
     /// Returns true if we should probe a node before sending it the request. A request that cannot be repeated must not
     /// go to an unresponsive node if another node could serve it.
-    fn asks_first(&self) -> bool {
+    fn probes_first(&self) -> bool {
         self.repeat == Repeat::Forbidden && self.routes.searches() && self.routes.address_count() > 1
     }
 
     /// Like [`Attempts::next_node`], but only returns a node that has just answered a probe.
-    fn answering_node(&mut self) -> BoxFuture<'_, Result<Route, Failed>> {
+    fn responsive_node(&mut self) -> BoxFuture<'_, Result<Route, Failed>> {
         Box::pin(async move {
             loop {
                 let route = self.next_node()?;
-                let mut attempt = self.begin(&route, ATTEMPT_MAX);
-                let Err(status) = attempt.ask_who_leads(route.channel.clone()).await else { return Ok(route) };
-                tokio::time::sleep(self.end(attempt, &status, Sent::Question)?).await;
+                let mut attempt = self.begin(&route, ATTEMPT_TIMEOUT);
+                let Err(status) = attempt.probe(route.channel.clone()).await else { return Ok(route) };
+                tokio::time::sleep(self.end(attempt, &status, Sent::Probe)?).await;
             }
         })
     }
 
     /// Starts an attempt. Its timeout is the node's timeout, cut short by the deadline.
-    fn begin(&self, route: &Route, attempt_max: Duration) -> Attempt {
-        let node_timeout = self.timeouts.get(&route.address).copied().unwrap_or_default().max(attempt_max);
+    fn begin(&self, route: &Route, base_timeout: Duration) -> Attempt {
+        let node_timeout = self.timeouts.get(&route.address).copied().unwrap_or_default().max(base_timeout);
         let limit = self.deadline.left().saturating_add(self.deadline.grace).min(node_timeout);
         if let Some(listener) = &self.requester.listener {
             listener.sent(&route.address);
         }
-        Attempt { wait: self.deadline.wait, may_leave: self.may_leave, ..Attempt::new(&self.routes, route, limit) }
+        Attempt { wait: self.deadline.wait, may_abandon: self.may_abandon, ..Attempt::new(&self.routes, route, limit) }
     }
 
     /// Handles a failed attempt. Returns the pause from [`Attempts::failed`], adjusted to the deadline.
@@ -325,19 +326,19 @@ impl Attempts<'_> {
         if took >= attempt.limit {
             self.timeouts.insert(Arc::clone(&attempt.address), attempt.limit.saturating_mul(2));
         }
-        self.may_leave &= !attempt.has_left;
-        let earlier = self.last.clone();
+        self.may_abandon &= !attempt.is_abandoned;
+        let earlier_error = self.last_error.clone();
         let pause = self.failed(&mut attempt, status, sent)?;
         if let Some(listener) = &self.requester.listener {
             listener.failed(&attempt.address, &error_of_attempt(status));
         }
         let left = self.deadline.left();
         // If the deadline cut this attempt short, the previous attempt's error is more informative.
-        if left < PAUSE / 2 && is_undecided(status) && !earlier.is_empty() {
-            self.last = earlier;
+        if left < PAUSE / 2 && is_outcome_unknown(status) && !earlier_error.is_empty() {
+            self.last_error = earlier_error;
         }
         // Give up early on a full cluster. An attempt cut short would turn a clear refusal into an unknown outcome.
-        if self.full.is_some() && left < pause + (4 * took).max(pause) {
+        if self.full_message.is_some() && left < pause + (4 * took).max(pause) {
             return Err(Failed::Final(self.out_of_time()));
         }
         if pause.is_zero() {
@@ -351,7 +352,7 @@ impl Attempts<'_> {
     /// Records a failed attempt. Returns the pause before the next attempt, or an error if we must not retry.
     fn failed(&mut self, attempt: &mut Attempt, status: &Status, sent: Sent) -> Result<Duration, Failed> {
         let address = Arc::clone(&attempt.address);
-        self.last = format!("{address}: {}", describe(status));
+        self.last_error = format!("{address}: {}", describe(status));
         if !never_sent(status) {
             self.refused_by.clear();
         }
@@ -362,17 +363,17 @@ impl Attempts<'_> {
         self.routes.learn_group_count(status);
         let was_redirected = std::mem::take(&mut self.was_redirected);
         // First update the leader guess, then decide whether and when to retry.
-        let verdict = Verdict::of(status, self.repeat);
+        let verdict = Verdict::classify(status, self.repeat);
         match verdict {
             Verdict::NotLeader => self.follow_redirect(attempt, status),
             Verdict::Full | Verdict::Refused => attempt.record_reply(),
             Verdict::NotSent | Verdict::Unknown => attempt.record_failure(status),
         }
-        let pause = if self.was_redirected || attempt.has_left { Duration::ZERO } else { PAUSE };
+        let pause = if self.was_redirected || attempt.is_abandoned { Duration::ZERO } else { PAUSE };
         match verdict {
             Verdict::NotLeader => Ok(pause),
             Verdict::Full => {
-                self.full = Some(status.message().to_owned());
+                self.full_message = Some(status.message().to_owned());
                 Ok(PAUSE_FULL)
             }
             Verdict::NotSent => {
@@ -383,25 +384,25 @@ impl Attempts<'_> {
                 };
                 // Remember the first obstacle, but prefer an obstacle at a node that was named as the leader.
                 if let Some(cause) = cause.filter(|cause| *cause != ProblemCause::ClosedPort)
-                    && (was_redirected || self.obstacle.is_none())
+                    && (was_redirected || self.connect_error.is_none())
                 {
-                    self.obstacle = Some(format!("{}; {}", self.last, cause.remedy()));
+                    self.connect_error = Some(format!("{}; {}", self.last_error, cause.remedy()));
                 }
                 self.refused_by.insert(address);
                 self.fail_if_all_refuse()?;
                 Ok(PAUSE)
             }
             Verdict::Unknown => {
-                if status_of_proxy(status).is_some() {
+                if proxy_http_status(status).is_some() {
                     self.routes.reconnect(&address);
                 }
-                if sent == Sent::Question {
+                if sent == Sent::Probe {
                     return Ok(pause);
                 }
                 self.maybe_done = true;
                 match self.repeat {
                     Repeat::Allowed => Ok(pause),
-                    Repeat::Forbidden => Err(Failed::Final(ClientError::Unknown(self.last.clone()))),
+                    Repeat::Forbidden => Err(Failed::Final(ClientError::Unknown(self.last_error.clone()))),
                 }
             }
             // This refusal came before the session check, so the earlier attempt may still have been executed.
@@ -413,7 +414,7 @@ impl Attempts<'_> {
             {
                 Err(Failed::Final(ClientError::Unknown(format!(
                     "an attempt got no reply, and the next was refused by {}",
-                    self.last
+                    self.last_error
                 ))))
             }
             Verdict::Refused if status.code() == Code::Unimplemented && status.message().is_empty() => {
@@ -437,7 +438,8 @@ impl Attempts<'_> {
     /// Builds the failure for a call that the node refused because of its session.
     fn refused_by_session(&self, is_expired: bool, status: &Status) -> Failed {
         let maybe_done = self.maybe_done;
-        let error = if maybe_done { ClientError::Unknown(self.last.clone()) } else { ClientError::refused(status) };
+        let error =
+            if maybe_done { ClientError::Unknown(self.last_error.clone()) } else { ClientError::refused(status) };
         if is_expired { Failed::SessionExpired { maybe_done, error } } else { Failed::Final(error) }
     }
 
@@ -450,11 +452,11 @@ impl Attempts<'_> {
         if all.iter().any(|address| !self.refused_by.contains(address.as_str())) {
             return Ok(());
         }
-        let obstacle = self
-            .obstacle
+        let connect_error = self
+            .connect_error
             .clone()
             .unwrap_or_else(|| format!("connection refused; {}", ProblemCause::ClosedPort.remedy()));
-        Err(Failed::Final(self.not_done(format!("no node reachable: tried {}: {obstacle}", all.join(", ")))))
+        Err(Failed::Final(self.unanswered(format!("no node reachable: tried {}: {connect_error}", all.join(", ")))))
     }
 
     /// Tells an interactive user, once, that the request is taking long.
@@ -462,30 +464,32 @@ impl Attempts<'_> {
         let Deadline { start, timeout, .. } = self.deadline;
         if let Some(on_wait) = self.requester.on_wait
             && !self.is_reported
-            && start.elapsed() >= SILENT_WAIT_MAX
+            && start.elapsed() >= REPORT_WAIT_AFTER
         {
             self.is_reported = true;
-            on_wait(&format!("waiting, up to {} s in all: {}", timeout.as_secs(), self.last));
+            on_wait(&format!("waiting, up to {} s in all: {}", timeout.as_secs(), self.last_error));
         }
     }
 
     /// Returns the error for a request that has run out of time.
     fn out_of_time(&self) -> ClientError {
         let timeout = self.deadline.timeout.as_millis();
-        let reason = match (self.last.as_str(), &self.obstacle) {
+        let reason = match (self.last_error.as_str(), &self.connect_error) {
             ("", _) => format!("no time to ask a node within {timeout} ms"),
-            (_, Some(obstacle)) => format!("no leader replied within {timeout} ms; no connection to {obstacle}"),
-            (last, None) => format!("no leader replied within {timeout} ms; last attempt at {last}"),
+            (_, Some(connect_error)) => {
+                format!("no leader replied within {timeout} ms; no connection to {connect_error}")
+            }
+            (last_error, None) => format!("no leader replied within {timeout} ms; last attempt at {last_error}"),
         };
-        match self.full.clone() {
+        match self.full_message.clone() {
             Some(message) if !self.maybe_done => ClientError::Refused { code: Code::ResourceExhausted, message },
-            Some(_) | None => self.not_done(reason),
+            Some(_) | None => self.unanswered(reason),
         }
     }
 
     /// Returns the error for an unanswered request: `Unknown` if an attempt may have been executed, otherwise
     /// `NotDone`.
-    fn not_done(&self, reason: String) -> ClientError {
+    fn unanswered(&self, reason: String) -> ClientError {
         if self.maybe_done { ClientError::Unknown(reason) } else { ClientError::NotDone(reason) }
     }
 }

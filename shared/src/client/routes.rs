@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::{
     added_fields::NodeRelease,
-    call_stream::{CallStream, Whose},
+    call_stream::{CallStream, StreamKind},
     cluster_credentials::ClusterCredentials,
     credentials::Credentials,
     error::{ClientError, LEADER_HEADER, MEMBERS_HEADER, describe},
@@ -57,14 +57,14 @@ pub(super) struct Routes {
     pub(super) group: GroupId,
     purpose: Purpose,
     /// Shared by the routes of all groups, so that they use the same connections.
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<KnownNodes>>,
     /// The number of groups, or 0 until a node has reported it.
     count: Arc<AtomicUsize>,
 }
 
 /// What a client knows about the nodes, across all groups.
 #[derive(Debug, Default)]
-pub(super) struct Known {
+pub(super) struct KnownNodes {
     credentials: ClusterCredentials,
     pub(super) addresses: Vec<String>,
     /// The addresses that the members advertise.
@@ -76,9 +76,9 @@ pub(super) struct Known {
     /// The most recently confirmed leader of any group, used as the initial guess for other groups.
     pub(super) last_confirmed: Option<Arc<str>>,
     /// The addresses that a leader search is currently probing, by group.
-    pub(super) being_asked: BTreeSet<(GroupId, Arc<str>)>,
+    pub(super) being_probed: BTreeSet<(GroupId, Arc<str>)>,
     /// When each address last answered a probe.
-    pub(super) answered_question_at: BTreeMap<Arc<str>, Instant>,
+    pub(super) probe_answered_at: BTreeMap<Arc<str>, Instant>,
 }
 
 impl Routes {
@@ -96,7 +96,7 @@ impl Routes {
         {
             credentials.credentials = credentials.credentials.forwarded_by(host.trim_matches(['[', ']']));
         }
-        let known = Known { credentials, addresses, ..Known::default() };
+        let known = KnownNodes { credentials, addresses, ..KnownNodes::default() };
         Ok(Routes { group: GroupId::FIRST, purpose, known: Arc::new(Mutex::new(known)), count: Arc::default() })
     }
 
@@ -171,7 +171,7 @@ impl Routes {
     }
 
     /// Moves the guess from this address to the next, round-robin.
-    pub(super) fn leave(&self, address: &str) {
+    pub(super) fn move_guess_from(&self, address: &str) {
         let addresses = self.addresses();
         self.lock().guess(self.group).record_failure(address, &addresses);
     }
@@ -221,12 +221,12 @@ impl Routes {
         }
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, Known> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, KnownNodes> {
         self.known.lock().expect("no holder panics")
     }
 }
 
-impl Known {
+impl KnownNodes {
     pub(super) fn guess(&mut self, group: GroupId) -> &mut Guess {
         let first = || self.last_confirmed.clone().unwrap_or_else(|| self.addresses[0].as_str().into());
         self.guesses.entry(group).or_insert_with(|| Guess::new(first()))
@@ -244,7 +244,8 @@ impl Known {
             return Ok(route.clone());
         }
         let channel = self.credentials.channel(address)?;
-        let [calls, forwarded] = [Whose::Own, Whose::Forwarded].map(|whose| CallStream::new(channel.clone(), whose));
+        let [calls, forwarded] =
+            [StreamKind::Own, StreamKind::Forwarded].map(|kind| CallStream::new(channel.clone(), kind));
         let release = NodeRelease::new(channel.clone());
         let route = Route { address: address.into(), channel, calls, forwarded, release };
         self.open.insert(address.to_owned(), route.clone());

@@ -12,44 +12,44 @@ use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Request, Status};
 
-use super::{Channel, admin, guess::Ask, never_sent, requester::is_undecided, routes::Routes};
+use super::{Channel, admin, guess::ProbeTargets, never_sent, requester::is_outcome_unknown, routes::Routes};
 use crate::{groups::GROUP_HEADER, ids::GroupId, task, wire::MembersRequest};
 
 /// The timeout for one probe.
-const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Bounds on the backoff between probes to the same address.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// Starts or extends the search for a group's leader.
-pub(super) fn begin(routes: &Routes, at_first: Ask) {
+pub(super) fn begin(routes: &Routes, initial_targets: ProbeTargets) {
     if !routes.searches() {
         return;
     }
     let mut known = routes.lock();
     let guess = known.guess(routes.group);
-    let mut addresses = match guess.search(at_first, Instant::now()) {
-        Ask::Guess => vec![guess.address.to_string()],
-        Ask::All => known.addresses.clone(),
+    let mut addresses = match guess.search(initial_targets, Instant::now()) {
+        ProbeTargets::Guess => vec![guess.address.to_string()],
+        ProbeTargets::All => known.addresses.clone(),
     };
     // Skip the addresses that are already being probed, and mark the others.
-    addresses.retain(|address| known.being_asked.insert((routes.group, address.as_str().into())));
+    addresses.retain(|address| known.being_probed.insert((routes.group, address.as_str().into())));
     drop(known);
     for address in addresses {
-        task::spawn(Asker { routes: routes.clone(), address: address.into() }.run());
+        task::spawn(Prober { routes: routes.clone(), address: address.into() }.run());
     }
 }
 
 /// Probes a node and returns whether it is the leader. Fails if the node does not answer.
-pub(super) fn ask(routes: &Routes, channel: Channel) -> BoxFuture<'_, Result<bool, Status>> {
+pub(super) fn probe(routes: &Routes, channel: Channel) -> BoxFuture<'_, Result<bool, Status>> {
     let mut request = Request::new(MembersRequest {});
     // Any node can serve a call that names no group, so look for the first group's leader, which must be healthy.
     request.metadata_mut().insert(GROUP_HEADER, routes.group.max(GroupId::FIRST).0.into());
     Box::pin(async move {
         match admin(channel).members(request).await {
             Ok(_) => Ok(true),
-            Err(status) if never_sent(&status) || is_undecided(&status) => Err(status),
+            Err(status) if never_sent(&status) || is_outcome_unknown(&status) => Err(status),
             Err(status) => {
                 routes.learn_members(&status);
                 Ok(false)
@@ -59,17 +59,17 @@ pub(super) fn ask(routes: &Routes, channel: Channel) -> BoxFuture<'_, Result<boo
 }
 
 /// Probes one address repeatedly until the search ends.
-struct Asker {
+struct Prober {
     routes: Routes,
     address: Arc<str>,
 }
 
-impl Asker {
+impl Prober {
     async fn run(self) {
         let mut pause = PAUSE_MIN;
-        while self.is_wanted() {
+        while self.is_searching() {
             let leads = self.leads().await;
-            if !self.is_wanted() {
+            if !self.is_searching() {
                 return;
             }
             if leads {
@@ -86,20 +86,20 @@ impl Asker {
         }
     }
 
-    fn is_wanted(&self) -> bool {
+    fn is_searching(&self) -> bool {
         self.routes.lock().guess(self.routes.group).is_searching(Instant::now())
     }
 
     async fn leads(&self) -> bool {
         let Ok(route) = self.routes.lock().route(&self.address) else { return false };
-        let Ok(Ok(leads)) = timeout(QUESTION_TIMEOUT, ask(&self.routes, route.channel)).await else { return false };
-        self.routes.lock().answered_question_at.insert(route.address, Instant::now());
+        let Ok(Ok(leads)) = timeout(PROBE_TIMEOUT, probe(&self.routes, route.channel)).await else { return false };
+        self.routes.lock().probe_answered_at.insert(route.address, Instant::now());
         leads
     }
 }
 
-impl Drop for Asker {
+impl Drop for Prober {
     fn drop(&mut self) {
-        self.routes.lock().being_asked.remove(&(self.routes.group, Arc::clone(&self.address)));
+        self.routes.lock().being_probed.remove(&(self.routes.group, Arc::clone(&self.address)));
     }
 }

@@ -23,7 +23,7 @@ pub struct SessionPool(Arc<Mutex<BTreeMap<Option<GroupId>, Arc<Sessions>>>>);
 
 impl SessionPool {
     /// Returns the sessions for clients bound to `group`, or for routing clients if `group` is `None`.
-    pub(super) fn of(&self, group: Option<GroupId>) -> Arc<Sessions> {
+    pub(super) fn for_group(&self, group: Option<GroupId>) -> Arc<Sessions> {
         Arc::clone(self.0.lock().expect("no holder panics").entry(group).or_default())
     }
 }

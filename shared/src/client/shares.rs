@@ -19,8 +19,8 @@ impl Client {
     pub async fn shares(&self, timeout: Duration) -> Result<Vec<ShareUsage>, ClientError> {
         let list = |channel, request| async move { SharesClient::new(channel).list_shares(request).await };
         let mut calls = Vec::new();
-        for client in self.of_each_group(GroupSet::all, timeout).await? {
-            calls.push(client.ask(timeout, Repeat::Allowed, ListSharesRequest {}, list));
+        for client in self.group_clients(GroupSet::all, timeout).await? {
+            calls.push(client.call_leader(timeout, Repeat::Allowed, ListSharesRequest {}, list));
         }
         Ok(try_join_all(calls).await?.into_iter().flat_map(|reply| reply.users).collect())
     }
@@ -32,8 +32,8 @@ impl Client {
     pub async fn set_share(&self, share: Share, timeout: Duration) -> Result<(), ClientError> {
         let set = |channel, request| async move { SharesClient::new(channel).set_share(request).await };
         let mut calls = Vec::new();
-        for client in self.of_each_group(GroupSet::all_with_first, timeout).await? {
-            calls.push(client.ask(timeout, Repeat::Allowed, share.clone(), set));
+        for client in self.group_clients(GroupSet::all_with_first, timeout).await? {
+            calls.push(client.call_leader(timeout, Repeat::Allowed, share.clone(), set));
         }
         let outcomes = join_all(calls).await;
         let is_partly_done = outcomes.iter().any(Result::is_ok);
@@ -51,9 +51,9 @@ impl Client {
     ) -> Result<FreeShareReply, ClientError> {
         let free = |channel, request| async move { SharesClient::new(channel).free_share(request).await };
         let mut sum = FreeShareReply::default();
-        for client in self.of_each_group(GroupSet::all, timeout).await? {
+        for client in self.group_clients(GroupSet::all, timeout).await? {
             loop {
-                let reply = client.ask(timeout, Repeat::Allowed, request.clone(), free).await;
+                let reply = client.call_leader(timeout, Repeat::Allowed, request.clone(), free).await;
                 let reply = reply.map_err(|error| failure(error, sum.keys + sum.jobs > 0))?;
                 sum.keys += reply.keys;
                 sum.jobs += reply.jobs;
@@ -66,7 +66,7 @@ impl Client {
         Ok(sum)
     }
 
-    async fn of_each_group(
+    async fn group_clients(
         &self,
         groups: fn(usize) -> GroupSet,
         timeout: Duration,
@@ -75,9 +75,9 @@ impl Client {
         // every role that may list shares.
         let one = async {
             let list = |channel, request| async move { SharesClient::new(channel).list_shares(request).await };
-            self.ask(timeout, Repeat::Allowed, ListSharesRequest {}, list).await.map(|_| vec![self])
+            self.call_leader(timeout, Repeat::Allowed, ListSharesRequest {}, list).await.map(|_| vec![self])
         };
-        let several = |count| async move { Ok(groups(count).iter().map(|group| self.of(group)).collect()) };
+        let several = |count| async move { Ok(groups(count).iter().map(|group| self.group_client(group)).collect()) };
         self.one_or_several(one, several).await
     }
 }

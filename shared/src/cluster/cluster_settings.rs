@@ -61,12 +61,12 @@ impl Vote<'_> {
             let votes = count(self.files, value);
             votes >= self.majority && votes > count(self.unedited, value)
         };
-        let of_majority = self.files.iter().map(|file| value_of(file)).find(wins);
-        of_majority.or_else(|| self.current.map(&value_of))
+        let majority_value = self.files.iter().map(|file| value_of(file)).find(wins);
+        majority_value.or_else(|| self.current.map(&value_of))
     }
 
     /// Like `decided`, but falls back to the largest value in any file.
-    fn on<T: Ord>(&self, value_of: fn(&ClusterSettings) -> T) -> T {
+    fn decided_or_largest<T: Ord>(&self, value_of: fn(&ClusterSettings) -> T) -> T {
         let largest = || self.files.iter().map(|file| value_of(file)).max();
         self.decided(value_of).or_else(largest).expect("a majority is not empty")
     }
@@ -74,7 +74,7 @@ impl Vote<'_> {
 
 impl JobSettings {
     /// Returns a queue's retention as (jobs, days), falling back to the general settings.
-    fn of_queue(&self, name: &str) -> (u64, u32) {
+    fn queue_retention(&self, name: &str) -> (u64, u32) {
         let own = self.queues.get(name).copied().unwrap_or_default();
         (own.keep_finished.unwrap_or(self.keep_finished), own.keep_finished_days.unwrap_or(self.keep_finished_days))
     }
@@ -145,7 +145,7 @@ impl ClusterSettings {
             values.insert("jobs.keep_finished_mb".to_owned(), mb.to_string());
         }
         for name in jobs.queues.keys() {
-            let (count, days) = jobs.of_queue(name);
+            let (count, days) = jobs.queue_retention(name);
             values.insert(format!("jobs.queues.{name}.keep_finished"), count.to_string());
             values.insert(format!("jobs.queues.{name}.keep_finished_days"), days.to_string());
         }
@@ -186,8 +186,8 @@ impl ClusterSettings {
             let rule = |file: &ClusterSettings| file.jobs.queues.get(name).copied();
             let most_generous = || {
                 Some(QueueSettings {
-                    keep_finished: files.iter().map(|file| file.jobs.of_queue(name).0).max(),
-                    keep_finished_days: files.iter().map(|file| file.jobs.of_queue(name).1).max(),
+                    keep_finished: files.iter().map(|file| file.jobs.queue_retention(name).0).max(),
+                    keep_finished_days: files.iter().map(|file| file.jobs.queue_retention(name).1).max(),
                 })
             };
             if let Some(rule) = vote.decided(rule).unwrap_or_else(most_generous) {
@@ -198,33 +198,33 @@ impl ClusterSettings {
         let largest_size = || files.iter().try_fold(0, |largest, file| Some(file.jobs.keep_finished_mb?.max(largest)));
         Some(ClusterSettings {
             jobs: JobSettings {
-                keep_finished: vote.on(|file| file.jobs.keep_finished),
+                keep_finished: vote.decided_or_largest(|file| file.jobs.keep_finished),
                 keep_finished_per: vote.decided(ClusterSettings::retention_scope).or(Some(RetentionScope::Group)),
-                keep_finished_days: vote.on(|file| file.jobs.keep_finished_days),
+                keep_finished_days: vote.decided_or_largest(|file| file.jobs.keep_finished_days),
                 keep_finished_mb: vote.decided(|file| file.jobs.keep_finished_mb).unwrap_or_else(largest_size),
                 queues,
             },
             keys: Keys {
-                keep_changes: vote.on(|file| file.keys.keep_changes),
-                keep_for_s: vote.on(|file| file.keys.keep_for_s),
-                store_mb: vote.on(|file| file.keys.store_mb),
-                celery_percent: vote.on(|file| file.keys.celery_percent),
+                keep_changes: vote.decided_or_largest(|file| file.keys.keep_changes),
+                keep_for_s: vote.decided_or_largest(|file| file.keys.keep_for_s),
+                store_mb: vote.decided_or_largest(|file| file.keys.store_mb),
+                celery_percent: vote.decided_or_largest(|file| file.keys.celery_percent),
             },
-            groups: Groups { replace_after_s: vote.on(|file| file.groups.replace_after_s) },
+            groups: Groups { replace_after_s: vote.decided_or_largest(|file| file.groups.replace_after_s) },
         })
     }
 
     /// Lists the differences between the cluster's settings and a file's.
     #[must_use]
     pub fn differences(&self, file: &ClusterSettings) -> Vec<SettingDifference> {
-        let of_cluster = self.values();
-        let of_file = file.values();
+        let cluster_values = self.values();
+        let file_values = file.values();
         let shown = |value: Option<&String>| value.map_or("unset", String::as_str).to_owned();
-        let names: BTreeSet<&String> = of_cluster.keys().chain(of_file.keys()).collect();
+        let names: BTreeSet<&String> = cluster_values.keys().chain(file_values.keys()).collect();
         let all = names.into_iter().map(|name| SettingDifference {
             setting: name.clone(),
-            cluster: shown(of_cluster.get(name)),
-            file: shown(of_file.get(name)),
+            cluster: shown(cluster_values.get(name)),
+            file: shown(file_values.get(name)),
         });
         all.filter(|values| values.cluster != values.file).collect()
     }

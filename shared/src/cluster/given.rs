@@ -54,7 +54,7 @@ pub const SWITCH: &str = "true|false";
 const TABLES: [&str; 10] = ["tls", "groups", "timing", "log", "disk", "memory", "cpu", "jobs", "keys", "executor"];
 
 /// The settings that belong to a node's own `[[nodes]]` entry.
-const OF_NODE: [&str; 5] = ["listen-api", "listen-peer", "listen-etcd", "listen-http", "metrics"];
+const NODE_SETTINGS: [&str; 5] = ["listen-api", "listen-peer", "listen-etcd", "listen-http", "metrics"];
 
 /// A setting from the command line or the environment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl Given {
     }
 
     /// Returns the setting's table and key in the cluster file.
-    fn place(&self) -> (Option<&'static str>, String) {
+    fn table_and_key(&self) -> (Option<&'static str>, String) {
         let in_table = self.option.split_once('-').filter(|(table, _)| TABLES.contains(table));
         let (table, name) = in_table.map_or((None, self.option), |(table, name)| (Some(table), name));
         (table, name.replace('-', "_"))
@@ -84,8 +84,8 @@ impl Given {
 
     /// Returns true if `keys` is the path of this setting in the cluster file.
     pub(super) fn is_at(&self, keys: &[&str]) -> bool {
-        let (table, name) = self.place();
-        let table = if OF_NODE.contains(&self.option) { Some("nodes") } else { table };
+        let (table, name) = self.table_and_key();
+        let table = if NODE_SETTINGS.contains(&self.option) { Some("nodes") } else { table };
         keys.last() == Some(&name.as_str()) && table.is_none_or(|table| keys.first() == Some(&table))
     }
 
@@ -94,13 +94,13 @@ impl Given {
     /// # Errors
     /// The value has the wrong type.
     pub(super) fn set(&self, file: &ClusterFile, node: &str) -> Result<ClusterFile, String> {
-        let (table, name) = self.place();
+        let (table, name) = self.table_and_key();
         let node = file.node(node).map(|node| i64::try_from(node.id.0).unwrap_or(i64::MAX));
         // Puts `value` into a copy of the file and parses the result, which checks the value's type.
         let read = |value: Value| {
             // Round-trip through text, to avoid compiling a second serializer and deserializer for all settings.
             let mut all: Table = file.to_toml().parse().expect("a cluster file is a table");
-            let place = if OF_NODE.contains(&self.option) {
+            let target = if NODE_SETTINGS.contains(&self.option) {
                 let nodes = all.get_mut("nodes").and_then(Value::as_array_mut).into_iter().flatten();
                 nodes.filter_map(Value::as_table_mut).find(|entry| entry["id"].as_integer() == node)
             } else if let Some(table) = table {
@@ -108,7 +108,7 @@ impl Given {
             } else {
                 Some(&mut all)
             };
-            place.into_iter().for_each(|place| drop(place.insert(name.clone(), value.clone())));
+            target.into_iter().for_each(|target| drop(target.insert(name.clone(), value.clone())));
             ClusterFile::from_toml_unchecked(&all.to_string()).map_err(|error| error.message().trim().to_owned())
         };
         // Try the value as a string first, because it is unquoted and a path may look like a number.

@@ -11,7 +11,7 @@ use super::{HandlerLimits, is_default};
 pub const JOB_VARIABLES: [&str; 5] = ["JOB_ID", "ATTEMPT", "QUEUE", "FENCE_TOKEN", "DEADLINE"];
 
 /// The headers that the node sets itself, in addition to those starting with `webhook-` or `raftdeck-`.
-const OWN_HEADERS: [&str; 3] = ["content-length", "transfer-encoding", "connection"];
+const RESERVED_HEADERS: [&str; 3] = ["content-length", "transfer-encoding", "connection"];
 
 /// A handler defined in the cluster file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,11 +129,11 @@ impl Handler {
             _ if env.values().chain(headers.values()).any(is_in_relative_file) => Err("file needs an absolute path"),
             _ => Ok(()),
         }?;
-        if let Some(why) = url.as_deref().and_then(|url| url_mistake(url, &["http", "https"], false)) {
+        if let Some(why) = url.as_deref().and_then(|url| url_error(url, &["http", "https"], false)) {
             return Err(format!("expected a url such as https://example.com/jobs, without a user: {why}"));
         }
         let proxy = proxy.as_deref().filter(|proxy| !proxy.is_empty());
-        if let Some(why) = proxy.and_then(|proxy| url_mistake(proxy, &["http"], true)) {
+        if let Some(why) = proxy.and_then(|proxy| url_error(proxy, &["http"], true)) {
             return Err(format!("expected a proxy such as http://proxy.example.com:3128: {why}"));
         }
         env.iter().try_for_each(|(name, value)| check_variable(name, value))?;
@@ -142,7 +142,7 @@ impl Handler {
 }
 
 /// Returns what is wrong with a URL, without quoting any part that may be secret.
-fn url_mistake(text: &str, schemes: &[&str], may_have_user: bool) -> Option<String> {
+fn url_error(text: &str, schemes: &[&str], may_have_user: bool) -> Option<String> {
     let url: Uri = match text.parse() {
         Ok(url) => url,
         Err(error) => return Some(error.to_string()),
@@ -151,17 +151,17 @@ fn url_mistake(text: &str, schemes: &[&str], may_have_user: bool) -> Option<Stri
         return Some("it has no scheme or no host".into());
     };
     // Split the authority, `USER@HOST:PORT`. `port` keeps its leading colon, and is empty if there is no port.
-    let (user, place) =
+    let (user, host_and_port) =
         authority.as_str().rsplit_once('@').map_or((None, authority.as_str()), |(user, at)| (Some(user), at));
-    let (host, port) = (authority.host(), place.strip_prefix(authority.host()).unwrap_or(place));
-    let is_address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')?.parse::<std::net::Ipv6Addr>().ok());
+    let (host, port) = (authority.host(), host_and_port.strip_prefix(authority.host()).unwrap_or(host_and_port));
+    let ipv6 = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')?.parse::<std::net::Ipv6Addr>().ok());
     let is_label =
         |label: &str| !label.is_empty() && label.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_".contains(&c));
     let is_port = |port: &str| port.bytes().all(|c| c.is_ascii_digit()) && matches!(port.parse::<u16>(), Ok(1..));
     Some(match () {
         () if !schemes.contains(&scheme) => format!("its scheme is {scheme}"),
         () if user.is_some() && !may_have_user => "send a password in `headers`".into(),
-        () if is_address.is_none() && !host.strip_suffix('.').unwrap_or(host).split('.').all(is_label) => {
+        () if ipv6.is_none() && !host.strip_suffix('.').unwrap_or(host).split('.').all(is_label) => {
             format!("its host is {host:?}")
         }
         () if host.bytes().all(|c| c.is_ascii_digit() || c == b'.') && !is_ipv4(host) => {
@@ -202,10 +202,10 @@ fn check_variable(name: &str, value: &Text) -> Result<(), String> {
 fn check_header(name: &str, value: &Text) -> Result<(), String> {
     let header =
         HeaderName::try_from(name).map_err(|_| format!("headers: expected the name of a header, got {name:?}"))?;
-    let is_own = OWN_HEADERS.contains(&header.as_str())
+    let is_reserved = RESERVED_HEADERS.contains(&header.as_str())
         || ["webhook-", "raftdeck-"].iter().any(|prefix| header.as_str().starts_with(prefix));
     match value {
-        _ if is_own => Err(format!("headers: the node sets {name} for each job")),
+        _ if is_reserved => Err(format!("headers: the node sets {name} for each job")),
         Text::Given(text) if HeaderValue::try_from(text).is_err() => {
             Err(format!("headers: expected one line without control characters for {name}"))
         }

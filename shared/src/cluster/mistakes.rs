@@ -8,7 +8,7 @@ use toml::de::{DeArray, DeTable, DeValue, Deserializer};
 use super::{ClusterFile, ClusterFileError, read};
 
 /// The tables whose entries are independent, so that removing a bad entry does not affect the others.
-const ENTRIES: [&str; 2] = ["nodes", "handlers"];
+const INDEPENDENT_TABLES: [&str; 2] = ["nodes", "handlers"];
 
 impl ClusterFile {
     /// Reads a cluster file and checks all of it.
@@ -24,19 +24,19 @@ impl ClusterFile {
             return Err(mistakes); // After a syntax error, the unparsed settings would be reported as missing.
         }
         // Serde stops at the first error, so keep removing the offending setting until the rest deserializes.
-        let mut is_whole = true;
+        let mut has_all_settings = true;
         while let Err(error) = ClusterFile::deserialize(Deserializer::from(table.clone())) {
             mistakes.push(ClusterFileError::of_toml(path, &text, &error));
             // An error that spans the whole file points to no setting that we could remove.
-            let place = error.span().filter(|span| *span != table.span()).map(|span| span.start);
-            let removed = place.and_then(|place| remove(table.get_mut(), place));
-            is_whole &= removed.as_deref().is_some_and(|name| ENTRIES.contains(&name));
+            let offset = error.span().filter(|span| *span != table.span()).map(|span| span.start);
+            let removed = offset.and_then(|offset| remove(table.get_mut(), offset));
+            has_all_settings &= removed.as_deref().is_some_and(|name| INDEPENDENT_TABLES.contains(&name));
             if removed.is_none() {
                 break;
             }
         }
         // Skip the remaining checks if we removed a cluster-wide setting, since they would report spurious errors.
-        let file = ClusterFile::deserialize(Deserializer::from(table.clone())).ok().filter(|_| is_whole);
+        let file = ClusterFile::deserialize(Deserializer::from(table.clone())).ok().filter(|_| has_all_settings);
         if let Some(file) = file.filter(|file| mistakes.is_empty() || !file.nodes.is_empty()) {
             mistakes.extend(file.mistakes(path, &text, table.get_ref(), &[]));
             if mistakes.is_empty() {
@@ -48,16 +48,16 @@ impl ClusterFile {
     }
 }
 
-/// Removes the value, setting or table at byte offset `place`. Returns the key in `table` that contained it.
-fn remove(table: &mut DeTable<'_>, place: usize) -> Option<String> {
+/// Removes the value, setting or table at byte offset `offset`. Returns the key in `table` that contained it.
+fn remove(table: &mut DeTable<'_>, offset: usize) -> Option<String> {
     let mut entries = table.iter_mut();
     let (name, is_inside) = entries.find_map(|(name, value)| {
         let is_inside = match value.get_mut() {
-            DeValue::Table(table) => remove(table, place).is_some(),
-            DeValue::Array(values) => remove_from_list(values, place),
+            DeValue::Table(table) => remove(table, offset).is_some(),
+            DeValue::Array(values) => remove_from_list(values, offset),
             _ => false,
         };
-        let is_here = name.span().contains(&place) || value.span().contains(&place);
+        let is_here = name.span().contains(&offset) || value.span().contains(&offset);
         (is_inside || is_here).then(|| (name.get_ref().to_string(), is_inside))
     })?;
     if !is_inside {
@@ -67,16 +67,16 @@ fn remove(table: &mut DeTable<'_>, place: usize) -> Option<String> {
 }
 
 /// Like `remove`, for a list. Returns true if something was removed.
-fn remove_from_list(values: &mut DeArray<'_>, place: usize) -> bool {
+fn remove_from_list(values: &mut DeArray<'_>, offset: usize) -> bool {
     let mut tables = values.iter_mut().filter_map(|value| match value.get_mut() {
         DeValue::Table(table) => Some(table),
         _ => None,
     });
-    if tables.any(|table| remove(table, place).is_some()) {
+    if tables.any(|table| remove(table, offset).is_some()) {
         return true;
     }
     let before = values.len();
     *values =
-        std::mem::replace(values, DeArray::new()).into_iter().filter(|value| !value.span().contains(&place)).collect();
+        std::mem::replace(values, DeArray::new()).into_iter().filter(|value| !value.span().contains(&offset)).collect();
     values.len() < before
 }

@@ -23,16 +23,16 @@ impl Handler {
             return;
         }
         let is_shell = self.command[0].ends_with("sh");
-        for place in [0].into_iter().chain(self.script_place()) {
-            let name = &self.command[place];
-            let Ok(beside) = path::absolute(file.with_file_name(name)) else { continue };
+        for index in [0].into_iter().chain(self.script_place()) {
+            let name = &self.command[index];
+            let Ok(resolved) = path::absolute(file.with_file_name(name)) else { continue };
             // A bare program name is looked up in PATH, and so is a shell's script. We leave such a name alone, unless
             // the file exists next to the handler's file and is not in PATH.
-            let is_searched = !name.contains('/') && (place == 0 || is_shell);
-            if name.starts_with('/') || is_searched && (!beside.is_file() || self.is_in_search_path(name)) {
+            let is_searched = !name.contains('/') && (index == 0 || is_shell);
+            if name.starts_with('/') || is_searched && (!resolved.is_file() || self.is_in_search_path(name)) {
                 continue;
             }
-            self.command[place] = beside.to_string_lossy().into_owned();
+            self.command[index] = resolved.to_string_lossy().into_owned();
         }
     }
 
@@ -47,14 +47,14 @@ impl Handler {
         // Only skip known options. After others, such as `-c`, the next argument may not be a file.
         let precedes_script =
             |word: &str| matches!(word, "-u" | "-jar") || word.starts_with("-X") || word.starts_with("-D");
-        let (place, word) = self.command.iter().enumerate().skip(1).find(|(_, word)| !precedes_script(word))?;
+        let (index, word) = self.command.iter().enumerate().skip(1).find(|(_, word)| !precedes_script(word))?;
         let (_, extension) = word.rsplit_once('.')?;
-        (!word.starts_with('-') && SCRIPT_EXTENSIONS.contains(&extension)).then_some(place)
+        (!word.starts_with('-') && SCRIPT_EXTENSIONS.contains(&extension)).then_some(index)
     }
 
     fn is_in_search_path(&self, name: &str) -> bool {
-        let own = self.env.get("PATH").and_then(|text| text.read().ok());
-        let search_path = own.or_else(|| env::var("PATH").ok()).unwrap_or_default();
+        let handler_path = self.env.get("PATH").and_then(|text| text.read().ok());
+        let search_path = handler_path.or_else(|| env::var("PATH").ok()).unwrap_or_default();
         env::split_paths(&search_path).any(|directory| directory.is_absolute() && directory.join(name).is_file())
     }
 }

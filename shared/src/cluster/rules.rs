@@ -29,9 +29,9 @@ struct Mistakes<'a> {
 }
 
 impl Mistakes<'_> {
-    /// Records an error in `table`, blaming the first of the `suspects` that was set explicitly.
-    fn add(&mut self, table: &[&str], suspects: &[&str], message: String) {
-        let settings = Vec::from_iter(suspects.iter().map(|key| [table, &[key]].concat()));
+    /// Records an error in `table`, blaming the first of the `candidates` that was set explicitly.
+    fn add(&mut self, table: &[&str], candidates: &[&str], message: String) {
+        let settings = Vec::from_iter(candidates.iter().map(|key| [table, &[key]].concat()));
         if let Some(given) = settings.iter().find_map(|keys| self.given.iter().find(|given| given.is_at(keys))) {
             return self.found.push(ClusterFileError::of_setting(given, message));
         }
@@ -77,14 +77,14 @@ impl ClusterFile {
         let mut ids = BTreeSet::new();
         let mut names = BTreeSet::new();
         let mut addresses = BTreeSet::new();
-        for (place, node) in self.nodes.iter().enumerate() {
-            let mut at = |key: &str, message: String| mistakes.add(&["nodes", &place.to_string()], &[key], message);
+        for (index, node) in self.nodes.iter().enumerate() {
+            let mut report = |key: &str, message: String| mistakes.add(&["nodes", &index.to_string()], &[key], message);
             if !ids.insert(node.id) {
-                at("id", format!("node id {} is used twice", node.id.0));
+                report("id", format!("node id {} is used twice", node.id.0));
             } else if !names.insert(&node.name) {
-                at("name", format!("node name {:?} is used twice", node.name));
+                report("name", format!("node name {:?} is used twice", node.name));
             }
-            self.check_addresses(node, &mut addresses, &mut at);
+            self.check_addresses(node, &mut addresses, &mut report);
         }
     }
 
@@ -93,7 +93,7 @@ impl ClusterFile {
         &self,
         node: &'a NodeEntry,
         addresses: &mut BTreeSet<&'a Address>,
-        at: &mut impl FnMut(&str, String),
+        report: &mut impl FnMut(&str, String),
     ) {
         let ports = [
             ("api", Some(&node.api), "listen_api", node.listen_api),
@@ -109,12 +109,12 @@ impl ClusterFile {
             if let Some(address) = address
                 && !addresses.insert(address)
             {
-                at(key, format!("address {address} is used twice"));
+                report(key, format!("address {address} is used twice"));
             }
             let socket = address.and_then(Address::socket);
             for (key, socket) in [(key, socket), (listen_key, listen)] {
                 if let Some(remote) = socket.filter(|socket| !self.is_remote_allowed() && !socket.ip().is_loopback()) {
-                    at(key, format!("address {remote} is not loopback; {ALLOWS_REMOTE}"));
+                    report(key, format!("address {remote} is not loopback; {ALLOWS_REMOTE}"));
                 }
             }
             if listen.is_none() {
@@ -125,7 +125,7 @@ impl ClusterFile {
             if let Some(listen) = listen
                 && !bound.insert(listen)
             {
-                at(listen_key, format!("address {listen} is used twice"));
+                report(listen_key, format!("address {listen} is used twice"));
             }
         }
     }
@@ -145,11 +145,11 @@ impl ClusterFile {
                 "timing: election {election_min_ms}..{election_max_ms} ms must start at 3 heartbeats or more ({} ms) and be a range",
                 3 * heartbeat_ms
             );
-            let suspects = match election_max_ms <= election_min_ms {
+            let candidates = match election_max_ms <= election_min_ms {
                 true => &["election_max_ms", "election_min_ms"],
                 false => &["election_min_ms", "heartbeat_ms"],
             };
-            mistakes.add(&["timing"], suspects, message);
+            mistakes.add(&["timing"], candidates, message);
         }
         // An election takes two round trips.
         let delay_max_ms = election_min_ms / 4;

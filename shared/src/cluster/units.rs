@@ -11,13 +11,13 @@ use serde::{
 
 /// A numeric type that a setting can have.
 pub(super) trait Amount: Sized {
-    fn of(amount: u64) -> Option<Self>;
+    fn from_u64(amount: u64) -> Option<Self>;
 }
 
 macro_rules! amounts {
     ($($number:ty),*) => {
         $(impl Amount for $number {
-            fn of(amount: u64) -> Option<Self> {
+            fn from_u64(amount: u64) -> Option<Self> {
                 amount.try_into().ok()
             }
         })*
@@ -27,14 +27,14 @@ macro_rules! amounts {
 amounts!(u32, u64, usize);
 
 impl Amount for NonZeroU32 {
-    fn of(amount: u64) -> Option<Self> {
-        u32::of(amount).and_then(NonZeroU32::new)
+    fn from_u64(amount: u64) -> Option<Self> {
+        u32::from_u64(amount).and_then(NonZeroU32::new)
     }
 }
 
 impl<T: Amount> Amount for Option<T> {
-    fn of(amount: u64) -> Option<Self> {
-        T::of(amount).map(Some)
+    fn from_u64(amount: u64) -> Option<Self> {
+        T::from_u64(amount).map(Some)
     }
 }
 
@@ -42,7 +42,7 @@ impl<T: Amount> Amount for Option<T> {
 struct Unit {
     name: &'static str,
     /// The size of the unit, in microseconds or bytes.
-    length: u64,
+    size_of_unit: u64,
     is_time: bool,
 }
 
@@ -71,19 +71,20 @@ impl Visitor<'_> for Unit {
         };
         // Durations must be whole units, but sizes are rounded down. `2 GiB` is not a whole number of megabytes, and
         // the remainder does not matter for any limit.
-        let whole =
-            parsed.filter(|parsed: &u64| parsed.is_multiple_of(self.length) || !self.is_time && *parsed > self.length);
-        whole
-            .map(|parsed| parsed / self.length)
+        let accepted = parsed.filter(|parsed: &u64| {
+            parsed.is_multiple_of(self.size_of_unit) || !self.is_time && *parsed > self.size_of_unit
+        });
+        accepted
+            .map(|parsed| parsed / self.size_of_unit)
             .ok_or_else(|| E::invalid_value(serde::de::Unexpected::Str(text), &self))
     }
 }
 
 macro_rules! units {
-    ($($function:ident: $name:literal, $length:expr, $is_time:literal;)*) => {
+    ($($function:ident: $name:literal, $size_of_unit:expr, $is_time:literal;)*) => {
         $(pub(super) fn $function<'de, D: Deserializer<'de>, T: Amount>(deserializer: D) -> Result<T, D::Error> {
-            let amount = deserializer.deserialize_any(Unit { name: $name, length: $length, is_time: $is_time })?;
-            T::of(amount).ok_or_else(|| D::Error::custom(format!("{amount} {} is out of range", $name)))
+            let amount = deserializer.deserialize_any(Unit { name: $name, size_of_unit: $size_of_unit, is_time: $is_time })?;
+            T::from_u64(amount).ok_or_else(|| D::Error::custom(format!("{amount} {} is out of range", $name)))
         })*
     };
 }

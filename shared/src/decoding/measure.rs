@@ -65,11 +65,11 @@ fn without_large_calls(frame: &Shape, mut encoded: &[u8]) -> Result<Vec<u8>, Sta
     while !encoded.is_empty() {
         let field = next_field(&mut encoded)?;
         // Keep each call that still fits into the frame's memory budget. Other fields are always kept.
-        let checked = if field.number == CALLS_FIELD { check(frame, field.whole, DECODED_BYTES_MAX) } else { Ok(0) };
+        let checked = if field.number == CALLS_FIELD { check(frame, field.raw, DECODED_BYTES_MAX) } else { Ok(0) };
         let refusal = match checked {
             Ok(bytes) if bytes <= left_bytes => {
                 left_bytes -= bytes;
-                kept.extend_from_slice(field.whole);
+                kept.extend_from_slice(field.raw);
                 continue;
             }
             Ok(_) => Status::resource_exhausted(format!(
@@ -121,14 +121,14 @@ fn measure(shape: &Shape, mut encoded: &[u8], depth: usize, counts: &mut Vec<usi
     counts.resize(first + shape.fields.len(), 0);
     while !encoded.is_empty() {
         let Encoded { number, value, .. } = next_field(&mut encoded)?;
-        let Some(place) = shape.fields.iter().position(|field| field.number == number) else { continue };
-        let (items, item_bytes) = match shape.fields[place].content {
+        let Some(index) = shape.fields.iter().position(|field| field.number == number) else { continue };
+        let (items, item_bytes) = match shape.fields[index].content {
             Content::Message(inner) => (1, measure(&SCHEMA.messages[inner], value, depth + 1, counts)?),
             Content::Texts => (1, FIELD_BYTES),
             // Count the varints. Each ends with a byte whose highest bit is clear.
             Content::Numbers => (value.iter().filter(|byte| **byte < 0x80).count(), size_of::<u64>()),
         };
-        counts[first + place] += items;
+        counts[first + index] += items;
         bytes += items * item_bytes;
     }
     for (field, items) in shape.fields.iter().zip(counts.drain(first..)) {
@@ -141,7 +141,7 @@ fn measure(shape: &Shape, mut encoded: &[u8], depth: usize, counts: &mut Vec<usi
 struct Encoded<'a> {
     number: u32,
     /// The whole field, including its number and length.
-    whole: &'a [u8],
+    raw: &'a [u8],
     value: &'a [u8],
 }
 
@@ -156,7 +156,7 @@ fn next_field<'a>(rest: &mut &'a [u8]) -> Result<Encoded<'a>, Status> {
     if wire_type == WireType::LengthDelimited {
         encoding::decode_varint(&mut value).map_err(malformed)?;
     }
-    Ok(Encoded { number, whole: &from_key[..from_key.len() - rest.len()], value })
+    Ok(Encoded { number, raw: &from_key[..from_key.len() - rest.len()], value })
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "it is an argument of map_err")]

@@ -52,11 +52,13 @@ impl Schema {
         for file in &files {
             collect(&format!(".{}", file.package()), &file.message_type, &mut all);
         }
-        let places: HashMap<&str, usize> = all.iter().enumerate().map(|(place, (name, _))| (&**name, place)).collect();
+        let indexes: HashMap<&str, usize> = all.iter().enumerate().map(|(index, (name, _))| (&**name, index)).collect();
         let methods = files.iter().flat_map(|file| &file.service).flat_map(|service| &service.method);
         Schema {
-            requests: methods.map(|method| (method.input_type().to_lowercase(), places[method.input_type()])).collect(),
-            messages: all.iter().map(|(_, message)| Shape::of(message, &places)).collect(),
+            requests: methods
+                .map(|method| (method.input_type().to_lowercase(), indexes[method.input_type()]))
+                .collect(),
+            messages: all.iter().map(|(_, message)| Shape::of(message, &indexes)).collect(),
         }
     }
 
@@ -69,7 +71,7 @@ impl Schema {
             "wire" => "raftdeck.v1",
             module => module,
         };
-        self.requests.get(&format!(".{package}.{name}")).map(|place| &self.messages[*place])
+        self.requests.get(&format!(".{package}.{name}")).map(|index| &self.messages[*index])
     }
 }
 
@@ -83,10 +85,10 @@ fn collect<'a>(scope: &str, messages: &'a [DescriptorProto], all: &mut Vec<(Stri
 }
 
 impl Shape {
-    fn of(message: &DescriptorProto, places: &HashMap<&str, usize>) -> Shape {
+    fn of(message: &DescriptorProto, indexes: &HashMap<&str, usize>) -> Shape {
         let fields = message.field.iter().filter_map(|field| {
             let content = match (field.r#type(), field.label()) {
-                (Type::Message, _) => Content::Message(places[field.type_name()]),
+                (Type::Message, _) => Content::Message(indexes[field.type_name()]),
                 (Type::String | Type::Bytes, Label::Repeated) => Content::Texts,
                 (_, Label::Repeated) => Content::Numbers,
                 _ => return None,

@@ -106,10 +106,10 @@ pub enum Scope {
 /// Returns the groups that can accept all of these jobs.
 pub(crate) fn of_bulk(jobs: &[wire::NewJob], count: usize) -> Result<GroupSet, String> {
     jobs.iter().try_fold(GroupSet::all(count), |before, job| {
-        let own = GroupSet::of_new_job(job, count)?;
-        Some(GroupSet(before.0 & own.0)).filter(|common| common.0 != 0).ok_or_else(|| {
+        let job_groups = GroupSet::of_new_job(job, count)?;
+        Some(GroupSet(before.0 & job_groups.0)).filter(|common| common.0 != 0).ok_or_else(|| {
             format!(
-                "a bulk is atomic and must stay in one group, but it has jobs for {before} and for {own}; \
+                "a bulk is atomic and must stay in one group, but it has jobs for {before} and for {job_groups}; \
                  submit them separately, or give their queues or keys the same tag, as in {{shop}}.mail"
             )
         })

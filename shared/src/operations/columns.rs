@@ -81,6 +81,6 @@ pub(super) fn leases(leases: impl IntoIterator<Item = Option<wire::LeaseRef>>, c
 }
 
 /// Returns the queue whose limits a request sets.
-pub(super) fn limited(request: &wire::SetLimitsRequest) -> &str {
+pub(super) fn limited_queue(request: &wire::SetLimitsRequest) -> &str {
     request.limits.as_ref().map_or("", |limits| &limits.queue)
 }

@@ -225,9 +225,9 @@ declare! { $ |r, n|
         groups: all(n), audit: Audit::Event(r.name.clone()),
     }
     set_limits: SetLimits(SetLimitsRequest) -> SetLimitsReply {
-        roles: OPERATORS, by_queue: true, queues: Queues::Named(limited(r)),
-        groups: queue(limited(r), n),
-        audit: Audit::SetLimits(limited(r).to_owned()),
+        roles: OPERATORS, by_queue: true, queues: Queues::Named(limited_queue(r)),
+        groups: queue(limited_queue(r), n),
+        audit: Audit::SetLimits(limited_queue(r).to_owned()),
     }
     report: Report(ReportRequest) -> ReportReply {
         roles: WORKERS, by_queue: true, queues: Queues::None,

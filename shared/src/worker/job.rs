@@ -177,7 +177,7 @@ impl Job {
                 Err(ClientError::NotDone(_) | ClientError::Unknown(_)) if self.lease().stop_reason().is_none() => {
                     sleep(REPORT_EVERY).await;
                 }
-                decided => return decided,
+                result => return result,
             }
         }
     }

@@ -243,18 +243,18 @@ impl Worker {
         let slots = Slots::new(&self.options, groups.only().is_none());
         let (mut renewals, mut leases, mut jobs) = (FuturesUnordered::new(), Vec::new(), Vec::new());
         for group in groups.iter() {
-            let own = Arc::new(Leases::new(length, Arc::clone(&self.options.running)));
-            let client = self.client.of(group);
-            leases.push((client, Arc::clone(&own)));
+            let group_leases = Arc::new(Leases::new(length, Arc::clone(&self.options.running)));
+            let client = self.client.group_client(group);
+            leases.push((client, Arc::clone(&group_leases)));
             jobs.push(JoinSet::new());
-            renewals.push(async move { own.renew_forever(client).await });
+            renewals.push(async move { group_leases.renew_forever(client).await });
         }
         let work = async {
             let (stop, stopping) = watch::channel(false);
-            let claims = Vec::from_iter(groups.iter().map(|_| Claims::new(stopping.clone())));
+            let claim_loops = Vec::from_iter(groups.iter().map(|_| ClaimLoop::new(stopping.clone())));
             let mut served = FuturesUnordered::new();
-            for (((client, leases), jobs), claims) in leases.iter().zip(&mut jobs).zip(&claims) {
-                served.push(self.serve_group(client, (&slots, leases, jobs), claims));
+            for (((client, leases), jobs), claim_loop) in leases.iter().zip(&mut jobs).zip(&claim_loops) {
+                served.push(self.serve_group(client, (&slots, leases, jobs), claim_loop));
             }
             let registered = tokio::select! {
                 biased;
@@ -269,8 +269,8 @@ impl Worker {
                 leases.iter().for_each(|(_, leases)| leases.stop_all(Stop::Shutdown));
                 // A job can only be returned after its program has exited and the last claim has ended.
                 sleep(GRACE).await;
-                for claims in &claims {
-                    claims.wait_for_the_last().await;
+                for claim_loop in &claim_loops {
+                    claim_loop.wait_for_last_claim().await;
                 }
                 sleep(self.settle_at_stop_max).await;
             };
@@ -309,7 +309,7 @@ impl Worker {
                     backoff.succeeded();
                     return Ok(count);
                 }
-                Err(error) if self.options.registers && is_final(&error) => return Err(error),
+                Err(error) if self.options.registers && is_permanent(&error) => return Err(error),
                 Err(error) => backoff.failed(&error).await,
             }
         }
@@ -321,12 +321,12 @@ impl Worker {
             let mut backoff = Backoff::new("registering");
             loop {
                 let mut handlers = self.handlers.subscribe();
-                match self.register(self.client.of(group), false).await {
+                match self.register(self.client.group_client(group), false).await {
                     Ok(()) => {
                         backoff.succeeded();
                         let _ = timeout(REGISTER_EVERY, handlers.changed()).await;
                     }
-                    Err(error) if is_final(&error) => return error,
+                    Err(error) if is_permanent(&error) => return error,
                     Err(error) => backoff.failed(&error).await,
                 }
             }
@@ -344,7 +344,7 @@ impl Worker {
             // Ignore failures, because the registration will expire anyway.
             let groups = GroupSet::all(groups);
             futures_util::future::join_all(Vec::from_iter(
-                groups.iter().map(|group| self.register(self.client.of(group), true)),
+                groups.iter().map(|group| self.register(self.client.group_client(group), true)),
             ))
             .await;
         }
@@ -365,18 +365,18 @@ impl Worker {
         &self,
         client: &Client,
         (slots, leases, jobs): (&Slots, &Arc<Leases>, &mut JoinSet<()>),
-        claims: &Claims,
+        claim_loop: &ClaimLoop,
     ) {
         let last_claim_times_out = async {
-            unless(&claims.stopping, std::future::pending::<()>()).await;
+            unless_stopping(&claim_loop.stopping, std::future::pending::<()>()).await;
             sleep(self.settle_at_stop_max).await;
         };
         tokio::select! {
             biased;
-            () = self.claim_until_stop(client, (slots, leases, jobs), claims) => {}
+            () = self.claim_until_stop(client, (slots, leases, jobs), claim_loop) => {}
             () = last_claim_times_out => {}
         }
-        claims.have_ended.send_replace(true);
+        claim_loop.has_ended.send_replace(true);
         while jobs.join_next().await.is_some() {}
     }
 
@@ -386,9 +386,9 @@ impl Worker {
         &self,
         client: &Client,
         (slots, leases, jobs): (&Slots, &Arc<Leases>, &mut JoinSet<()>),
-        claims: &Claims,
+        claim_loop: &ClaimLoop,
     ) {
-        let stopping = &claims.stopping;
+        let stopping = &claim_loop.stopping;
         let mut backoff = Backoff::new("claiming jobs");
         // The log index at which the group last had no jobs, or `None` if it may have some.
         let mut empty_at = Some(0);
@@ -398,7 +398,7 @@ impl Worker {
         loop {
             let mut handlers = self.handlers.subscribe();
             // Wait for free slots. Start over if the handlers change, since there may be jobs for a new handler.
-            let room = async {
+            let taken_slots = async {
                 if self.handlers.borrow().is_paused {
                     std::future::pending::<()>().await;
                 }
@@ -407,15 +407,15 @@ impl Worker {
                 }
                 slots.take().await
             };
-            let room = tokio::select! {
+            let taken_slots = tokio::select! {
                 biased;
                 _ = handlers.changed() => {
                     empty_at = Some(0);
                     continue;
                 }
-                room = unless(stopping, room) => room,
+                taken_slots = unless_stopping(stopping, taken_slots) => taken_slots,
             };
-            let Some(mut free) = room else { return };
+            let Some(mut free) = taken_slots else { return };
             // Clean up the tasks of finished jobs.
             while jobs.try_join_next().is_some() {}
             let mut request = self.claim_request(free.num_permits());
@@ -432,7 +432,7 @@ impl Worker {
                     backoff.succeeded();
                     empty_at = reply.jobs.is_empty().then_some(reply.index);
                     if reply.jobs.is_empty() && sent.elapsed() < wait {
-                        unless(stopping, sleep(CLAIM_PAUSE)).await;
+                        unless_stopping(stopping, sleep(CLAIM_PAUSE)).await;
                     }
                     for job in reply.jobs {
                         // If the worker is stopping or the job's handler has just been removed, the job starts out as
@@ -442,14 +442,14 @@ impl Worker {
                         // Every job has a slot unless the cluster sent more than we claimed. Such extra jobs return to
                         // their queues when their leases expire.
                         if let Some(slot) = slots.assign(&mut free, &job) {
-                            jobs.spawn(self.run_job(leases.hold(&job, sent, stop), job, slot, claims.clone()));
+                            jobs.spawn(self.run_job(leases.hold(&job, sent, stop), job, slot, claim_loop.clone()));
                         }
                     }
                 }
                 Err(error) => {
                     drop(free);
                     empty_at = Some(0);
-                    unless(stopping, backoff.failed(&error)).await;
+                    unless_stopping(stopping, backoff.failed(&error)).await;
                 }
             }
         }
@@ -463,18 +463,18 @@ impl Worker {
                 Ok(true) => return,
                 Ok(false) => backoff.succeeded(),
                 // In slow motion, a long time without a leader is normal.
-                Err(error) if self.slow_motion_groups.is_some() && !is_final(&error) => sleep(CLAIM_PAUSE).await,
+                Err(error) if self.slow_motion_groups.is_some() && !is_permanent(&error) => sleep(CLAIM_PAUSE).await,
                 Err(error) => backoff.failed(&error).await,
             }
         }
     }
 
-    fn claim_request(&self, room: usize) -> wire::ClaimRequest {
+    fn claim_request(&self, free_slots: usize) -> wire::ClaimRequest {
         wire::ClaimRequest {
             worker: self.name.clone(),
             queues: self.options.queues.clone(),
             handlers: self.handlers.borrow().names(),
-            max_jobs: u32::try_from(room).unwrap_or(u32::MAX).min(CLAIM_JOBS_MAX),
+            max_jobs: u32::try_from(free_slots).unwrap_or(u32::MAX).min(CLAIM_JOBS_MAX),
             lease_ms: self.options.lease_ms,
             // We measure the lease from when the claim was sent, so a long wait would use it up.
             wait_ms: (CLAIM_WAIT_MAX.as_millis() as u64).min(self.options.lease_ms / 3),
@@ -489,7 +489,7 @@ impl Worker {
         (lease, renewal): (Lease, Renewal),
         job: wire::ClaimedJob,
         slot: Slot,
-        claims: Claims,
+        claim_loop: ClaimLoop,
     ) -> impl Future<Output = ()> + use<> {
         debug!(job = job.id, attempt = job.attempt, handler = job.handler, "starting");
         let unknown = || format!("handler {:?} is not known to {}", job.handler, self.name);
@@ -523,7 +523,7 @@ impl Worker {
                 job.report().await;
                 // A job returned without a delay could be leased again by our own last claim.
                 if matches!(outcome, Err(JobError::Stopped(Stop::Shutdown) | JobError::Snooze(Duration::ZERO))) {
-                    claims.wait_for_the_last().await;
+                    claim_loop.wait_for_last_claim().await;
                 }
                 // Stop renewing, so that an unresponsive cluster cannot keep the slot busy for ever.
                 drop(renewal);
@@ -537,21 +537,21 @@ impl Worker {
 
 /// The shutdown state of one group's claim loop.
 #[derive(Clone)]
-struct Claims {
+struct ClaimLoop {
     stopping: watch::Receiver<bool>,
-    have_ended: watch::Sender<bool>,
+    has_ended: watch::Sender<bool>,
 }
 
-impl Claims {
-    fn new(stopping: watch::Receiver<bool>) -> Claims {
-        Claims { stopping, have_ended: watch::Sender::new(false) }
+impl ClaimLoop {
+    fn new(stopping: watch::Receiver<bool>) -> ClaimLoop {
+        ClaimLoop { stopping, has_ended: watch::Sender::new(false) }
     }
 
     /// During a shutdown, waits for the last claim to end. That claim could otherwise pick up a job that we have
     /// returned.
-    async fn wait_for_the_last(&self) {
+    async fn wait_for_last_claim(&self) {
         if *self.stopping.borrow() {
-            drop(self.have_ended.subscribe().wait_for(|have_ended| *have_ended).await);
+            drop(self.has_ended.subscribe().wait_for(|has_ended| *has_ended).await);
         }
     }
 }
@@ -581,7 +581,7 @@ async fn claim(
     let mut reply = pin!(client.claim_until(request, &wait_ends));
     tokio::select! {
         biased;
-        _ = unless(stopping, handlers.changed()) => {}
+        _ = unless_stopping(stopping, handlers.changed()) => {}
         reply = &mut reply => return reply,
     }
     end_wait.send_replace(true);
@@ -589,7 +589,7 @@ async fn claim(
 }
 
 /// Waits for `work`, unless the worker stops first.
-async fn unless<T>(stopping: &watch::Receiver<bool>, work: impl Future<Output = T>) -> Option<T> {
+async fn unless_stopping<T>(stopping: &watch::Receiver<bool>, work: impl Future<Output = T>) -> Option<T> {
     let mut stopping = stopping.clone();
     tokio::select! {
         biased;
@@ -599,7 +599,7 @@ async fn unless<T>(stopping: &watch::Receiver<bool>, work: impl Future<Output = 
 }
 
 /// Returns true for a refusal that retrying would not fix.
-fn is_final(error: &ClientError) -> bool {
+fn is_permanent(error: &ClientError) -> bool {
     matches!(
         error,
         ClientError::Refused { code: Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated, .. }

@@ -38,16 +38,16 @@ pub(super) struct Slot {
 
 impl Slots {
     pub(super) fn new(options: &Options, are_shared: bool) -> Slots {
-        let room = |count: u32| Arc::new(Semaphore::new(count as usize));
+        let semaphore = |count: u32| Arc::new(Semaphore::new(count as usize));
         let limited = options.labels.iter().filter(|(_, capacity)| are_shared && **capacity > 0);
         Slots {
             are_shared,
-            free: room(options.concurrency),
-            settling: room(options.concurrency),
+            free: semaphore(options.concurrency),
+            settling: semaphore(options.concurrency),
             // Give a claim at most half of any shared slots. If its group has just lost quorum, it holds them for
             // seconds.
             claim_max: options.concurrency.div_ceil(if are_shared { 2 } else { 1 }) as usize,
-            labels: limited.map(|(name, capacity)| (name.clone(), room(*capacity))).collect(),
+            labels: limited.map(|(name, capacity)| (name.clone(), semaphore(*capacity))).collect(),
         }
     }
 
@@ -64,7 +64,8 @@ impl Slots {
 
     /// Assigns a job one of the slots taken for its claim.
     pub(super) fn assign(&self, taken: &mut OwnedSemaphorePermit, job: &ClaimedJob) -> Option<Slot> {
-        let labels = self.labels.iter().filter(|(name, _)| job.needs.contains(name)).map(|(_, room)| Arc::clone(room));
+        let labels =
+            self.labels.iter().filter(|(name, _)| job.needs.contains(name)).map(|(_, semaphore)| Arc::clone(semaphore));
         Some(Slot {
             is_shared: self.are_shared,
             _permit: taken.split(1)?,
@@ -89,7 +90,7 @@ impl Slot {
     /// completes, but a shared slot for no longer than `SETTLING_MAX`.
     pub(super) async fn free_after(self, settling: impl Future<Output = ()>) {
         let mut settling = pin!(settling);
-        if let Ok(_room) = Arc::clone(&self.settling).try_acquire_owned() {
+        if let Ok(_settling_permit) = Arc::clone(&self.settling).try_acquire_owned() {
             join(settling, async { drop(self) }).await;
         } else if !self.is_shared {
             settling.await;

@@ -49,18 +49,18 @@ pub(super) struct Suspects {
 impl Suspects {
     /// Admits a job and returns a guard to hold until it is settled. If the job must wait, returns a snooze instead.
     pub(super) fn admit(&self, job: &ClaimedJob, now: Instant) -> Result<Arc<Record>, JobError> {
-        let own =
+        let record =
             Record { losses: job.lost_attempts, is_last_attempt: job.attempt >= job.max_attempts, admitted_at: now };
         let mut running = self.running.lock().expect("no holder panics");
         running.retain(|other| other.upgrade().is_some_and(|other| now - other.admitted_at < ALONE_FOR));
-        if let Some(other) = running.iter().filter_map(Weak::upgrade).find(|other| own.excludes(other)) {
+        if let Some(other) = running.iter().filter_map(Weak::upgrade).find(|other| record.excludes(other)) {
             // Each snooze adds an event to the job's short history, so make them progressively longer.
             let age = now - other.admitted_at;
             return Err(JobError::Snooze(age.min(ALONE_FOR.saturating_sub(age)).max(SNOOZE_MIN)));
         }
-        let own = Arc::new(own);
-        running.push(Arc::downgrade(&own));
-        Ok(own)
+        let record = Arc::new(record);
+        running.push(Arc::downgrade(&record));
+        Ok(record)
     }
 }
 

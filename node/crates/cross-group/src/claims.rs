@@ -18,22 +18,22 @@ use raftdeck_shared::{
 use crate::{Cause, Host, OTHER_GROUP_MAX, PeerError, ask, lookups::ReadParents, timeout};
 
 /// The timeout for a silent group. It is short, so that a group that is down does not slow down claims in the others.
-const SILENT_MAX: Duration = Duration::from_millis(50);
+const SILENT_GROUP_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// How long a claim with a session waits for a group that has just stopped answering.
-const ELECTION_MAX: Duration = Duration::from_secs(2);
+const ELECTION_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Delay before polling a group again after it returned no job or an error.
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_DELAY: Duration = Duration::from_millis(200);
 
 /// A validated claim in progress.
-struct Claiming<'a, H: Host> {
+struct ActiveClaim<'a, H: Host> {
     host: &'a H,
     caller: &'a H::Caller,
     /// The claim with its wait time set to 0.
     claim: ClaimRequest,
     /// When the long poll ends.
-    end: Duration,
+    deadline: Duration,
 }
 
 /// Claims jobs from the first of `groups` that has any. `turn` is a round-robin position that selects the group to try
@@ -45,7 +45,7 @@ pub async fn claim<H: Host>(
     claim: ClaimRequest,
     turn: usize,
 ) -> Result<ClaimReply, PeerError> {
-    let claiming = Claiming::new(host, caller, claim);
+    let claiming = ActiveClaim::new(host, caller, claim);
     // Ask every group what the claim would get, and go on with the groups that answer.
     let mut predictions = Vec::new();
     let mut failure = None;
@@ -57,7 +57,7 @@ pub async fn claim<H: Host>(
         }
     }
     // The result if we get no job: an empty reply, or an error if no group answered.
-    let mut nothing = match failure {
+    let mut result_without_jobs = match failure {
         Some(error) if predictions.is_empty() => Err(error),
         _ => Ok(ClaimReply::default()),
     };
@@ -85,28 +85,28 @@ pub async fn claim<H: Host>(
             return Ok(reply);
         }
         waiting.push(claiming.wait_in(group, reply.index));
-        nothing = Ok(ClaimReply::default());
+        result_without_jobs = Ok(ClaimReply::default());
     }
-    nothing
+    result_without_jobs
 }
 
 /// Waits until a claim would get a job in any of its groups. Returns false if its wait time runs out.
 pub async fn await_in_any<H: Host>(host: &H, caller: &H::Caller, claim: ClaimRequest) -> Result<bool, PeerError> {
     let groups = GroupSet::of_queues(&claim.queues, host.group_count());
-    let wait_ms = claim.wait_ms.max(PAUSE.as_millis() as u64);
-    let claiming = Claiming::new(host, caller, ClaimRequest { wait_ms, ..claim });
+    let wait_ms = claim.wait_ms.max(POLL_DELAY.as_millis() as u64);
+    let claiming = ActiveClaim::new(host, caller, ClaimRequest { wait_ms, ..claim });
     let mut waiting: FuturesUnordered<_> = groups.iter().map(|group| claiming.wait_in(group, 0)).collect();
     Ok(timeout(host, claiming.time_left(), waiting.next()).await.flatten().transpose()?.is_some())
 }
 
-impl<'a, H: Host> Claiming<'a, H> {
+impl<'a, H: Host> ActiveClaim<'a, H> {
     fn new(host: &'a H, caller: &'a H::Caller, claim: ClaimRequest) -> Self {
-        let end = host.now() + Duration::from_millis(claim.wait_ms).min(CLAIM_WAIT_MAX);
-        Claiming { host, caller, claim: ClaimRequest { wait_ms: 0, ..claim }, end }
+        let deadline = host.now() + Duration::from_millis(claim.wait_ms).min(CLAIM_WAIT_MAX);
+        ActiveClaim { host, caller, claim: ClaimRequest { wait_ms: 0, ..claim }, deadline }
     }
 
     fn time_left(&self) -> Duration {
-        self.end.saturating_sub(self.host.now())
+        self.deadline.saturating_sub(self.host.now())
     }
 
     /// Asks every group what the claim would get. A retried claim must go back to the group where it leased jobs, so
@@ -121,29 +121,31 @@ impl<'a, H: Host> Claiming<'a, H> {
         let predict = |group| async move {
             self.probe(group);
             let is_silent = host.volatile_state().silent_since(group).is_some();
-            let time = if is_silent { SILENT_MAX } else { host.limit(OTHER_GROUP_MAX) };
-            (group, host.predict(group, self.caller, call, time).await)
+            let time_limit = if is_silent { SILENT_GROUP_TIMEOUT } else { host.limit(OTHER_GROUP_MAX) };
+            (group, host.predict(group, self.caller, call, time_limit).await)
         };
         let is_electing = |group| {
-            host.volatile_state().silent_since(group).is_some_and(|since| host.now() < since + host.limit(ELECTION_MAX))
+            host.volatile_state()
+                .silent_since(group)
+                .is_some_and(|since| host.now() < since + host.limit(ELECTION_WAIT_MAX))
         };
         loop {
-            let asked = join_all(Vec::from_iter(groups.in_turn(turn).map(predict))).await;
+            let answers = join_all(Vec::from_iter(groups.in_turn(turn).map(predict))).await;
             // We need not wait if the claim has no session, or if we have found the group that already ran it.
-            if self.claim.session.is_none() || asked.iter().any(|(_, own)| matches!(own, Ok(Prediction::Done))) {
-                return Ok(asked);
+            if self.claim.session.is_none() || answers.iter().any(|(_, own)| matches!(own, Ok(Prediction::Done))) {
+                return Ok(answers);
             }
-            match asked.iter().find(|(group, own)| own.is_err() && is_electing(*group)) {
-                None => return Ok(asked),
+            match answers.iter().find(|(group, own)| own.is_err() && is_electing(*group)) {
+                None => return Ok(answers),
                 Some((_, Err(error))) if self.time_left().is_zero() => return Err(error.clone()),
-                Some(_) => host.sleep(SILENT_MAX).await,
+                Some(_) => host.sleep(SILENT_GROUP_TIMEOUT).await,
             }
         }
     }
 
     /// Occasionally probes a silent group in the background with the normal timeout, in case it is merely slow.
     fn probe(&self, group: GroupId) {
-        if self.host.volatile_state().takes_probe(group, self.host.limit(OTHER_GROUP_MAX), self.host.now()) {
+        if self.host.volatile_state().start_probe_if_due(group, self.host.limit(OTHER_GROUP_MAX), self.host.now()) {
             let host = self.host.clone();
             // Any read will do, and every release supports this one.
             self.host
@@ -160,7 +162,7 @@ impl<'a, H: Host> Claiming<'a, H> {
     async fn claim_now(&self, group: GroupId) -> Result<ClaimReply, PeerError> {
         match self.claim_in(group).await {
             Err(PeerError { cause: Cause::NotDone(_) | Cause::NoRoom, .. }) => {
-                self.host.sleep(SILENT_MAX).await;
+                self.host.sleep(SILENT_GROUP_TIMEOUT).await;
                 Ok(ClaimReply::default())
             }
             reply => reply,
@@ -175,11 +177,11 @@ impl<'a, H: Host> Claiming<'a, H> {
                 Ok(true) => break,
                 // The leader is too old for this request, so just let the caller try a claim.
                 Err(PeerError { cause: Cause::OlderPeer, .. }) => {
-                    self.host.sleep(SILENT_MAX).await;
+                    self.host.sleep(SILENT_GROUP_TIMEOUT).await;
                     break;
                 }
                 Err(error) if error.is_refused() => return Err(error),
-                Ok(false) | Err(_) => self.host.sleep(PAUSE).await,
+                Ok(false) | Err(_) => self.host.sleep(POLL_DELAY).await,
             }
         }
         self.host.volatile_state().set_silent(group, false, self.host.now());

@@ -104,7 +104,8 @@ impl PeerRequest for FindDependents {
         let mut page = Dependents { found: Vec::new(), cancelled, next: ids.get(PAGE_MAX - 1).copied() };
         for job in visible(&look_up_all(group, ids).await?, caller) {
             let is_cancelled = job.cancelled_by().is_some();
-            if (is_cancelled || job.state == JobState::Blocked) && job.conditions().any(|own| conditions.contains(&own))
+            if (is_cancelled || job.state == JobState::Blocked)
+                && job.conditions().any(|condition| conditions.contains(&condition))
             {
                 page.found.push((job.id, job.awaited_as()));
                 page.cancelled.jobs.extend(is_cancelled.then_some(job.id));
@@ -134,26 +135,27 @@ pub async fn retry<H: Host>(host: H, caller: H::Caller, parents: &[JobId]) -> Re
     let mut action = Action::new(host, caller, bulk, Vec::new());
     let outcome = retry_in(&mut action, parents).await;
     action.counts.send_modify(|counts| counts.done = outcome.as_ref().map_or(0, |reply| reply.done));
-    action.end(outcome.is_ok()).await;
+    action.audit_end(outcome.is_ok()).await;
     outcome
 }
 
 /// Retries the dependents of these jobs, as part of `action`.
 pub(crate) async fn retry_in<H: Host>(action: &mut Action<H>, parents: &[JobId]) -> Result<BulkReply, PeerError> {
-    let mut walk = Walk { action, revived: Revived::default(), passed: BTreeSet::new(), next_level: BTreeSet::new() };
+    let mut walk = Walk { action, revived: Revived::default(), visited: BTreeSet::new(), next_level: BTreeSet::new() };
     let outcome = walk.run(parents).await;
     let Revived { mut retried, mut refused } = walk.revived;
-    let partly = |error: PeerError| PeerError::unknown(format!("not all dependents were retried: {}", error.message));
+    let partial_failure =
+        |error: PeerError| PeerError::unknown(format!("not all dependents were retried: {}", error.message));
     match outcome {
         Ok(()) => {}
         // A group has no index of dependents, so fall back to listing all cancelled jobs.
         Err(PeerError { cause: Cause::OlderPeer, .. }) => {
-            let rest = action.host.retry_unindexed(&action.caller, parents).await.map_err(partly)?;
+            let rest = action.host.retry_unindexed(&action.caller, parents).await.map_err(partial_failure)?;
             retried.extend(rest.retried);
             refused = rest.refused;
         }
         Err(error) if error.is_refused() && retried.is_empty() => return Err(error),
-        Err(error) => return Err(partly(error)),
+        Err(error) => return Err(partial_failure(error)),
     }
     Ok(BulkReply {
         finished: true,
@@ -171,7 +173,7 @@ struct Walk<'a, H: Host> {
     /// The jobs that were retried or refused so far.
     revived: Revived,
     /// The jobs whose dependents we have already searched for, or queued a search for.
-    passed: BTreeSet<JobId>,
+    visited: BTreeSet<JobId>,
     /// The conditions whose dependents we search for next.
     next_level: BTreeSet<Condition>,
 }
@@ -183,9 +185,9 @@ impl<H: Host> Walk<'_, H> {
         // Walk breadth-first, starting from all the conditions under which a job can wait for one of the parents.
         self.next_level.extend(parents.iter().copied().map(Condition::Finished));
         for &group in &groups {
-            let own =
+            let parents_in_group =
                 Vec::from_iter(parents.iter().copied().filter(|id| GroupSet::of_job(id.0, count).contains(group)));
-            for ids in own.chunks(PAGE_MAX) {
+            for ids in parents_in_group.chunks(PAGE_MAX) {
                 self.next_level.extend(self.action.ask(group, &AwaitedAs(ids.to_vec())).await?);
             }
         }
@@ -212,15 +214,15 @@ impl<H: Host> Walk<'_, H> {
             self.revived.refused.remove(id);
         }
         let mut selection = page.cancelled;
-        selection.jobs.retain(|id| !self.passed.contains(id));
+        selection.jobs.retain(|id| !self.visited.contains(id));
         if !selection.jobs.is_empty() {
-            self.action.begin(group).await;
+            self.action.audit_start(group).await;
             let outcome = self.action.ask(group, &RetrySelected { selection, force: false }).await?;
             self.revived.retried.extend(outcome.retried);
             self.revived.refused.extend(outcome.refused);
         }
         for (id, awaited_as) in page.found {
-            if !self.revived.refused.contains_key(&id) && self.passed.insert(id) {
+            if !self.revived.refused.contains_key(&id) && self.visited.insert(id) {
                 self.next_level.extend(awaited_as);
             }
         }

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The timeout for each step of sending an event. A group that misses it gets the event later, through an outbox.
-const EVENT_STEP_MAX: Duration = Duration::from_millis(600);
+const EVENT_STEP_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// Opens a session in every group that responds. Fails if any leader's release does not support shared sessions.
 pub async fn open_session<H: Host>(host: &H, caller: &H::Caller, session: SessionId) -> Result<(), PeerError> {
@@ -109,9 +109,12 @@ impl<H: Host> FanOut<'_, H> {
         }
         // Workers re-register periodically, and must not stop just because one group is down.
         let is_down = |error: &PeerError| error.is_not_done() || error.is_unknown();
-        let may_miss = matches!(request, Request::Register(_)) && outcomes.iter().any(|(_, outcome)| outcome.is_ok());
-        let outcomes = outcomes.into_iter().filter(|(_, outcome)| !(may_miss && outcome.as_ref().is_err_and(is_down)));
-        Ok(parts::sum(request, count, all_done(outcomes.collect(), false)?))
+        let tolerates_down_groups =
+            matches!(request, Request::Register(_)) && outcomes.iter().any(|(_, outcome)| outcome.is_ok());
+        let outcomes = outcomes
+            .into_iter()
+            .filter(|(_, outcome)| !(tolerates_down_groups && outcome.as_ref().is_err_and(is_down)));
+        Ok(parts::sum(request, count, replies_or_error(outcomes.collect(), false)?))
     }
 
     /// Renews leases in each group. Leases in a group that is down get an empty outcome instead of failing the call, so
@@ -124,9 +127,11 @@ impl<H: Host> FanOut<'_, H> {
             sent.unwrap_or_else(|| Err(PeerError::unknown(format!("group {} does not answer", group.0))))
         });
         let outcomes = join_all(Vec::from_iter(sends)).await;
-        let may_miss = outcomes.iter().any(Result::is_ok);
+        let tolerates_down_groups = outcomes.iter().any(Result::is_ok);
         let filled = parts.iter().zip(outcomes).map(|((_, part), outcome)| match (part, outcome) {
-            (Request::Heartbeat(part), Err(error)) if may_miss && (error.is_not_done() || error.is_unknown()) => {
+            (Request::Heartbeat(part), Err(error))
+                if tolerates_down_groups && (error.is_not_done() || error.is_unknown()) =>
+            {
                 let renewals = vec![wire::LeaseRenewal::default(); part.leases.len()];
                 Ok(Outcome::Heartbeat(wire::HeartbeatLeasesReply { renewals, ..Default::default() }))
             }
@@ -147,19 +152,20 @@ impl<H: Host> FanOut<'_, H> {
         }
         // All groups failed, so report the most telling error. An unknown outcome ranks first, since the change may
         // have happened. "Not found" ranks last, since all groups but one are expected to say that.
-        let weight = |error: &PeerError| {
+        let rank = |error: &PeerError| {
             (error.is_unknown(), error.cause != Cause::Refused(Refusal::NotFound), !error.is_not_done())
         };
-        Err(errors.into_iter().max_by_key(weight).expect("no scope is empty"))
+        Err(errors.into_iter().max_by_key(rank).expect("no scope is empty"))
     }
 
     /// Sends an event to all groups. A group that does not answer gets it later, through the outbox of one that did.
     async fn send_event_in(&self, groups: GroupSet, event: wire::EventRequest) -> Result<Outcome, PeerError> {
         // Check with every group first. If one would refuse the event, send it there to get the error.
         let request = &Request::Event(event.clone());
-        let asks =
-            groups.iter().map(|group| self.host.predict(group, self.caller, request, self.host.limit(EVENT_STEP_MAX)));
-        let predictions = Vec::from_iter(groups.iter().zip(join_all(Vec::from_iter(asks)).await));
+        let requests = groups
+            .iter()
+            .map(|group| self.host.predict(group, self.caller, request, self.host.limit(EVENT_STEP_TIMEOUT)));
+        let predictions = Vec::from_iter(groups.iter().zip(join_all(Vec::from_iter(requests)).await));
         if let Some((group, _)) =
             predictions.iter().find(|(_, prediction)| matches!(prediction, Ok(Prediction::Refused)))
         {
@@ -176,19 +182,19 @@ impl<H: Host> FanOut<'_, H> {
         // Send the event to the groups that are up, then have one of them keep it for the rest.
         let sends = up
             .iter()
-            .map(|group| timeout(self.host, self.host.limit(EVENT_STEP_MAX), self.send(group, request.clone())));
+            .map(|group| timeout(self.host, self.host.limit(EVENT_STEP_TIMEOUT), self.send(group, request.clone())));
         let sent = up.iter().zip(join_all(Vec::from_iter(sends)).await);
         let (done, outcomes): (Vec<_>, Vec<_>) = sent.filter_map(|(group, sent)| Some((group, sent?.ok()?))).unzip();
         let missing = Vec::from_iter(groups.iter().filter(|group| !done.contains(group)).map(|group| group.0));
-        let keeper = done
+        let outbox_group = done
             .first()
             .ok_or_else(|| PeerError::unknown("no group has confirmed the event; its outcome is unknown"))?;
         if !missing.is_empty() {
             let keep = KeepEvent { event: event.name.into(), groups: missing };
-            let partly = |error: PeerError| {
+            let partial_failure = |error: PeerError| {
                 PeerError::unknown(format!("done in {}; {}", GroupSet::from_iter(done.clone()), error.message))
             };
-            ask(self.host, *keeper, None, &keep, LEADER_MAX).await.map_err(partly)?;
+            ask(self.host, *outbox_group, None, &keep, LEADER_MAX).await.map_err(partial_failure)?;
         }
         Ok(parts::sum(request, self.host.group_count(), outcomes))
     }
@@ -199,52 +205,60 @@ impl<H: Host> FanOut<'_, H> {
             Ok(GroupSet::of_new_job(job, self.host.group_count())?.in_turn(turn).next().expect("a job has a group"))
         };
         // Work out which group each job goes to.
-        let homes: Vec<GroupId> =
+        let job_groups: Vec<GroupId> =
             bulk.jobs.iter().map(group_of).collect::<Result<_, String>>().map_err(PeerError::invalid)?;
-        let groups = GroupSet::from_iter(homes.iter().copied());
+        let groups = GroupSet::from_iter(job_groups.iter().copied());
         let part = |group| {
-            let jobs = bulk.jobs.iter().zip(&homes).filter(|(_, home)| **home == group).map(|(job, _)| job.clone());
+            let jobs = bulk
+                .jobs
+                .iter()
+                .zip(&job_groups)
+                .filter(|(_, job_group)| **job_group == group)
+                .map(|(job, _)| job.clone());
             Request::SubmitBulk(wire::SubmitBulkRequest { jobs: jobs.collect(), session: bulk.session })
         };
-        let asks = groups.iter().map(|group| async move {
+        let requests = groups.iter().map(|group| async move {
             self.host.predict(group, self.caller, &part(group), self.host.limit(LEADER_MAX)).await
         });
         let predictions: Vec<Prediction> =
-            join_all(Vec::from_iter(asks)).await.into_iter().collect::<Result<_, _>>()?;
+            join_all(Vec::from_iter(requests)).await.into_iter().collect::<Result<_, _>>()?;
         // A group that has already run its part tells us that an earlier attempt got that far.
-        let is_begun = predictions.contains(&Prediction::Done);
+        let is_partly_done = predictions.contains(&Prediction::Done);
         let mut outcomes = Vec::new();
         // If a group would refuse its part, send that part first to get the actual error.
         for (group, _) in groups.iter().zip(predictions).filter(|(_, prediction)| *prediction == Prediction::Refused) {
             outcomes.push((group, self.send(group, part(group)).await));
             if outcomes.iter().any(|(_, outcome)| outcome.is_err()) {
-                return Err(all_done(outcomes, is_begun).expect_err("one has failed"));
+                return Err(replies_or_error(outcomes, is_partly_done).expect_err("one has failed"));
             }
         }
         let rest: GroupSet = groups.iter().filter(|group| outcomes.iter().all(|(sent, _)| sent != group)).collect();
         let sends = rest.iter().map(|group| self.send(group, part(group)));
         outcomes.extend(rest.iter().zip(join_all(Vec::from_iter(sends)).await));
         outcomes.sort_by_key(|(group, _)| *group);
-        let made = all_done(outcomes, is_begun)?
+        let submitted = replies_or_error(outcomes, is_partly_done)?
             .into_iter()
             .filter_map(wire::SubmitBulkRequest::reply)
             .flat_map(|reply| reply.jobs);
         // The replies are ordered by group. Restore the order of the request.
-        let mut places = Vec::from_iter(0..homes.len());
-        places.sort_by_key(|place| homes[*place]);
-        let mut jobs = Vec::from_iter(places.into_iter().zip(made));
+        let mut positions = Vec::from_iter(0..job_groups.len());
+        positions.sort_by_key(|place| job_groups[*place]);
+        let mut jobs = Vec::from_iter(positions.into_iter().zip(submitted));
         jobs.sort_by_key(|(place, _)| *place);
         Ok(Outcome::SubmitBulk(wire::SubmitBulkReply { jobs: jobs.into_iter().map(|(_, job)| job).collect() }))
     }
 }
 
 /// Returns all groups' replies, or an error. If one group failed and another succeeded, the outcome is unknown.
-/// `is_begun` says that some group already succeeded in an earlier attempt.
-fn all_done(outcomes: Vec<(GroupId, Result<Outcome, PeerError>)>, is_begun: bool) -> Result<Vec<Outcome>, PeerError> {
-    let is_begun = is_begun || outcomes.iter().any(|(_, outcome)| outcome.is_ok());
+/// `is_partly_done` says that some group already succeeded in an earlier attempt.
+fn replies_or_error(
+    outcomes: Vec<(GroupId, Result<Outcome, PeerError>)>,
+    is_partly_done: bool,
+) -> Result<Vec<Outcome>, PeerError> {
+    let is_partly_done = is_partly_done || outcomes.iter().any(|(_, outcome)| outcome.is_ok());
     let errors = outcomes.iter().filter_map(|(group, outcome)| Some((group.0, outcome.as_ref().err()?)));
     match errors.max_by_key(|(_, error)| error.is_unknown()) {
-        Some((group, error)) if is_begun => {
+        Some((group, error)) if is_partly_done => {
             Err(PeerError::unknown(format!("done in some groups only; in group {group}: {}", error.message)))
         }
         Some((_, error)) => Err(error.clone()),

@@ -86,7 +86,7 @@ pub trait Host: Clone + Send + Sync + 'static {
         &self,
         group: GroupId,
         caller: &Self::Caller,
-        asked: wire::OperatorRequest,
+        audit_request: wire::OperatorRequest,
         outcome: Outcome,
     ) -> impl Future<Output = ()> + Send;
 }
@@ -156,27 +156,29 @@ pub fn ask<'a, H: Host, R: PeerRequest>(
     default_timeout: Duration,
 ) -> BoxFuture<'a, Result<R::Reply, PeerError>> {
     Box::pin(async move {
-        let here = async { Box::pin(serve(host, group, caller, request.clone())).await };
-        at_leader(host, group, host.limit(default_timeout), here, |left| host.transmit(group, caller, request, left))
-            .await
+        let run_locally = async { Box::pin(serve(host, group, caller, request.clone())).await };
+        at_leader(host, group, host.limit(default_timeout), run_locally, |time_left| {
+            host.transmit(group, caller, request, time_left)
+        })
+        .await
     })
 }
 
-/// Runs `here` if this node leads the group. If it does not, or `here` had no effect, runs `there` with the time left.
-pub async fn at_leader<H: Host, T, There: Pending<T>>(
+/// Runs `run_locally` if this node leads the group. If it does not, or `run_locally` had no effect, runs `send_to_leader` with the time left.
+pub async fn at_leader<H: Host, T, Remote: Pending<T>>(
     host: &H,
     group: GroupId,
     time: Duration,
-    here: impl Pending<T>,
-    there: impl FnOnce(Duration) -> There,
+    run_locally: impl Pending<T>,
+    send_to_leader: impl FnOnce(Duration) -> Remote,
 ) -> Result<T, PeerError> {
-    let end = host.now() + time;
-    let local_result = if host.group(group)?.leads() { timeout(host, time, here).await } else { None };
+    let deadline = host.now() + time;
+    let local_result = if host.group(group)?.leads() { timeout(host, time, run_locally).await } else { None };
     let answer = match local_result {
         Some(Ok(reply)) => Ok(reply),
         Some(Err(error)) if !error.is_not_done() => Err(error),
         // We are not the leader, lost leadership before the request ran, or timed out.
-        Some(Err(_)) | None => there(end.saturating_sub(host.now())).await,
+        Some(Err(_)) | None => send_to_leader(deadline.saturating_sub(host.now())).await,
     };
     // Remember whether the group answered, so that claims need not wait long for a group that is down.
     host.volatile_state().set_silent(group, answer.as_ref().is_err_and(PeerError::is_not_done), host.now());

@@ -25,7 +25,7 @@ impl PeerRequest for ReadParents {
 
     async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         group.read_barrier(0).await?;
-        own_parents(group, &self.0).await
+        read_local_parents(group, &self.0).await
     }
 }
 
@@ -74,11 +74,11 @@ pub async fn retry_of<H: Host>(
 async fn read_parents<H: Host>(host: &H, group: &H::Group, ids: BTreeSet<JobId>) -> Result<Parents, PeerError> {
     group.must_lead()?;
     let read = |ids: Vec<JobId>| async move {
-        let home = GroupId(ids[0].group());
-        if host.group_count() == 1 || home == group.id() {
-            return own_parents(group, &ids).await;
+        let parent_group = GroupId(ids[0].group());
+        if host.group_count() == 1 || parent_group == group.id() {
+            return read_local_parents(group, &ids).await;
         }
-        Ok(ask(host, home, None, &ReadParents(ids), OTHER_GROUP_MAX).await.unwrap_or_default())
+        Ok(ask(host, parent_group, None, &ReadParents(ids), OTHER_GROUP_MAX).await.unwrap_or_default())
     };
     // Read each group's parents with one request, and all groups concurrently.
     let ids = Vec::from_iter(ids);
@@ -89,7 +89,7 @@ async fn read_parents<H: Host>(host: &H, group: &H::Group, ids: BTreeSet<JobId>)
 }
 
 /// Reads the state of parent jobs from the local replica.
-async fn own_parents(group: &impl LocalGroup, ids: &[JobId]) -> Result<Parents, PeerError> {
+async fn read_local_parents(group: &impl LocalGroup, ids: &[JobId]) -> Result<Parents, PeerError> {
     let mut parents = Parents::default();
     for ids in ids.chunks(LOOKUPS_MAX) {
         let ids = ids.to_vec();
@@ -107,8 +107,9 @@ async fn read_lock<H: Host>(host: &H, group: &H::Group, submit: &Submit) -> Resu
     if host.group_count() == 1 {
         return Ok(None);
     }
-    let own = lock.clone();
-    let query = group.read_machine(move |machine| (machine.service().keys.holds_lock(&own, token), machine.applied()));
+    let lock_name = lock.clone();
+    let query =
+        group.read_machine(move |machine| (machine.service().keys.holds_lock(&lock_name, token), machine.applied()));
     let (false, index) = query.await? else { return Ok(None) };
     match ask(host, GroupId::FIRST, None, &ReadLock { lock: lock.clone(), token }, OTHER_GROUP_MAX).await {
         Err(PeerError { cause: Cause::OlderPeer, .. }) => Ok(None),

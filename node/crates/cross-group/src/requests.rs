@@ -65,12 +65,12 @@ impl PeerRequest for Receive {
         }
         group.read_barrier(0).await?;
         // One operation may not cover the whole batch, so keep proposing until nothing is left.
-        let mut left = Some(batch);
-        while let Some(batch) = left {
+        let mut remaining = Some(batch);
+        while let Some(batch) = remaining {
             let mut arrival = group.read_jobs(move |jobs, applied| jobs.arrival(batch, applied)).await?;
             arrival.lookups = group.completed(std::mem::take(&mut arrival.lookups)).await?;
             let op;
-            (op, left) = arrival.op();
+            (op, remaining) = arrival.op();
             if let Some(op) = op {
                 group.propose_own(op).await?;
             }

@@ -33,7 +33,7 @@ impl PeerRequest for CountKept {
         if group.read_machine(|machine| machine.service().placement.is_held()).await? {
             return Ok(Kept::default());
         }
-        let Some(rules) = rules_of_cluster(group) else { return Ok(Kept::default()) };
+        let Some(rules) = cluster_retention(group) else { return Ok(Kept::default()) };
         group.read_state_db(move |conn, store| store.with_retention(rules.clone()).kept(conn, self.surplus)).await
     }
 }
@@ -52,7 +52,7 @@ impl PeerRequest for TrimOldest {
 
     async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         let TrimOldest { before_ms } = self;
-        let Some(rules) = rules_of_cluster(group) else { return Ok(()) };
+        let Some(rules) = cluster_retention(group) else { return Ok(()) };
         let trim = if group.read_machine(|machine| machine.format().has(Feature::LoggedRetention)).await? {
             Trim { before_ms: 0, expiries: vec![Expiry { queues: general_queues(&rules), through_seq: 0, before_ms }] }
         } else {
@@ -64,26 +64,26 @@ impl PeerRequest for TrimOldest {
 
 /// Returns the cluster-wide retention rules. Returns `None` if retention is per group, or if this node is keeping all
 /// jobs because it is unsure of the settings.
-fn rules_of_cluster(group: &impl LocalGroup) -> Option<JobSettings> {
+fn cluster_retention(group: &impl LocalGroup) -> Option<JobSettings> {
     let rules = group.retention();
     (rules.keep_finished_per == Some(RetentionScope::Cluster) && rules.keep_finished < u64::MAX).then_some(rules)
 }
 
 /// Enforces the limit once. Must run on group 1's leader. Returns whether it asked any group to delete jobs.
 pub async fn trim(host: &impl Host) -> Result<bool, PeerError> {
-    let first = host.group(GroupId::FIRST)?;
-    let Some(rules) = rules_of_cluster(first) else { return Ok(false) };
+    let first_group = host.group(GroupId::FIRST)?;
+    let Some(rules) = cluster_retention(first_group) else { return Ok(false) };
     // Count first. Only if there is a surplus do we fetch finish times to choose a cutoff.
     let groups = GroupSet::all(host.group_count());
-    let surplus = Trim::surplus(&kept_in(host, groups, 0).await, rules.keep_finished);
+    let surplus = Trim::surplus(&count_finished_jobs(host, groups, 0).await, rules.keep_finished);
     if surplus == 0 {
         return Ok(false);
     }
-    let kept = kept_in(host, groups, surplus).await;
+    let kept = count_finished_jobs(host, groups, surplus).await;
     let Some(Trim { before_ms, .. }) = Trim::choose(&kept, rules.keep_finished, surplus) else { return Ok(false) };
     // Confirm our leadership before deleting, since a deposed leader's settings may be outdated.
-    first.read_barrier(0).await?;
-    if first.retention() != rules {
+    first_group.read_barrier(0).await?;
+    if first_group.retention() != rules {
         return Ok(false);
     }
     let request = TrimOldest { before_ms };
@@ -97,7 +97,7 @@ pub async fn trim(host: &impl Host) -> Result<bool, PeerError> {
 }
 
 /// Sends [`CountKept`] to each group. A group that does not answer counts as having no finished jobs.
-async fn kept_in(host: &impl Host, groups: GroupSet, surplus: u64) -> Vec<Kept> {
+async fn count_finished_jobs(host: &impl Host, groups: GroupSet, surplus: u64) -> Vec<Kept> {
     let request = CountKept { surplus };
     let asks = Vec::from_iter(groups.iter().map(|group| ask(host, group, None, &request, OTHER_GROUP_MAX)));
     join_all(asks).await.into_iter().map(Result::unwrap_or_default).collect()

@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use crate::{Cause, Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerError, PeerRequest, Refusal, ask};
 
 /// The polling interval while another group is adding the same name.
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NameUse {
@@ -54,23 +54,23 @@ impl PeerRequest for UseOfName {
 }
 
 /// A mark on a name. Dropping it removes the mark.
-struct Reservation<H: Host> {
+struct Mark<H: Host> {
     host: H,
     name: (GroupId, Name),
 }
 
-impl<H: Host> Reservation<H> {
-    fn set(host: &H, group: GroupId, name: &Name) -> Reservation<H> {
+impl<H: Host> Mark<H> {
+    fn set(host: &H, group: GroupId, name: &Name) -> Mark<H> {
         host.volatile_state().marked_names().push((group, name.clone()));
-        Reservation { host: host.clone(), name: (group, name.clone()) }
+        Mark { host: host.clone(), name: (group, name.clone()) }
     }
 }
 
-impl<H: Host> Drop for Reservation<H> {
+impl<H: Host> Drop for Mark<H> {
     fn drop(&mut self) {
         let mut marks = self.host.volatile_state().marked_names();
-        if let Some(place) = marks.iter().position(|mark| *mark == self.name) {
-            marks.swap_remove(place);
+        if let Some(index) = marks.iter().position(|mark| *mark == self.name) {
+            marks.swap_remove(index);
         }
     }
 }
@@ -83,47 +83,47 @@ pub async fn set_unique<H: Host>(
     proposal: &Proposal,
 ) -> Result<Applied, PeerError> {
     let id = group.id();
-    let mut mark = Some(Reservation::set(host, id, name));
+    let mut mark = Some(Mark::set(host, id, name));
     group.read_barrier(0).await?;
     let term = group.led_term();
     let session = proposal.session;
     let has_run = group.read_machine(move |machine| session.is_some_and(|call| machine.has_run(call))).await?;
     // Wait until we hold the mark and have no rival. Skip this for a retried call, or if the name is already ours.
-    let question = UseOfName(name.clone());
-    while !has_run && question.clone().answer(host, group, None).await? != NameUse::Taken {
+    let request = UseOfName(name.clone());
+    while !has_run && request.clone().answer(host, group, None).await? != NameUse::Taken {
         // Yield to a rival in a lower-numbered group. Otherwise keep or retake the mark, and ask again.
-        match first_rival(host, id, &question).await? {
+        match first_rival(host, id, &request).await? {
             None if mark.is_some() => break,
             Some(rival) if rival < id => mark = None,
-            _ => mark = mark.or_else(|| Some(Reservation::set(host, id, name))),
+            _ => mark = mark.or_else(|| Some(Mark::set(host, id, name))),
         }
-        host.sleep(PAUSE).await;
+        host.sleep(POLL_INTERVAL).await;
     }
     // If the term changed, another leader may have answered in between without knowing about our mark.
     if term.is_none() || group.led_term() != term {
         return Err(group.redirect());
     }
     // Use a separate task to hold the mark, since the entry can still commit after the caller has gone.
-    let (decide, decided) = oneshot::channel();
-    let own_host = host.clone();
+    let (sender, receiver) = oneshot::channel();
+    let task_host = host.clone();
     let proposal = proposal.clone();
     host.spawn(async move {
-        let outcome = async { own_host.group(id)?.propose(proposal).await };
-        let _ = decide.send(outcome.await); // Fails if the caller has gone.
+        let outcome = async { task_host.group(id)?.propose(proposal).await };
+        let _ = sender.send(outcome.await); // Fails if the caller has gone.
         drop(mark);
     });
-    decided.await.map_err(|_| PeerError::unknown("the node is stopping"))?
+    receiver.await.map_err(|_| PeerError::unknown("the node is stopping"))?
 }
 
 /// Returns the lowest other group that is adding the name. Fails if another group already has it.
-async fn first_rival(host: &impl Host, own: GroupId, question: &UseOfName) -> Result<Option<GroupId>, PeerError> {
-    let others = Vec::from_iter(GroupSet::all(host.group_count()).iter().filter(|group| *group != own));
-    let asks = Vec::from_iter(others.iter().map(|group| ask(host, *group, None, question, OTHER_GROUP_MAX)));
+async fn first_rival(host: &impl Host, own_group: GroupId, request: &UseOfName) -> Result<Option<GroupId>, PeerError> {
+    let others = Vec::from_iter(GroupSet::all(host.group_count()).iter().filter(|group| *group != own_group));
+    let asks = Vec::from_iter(others.iter().map(|group| ask(host, *group, None, request, OTHER_GROUP_MAX)));
     let mut rival = None;
     for (group, answer) in others.into_iter().zip(join_all(asks).await) {
         match answer {
             Ok(NameUse::Taken) => {
-                let UseOfName(name) = question;
+                let UseOfName(name) = request;
                 return Err(PeerError::new(
                     Cause::Refused(Refusal::AlreadyExists),
                     format!("schedule {name} exists for a queue of another group; remove it first"),

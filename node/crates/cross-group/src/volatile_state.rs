@@ -43,7 +43,7 @@ impl VolatileState {
     }
 
     /// Returns whether a silent group is due for a probe. If so, records that it is being probed now.
-    pub(crate) fn takes_probe(&self, group: GroupId, every: Duration, now: Duration) -> bool {
+    pub(crate) fn start_probe_if_due(&self, group: GroupId, every: Duration, now: Duration) -> bool {
         let mut silent = self.silent();
         let due = silent.get_mut(&group).filter(|silence| now >= silence.probed_at + every);
         due.map(|silence| silence.probed_at = now).is_some()

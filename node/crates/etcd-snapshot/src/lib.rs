@@ -96,10 +96,11 @@ pub fn read(mut snapshot: Bytes) -> Result<Contents, SnapshotError> {
     }
     let mut file = File::open(snapshot)?;
     let (changes, meta) = file.bucket("key")?.zip(file.bucket("meta")?).ok_or(SnapshotError::Foreign)?;
-    let changes = changes.into_iter().map(change).collect::<Result<Vec<_>, _>>()?;
+    let changes = changes.into_iter().map(decode_change).collect::<Result<Vec<_>, _>>()?;
     let mut compactions = meta.iter().filter(|(name, _)| COMPACTIONS.iter().any(|known| name == known));
     // Use the later of the two compaction revisions, or -1 if the store was never compacted.
-    let compacted = compactions.try_fold(-1, |last, (_, position)| revision(position).map(|own| own.max(last)))?;
+    let compacted =
+        compactions.try_fold(-1, |last, (_, position)| parse_revision(position).map(|revision| revision.max(last)))?;
     let lease = |(_, value): Pair| decode(value).map(|StoredLease { id, ttl_s }| (LeaseId(id), ttl_s));
     let leases = file.bucket("lease")?.into_iter().flatten().map(lease).collect::<Result<_, _>>()?;
     // The store's revision is not recorded, so we derive it from the last change or compaction. An empty store is at 1.
@@ -110,15 +111,19 @@ pub fn read(mut snapshot: Bytes) -> Result<Contents, SnapshotError> {
 /// Writes a snapshot. The changes may be in any order, except for two changes to one key in the same revision.
 #[must_use]
 pub fn write(Contents { compacted, changes, leases, auth, revision: _ }: Contents) -> Vec<u8> {
-    let position = |revision: i64, within: i64| [&revision.to_be_bytes()[..], b"_", &within.to_be_bytes()].concat();
-    let changes =
-        changes.into_iter().zip(0..).map(|(KeyValue { key, value, created, modified, version, lease, .. }, within)| {
-            let (mut position, stored) =
-                (position(modified, within), StoredKey { key, created, modified, version, value, lease: lease.0 });
+    let position =
+        |revision: i64, sub_revision: i64| [&revision.to_be_bytes()[..], b"_", &sub_revision.to_be_bytes()].concat();
+    let changes = changes.into_iter().zip(0..).map(
+        |(KeyValue { key, value, created, modified, version, lease, .. }, sub_revision)| {
+            let (mut position, stored) = (
+                position(modified, sub_revision),
+                StoredKey { key, created, modified, version, value, lease: lease.0 },
+            );
             // Version 0 means a deletion, which etcd marks with a `t` (tombstone) after the position.
             position.extend((version == 0).then_some(b't'));
             (position, stored.encode_to_vec())
-        });
+        },
+    );
     let leases = leases
         .into_iter()
         .map(|(LeaseId(id), ttl_s)| (id.to_be_bytes().into(), StoredLease { id, ttl_s }.encode_to_vec()));
@@ -136,7 +141,7 @@ fn decode<T: Message + Default>(value: Bytes) -> Result<T, SnapshotError> {
 
 /// Returns the revision in a position. A position is the revision (8 bytes, big-endian), `_`, the index within that
 /// revision (8 bytes), and an optional `t`.
-fn revision(position: &[u8]) -> Result<i64, SnapshotError> {
+fn parse_revision(position: &[u8]) -> Result<i64, SnapshotError> {
     let is_position = matches!(position.len(), 17 | 18) && position[8] == b'_';
     let revision = position.first_chunk().map(|bytes| i64::from_be_bytes(*bytes));
     revision
@@ -145,9 +150,9 @@ fn revision(position: &[u8]) -> Result<i64, SnapshotError> {
 }
 
 /// Decodes a row of the `key` bucket, and checks that the stored key is consistent with its position.
-fn change((position, value): Pair) -> Result<KeyValue, SnapshotError> {
+fn decode_change((position, value): Pair) -> Result<KeyValue, SnapshotError> {
     let (revision, StoredKey { key, created, modified, version, value, lease }) =
-        (revision(&position)?, decode(value)?);
+        (parse_revision(&position)?, decode(value)?);
     match &position[17..] {
         _ if key.is_empty() || revision == 0 => Err(Corrupt("a change has no key or no revision")),
         b"t" => Ok(KeyValue { key, modified: revision, ..KeyValue::default() }),

@@ -64,22 +64,26 @@ struct StoredPermission {
 }
 
 /// Parses a password hash: a prefix such as `$2a$10$`, followed by the salt and the digest.
-fn password(text: &str) -> Option<Password> {
-    let parts = |both: &str| {
-        let (salt, digest) = both.split_at_checked(SALT_CHARS)?;
+fn parse_password(text: &str) -> Option<Password> {
+    let decode_parts = |salt_and_digest: &str| {
+        let (salt, digest) = salt_and_digest.split_at_checked(SALT_CHARS)?;
         Some((BASE64.decode(salt).ok()?.try_into().ok()?, BASE64.decode(digest).ok()?))
     };
-    if let Some(both) = text.strip_prefix(PBKDF2) {
-        return parts(both).and_then(|(salt, hash)| Some(Password { salt, hash: hash.try_into().ok()? }));
+    if let Some(salt_and_digest) = text.strip_prefix(PBKDF2) {
+        return decode_parts(salt_and_digest)
+            .and_then(|(salt, hash)| Some(Password { salt, hash: hash.try_into().ok()? }));
     }
     // Otherwise we expect bcrypt's format, `$VERSION$COST$` followed by the salt and digest.
-    let ["", "2a" | "2b" | "2y", cost, both] = text.splitn(4, '$').collect::<Vec<_>>()[..] else { return None };
-    let (cost, (salt, digest)) = (cost.parse().ok().filter(|cost| (4..=31).contains(cost))?, parts(both)?);
+    let ["", "2a" | "2b" | "2y", cost, salt_and_digest] = text.splitn(4, '$').collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    let (cost, (salt, digest)) =
+        (cost.parse().ok().filter(|cost| (4..=31).contains(cost))?, decode_parts(salt_and_digest)?);
     Some(Password::of_bcrypt(cost, salt, &digest.try_into().ok()?))
 }
 
-/// Formats a password hash for storage. This is the inverse of [`password`].
-fn text(password: Password) -> String {
+/// Formats a password hash for storage. This is the inverse of [`parse_password`].
+fn format_password(password: Password) -> String {
     let (prefix, digest) = password
         .bcrypt()
         .map_or((PBKDF2.into(), &password.hash[..]), |(cost, digest)| (format!("$2a${cost:02}$"), digest));
@@ -103,7 +107,7 @@ pub(crate) fn read(file: &mut File) -> Result<Auth, SnapshotError> {
         let user: StoredUser = decode(value)?;
         let has_password = !user.password.is_empty() && !user.options.is_some_and(|options| options.no_password);
         let password = has_password
-            .then(|| password(&user.password).ok_or(Corrupt("a password is no hash of bcrypt")))
+            .then(|| parse_password(&user.password).ok_or(Corrupt("a password is no hash of bcrypt")))
             .transpose()?;
         auth.users.insert(user.name, User { password, roles: user.roles.into_iter().collect() });
     }
@@ -116,8 +120,8 @@ pub(crate) fn read(file: &mut File) -> Result<Auth, SnapshotError> {
                 .and_then(|access| ACCESSES.get(access))
                 .ok_or(Corrupt("a permission is unknown"))?;
             // etcd may list a range twice, in which case it grants both permissions.
-            let known = role.entry(Span { key, end }).or_insert(access);
-            *known = if *known == access { access } else { Access::ReadWrite };
+            let granted = role.entry(Span { key, end }).or_insert(access);
+            *granted = if *granted == access { access } else { Access::ReadWrite };
         }
     }
     if auth.lacks_root() { Err(Corrupt("authentication is enabled, and there is no root")) } else { Ok(auth) }
@@ -129,7 +133,7 @@ pub(crate) fn buckets(Auth { is_enabled, revision, users, roles }: Auth) -> [(&'
         let options = Some(StoredOptions { no_password: password.is_none() });
         let user = StoredUser {
             name: name.clone(),
-            password: password.map(text).unwrap_or_default(),
+            password: password.map(format_password).unwrap_or_default(),
             roles: Vec::from_iter(roles),
             options,
         };

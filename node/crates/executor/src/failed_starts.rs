@@ -52,7 +52,7 @@ impl FailedStarts {
         self.lock().clear();
     }
 
-    pub(super) fn of(&self, handler: &str) -> Option<FailedStart> {
+    pub(super) fn get(&self, handler: &str) -> Option<FailedStart> {
         self.lock().get(handler).cloned()
     }
 

@@ -67,7 +67,7 @@ impl Headline {
             }
         } else if is_indented && is_frame(text) && self.state != State::BeforeException {
             if let State::Candidate(line) = mem::take(&mut self.state) {
-                self.found(&line);
+                self.set_exception(&line);
             }
             self.lines_after = 0;
         } else if let Some(cause) = line.strip_prefix("Caused by: ").or_else(|| text.strip_prefix("[cause]: "))
@@ -91,7 +91,7 @@ impl Headline {
         if let Some((_, exception)) =
             line.strip_prefix("Exception in thread \"").and_then(|rest| rest.split_once("\" "))
         {
-            self.found(exception);
+            self.set_exception(exception);
             self.state = State::InMessage;
             return;
         }
@@ -99,27 +99,29 @@ impl Headline {
             _ if line.starts_with("Exception ignored ") => self.state = State::BeforeIgnored,
             State::BeforeIgnored => self.state = State::Other,
             State::BeforeException => {
-                self.found(line);
+                self.set_exception(line);
                 // Node.js prints the exception three lines after the location, below the source line and the caret.
-                let is_of_node = self.lines_after_location == Some(3);
-                self.state = if is_of_node { State::InMessage } else { State::Other };
+                let is_node_js = self.lines_after_location == Some(3);
+                self.state = if is_node_js { State::InMessage } else { State::Other };
             }
             State::InMessage => {}
-            State::Candidate(first) if begins_with_class(first) && !begins_with_class(line) => self.went_on(line),
+            State::Candidate(first) if begins_with_class(first) && !begins_with_class(line) => {
+                self.forget_exception_if_handled(line)
+            }
             State::Candidate(_) | State::Other => {
                 self.state = State::Candidate(line.to_owned());
-                self.went_on(line);
+                self.forget_exception_if_handled(line);
             }
         }
     }
 
-    fn found(&mut self, line: &str) {
+    fn set_exception(&mut self, line: &str) {
         self.exception = Some(Exception { line: line.to_owned(), root_cause: None });
         self.lines_after = 0;
     }
 
     /// Forgets the exception if this later line shows that the program failed for a different reason.
-    fn went_on(&mut self, line: &str) {
+    fn forget_exception_if_handled(&mut self, line: &str) {
         let is_error = line
             .split_once(": ")
             .is_some_and(|(label, _)| label.eq_ignore_ascii_case("error") || label.eq_ignore_ascii_case("fatal"));

@@ -79,17 +79,17 @@ pub(super) async fn run(
         }
         Ok::<_, hyper::Error>(())
     };
-    let is_whole = tokio::select! {
+    let is_complete = tokio::select! {
         read = read => read.is_ok(),
         _ = interrupted => false,
     };
-    if !is_whole {
+    if !is_complete {
         job.log(&format!("the body of the reply is incomplete: it has not ended after {bytes} bytes"));
     }
     let status = response.status();
     // Skip the last line if it is markup, such as an HTML error page's closing tag.
-    let why = body.last_line().filter(|line| !(line.starts_with('<') && line.ends_with('>')));
-    let error = format!("HTTP {status}{}", why.map(|line| format!(": {line}")).unwrap_or_default());
+    let reason = body.last_line().filter(|line| !(line.starts_with('<') && line.ends_with('>')));
+    let error = format!("HTTP {status}{}", reason.map(|line| format!(": {line}")).unwrap_or_default());
     let wait = retry_after(response.headers(), SystemTime::now());
     match (status.as_u16(), wait.filter(|wait| *wait > Duration::from_millis(job.backoff_ms))) {
         (200..300, _) => Ok(body.into_bytes()),
@@ -129,7 +129,7 @@ fn request(handler: &Handler, url: &Uri, key: Option<Vec<u8>>, job: &Job) -> Res
         request = request.header("webhook-signature", sign(&key, &id, timestamp, &job.payload));
     }
     let mut request = request.body(Full::new(job.payload.clone())).map_err(|error| error.to_string())?;
-    for (name, value) in own_headers(handler)? {
+    for (name, value) in extra_headers(handler)? {
         request.headers_mut().insert(name, value);
     }
     Ok(request)
@@ -137,19 +137,20 @@ fn request(handler: &Handler, url: &Uri, key: Option<Vec<u8>>, job: &Job) -> Res
 
 /// Formats the parents header, e.g. `17=b2s=, 18`. Each result is included in base64 if there is room for it.
 fn parents(parents: &[ParentJob]) -> String {
-    let mut room = RESULTS_IN_HEADER_BYTES_MAX;
-    let described = parents.iter().map(|parent| match parent.result.as_ref().filter(|result| result.len() <= room) {
-        Some(result) => {
-            room -= result.len();
-            format!("{}={}", parent.id, BASE64_STANDARD.encode(result))
-        }
-        None => parent.id.to_string(),
-    });
+    let mut bytes_left = RESULTS_IN_HEADER_BYTES_MAX;
+    let described =
+        parents.iter().map(|parent| match parent.result.as_ref().filter(|result| result.len() <= bytes_left) {
+            Some(result) => {
+                bytes_left -= result.len();
+                format!("{}={}", parent.id, BASE64_STANDARD.encode(result))
+            }
+            None => parent.id.to_string(),
+        });
     Vec::from_iter(described).join(", ")
 }
 
 /// Returns the extra headers that the handler defines.
-pub(super) fn own_headers(handler: &Handler) -> Result<Vec<(HeaderName, HeaderValue)>, String> {
+pub(super) fn extra_headers(handler: &Handler) -> Result<Vec<(HeaderName, HeaderValue)>, String> {
     let headers = handler.headers.iter().map(|(name, text)| {
         let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(text.read()?).ok());
         header.ok_or_else(|| format!("headers: expected one line without control characters for {name}"))
@@ -171,14 +172,15 @@ fn retry_after(headers: &header::HeaderMap, now: SystemTime) -> Option<Duration>
 }
 
 pub(super) fn read_keys(file: &Path) -> Result<Vec<Vec<u8>>, String> {
-    let failed = |why: &dyn std::fmt::Display| format!("secret_file {}: {why}", file.display());
-    let keys = keys_of(&text_file::read_bytes(file, text_file::TEXT_FILE_BYTES_MAX).map_err(|error| failed(&error))?);
+    let failed = |reason: &dyn std::fmt::Display| format!("secret_file {}: {reason}", file.display());
+    let keys =
+        candidate_keys(&text_file::read_bytes(file, text_file::TEXT_FILE_BYTES_MAX).map_err(|error| failed(&error))?);
     if keys.is_empty() { Err(failed(&"the secret is empty, or is not base64 after whsec_")) } else { Ok(keys) }
 }
 
 /// Returns the keys that a secret could represent, most likely first. A secret with the `whsec_` prefix is base64.
 /// Without the prefix, Standard Webhooks libraries still decode it, while other servers use the raw text.
-fn keys_of(secret: &[u8]) -> Vec<Vec<u8>> {
+fn candidate_keys(secret: &[u8]) -> Vec<Vec<u8>> {
     let secret = secret.strip_prefix("\u{feff}".as_bytes()).unwrap_or(secret).trim_ascii();
     // Only guess base64 if the secret has both letter cases and decodes to at least 16 bytes. Hexadecimal digits, for
     // example, can also be valid base64.
@@ -206,7 +208,7 @@ mod tests {
     #[test]
     fn the_signature_covers_id_time_and_body() {
         for secret in ["secret", "whsec_c2VjcmV0", "\u{feff}secret\r\n"] {
-            let signature = sign(&keys_of(secret.as_bytes())[0], "job-1", 1_700_000_000, b"ping");
+            let signature = sign(&candidate_keys(secret.as_bytes())[0], "job-1", 1_700_000_000, b"ping");
             assert_eq!(signature, "v1,SuTKqnwe0Li4mf2sMTj0nEUS1KR7gS6bgfH6dzO7lfE=");
         }
     }
@@ -214,9 +216,9 @@ mod tests {
     #[test]
     fn base64_is_decoded_without_its_prefix_and_hexadecimal_digits_are_not() {
         let (encoded, digits) = (b"YSBrZXkgb2YgdHdlbnR5LWZvdXIgbGV0", b"00112233445566778899aabbccddeeff");
-        assert_eq!(keys_of(encoded), [&b"a key of twenty-four let"[..], encoded]);
-        assert_eq!(keys_of(digits), [digits]);
-        assert!(["\n", "whsec_", "whsec_?"].iter().all(|secret| keys_of(secret.as_bytes()).is_empty()));
+        assert_eq!(candidate_keys(encoded), [&b"a key of twenty-four let"[..], encoded]);
+        assert_eq!(candidate_keys(digits), [digits]);
+        assert!(["\n", "whsec_", "whsec_?"].iter().all(|secret| candidate_keys(secret.as_bytes()).is_empty()));
     }
 
     #[test]

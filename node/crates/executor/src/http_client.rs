@@ -77,22 +77,22 @@ impl HttpClient {
         if let Some(password) = self.plain_proxy.as_ref().and_then(Intercept::basic_auth) {
             request.headers_mut().insert(PROXY_AUTHORIZATION, password.clone());
         }
-        let place = request.uri().authority().map(ToString::to_string).unwrap_or_default();
+        let authority = request.uri().authority().map(ToString::to_string).unwrap_or_default();
         self.client.request(request).await.map_err(|error| {
             let causes = Vec::from_iter(
                 std::iter::successors(error.source(), |error| (*error).source()).map(ToString::to_string),
             );
             let what = if error.is_connect() { "cannot connect to" } else { "no reply from" };
-            format!("{what} {place}: {}", causes.join(": "))
+            format!("{what} {authority}: {}", causes.join(": "))
         })
     }
 }
 
 /// Returns the handler's own proxy, or else the one from `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY`. The variables do
 /// not apply to localhost or to hosts in `NO_PROXY`.
-fn find_proxy(url: &Uri, own: Option<&str>, environment: &Matcher, no_proxy: &str) -> Option<Intercept> {
-    if let Some(own) = own {
-        return Matcher::builder().all(own.to_owned()).build().intercept(url);
+fn find_proxy(url: &Uri, configured: Option<&str>, environment: &Matcher, no_proxy: &str) -> Option<Intercept> {
+    if let Some(configured) = configured {
+        return Matcher::builder().all(configured.to_owned()).build().intercept(url);
     }
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
     if host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
@@ -147,9 +147,12 @@ impl Service<Uri> for Connector {
         Box::pin(async move {
             poll_fn(|cx| tcp.poll_ready(cx)).await?;
             let Some(proxy) = proxy else { return Ok(Stream { io: tcp.call(url).await?, is_to_proxy: false }) };
-            let place = proxy.uri().authority().map(ToString::to_string).unwrap_or_default();
+            let authority = proxy.uri().authority().map(ToString::to_string).unwrap_or_default();
             let failed = |error: &dyn Error| {
-                format!("proxy {place}: {error}{}", error.source().map(|why| format!(": {why}")).unwrap_or_default())
+                format!(
+                    "proxy {authority}: {error}{}",
+                    error.source().map(|why| format!(": {why}")).unwrap_or_default()
+                )
             };
             if url.scheme_str() != Some("https") {
                 let io = tcp.call(proxy.uri().clone()).await.map_err(|error| failed(&error))?;

@@ -52,7 +52,7 @@ use raftdeck_shared::{
 use tokio::sync::watch;
 use tracing::warn;
 
-use crate::{offer::Offer, process::Host};
+use crate::{offer::HandlerUpdater, process::Host};
 
 pub use self::{
     readiness::{missing_requirement, script_warning, url_warning},
@@ -115,7 +115,7 @@ impl Executor {
         if timing.is_slow_motion() {
             worker = worker.in_slow_motion(file.borrow().groups.count);
         }
-        let offer = Offer {
+        let updater = HandlerUpdater {
             file,
             may_claim,
             host,
@@ -124,16 +124,16 @@ impl Executor {
             unavailable,
             failed_starts: Arc::default(),
         };
-        let mut again = shutdown.clone();
+        let mut second_signal = shutdown.clone();
         // Wait for the second signal in a separate task, so that it sees the first one as soon as the worker does.
         let hurry = task::spawn(async move {
-            drop(again.wait_for(|stop| *stop).await);
-            let _ = again.changed().await;
+            drop(second_signal.wait_for(|stop| *stop).await);
+            let _ = second_signal.changed().await;
         });
         let stopped = async { drop(shutdown.wait_for(|stop| *stop).await) };
         tokio::select! {
             ended = worker.run_until(stopped, hurry) => ended,
-            never = offer.keep_current() => match never {},
+            never = updater.keep_current() => match never {},
         }
     }
 }

@@ -25,7 +25,7 @@ use crate::{
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Keeps the worker's set of handlers (its *offer*) up to date.
-pub(super) struct Offer {
+pub(super) struct HandlerUpdater {
     pub(super) file: watch::Receiver<Arc<ClusterFile>>,
     pub(super) may_claim: watch::Receiver<bool>,
     pub(super) host: Arc<Host>,
@@ -36,17 +36,17 @@ pub(super) struct Offer {
     pub(super) failed_starts: Arc<FailedStarts>,
 }
 
-impl Offer {
+impl HandlerUpdater {
     /// Runs forever, updating the handlers whenever their inputs change and at least every `CHECK_INTERVAL`.
     pub(super) async fn keep_current(mut self) -> Infallible {
-        let mut offered = None;
+        let mut current = None;
         loop {
             let runnable = self.runnable().await;
             let wanted = self.may_claim.borrow_and_update().then_some(runnable);
-            if wanted != offered {
-                let handlers = wanted.clone().map_or_else(Handlers::paused, |all| self.assemble(all));
+            if wanted != current {
+                let handlers = wanted.clone().map_or_else(Handlers::paused, |all| self.build_handlers(all));
                 self.handlers.send_replace(handlers);
-                offered = wanted;
+                current = wanted;
             }
             tokio::select! {
                 Ok(()) = self.file.changed() => self.failed_starts.clear(),
@@ -69,7 +69,7 @@ impl Offer {
                     self.failed_starts.forget_before(&name, Instant::now());
                     handlers.remove(&name);
                     unavailable.insert(name, why);
-                } else if let Some(failed) = self.failed_starts.of(&name) {
+                } else if let Some(failed) = self.failed_starts.get(&name) {
                     if failed.suspends_handler() {
                         handlers.remove(&name);
                     }
@@ -86,10 +86,10 @@ impl Offer {
     }
 
     /// Builds the worker's handlers: the built-in ones, plus one for each runnable handler in the cluster file.
-    fn assemble(&self, runnable: BTreeMap<String, Handler>) -> Handlers {
+    fn build_handlers(&self, runnable: BTreeMap<String, Handler>) -> Handlers {
         let output_bytes_max = self.host.output_bytes_max;
         let mut handlers = Handlers::default();
-        handlers.add("echo", move |job: Job| async move { Ok(Tail::of(&job.payload, output_bytes_max)) });
+        handlers.add("echo", move |job: Job| async move { Ok(Tail::truncate(&job.payload, output_bytes_max)) });
         handlers.add("fail", builtin::fail);
         handlers.add("sleep", builtin::sleep);
         for (name, handler) in runnable {
@@ -98,7 +98,7 @@ impl Offer {
                 let shared = Arc::clone(&shared);
                 async move {
                     let (handler, host, client, failed_starts) = &*shared;
-                    let began = Instant::now();
+                    let started_at = Instant::now();
                     // Check again, since a file may have disappeared after the last periodic check.
                     let started = match (readiness::check_files(handler), &handler.url) {
                         (Err(why), _) => Err(NotStarted(why)),
@@ -107,7 +107,7 @@ impl Offer {
                     };
                     match started {
                         Ok(outcome) => {
-                            failed_starts.forget_before(&job.handler, began);
+                            failed_starts.forget_before(&job.handler, started_at);
                             outcome
                         }
                         Err(NotStarted(why)) => {

@@ -15,12 +15,12 @@ const CHUNK_BYTES: usize = 8 * 1024;
 pub(super) struct Tail {
     bytes_max: usize,
     kept: VecDeque<u8>,
-    seen_bytes: u64,
+    total_bytes: u64,
 }
 
 impl Tail {
     pub(super) fn new(bytes_max: usize) -> Tail {
-        Tail { bytes_max, kept: VecDeque::new(), seen_bytes: 0 }
+        Tail { bytes_max, kept: VecDeque::new(), total_bytes: 0 }
     }
 
     /// Reads from the pipe until EOF or an error.
@@ -32,7 +32,7 @@ impl Tail {
     }
 
     pub(super) fn push(&mut self, bytes: &[u8]) {
-        self.seen_bytes += bytes.len() as u64;
+        self.total_bytes += bytes.len() as u64;
         self.kept.extend(bytes);
         let excess = self.kept.len().saturating_sub(self.bytes_max);
         self.kept.drain(..excess);
@@ -42,10 +42,10 @@ impl Tail {
     /// towards the limit, and is omitted if it does not fit.
     pub(super) fn into_bytes(self) -> Bytes {
         let kept: Vec<u8> = self.kept.into();
-        if self.seen_bytes == kept.len() as u64 {
+        if self.total_bytes == kept.len() as u64 {
             return kept.into();
         }
-        let line = |rest: usize| format!("[{} bytes dropped]\n", self.seen_bytes - rest as u64);
+        let line = |rest: usize| format!("[{} bytes dropped]\n", self.total_bytes - rest as u64);
         let mut rest = kept.len();
         // Making room for the line drops more bytes, which can add a digit to the count, so repeat until it fits.
         while line(rest).len() + rest > self.bytes_max {
@@ -57,13 +57,13 @@ impl Tail {
         [line(rest).as_bytes(), &kept[kept.len() - rest..]].concat().into()
     }
 
-    /// Returns the tail of `whole`, or all of it if it fits.
-    pub(super) fn of(whole: &Bytes, bytes_max: usize) -> Bytes {
-        if whole.len() <= bytes_max {
-            return whole.clone();
+    /// Returns the tail of `output`, or all of it if it fits.
+    pub(super) fn truncate(output: &Bytes, bytes_max: usize) -> Bytes {
+        if output.len() <= bytes_max {
+            return output.clone();
         }
         let mut tail = Tail::new(bytes_max);
-        whole.chunks(CHUNK_BYTES).for_each(|chunk| tail.push(chunk));
+        output.chunks(CHUNK_BYTES).for_each(|chunk| tail.push(chunk));
         tail.into_bytes()
     }
 

@@ -165,15 +165,15 @@ fn prepare(handler: &Handler, host: &Host, job: &Job) -> Result<(Command, Scratc
 
 /// Writes a program's input and reads its output until it exits or must be stopped, then kills its process group.
 async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, host: &Host) -> Result<Exit, JobError> {
-    let group = Group::led_by(&child);
+    let group = ProcessGroup::led_by(&child);
     child.id().into_iter().for_each(kill_first_for_memory);
     let (mut stdout, mut stderr) = (Tail::new(host.output_bytes_max), Stderr::default());
     let end = {
         let pipes = "stdin, stdout and stderr are piped";
-        let feeding = feed(child.stdin.take().expect(pipes), &job.payload);
-        let reading_out = stdout.read_from(child.stdout.take().expect(pipes));
-        let reading_err = read_log(child.stderr.take().expect(pipes), job, &mut stderr);
-        let mut pipes_io = pin!(async { tokio::join!(feeding, reading_out, reading_err) }.fuse());
+        let writing_stdin = write_stdin(child.stdin.take().expect(pipes), &job.payload);
+        let reading_stdout = stdout.read_from(child.stdout.take().expect(pipes));
+        let reading_stderr = read_log(child.stderr.take().expect(pipes), job, &mut stderr);
+        let mut pipes_io = pin!(async { tokio::join!(writing_stdin, reading_stdout, reading_stderr) }.fuse());
 
         let end = async {
             tokio::select! {
@@ -182,9 +182,9 @@ async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, host: &
                 error = job.interrupted(timeout_ms) => Err(error),
             }
         };
-        let end = poll_beside(pipes_io.as_mut(), end).await;
+        let end = wait_while_polling(pipes_io.as_mut(), end).await;
         if end.is_err() {
-            poll_beside(pipes_io.as_mut(), group.end(&mut child, job.grace())).await;
+            wait_while_polling(pipes_io.as_mut(), group.terminate(&mut child, job.grace())).await;
         }
         // Kill any processes left in the group, which also closes the pipes.
         drop(group);
@@ -223,7 +223,7 @@ fn outcome(Exit { status, stdout, stderr }: Exit) -> Outcome {
 }
 
 /// Parses stderr into the job's steps, progress and log. Very long lines are split.
-async fn read_log(stderr: ChildStderr, job: &Job, kept: &mut Stderr) {
+async fn read_log(stderr: ChildStderr, job: &Job, collected: &mut Stderr) {
     let (mut stderr, mut bytes) = (BufReader::new(stderr), Vec::new());
     let fraction =
         |text: &str| text.split_once('/').and_then(|(done, total)| done.parse().ok().zip(total.parse().ok()));
@@ -235,7 +235,7 @@ async fn read_log(stderr: ChildStderr, job: &Job, kept: &mut Stderr) {
             finish_step(job, step);
         } else {
             job.log(&line);
-            kept.push(&line);
+            collected.push(&line);
         }
         bytes.clear();
         // Yield regularly: one read can contain thousands of lines, and this thread also sends heartbeats.
@@ -258,12 +258,12 @@ fn finish_step(job: &Job, step: &str) {
 }
 
 /// Writes the payload to stdin. Errors are ignored, since a program that closes stdin early can still succeed.
-async fn feed(mut stdin: ChildStdin, payload: &Bytes) {
+async fn write_stdin(mut stdin: ChildStdin, payload: &Bytes) {
     let _ = stdin.write_all(payload).await;
 }
 
 /// Waits for `until`, polling `other` in the meantime.
-async fn poll_beside<T>(other: Pin<&mut impl FusedFuture>, until: impl Future<Output = T>) -> T {
+async fn wait_while_polling<T>(other: Pin<&mut impl FusedFuture>, until: impl Future<Output = T>) -> T {
     match select(pin!(until), other).await {
         Either::Left((done, _)) => done,
         Either::Right((_, until)) => until.await,
@@ -296,24 +296,24 @@ fn job_environment(job: &wire::ClaimedJob) -> impl Iterator<Item = (&'static str
 /// The kill is safe from ID reuse in practice. The OS does not reuse a group's ID while it has members. Only
 /// microseconds pass between the last member's exit and the drop, and the OS would have to cycle through all PIDs in
 /// that time.
-struct Group {
+struct ProcessGroup {
     id: Pid,
     /// A group member that kills the group when its pipe from the node closes, however the node died. It needs
     /// `/bin/sh`. A container without that kills all its processes along with the node anyway.
     _watchdog: Option<Child>,
 }
 
-impl Group {
-    fn led_by(child: &Child) -> Group {
+impl ProcessGroup {
+    fn led_by(child: &Child) -> ProcessGroup {
         let id = child.id().expect("a child that was not waited for has a process id").cast_signed();
         let mut watchdog = Command::new("/bin/sh");
         watchdog.args(["-c", "trap '' TERM HUP INT; read _; kill -KILL 0"]).env_clear().process_group(id);
         watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        Group { id: Pid::from_raw(id).expect("a process id is positive"), _watchdog: watchdog.spawn().ok() }
+        ProcessGroup { id: Pid::from_raw(id).expect("a process id is positive"), _watchdog: watchdog.spawn().ok() }
     }
 
     /// Sends SIGTERM, then SIGKILL if the program is still running after `grace`. Waits for it to exit.
-    async fn end(&self, child: &mut Child, grace: Duration) {
+    async fn terminate(&self, child: &mut Child, grace: Duration) {
         self.signal(Signal::TERM);
         if timeout(grace, child.wait()).await.is_err() {
             self.signal(Signal::KILL);
@@ -327,7 +327,7 @@ impl Group {
     }
 }
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
         self.signal(Signal::KILL);
     }
@@ -336,9 +336,10 @@ impl Drop for Group {
 /// Removes the working directories left behind by a node that was killed.
 pub(super) fn sweep(directory: &Path) -> io::Result<()> {
     let temporary = fs::read_dir(public_temp_dir()).into_iter().flatten().flatten();
-    for left in temporary.filter(|entry| entry.file_name().to_string_lossy().starts_with(&temporary_prefix(directory)))
+    for leftover in
+        temporary.filter(|entry| entry.file_name().to_string_lossy().starts_with(&temporary_prefix(directory)))
     {
-        let _ = directory::remove(&left.path()); // Leftovers do no harm.
+        let _ = directory::remove(&leftover.path()); // Leftovers do no harm.
     }
     directory::remove(directory)?;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
@@ -377,13 +378,14 @@ impl Scratch {
     fn add_results(&self, job: &wire::ClaimedJob, owner: Option<Account>) -> io::Result<PathBuf> {
         // Use a hidden directory, since a program may expect its working directory to be empty.
         let directory = self.path.join(".parents");
-        let give = |path: &Path| owner.map_or(Ok(()), |Account { uid, gid }| chown(path, Some(uid), Some(gid)));
+        let chown_to_owner =
+            |path: &Path| owner.map_or(Ok(()), |Account { uid, gid }| chown(path, Some(uid), Some(gid)));
         fs::create_dir(&directory)?;
         for (id, result) in job.parents.iter().filter_map(|parent| Some((parent.id, parent.result.as_ref()?))) {
             let file = directory.join(id.to_string());
-            fs::write(&file, result).and_then(|()| give(&file))?;
+            fs::write(&file, result).and_then(|()| chown_to_owner(&file))?;
         }
-        give(&directory).map(|()| directory)
+        chown_to_owner(&directory).map(|()| directory)
     }
 
     /// Removes the directory on a blocking thread, since it may contain many files.

@@ -26,7 +26,7 @@ pub fn missing_requirement(handler: &Handler) -> Option<String> {
 pub(super) fn check_files(handler: &Handler) -> Result<(), String> {
     programs(handler)?;
     handler.secret_file.as_deref().map(http::read_keys).transpose()?;
-    http::own_headers(handler)?;
+    http::extra_headers(handler)?;
     Ok(())
 }
 
@@ -38,9 +38,9 @@ fn check_user(handler: &Handler) -> Result<(), String> {
     let probe = parent.join(format!("raftdeck-probe-{}", uuid::Uuid::new_v4().simple()));
     fs::create_dir(&probe)
         .map_err(|error| format!("user {user:?} needs a directory in {}: {error}", parent.display()))?;
-    let given = chown(&probe, Some(account.uid), Some(account.gid));
+    let chowned = chown(&probe, Some(account.uid), Some(account.gid));
     let _ = fs::remove_dir(&probe); // Leaving an empty directory behind is harmless.
-    given.map_err(|error| format!("to run as user {user:?} needs root: {error}"))
+    chowned.map_err(|error| format!("to run as user {user:?} needs root: {error}"))
 }
 
 /// Returns a warning if a handler's URL is valid but looks like a typo.
@@ -61,8 +61,8 @@ pub fn url_warning(handler: &Handler) -> Option<String> {
 /// fall back to a shell.
 pub fn script_warning(handler: &Handler) -> Option<String> {
     let directory = handler.working_directory.as_deref();
-    if let Some(place) = handler.script_place() {
-        let script = Path::new(&handler.command[place]);
+    if let Some(index) = handler.script_place() {
+        let script = Path::new(&handler.command[index]);
         let script = directory.map_or_else(|| script.to_owned(), |directory| directory.join(script));
         return (script.is_relative() || !script.exists()).then(|| format!("script {} is not found", script.display()));
     }
@@ -141,13 +141,13 @@ fn interpreters(line: &str) -> Vec<&str> {
 fn find(program: &str, search_path: &str, directory: Option<&Path>) -> Result<PathBuf, String> {
     let can_run =
         |path: &Path| path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
-    let whole = |path: &Path| if path.is_absolute() { Some(path.to_owned()) } else { Some(directory?.join(path)) };
+    let absolute = |path: &Path| if path.is_absolute() { Some(path.to_owned()) } else { Some(directory?.join(path)) };
     if !program.contains('/') {
         let found =
-            env::split_paths(search_path).filter_map(|bin| whole(&bin.join(program))).find(|path| can_run(path));
+            env::split_paths(search_path).filter_map(|bin| absolute(&bin.join(program))).find(|path| can_run(path));
         return found.ok_or_else(|| format!("program {program:?} is not in PATH ({search_path})"));
     }
-    match whole(Path::new(program)) {
+    match absolute(Path::new(program)) {
         None => Err(format!("program {program:?} needs an absolute path or a working_directory")),
         Some(path) if !path.exists() => Err(format!("program {} does not exist", path.display())),
         Some(path) if path.is_dir() => Err(format!("program {} is a directory", path.display())),

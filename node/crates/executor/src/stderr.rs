@@ -20,25 +20,25 @@ pub(super) struct Stderr {
     start: String,
     /// The end of the output. It overlaps `start` while the output is short.
     end: String,
-    seen_bytes: usize,
+    total_bytes: usize,
     headline: Headline,
 }
 
 impl Stderr {
     /// Adds a line as a terminal would show it. Progress bars use carriage returns to overwrite earlier text.
     pub(super) fn push(&mut self, line: &str) {
-        let drawn = plain(&line.rsplit('\r').next().unwrap_or(line).replace('\t', "    "));
-        let drawn = drawn.trim_end();
-        self.headline.push(drawn);
+        let visible = plain(&line.rsplit('\r').next().unwrap_or(line).replace('\t', "    "));
+        let visible = visible.trim_end();
+        self.headline.push(visible);
         if self.start.len() < ERROR_BYTES_MAX {
-            self.start.extend([drawn, "\n"]);
+            self.start.extend([visible, "\n"]);
         }
-        self.end.extend([drawn, "\n"]);
+        self.end.extend([visible, "\n"]);
         // Only trim once the buffer has doubled, so that we do not move its contents for every line.
         if self.end.len() > 2 * ERROR_BYTES_MAX {
             self.end.drain(..self.end.floor_char_boundary(self.end.len() - ERROR_BYTES_MAX));
         }
-        self.seen_bytes = self.seen_bytes.saturating_add(drawn.len() + 1);
+        self.total_bytes = self.total_bytes.saturating_add(visible.len() + 1);
     }
 
     pub(super) fn headline(&self) -> Option<String> {
@@ -57,7 +57,7 @@ impl Stderr {
 
     /// Returns at most `bytes_max` of the output. If it is longer, we keep its start and end, and drop the middle.
     fn excerpt(&self, bytes_max: usize) -> String {
-        if self.seen_bytes <= bytes_max {
+        if self.total_bytes <= bytes_max {
             return self.start.clone();
         }
         let half = (bytes_max - GAP_BYTES_MAX) / 2;
@@ -69,7 +69,7 @@ impl Stderr {
         if let Some(newline) = end.find('\n').filter(|newline| *newline <= CUT_BYTES_MAX) {
             end = &end[newline + 1..];
         }
-        let dropped = self.seen_bytes - start.len() - end.len();
+        let dropped = self.total_bytes - start.len() - end.len();
         format!("{}\n[{dropped} bytes dropped]\n{end}", start.trim_end())
     }
 }

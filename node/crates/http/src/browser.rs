@@ -22,7 +22,7 @@ use raftdeck_shared::plain::shown;
 use crate::error::Error;
 
 /// Nobody can register a public name with one of these suffixes.
-const PRIVATE_ENDINGS: [&str; 4] = [".localhost", ".local", ".internal", ".svc"];
+const PRIVATE_SUFFIXES: [&str; 4] = [".localhost", ".local", ".internal", ".svc"];
 
 /// Refuses requests from web pages. `hosts` lists the public host names to accept, or is `None` to accept any.
 pub fn keep_out(router: Router, hosts: Option<Vec<String>>) -> Router {
@@ -67,12 +67,15 @@ fn check(request: &Request, hosts: Option<&[String]>) -> Result<(), Error> {
             "Content-Type is text/plain, expected application/json",
         ));
     }
-    let named = request.uri().authority().map(Authority::as_str).or(header(request, &HOST));
-    match named.zip(hosts) {
-        Some((named, hosts)) if !is_own(named, hosts) => {
+    let requested_host = request.uri().authority().map(Authority::as_str).or(header(request, &HOST));
+    match requested_host.zip(hosts) {
+        Some((requested_host, hosts)) if !is_safe_host(requested_host, hosts) => {
             let expected =
                 "expected an IP address, localhost, or a name of the cluster file; list that of a proxy in http_hosts";
-            Err(Error::new(StatusCode::FORBIDDEN, format!("Host is {}; without TLS, {expected}", shown(named))))
+            Err(Error::new(
+                StatusCode::FORBIDDEN,
+                format!("Host is {}; without TLS, {expected}", shown(requested_host)),
+            ))
         }
         _ => Ok(()),
     }
@@ -80,13 +83,13 @@ fn check(request: &Request, hosts: Option<&[String]>) -> Result<(), Error> {
 
 /// Returns whether a host is safe from DNS rebinding: an IP address, a name without a dot, a name with a private
 /// suffix, or one of the configured `hosts`.
-fn is_own(named: &str, hosts: &[String]) -> bool {
-    let Ok(authority) = named.parse::<Authority>() else { return false };
+fn is_safe_host(requested_host: &str, hosts: &[String]) -> bool {
+    let Ok(authority) = requested_host.parse::<Authority>() else { return false };
     let host = authority.host().trim_end_matches('.').to_ascii_lowercase();
     host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
         || !host.contains('.')
-        || PRIVATE_ENDINGS.iter().any(|ending| host.ends_with(ending))
-        || hosts.iter().any(|own| own.eq_ignore_ascii_case(&host))
+        || PRIVATE_SUFFIXES.iter().any(|suffix| host.ends_with(suffix))
+        || hosts.iter().any(|allowed| allowed.eq_ignore_ascii_case(&host))
 }
 
 #[cfg(test)]
@@ -105,15 +108,15 @@ mod tests {
     #[test]
     fn only_a_name_that_no_stranger_can_own_is_taken() {
         let hosts = ["jobs.example.com".to_owned()];
-        for own in
+        for allowed in
             ["127.0.0.1:80", "[::1]:80", "LOCALHOST", "n1:7400", "n1.ns.svc.cluster.local", "Jobs.example.com.:80"]
         {
-            assert!(is_own(own, &hosts), "{own}");
+            assert!(is_safe_host(allowed, &hosts), "{allowed}");
         }
         for other in
             ["example.com", "127.0.0.1.example.com:80", "localhost.example.com", "localhost@example.com", "a b"]
         {
-            assert!(!is_own(other, &hosts), "{other}");
+            assert!(!is_safe_host(other, &hosts), "{other}");
         }
     }
 }

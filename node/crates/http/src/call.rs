@@ -20,7 +20,7 @@ use crate::{
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The delay between two attempts.
-pub(crate) const PAUSE: Duration = Duration::from_millis(50);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The pending result of a call to the node.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, Status>>;
@@ -59,35 +59,35 @@ pub trait Node: Send + Sync {
 
 /// Whether an operation is idempotent, and can thus be resent if its outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Repeated {
+pub(crate) enum Idempotency {
     /// Executing the operation twice has the same effect as executing it once.
-    IsHarmless,
+    Idempotent,
     /// Executing the operation again may have a further effect.
-    DoesMore,
+    NotIdempotent,
 }
 
 /// The context of a request: everything except its body or query.
 pub(crate) struct Call {
     pub(crate) node: Arc<dyn Node>,
     /// The id or name in the request's path.
-    pub(crate) subject: String,
+    pub(crate) path_parameter: String,
     pub(crate) idempotency_key: Option<String>,
 }
 
 impl Call {
     /// Parses the placeholder in the request's path as a job id.
     pub(crate) fn id(&self) -> Result<u64, Error> {
-        self.subject.parse().map_err(|_| Error::in_field("id", "expected the number of a job"))
+        self.path_parameter.parse().map_err(|_| Error::in_field("id", "expected the number of a job"))
     }
 
     /// Executes an operation, retrying during an election.
     pub(crate) async fn execute<O: Declared + Clone>(
         &self,
         request: O,
-        repeated: Repeated,
+        idempotency: Idempotency,
     ) -> Result<O::Reply, Status> {
-        // `unknown` holds the error of the last attempt whose outcome we do not know.
-        let (deadline, mut unknown) = (Instant::now() + LEADER_TIMEOUT, None);
+        // `unknown_outcome` holds the error of the last attempt whose outcome we do not know.
+        let (deadline, mut unknown_outcome) = (Instant::now() + LEADER_TIMEOUT, None);
         loop {
             let status = match self.node.execute(request.clone().into_call()).await {
                 Ok(outcome) => {
@@ -99,15 +99,17 @@ impl Call {
             // only retry idempotent operations.
             match status_code(status.code()) {
                 StatusCode::SERVICE_UNAVAILABLE => {}
-                StatusCode::GATEWAY_TIMEOUT if repeated == Repeated::IsHarmless => unknown = Some(status.clone()),
+                StatusCode::GATEWAY_TIMEOUT if idempotency == Idempotency::Idempotent => {
+                    unknown_outcome = Some(status.clone())
+                }
                 // If an earlier attempt may have succeeded, report the unknown outcome instead of this refusal. That
                 // attempt may have caused the refusal, for example by filling the queue.
-                _ => return Err(unknown.unwrap_or(status)),
+                _ => return Err(unknown_outcome.unwrap_or(status)),
             }
             if Instant::now() >= deadline {
-                return Err(unknown.unwrap_or(status));
+                return Err(unknown_outcome.unwrap_or(status));
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 }
@@ -120,6 +122,6 @@ pub(crate) async fn read<'a, T>(attempt: impl Fn() -> Answer<'a, T>) -> Result<T
             Err(status) if status.code() == tonic::Code::FailedPrecondition && Instant::now() < deadline => {}
             outcome => return Ok(outcome?),
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }

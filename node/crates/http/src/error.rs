@@ -86,12 +86,12 @@ impl IntoResponse for Error {
         self.error = raftdeck_shared::calls::cut_error(&self.error).into_owned();
         let json = serde_json::to_string(&self).expect("texts are JSON") + "\n";
         let mut response = (self.status, [(CONTENT_TYPE, "application/json")], json).into_response();
-        let advice = match self.status {
+        let extra_header = match self.status {
             StatusCode::UNAUTHORIZED => Some((WWW_AUTHENTICATE, "Bearer")),
             StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => Some((RETRY_AFTER, "1")),
             _ => None,
         };
-        response.headers_mut().extend(advice.map(|(name, value)| (name, HeaderValue::from_static(value))));
+        response.headers_mut().extend(extra_header.map(|(name, value)| (name, HeaderValue::from_static(value))));
         response
     }
 }

@@ -16,7 +16,7 @@ const DEPTH_MAX: usize = 5;
 const EXACT_MAX: f64 = 9_007_199_254_740_991.0;
 
 /// Rewrites such numbers as plain integers. Returns `None` if the body has none, or is not JSON.
-pub(crate) fn made_plain(body: &[u8]) -> Option<String> {
+pub(crate) fn rewrite_as_integers(body: &[u8]) -> Option<String> {
     let body = str::from_utf8(body).ok()?;
     let mut rewriter = Rewriter { body, copied: 0, depth: 0, output: String::new() };
     rewriter.visit(serde_json::from_str(body).ok()?);
@@ -47,7 +47,7 @@ impl<'a> Rewriter<'a> {
             && number.abs() <= EXACT_MAX
         {
             // Copy the text since the last rewritten number, and then the number as a plain integer.
-            let Range { start, end } = self.place(text);
+            let Range { start, end } = self.range_in_body(text);
             self.output += &self.body[self.copied..start];
             self.output += &(number as i64).to_string();
             self.copied = end;
@@ -55,7 +55,7 @@ impl<'a> Rewriter<'a> {
     }
 
     /// Returns the position of a raw value, which is always a slice of the body.
-    fn place(&self, part: &str) -> Range<usize> {
+    fn range_in_body(&self, part: &str) -> Range<usize> {
         let start = part.as_ptr().addr() - self.body.as_ptr().addr();
         start..start + part.len()
     }
@@ -89,18 +89,18 @@ impl<'a> Visitor<'a> for &mut Rewriter<'a> {
 mod tests {
     use proptest::prelude::*;
 
-    use super::made_plain;
+    use super::rewrite_as_integers;
 
     #[test]
     fn a_fraction_and_an_inexact_number_stay() {
-        assert_eq!(made_plain(br#"{"a": 1.5, "b": 1e300, "c": "1.0", "d": 7}"#), None);
+        assert_eq!(rewrite_as_integers(br#"{"a": 1.5, "b": 1e300, "c": "1.0", "d": 7}"#), None);
     }
 
     proptest! {
         #[test]
         fn only_numbers_outside_of_payloads_change(number in 0..1_u64 << 53, ending in r"\.0{1,3}|[eE]\+?0", space in "[ \n]{0,2}") {
             let body = |own: &str| format!(r#"{space}{{"jobs":[{{"é":{space}{own}{space},"payload":[{number}{ending}],"after":[{{"job":{own}}}]}}]}}"#);
-            prop_assert_eq!(made_plain(body(&format!("{number}{ending}")).as_bytes()), Some(body(&number.to_string())));
+            prop_assert_eq!(rewrite_as_integers(body(&format!("{number}{ending}")).as_bytes()), Some(body(&number.to_string())));
         }
     }
 }

@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    call::{self, Call, Repeated},
+    call::{self, Call, Idempotency},
     error::Error,
     new_job::NewJob,
     progress::Progress,
     route::{Output, Route},
-    values::{Nothing, State, some, text_or_base64},
+    values::{Nothing, State, non_empty, text_or_base64},
 };
 
 /// The maximum time that a request may wait for a job to finish.
@@ -64,15 +64,19 @@ impl Output for Submitted {
 }
 
 /// Returns whether a submit is safe to resend. That is only the case if every job has an idempotency key.
-fn repeated(jobs: &[wire::NewJob]) -> Repeated {
-    if jobs.iter().any(|job| job.idempotency_key.is_empty()) { Repeated::DoesMore } else { Repeated::IsHarmless }
+fn idempotency(jobs: &[wire::NewJob]) -> Idempotency {
+    if jobs.iter().any(|job| job.idempotency_key.is_empty()) {
+        Idempotency::NotIdempotent
+    } else {
+        Idempotency::Idempotent
+    }
 }
 
 async fn submit(call: Call, job: NewJob) -> Result<Submitted, Error> {
     let job = job.into_wire(call.idempotency_key.clone())?;
-    let repeated = repeated(std::slice::from_ref(&job));
+    let idempotency = idempotency(std::slice::from_ref(&job));
     Ok(call
-        .execute(wire::SubmitRequest { job: Some(job), session: None }, repeated)
+        .execute(wire::SubmitRequest { job: Some(job), session: None }, idempotency)
         .await?
         .job
         .unwrap_or_default()
@@ -96,13 +100,13 @@ impl Output for SubmittedBulk {}
 
 async fn submit_bulk(call: Call, Bulk { jobs }: Bulk) -> Result<SubmittedBulk, Error> {
     // Derive each job's key from the header and the job's position. An empty header stays empty, and is refused below.
-    let key = |place| {
-        call.idempotency_key.as_ref().map(|key| if key.is_empty() { String::new() } else { format!("{key}/{place}") })
+    let key = |index| {
+        call.idempotency_key.as_ref().map(|key| if key.is_empty() { String::new() } else { format!("{key}/{index}") })
     };
     let jobs =
-        jobs.into_iter().enumerate().map(|(place, job)| job.into_wire(key(place))).collect::<Result<Vec<_>, _>>()?;
-    let repeated = repeated(&jobs);
-    let reply = call.execute(wire::SubmitBulkRequest { jobs, session: None }, repeated).await?;
+        jobs.into_iter().enumerate().map(|(index, job)| job.into_wire(key(index))).collect::<Result<Vec<_>, _>>()?;
+    let idempotency = idempotency(&jobs);
+    let reply = call.execute(wire::SubmitBulkRequest { jobs, session: None }, idempotency).await?;
     Ok(SubmittedBulk { jobs: reply.jobs.into_iter().map(Into::into).collect() })
 }
 
@@ -149,18 +153,18 @@ impl From<wire::Job> for Listed {
             priority: job.priority,
             attempt: job.attempt,
             max_attempts: job.max_attempts,
-            error: some(job.error),
+            error: non_empty(job.error),
             submitted_at_ms: job.submitted_at_ms,
             run_at_ms: job.run_at_ms,
             started_at_ms: job.started_at_ms,
             finished_at_ms: job.finished_at_ms,
-            worker: some(job.worker),
+            worker: non_empty(job.worker),
             waits_for: job.waits_for,
-            cancelled_by: some(job.cancelled_by),
-            batch: some(job.batch),
-            key: some(job.key),
-            unique_key: some(job.unique_key),
-            schedule: some(job.schedule),
+            cancelled_by: non_empty(job.cancelled_by),
+            batch: non_empty(job.batch),
+            key: non_empty(job.key),
+            unique_key: non_empty(job.unique_key),
+            schedule: non_empty(job.schedule),
             scheduled_at_ms: job.scheduled_at_ms,
         }
     }
@@ -199,7 +203,7 @@ async fn get(call: Call, Wait { wait }: Wait) -> Result<Job, Error> {
     let id = call.id()?;
     let deadline = Instant::now() + wait;
     // We keep waiting while the job is unfinished, and while there is no leader.
-    let is_open = |read: &Result<wire::Job, Error>| match read {
+    let keeps_waiting = |read: &Result<wire::Job, Error>| match read {
         Ok(job) => !states::from_number(job.state).is_some_and(JobState::is_final),
         Err(error) => error.status == StatusCode::SERVICE_UNAVAILABLE,
     };
@@ -210,10 +214,10 @@ async fn get(call: Call, Wait { wait }: Wait) -> Result<Job, Error> {
     // The leader does the waiting, but it may answer early, so poll until the deadline.
     let job = loop {
         let read = call::read(|| call.node.get(request())).await.map(|reply| reply.job.unwrap_or_default());
-        if !is_open(&read) || Instant::now() >= deadline {
+        if !keeps_waiting(&read) || Instant::now() >= deadline {
             break read?;
         }
-        sleep(call::PAUSE).await;
+        sleep(call::RETRY_DELAY).await;
     };
     let (payload, payload_base64) = text_or_base64(Some(job.payload.clone()));
     let (result, result_base64) =
@@ -234,7 +238,7 @@ impl Output for Changed {}
 
 async fn cancel(call: Call, _: Nothing) -> Result<Changed, Error> {
     let id = call.id()?;
-    let reply = call.execute(wire::CancelRequest { id, session: None }, Repeated::IsHarmless).await?;
+    let reply = call.execute(wire::CancelRequest { id, session: None }, Idempotency::Idempotent).await?;
     match states::from_number(reply.state) {
         Some(state @ (JobState::Completed | JobState::Discarded)) => {
             Err(Error::conflict(format!("job {id} is {state} already")))
@@ -270,15 +274,15 @@ impl Output for Retried {}
 async fn retry(call: Call, Retry { dependents, force }: Retry) -> Result<Retried, Error> {
     let id = call.id()?;
     let request = wire::RetryRequest { id, force: force == Some(true), ..Default::default() };
-    let mut revived = wire::BulkReply::default();
+    let mut dependents_reply = wire::BulkReply::default();
     let reply = if dependents == Some(true) {
-        revived = call
+        dependents_reply = call
             .node
             .retry_dependents(wire::RetryDependentsRequest { retry: Some(request), ..Default::default() })
             .await?;
-        revived.retry.take().unwrap_or_default()
+        dependents_reply.retry.take().unwrap_or_default()
     } else {
-        call.execute(request, Repeated::DoesMore).await?
+        call.execute(request, Idempotency::NotIdempotent).await?
     };
     // A refusal is a conflict, with one exception: the job was already retried, and the caller also asked to retry its
     // cancelled dependents.
@@ -289,8 +293,8 @@ async fn retry(call: Call, Retry { dependents, force }: Retry) -> Result<Retried
         id,
         state: reply.state.into(),
         overrode: reply.overrode,
-        dependents: revived.dependents,
-        refused: revived.refusals.into_values().collect(),
+        dependents: dependents_reply.dependents,
+        refused: dependents_reply.refusals.into_values().collect(),
     })
 }
 
@@ -303,6 +307,6 @@ struct Happened {
 impl Output for Happened {}
 
 async fn event(call: Call, _: Nothing) -> Result<Happened, Error> {
-    let request = wire::EventRequest { name: call.subject.clone(), session: None };
-    Ok(Happened { waiting: call.execute(request, Repeated::DoesMore).await?.waiting })
+    let request = wire::EventRequest { name: call.path_parameter.clone(), session: None };
+    Ok(Happened { waiting: call.execute(request, Idempotency::NotIdempotent).await?.waiting })
 }

@@ -113,7 +113,7 @@ impl From<After> for wire::After {
 impl NewJob {
     /// Converts the job to its wire form. `header_key` is the idempotency key from the request's header.
     pub(crate) fn into_wire(self, header_key: Option<String>) -> Result<wire::NewJob, Error> {
-        if self.idempotency_key.as_ref().zip(header_key.as_ref()).is_some_and(|(own, header)| own != header) {
+        if self.idempotency_key.as_ref().zip(header_key.as_ref()).is_some_and(|(in_body, header)| in_body != header) {
             return Err(Error::in_field("idempotency_key", "it differs from the header Idempotency-Key"));
         }
         let idempotency_key = self.idempotency_key.or(header_key);

@@ -33,7 +33,8 @@ pub(crate) fn describe(routes: &[Route]) -> Value {
         paths[route.path][route.method.as_str().to_lowercase()] = operation(route, &mut inputs, &mut outputs);
     }
     let error = outputs.subschema_for::<Error>();
-    let errors = Map::from_iter(ERRORS.map(|(status, about)| (status.to_string(), content(about, &json!(error)))));
+    let errors =
+        Map::from_iter(ERRORS.map(|(status, description)| (status.to_string(), content(description, &json!(error)))));
     let schemas = Map::from_iter(inputs.take_definitions(true).into_iter().chain(outputs.take_definitions(true)));
     json!({
         "openapi": "3.1.0",
@@ -46,8 +47,8 @@ pub(crate) fn describe(routes: &[Route]) -> Value {
 }
 
 /// Builds a response with a JSON body.
-fn content(about: &str, schema: &Value) -> Value {
-    json!({ "description": about, "content": { "application/json": { "schema": schema } } })
+fn content(description: &str, schema: &Value) -> Value {
+    json!({ "description": description, "content": { "application/json": { "schema": schema } } })
 }
 
 /// Describes one route as an OpenAPI operation.
@@ -65,9 +66,9 @@ fn operation(route: &Route, inputs: &mut SchemaGenerator, outputs: &mut SchemaGe
             .extend(is_in_path.then(|| json!({ "name": name, "in": "path", "required": true, "schema": schema })));
     }
     if route.rpc.starts_with("Submit") {
-        let about = "Repeating a request with the same key within 24 hours creates no second job";
+        let description = "Repeating a request with the same key within 24 hours creates no second job";
         parameters.push(
-            json!({ "name": "Idempotency-Key", "in": "header", "description": about, "schema": { "type": "string" } }),
+            json!({ "name": "Idempotency-Key", "in": "header", "description": description, "schema": { "type": "string" } }),
         );
     }
     // The route's input is either a JSON body, or one query parameter for each of its fields.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tonic::Code;
 
 use crate::{
-    call::{Call, Repeated},
+    call::{Call, Idempotency},
     error::Error,
     jobs::Changed,
     route::Route,
@@ -88,10 +88,10 @@ async fn report(call: Call, Report { token, done, total, step, log }: Report) ->
         progress.log.reverse();
     }
     // Resending a report would append its log lines twice.
-    let repeated = if progress.log.is_empty() { Repeated::IsHarmless } else { Repeated::DoesMore };
+    let idempotency = if progress.log.is_empty() { Idempotency::Idempotent } else { Idempotency::NotIdempotent };
     let request =
         wire::ReportRequest { lease: Some(wire::LeaseRef { job: id, token }), progress: Some(progress), session: None };
-    match call.execute(request, repeated).await {
+    match call.execute(request, idempotency).await {
         Ok(_) => Ok(Changed { id, state: i32::from(wire::JobState::Running).into() }),
         Err(status) if status.code() == Code::NotFound => Err(Error::conflict(status.message().to_owned())),
         Err(status) => Err(status.into()),

@@ -13,7 +13,7 @@ use crate::{
     error::Error,
     jobs::Listed,
     route::{Output, Route},
-    values::{State, some},
+    values::{State, non_empty},
 };
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -123,12 +123,12 @@ async fn summary(call: Call, Counted { query }: Counted) -> Result<Summary, Erro
     let mut summary = wire::JobSummary::default();
     // Add up the counts page by page. `as_of` pins the later pages to the same jobs as the first.
     loop {
-        let part = call::read(|| call.node.list(&request)).await?;
-        summary.append(part.summary.unwrap_or_default());
-        if !part.more {
+        let page = call::read(|| call.node.list(&request)).await?;
+        summary.append(page.summary.unwrap_or_default());
+        if !page.more {
             break;
         }
-        request.before_id = part.next_before;
+        request.before_id = page.next_before;
         request.as_of.clone_from(&summary.as_of);
     }
     summary.sort();
@@ -136,9 +136,9 @@ async fn summary(call: Call, Counted { query }: Counted) -> Result<Summary, Erro
         jobs,
         state: state.into(),
         handler,
-        pattern: some(pattern),
+        pattern: non_empty(pattern),
         newest,
-        error: some(error),
+        error: non_empty(error),
     };
     let other_jobs = summary.jobs_beyond(usize::MAX);
     Ok(Summary {

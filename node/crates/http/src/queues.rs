@@ -75,7 +75,7 @@ async fn list(call: Call, Position { after }: Position) -> Result<Queues, Error>
 }
 
 async fn get(call: Call, _: Nothing) -> Result<QueueDepth, Error> {
-    check_queue_name(&call.subject).map_err(|why| Error::in_field("name", why))?;
-    let wanted = WantedQueues::Named(call.subject.clone());
+    check_queue_name(&call.path_parameter).map_err(|why| Error::in_field("name", why))?;
+    let wanted = WantedQueues::Named(call.path_parameter.clone());
     Ok(call::read(|| call.node.queues(&wanted)).await?.pop().unwrap_or_default())
 }

@@ -118,14 +118,15 @@ impl Route {
         let content_type = content_type(&request);
         let (mut head, body) = request.into_parts();
         // The "subject" is the value of the path's placeholder, if there is one.
-        let subject = RawPathParams::from_request_parts(&mut head, &()).await;
-        let subject = subject.map_err(|_| Error::new(StatusCode::BAD_REQUEST, "expected a path in UTF-8"))?;
-        let subject = subject.iter().next().map(|(_, value)| value.to_owned()).unwrap_or_default();
+        let path_parameter = RawPathParams::from_request_parts(&mut head, &()).await;
+        let path_parameter =
+            path_parameter.map_err(|_| Error::new(StatusCode::BAD_REQUEST, "expected a path in UTF-8"))?;
+        let path_parameter = path_parameter.iter().next().map(|(_, value)| value.to_owned()).unwrap_or_default();
         let key =
             head.headers.get("idempotency-key").map(|key| key.to_str().map(|key| key.trim_matches('"').to_owned()));
         let idempotency_key =
             key.transpose().map_err(|_| Error::in_field("Idempotency-Key", "expected printable ASCII"))?;
-        let (call, query) = (Call { node, subject, idempotency_key }, head.uri.query().unwrap_or_default());
+        let (call, query) = (Call { node, path_parameter, idempotency_key }, head.uri.query().unwrap_or_default());
         if !has_body(&self.method) {
             return (self.handler)(call, Bytes::copy_from_slice(query.as_bytes())).await;
         }
@@ -168,7 +169,7 @@ fn from_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     }
     lists::check(body, lists::JSON_ITEMS_MAX)?;
     // If parsing fails, the cause may be an integer written like `1500.0`. Rewrite those and try again.
-    parse_json(body).or_else(|error| match integers::made_plain(body) {
+    parse_json(body).or_else(|error| match integers::rewrite_as_integers(body) {
         Some(plain) => parse_json(plain.as_bytes()),
         None => Err(error),
     })

@@ -5,11 +5,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    call::{self, Call, Repeated},
+    call::{self, Call, Idempotency},
     error::Error,
     new_job::NewJob,
     route::{Output, Route},
-    values::{Moment, Nothing, State, moment_ms, some},
+    values::{Moment, Nothing, State, moment_ms, non_empty},
 };
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -74,7 +74,7 @@ impl From<wire::ScheduleStatus> for Schedule {
         let fire = |wire::ScheduleFire { scheduled_at_ms, job, skipped }| Fire {
             scheduled_at_ms,
             job,
-            skipped: some(skipped),
+            skipped: non_empty(skipped),
         };
         Schedule {
             name,
@@ -86,10 +86,10 @@ impl From<wire::ScheduleStatus> for Schedule {
             catch_up,
             next_ms: status.next_ms,
             paused: status.paused.is_some(),
-            note: status.paused.and_then(some),
+            note: status.paused.and_then(non_empty),
             last_job: status.last_job,
             last_state: (status.last_state != 0).then(|| status.last_state.into()),
-            last_error: some(status.last_error),
+            last_error: non_empty(status.last_error),
             upcoming_ms: status.upcoming_ms,
             history: status.history.into_iter().map(fire).collect(),
         }
@@ -110,7 +110,7 @@ async fn list(call: Call, _: Nothing) -> Result<Schedules, Error> {
 }
 
 async fn get(call: Call, _: Nothing) -> Result<Schedule, Error> {
-    let reply = call::read(|| call.node.schedules(&call.subject)).await?;
+    let reply = call::read(|| call.node.schedules(&call.path_parameter)).await?;
     Ok(reply.schedules.into_iter().next().unwrap_or_default().into())
 }
 
@@ -160,7 +160,7 @@ impl From<wire::ScheduleReply> for ScheduleChanged {
 
 async fn set(call: Call, new: NewSchedule) -> Result<ScheduleChanged, Error> {
     let schedule = wire::Schedule {
-        name: call.subject.clone(),
+        name: call.path_parameter.clone(),
         cron: new.cron,
         time_zone: new.time_zone.unwrap_or_default(),
         job: Some(new.job.into_wire(None)?),
@@ -173,16 +173,19 @@ async fn set(call: Call, new: NewSchedule) -> Result<ScheduleChanged, Error> {
         end_ms: moment_ms("end", new.end)?,
     };
     let request = wire::SetScheduleRequest { schedule: Some(schedule), replace: true, session: None };
-    Ok(call.execute(request, Repeated::IsHarmless).await?.into())
+    Ok(call.execute(request, Idempotency::Idempotent).await?.into())
 }
 
 /// Applies a change to the schedule in the request's path. Only a pause or a resume is safe to resend.
 async fn change(call: &Call, change: Change) -> Result<ScheduleChanged, Error> {
-    let repeated =
-        if matches!(change, Change::Pause(_) | Change::Resume(_)) { Repeated::IsHarmless } else { Repeated::DoesMore };
+    let idempotency = if matches!(change, Change::Pause(_) | Change::Resume(_)) {
+        Idempotency::Idempotent
+    } else {
+        Idempotency::NotIdempotent
+    };
     let request =
-        wire::ChangeScheduleRequest { name: call.subject.clone(), change: Some(change), ..Default::default() };
-    Ok(call.execute(request, repeated).await?.into())
+        wire::ChangeScheduleRequest { name: call.path_parameter.clone(), change: Some(change), ..Default::default() };
+    Ok(call.execute(request, idempotency).await?.into())
 }
 
 async fn remove(call: Call, _: Nothing) -> Result<ScheduleChanged, Error> {

@@ -97,6 +97,6 @@ impl From<i32> for State {
 }
 
 /// Maps an empty string to `None`, which is serialized as null.
-pub(crate) fn some(text: String) -> Option<String> {
+pub(crate) fn non_empty(text: String) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }

@@ -7,12 +7,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    call::{Call, Repeated},
+    call::{Call, Idempotency},
     error::Error,
     jobs::Changed,
     progress::Step,
     route::{Output, Route},
-    values::{Data, Message, State, bytes, some, text_or_base64},
+    values::{Data, Message, State, bytes, non_empty, text_or_base64},
 };
 
 const LEASE_MS_DEFAULT: u64 = 30_000;
@@ -55,13 +55,13 @@ impl Output for Registered {}
 async fn register(call: Call, Worker { handlers, labels, stopping }: Worker) -> Result<Registered, Error> {
     let labels = labels.into_iter().flatten().map(|(name, capacity)| wire::Label { name, capacity }).collect();
     let request = wire::RegisterRequest {
-        worker: call.subject.clone(),
+        worker: call.path_parameter.clone(),
         handlers,
         labels,
         stopping: stopping.unwrap_or(false),
         session: None,
     };
-    Ok(Registered { quiet: call.execute(request, Repeated::IsHarmless).await?.quiet })
+    Ok(Registered { quiet: call.execute(request, Idempotency::Idempotent).await?.quiet })
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -146,7 +146,7 @@ impl From<wire::ClaimedJob> for ClaimedJob {
             max_attempts: job.max_attempts,
             lease_ms: job.lease_ms,
             timeout_ms: Some(job.timeout_ms).filter(|ms| *ms > 0),
-            schedule: some(job.schedule),
+            schedule: non_empty(job.schedule),
             scheduled_at_ms: job.scheduled_at_ms,
             parents: job.parents.into_iter().map(parent).collect(),
             steps: job.steps.into_iter().map(Into::into).collect(),
@@ -167,7 +167,7 @@ async fn claim(call: Call, claim: Claim) -> Result<Claimed, Error> {
     };
     // Resending is safe. Any jobs that a lost attempt has leased become available again when their leases expire, just
     // as if the worker had resent the claim.
-    let reply = call.execute(request, Repeated::IsHarmless).await?;
+    let reply = call.execute(request, Idempotency::Idempotent).await?;
     Ok(Claimed { jobs: reply.jobs.into_iter().map(Into::into).collect() })
 }
 
@@ -192,7 +192,7 @@ impl Output for Renewed {}
 async fn heartbeat(call: Call, Heartbeat { token, lease_ms }: Heartbeat) -> Result<Renewed, Error> {
     let leases = vec![wire::LeaseRef { job: call.id()?, token }];
     let reply =
-        call.execute(wire::HeartbeatLeasesRequest { leases, lease_ms, session: None }, Repeated::IsHarmless).await?;
+        call.execute(wire::HeartbeatLeasesRequest { leases, lease_ms, session: None }, Idempotency::Idempotent).await?;
     let wire::LeaseRenewal { outcome, cancel_requested } = reply.renewals.into_iter().next().unwrap_or_default();
     match outcome {
         Some(Outcome::DeadlineMs(deadline_ms)) => Ok(Renewed { deadline_ms, cancel_requested }),
@@ -220,7 +220,7 @@ struct Ack {
 async fn ack(call: Call, Ack { token, result, result_base64 }: Ack) -> Result<Changed, Error> {
     let (job, result) = (call.id()?, bytes("result", result, result_base64)?);
     let acks = vec![wire::Ack { lease: Some(wire::LeaseRef { job, token }), result }];
-    settled(job, call.execute(wire::AckRequest { acks, session: None }, Repeated::IsHarmless).await?)
+    settled(job, call.execute(wire::AckRequest { acks, session: None }, Idempotency::Idempotent).await?)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -242,7 +242,7 @@ async fn fail(
     let (job, non_retryable) = (call.id()?, non_retryable == Some(true));
     let failures =
         vec![wire::Failure { lease: Some(wire::LeaseRef { job, token }), error, retry_after_ms, non_retryable }];
-    settled(job, call.execute(wire::FailRequest { failures, session: None }, Repeated::IsHarmless).await?)
+    settled(job, call.execute(wire::FailRequest { failures, session: None }, Idempotency::Idempotent).await?)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -260,5 +260,5 @@ async fn release(call: Call, Release { token, delay_ms }: Release) -> Result<Cha
         delay_ms: delay_ms.unwrap_or(0),
         session: None,
     };
-    settled(job, call.execute(request, Repeated::DoesMore).await?)
+    settled(job, call.execute(request, Idempotency::NotIdempotent).await?)
 }

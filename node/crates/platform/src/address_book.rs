@@ -40,8 +40,8 @@ struct Learnt {
 
 impl Learnt {
     /// Returns the address from a node's hello, if it gave one.
-    fn said(&self, node: NodeId) -> Option<&MemberAddress> {
-        self.from_hello.get(&node).filter(|says| !says.peer.is_empty())
+    fn hello_address(&self, node: NodeId) -> Option<&MemberAddress> {
+        self.from_hello.get(&node).filter(|advertised| !advertised.peer.is_empty())
     }
 }
 
@@ -76,14 +76,14 @@ impl AddressBook {
     ///
     /// # Errors
     /// Fails if too many unknown nodes have connected.
-    pub fn heard(&self, node: NodeId, says: Option<&MemberAddress>) -> Result<(), TooManyUnknown> {
+    pub fn heard(&self, node: NodeId, advertised: Option<&MemberAddress>) -> Result<(), TooManyUnknown> {
         let mut learnt = self.learnt.lock().expect("no holder panics");
         let is_unknown = |n: &NodeId| !self.file.contains_key(n) && !learnt.members.contains(n);
         let unknown = learnt.from_hello.keys().filter(|n| is_unknown(n)).count();
         if is_unknown(&node) && unknown >= UNKNOWN_MAX && !learnt.from_hello.contains_key(&node) {
             return Err(TooManyUnknown);
         }
-        let address = MemberAddress { node: node.0, ..says.cloned().unwrap_or_default() };
+        let address = MemberAddress { node: node.0, ..advertised.cloned().unwrap_or_default() };
         learnt.from_hello.insert(node, address);
         Ok(())
     }
@@ -96,10 +96,12 @@ impl AddressBook {
 
     /// Picks a node's address by the precedence rules in the module documentation.
     fn choose<'a>(&'a self, learnt: &'a Learnt, node: NodeId) -> Option<&'a MemberAddress> {
-        let said = learnt.said(node);
+        let hello_address = learnt.hello_address(node);
         let configured = self.file.get(&node).or(learnt.from_log.get(&node));
-        let is_confirmed = configured.zip(said).is_some_and(|(configured, said)| configured.ports().eq(said.ports()));
-        if is_confirmed { configured } else { learnt.moved.get(&node).or(configured).or(said) }
+        let is_confirmed = configured
+            .zip(hello_address)
+            .is_some_and(|(configured, hello_address)| configured.ports().eq(hello_address.ports()));
+        if is_confirmed { configured } else { learnt.moved.get(&node).or(configured).or(hello_address) }
     }
 
     /// Returns the addresses to try for a peer, in order. A moved node has both its old and new address, so that
@@ -110,8 +112,9 @@ impl AddressBook {
         let learnt = self.learnt.lock().expect("no holder panics");
         let configured = self.file.get(&node).or(learnt.from_log.get(&node));
         let mut addresses = Vec::new();
-        for known in
-            [self.choose(&learnt, node), learnt.moved.get(&node), configured, learnt.said(node)].into_iter().flatten()
+        for known in [self.choose(&learnt, node), learnt.moved.get(&node), configured, learnt.hello_address(node)]
+            .into_iter()
+            .flatten()
         {
             if !addresses.contains(&known.peer) {
                 addresses.push(known.peer.clone());

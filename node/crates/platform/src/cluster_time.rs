@@ -26,7 +26,7 @@ const SPEED_PERCENT_MAX: u32 = 1000;
 /// Maximum time from now until a setting's lease expires. This also bounds how far off a console's clock can be.
 const LEASE_MS_MAX: u64 = 15_000;
 
-static CONTROLLED: OnceLock<Controlled> = OnceLock::new();
+static CONTROLLED: OnceLock<ControlledClock> = OnceLock::new();
 
 /// Why a setting was refused.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -41,7 +41,7 @@ pub enum ClockError {
 
 /// Allows consoles to control the clock. Call this before starting any timers.
 pub fn allow_control() {
-    CONTROLLED.get_or_init(Controlled::new);
+    CONTROLLED.get_or_init(ControlledClock::new);
 }
 
 #[must_use]
@@ -77,7 +77,7 @@ pub fn follow_peer(setting: Option<ClusterClock>) {
 /// Returns the current cluster time. Only compare the result with other results of this function.
 #[must_use]
 pub fn now() -> Instant {
-    CONTROLLED.get().map_or_else(Instant::now, Controlled::now)
+    CONTROLLED.get().map_or_else(Instant::now, ControlledClock::now)
 }
 
 /// Returns the cluster time in Unix milliseconds, for log entries. It lags the wall clock by the time spent paused.
@@ -108,22 +108,22 @@ pub async fn timeout<T>(limit: Duration, work: impl Future<Output = T> + Unpin) 
 }
 
 #[derive(Debug)]
-struct Controlled(watch::Sender<Course>);
+struct ControlledClock(watch::Sender<TimeMapping>);
 
 /// The mapping from real time to cluster time since the last setting arrived.
 #[derive(Clone, Copy, Debug)]
-struct Course {
+struct TimeMapping {
     setting: ClusterClock,
     real_start: Instant,
     cluster_start: Instant,
     lease_end: Instant,
 }
 
-impl Course {
+impl TimeMapping {
     /// Converts real time to cluster time, which runs at the setting's speed until the lease ends, and normally after.
     fn time_at(&self, real: Instant) -> Instant {
-        let held = real.min(self.lease_end) - self.real_start;
-        let scaled = held * self.setting.speed_percent / ClusterClock::NORMAL_SPEED;
+        let within_lease = real.min(self.lease_end) - self.real_start;
+        let scaled = within_lease * self.setting.speed_percent / ClusterClock::NORMAL_SPEED;
         self.cluster_start + scaled + real.saturating_duration_since(self.lease_end)
     }
 
@@ -138,11 +138,12 @@ impl Course {
     }
 }
 
-impl Controlled {
-    fn new() -> Controlled {
+impl ControlledClock {
+    fn new() -> ControlledClock {
         let now = Instant::now();
-        let course = Course { setting: ClusterClock::default(), real_start: now, cluster_start: now, lease_end: now };
-        Controlled(watch::Sender::new(course))
+        let mapping =
+            TimeMapping { setting: ClusterClock::default(), real_start: now, cluster_start: now, lease_end: now };
+        ControlledClock(watch::Sender::new(mapping))
     }
 
     fn now(&self) -> Instant {
@@ -157,24 +158,24 @@ impl Controlled {
         if lease_ms > LEASE_MS_MAX || setting.since_ms > setting.until_ms {
             return Err(ClockError::OutOfRange);
         }
-        self.0.send_if_modified(|course| {
-            if !setting.supersedes(&course.setting) {
+        self.0.send_if_modified(|mapping| {
+            if !setting.supersedes(&mapping.setting) {
                 return false;
             }
             let real_start = Instant::now();
             // Start from the current cluster time, so that the clock does not jump.
             let lease_end = real_start + Duration::from_millis(lease_ms);
-            *course = Course { setting, real_start, cluster_start: course.time_at(real_start), lease_end };
+            *mapping = TimeMapping { setting, real_start, cluster_start: mapping.time_at(real_start), lease_end };
             true
         });
         Ok(())
     }
 
     async fn sleep_until(&self, deadline: Instant) {
-        let mut course = self.0.subscribe();
+        let mut mapping = self.0.subscribe();
         while self.now() < deadline {
-            let due = course.borrow_and_update().real_time_of(deadline);
-            let _ = time::timeout_at(due, course.changed()).await; // Either way, the loop checks the clock again.
+            let due = mapping.borrow_and_update().real_time_of(deadline);
+            let _ = time::timeout_at(due, mapping.changed()).await; // Either way, the loop checks the clock again.
         }
     }
 }
@@ -193,7 +194,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_timer_follows_the_speed_until_the_lease_ends() {
         for (speed_percent, real_ms) in [(200, 500), (50, 2_000), (10, 5_500), (0, 6_000)] {
-            let clock = Controlled::new();
+            let clock = ControlledClock::new();
             let start = Instant::now();
             let set = async { clock.set(at_speed(speed_percent), WALL_MS).unwrap() };
             tokio::join!(clock.sleep_until(start + SECOND), set);
@@ -203,7 +204,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_setting_that_was_overtaken_changes_nothing() {
-        let clock = Controlled::new();
+        let clock = ControlledClock::new();
         let start = clock.now();
         clock.set(at_speed(50).continued(WALL_MS, 0), WALL_MS).unwrap();
         clock.set(at_speed(50), WALL_MS).unwrap();
@@ -213,7 +214,7 @@ mod tests {
 
     #[test]
     fn time_cannot_be_stopped_for_good_or_on_an_ordinary_node() {
-        let clock = Controlled::new();
+        let clock = ControlledClock::new();
         for bad in
             [ClusterClock { until_ms: u64::MAX, ..at_speed(0) }, ClusterClock { since_ms: u64::MAX, ..at_speed(0) }]
         {

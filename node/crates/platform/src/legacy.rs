@@ -53,44 +53,51 @@ pub(crate) fn fault_end(end: FaultEnd) -> &'static str {
     }
 }
 
-fn of(kind: Kind, cause: impl Into<String>) -> Fields {
+fn with_text(kind: Kind, cause: impl Into<String>) -> Fields {
     Fields { kind: kind.into(), cause: cause.into(), ..Fields::default() }
 }
 
 /// Converts an observation to the flat fields that release 0.1.0 used.
 fn fields(observation: &Observation) -> Option<Fields> {
-    let at = |index, kind, cause: &str| Fields { index, ..of(kind, cause) };
-    let about = |peer, granted, kind, cause: &str| Fields { peer, granted, ..of(kind, cause) };
+    let at_index = |index, kind, cause: &str| Fields { index, ..with_text(kind, cause) };
+    let about_peer = |peer, granted, kind, cause: &str| Fields { peer, granted, ..with_text(kind, cause) };
     Some(match observation.what.as_ref()? {
-        What::RoleChanged(changed) => Fields { role: changed.role, ..caused(Kind::Role, changed.cause) },
-        What::TermChanged(changed) => caused(Kind::Term, changed.cause),
-        What::LeaderFound(found) => about(found.leader, false, Kind::Leader, ""),
+        What::RoleChanged(changed) => Fields { role: changed.role, ..with_cause(Kind::Role, changed.cause) },
+        What::TermChanged(changed) => with_cause(Kind::Term, changed.cause),
+        What::LeaderFound(found) => about_peer(found.leader, false, Kind::Leader, ""),
         What::VoteCast(vote) => {
-            let asked = Term(vote.asked_term);
-            let why = refusal(vote.refusal(), vote.refused_for, asked);
-            let (granted, cause) = (why.is_none(), why.unwrap_or_else(|| format!("for {asked}")));
-            Fields { pre: vote.pre, ..about(vote.candidate, granted, Kind::VoteCast, &cause) }
+            let asked_term = Term(vote.asked_term);
+            let why = refusal(vote.refusal(), vote.refused_for, asked_term);
+            let (granted, cause) = (why.is_none(), why.unwrap_or_else(|| format!("for {asked_term}")));
+            Fields { pre: vote.pre, ..about_peer(vote.candidate, granted, Kind::VoteCast, &cause) }
         }
         What::VoteReceived(vote) => {
             let why = refusal(vote.refusal(), vote.refused_for, Term(observation.term));
-            Fields { pre: vote.pre, ..about(vote.voter, why.is_none(), Kind::VoteReceived, &why.unwrap_or_default()) }
+            Fields {
+                pre: vote.pre,
+                ..about_peer(vote.voter, why.is_none(), Kind::VoteReceived, &why.unwrap_or_default())
+            }
         }
-        What::Appended(entries) => Fields { last_index: entries.last, ..at(entries.first, Kind::Appended, "") },
+        What::Appended(entries) => Fields { last_index: entries.last, ..at_index(entries.first, Kind::Appended, "") },
         What::Discarded(entries) => {
-            at(entries.from, Kind::Truncated, "the leader of this term has other entries there")
+            at_index(entries.from, Kind::Truncated, "the leader of this term has other entries there")
         }
-        What::Committed(entries) => at(entries.index, Kind::Committed, ""),
+        What::Committed(entries) => at_index(entries.index, Kind::Committed, ""),
         What::ReplicationChanged(changed) => {
             let granted = changed.replication() == Replication::Streaming;
-            Fields { peer: changed.peer, granted, ..caused(Kind::Progress, changed.cause) }
+            Fields { peer: changed.peer, granted, ..with_cause(Kind::Progress, changed.cause) }
         }
         What::MembershipChanged(changed) => {
             let is_joint = changed.membership.as_ref().is_some_and(|members| !members.outgoing.is_empty());
-            at(changed.index, Kind::Membership, if is_joint { "joint: two majorities must agree" } else { "in force" })
+            at_index(
+                changed.index,
+                Kind::Membership,
+                if is_joint { "joint: two majorities must agree" } else { "in force" },
+            )
         }
         What::TransferStarted(transfer) => {
             let cause = if transfer.disk_stalled { "begun, as its own disk stands still" } else { "begun" };
-            about(transfer.target, false, Kind::Transfer, cause)
+            about_peer(transfer.target, false, Kind::Transfer, cause)
         }
         What::TransferEnded(transfer) => {
             let (leader, is_done) = (NodeId(transfer.leader), transfer.leader == transfer.target);
@@ -99,57 +106,60 @@ fn fields(observation: &Observation) -> Option<Fields> {
                 _ if is_done => format!("{leader} leads"),
                 _ => format!("failed: {leader} leads"),
             };
-            about(transfer.target, is_done, Kind::Transfer, &cause)
+            about_peer(transfer.target, is_done, Kind::Transfer, &cause)
         }
-        What::Compacted(log) => at(log.index, Kind::Snapshot, "entries up to here left the log: the state has them"),
-        What::SnapshotInstalled(snapshot) => {
-            Fields { granted: true, ..at(snapshot.index, Kind::Snapshot, "a snapshot took the place of log and state") }
+        What::Compacted(log) => {
+            at_index(log.index, Kind::Snapshot, "entries up to here left the log: the state has them")
         }
+        What::SnapshotInstalled(snapshot) => Fields {
+            granted: true,
+            ..at_index(snapshot.index, Kind::Snapshot, "a snapshot took the place of log and state")
+        },
         What::DiskDamaged(damage) if damage.record.is_none() => {
             let cause = "the disk lost entries that were acknowledged: no vote until they are here again";
-            at(damage.until, Kind::Damage, cause)
+            at_index(damage.until, Kind::Damage, cause)
         }
         What::DiskRepaired(repair) if repair.record.is_none() => {
-            Fields { granted: true, ..at(repair.index, Kind::Damage, "what was lost is here again") }
+            Fields { granted: true, ..at_index(repair.index, Kind::Damage, "what was lost is here again") }
         }
-        What::NodeStarted(_) => of(Kind::Node, "started"),
-        What::NodeStopping(_) => of(Kind::Node, "stopping"),
-        What::PeerConnected(link) => about(link.peer, true, Kind::Link, ""),
-        What::PeerDisconnected(link) => about(link.peer, false, Kind::Link, &link.error),
+        What::NodeStarted(_) => with_text(Kind::Node, "started"),
+        What::NodeStopping(_) => with_text(Kind::Node, "stopping"),
+        What::PeerConnected(link) => about_peer(link.peer, true, Kind::Link, ""),
+        What::PeerDisconnected(link) => about_peer(link.peer, false, Kind::Link, &link.error),
         What::FaultStarted(fault) | What::FaultEnded(fault) => {
             let (spec, has_ended) = (fault.spec?.fault?, fault.end() != FaultEnd::Unspecified);
             let cause = if has_ended { fault_end(fault.end()).into() } else { fault_text(&spec) };
             let (peer, effect) = (faults::peer(&spec).unwrap_or_default(), fault.effect.filter(|_| has_ended));
-            Fields { peer, fault: fault.id, effect, ..of(Kind::Fault, cause) }
+            Fields { peer, fault: fault.id, effect, ..with_text(Kind::Fault, cause) }
         }
-        What::Job(changed) => at(changed.index, Kind::Job, &job_text(changed).unwrap_or_default()),
+        What::Job(changed) => at_index(changed.index, Kind::Job, &job_text(changed).unwrap_or_default()),
         // Newer kinds must be sent too, because readers expect no gaps in `seq`.
-        _ => of(Kind::Unspecified, describe(observation, &|node| node.to_string()).unwrap_or_default()),
+        _ => with_text(Kind::Unspecified, describe(observation, &|node| node.to_string()).unwrap_or_default()),
     })
 }
 
 /// Returns the legacy fields for a change, with its cause as text.
-fn caused(kind: Kind, cause: Option<Cause>) -> Fields {
+fn with_cause(kind: Kind, cause: Option<Cause>) -> Fields {
     let cause = cause.unwrap_or_default();
     let node = NodeId(cause.node);
-    let by_node = |text: &str| Fields { peer: cause.node, ..of(kind, format!("{node} {text}")) };
+    let by_node = |text: &str| Fields { peer: cause.node, ..with_text(kind, format!("{node} {text}")) };
     match cause.reason() {
-        Reason::Unspecified => of(kind, ""),
-        Reason::ElectionTimeout => of(kind, format!("heard no leader for {} ms", cause.silent_ms)),
-        Reason::LeaderGone => of(kind, format!("the process of {node} is gone")),
-        Reason::PreVoteWon => of(kind, format!("{} would vote for it", cause.votes)),
-        Reason::ElectionWon => of(kind, format!("{} votes", cause.votes)),
-        Reason::ElectionLost => of(kind, "too many refused"),
+        Reason::Unspecified => with_text(kind, ""),
+        Reason::ElectionTimeout => with_text(kind, format!("heard no leader for {} ms", cause.silent_ms)),
+        Reason::LeaderGone => with_text(kind, format!("the process of {node} is gone")),
+        Reason::PreVoteWon => with_text(kind, format!("{} would vote for it", cause.votes)),
+        Reason::ElectionWon => with_text(kind, format!("{} votes", cause.votes)),
+        Reason::ElectionLost => with_text(kind, "too many refused"),
         Reason::HigherTerm => by_node("knows a higher term"),
         Reason::OtherLeader => by_node("leads this term"),
         Reason::Transfer => by_node("hands over"),
-        Reason::MajoritySilent => of(kind, "it heard no majority"),
-        Reason::Removed => of(kind, "it was removed"),
-        Reason::Answer => of(kind, "by its answer"),
-        Reason::NoAnswer => of(kind, "what was in flight is taken for lost"),
-        Reason::NewLeader => of(kind, "a new leader knows nothing of it yet"),
-        Reason::NewMember => of(kind, "a new member"),
-        Reason::LogCompacted => of(kind, "it needs entries that are no longer in the log"),
+        Reason::MajoritySilent => with_text(kind, "it heard no majority"),
+        Reason::Removed => with_text(kind, "it was removed"),
+        Reason::Answer => with_text(kind, "by its answer"),
+        Reason::NoAnswer => with_text(kind, "what was in flight is taken for lost"),
+        Reason::NewLeader => with_text(kind, "a new leader knows nothing of it yet"),
+        Reason::NewMember => with_text(kind, "a new member"),
+        Reason::LogCompacted => with_text(kind, "it needs entries that are no longer in the log"),
     }
 }
 

@@ -114,15 +114,15 @@ enum Source {
 impl Dialer {
     /// Resolves the host and tries its addresses. Returns the first connection that succeeds.
     pub(super) async fn connect(&self) -> Result<Connection, NotConnected> {
-        // `lookup` resolves the host. If it fails or is slow, `others` fetches fallback addresses, at most once.
+        // `lookup` resolves the host. If it fails or is slow, `fallbacks` fetches fallback addresses, at most once.
         // Addresses from both sources queue in `waiting`, and `tries` holds the connection attempts in flight.
         let mut lookup = pin!(names::look_up(&self.host, self.port).fuse());
-        let mut others = pin!(Fuse::terminated());
+        let mut fallbacks = pin!(Fuse::terminated());
         let mut is_slow = pin!(sleep(HEAD_START));
-        let (mut is_looking, mut has_others, mut awaits_others) = (true, false, false);
+        let (mut is_resolving, mut has_started_fallbacks, mut awaits_fallbacks) = (true, false, false);
         let (mut waiting, mut seen, mut tries) = (VecDeque::new(), Vec::new(), FuturesUnordered::new());
-        let (mut next_at, mut failures, mut current) = (Instant::now(), Vec::new(), Vec::new());
-        while is_looking || awaits_others || !waiting.is_empty() || !tries.is_empty() {
+        let (mut next_at, mut failures, mut resolved) = (Instant::now(), Vec::new(), Vec::new());
+        while is_resolving || awaits_fallbacks || !waiting.is_empty() || !tries.is_empty() {
             // Start on the next address if nothing is being tried, or if the previous address has had its head start.
             if (tries.is_empty() || next_at <= Instant::now())
                 && let Some((address, source)) = waiting.pop_front()
@@ -144,31 +144,31 @@ impl Dialer {
                     }
                 },
                 found = &mut lookup => {
-                    is_looking = false;
+                    is_resolving = false;
                     match found {
                         Ok(found) => {
                             self.check_remote(&found)?;
                             waiting.extend(found.iter().map(|address| (*address, Source::Lookup)));
-                            current = found;
+                            resolved = found;
                         }
                         Err(why) => {
                             let detail = format!("{} cannot be looked up: {why}", self.host);
                             failures.push((None, NotConnected::new(ProblemCause::UnknownName, detail)));
-                            if !std::mem::replace(&mut has_others, true) {
+                            if !std::mem::replace(&mut has_started_fallbacks, true) {
                                 // The last known address may now belong to another cluster, so use it only if we can
                                 // check which node answers.
-                                others.set(self.other_addresses(self.dial.node.is_some()).fuse());
-                                awaits_others = true;
+                                fallbacks.set(self.fallback_addresses(self.dial.node.is_some()).fuse());
+                                awaits_fallbacks = true;
                             }
                         }
                     }
                 }
-                () = &mut is_slow, if is_looking && !has_others => {
-                    others.set(self.other_addresses(true).fuse());
-                    (has_others, awaits_others) = (true, true);
+                () = &mut is_slow, if is_resolving && !has_started_fallbacks => {
+                    fallbacks.set(self.fallback_addresses(true).fuse());
+                    (has_started_fallbacks, awaits_fallbacks) = (true, true);
                 }
-                found = &mut others => {
-                    awaits_others = false;
+                found = &mut fallbacks => {
+                    awaits_fallbacks = false;
                     waiting.extend(found);
                 }
                 () = sleep_until(next_at), if !waiting.is_empty() => {}
@@ -176,21 +176,23 @@ impl Dialer {
         }
         // Every address failed. A fallback address that the lookup also returned counts as coming from the lookup.
         let source = |tried: Option<(SocketAddr, Source)>| {
-            tried.filter(|(address, _)| !current.contains(address)).map_or(Source::Lookup, |(_, source)| source)
+            tried.filter(|(address, _)| !resolved.contains(address)).map_or(Source::Lookup, |(_, source)| source)
         };
-        Err(self.most_telling(failures.into_iter().map(|(tried, failure)| (source(tried), failure)).collect()))
+        Err(self.failure_to_report(failures.into_iter().map(|(tried, failure)| (source(tried), failure)).collect()))
     }
 
     /// Returns the fallback addresses: the host's last known addresses, or else those of the `forwarded_by` host.
-    async fn other_addresses(&self, with_last_known: bool) -> Vec<(SocketAddr, Source)> {
+    async fn fallback_addresses(&self, with_last_known: bool) -> Vec<(SocketAddr, Source)> {
         let last = if with_last_known { names::last_known(&self.host, self.port) } else { Vec::new() };
         if !last.is_empty() && self.check_remote(&last).is_ok() {
             return last.into_iter().map(|address| (address, Source::LastKnown)).collect();
         }
-        let Some(by) = self.forwarded_by.as_deref().filter(|by| !by.is_empty() && *by != self.host) else {
+        let Some(forwarder) =
+            self.forwarded_by.as_deref().filter(|forwarder| !forwarder.is_empty() && *forwarder != self.host)
+        else {
             return Vec::new();
         };
-        let found = names::look_up(by, self.port).await.unwrap_or_default();
+        let found = names::look_up(forwarder, self.port).await.unwrap_or_default();
         let is_only = found.iter().filter(|address| address.is_ipv4()).count() <= 1;
         found.into_iter().map(|address| (address, Source::Forwarded { is_only })).collect()
     }
@@ -207,16 +209,17 @@ impl Dialer {
     }
 
     /// Picks the failure to report, preferring those at the addresses that the name currently resolves to.
-    fn most_telling(&self, failures: Vec<(Source, NotConnected)>) -> NotConnected {
-        let (own, others): (Vec<_>, Vec<_>) = failures.into_iter().partition(|(source, _)| *source == Source::Lookup);
+    fn failure_to_report(&self, failures: Vec<(Source, NotConnected)>) -> NotConnected {
+        let (at_resolved, fallbacks): (Vec<_>, Vec<_>) =
+            failures.into_iter().partition(|(source, _)| *source == Source::Lookup);
         let worst = |failures: Vec<(Source, NotConnected)>| failures.into_iter().max_by_key(|(_, why)| why.rank());
         let none = || NotConnected::new(ProblemCause::UnknownName, format!("{} has no address", self.host));
-        let mut failure = worst(own).map_or_else(none, |(_, failure)| failure);
+        let mut failure = worst(at_resolved).map_or_else(none, |(_, failure)| failure);
         // If the name did not resolve, also report what went wrong at the forwarding host.
-        if let (ProblemCause::UnknownName, Some((Source::Forwarded { .. }, other)), Some(by)) =
-            (failure.cause, worst(others), &self.forwarded_by)
+        if let (ProblemCause::UnknownName, Some((Source::Forwarded { .. }, other)), Some(forwarder)) =
+            (failure.cause, worst(fallbacks), &self.forwarded_by)
         {
-            failure.detail += &format!("; at {by}:{}: {other}", self.port);
+            failure.detail += &format!("; at {forwarder}:{}: {other}", self.port);
         }
         failure
     }
@@ -237,13 +240,13 @@ impl Dialer {
     async fn try_once(&self, address: SocketAddr, checks_name: bool) -> Result<Connection, NotConnected> {
         #[cfg(feature = "_test-pipes")]
         if let Some(pipe) = super::pipes::connect(address) {
-            return Ok(Connection { stream: Box::new(pipe.map_err(|error| of_tcp(&error))?), round_trip: None });
+            return Ok(Connection { stream: Box::new(pipe.map_err(|error| tcp_failure(&error))?), round_trip: None });
         }
         let started = Instant::now();
         let stream = timeout(self.dial.within, TcpStream::connect(address)).await;
         let stream = stream.map_err(|_| NotConnected::silent(self.dial.within))?;
         let stream =
-            stream.and_then(|stream| stream.set_nodelay(true).map(|()| stream)).map_err(|error| of_tcp(&error))?;
+            stream.and_then(|stream| stream.set_nodelay(true).map(|()| stream)).map_err(|error| tcp_failure(&error))?;
         let round_trip = (!address.ip().is_loopback()).then(|| started.elapsed());
         let Some(config) = &self.tls else { return Ok(Connection { stream: Box::new(stream), round_trip }) };
         let limit = self.dial.limit(round_trip.unwrap_or_default());
@@ -263,10 +266,18 @@ impl Dialer {
         let host = host.map_err(|why| NotConnected::new(ProblemCause::UnknownName, format!("{}: {why}", self.host)))?;
         let connecting = TlsConnector::from(config).connect(host.clone(), stream);
         let mut stream = connecting.await.map_err(|error| NotConnected::of_tls(&error, ProblemCause::TlsMismatch))?;
-        let shown = stream.get_ref().1.peer_certificates().and_then(|shown| shown.first()).expect("it was verified");
-        let identity = Identity::of(shown).map_err(|why| NotConnected::insecure(ProblemCause::Certificate, why))?;
+        let certificate = stream
+            .get_ref()
+            .1
+            .peer_certificates()
+            .and_then(|certificate| certificate.first())
+            .expect("it was verified");
+        let identity =
+            Identity::of(certificate).map_err(|why| NotConnected::insecure(ProblemCause::Certificate, why))?;
         if checks_name
-            && ParsedCertificate::try_from(shown).and_then(|shown| verify_server_name(&shown, &host)).is_err()
+            && ParsedCertificate::try_from(certificate)
+                .and_then(|certificate| verify_server_name(&certificate, &host))
+                .is_err()
         {
             return Err(NotConnected::insecure(
                 ProblemCause::OtherCluster,
@@ -287,7 +298,7 @@ impl Dialer {
 }
 
 /// Classifies a failure to open a TCP connection.
-fn of_tcp(error: &io::Error) -> NotConnected {
+fn tcp_failure(error: &io::Error) -> NotConnected {
     match error.kind() {
         io::ErrorKind::ConnectionRefused | io::ErrorKind::AddrNotAvailable => {
             NotConnected::new(ProblemCause::ClosedPort, "connection refused")

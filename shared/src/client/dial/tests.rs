@@ -119,5 +119,5 @@ async fn no_packet_goes_to_an_address_that_is_not_allowed() {
     };
     let found = names::look_up(&dialer.host, 1).await.unwrap();
     assert_eq!(dialer.check_remote(&found).unwrap_err().cause, ProblemCause::NotLoopback);
-    assert_eq!(dialer.other_addresses(true).await, []);
+    assert_eq!(dialer.fallback_addresses(true).await, []);
 }

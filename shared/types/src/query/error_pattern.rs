@@ -65,8 +65,8 @@ struct Masker {
 impl Masker {
     /// Adds words that are joined by punctuation, such as `db-3.example.com:5432`. `after` is the rest of the line.
     fn add_token(&mut self, token: &str, after: &str) {
-        let is_version_of_http = self.text.ends_with("HTTP/");
-        if is_version_of_http || is_name(token) {
+        let is_http_version = self.text.ends_with("HTTP/");
+        if is_http_version || is_name(token) {
             self.text += token;
             return;
         }

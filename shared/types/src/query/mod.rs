@@ -132,7 +132,7 @@ impl Query {
     /// The job is in one of these states.
     #[must_use]
     pub fn in_states(self, states: &[JobState]) -> Query {
-        if states.is_empty() { self } else { self.with(Test::State(states.to_vec())) }
+        if states.is_empty() { self } else { self.with_test(Test::State(states.to_vec())) }
     }
 
     /// The job is in one of these queues.
@@ -211,18 +211,18 @@ impl Query {
     fn with_names<'a>(self, field: NameField, names: impl IntoIterator<Item = &'a str>) -> Query {
         let names = names.into_iter().filter(|name| !name.is_empty());
         let patterns: Vec<Pattern> = names.map(|name| Pattern::Exact(name.to_owned())).collect();
-        if patterns.is_empty() { self } else { self.with(Test::Name(field, patterns)) }
+        if patterns.is_empty() { self } else { self.with_test(Test::Name(field, patterns)) }
     }
 
     fn with_text(self, field: TextField, text: &str) -> Query {
-        if text.is_empty() { self } else { self.with(Test::Text(field, matching::folded(text.as_bytes()))) }
+        if text.is_empty() { self } else { self.with_test(Test::Text(field, matching::folded(text.as_bytes()))) }
     }
 
     fn with_age(self, comparison: Comparison, age: Duration) -> Query {
-        if age.is_zero() { self } else { self.with(Test::Number(NumberField::Since, comparison, millis(age))) }
+        if age.is_zero() { self } else { self.with_test(Test::Number(NumberField::Since, comparison, millis(age))) }
     }
 
-    fn with(mut self, test: Test) -> Query {
+    fn with_test(mut self, test: Test) -> Query {
         let term = Term { is_negated: false, test };
         if !self.terms.contains(&term) {
             self.terms.push(term);

@@ -96,14 +96,14 @@ pub fn states_named(word: &str) -> Result<Vec<JobState>, QueryError> {
     let [name] = Vec::from_iter(names.filter(|name| name.starts_with(&lower)))[..] else {
         return Err(QueryError::UnknownState(excerpt(word)));
     };
-    let is_meant = |state: &JobState| match name {
+    let is_selected = |state: &JobState| match name {
         "waiting" => *state == JobState::Available,
         "failed" => *state == JobState::Discarded,
         "unfinished" => !state.is_final(),
         "finished" => state.is_final(),
         _ => state.as_str() == name,
     };
-    Ok(JobState::ALL.into_iter().filter(is_meant).collect())
+    Ok(JobState::ALL.into_iter().filter(is_selected).collect())
 }
 
 impl FromStr for Query {
@@ -317,7 +317,8 @@ impl fmt::Display for Term {
             Test::Text(TextField::RowOrPayload, text) => f.write_str(&quote(text)),
             Test::Text(field, text) => write!(f, "{}:{}", name_of(Field::Text(*field)), quote(text)),
             Test::Number(field, comparison, bound) => {
-                let operator = OPERATORS.iter().find(|(_, own)| own == comparison).map_or("", |(operator, _)| operator);
+                let operator =
+                    OPERATORS.iter().find(|(_, known)| known == comparison).map_or("", |(operator, _)| operator);
                 let bound = if field.is_duration() { with_unit(*bound) } else { bound.to_string() };
                 write!(f, "{}{operator}{bound}", name_of(Field::Number(*field)))
             }

@@ -14,7 +14,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for one attempt at a step.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay between attempts.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Maximum number of refusal reasons in a reply, so that it fits in a message.
 pub(crate) const REFUSALS_MAX: usize = 10_000;
@@ -31,15 +31,15 @@ pub(crate) struct Action<H: Host> {
     pub(crate) caller: H::Caller,
     pub(crate) counts: watch::Sender<Counts>,
     /// The action's description for the audit log.
-    asked: wire::OperatorRequest,
+    audit_request: wire::OperatorRequest,
     /// The group whose audit log recorded the action's start, until we have recorded its end too.
     audited_in: Option<GroupId>,
 }
 
 impl<H: Host> Action<H> {
     pub(crate) fn new(host: H, caller: H::Caller, bulk: wire::BulkAction, arguments: Vec<String>) -> Action<H> {
-        let asked = wire::OperatorRequest { bulk: Some(bulk), arguments, ..Default::default() };
-        Action { host, caller, counts: watch::Sender::default(), asked, audited_in: None }
+        let audit_request = wire::OperatorRequest { bulk: Some(bulk), arguments, ..Default::default() };
+        Action { host, caller, counts: watch::Sender::default(), audit_request, audited_in: None }
     }
 
     /// Sends a step to a group's leader, retrying until it gets a definite answer or times out.
@@ -53,30 +53,30 @@ impl<H: Host> Action<H> {
                     if host.now() < deadline => {}
                 outcome => return outcome,
             }
-            host.sleep(PAUSE).await;
+            host.sleep(RETRY_DELAY).await;
         }
     }
 
     /// Records the action's start in the audit log, unless it has already been recorded.
-    pub(crate) async fn begin(&mut self, group: GroupId) {
+    pub(crate) async fn audit_start(&mut self, group: GroupId) {
         if self.audited_in.is_none() {
             self.audited_in = Some(group);
-            self.host.audit(group, &self.caller, self.asked.clone(), Outcome::Begun).await;
+            self.host.audit(group, &self.caller, self.audit_request.clone(), Outcome::Begun).await;
         }
     }
 
     /// Records the action's end in the audit log, and waits until that is done.
-    pub(crate) async fn end(&mut self, is_complete: bool) {
-        if let Some(recorded) = self.record_end(is_complete) {
+    pub(crate) async fn audit_end(&mut self, is_complete: bool) {
+        if let Some(recorded) = self.spawn_audit_end(is_complete) {
             let _ = recorded.await; // Fails if the node stops.
         }
     }
 
     /// Records the action's end at most once. It uses a separate task, which completes even if the caller disconnects.
-    fn record_end(&mut self, is_complete: bool) -> Option<oneshot::Receiver<()>> {
+    fn spawn_audit_end(&mut self, is_complete: bool) -> Option<oneshot::Receiver<()>> {
         let group = self.audited_in.take()?;
-        let mut asked = self.asked.clone();
-        let bulk = asked.bulk.get_or_insert_default();
+        let mut audit_request = self.audit_request.clone();
+        let bulk = audit_request.bulk.get_or_insert_default();
         bulk.done = Some(self.counts.borrow().done);
         bulk.interrupted = !is_complete;
         let outcome = if is_complete { Outcome::Done(String::new()) } else { Outcome::Unknown };
@@ -84,7 +84,7 @@ impl<H: Host> Action<H> {
         let caller = self.caller.clone();
         let (confirm, recorded) = oneshot::channel();
         self.host.spawn(async move {
-            host.audit(group, &caller, asked, outcome).await;
+            host.audit(group, &caller, audit_request, outcome).await;
             let _ = confirm.send(()); // Fails if the caller has left.
         });
         Some(recorded)
@@ -94,6 +94,6 @@ impl<H: Host> Action<H> {
 /// Records the end of an action that was abandoned by its caller.
 impl<H: Host> Drop for Action<H> {
     fn drop(&mut self) {
-        self.record_end(false);
+        self.spawn_audit_end(false);
     }
 }

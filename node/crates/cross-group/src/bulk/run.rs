@@ -34,7 +34,7 @@ pub struct BulkRun<H: Host> {
     as_of: AsOf,
     reply: BulkReply,
     /// Whether we have sent a change to any group.
-    has_begun: bool,
+    has_sent_change: bool,
     /// The earliest time at which the rate limit allows the next retries.
     next_retry: Duration,
     /// The jobs that were retried. Only collected if their dependents should be retried too.
@@ -72,7 +72,7 @@ impl<H: Host> BulkRun<H> {
             request: request.clone(),
             action,
             reply: BulkReply::default(),
-            has_begun: false,
+            has_sent_change: false,
             next_retry: Duration::ZERO,
             retried: Vec::new(),
             held_back: Vec::new(),
@@ -88,12 +88,12 @@ impl<H: Host> BulkRun<H> {
             let outcome = self.run_in_all_groups().await;
             let Counts { done, skipped } = *self.steps.counts.borrow();
             self.reply.finished = outcome.is_ok();
-            self.steps.end(outcome.is_ok()).await;
+            self.steps.audit_end(outcome.is_ok()).await;
             match outcome {
                 Ok(()) => {
                     Ok(BulkReply { done, skipped, started_at_ms: self.as_of.now_ms.unwrap_or(0), ..self.reply.clone() })
                 }
-                Err(error) if self.has_begun => Err(PeerError::unknown(format!(
+                Err(error) if self.has_sent_change => Err(PeerError::unknown(format!(
                     "{} stopped after at least {done} jobs: {}",
                     self.action, error.message
                 ))),
@@ -107,13 +107,13 @@ impl<H: Host> BulkRun<H> {
         // Record each group's state before changing anything. If the action is limited to an earlier count (`as_of`),
         // we only use the groups that were counted.
         let groups = GroupSet::of_queues(&self.query.queues(), self.steps.host.group_count());
-        let is_meant = |group: &GroupId| self.request.as_of.is_empty() || self.as_of.applied.contains_key(group);
-        let meant = Vec::from_iter(groups.iter().filter(is_meant));
-        let starts = join_all(Vec::from_iter(meant.iter().map(|group| self.steps.ask(*group, &Begin)))).await;
+        let is_included = |group: &GroupId| self.request.as_of.is_empty() || self.as_of.applied.contains_key(group);
+        let included = Vec::from_iter(groups.iter().filter(is_included));
+        let starts = join_all(Vec::from_iter(included.iter().map(|group| self.steps.ask(*group, &Begin)))).await;
         // If a group is down, still run the action in the others, and report the error at the end.
         let mut outcome = Ok(());
         let mut started = Vec::new();
-        for (group, start) in meant.into_iter().zip(starts) {
+        for (group, start) in included.into_iter().zip(starts) {
             match start {
                 Ok(start) => started.push((group, start)),
                 Err(error @ PeerError { cause: Cause::OlderPeer | Cause::Refused(_), .. }) => return Err(error),
@@ -121,18 +121,18 @@ impl<H: Host> BulkRun<H> {
             }
         }
         if let Some((group, _)) = started.first() {
-            self.steps.begin(*group).await;
+            self.steps.audit_start(*group).await;
         }
         // Ending a job can unblock its child in a group that we have not reached yet, so end blocked jobs first.
         if matches!(self.action, BulkAction::Cancel | BulkAction::Terminate) && started.len() > 1 {
             for (group, start) in started.iter().filter(|(_, start)| start.has_blocked_jobs) {
                 let select = Select { only_blocked: true, ..self.first_select(*group, *start) };
-                outcome = outcome.and(self.run_in(*group, select).await);
+                outcome = outcome.and(self.run_in_group(*group, select).await);
             }
         }
         for (group, start) in started {
             let select = self.first_select(group, start);
-            outcome = outcome.and(self.run_in(group, select).await);
+            outcome = outcome.and(self.run_in_group(group, select).await);
         }
         // A log index is only meaningful within one group.
         if groups.only().is_none() {
@@ -141,9 +141,9 @@ impl<H: Host> BulkRun<H> {
         outcome = outcome.and(self.retry_held_back().await);
         // Do this even after an error, because a repeated request would no longer match the retried parents.
         if !self.retried.is_empty() {
-            let revived = dependents::retry_in(&mut self.steps, &self.retried).await?;
-            self.reply.dependents = revived.dependents;
-            self.add_refusals(revived.refusals);
+            let dependents_reply = dependents::retry_in(&mut self.steps, &self.retried).await?;
+            self.reply.dependents = dependents_reply.dependents;
+            self.add_refusals(dependents_reply.refusals);
         }
         outcome
     }
@@ -168,7 +168,7 @@ impl<H: Host> BulkRun<H> {
     }
 
     /// Selects and acts on batches of jobs in one group, until none are left.
-    async fn run_in(&mut self, group: GroupId, mut select: Select) -> Result<(), PeerError> {
+    async fn run_in_group(&mut self, group: GroupId, mut select: Select) -> Result<(), PeerError> {
         loop {
             let Selected { selection, uncounted, next } = self.steps.ask(group, &select).await?;
             self.reply.index = selection.read.index;
@@ -194,7 +194,7 @@ impl<H: Host> BulkRun<H> {
         if selection.jobs.is_empty() {
             return Ok(Some(0));
         }
-        self.has_begun = true;
+        self.has_sent_change = true;
         let change = match self.action {
             BulkAction::Cancel => BulkChange::Cancel,
             BulkAction::Purge => BulkChange::Delete,
@@ -236,10 +236,10 @@ impl<H: Host> BulkRun<H> {
     /// Retries the held-back jobs, oldest first, for as long as that makes progress. The main pass goes from newest to
     /// oldest, so it reaches a child before the parent that is holding it back.
     async fn retry_held_back(&mut self) -> Result<(), PeerError> {
-        let mut has_helped = self.steps.counts.borrow().done > 0;
-        while has_helped && !self.held_back.is_empty() {
+        let mut has_progressed = self.steps.counts.borrow().done > 0;
+        while has_progressed && !self.held_back.is_empty() {
             // Each round tries all held-back jobs again, and records their refusals afresh.
-            has_helped = false;
+            has_progressed = false;
             self.reply.refused = 0;
             self.reply.refusals.clear();
             let mut held_back = std::mem::take(&mut self.held_back);
@@ -247,7 +247,7 @@ impl<H: Host> BulkRun<H> {
             for (group, selection) in held_back {
                 for job in &selection.jobs {
                     let done = self.retry(group, Selection { jobs: vec![*job], ..selection }).await?;
-                    has_helped |= done > 0;
+                    has_progressed |= done > 0;
                     self.steps.counts.send_modify(|counts| {
                         counts.done += done;
                         counts.skipped -= done;

@@ -23,7 +23,7 @@ use crate::{
 const SELECTION_BYTES: u64 = 2 << 20;
 
 /// The polling interval while the state database has a write backlog.
-const PAUSE: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A group's state before the action has taken a step in any group.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -154,12 +154,12 @@ impl PeerRequest for Select {
         let ignores_progress = query.ignores_progress();
         let query = if self.only_blocked { query.in_states(&[JobState::Blocked]) } else { query };
         group.read_barrier(0).await?;
-        let until = host.now() + SLICE;
+        let deadline = host.now() + SLICE;
         while !group.query(Replica::has_room_for_bulk_step).await? {
-            if host.now() >= until {
+            if host.now() >= deadline {
                 return Err(PeerError::new(Cause::NoRoom, "the state database of the leader is behind"));
             }
-            host.sleep(PAUSE).await;
+            host.sleep(POLL_INTERVAL).await;
         }
         let search = Search { group, query: query.into(), now_ms: self.now_ms };
         let empty = Selector {
@@ -201,7 +201,7 @@ impl PeerRequest for BulkStep {
 /// Applies a step using the per-job operations that older members understand. These do not detect whether a job has
 /// changed since it was selected.
 async fn change_by_id(group: &impl LocalGroup, BulkStep { change, selection }: BulkStep) -> Result<Stepped, PeerError> {
-    const AT_ONCE: usize = 64;
+    const CONCURRENT_OPS_MAX: usize = 64;
     let ops = match change {
         BulkChange::Cancel => selection.jobs.iter().map(|&job| Op::Cancel(Cancel { job })).collect(),
         BulkChange::Other(change) => {
@@ -210,7 +210,7 @@ async fn change_by_id(group: &impl LocalGroup, BulkStep { change, selection }: B
         BulkChange::Delete => vec![Op::Delete(Delete { jobs: selection.jobs.clone() })],
     };
     let mut stepped = Stepped { done: 0, index: 0 };
-    for ops in ops.chunks(AT_ONCE) {
+    for ops in ops.chunks(CONCURRENT_OPS_MAX) {
         for applied in try_join_all(Vec::from_iter(ops.iter().map(|op| group.propose_own(op.clone())))).await? {
             stepped.index = applied.index.0;
             stepped.done += match applied.reply {
@@ -228,7 +228,7 @@ async fn change_by_id(group: &impl LocalGroup, BulkStep { change, selection }: B
 }
 
 /// The outcome of retrying one job.
-enum Retrial {
+enum RetryResult {
     Done,
     /// The job has changed since it was selected.
     Skipped,
@@ -259,11 +259,11 @@ impl PeerRequest for RetrySelected {
         let retries =
             Vec::from_iter(selection.jobs.iter().map(|id| retry_one(host, group, *id, selection.read.index, force)));
         let mut outcome = Retried::default();
-        for (id, retrial) in selection.jobs.iter().zip(try_join_all(retries).await?) {
-            match retrial {
-                Retrial::Done => outcome.retried.push(*id),
-                Retrial::Skipped => {}
-                Retrial::Refused(refusal) => drop(outcome.refused.insert(*id, refusal.to_string())),
+        for (id, result) in selection.jobs.iter().zip(try_join_all(retries).await?) {
+            match result {
+                RetryResult::Done => outcome.retried.push(*id),
+                RetryResult::Skipped => {}
+                RetryResult::Refused(refusal) => drop(outcome.refused.insert(*id, refusal.to_string())),
             }
         }
         Ok(outcome)
@@ -278,22 +278,22 @@ async fn retry_one<H: Host>(
     id: JobId,
     selected_at: u64,
     force: bool,
-) -> Result<Retrial, PeerError> {
+) -> Result<RetryResult, PeerError> {
     loop {
         let lookup = group.look_up(id).await?;
-        let Some(job) = lookup.job() else { return Ok(Retrial::Skipped) };
+        let Some(job) = lookup.job() else { return Ok(RetryResult::Skipped) };
         if !job.is_as_it_was(selected_at, false) {
             // An earlier attempt at this step may already have retried the job.
             let was_retried =
                 job.history.iter().any(|event| event.index > selected_at && event.what == HistoryKind::Retried);
-            return Ok(if was_retried { Retrial::Done } else { Retrial::Skipped });
+            return Ok(if was_retried { RetryResult::Done } else { RetryResult::Skipped });
         }
         let retry = retry_of(host, group, &lookup, force, true).await?;
         return Ok(match group.propose(Proposal::of(Op::Retry(retry))).await?.reply {
             reply if reply.is_outdated() => continue,
-            Reply::Retried(Ok(outcome)) if outcome.has_changed() => Retrial::Done,
-            Reply::Retried(Err(refusal)) if refusal.holds_back() => Retrial::Refused(refusal),
-            _ => Retrial::Skipped,
+            Reply::Retried(Ok(outcome)) if outcome.has_changed() => RetryResult::Done,
+            Reply::Retried(Err(refusal)) if refusal.holds_back() => RetryResult::Refused(refusal),
+            _ => RetryResult::Skipped,
         });
     }
 }

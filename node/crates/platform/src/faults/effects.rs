@@ -16,7 +16,7 @@ use super::{Active, Fate, Faults};
 use crate::cluster_time;
 
 /// A failed write kills the process, so we delay it this long to let the reply to the fault injection go out first.
-const REPLY_TIME: Duration = Duration::from_millis(100);
+const REPLY_DELAY: Duration = Duration::from_millis(100);
 
 /// The direction of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,9 +52,9 @@ impl Faults {
 
     /// Returns whether a cut drops these messages, and if so counts them as dropped.
     pub fn stops(&self, way: Way, peer: NodeId, messages: usize) -> bool {
-        let cut = self.with(|_, active| {
+        let cut = self.find_active(|_, active| {
             let cut = cuts(&active.fault, way, peer);
-            active.done.dropped += if cut { messages as u64 } else { 0 };
+            active.measured.dropped += if cut { messages as u64 } else { 0 };
             cut.then_some(())
         });
         cut.is_some()
@@ -63,7 +63,7 @@ impl Faults {
     /// Returns the ID of the link fault for `peer`, and the *fate* of each message: whether it is lost, delayed or
     /// duplicated. Returns `None` if there is no such fault.
     pub fn fates(&self, peer: NodeId, messages: usize) -> Option<(u64, Vec<Fate>)> {
-        self.with(|id, active| {
+        self.find_active(|id, active| {
             let Fault::Link(link) = active.fault else { return None };
             if link.peer != peer.0 {
                 return None;
@@ -72,13 +72,13 @@ impl Faults {
                 true => vec![Fate::Lost; messages],
                 false => (0..messages).map(|_| active.random.fate(&link)).collect(),
             };
-            active.done.messages += messages as u64;
+            active.measured.messages += messages as u64;
             for fate in &fates {
                 match fate {
-                    Fate::Lost => active.done.dropped += 1,
+                    Fate::Lost => active.measured.dropped += 1,
                     Fate::Passes { delay: _, held_back, doubled } => {
-                        active.done.duplicated += u64::from(*doubled);
-                        active.done.reordered += u64::from(!held_back.is_zero());
+                        active.measured.duplicated += u64::from(*doubled);
+                        active.measured.reordered += u64::from(!held_back.is_zero());
                     }
                 }
             }
@@ -89,7 +89,7 @@ impl Faults {
     /// Returns whether the link to a peer has a fault other than a cut.
     pub fn has_link_fault(&self, peer: NodeId) -> bool {
         let is_on_link = |active: &mut Active| matches!(active.fault, Fault::Link(link) if link.peer == peer.0);
-        self.with(|_, active| is_on_link(active).then_some(())).is_some()
+        self.find_active(|_, active| is_on_link(active).then_some(())).is_some()
     }
 
     /// Updates the measured effect of the fault `id`. This is for effects that only become known later, possibly after
@@ -97,7 +97,7 @@ impl Faults {
     pub fn count(&self, id: u64, count: impl FnOnce(&mut FaultEffect)) {
         let mut state = self.state();
         if let Some(active) = state.active.get_mut(&id) {
-            count(&mut active.done);
+            count(&mut active.measured);
         } else if let Some(ended) = state.ended.iter_mut().find(|ended| ended.id == id) {
             count(ended.effect.get_or_insert_default());
         }
@@ -106,7 +106,8 @@ impl Faults {
     /// Returns whether a fault has paused the replica. The first call starts measuring the stall.
     pub fn holds_replica(&self) -> bool {
         let now = cluster_time::now();
-        let paused = self.with(|_, active| matches!(active.fault, Fault::Pause(_)).then(|| active.begin_stall(now)));
+        let paused =
+            self.find_active(|_, active| matches!(active.fault, Fault::Pause(_)).then(|| active.begin_stall(now)));
         paused.is_some()
     }
 
@@ -117,26 +118,26 @@ impl Faults {
     pub async fn before_log_write(&self) -> Result<(), StorageError> {
         let began = cluster_time::now();
         let mut changed = self.changed();
-        while let Some(until) = self.holds_write(began) {
+        while let Some(until) = self.write_stalled_until(began) {
             tokio::select! {
                 () = cluster_time::sleep_until(until) => {}
                 _ = changed.changed() => {}
             }
         }
-        let refusal = self.with(|id, active| match active.fault {
+        let refusal = self.find_active(|id, active| match active.fault {
             Fault::DiskFull(_) => Some((active.since, StorageError::as_if_full(id))),
             Fault::FailedFsync(_) => Some((active.since, StorageError::as_if_unsynced(id))),
             _ => None,
         });
         let Some((injected, error)) = refusal else { return Ok(()) };
-        cluster_time::sleep_until(injected + REPLY_TIME).await;
+        cluster_time::sleep_until(injected + REPLY_DELAY).await;
         Err(error)
     }
 
     /// Returns the time until which a write must be delayed, if at all.
-    fn holds_write(&self, began: Instant) -> Option<Instant> {
+    fn write_stalled_until(&self, began: Instant) -> Option<Instant> {
         let now = cluster_time::now();
-        self.with(|_, active| {
+        self.find_active(|_, active| {
             let Fault::DiskStall(stall) = active.fault else { return None };
             let until = began + Duration::from_millis(stall.write_ms.into());
             if now < until {
@@ -150,36 +151,36 @@ impl Faults {
 
     /// Returns the wall-clock time to compare with peers' clocks, offset by any clock fault.
     pub fn clock(&self, wall_ms: u64) -> u64 {
-        let wrong = self.with(|_, active| {
+        let skewed = self.find_active(|_, active| {
             let Fault::Clock(clock) = active.fault else { return None };
-            active.done.readings += 1;
+            active.measured.readings += 1;
             Some(wall_ms.saturating_add_signed(clock.offset_ms))
         });
-        wrong.unwrap_or(wall_ms)
+        skewed.unwrap_or(wall_ms)
     }
 
     /// Returns whether a fault forces the election timeout to expire now. If so, this also ends the fault.
     pub fn expires_election_timeout(&self) -> bool {
-        let is_it = |active: &Active| matches!(active.fault, Fault::ElectionTimeout(_));
-        let is_asked = self.with(|_, active| is_it(active).then_some(())).is_some();
-        is_asked && !self.end(FaultEnd::Expired, |_, active| is_it(active)).is_empty()
+        let is_election_timeout = |active: &Active| matches!(active.fault, Fault::ElectionTimeout(_));
+        let is_injected = self.find_active(|_, active| is_election_timeout(active).then_some(())).is_some();
+        is_injected && !self.end(FaultEnd::Expired, |_, active| is_election_timeout(active)).is_empty()
     }
 
     /// Returns whether the disk should be reported as full.
     pub(crate) fn hides_free_space(&self) -> bool {
-        let hidden = self.with(|_, active| {
+        let hidden = self.find_active(|_, active| {
             let Fault::LowDisk(_) = active.fault else { return None };
-            active.done.readings += 1;
+            active.measured.readings += 1;
             Some(())
         });
         hidden.is_some()
     }
 
-    /// Calls `ask` on each active fault, and returns the first `Some`.
-    fn with<T>(&self, mut ask: impl FnMut(u64, &mut Active) -> Option<T>) -> Option<T> {
+    /// Calls `inspect` on each active fault, and returns the first `Some`.
+    fn find_active<T>(&self, mut inspect: impl FnMut(u64, &mut Active) -> Option<T>) -> Option<T> {
         if !self.enabled {
             return None;
         }
-        self.state().active.iter_mut().find_map(|(id, active)| ask(*id, active))
+        self.state().active.iter_mut().find_map(|(id, active)| inspect(*id, active))
     }
 }

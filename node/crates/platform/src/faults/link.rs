@@ -39,7 +39,7 @@ impl Random {
     }
 
     /// Returns true with a probability of `ppm` parts per million.
-    fn hits(&mut self, ppm: u32) -> bool {
+    fn chance(&mut self, ppm: u32) -> bool {
         self.draw() % u64::from(WHOLE_PPM) < u64::from(ppm)
     }
 
@@ -51,17 +51,17 @@ impl Random {
 
     /// Randomly picks a message's fate.
     pub(super) fn fate(&mut self, link: &LinkFault) -> Fate {
-        if self.hits(link.loss_ppm) {
+        if self.chance(link.loss_ppm) {
             return Fate::Lost;
         }
         let delay = Duration::from_millis(link.delay_ms.into());
         let jitter = Duration::from_millis(link.jitter_ms.into());
-        let held_back = if self.hits(link.reorder_ppm) {
+        let held_back = if self.chance(link.reorder_ppm) {
             Duration::from_micros(1) + self.up_to(HELD_BACK_MAX)
         } else {
             Duration::ZERO
         };
-        Fate::Passes { delay: delay + self.up_to(jitter), held_back, doubled: self.hits(link.duplicate_ppm) }
+        Fate::Passes { delay: delay + self.up_to(jitter), held_back, doubled: self.chance(link.duplicate_ppm) }
     }
 }
 

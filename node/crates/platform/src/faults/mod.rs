@@ -64,7 +64,7 @@ struct Active {
     until: Instant,
     label: String,
     /// The effect so far, excluding any ongoing stall.
-    done: FaultEffect,
+    measured: FaultEffect,
     stalled_since: Option<Instant>,
     random: Random,
 }
@@ -72,13 +72,13 @@ struct Active {
 impl Active {
     /// Returns the effect so far, including any ongoing stall.
     fn effect(&self, now: Instant) -> FaultEffect {
-        let mut done = self.done;
+        let mut measured = self.measured;
         if let Some(since) = self.stalled_since {
             let ms = millis(now - since);
-            done.stalled_ms += ms;
-            done.longest_stall_ms = done.longest_stall_ms.max(ms);
+            measured.stalled_ms += ms;
+            measured.longest_stall_ms = measured.longest_stall_ms.max(ms);
         }
-        done
+        measured
     }
 
     /// Returns whether this is a flapping link that is currently down, which it is for the first half of each period.
@@ -92,13 +92,13 @@ impl Active {
     fn begin_stall(&mut self, now: Instant) {
         if self.stalled_since.is_none() {
             self.stalled_since = Some(now);
-            self.done.stalls += 1;
+            self.measured.stalls += 1;
         }
     }
 
     /// Ends the current stall and adds it to the effect.
     fn end_stall(&mut self, now: Instant) {
-        self.done = self.effect(now);
+        self.measured = self.effect(now);
         self.stalled_since = None;
     }
 
@@ -122,7 +122,7 @@ struct State {
     /// Recently ended faults, oldest first.
     ended: VecDeque<wire::Fault>,
     /// Whether the task that ends expired faults is running.
-    has_keeper: bool,
+    is_expiry_running: bool,
 }
 
 /// This node's injected faults.
@@ -193,7 +193,7 @@ impl Faults {
         let (same, others): (Vec<u64>, Vec<u64>) = state
             .active
             .iter()
-            .filter(|(_, active)| excludes(&active.fault, &fault))
+            .filter(|(_, active)| conflicts_with(&active.fault, &fault))
             .map(|(id, _)| *id)
             .partition(|id| state.active[id].fault == fault);
         if same.is_empty() && others.is_empty() && state.active.len() == ACTIVE_MAX {
@@ -205,36 +205,36 @@ impl Faults {
             None => {
                 state.last_id += 1;
                 let (id, random) = (state.last_id, Random::new(wall_ms() ^ (state.last_id << 48)));
-                let done = FaultEffect::default();
+                let measured = FaultEffect::default();
                 state.active.insert(
                     id,
-                    Active { fault, since: now, until, label: String::new(), done, stalled_since: None, random },
+                    Active { fault, since: now, until, label: String::new(), measured, stalled_since: None, random },
                 );
                 id
             }
         };
         let active = state.active.get_mut(&id).expect("it was found or inserted");
         (active.until, active.label) = (until, label);
-        let told = active.to_wire(id, now);
-        let has_keeper = std::mem::replace(&mut state.has_keeper, true);
+        let report = active.to_wire(id, now);
+        let is_expiry_running = std::mem::replace(&mut state.is_expiry_running, true);
         drop(state);
         self.observe(&replaced);
-        self.observe(std::slice::from_ref(&told));
+        self.observe(std::slice::from_ref(&report));
         self.changed.send_replace(());
-        if !has_keeper {
-            task::spawn(Arc::clone(self).keep());
+        if !is_expiry_running {
+            task::spawn(Arc::clone(self).expire_faults());
         }
-        Ok(told)
+        Ok(report)
     }
 
     /// Ends faults as they expire. Runs until no faults are active.
-    async fn keep(self: Arc<Self>) {
+    async fn expire_faults(self: Arc<Self>) {
         let mut changed = self.changed.subscribe();
         loop {
             let next = {
                 let mut state = self.state();
                 let next = state.active.values().map(|active| active.until).min();
-                state.has_keeper = next.is_some();
+                state.is_expiry_running = next.is_some();
                 next
             };
             let Some(next) = next else { return };
@@ -285,39 +285,39 @@ impl Faults {
 
     /// Logs the start or end of each fault, and records it as an observation.
     fn observe(&self, faults: &[wire::Fault]) {
-        for told in faults {
-            let fault = told.spec.and_then(|spec| spec.fault).expect("every fault here has its spec");
+        for report in faults {
+            let fault = report.spec.and_then(|spec| spec.fault).expect("every fault here has its spec");
             let on = peer(&fault).map_or_else(String::new, |peer| format!(" on the link to n{peer}"));
-            let is_over = told.end() != FaultEnd::Unspecified;
+            let is_over = report.end() != FaultEnd::Unspecified;
             if is_over {
-                let did = effect(&fault, &told.effect.unwrap_or_default());
-                warn!("fault {}{on} ended: {}, {did}", told.id, fault_end(told.end()));
+                let effect_text = effect(&fault, &report.effect.unwrap_or_default());
+                warn!("fault {}{on} ended: {}, {effect_text}", report.id, fault_end(report.end()));
             } else {
-                warn!("fault {}{on}: {}", told.id, words(&fault));
+                warn!("fault {}{on}: {}", report.id, words(&fault));
             }
-            let told = Box::new(told.clone());
-            self.observer.record(if is_over { What::FaultEnded(told) } else { What::FaultStarted(told) });
+            let report = Box::new(report.clone());
+            self.observer.record(if is_over { What::FaultEnded(report) } else { What::FaultStarted(report) });
         }
     }
 }
 
 impl State {
     fn end(&mut self, how: FaultEnd, now: Instant, which: impl Fn(u64, &Active) -> bool) -> Vec<wire::Fault> {
-        let over = self.active.extract_if(.., |id, active| which(*id, active));
-        let over: Vec<wire::Fault> = over
+        let ended = self.active.extract_if(.., |id, active| which(*id, active));
+        let ended: Vec<wire::Fault> = ended
             .map(|(id, mut active)| {
                 active.end_stall(now);
                 wire::Fault { end: how.into(), ended: legacy::fault_end(how).into(), ..active.to_wire(id, now) }
             })
             .collect();
-        self.ended.extend(over.iter().cloned());
+        self.ended.extend(ended.iter().cloned());
         self.ended.drain(..self.ended.len().saturating_sub(ENDED_MAX));
-        over
+        ended
     }
 }
 
 /// Returns whether two faults are mutually exclusive, because they are of the same kind and on the same link.
-fn excludes(one: &Fault, other: &Fault) -> bool {
+fn conflicts_with(one: &Fault, other: &Fault) -> bool {
     std::mem::discriminant(one) == std::mem::discriminant(other) && peer(one) == peer(other)
 }
 

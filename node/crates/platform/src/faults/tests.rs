@@ -153,17 +153,17 @@ async fn the_fate_of_each_message_is_drawn_and_counted() {
     assert!(faults.has_link_fault(N2) && !faults.has_link_fault(NodeId(3)));
     let (by, fates) = faults.fates(N2, 1000).unwrap();
     let count = |which: fn(&Fate) -> bool| fates.iter().filter(|fate| which(fate)).count() as u64;
-    let done = effect_of(&faults, id);
-    assert_eq!((by, done.messages), (id, 1000));
-    assert_eq!(done.dropped, count(|fate| *fate == Fate::Lost));
-    assert_eq!(done.duplicated, count(|fate| matches!(fate, Fate::Passes { doubled: true, .. })));
-    assert_eq!(done.reordered, count(|f| matches!(f, Fate::Passes { held_back, .. } if !held_back.is_zero())));
-    assert!(done.dropped > 0 && done.duplicated > 0 && done.reordered > 0, "{done:?}");
+    let measured = effect_of(&faults, id);
+    assert_eq!((by, measured.messages), (id, 1000));
+    assert_eq!(measured.dropped, count(|fate| *fate == Fate::Lost));
+    assert_eq!(measured.duplicated, count(|fate| matches!(fate, Fate::Passes { doubled: true, .. })));
+    assert_eq!(measured.reordered, count(|f| matches!(f, Fate::Passes { held_back, .. } if !held_back.is_zero())));
+    assert!(measured.dropped > 0 && measured.duplicated > 0 && measured.reordered > 0, "{measured:?}");
     // Delayed effects are still counted after the fault has ended.
     faults.heal(&HealFaultsRequest::default());
-    faults.count(id, |done| done.delayed += 4);
+    faults.count(id, |measured| measured.delayed += 4);
     assert_eq!(effect_of(&faults, id).delayed, 4);
-    faults.count(99, |done| done.delayed += 1);
+    faults.count(99, |measured| measured.delayed += 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -190,8 +190,8 @@ async fn a_stalled_write_ends_with_its_delay_or_with_the_fault() {
         faults.before_log_write().await.unwrap();
     }
     assert_eq!(start.elapsed(), 80 * MS);
-    let done = effect_of(&faults, id);
-    assert_eq!((done.stalls, done.stalled_ms, done.longest_stall_ms), (2, 80, 40));
+    let measured = effect_of(&faults, id);
+    assert_eq!((measured.stalls, measured.stalled_ms, measured.longest_stall_ms), (2, 80, 40));
 
     // A longer stall replaces the first. It is measured while in progress, and ends when the fault does.
     let long = inject(&faults, stall(600_000));

@@ -52,15 +52,16 @@ pub struct FreeSpace {
     observer: Arc<Observer>,
     measured: Mutex<DiskSpace>,
     /// Set if creating the reserve failed, so that we do not keep trying.
-    has_no_reserve: AtomicBool,
+    has_reserve_failed: AtomicBool,
 }
 
 impl FreeSpace {
     /// Creates a monitor for the disk that holds `directory`, and takes a first measurement.
     #[must_use]
     pub fn new(directory: &Path, settings: DiskSettings, faults: Arc<Faults>, observer: Arc<Observer>) -> FreeSpace {
-        let (directory, measured, has_no_reserve) = (directory.to_owned(), Mutex::default(), AtomicBool::new(false));
-        let space = FreeSpace { directory, settings, faults, observer, measured, has_no_reserve };
+        let (directory, measured, has_reserve_failed) =
+            (directory.to_owned(), Mutex::default(), AtomicBool::new(false));
+        let space = FreeSpace { directory, settings, faults, observer, measured, has_reserve_failed };
         space.measure();
         space
     }
@@ -88,7 +89,7 @@ impl FreeSpace {
             let space = Arc::clone(&self);
             let measuring = tokio::task::spawn_blocking(move || {
                 space.measure();
-                space.keep_reserve();
+                space.ensure_reserve();
             });
             if measuring.await.is_err() {
                 return; // The process is exiting.
@@ -116,16 +117,16 @@ impl FreeSpace {
     }
 
     /// Creates the reserve file if it is missing and there is room for it above the limit.
-    fn keep_reserve(&self) {
+    fn ensure_reserve(&self) {
         let path = self.directory.join(RESERVE);
         let has_room = self.now().free_bytes >= self.now().limit_bytes.saturating_add(RESERVE_BYTES);
-        if !has_room || self.has_no_reserve.load(Ordering::Relaxed) || path.exists() {
+        if !has_room || self.has_reserve_failed.load(Ordering::Relaxed) || path.exists() {
             return;
         }
         if let Err(error) = make_reserve(&path) {
             warn!("no disk space is reserved for a start on a full disk: {error}");
             let _ = fs::remove_file(&path); // It may not exist.
-            self.has_no_reserve.store(true, Ordering::Relaxed);
+            self.has_reserve_failed.store(true, Ordering::Relaxed);
         }
     }
 }

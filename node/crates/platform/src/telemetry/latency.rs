@@ -15,13 +15,13 @@ use crate::cluster_time;
 const WINDOW: Duration = Duration::from_secs(5);
 
 /// A histogram in microseconds, with eight buckets per doubling. Times over an hour share the last bucket.
-type Times = raftdeck_types::histogram::Histogram<3, 240>;
+type WindowHistogram = raftdeck_types::histogram::Histogram<3, 240>;
 
 /// The bucket bounds of a [`Histogram`], as powers of two in microseconds: from 128 µs to 8 s.
-const LIMITS: std::ops::Range<u32> = 7..24;
+const BUCKET_POWERS: std::ops::Range<u32> = 7..24;
 
 /// Maximum number of pending commits to time. Further ones are not measured.
-const WAITING_MAX: usize = 1024;
+const PENDING_MAX: usize = 1024;
 
 /// The latencies that this node measures.
 #[derive(Debug, Default)]
@@ -49,22 +49,29 @@ pub struct Histogram {
 
 #[derive(Debug)]
 struct Windows {
-    begun: Instant,
+    started_at: Instant,
     /// The count for each bucket since the process started, plus one overflow bucket.
-    ever: [u64; LIMITS.end as usize - LIMITS.start as usize + 1],
+    total_counts: [u64; BUCKET_POWERS.end as usize - BUCKET_POWERS.start as usize + 1],
     sum: Duration,
-    /// The measurements in the current window, which started at `begun`.
-    now: Times,
+    /// The measurements in the current window, which started at `started_at`.
+    current: WindowHistogram,
     /// The measurements in the previous window.
-    before: Times,
+    previous: WindowHistogram,
     /// When the oldest operation that is still in progress started.
     in_flight: Option<Instant>,
 }
 
 impl Default for Latency {
     fn default() -> Latency {
-        let (now, before, ever, sum) = Default::default();
-        Latency(Mutex::new(Windows { begun: Instant::now(), ever, sum, now, before, in_flight: None }))
+        let (current, previous, total_counts, sum) = Default::default();
+        Latency(Mutex::new(Windows {
+            started_at: Instant::now(),
+            total_counts,
+            sum,
+            current,
+            previous,
+            in_flight: None,
+        }))
     }
 }
 
@@ -72,13 +79,13 @@ impl Latency {
     /// Records completed operations. `in_flight` is the start time of the oldest one still in progress.
     pub fn record(&self, ended: impl IntoIterator<Item = Duration>, in_flight: Option<Instant>) {
         let mut windows = self.0.lock().expect("no holder panics");
-        windows.turn();
+        windows.rotate();
         for time in ended {
             let us = micros(time);
-            windows.now.add(us);
+            windows.current.add(us);
             // The bucket's upper bound is the next power of two above the time.
-            let limit = (us.checked_ilog2().unwrap_or(0) + 1).clamp(LIMITS.start, LIMITS.end);
-            windows.ever[(limit - LIMITS.start) as usize] += 1;
+            let limit = (us.checked_ilog2().unwrap_or(0) + 1).clamp(BUCKET_POWERS.start, BUCKET_POWERS.end);
+            windows.total_counts[(limit - BUCKET_POWERS.start) as usize] += 1;
             windows.sum += time;
         }
         windows.in_flight = in_flight;
@@ -95,16 +102,16 @@ impl Latency {
     #[must_use]
     pub fn statistics(&self) -> Option<wire::Latency> {
         let mut windows = self.0.lock().expect("no holder panics");
-        windows.turn();
-        let mut times = windows.now.with(&windows.before);
+        windows.rotate();
+        let mut times = windows.current.with(&windows.previous);
         windows.in_flight.inspect(|since| times.add(micros(since.elapsed())));
         Some(wire::Latency { p50_us: times.percentile(50)?.end, p99_us: times.percentile(99)?.end })
     }
 
     pub fn histogram(&self) -> Histogram {
         let windows = self.0.lock().expect("no holder panics");
-        let limits = LIMITS.map(|power| Duration::from_micros(1 << power).as_secs_f64()).chain([f64::MAX]);
-        Histogram { seconds: windows.sum.as_secs_f64(), buckets: limits.zip(windows.ever).collect() }
+        let limits = BUCKET_POWERS.map(|power| Duration::from_micros(1 << power).as_secs_f64()).chain([f64::MAX]);
+        Histogram { seconds: windows.sum.as_secs_f64(), buckets: limits.zip(windows.total_counts).collect() }
     }
 
     /// Returns how long the oldest operation in flight has taken so far.
@@ -115,12 +122,12 @@ impl Latency {
 
 impl Windows {
     /// Starts a new window if the current one has ended. After a long idle time, we discard both windows.
-    fn turn(&mut self) {
-        let age = self.begun.elapsed();
+    fn rotate(&mut self) {
+        let age = self.started_at.elapsed();
         if age >= WINDOW {
-            let last = std::mem::take(&mut self.now);
-            self.before = if age < 2 * WINDOW { last } else { Times::default() };
-            self.begun = Instant::now();
+            let last = std::mem::take(&mut self.current);
+            self.previous = if age < 2 * WINDOW { last } else { WindowHistogram::default() };
+            self.started_at = Instant::now();
         }
     }
 }
@@ -149,7 +156,7 @@ impl Commits {
             }
         } else if has_grown || is_committed {
             let now = cluster_time::now().into_std();
-            if has_grown && self.waiting.len() < WAITING_MAX {
+            if has_grown && self.waiting.len() < PENDING_MAX {
                 self.waiting.push_back((last, now));
             }
             let count = self.waiting.partition_point(|(index, _)| *index <= commit);

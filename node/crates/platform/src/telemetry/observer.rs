@@ -50,27 +50,27 @@ struct Ring {
     clock: Moment,
     /// The sequence number of the next observation, starting at 1.
     next_seq: u64,
-    kept: VecDeque<(Moment, Kept)>,
+    entries: VecDeque<(Moment, RawObservation)>,
 }
 
 /// A raw observation. Most are never read, so we only build the wire message on demand.
 #[derive(Clone, Debug)]
-enum Kept {
+enum RawObservation {
     /// An event from a group's replica, along with the duration of that replica's Raft ticks.
     Replica(GroupId, Duration, Event),
     /// An event from another part of the process.
     Process(Box<What>),
 }
 
-impl Kept {
+impl RawObservation {
     /// Returns whether this belongs in the journal. Log entries, job events and pre-votes are too frequent for it.
     fn is_notable(&self) -> bool {
         match self {
             // Operator requests are already in the audit log.
-            Kept::Process(what) => !matches!(**what, What::Operator(_) | What::MessageRefused(_)),
-            Kept::Replica(_, _, Event::Applied { .. }) => false,
-            Kept::Replica(_, _, Event::Corrupt { .. } | Event::Repaired { .. }) => true,
-            Kept::Replica(_, _, Event::Core(observed, _)) => match &observed.what {
+            RawObservation::Process(what) => !matches!(**what, What::Operator(_) | What::MessageRefused(_)),
+            RawObservation::Replica(_, _, Event::Applied { .. }) => false,
+            RawObservation::Replica(_, _, Event::Corrupt { .. } | Event::Repaired { .. }) => true,
+            RawObservation::Replica(_, _, Event::Core(observed, _)) => match &observed.what {
                 Observation::Became { role: RoleKind::PreCandidate, .. }
                 | Observation::Became { cause: Cause::CampaignLost, .. } => false,
                 Observation::VoteCast { pre, .. } => !pre,
@@ -116,7 +116,7 @@ pub struct Observer {
     ring: Mutex<Ring>,
     newest: watch::Sender<u64>,
     /// The time and text of the last warning that we logged.
-    warned: Mutex<Option<(Instant, String)>>,
+    last_warning: Mutex<Option<(Instant, String)>>,
     listener: Option<Box<dyn Listener>>,
     pub counts: Counts,
 }
@@ -135,8 +135,8 @@ impl Observer {
     pub fn new(node: NodeId) -> Observer {
         let ring = Ring { next_seq: 1, ..Ring::default() };
         let boot_id = uuid::Uuid::new_v4().simple().to_string();
-        let (newest, warned, counts) = (watch::Sender::new(0), Mutex::default(), Counts::default());
-        Observer { node, boot_id, ring: Mutex::new(ring), newest, warned, listener: None, counts }
+        let (newest, last_warning, counts) = (watch::Sender::new(0), Mutex::default(), Counts::default());
+        Observer { node, boot_id, ring: Mutex::new(ring), newest, last_warning, listener: None, counts }
     }
 
     #[must_use]
@@ -175,7 +175,7 @@ impl Observer {
         if let What::MessageRefused(_) = &what {
             self.warn(wire::Observation { what: Some(what.clone()), ..Default::default() });
         }
-        self.keep(std::iter::once(Kept::Process(Box::new(what))));
+        self.append(std::iter::once(RawObservation::Process(Box::new(what))));
     }
 
     /// Records the events of a replica.
@@ -194,7 +194,7 @@ impl Observer {
             }
         }
         if !events.is_empty() {
-            self.keep(events.into_iter().map(|event| Kept::Replica(group, tick, event)));
+            self.append(events.into_iter().map(|event| RawObservation::Replica(group, tick, event)));
         }
     }
 
@@ -202,16 +202,16 @@ impl Observer {
     fn warn(&self, observation: wire::Observation) {
         let text = describe(&wire::Observation { node: self.node.0, ..observation }, &|node| node.to_string());
         let text = text.unwrap_or_default();
-        let mut warned = self.warned.lock().expect("no holder panics");
+        let mut last_warning = self.last_warning.lock().expect("no holder panics");
         let pause = |last: &str| if last == text { REPEAT_EVERY } else { WARN_EVERY };
-        if warned.as_ref().is_none_or(|(at, last)| at.elapsed() >= pause(last)) {
+        if last_warning.as_ref().is_none_or(|(at, last)| at.elapsed() >= pause(last)) {
             warn!("{text}");
-            *warned = Some((Instant::now(), text));
+            *last_warning = Some((Instant::now(), text));
         }
     }
 
     /// Timestamps observations and adds them to the ring buffer. Then notifies the readers and the listener.
-    fn keep(&self, observations: impl Iterator<Item = Kept>) {
+    fn append(&self, observations: impl Iterator<Item = RawObservation>) {
         let wall_ms = wall_ms();
         let mut notable = Vec::new();
         let mut ring = self.ring.lock().expect("no holder panics");
@@ -221,10 +221,10 @@ impl Observer {
                 notable.push(self.message(ring.next_seq, at, observation.clone()));
             }
             ring.next_seq += 1;
-            if ring.kept.len() == RING_MAX {
-                ring.kept.pop_front();
+            if ring.entries.len() == RING_MAX {
+                ring.entries.pop_front();
             }
-            ring.kept.push_back((at, observation));
+            ring.entries.push_back((at, observation));
         }
         // Publish while holding the lock, or two concurrent callers could publish out of order.
         let newest = ring.next_seq - 1;
@@ -239,19 +239,19 @@ impl Observer {
     #[must_use]
     pub fn page(&self, seq: u64, max: usize) -> Page {
         let ring = self.ring.lock().expect("no holder panics");
-        let oldest = ring.next_seq - ring.kept.len() as u64;
+        let oldest = ring.next_seq - ring.entries.len() as u64;
         let dropped = oldest.saturating_sub(seq);
         let skip = usize::try_from(seq.saturating_sub(oldest)).unwrap_or(usize::MAX);
-        let kept: Vec<(Moment, Kept)> = ring.kept.iter().skip(skip).take(max).cloned().collect();
+        let entries: Vec<(Moment, RawObservation)> = ring.entries.iter().skip(skip).take(max).cloned().collect();
         drop(ring); // Building the messages is slow, so release the lock first.
-        let message = |(seq, (at, kept))| self.message(seq, at, kept);
-        Page { dropped, observations: (seq.max(oldest)..).zip(kept).map(message).collect() }
+        let message = |(seq, (at, raw))| self.message(seq, at, raw);
+        Page { dropped, observations: (seq.max(oldest)..).zip(entries).map(message).collect() }
     }
 
-    fn message(&self, seq: u64, at: Moment, kept: Kept) -> wire::Observation {
-        let observation = match kept {
-            Kept::Replica(group, tick, event) => to_wire(group, tick, event),
-            Kept::Process(what) => wire::Observation { what: Some(*what), ..Default::default() },
+    fn message(&self, seq: u64, at: Moment, raw: RawObservation) -> wire::Observation {
+        let observation = match raw {
+            RawObservation::Replica(group, tick, event) => to_wire(group, tick, event),
+            RawObservation::Process(what) => wire::Observation { what: Some(*what), ..Default::default() },
         };
         let (boot_id, node) = (self.boot_id.clone(), self.node.0);
         wire::Observation { seq, boot_id, node, at_ms: at.at_ms, logical: at.logical, ..observation }

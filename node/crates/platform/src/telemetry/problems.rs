@@ -64,14 +64,14 @@ impl Problems {
         all
     }
 
-    /// Returns all current problems. `of_links` has the current problems with links to peers, which replace those from
+    /// Returns all current problems. `link_problems` has the current problems with links to peers, which replace those from
     /// the last round.
-    pub fn all(&self, of_links: Vec<Problem>) -> Vec<Problem> {
+    pub fn all(&self, link_problems: Vec<Problem>) -> Vec<Problem> {
         let tracker = self.tracker();
         let mut all = tracker.problems();
         all.retain(|problem| !Kind::of(problem).is_of_link());
         all.extend(
-            of_links
+            link_problems
                 .into_iter()
                 .map(|problem| Problem { since_ms: tracker.start_of(&problem).unwrap_or(problem.since_ms), ..problem }),
         );

@@ -30,9 +30,9 @@ static TRACER: OnceLock<SdkTracer> = OnceLock::new();
 /// An `OTEL_*` environment variable has an invalid value.
 pub fn start(node: &str) -> Result<(), ExporterBuildError> {
     let variable = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
-    let is = |name, value: &str| variable(name).is_some_and(|given| given.eq_ignore_ascii_case(value));
+    let variable_is = |name, value: &str| variable(name).is_some_and(|given| given.eq_ignore_ascii_case(value));
     let endpoint = variable("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT").or_else(|| variable("OTEL_EXPORTER_OTLP_ENDPOINT"));
-    if endpoint.is_some() && !is("OTEL_SDK_DISABLED", "true") && !is("OTEL_TRACES_EXPORTER", "none") {
+    if endpoint.is_some() && !variable_is("OTEL_SDK_DISABLED", "true") && !variable_is("OTEL_TRACES_EXPORTER", "none") {
         let exporter = SpanExporter::builder().with_tonic().build()?;
         let defaults = [
             ("service.name", "raftdeck"),
