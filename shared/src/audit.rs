@@ -121,7 +121,9 @@ impl Page {
     /// Merges in the page from one node.
     pub fn merge(&mut self, page: AuditReply, names: Names<'_>) {
         // If that node has more entries, drop everything older than its page, or the result would have a hidden gap.
-        if let Some(oldest) = page.requests.first().and_then(request).filter(|_| page.more) {
+        if page.more
+            && let Some(oldest) = page.requests.first().and_then(request)
+        {
             self.drop_older_than(oldest.id.clone());
         }
         page.requests.into_iter().for_each(|entry| self.add(entry, names));

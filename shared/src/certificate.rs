@@ -64,7 +64,8 @@ impl Files {
     /// Like [`Files::of_node`], but falls back to the file names that Kubernetes and cert-manager use.
     #[must_use]
     pub fn of_running_node(directory: &Path, name: &str) -> Files {
-        let (named, fallback) = (Files::of_node(directory, name), Files::beside(&directory.join("tls.crt")));
+        let named = Files::of_node(directory, name);
+        let fallback = Files::beside(&directory.join("tls.crt"));
         if !named.certificate.exists() && fallback.certificate.exists() { fallback } else { named }
     }
 
@@ -150,7 +151,8 @@ impl Certificate {
 pub fn verify(chain: &[CertificateDer<'_>], authorities: &RootCertStore, file: &Path) -> Result<(), String> {
     let (leaf, intermediates) = chain.split_first().ok_or("there is no certificate")?;
     let is_node = matches!(Identity::of(leaf)?.owner, Owner::Node(_));
-    let (leaf, file) = (EndEntityCert::try_from(leaf).map_err(|why| why.to_string())?, file.display());
+    let leaf = EndEntityCert::try_from(leaf).map_err(|why| why.to_string())?;
+    let file = file.display();
     // Every certificate needs the first usage. A node also accepts connections, so it needs the second too.
     let usages = [(KeyUsage::client_auth(), "clientAuth"), (KeyUsage::server_auth(), "serverAuth")];
     let algorithms = provider().signature_verification_algorithms.all;
@@ -245,7 +247,8 @@ pub fn chain_expires(chain: &[CertificateDer<'_>]) -> Result<SystemTime, String>
 fn check_private(path: &Path) -> Result<(), String> {
     let file = fs::metadata(path).map_err(|why| format!("{}: {why}", path.display()))?;
     // The permission bits that must be clear. The mask for root leaves out the group's read bit.
-    let (forbidden_bits, path) = (if file.uid() == 0 { 0o037 } else { 0o077 }, path.display());
+    let forbidden_bits = if file.uid() == 0 { 0o037 } else { 0o077 };
+    let path = path.display();
     match file.mode() & forbidden_bits {
         0 => Ok(()),
         _ => {

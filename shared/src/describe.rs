@@ -45,7 +45,8 @@ pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
         What::TermChanged(changed) => format!("{node} enters {term}{}", cause_suffix(changed.cause.as_ref(), names)),
         What::LeaderFound(found) => format!("{node} follows {} in {term}", name(found.leader)),
         What::VoteCast(vote) => {
-            let (candidate, asked_term) = (name(vote.candidate), Term(vote.asked_term));
+            let candidate = name(vote.candidate);
+            let asked_term = Term(vote.asked_term);
             match (refusal(vote.refusal(), vote.refused_for, names), vote.pre) {
                 (None, true) => format!("{node} would vote for {candidate} in {asked_term}"),
                 (None, false) => format!("{node} votes for {candidate} in {asked_term}"),
@@ -84,7 +85,8 @@ pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
         }
         What::Committed(entries) => format!("{node} commits entries up to {}", entries.index),
         What::ReplicationChanged(changed) => {
-            let (peer, why) = (name(changed.peer), cause_suffix(changed.cause.as_ref(), names));
+            let peer = name(changed.peer);
+            let why = cause_suffix(changed.cause.as_ref(), names);
             match changed.replication() {
                 Replication::Probing => format!("{node} probes {peer} for the last matching entry{why}"),
                 Replication::Streaming => format!("{node} replicates to {peer}"),

@@ -164,7 +164,8 @@ pub fn effect(fault: &Fault, done: &FaultEffect) -> String {
         }
         Fault::Pause(_) if done.stalls > 0 => format!("frozen for {}", ms(done.stalled_ms)),
         Fault::DiskStall(_) if done.stalls > 0 => {
-            let (all, longest) = (ms(done.stalled_ms), ms(done.longest_stall_ms));
+            let all = ms(done.stalled_ms);
+            let longest = ms(done.longest_stall_ms);
             format!("{} waited {all} in all, {longest} the longest", count(done.stalls, "write"))
         }
         Fault::Clock(_) | Fault::LowDisk(_) if done.readings > 0 => format!("read {}", count(done.readings, "time")),
@@ -188,7 +189,8 @@ fn count(number: u64, noun: &str) -> String {
 
 /// Formats parts per million as a percentage: `10 %`, `0.25 %`.
 fn percent(ppm: u32) -> String {
-    let (whole, rest) = (ppm / 10_000, ppm % 10_000);
+    let whole = ppm / 10_000;
+    let rest = ppm % 10_000;
     let rest = format!("{rest:04}");
     let rest = rest.trim_end_matches('0');
     if rest.is_empty() { format!("{whole} %") } else { format!("{whole}.{rest} %") }

@@ -15,7 +15,8 @@ pub fn of_toml(text: &str, error: &toml::de::Error) -> String {
 #[must_use]
 pub fn text_before_json(body: &[u8]) -> Option<String> {
     let start = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii_start();
-    let (comment, fence) = ("a comment", "a Markdown code fence");
+    let comment = "a comment";
+    let fence = "a Markdown code fence";
     let markers = [("//", comment), ("/*", comment), ("#", comment), ("<!--", comment), ("```", fence), ("~~~", fence)];
     let (marker, name) = markers.into_iter().find(|(marker, _)| start.starts_with(marker.as_bytes()))?;
     Some(format!("the body begins with {name} ({marker}), which JSON does not allow; expected a JSON object"))

@@ -100,7 +100,8 @@ impl DiskSpace {
 /// Formats as `120 MB free, the limit is 1000 MB`.
 impl std::fmt::Display for DiskSpace {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (free_mb, limit_mb) = (self.free_bytes / MB, self.limit_bytes / MB);
+        let free_mb = self.free_bytes / MB;
+        let limit_mb = self.limit_bytes / MB;
         write!(f, "{free_mb} MB free, the limit is {limit_mb} MB")
     }
 }

@@ -45,7 +45,6 @@ struct QueuedCall {
     answer: oneshot::Sender<Result<Outcome, Status>>,
 }
 
-/// The request in a call.
 pub(super) enum Content {
     Own(call::Request),
     /// An operation that a node forwards on behalf of the given caller.
@@ -92,7 +91,9 @@ struct AnswerWait<'a> {
 
 impl Drop for AnswerWait<'_> {
     fn drop(&mut self) {
-        if let Some(caller_gone) = self.caller_gone.filter(|_| !self.answered.is_terminated()) {
+        if let Some(caller_gone) = self.caller_gone
+            && !self.answered.is_terminated()
+        {
             self.answered.close();
             caller_gone.notify_one();
         }
@@ -188,7 +189,8 @@ async fn run(channel: Channel, kind: StreamKind, mut queued: mpsc::Receiver<Queu
         let mut pending = Pending::default();
         let (frames, outgoing) = mpsc::channel(FRAMES_WAITING_MAX);
         let frame = batch(first, &mut queued, &mut pending);
-        let (channel, outgoing) = (channel.clone(), ReceiverStream::new(outgoing));
+        let channel = channel.clone();
+        let outgoing = ReceiverStream::new(outgoing);
         let opened = match kind {
             StreamKind::Own => {
                 // Queue the frame first, because a node may not accept the stream until it has read a frame.
@@ -235,7 +237,8 @@ async fn exchange(
     frames: mpsc::Sender<wire::ForwardFrame>,
     mut answers: Streaming<wire::AnswerFrame>,
 ) -> Status {
-    let (mut must_cancel, mut is_stopping) = (false, false);
+    let mut must_cancel = false;
+    let mut is_stopping = false;
     let mut idle_checks = interval_at(Instant::now() + FORWARDED_IDLE_TIMEOUT, FORWARDED_IDLE_TIMEOUT);
     idle_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_at_check = 0;
@@ -268,9 +271,10 @@ async fn exchange(
             },
             _ = idle_checks.tick(), if matches!(kind, StreamKind::Forwarded) && pending.callers.is_empty() => {
                 // If no call was added since the previous check, the stream has been idle for a whole interval.
-                if std::mem::replace(&mut last_at_check, pending.last) == pending.last {
+                if last_at_check == pending.last {
                     return Status::unavailable("the stream of calls was idle");
                 }
+                last_at_check = pending.last;
             }
         }
     }

@@ -21,9 +21,6 @@ impl Client {
     ///
     /// The timeout leaves room for a second attempt if the reply is lost. That attempt receives the jobs that the first
     /// attempt leased, which would otherwise be stuck until their leases expire.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn claim(&self, request: ClaimRequest) -> Result<ClaimReply, ClientError> {
         let base_timeout = poll_wait(&request) + ATTEMPT_TIMEOUT;
         if self.has_one_group() {
@@ -43,10 +40,12 @@ impl Client {
         let base_timeout = poll_wait(&request) + ATTEMPT_TIMEOUT;
         let deadline = Deadline::after(2 * base_timeout).with_wait(poll_wait(&request));
         let stopped = async || drop(stop.clone().wait_for(|stop| *stop).await);
-        // `may_have_leased` is true while some attempt may have leased jobs that we have not yet received.
-        let (may_have_leased, request) = (watch::Sender::new(false), &request);
+        // True while some attempt may have leased jobs that we have not yet received.
+        let may_have_leased = watch::Sender::new(false);
+        let request = &request;
         let attempt = |route: Route, session| {
-            let (may_have_leased, stopped) = (&may_have_leased, &stopped);
+            let may_have_leased = &may_have_leased;
+            let stopped = &stopped;
             async move {
                 let earlier_may_have_leased = may_have_leased.send_replace(true);
                 let reply = tokio::select! {

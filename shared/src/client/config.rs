@@ -10,9 +10,6 @@ use crate::wire::{
 
 impl Client {
     /// Returns the settings in effect, and the settings in each member's cluster file.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn config(&self, timeout: Duration) -> Result<GetConfigReply, ClientError> {
         let get = |channel, request| async move { ConfigurationClient::new(channel).get_config(request).await };
         self.call_leader(timeout, Repeat::Allowed, GetConfigRequest {}, get).await

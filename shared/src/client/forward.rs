@@ -52,9 +52,6 @@ impl Client {
 
     /// Forwards a request to the leader of this client's group. Looks for the leader for up to `timeout`, and gives an
     /// attempt in flight an extra `grace` to finish. An operation whose outcome is unknown is not retried.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn forward<Rep: Message + Default>(
         &self,
         method: Method,
@@ -128,9 +125,6 @@ impl Client {
 
     /// Like [`Client::forward`], but uses the shared stream. If the leader reports a failure for which `is_not_done`
     /// returns true, looks for another leader. Any other failure that it reports is returned as the inner `Err`.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn forward_call(
         &self,
         request: &call::Request,

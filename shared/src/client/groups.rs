@@ -51,9 +51,6 @@ impl Default for Router {
 
 impl Client {
     /// Returns the number of groups that this client routes to. May open a session to find out.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn group_count(&self, timeout: Duration) -> Result<usize, ClientError> {
         if self.has_one_group() {
             return Ok(1);
@@ -66,9 +63,6 @@ impl Client {
     }
 
     /// Delivers commands from another group to this client's group. Only nodes may call this.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn deliver(&self, request: DeliverRequest, timeout: Duration) -> Result<(), ClientError> {
         let attempt = |route: Route, limit| {
             let request = self.request(request.clone(), limit);
@@ -84,7 +78,10 @@ impl Client {
 
     /// Returns the client that holds the sessions for `group`.
     pub(crate) fn group_client(&self, group: GroupId) -> &Client {
-        let Some(router) = self.router.as_ref().filter(|_| !self.has_one_group()) else { return self };
+        let router = match &self.router {
+            Some(router) if !self.has_one_group() => router,
+            _ => return self,
+        };
         let all = || GroupId::all(GROUPS_MAX).map(|group| self.in_group(group)).collect();
         &router.clients.get_or_init(all)[group.position()]
     }
@@ -108,8 +105,11 @@ impl Client {
 
     /// Iterates over the groups, rotating the starting point on each call.
     pub(super) fn in_turn(&self, groups: GroupSet) -> impl Iterator<Item = GroupId> + use<> {
-        let router = self.router.as_ref().filter(|_| groups.only().is_none());
-        groups.in_turn(router.map_or(0, |router| router.turn.fetch_add(1, Ordering::Relaxed)))
+        let turn = match &self.router {
+            Some(router) if groups.only().is_none() => router.turn.fetch_add(1, Ordering::Relaxed),
+            _ => 0,
+        };
+        groups.in_turn(turn)
     }
 
     /// Runs `several` with the group count if the cluster is known to have several groups. Otherwise runs `one`, and
@@ -119,10 +119,13 @@ impl Client {
         one: impl Future<Output = Result<T, ClientError>>,
         several: impl FnOnce(usize) -> F,
     ) -> Result<T, ClientError> {
-        let known = || self.requester.routes.group_count().filter(|_| !self.has_one_group());
-        let count = match known() {
+        let count_if_several = || match self.requester.routes.group_count() {
+            Some(count) if !self.has_one_group() => Some(count),
+            _ => None,
+        };
+        let count = match count_if_several() {
             Some(count) => count,
-            None => match (one.await, known()) {
+            None => match (one.await, count_if_several()) {
                 (Err(ClientError::Refused { code: Code::InvalidArgument, .. }), Some(count)) => count,
                 (outcome, _) => return outcome,
             },

@@ -135,7 +135,9 @@ impl Interceptor for Headers {
         for (name, value) in
             [("token", token), (GROUP_HEADER, self.group.map(|group| group.0.into())), ("hasleader", needs_leader)]
         {
-            value.and_then(|value| request.metadata_mut().insert(name, value));
+            if let Some(value) = value {
+                request.metadata_mut().insert(name, value);
+            }
         }
         Ok(request)
     }
@@ -268,7 +270,8 @@ impl Keys {
 
     /// Reads a whole range, page by page, at a single revision. Returns the keys and that revision.
     pub async fn read_all(&self, keys: KeyRange) -> Result<(Vec<pb::KeyValue>, i64), ClientError> {
-        let (mut request, mut keys) = (pb::RangeRequest { limit: PAGE_KEYS, ..keys.read() }, Vec::new());
+        let mut request = pb::RangeRequest { limit: PAGE_KEYS, ..keys.read() };
+        let mut keys = Vec::new();
         loop {
             let page = match self.range(request.clone()).await {
                 // The page may have been too large, so retry with fewer keys.
@@ -388,7 +391,9 @@ impl Keys {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let (started, mut failures, mut has_logged_in) = (Instant::now(), 0, false);
+        let started = Instant::now();
+        let mut failures = 0;
+        let mut has_logged_in = false;
         let mut foreign_node = None;
         loop {
             let route = if self.is_guess_new_or_slow() { self.responsive_node().await? } else { self.routes.next()? };
@@ -428,13 +433,21 @@ impl Keys {
             }
             // Retry only if the request is known to have had no effect.
             let has_no_leader = status.code() == Code::Unavailable && status.message().ends_with("no leader");
-            match never_sent(&status) || has_no_leader || (needs_login && is_outcome_unknown(&status)) {
-                true if may_retry => failures += 1,
-                true if has_no_leader => return Err(ClientError::NotDone(describe(&status))),
-                true => return Err(ClientError::NotDone(foreign_node.unwrap_or_else(|| describe(&status)))),
-                false if is_outcome_unknown(&status) => return Err(ClientError::Unknown(describe(&status))),
-                false => return Err(ClientError::refused(&status)),
+            let had_no_effect = never_sent(&status) || has_no_leader || (needs_login && is_outcome_unknown(&status));
+            if !had_no_effect {
+                if is_outcome_unknown(&status) {
+                    return Err(ClientError::Unknown(describe(&status)));
+                }
+                return Err(ClientError::refused(&status));
             }
+            if !may_retry {
+                let reason = match foreign_node {
+                    Some(foreign_node) if !has_no_leader => foreign_node,
+                    _ => describe(&status),
+                };
+                return Err(ClientError::NotDone(reason));
+            }
+            failures += 1;
             // Pause after each full round of the nodes.
             if failures % self.routes.address_count() == 0 {
                 sleep(PAUSE).await;

@@ -46,9 +46,6 @@ impl ListRequest {
 
 impl Client {
     /// Lists jobs, newest first. A page may have fewer jobs than the limit: see `next_before` of the reply.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn list(&self, request: ListRequest, timeout: Duration) -> Result<ListReply, ClientError> {
         let deadline = Deadline::after(timeout);
         let reply = self.slice(&request, deadline).await?;
@@ -60,9 +57,6 @@ impl Client {
     }
 
     /// Counts the matching jobs. If `timeout` passes first, finishes the current page and sets `incomplete`.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn summarize(&self, request: ListRequest, timeout: Duration) -> Result<JobSummary, ClientError> {
         let deadline = Deadline::after(timeout);
         let until_deadline =
@@ -75,9 +69,6 @@ impl Client {
     ///
     /// During a long search, `progress` receives the partial reply several times a second, and can stop the search.
     /// Dropping the future also stops it. `timeout` applies to each request.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn search(
         &self,
         request: ListRequest,
@@ -88,9 +79,6 @@ impl Client {
     }
 
     /// Resumes a [`Client::search`] that `progress` stopped. `so_far` is the reply that the search returned.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn continue_search(
         &self,
         mut request: ListRequest,

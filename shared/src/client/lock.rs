@@ -96,9 +96,12 @@ pub struct Lock {
 impl Lock {
     /// Creates the lease. If this program dies, its lock or key is freed after `ttl`, rounded down to whole seconds.
     pub async fn new(keys: &Keys, ttl: Duration) -> Result<Lock, ClientError> {
-        let (sent_at, ttl) = (Instant::now(), Duration::from_secs(ttl.as_secs().max(1)));
-        let (lease, task_keys) = (keys.grant(0, ttl).await?, keys.clone());
-        let ((report, lease_lost), mut renewal) = (watch::channel(None), JoinSet::new());
+        let sent_at = Instant::now();
+        let ttl = Duration::from_secs(ttl.as_secs().max(1));
+        let lease = keys.grant(0, ttl).await?;
+        let task_keys = keys.clone();
+        let (report, lease_lost) = watch::channel(None);
+        let mut renewal = JoinSet::new();
         renewal.spawn(async move {
             report.send_replace(Some(renew(&task_keys, lease, ttl, sent_at).await));
         });
@@ -177,7 +180,8 @@ impl Lock {
     /// Waits until our key no longer exists with its original creation revision. Never returns if we hold no key.
     async fn key_deleted(&self) {
         let Some((key, created)) = &self.held else { return std::future::pending().await };
-        let (own_key, mut revision) = (KeyRange::one(key.clone()), *created);
+        let own_key = KeyRange::one(key.clone());
+        let mut revision = *created;
         loop {
             self.next_deletion(own_key.clone(), revision, WATCH_RESTART_INTERVAL).await;
             match self.keys.range(own_key.clone().read()).await {
@@ -204,7 +208,9 @@ impl Lock {
         limit: usize,
         on_wait: impl FnOnce(&[pb::KeyValue]),
     ) -> Result<(), LockError> {
-        let (queue, started, mut on_wait) = (KeyRange::prefix(format!("{name}/")), Instant::now(), Some(on_wait));
+        let queue = KeyRange::prefix(format!("{name}/"));
+        let started = Instant::now();
+        let mut on_wait = Some(on_wait);
         let oldest = pb::RangeRequest {
             sort_target: SortTarget::Create.into(),
             limit: limit.max(1) as i64,
@@ -225,7 +231,9 @@ impl Lock {
             if holders.kvs.len() < limit {
                 return Err(LockError::Lost(Lost::KeyDeleted));
             }
-            if let Some(on_wait) = on_wait.take_if(|_| started.elapsed() >= REPORT_WAIT_AFTER) {
+            if started.elapsed() >= REPORT_WAIT_AFTER
+                && let Some(on_wait) = on_wait.take()
+            {
                 on_wait(&holders.kvs);
             }
             // With a single holder, watch only our predecessor. A higher limit would need several watches, so watch the

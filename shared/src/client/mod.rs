@@ -201,9 +201,6 @@ impl Client {
     ///
     /// An operation that spans several groups is not atomic: if only some groups execute it, the error is
     /// [`ClientError::Unknown`]. The reply to such an operation has index 0, because each group has its own log.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn call<O: OperationRequest>(&self, request: O, timeout: Duration) -> Result<O::Reply, ClientError> {
         let outcome = if self.has_one_group() {
             self.call_with(request.into_call(), timeout, ATTEMPT_TIMEOUT)
@@ -214,9 +211,6 @@ impl Client {
     }
 
     /// Submits one job.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn submit(&self, job: wire::NewJob, timeout: Duration) -> Result<wire::Submitted, ClientError> {
         let reply = self.call(wire::SubmitRequest { job: Some(job), session: None }, timeout).await?;
         warn_of_expiry(reply.job.as_slice());
@@ -224,9 +218,6 @@ impl Client {
     }
 
     /// Submits several jobs atomically. All the jobs must belong to the same group.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn submit_bulk(
         &self,
         jobs: Vec<wire::NewJob>,
@@ -296,9 +287,6 @@ impl Client {
     }
 
     /// Cancels a job.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn cancel(&self, id: JobId, timeout: Duration) -> Result<wire::CancelReply, ClientError> {
         self.call(wire::CancelRequest { id: id.0, session: None }, timeout).await
     }
@@ -312,17 +300,11 @@ impl Client {
     }
 
     /// Pauses a queue: workers get none of its jobs until it is resumed.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn pause_queue(&self, queue: &str, timeout: Duration) -> Result<wire::PauseQueueReply, ClientError> {
         self.call(wire::PauseQueueRequest { queue: queue.to_owned(), paused: true, session: None }, timeout).await
     }
 
     /// Resumes a paused queue.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn resume_queue(&self, queue: &str, timeout: Duration) -> Result<wire::PauseQueueReply, ClientError> {
         self.call(wire::PauseQueueRequest { queue: queue.to_owned(), paused: false, session: None }, timeout).await
     }
@@ -410,11 +392,12 @@ impl Client {
     fn request<T>(&self, message: T, limit: Duration) -> Request<T> {
         let mut request = Request::new(message);
         request.set_timeout(limit);
-        match (&self.router, self.requester.routes.group) {
-            (Some(_), _) => drop(request.metadata_mut().insert(ROUTES_HEADER, 1.into())),
-            (None, NO_GROUP) => drop(request.metadata_mut().insert(FORWARD_HEADER, 1.into())),
-            (None, group) => drop(request.metadata_mut().insert(GROUP_HEADER, group.0.into())),
-        }
+        let (name, value) = match (&self.router, self.requester.routes.group) {
+            (Some(_), _) => (ROUTES_HEADER, 1),
+            (None, NO_GROUP) => (FORWARD_HEADER, 1),
+            (None, group) => (GROUP_HEADER, group.0),
+        };
+        request.metadata_mut().insert(name, value.into());
         request
     }
 

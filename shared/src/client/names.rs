@@ -60,7 +60,8 @@ fn begin(host: &str) -> Result<watch::Receiver<Option<Answer>>, String> {
     if let Some(answer) = &name.in_flight {
         return Ok(answer.clone());
     }
-    let ((answers, answer), host) = (watch::channel(None), host.to_owned());
+    let (answers, answer) = watch::channel(None);
+    let host = host.to_owned();
     let lookup = move || {
         let found = resolve(&host);
         if let Some(name) = names().get_mut(&host) {

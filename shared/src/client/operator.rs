@@ -22,9 +22,6 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(6);
 
 impl Client {
     /// Lists the members of the cluster.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn members(&self, timeout: Duration) -> Result<wire::MembersReply, ClientError> {
         let request = wire::MembersRequest {};
         let reply = self
@@ -35,9 +32,6 @@ impl Client {
     }
 
     /// Starts adding a member.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn add_member(
         &self,
         request: wire::AddMemberRequest,
@@ -47,9 +41,6 @@ impl Client {
     }
 
     /// Starts removing a member. The leader refuses if too few voters are responding to commit the change.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn remove_member(&self, node: u64, timeout: Duration) -> Result<wire::ChangeReply, ClientError> {
         let request = wire::RemoveMemberRequest { node, force: false };
         self.call_leader(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).remove_member(r).await })
@@ -57,9 +48,6 @@ impl Client {
     }
 
     /// Starts removing a member, even if the cluster then cannot commit anything until more voters return.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn force_remove_member(&self, node: u64, timeout: Duration) -> Result<wire::ChangeReply, ClientError> {
         let request = wire::RemoveMemberRequest { node, force: true };
         self.call_leader(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).remove_member(r).await })
@@ -80,9 +68,6 @@ impl Client {
     }
 
     /// Transfers leadership to another node.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn transfer_leadership(
         &self,
         node: u64,
@@ -99,9 +84,6 @@ impl Client {
     }
 
     /// Changes the placement table of a cluster with several groups.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn place(
         &self,
         change: wire::place_request::Change,
@@ -127,9 +109,6 @@ impl Client {
     }
 
     /// Performs the first step in recovering a group that has lost its quorum.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn announce_recovery(
         &self,
         request: wire::RecoverRequest,
@@ -140,9 +119,6 @@ impl Client {
     }
 
     /// Lets this client's group start working, if it was restored with a hold.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn end_hold(
         &self,
         request: wire::EndHoldRequest,
@@ -152,18 +128,12 @@ impl Client {
     }
 
     /// Lists the users.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn users(&self, timeout: Duration) -> Result<wire::UsersReply, ClientError> {
         let users = |c, r| async move { AccessClient::new(c).max_decoding_message_size(usize::MAX).users(r).await };
         self.call_leader(timeout, Repeat::Allowed, wire::UsersRequest {}, users).await
     }
 
     /// Records certificates in the cluster's list of who has access. The timeout applies to each batch.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     #[doc(hidden)]
     pub async fn record_certificates(
         &self,
@@ -179,9 +149,6 @@ impl Client {
     }
 
     /// Asks the leader whether it would accept a change of a user.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     #[doc(hidden)]
     pub async fn check_user_change(
         &self,
@@ -194,9 +161,6 @@ impl Client {
     }
 
     /// Changes a user or its tokens.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn change_user(
         &self,
         request: wire::ChangeUserRequest,

@@ -82,7 +82,8 @@ fn add(mut sum: Outcome, next: Outcome) -> Outcome {
     match (&mut sum, next) {
         (Heartbeat(sum), Heartbeat(next)) => {
             sum.renewals.extend(next.renewals);
-            (sum.quiet, sum.index) = (sum.quiet || next.quiet, 0);
+            sum.quiet |= next.quiet;
+            sum.index = 0;
         }
         (Ack(sum), Ack(next)) | (Fail(sum), Fail(next)) | (Release(sum), Release(next)) => {
             sum.settled.extend(next.settled);
@@ -92,12 +93,25 @@ fn add(mut sum: Outcome, next: Outcome) -> Outcome {
             sum.unfinished.extend(next.unfinished);
             sum.index = 0;
         }
-        (PauseQueue(sum), PauseQueue(next)) => (sum.changed, sum.index) = (sum.changed || next.changed, 0),
-        (SetLimits(sum), SetLimits(next)) => (sum.changed, sum.index) = (sum.changed || next.changed, 0),
-        (Purge(sum), Purge(next)) => (sum.before_ms, sum.index) = (sum.before_ms.min(next.before_ms), 0),
-        (Event(sum), Event(next)) => (sum.waiting, sum.index) = (sum.waiting + next.waiting, 0),
+        (PauseQueue(sum), PauseQueue(next)) => {
+            sum.changed |= next.changed;
+            sum.index = 0;
+        }
+        (SetLimits(sum), SetLimits(next)) => {
+            sum.changed |= next.changed;
+            sum.index = 0;
+        }
+        (Purge(sum), Purge(next)) => {
+            sum.before_ms = sum.before_ms.min(next.before_ms);
+            sum.index = 0;
+        }
+        (Event(sum), Event(next)) => {
+            sum.waiting += next.waiting;
+            sum.index = 0;
+        }
         (Register(sum), Register(next)) | (Quiet(sum), Quiet(next)) => {
-            (sum.quiet, sum.index) = (sum.quiet || next.quiet, 0);
+            sum.quiet |= next.quiet;
+            sum.index = 0;
         }
         _ => {} // The other operations go to one group.
     }

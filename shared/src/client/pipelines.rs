@@ -112,9 +112,6 @@ impl Client {
 
     /// Like [`Client::retry_dependents`], but walks the dependencies in this process. The client is used only for
     /// reading, and `retry` is called to retry each job.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn retry_dependents_with<Retry: Future<Output = Result<wire::RetryReply, ClientError>>>(
         &self,
         parents: &[JobId],
@@ -123,7 +120,8 @@ impl Client {
     ) -> Result<Revived, ClientError> {
         // `waiting` maps the name of a job or batch to the jobs that wait for it. `own_names` maps each of those jobs
         // to whether it is blocked, and to the names by which its own dependents refer to it.
-        let (mut waiting, mut own_names) = (BTreeMap::<String, Vec<u64>>::new(), BTreeMap::new());
+        let mut waiting = BTreeMap::<String, Vec<u64>>::new();
+        let mut own_names = BTreeMap::new();
         // Index the cancelled jobs by what they wait for. Include blocked jobs, because an interrupted earlier call may
         // have retried them but not their dependents.
         let states = [wire::JobState::Cancelled, wire::JobState::Blocked].map(Into::into).into();
@@ -153,7 +151,9 @@ impl Client {
                     own_names.insert(job.id, (is_blocked, job.awaited_as()));
                 }
             }
-            requests.extend(page.more.then_some((group, wire::ListRequest { before_id: page.next_before, ..request })));
+            if page.more {
+                requests.push((group, wire::ListRequest { before_id: page.next_before, ..request }));
+            }
         }
         let mut level = parents.iter().map(|id| format!("job {id}")).collect::<BTreeSet<_>>();
         if waiting.keys().any(|name| name.starts_with("batch ")) {

@@ -28,9 +28,6 @@ const REQUEST_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 impl Client {
     /// Reads a job, as of log index `min_index` or later in the job's group.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn get(&self, id: JobId, min_index: u64, timeout: Duration) -> Result<wire::GetReply, ClientError> {
         let request = wire::GetRequest { id: id.0, min_index, wait_ms: 0 };
         self.client_for_job(id)
@@ -78,9 +75,6 @@ impl Client {
     }
 
     /// Reads one schedule with its history, or all schedules if the name is empty.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn schedules(&self, name: &str, timeout: Duration) -> Result<wire::SchedulesReply, ClientError> {
         let deadline = Deadline::after(timeout);
         let request = || wire::SchedulesRequest { name: name.to_owned(), min_index: 0 };
@@ -91,9 +85,6 @@ impl Client {
     }
 
     /// Lists the queues that have limits.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn limits(&self, timeout: Duration) -> Result<wire::LimitsReply, ClientError> {
         let deadline = Deadline::after(timeout);
         let request = wire::LimitsRequest::default();
@@ -104,9 +95,6 @@ impl Client {
     }
 
     /// Lists the registered workers.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn workers(&self, timeout: Duration) -> Result<wire::WorkersReply, ClientError> {
         let deadline = Deadline::after(timeout);
         let request = wire::WorkersRequest::default();

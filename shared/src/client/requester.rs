@@ -229,7 +229,6 @@ impl Requester {
     }
 }
 
-/// What an attempt sent.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Sent {
     Request,
@@ -259,7 +258,7 @@ struct Attempts<'a> {
     may_abandon: bool,
     /// Why we cannot connect to a node, if the reason is anything other than a closed port.
     connect_error: Option<String>,
-    /// The address and error of the last attempt.
+    /// Includes the address of the node.
     last_error: String,
     /// Whether we have already told the user about the delay.
     is_reported: bool,
@@ -382,7 +381,7 @@ impl Attempts<'_> {
                 } else {
                     NotConnected::in_status(status).map(|failure| failure.cause)
                 };
-                // Remember the first obstacle, but prefer an obstacle at a node that was named as the leader.
+                // Remember the first such error, but prefer one at a node that was named as the leader.
                 if let Some(cause) = cause.filter(|cause| *cause != ProblemCause::ClosedPort)
                     && (was_redirected || self.connect_error.is_none())
                 {

@@ -13,9 +13,6 @@ use crate::{
 
 impl Client {
     /// Lists each user's usage and limits, by group and user name.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn shares(&self, timeout: Duration) -> Result<Vec<ShareUsage>, ClientError> {
         let list = |channel, request| async move { SharesClient::new(channel).list_shares(request).await };
         let mut calls = Vec::new();

@@ -108,7 +108,9 @@ impl Given {
             } else {
                 Some(&mut all)
             };
-            target.into_iter().for_each(|target| drop(target.insert(name.clone(), value.clone())));
+            if let Some(target) = target {
+                target.insert(name.clone(), value);
+            }
             ClusterFile::from_toml_unchecked(&all.to_string()).map_err(|error| error.message().trim().to_owned())
         };
         // Try the value as a string first, because it is unquoted and a path may look like a number.

@@ -153,25 +153,27 @@ fn url_error(text: &str, schemes: &[&str], may_have_user: bool) -> Option<String
     // Split the authority, `USER@HOST:PORT`. `port` keeps its leading colon, and is empty if there is no port.
     let (user, host_and_port) =
         authority.as_str().rsplit_once('@').map_or((None, authority.as_str()), |(user, at)| (Some(user), at));
-    let (host, port) = (authority.host(), host_and_port.strip_prefix(authority.host()).unwrap_or(host_and_port));
+    let host = authority.host();
+    let port = host_and_port.strip_prefix(authority.host()).unwrap_or(host_and_port);
     let ipv6 = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')?.parse::<std::net::Ipv6Addr>().ok());
     let is_label =
         |label: &str| !label.is_empty() && label.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_".contains(&c));
     let is_port = |port: &str| port.bytes().all(|c| c.is_ascii_digit()) && matches!(port.parse::<u16>(), Ok(1..));
-    Some(match () {
-        () if !schemes.contains(&scheme) => format!("its scheme is {scheme}"),
-        () if user.is_some() && !may_have_user => "send a password in `headers`".into(),
-        () if ipv6.is_none() && !host.strip_suffix('.').unwrap_or(host).split('.').all(is_label) => {
-            format!("its host is {host:?}")
-        }
-        () if host.bytes().all(|c| c.is_ascii_digit() || c == b'.') && !is_ipv4(host) => {
-            format!("its host is {host:?}")
-        }
-        () if !matches!(port, "" | ":") && !port.strip_prefix(':').is_some_and(is_port) => {
-            format!("its port is {:?}, not 1 to 65535", port.trim_start_matches(':'))
-        }
-        () => return None,
-    })
+    let is_name = host.strip_suffix('.').unwrap_or(host).split('.').all(is_label);
+    let is_numeric = host.bytes().all(|c| c.is_ascii_digit() || c == b'.');
+    let is_valid_host = if is_numeric { is_name && is_ipv4(host) } else { is_name || ipv6.is_some() };
+    let is_valid_port = matches!(port, "" | ":") || port.strip_prefix(':').is_some_and(is_port);
+    if !schemes.contains(&scheme) {
+        Some(format!("its scheme is {scheme}"))
+    } else if user.is_some() && !may_have_user {
+        Some("send a password in `headers`".into())
+    } else if !is_valid_host {
+        Some(format!("its host is {host:?}"))
+    } else if !is_valid_port {
+        Some(format!("its port is {:?}, not 1 to 65535", port.trim_start_matches(':')))
+    } else {
+        None
+    }
 }
 
 /// Checks an IPv4 address. Like the system resolver, accepts short forms such as `127.1`, where the last number fills

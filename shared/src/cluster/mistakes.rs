@@ -36,8 +36,10 @@ impl ClusterFile {
             }
         }
         // Skip the remaining checks if we removed a cluster-wide setting, since they would report spurious errors.
-        let file = ClusterFile::deserialize(Deserializer::from(table.clone())).ok().filter(|_| has_all_settings);
-        if let Some(file) = file.filter(|file| mistakes.is_empty() || !file.nodes.is_empty()) {
+        if has_all_settings
+            && let Ok(file) = ClusterFile::deserialize(Deserializer::from(table.clone()))
+            && (mistakes.is_empty() || !file.nodes.is_empty())
+        {
             mistakes.extend(file.mistakes(path, &text, table.get_ref(), &[]));
             if mistakes.is_empty() {
                 return Ok(file);

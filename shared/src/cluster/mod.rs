@@ -223,23 +223,20 @@ impl NodeEntry {
     /// Creates an initial member, named after its id.
     #[must_use]
     pub fn new(id: u64, api: impl Into<Address>, peer: impl Into<Address>) -> NodeEntry {
-        let (name, api, peer) = (format!("n{id}"), api.into(), peer.into());
-        let (etcd, http, listen_api, listen_peer, listen_etcd, listen_http, metrics, labels, zone) = Default::default();
-        let id = NodeId(id);
         NodeEntry {
-            id,
-            name,
-            api,
-            peer,
-            etcd,
-            http,
-            listen_api,
-            listen_peer,
-            listen_etcd,
-            listen_http,
-            metrics,
-            labels,
-            zone,
+            id: NodeId(id),
+            name: format!("n{id}"),
+            api: api.into(),
+            peer: peer.into(),
+            etcd: None,
+            http: None,
+            listen_api: None,
+            listen_peer: None,
+            listen_etcd: None,
+            listen_http: None,
+            metrics: None,
+            labels: BTreeMap::new(),
+            zone: String::new(),
             joins: false,
         }
     }

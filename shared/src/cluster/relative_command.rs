@@ -29,7 +29,8 @@ impl Handler {
             // A bare program name is looked up in PATH, and so is a shell's script. We leave such a name alone, unless
             // the file exists next to the handler's file and is not in PATH.
             let is_searched = !name.contains('/') && (index == 0 || is_shell);
-            if name.starts_with('/') || is_searched && (!resolved.is_file() || self.is_in_search_path(name)) {
+            let is_left_to_search = is_searched && (!resolved.is_file() || self.is_in_search_path(name));
+            if name.starts_with('/') || is_left_to_search {
                 continue;
             }
             self.command[index] = resolved.to_string_lossy().into_owned();

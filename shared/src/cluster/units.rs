@@ -72,7 +72,7 @@ impl Visitor<'_> for Unit {
         // Durations must be whole units, but sizes are rounded down. `2 GiB` is not a whole number of megabytes, and
         // the remainder does not matter for any limit.
         let accepted = parsed.filter(|parsed: &u64| {
-            parsed.is_multiple_of(self.size_of_unit) || !self.is_time && *parsed > self.size_of_unit
+            parsed.is_multiple_of(self.size_of_unit) || (!self.is_time && *parsed > self.size_of_unit)
         });
         accepted
             .map(|parsed| parsed / self.size_of_unit)

@@ -37,11 +37,13 @@ pub fn started(pid: u32) -> Option<String> {
 }
 
 fn started_in(stat: &str) -> Option<&str> {
-    let [state, threads, started] = [3, 20, 22].map(|number| field(stat, number));
+    let state = field(stat, 3);
+    let threads = field(stat, 20);
+    let started = field(stat, 22);
     // The state only covers the main thread. Another thread may still be in an fsync, which keeps the process's ports
     // and locks held.
     let has_ended = matches!(state?, "Z" | "X") && matches!(threads?, "0" | "1");
-    started.filter(|_| !has_ended)
+    if has_ended { None } else { started }
 }
 
 /// Returns whether this process ignores SIGHUP, as under `nohup`.
@@ -120,7 +122,9 @@ pub fn memory_limit_bytes() -> Option<u64> {
 fn limit_under(root: &Path) -> Option<u64> {
     let read = |path: &str| fs::read_to_string(root.join(path.trim_start_matches('/'))).unwrap_or_default();
     let number = |text: &str| text.trim().parse::<u64>().ok();
-    let (info, limits, groups) = (read("proc/meminfo"), read("proc/self/limits"), read("proc/self/cgroup"));
+    let info = read("proc/meminfo");
+    let limits = read("proc/self/limits");
+    let groups = read("proc/self/cgroup");
     let address_space =
         limits.lines().find_map(|line| line.strip_prefix("Max address space")?.split_whitespace().next());
     // A cgroup is also limited by its ancestors. In a container, only the mounted part of the path exists.

@@ -35,7 +35,8 @@ pub fn when_unlocked(path: PathBuf, then: impl FnOnce() + Send + 'static) {
 /// Returns these processes and all their descendants, each after its parent.
 pub fn with_descendants(pids: impl IntoIterator<Item = u32>) -> Vec<u32> {
     let parents = parents();
-    let (mut pids, mut found) = (Vec::from_iter(pids), Vec::new());
+    let mut pids = Vec::from_iter(pids);
+    let mut found = Vec::new();
     while let Some(pid) = pids.pop() {
         found.push(pid);
         pids.extend(parents.iter().filter(|(_, parent)| *parent == pid).map(|(child, _)| child));

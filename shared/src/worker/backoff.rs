@@ -37,14 +37,14 @@ impl Backoff {
             ClientError::Refused { code, message: _ } => Kind::Refused(*code),
             ClientError::Unknown(_) => Kind::Unknown,
         };
-        if self.failing.replace(kind) != Some(kind) {
+        if self.failing != Some(kind) {
+            self.failing = Some(kind);
             warn!("{}: {error}", self.task);
         }
         sleep(self.pause).await;
         self.pause = (self.pause * 2).min(PAUSE_MAX);
     }
 
-    /// Records a success.
     pub(super) fn succeeded(&mut self) {
         if self.failing.take().is_some() {
             info!("{}: works again", self.task);

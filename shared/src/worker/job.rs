@@ -105,7 +105,7 @@ impl Job {
         self.add(Progress { steps: [(name.into(), value)].into(), ..Progress::default() });
     }
 
-    /// Reports the job's progress.
+    /// Reports that `done` of `total` units of work are finished.
     pub fn progress(&self, done: u64, total: u64) {
         self.add(Progress { done: done.min(total), total, ..Progress::default() });
     }

@@ -112,17 +112,16 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Options {
-        let (queues, labels, running) = Default::default();
         Options {
-            queues,
+            queues: Vec::new(),
             round_robin: false,
             concurrency: 8,
-            labels,
+            labels: BTreeMap::new(),
             lease_ms: 30_000,
             drain: Duration::from_secs(25),
             isolate: false,
             registers: true,
-            running,
+            running: Arc::default(),
         }
     }
 }
@@ -162,10 +161,9 @@ pub struct Worker {
 impl Worker {
     /// Creates a worker without handlers. The name must be unique among the cluster's workers.
     pub fn new(name: impl Into<String>, client: impl Into<Arc<Client>>, options: Options) -> Worker {
-        let (name, client) = (name.into(), client.into());
         Worker {
-            name,
-            client,
+            name: name.into(),
+            client: client.into(),
             options,
             handlers: watch::Sender::default(),
             settle_at_stop_max: SETTLE_AT_STOP_MAX,
@@ -241,7 +239,9 @@ impl Worker {
         let length = Duration::from_millis(self.options.lease_ms);
         let groups = GroupSet::of_queues(&self.options.queues, count);
         let slots = Slots::new(&self.options, groups.only().is_none());
-        let (mut renewals, mut leases, mut jobs) = (FuturesUnordered::new(), Vec::new(), Vec::new());
+        let mut renewals = FuturesUnordered::new();
+        let mut leases = Vec::new();
+        let mut jobs = Vec::new();
         for group in groups.iter() {
             let group_leases = Arc::new(Leases::new(length, Arc::clone(&self.options.running)));
             let client = self.client.group_client(group);
@@ -355,7 +355,8 @@ impl Worker {
             return Ok(());
         }
         let labels = self.options.labels.clone().into_iter().map(|(name, capacity)| wire::Label { name, capacity });
-        let (worker, handlers) = (self.name.clone(), self.handlers.borrow().names());
+        let worker = self.name.clone();
+        let handlers = self.handlers.borrow().names();
         let request = wire::RegisterRequest { worker, handlers, labels: labels.collect(), stopping, session: None };
         client.call(request, if stopping { LAST_REGISTRATION_TIMEOUT } else { REGISTER_EVERY / 3 }).await.map(drop)
     }
@@ -588,7 +589,7 @@ async fn claim(
     reply.await
 }
 
-/// Waits for `work`, unless the worker stops first.
+/// Waits for `work`. Returns `None` if the worker stops first.
 async fn unless_stopping<T>(stopping: &watch::Receiver<bool>, work: impl Future<Output = T>) -> Option<T> {
     let mut stopping = stopping.clone();
     tokio::select! {

@@ -42,7 +42,7 @@ pub fn parse(text: &str) -> Option<Duration> {
 pub fn decimal(text: &str) -> Option<f64> {
     let is_decimal =
         text.chars().all(|c| c.is_ascii_digit() || c == '.') && !text.starts_with('.') && !text.ends_with('.');
-    text.parse().ok().filter(|_| is_decimal)
+    if is_decimal { text.parse().ok() } else { None }
 }
 
 /// Returns the whole milliseconds of a duration, saturating at about 580 million years.

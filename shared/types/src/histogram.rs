@@ -32,8 +32,11 @@ impl<const BITS: u32, const BUCKETS: usize> Histogram<BITS, BUCKETS> {
     /// Returns the range of the bucket that contains the given percentile, or `None` if the histogram is empty.
     pub fn percentile(&self, percent: u64) -> Option<Range<u64>> {
         let total: u64 = self.0.iter().copied().map(u64::from).sum();
+        if total == 0 {
+            return None;
+        }
         // Find the bucket in which the running count reaches the percentile's rank.
-        let mut left = Some((total * percent).div_ceil(100)).filter(|_| total > 0)?;
+        let mut left = (total * percent).div_ceil(100);
         let bucket = self.0.iter().position(|count| {
             left = left.saturating_sub((*count).into());
             left == 0

@@ -25,7 +25,8 @@ impl Progress {
     pub fn add(&mut self, later: Progress) {
         self.steps.extend(later.steps);
         if later.total > 0 {
-            (self.done, self.total) = (later.done, later.total);
+            self.done = later.done;
+            self.total = later.total;
         }
         self.log.extend(later.log);
         self.log.drain(..self.log.len().saturating_sub(LOG_LINES_MAX));

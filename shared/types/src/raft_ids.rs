@@ -36,7 +36,6 @@ impl GroupId {
 pub struct Term(pub u64);
 
 impl Term {
-    /// Returns the next term.
     #[must_use]
     pub fn next(self) -> Term {
         Term(self.0 + 1)
@@ -49,7 +48,6 @@ impl Term {
 pub struct Index(pub u64);
 
 impl Index {
-    /// Returns the next index.
     #[must_use]
     pub fn next(self) -> Index {
         Index(self.0 + 1)

@@ -104,11 +104,12 @@ impl PeerRequest for FindDependents {
         let mut page = Dependents { found: Vec::new(), cancelled, next: ids.get(PAGE_MAX - 1).copied() };
         for job in visible(&look_up_all(group, ids).await?, caller) {
             let is_cancelled = job.cancelled_by().is_some();
-            if (is_cancelled || job.state == JobState::Blocked)
-                && job.conditions().any(|condition| conditions.contains(&condition))
-            {
+            let is_stuck = is_cancelled || job.state == JobState::Blocked;
+            if is_stuck && job.conditions().any(|condition| conditions.contains(&condition)) {
                 page.found.push((job.id, job.awaited_as()));
-                page.cancelled.jobs.extend(is_cancelled.then_some(job.id));
+                if is_cancelled {
+                    page.cancelled.jobs.push(job.id);
+                }
             }
         }
         Ok(page)

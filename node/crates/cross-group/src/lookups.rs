@@ -110,7 +110,10 @@ async fn read_lock<H: Host>(host: &H, group: &H::Group, submit: &Submit) -> Resu
     let lock_name = lock.clone();
     let query =
         group.read_machine(move |machine| (machine.service().keys.holds_lock(&lock_name, token), machine.applied()));
-    let (false, index) = query.await? else { return Ok(None) };
+    let (is_held_here, index) = query.await?;
+    if is_held_here {
+        return Ok(None);
+    }
     match ask(host, GroupId::FIRST, None, &ReadLock { lock: lock.clone(), token }, OTHER_GROUP_MAX).await {
         Err(PeerError { cause: Cause::OlderPeer, .. }) => Ok(None),
         oldest => Ok(oldest?.map(|oldest| LockReading { oldest, index })),

@@ -69,8 +69,8 @@ impl PeerRequest for Receive {
         while let Some(batch) = remaining {
             let mut arrival = group.read_jobs(move |jobs, applied| jobs.arrival(batch, applied)).await?;
             arrival.lookups = group.completed(std::mem::take(&mut arrival.lookups)).await?;
-            let op;
-            (op, remaining) = arrival.op();
+            let (op, rest) = arrival.op();
+            remaining = rest;
             if let Some(op) = op {
                 group.propose_own(op).await?;
             }

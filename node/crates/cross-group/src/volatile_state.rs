@@ -45,8 +45,13 @@ impl VolatileState {
     /// Returns whether a silent group is due for a probe. If so, records that it is being probed now.
     pub(crate) fn start_probe_if_due(&self, group: GroupId, every: Duration, now: Duration) -> bool {
         let mut silent = self.silent();
-        let due = silent.get_mut(&group).filter(|silence| now >= silence.probed_at + every);
-        due.map(|silence| silence.probed_at = now).is_some()
+        match silent.get_mut(&group) {
+            Some(silence) if now >= silence.probed_at + every => {
+                silence.probed_at = now;
+                true
+            }
+            _ => false,
+        }
     }
 
     /// Returns the names of the schedules that this node is currently adding.

@@ -80,9 +80,6 @@ pub fn seal(database: &mut Vec<u8>) {
 }
 
 /// Reads a snapshot. The returned keys and values share its buffer.
-///
-/// # Errors
-/// See [`SnapshotError`].
 pub fn read(mut snapshot: Bytes) -> Result<Contents, SnapshotError> {
     if !is_snapshot(&snapshot) {
         return Err(SnapshotError::Foreign);
@@ -115,20 +112,20 @@ pub fn write(Contents { compacted, changes, leases, auth, revision: _ }: Content
         |revision: i64, sub_revision: i64| [&revision.to_be_bytes()[..], b"_", &sub_revision.to_be_bytes()].concat();
     let changes = changes.into_iter().zip(0..).map(
         |(KeyValue { key, value, created, modified, version, lease, .. }, sub_revision)| {
-            let (mut position, stored) = (
-                position(modified, sub_revision),
-                StoredKey { key, created, modified, version, value, lease: lease.0 },
-            );
+            let mut position = position(modified, sub_revision);
+            let stored = StoredKey { key, created, modified, version, value, lease: lease.0 };
             // Version 0 means a deletion, which etcd marks with a `t` (tombstone) after the position.
-            position.extend((version == 0).then_some(b't'));
+            if version == 0 {
+                position.push(b't');
+            }
             (position, stored.encode_to_vec())
         },
     );
     let leases = leases
         .into_iter()
         .map(|(LeaseId(id), ttl_s)| (id.to_be_bytes().into(), StoredLease { id, ttl_s }.encode_to_vec()));
-    let meta =
-        COMPACTIONS.iter().filter(|_| compacted >= 0).map(|name| (name.as_bytes().into(), position(compacted, 0)));
+    let meta_keys: &[&str] = if compacted >= 0 { &COMPACTIONS } else { &[] };
+    let meta = meta_keys.iter().map(|name| (name.as_bytes().into(), position(compacted, 0)));
     let buckets = [("key", changes.collect()), ("lease", leases.collect()), ("meta", meta.collect())];
     let mut file = bolt::write::file(buckets.into_iter().chain(users::buckets(auth)).collect());
     seal(&mut file);
@@ -151,8 +148,8 @@ fn parse_revision(position: &[u8]) -> Result<i64, SnapshotError> {
 
 /// Decodes a row of the `key` bucket, and checks that the stored key is consistent with its position.
 fn decode_change((position, value): Pair) -> Result<KeyValue, SnapshotError> {
-    let (revision, StoredKey { key, created, modified, version, value, lease }) =
-        (parse_revision(&position)?, decode(value)?);
+    let revision = parse_revision(&position)?;
+    let StoredKey { key, created, modified, version, value, lease } = decode(value)?;
     match &position[17..] {
         _ if key.is_empty() || revision == 0 => Err(Corrupt("a change has no key or no revision")),
         b"t" => Ok(KeyValue { key, modified: revision, ..KeyValue::default() }),

@@ -77,8 +77,8 @@ fn parse_password(text: &str) -> Option<Password> {
     let ["", "2a" | "2b" | "2y", cost, salt_and_digest] = text.splitn(4, '$').collect::<Vec<_>>()[..] else {
         return None;
     };
-    let (cost, (salt, digest)) =
-        (cost.parse().ok().filter(|cost| (4..=31).contains(cost))?, decode_parts(salt_and_digest)?);
+    let cost = cost.parse().ok().filter(|cost| (4..=31).contains(cost))?;
+    let (salt, digest) = decode_parts(salt_and_digest)?;
     Some(Password::of_bcrypt(cost, salt, &digest.try_into().ok()?))
 }
 
@@ -106,9 +106,11 @@ pub(crate) fn read(file: &mut File) -> Result<Auth, SnapshotError> {
     for (_, value) in file.bucket("authUsers")?.into_iter().flatten() {
         let user: StoredUser = decode(value)?;
         let has_password = !user.password.is_empty() && !user.options.is_some_and(|options| options.no_password);
-        let password = has_password
-            .then(|| parse_password(&user.password).ok_or(Corrupt("a password is no hash of bcrypt")))
-            .transpose()?;
+        let password = if has_password {
+            Some(parse_password(&user.password).ok_or(Corrupt("a password is no hash of bcrypt"))?)
+        } else {
+            None
+        };
         auth.users.insert(user.name, User { password, roles: user.roles.into_iter().collect() });
     }
     for (_, value) in file.bucket("authRoles")?.into_iter().flatten() {

@@ -48,9 +48,9 @@ impl Headline {
     /// Processes the next line, which must have no trailing whitespace.
     pub(super) fn push(&mut self, line: &str) {
         // Strip the margin that Python draws next to the members of an exception group.
-        let line = line.trim_start().strip_prefix("| ").filter(|_| line.starts_with(' ')).unwrap_or(line);
+        let line = if line.starts_with(' ') { line.trim_start().strip_prefix("| ").unwrap_or(line) } else { line };
         let text = line.trim_start();
-        if text.is_empty() || is_boilerplate(line) && self.last_line.is_some() {
+        if text.is_empty() || (is_boilerplate(line) && self.last_line.is_some()) {
             return;
         }
         let is_indented = text.len() < line.len();
@@ -61,7 +61,8 @@ impl Headline {
 
         // A Node.js caret line or a Python frame precedes the exception. A Java or Node.js frame follows it, and thus
         // confirms the candidate line.
-        if is_caret || is_indented && text.starts_with("File \"") {
+        let is_python_frame = is_indented && text.starts_with("File \"");
+        if is_caret || is_python_frame {
             if self.state != State::BeforeIgnored {
                 self.state = State::BeforeException;
             }

@@ -61,16 +61,18 @@ pub(super) async fn run(
         let mut keys = handler.secret_file.as_deref().map(read_keys).transpose()?.unwrap_or_default().into_iter();
         let response = client.send(request(handler, &url, keys.next(), job)?).await?;
         // A secret can have two interpretations. If the server rejects the first, try the second.
-        match keys.next().filter(|_| matches!(response.status().as_u16(), 400 | 401 | 403)) {
-            Some(other) => client.send(request(handler, &url, Some(other), job)?).await,
-            None => Ok(response),
+        let is_rejected = matches!(response.status().as_u16(), 400 | 401 | 403);
+        match keys.next() {
+            Some(second) if is_rejected => client.send(request(handler, &url, Some(second), job)?).await,
+            _ => Ok(response),
         }
     };
     let mut response = tokio::select! {
         response = post => response?,
         error = &mut interrupted => return Err(error),
     };
-    let (mut body, mut bytes) = (Tail::new(output_bytes_max), 0);
+    let mut body = Tail::new(output_bytes_max);
+    let mut bytes = 0;
     let read = async {
         while let Some(frame) = response.frame().await {
             let data = frame?.into_data().unwrap_or_default();
@@ -138,15 +140,17 @@ fn request(handler: &Handler, url: &Uri, key: Option<Vec<u8>>, job: &Job) -> Res
 /// Formats the parents header, e.g. `17=b2s=, 18`. Each result is included in base64 if there is room for it.
 fn parents(parents: &[ParentJob]) -> String {
     let mut bytes_left = RESULTS_IN_HEADER_BYTES_MAX;
-    let described =
-        parents.iter().map(|parent| match parent.result.as_ref().filter(|result| result.len() <= bytes_left) {
-            Some(result) => {
+    let mut entries = Vec::new();
+    for parent in parents {
+        match &parent.result {
+            Some(result) if result.len() <= bytes_left => {
                 bytes_left -= result.len();
-                format!("{}={}", parent.id, BASE64_STANDARD.encode(result))
+                entries.push(format!("{}={}", parent.id, BASE64_STANDARD.encode(result)));
             }
-            None => parent.id.to_string(),
-        });
-    Vec::from_iter(described).join(", ")
+            _ => entries.push(parent.id.to_string()),
+        }
+    }
+    entries.join(", ")
 }
 
 /// Returns the extra headers that the handler defines.

@@ -70,7 +70,7 @@ impl HttpClient {
         let connector = HttpsConnector::from((Connector { tcp, proxy: proxy.clone() }, config));
         let mut client = Client::builder(TokioExecutor::new());
         let client = client.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX).build(connector);
-        Ok(HttpClient { client, plain_proxy: proxy.filter(|_| !is_tls) })
+        Ok(HttpClient { client, plain_proxy: if is_tls { None } else { proxy } })
     }
 
     pub(super) async fn send(&self, mut request: Request<Full<Bytes>>) -> Result<Response<Incoming>, String> {
@@ -115,7 +115,8 @@ fn find_proxy(url: &Uri, configured: Option<&str>, environment: &Matcher, no_pro
 
 /// Loads the system's trusted CAs, or those in `SSL_CERT_FILE` or `SSL_CERT_DIR` if set.
 pub(super) fn certificate_authorities() -> Result<RootCertStore, String> {
-    let (found, mut roots) = (rustls_native_certs::load_native_certs(), RootCertStore::empty());
+    let found = rustls_native_certs::load_native_certs();
+    let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
     let why = found.errors.first().map(|error| format!(" ({error})")).unwrap_or_default();
     match roots.is_empty() {
@@ -158,8 +159,10 @@ impl Service<Uri> for Connector {
                 let io = tcp.call(proxy.uri().clone()).await.map_err(|error| failed(&error))?;
                 return Ok(Stream { io, is_to_proxy: true });
             }
-            let tunnel = Tunnel::new(proxy.uri().clone(), tcp);
-            let mut tunnel = proxy.basic_auth().into_iter().cloned().fold(tunnel, Tunnel::with_auth);
+            let mut tunnel = Tunnel::new(proxy.uri().clone(), tcp);
+            if let Some(auth) = proxy.basic_auth() {
+                tunnel = tunnel.with_auth(auth.clone());
+            }
             Ok(Stream { io: tunnel.call(url).await.map_err(|error| failed(&error))?, is_to_proxy: false })
         })
     }

@@ -24,7 +24,7 @@ use crate::{
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Keeps the worker's set of handlers (its *offer*) up to date.
+/// Keeps the worker's set of handlers up to date.
 pub(super) struct HandlerUpdater {
     pub(super) file: watch::Receiver<Arc<ClusterFile>>,
     pub(super) may_claim: watch::Receiver<bool>,
@@ -42,7 +42,8 @@ impl HandlerUpdater {
         let mut current = None;
         loop {
             let runnable = self.runnable().await;
-            let wanted = self.may_claim.borrow_and_update().then_some(runnable);
+            let may_claim = *self.may_claim.borrow_and_update();
+            let wanted = if may_claim { Some(runnable) } else { None };
             if wanted != current {
                 let handlers = wanted.clone().map_or_else(Handlers::paused, |all| self.build_handlers(all));
                 self.handlers.send_replace(handlers);

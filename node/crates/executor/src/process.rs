@@ -166,8 +166,11 @@ fn prepare(handler: &Handler, host: &Host, job: &Job) -> Result<(Command, Scratc
 /// Writes a program's input and reads its output until it exits or must be stopped, then kills its process group.
 async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, host: &Host) -> Result<Exit, JobError> {
     let group = ProcessGroup::led_by(&child);
-    child.id().into_iter().for_each(kill_first_for_memory);
-    let (mut stdout, mut stderr) = (Tail::new(host.output_bytes_max), Stderr::default());
+    if let Some(pid) = child.id() {
+        kill_first_for_memory(pid);
+    }
+    let mut stdout = Tail::new(host.output_bytes_max);
+    let mut stderr = Stderr::default();
     let end = {
         let pipes = "stdin, stdout and stderr are piped";
         let writing_stdin = write_stdin(child.stdin.take().expect(pipes), &job.payload);
@@ -224,7 +227,8 @@ fn outcome(Exit { status, stdout, stderr }: Exit) -> Outcome {
 
 /// Parses stderr into the job's steps, progress and log. Very long lines are split.
 async fn read_log(stderr: ChildStderr, job: &Job, collected: &mut Stderr) {
-    let (mut stderr, mut bytes) = (BufReader::new(stderr), Vec::new());
+    let mut stderr = BufReader::new(stderr);
+    let mut bytes = Vec::new();
     let fraction =
         |text: &str| text.split_once('/').and_then(|(done, total)| done.parse().ok().zip(total.parse().ok()));
     while let Ok(1..) = (&mut stderr).take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes).await {

@@ -48,8 +48,11 @@ impl Account {
 
 /// Returns the name of a handler whose limits cannot be enforced on this system, if any.
 pub fn unenforceable(handlers: &BTreeMap<String, Handler>, has_prlimit: bool) -> Option<&str> {
-    let mut limited = handlers.iter().filter(|(_, handler)| handler.limits != HandlerLimits::default());
-    limited.next().filter(|_| !has_prlimit).map(|(name, _)| name.as_str())
+    if has_prlimit {
+        return None;
+    }
+    let (name, _) = handlers.iter().find(|(_, handler)| handler.limits != HandlerLimits::default())?;
+    Some(name)
 }
 
 /// Returns the command line that runs a handler with its limits applied.

@@ -19,7 +19,6 @@ use crate::{
 /// How long a request waits for a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The delay between two attempts.
 pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The pending result of a call to the node.
@@ -60,9 +59,7 @@ pub trait Node: Send + Sync {
 /// Whether an operation is idempotent, and can thus be resent if its outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Idempotency {
-    /// Executing the operation twice has the same effect as executing it once.
     Idempotent,
-    /// Executing the operation again may have a further effect.
     NotIdempotent,
 }
 
@@ -86,8 +83,9 @@ impl Call {
         request: O,
         idempotency: Idempotency,
     ) -> Result<O::Reply, Status> {
-        // `unknown_outcome` holds the error of the last attempt whose outcome we do not know.
-        let (deadline, mut unknown_outcome) = (Instant::now() + LEADER_TIMEOUT, None);
+        let deadline = Instant::now() + LEADER_TIMEOUT;
+        // The error of the last attempt whose outcome we do not know.
+        let mut unknown_outcome = None;
         loop {
             let status = match self.node.execute(request.clone().into_call()).await {
                 Ok(outcome) => {

@@ -64,7 +64,8 @@ pub(crate) fn status_code(code: Code) -> StatusCode {
 
 impl From<Status> for Error {
     fn from(status: Status) -> Error {
-        let (code, message) = (status.code(), status.message());
+        let code = status.code();
+        let message = status.message();
         // For an invalid value, the node says in a header what was invalid. We translate that to the JSON field.
         let subject = status.metadata().get(INVALID_HEADER).and_then(|name| Subject::named(name.to_str().ok()?));
         match subject.zip(subject.and_then(Subject::http_field)) {
@@ -91,7 +92,9 @@ impl IntoResponse for Error {
             StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => Some((RETRY_AFTER, "1")),
             _ => None,
         };
-        response.headers_mut().extend(extra_header.map(|(name, value)| (name, HeaderValue::from_static(value))));
+        if let Some((name, value)) = extra_header {
+            response.headers_mut().insert(name, HeaderValue::from_static(value));
+        }
         response
     }
 }

@@ -286,7 +286,8 @@ async fn retry(call: Call, Retry { dependents, force }: Retry) -> Result<Retried
     };
     // A refusal is a conflict, with one exception: the job was already retried, and the caller also asked to retry its
     // cancelled dependents.
-    if !(reply.refused.is_empty() || dependents == Some(true) && reply.frees_dependents()) {
+    let is_only_for_dependents = dependents == Some(true) && reply.frees_dependents();
+    if !reply.refused.is_empty() && !is_only_for_dependents {
         return Err(Error::conflict(reply.refused));
     }
     Ok(Retried {

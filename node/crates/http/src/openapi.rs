@@ -27,7 +27,8 @@ pub(crate) fn describe(routes: &[Route]) -> Value {
     let settings =
         SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = "/components/schemas".into());
     // Requests and replies need separate generators, because a type's schema can depend on the direction.
-    let (mut inputs, mut outputs) = (settings.clone().into_generator(), settings.for_serialize().into_generator());
+    let mut inputs = settings.clone().into_generator();
+    let mut outputs = settings.for_serialize().into_generator();
     let mut paths = json!({});
     for route in routes {
         paths[route.path][route.method.as_str().to_lowercase()] = operation(route, &mut inputs, &mut outputs);
@@ -53,7 +54,8 @@ fn content(description: &str, schema: &Value) -> Value {
 
 /// Describes one route as an OpenAPI operation.
 fn operation(route: &Route, inputs: &mut SchemaGenerator, outputs: &mut SchemaGenerator) -> Value {
-    let (input, output) = ((route.input)(inputs).to_value(), (route.output)(outputs).to_value());
+    let input = (route.input)(inputs).to_value();
+    let output = (route.output)(outputs).to_value();
     // Derive the operation id from the method and the path after `/v1`, e.g. `post_jobs_id_cancel`.
     let words = route.path.split('/').skip(2).map(|word| word.trim_matches(['{', '}']));
     let name = Vec::from_iter([route.method.as_str()].into_iter().chain(words)).join("_").to_lowercase();
@@ -62,8 +64,9 @@ fn operation(route: &Route, inputs: &mut SchemaGenerator, outputs: &mut SchemaGe
     let mut parameters = Vec::new();
     for (name, schema) in [("id", json!({ "type": "integer", "minimum": 1 })), ("name", json!({ "type": "string" }))] {
         let is_in_path = route.path.contains(&format!("{{{name}}}"));
-        parameters
-            .extend(is_in_path.then(|| json!({ "name": name, "in": "path", "required": true, "schema": schema })));
+        if is_in_path {
+            parameters.push(json!({ "name": name, "in": "path", "required": true, "schema": schema }));
+        }
     }
     if route.rpc.starts_with("Submit") {
         let description = "Repeating a request with the same key within 24 hours creates no second job";

@@ -106,7 +106,9 @@ impl Route {
         router: Router,
         node_for: impl Fn(&Request) -> Arc<dyn Node> + Clone + Send + Sync + 'static,
     ) -> Router {
-        let (path, method, route) = (self.path, MethodFilter::try_from(self.method.clone()), Arc::new(self));
+        let path = self.path;
+        let method = MethodFilter::try_from(self.method.clone());
+        let route = Arc::new(self);
         let serve = move |request: Request| async move { route.serve(node_for(&request), request).await };
         router.route(path, on(method.expect("a usual method"), serve))
     }
@@ -117,7 +119,6 @@ impl Route {
         node.check(&format!("/raftdeck.v1.Jobs/{}", self.rpc))?;
         let content_type = content_type(&request);
         let (mut head, body) = request.into_parts();
-        // The "subject" is the value of the path's placeholder, if there is one.
         let path_parameter = RawPathParams::from_request_parts(&mut head, &()).await;
         let path_parameter =
             path_parameter.map_err(|_| Error::new(StatusCode::BAD_REQUEST, "expected a path in UTF-8"))?;
@@ -126,7 +127,8 @@ impl Route {
             head.headers.get("idempotency-key").map(|key| key.to_str().map(|key| key.trim_matches('"').to_owned()));
         let idempotency_key =
             key.transpose().map_err(|_| Error::in_field("Idempotency-Key", "expected printable ASCII"))?;
-        let (call, query) = (Call { node, path_parameter, idempotency_key }, head.uri.query().unwrap_or_default());
+        let call = Call { node, path_parameter, idempotency_key };
+        let query = head.uri.query().unwrap_or_default();
         if !has_body(&self.method) {
             return (self.handler)(call, Bytes::copy_from_slice(query.as_bytes())).await;
         }
@@ -213,7 +215,8 @@ fn malformed(error: &serde_path_to_error::Error<impl std::fmt::Display>) -> Erro
 }
 
 fn respond(output: &impl Output) -> Response {
-    let (json, created) = (serde_json::to_string(output).expect("no map has other keys than texts"), output.created());
+    let json = serde_json::to_string(output).expect("no map has other keys than texts");
+    let created = output.created();
     let status = if created.is_some() { StatusCode::CREATED } else { StatusCode::OK };
     (status, [(CONTENT_TYPE, "application/json")], AppendHeaders(created.map(|path| (LOCATION, path))), json + "\n")
         .into_response()

@@ -216,6 +216,7 @@ struct Backfill {
 }
 
 async fn backfill(call: Call, Backfill { from, to }: Backfill) -> Result<ScheduleChanged, Error> {
-    let (from_ms, until_ms) = (moment_ms("from", Some(from))?.unwrap_or(0), moment_ms("to", to)?.unwrap_or(u64::MAX));
+    let from_ms = moment_ms("from", Some(from))?.unwrap_or(0);
+    let until_ms = moment_ms("to", to)?.unwrap_or(u64::MAX);
     change(&call, Change::Backfill(wire::TimeRange { from_ms, until_ms })).await
 }

@@ -218,7 +218,8 @@ struct Ack {
 }
 
 async fn ack(call: Call, Ack { token, result, result_base64 }: Ack) -> Result<Changed, Error> {
-    let (job, result) = (call.id()?, bytes("result", result, result_base64)?);
+    let job = call.id()?;
+    let result = bytes("result", result, result_base64)?;
     let acks = vec![wire::Ack { lease: Some(wire::LeaseRef { job, token }), result }];
     settled(job, call.execute(wire::AckRequest { acks, session: None }, Idempotency::Idempotent).await?)
 }
@@ -239,7 +240,8 @@ async fn fail(
     call: Call,
     Fail { token, error: Message(error), retry_after_ms, non_retryable }: Fail,
 ) -> Result<Changed, Error> {
-    let (job, non_retryable) = (call.id()?, non_retryable == Some(true));
+    let job = call.id()?;
+    let non_retryable = non_retryable == Some(true);
     let failures =
         vec![wire::Failure { lease: Some(wire::LeaseRef { job, token }), error, retry_after_ms, non_retryable }];
     settled(job, call.execute(wire::FailRequest { failures, session: None }, Idempotency::Idempotent).await?)

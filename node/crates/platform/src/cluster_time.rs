@@ -56,9 +56,6 @@ pub fn setting() -> Option<ClusterClock> {
 }
 
 /// Applies a console's setting, unless we already have a newer one.
-///
-/// # Errors
-/// See [`ClockError`].
 pub fn set(setting: ClusterClock) -> Result<(), ClockError> {
     let controlled = CONTROLLED.get().ok_or(ClockError::NotAllowed)?;
     if setting.until_ms.saturating_add(LEASE_MS_MAX) < wall_ms() {

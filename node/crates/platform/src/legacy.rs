@@ -41,7 +41,11 @@ pub fn for_reader(observation: Observation, request: &ObserveRequest) -> Option<
     }
     let fields = fields(&observation)?;
     let is_wanted = request.kinds.is_empty() || request.kinds.contains(&fields.kind);
-    is_wanted.then(|| Observation { legacy: (!request.typed_only).then(|| Legacy(Box::new(fields))), ..observation })
+    if !is_wanted {
+        return None;
+    }
+    let legacy = if request.typed_only { None } else { Some(Legacy(Box::new(fields))) };
+    Some(Observation { legacy, ..observation })
 }
 
 pub(crate) fn fault_end(end: FaultEnd) -> &'static str {
@@ -68,7 +72,8 @@ fn fields(observation: &Observation) -> Option<Fields> {
         What::VoteCast(vote) => {
             let asked_term = Term(vote.asked_term);
             let why = refusal(vote.refusal(), vote.refused_for, asked_term);
-            let (granted, cause) = (why.is_none(), why.unwrap_or_else(|| format!("for {asked_term}")));
+            let granted = why.is_none();
+            let cause = why.unwrap_or_else(|| format!("for {asked_term}"));
             Fields { pre: vote.pre, ..about_peer(vote.candidate, granted, Kind::VoteCast, &cause) }
         }
         What::VoteReceived(vote) => {
@@ -100,7 +105,8 @@ fn fields(observation: &Observation) -> Option<Fields> {
             about_peer(transfer.target, false, Kind::Transfer, cause)
         }
         What::TransferEnded(transfer) => {
-            let (leader, is_done) = (NodeId(transfer.leader), transfer.leader == transfer.target);
+            let leader = NodeId(transfer.leader);
+            let is_done = transfer.leader == transfer.target;
             let cause = match transfer.leader {
                 0 => "failed: it took longer than an election timeout".into(),
                 _ if is_done => format!("{leader} leads"),
@@ -127,9 +133,11 @@ fn fields(observation: &Observation) -> Option<Fields> {
         What::PeerConnected(link) => about_peer(link.peer, true, Kind::Link, ""),
         What::PeerDisconnected(link) => about_peer(link.peer, false, Kind::Link, &link.error),
         What::FaultStarted(fault) | What::FaultEnded(fault) => {
-            let (spec, has_ended) = (fault.spec?.fault?, fault.end() != FaultEnd::Unspecified);
+            let spec = fault.spec?.fault?;
+            let has_ended = fault.end() != FaultEnd::Unspecified;
             let cause = if has_ended { fault_end(fault.end()).into() } else { fault_text(&spec) };
-            let (peer, effect) = (faults::peer(&spec).unwrap_or_default(), fault.effect.filter(|_| has_ended));
+            let peer = faults::peer(&spec).unwrap_or_default();
+            let effect = if has_ended { fault.effect } else { None };
             Fields { peer, fault: fault.id, effect, ..with_text(Kind::Fault, cause) }
         }
         What::Job(changed) => at_index(changed.index, Kind::Job, &job_text(changed).unwrap_or_default()),

@@ -67,8 +67,8 @@ impl Dial {
         Dial { node: None, is_remote_allowed: true, within, silent_max: within.max(Duration::from_secs(2)) }
     }
 
-    #[must_use]
     /// Returns these options for a connection that must reach `node`.
+    #[must_use]
     pub fn to(self, node: NodeId, is_remote_allowed: bool) -> Dial {
         Dial { node: Some(node), is_remote_allowed, ..self }
     }
@@ -119,9 +119,15 @@ impl Dialer {
         let mut lookup = pin!(names::look_up(&self.host, self.port).fuse());
         let mut fallbacks = pin!(Fuse::terminated());
         let mut is_slow = pin!(sleep(HEAD_START));
-        let (mut is_resolving, mut has_started_fallbacks, mut awaits_fallbacks) = (true, false, false);
-        let (mut waiting, mut seen, mut tries) = (VecDeque::new(), Vec::new(), FuturesUnordered::new());
-        let (mut next_at, mut failures, mut resolved) = (Instant::now(), Vec::new(), Vec::new());
+        let mut is_resolving = true;
+        let mut has_started_fallbacks = false;
+        let mut awaits_fallbacks = false;
+        let mut waiting = VecDeque::new();
+        let mut seen = Vec::new();
+        let mut tries = FuturesUnordered::new();
+        let mut next_at = Instant::now();
+        let mut failures = Vec::new();
+        let mut resolved = Vec::new();
         while is_resolving || awaits_fallbacks || !waiting.is_empty() || !tries.is_empty() {
             // Start on the next address if nothing is being tried, or if the previous address has had its head start.
             if (tries.is_empty() || next_at <= Instant::now())
@@ -154,7 +160,8 @@ impl Dialer {
                         Err(why) => {
                             let detail = format!("{} cannot be looked up: {why}", self.host);
                             failures.push((None, NotConnected::new(ProblemCause::UnknownName, detail)));
-                            if !std::mem::replace(&mut has_started_fallbacks, true) {
+                            if !has_started_fallbacks {
+                                has_started_fallbacks = true;
                                 // The last known address may now belong to another cluster, so use it only if we can
                                 // check which node answers.
                                 fallbacks.set(self.fallback_addresses(self.dial.node.is_some()).fuse());
@@ -165,7 +172,8 @@ impl Dialer {
                 }
                 () = &mut is_slow, if is_resolving && !has_started_fallbacks => {
                     fallbacks.set(self.fallback_addresses(true).fuse());
-                    (has_started_fallbacks, awaits_fallbacks) = (true, true);
+                    has_started_fallbacks = true;
+                    awaits_fallbacks = true;
                 }
                 found = &mut fallbacks => {
                     awaits_fallbacks = false;

@@ -9,7 +9,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::{Caller as _, Cause, Host, PeerError, PeerRequest, ask};
 
-/// How long to keep retrying a step while its group has no leader or no room.
+/// How long to keep retrying a step while its group has no leader or is at a limit.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for one attempt at a step.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);

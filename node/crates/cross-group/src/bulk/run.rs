@@ -261,7 +261,10 @@ impl<H: Host> BulkRun<H> {
     /// Adds refusals to the reply. We count all of them, but only keep the reasons for the lowest job IDs.
     fn add_refusals(&mut self, refusals: impl IntoIterator<Item = (u64, String)>) {
         for (id, why) in refusals {
-            self.reply.refused += u64::from(self.reply.refusals.insert(id, why).is_none());
+            let previous = self.reply.refusals.insert(id, why);
+            if previous.is_none() {
+                self.reply.refused += 1;
+            }
             if self.reply.refusals.len() > REFUSALS_MAX {
                 self.reply.refusals.pop_last();
             }

@@ -263,7 +263,9 @@ impl PeerRequest for RetrySelected {
             match result {
                 RetryResult::Done => outcome.retried.push(*id),
                 RetryResult::Skipped => {}
-                RetryResult::Refused(refusal) => drop(outcome.refused.insert(*id, refusal.to_string())),
+                RetryResult::Refused(refusal) => {
+                    outcome.refused.insert(*id, refusal.to_string());
+                }
             }
         }
         Ok(outcome)

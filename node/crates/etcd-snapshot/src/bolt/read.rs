@@ -62,11 +62,13 @@ fn meta(file: &[u8], at: usize) -> Option<(u64, usize, usize)> {
     // The fields that we use are at these offsets: version 4, page size 8, root page 16, transaction id 48.
     let is_valid =
         read_u64(meta, META_BYTES, 8)? == fnv1a(&meta[..META_BYTES]) && read_u64(meta, 4, 4)? == u64::from(VERSION);
-    is_valid.then_some((
-        read_u64(meta, 48, 8)?,
-        read_usize(meta, 8, 4).ok().filter(|bytes| *bytes >= 512)?,
-        read_usize(meta, 16, 8).ok()?,
-    ))
+    if !is_valid {
+        return None;
+    }
+    let transaction = read_u64(meta, 48, 8)?;
+    let page_bytes = read_usize(meta, 8, 4).ok().filter(|bytes| *bytes >= 512)?;
+    let root = read_usize(meta, 16, 8).ok()?;
+    Some((transaction, page_bytes, root))
 }
 
 impl File {
@@ -112,21 +114,26 @@ impl File {
 
     /// Returns the rows of a tree, all of which must have these flags.
     fn rows(&mut self, root: Bytes, flags: usize) -> Result<Vec<Pair>, SnapshotError> {
-        let (mut rows, mut pages) = (Vec::<Pair>::new(), vec![root]);
+        let mut rows = Vec::<Pair>::new();
+        let mut pages = vec![root];
         // Walk the tree depth first. Children are pushed in reverse, so that we visit the leaves in key order.
         while let Some(page) = pages.pop() {
             let elements = (1..=read_usize(&page, 10, 2)?).map(|position| position * HEADER_BYTES);
             match read_usize(&page, 8, 2)? as u16 {
-                BRANCH => elements
-                    .rev()
-                    .try_for_each(|at| self.page(read_usize(&page, at + 8, 8)?).map(|child| pages.push(child)))?,
+                BRANCH => {
+                    for at in elements.rev() {
+                        // The last 8 bytes of a branch element are the page id of the child.
+                        let child = self.page(read_usize(&page, at + 8, 8)?)?;
+                        pages.push(child);
+                    }
+                }
                 LEAF => {
                     for at in elements {
                         // A leaf element has four 4-byte fields: flags, the key's offset from this element, the key's
                         // length and the value's length. We slice the key and value together, and then split off the
                         // key.
-                        let (start, key_bytes) =
-                            (at.saturating_add(read_usize(&page, at + 4, 4)?), read_usize(&page, at + 8, 4)?);
+                        let start = at.saturating_add(read_usize(&page, at + 4, 4)?);
+                        let key_bytes = read_usize(&page, at + 8, 4)?;
                         let mut value =
                             checked_slice(&page, start, key_bytes.saturating_add(read_usize(&page, at + 12, 4)?))
                                 .ok_or(OUT_OF_BOUNDS)?;

@@ -26,7 +26,8 @@ pub(crate) fn file(buckets: Vec<(&str, Vec<OwnedPair>)>) -> Vec<u8> {
         .map(|(name, rows)| (name.into(), [add_tree(&mut file, rows, false), 0].map(u64::to_le_bytes).concat()));
     let roots = roots.collect();
     let root = add_tree(&mut file, roots, true);
-    let (pages, mut metas) = ((file.len() / PAGE_BYTES) as u64, Vec::new());
+    let pages = (file.len() / PAGE_BYTES) as u64;
+    let mut metas = Vec::new();
     // Write both copies of the metadata. They differ only in their transaction id.
     for transaction in [0, 1] {
         let mut meta = [MAGIC, VERSION, PAGE_BYTES as u32, 0].map(u32::to_le_bytes).concat();
@@ -58,7 +59,8 @@ fn add_tree(file: &mut Vec<u8>, mut rows: Vec<OwnedPair>, has_buckets: bool) -> 
 
 /// Appends a node: first the element headers, then their data. In a branch, each row's value is a child's page number.
 fn add_node(file: &mut Vec<u8>, kind: u16, rows: &[OwnedPair], has_buckets: bool) -> u64 {
-    let (mut headers, mut data) = (Vec::new(), Vec::new());
+    let mut headers = Vec::new();
+    let mut data = Vec::new();
     for (at, (key, value)) in rows.iter().enumerate() {
         // The key comes after the remaining element headers (including this one) and the data of earlier rows.
         let offset_from_header = ((rows.len() - at) * HEADER_BYTES + data.len()) as u32;

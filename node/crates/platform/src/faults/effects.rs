@@ -53,9 +53,11 @@ impl Faults {
     /// Returns whether a cut drops these messages, and if so counts them as dropped.
     pub fn stops(&self, way: Way, peer: NodeId, messages: usize) -> bool {
         let cut = self.find_active(|_, active| {
-            let cut = cuts(&active.fault, way, peer);
-            active.measured.dropped += if cut { messages as u64 } else { 0 };
-            cut.then_some(())
+            if !cuts(&active.fault, way, peer) {
+                return None;
+            }
+            active.measured.dropped += messages as u64;
+            Some(())
         });
         cut.is_some()
     }
@@ -106,8 +108,11 @@ impl Faults {
     /// Returns whether a fault has paused the replica. The first call starts measuring the stall.
     pub fn holds_replica(&self) -> bool {
         let now = cluster_time::now();
-        let paused =
-            self.find_active(|_, active| matches!(active.fault, Fault::Pause(_)).then(|| active.begin_stall(now)));
+        let paused = self.find_active(|_, active| {
+            let Fault::Pause(_) = active.fault else { return None };
+            active.begin_stall(now);
+            Some(())
+        });
         paused.is_some()
     }
 
@@ -163,7 +168,11 @@ impl Faults {
     pub fn expires_election_timeout(&self) -> bool {
         let is_election_timeout = |active: &Active| matches!(active.fault, Fault::ElectionTimeout(_));
         let is_injected = self.find_active(|_, active| is_election_timeout(active).then_some(())).is_some();
-        is_injected && !self.end(FaultEnd::Expired, |_, active| is_election_timeout(active)).is_empty()
+        if !is_injected {
+            return false;
+        }
+        let ended = self.end(FaultEnd::Expired, |_, active| is_election_timeout(active));
+        !ended.is_empty()
     }
 
     /// Returns whether the disk should be reported as full.

@@ -48,15 +48,12 @@ const ENDED_MAX: usize = 32;
 /// Why a fault was not injected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FaultError {
-    /// The node was started without faults enabled.
     #[error("faults are not enabled on this node (start it with --enable-faults)")]
     NotEnabled,
-    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
 }
 
-/// An active fault.
 #[derive(Debug)]
 struct Active {
     fault: Fault,
@@ -144,16 +141,12 @@ impl Faults {
         Faults { enabled, node, book, observer, state: Mutex::default(), changed: watch::Sender::new(()) }
     }
 
-    /// Returns whether faults may be injected.
     #[must_use]
     pub fn enabled(&self) -> bool {
         self.enabled
     }
 
     /// Injects a fault. A kill fault never returns.
-    ///
-    /// # Errors
-    /// See [`FaultError`].
     pub fn inject(self: &Arc<Self>, request: wire::InjectFaultRequest) -> Result<wire::Fault, FaultError> {
         if !self.enabled {
             return Err(FaultError::NotEnabled);
@@ -204,7 +197,8 @@ impl Faults {
             Some(id) => *id,
             None => {
                 state.last_id += 1;
-                let (id, random) = (state.last_id, Random::new(wall_ms() ^ (state.last_id << 48)));
+                let id = state.last_id;
+                let random = Random::new(wall_ms() ^ (state.last_id << 48));
                 let measured = FaultEffect::default();
                 state.active.insert(
                     id,
@@ -214,7 +208,8 @@ impl Faults {
             }
         };
         let active = state.active.get_mut(&id).expect("it was found or inserted");
-        (active.until, active.label) = (until, label);
+        active.until = until;
+        active.label = label;
         let report = active.to_wire(id, now);
         let is_expiry_running = std::mem::replace(&mut state.is_expiry_running, true);
         drop(state);
@@ -266,7 +261,6 @@ impl Faults {
         ended
     }
 
-    /// Returns the active faults.
     #[must_use]
     pub fn active(&self) -> Vec<wire::Fault> {
         let now = cluster_time::now();

@@ -59,9 +59,14 @@ impl FreeSpace {
     /// Creates a monitor for the disk that holds `directory`, and takes a first measurement.
     #[must_use]
     pub fn new(directory: &Path, settings: DiskSettings, faults: Arc<Faults>, observer: Arc<Observer>) -> FreeSpace {
-        let (directory, measured, has_reserve_failed) =
-            (directory.to_owned(), Mutex::default(), AtomicBool::new(false));
-        let space = FreeSpace { directory, settings, faults, observer, measured, has_reserve_failed };
+        let space = FreeSpace {
+            directory: directory.to_owned(),
+            settings,
+            faults,
+            observer,
+            measured: Mutex::default(),
+            has_reserve_failed: AtomicBool::new(false),
+        };
         space.measure();
         space
     }
@@ -80,7 +85,8 @@ impl FreeSpace {
 
     /// Periodically measures the free space and maintains the reserve, until the process exits.
     pub async fn watch(self: Arc<FreeSpace>) {
-        let (mut clock, mut faults) = (interval(MEASURED_EVERY), self.faults.changed());
+        let mut clock = interval(MEASURED_EVERY);
+        let mut faults = self.faults.changed();
         loop {
             tokio::select! {
                 _ = clock.tick() => {}

@@ -53,7 +53,9 @@ impl Calls {
         let mut methods = self.0.lock().expect("no holder panics");
         match methods.get_mut(path) {
             Some(method) => method.began += 1,
-            None => drop(methods.insert(path.into(), Method { began: 1, ..Method::default() })),
+            None => {
+                methods.insert(path.into(), Method { began: 1, ..Method::default() });
+            }
         }
     }
 

@@ -55,7 +55,6 @@ struct Windows {
     sum: Duration,
     /// The measurements in the current window, which started at `started_at`.
     current: WindowHistogram,
-    /// The measurements in the previous window.
     previous: WindowHistogram,
     /// When the oldest operation that is still in progress started.
     in_flight: Option<Instant>,
@@ -63,13 +62,12 @@ struct Windows {
 
 impl Default for Latency {
     fn default() -> Latency {
-        let (current, previous, total_counts, sum) = Default::default();
         Latency(Mutex::new(Windows {
             started_at: Instant::now(),
-            total_counts,
-            sum,
-            current,
-            previous,
+            total_counts: Default::default(),
+            sum: Duration::ZERO,
+            current: WindowHistogram::default(),
+            previous: WindowHistogram::default(),
             in_flight: None,
         }))
     }
@@ -104,7 +102,9 @@ impl Latency {
         let mut windows = self.0.lock().expect("no holder panics");
         windows.rotate();
         let mut times = windows.current.with(&windows.previous);
-        windows.in_flight.inspect(|since| times.add(micros(since.elapsed())));
+        if let Some(since) = windows.in_flight {
+            times.add(micros(since.elapsed()));
+        }
         Some(wire::Latency { p50_us: times.percentile(50)?.end, p99_us: times.percentile(99)?.end })
     }
 
@@ -147,7 +147,8 @@ pub struct Commits {
 impl Commits {
     /// Updates the measurements from the current last index and commit index.
     pub fn follow(&mut self, leads: bool, last: Index, commit: Index, latency: &Latency) {
-        let has_grown = std::mem::replace(&mut self.last, last) < last;
+        let has_grown = self.last < last;
+        self.last = last;
         let is_committed = self.waiting.front().is_some_and(|(index, _)| *index <= commit);
         if !leads {
             if !self.waiting.is_empty() {

@@ -135,7 +135,9 @@ impl Observer {
     pub fn new(node: NodeId) -> Observer {
         let ring = Ring { next_seq: 1, ..Ring::default() };
         let boot_id = uuid::Uuid::new_v4().simple().to_string();
-        let (newest, last_warning, counts) = (watch::Sender::new(0), Mutex::default(), Counts::default());
+        let newest = watch::Sender::new(0);
+        let last_warning = Mutex::default();
+        let counts = Counts::default();
         Observer { node, boot_id, ring: Mutex::new(ring), newest, last_warning, listener: None, counts }
     }
 
@@ -253,7 +255,8 @@ impl Observer {
             RawObservation::Replica(group, tick, event) => to_wire(group, tick, event),
             RawObservation::Process(what) => wire::Observation { what: Some(*what), ..Default::default() },
         };
-        let (boot_id, node) = (self.boot_id.clone(), self.node.0);
+        let boot_id = self.boot_id.clone();
+        let node = self.node.0;
         wire::Observation { seq, boot_id, node, at_ms: at.at_ms, logical: at.logical, ..observation }
     }
 }
