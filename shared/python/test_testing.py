@@ -5,7 +5,7 @@ import os
 import subprocess
 import sys
 import threading
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor
 
 import pytest
 from celery_workers import other_app
@@ -130,3 +130,5 @@ def test_a_handler_without_a_node_cannot_use_a_client(real):
         call_handler(lambda job: Client(real).submit("echo"))
     with pytest.raises(RuntimeError, match="its test has no node"):
         asyncio.run(call_handler(lambda job: AsyncClient(real).submit("echo")))
+    with ThreadPoolExecutor() as pool, pytest.raises(RuntimeError, match="its test has no node"):
+        call_handler(lambda job: pool.submit(Client(real).submit, "echo").result())

@@ -6,7 +6,7 @@ the environment.
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any
@@ -72,8 +72,21 @@ def for_handler(target: Target | None) -> Iterator[None]:
         _of_handler.reset(token)
 
 
+@contextmanager
+def without_real_clusters() -> Iterator[None]:
+    """Unless a test node takes their calls, makes the clients of all threads fail instead of reaching a cluster."""
+    with ExitStack() as stack:
+        target = target_of([])
+        if target is None:
+            target = Target(address="")
+            stack.enter_context(active(target))
+        stack.enter_context(for_handler(target))
+        yield
+
+
 def _export() -> None:
-    if any(node.redirects for node in _active):
-        os.environ[VARIABLE] = ",".join(node.address for node in sorted(_active, key=lambda node: node.redirects))
+    nodes = [node for node in _active if node.address]
+    if any(node.redirects for node in nodes):
+        os.environ[VARIABLE] = ",".join(node.address for node in sorted(nodes, key=lambda node: node.redirects))
     else:
         os.environ.pop(VARIABLE, None)

@@ -140,13 +140,12 @@ def call_handler(
         claimed.parents.add(id=number, state=wire.JOB_STATE_COMPLETED, result=to_bytes(value))
     if scheduled_at is not None:
         claimed.scheduled_at_ms = time_ms("scheduled_at", scheduled_at)
-    target = redirects.target_of([]) or redirects.Target(address="")
 
     async def finish(awaitable: Awaitable[Any]) -> Any:
-        with redirects.for_handler(target):
+        with redirects.without_real_clusters():
             return await awaitable
 
-    with redirects.for_handler(target):
+    with redirects.without_real_clusters():
         result = handler(Job(_NoCluster("unused:1"), claimed))
     return cast(T, finish(result)) if inspect.isawaitable(result) else result
 
