@@ -241,6 +241,30 @@ def test_a_stop_fails_only_the_started_jobs_that_have_one_attempt(client, name, 
     assert events(client.get(twice.id))[-1] == "released"
 
 
+def test_a_stop_lets_an_interrupted_handler_clean_up(client, name, cleanup, monkeypatch):
+    monkeypatch.setattr("raftdeck.worker.CLEANUP_TIMEOUT", TIMEOUT)
+    started, cleaned = threading.Event(), threading.Event()
+    worker = Worker(client, name, grace=0)
+
+    @worker.handler(name)
+    def handler(job):
+        try:
+            started.set()
+            job.sleep(TIMEOUT)
+        finally:
+            until(worker._engine.is_closed)
+            time.sleep(0.2)
+            cleaned.set()
+
+    running = cleanup.enter_context(ThreadPoolExecutor()).submit(worker.run)
+    cleanup.callback(worker.stop)
+    client.submit(name, queue=name, allow_unknown_handler=True)
+    assert started.wait(TIMEOUT)
+    worker.stop()
+    running.result(TIMEOUT)
+    assert cleaned.is_set()
+
+
 def test_a_stop_does_not_start_a_job_that_waits_for_a_label(client, name, cleanup, monkeypatch):
     started = []
     worker = Worker(client, name, labels={"gpu": 1}, grace=0)

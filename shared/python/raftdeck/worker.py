@@ -36,6 +36,7 @@ REPORT_EVERY = 1.0
 LOOK_EVERY = 0.2  # for a signal, and for handlers that do not stop
 SECOND_SIGNAL_AFTER = 0.5
 STUCK_AFTER = 5.0  # since a handler was asked to stop
+CLEANUP_TIMEOUT = 2.0  # for the handlers that are interrupted at the end of the grace
 
 LABELS_MAX = 16
 
@@ -136,6 +137,7 @@ class Worker:
                     self._wait_for_stop()
                 finally:
                     self._drain()
+            self._await_cleanups()
 
     def stop(self) -> None:
         """Asks `run` to finish or release its jobs and to return. Does not wait for that."""
@@ -318,6 +320,11 @@ class Worker:
                 self._changed.wait(min(left, LOOK_EVERY))
                 self._notice_stuck()
             self._stopped.set()
+
+    def _await_cleanups(self) -> None:
+        """Gives interrupted handlers time for their `finally` blocks, because the process may exit next."""
+        with self._changed:
+            self._changed.wait_for(lambda: self._is_hurried or not self._running - self._stuck, CLEANUP_TIMEOUT)
 
 
 @contextmanager
