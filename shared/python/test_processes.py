@@ -400,6 +400,26 @@ def test_the_command_exits_if_it_cannot_load_the_application(tmp_path, program, 
     assert message in ended.stderr
 
 
+def test_the_command_outlasts_a_restart_that_cannot_load_the_application(cluster, client, name, cleanup, tmp_path):
+    Path(tmp_path, "app.py").write_text(
+        "import os, raftdeck\n"
+        "if os.path.exists('outage'):\n"
+        "    os.remove('outage')\n"
+        "    raise ConnectionError('the database is down')\n"
+        f"worker = raftdeck.Worker(raftdeck.Client({cluster.addresses()!r}))\n"
+        f"worker.handler({name!r})(lambda job: os._exit(1) if job.attempt == 1 else 'survived')\n"
+    )
+    command = [sys.executable, "-m", "raftdeck", "worker", "app:worker"]
+    supervisor = cleanup.enter_context(subprocess.Popen(command, cwd=tmp_path))
+    cleanup.callback(supervisor.terminate)
+    wait_for_handler(client, name)
+    Path(tmp_path, "outage").touch()
+    job = client.submit(name).id
+    until(lambda: supervisor.poll() is not None or client.get(job).result)
+    assert supervisor.poll() is None
+    assert not Path(tmp_path, "outage").exists()
+
+
 def test_the_command_replaces_a_process_that_a_handler_ends_with_code_2(cluster, client, name, cleanup, tmp_path):
     Path(tmp_path, "app.py").write_text(
         "import os, raftdeck\n"

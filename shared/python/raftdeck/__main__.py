@@ -2,7 +2,8 @@
 
 The supervisor restarts processes that exit. This also deals with stuck handlers, since a process can be stopped and a
 thread cannot: a worker with a stuck handler finishes its other jobs and exits. A setup error, such as refused
-credentials or a module that cannot be imported, stops all processes, and the command exits with 2.
+credentials or a module that cannot be imported, stops all processes, and the command exits with 2. Once a process has
+loaded the application, a failed import no longer counts as a setup error, because its cause may be a brief outage.
 """
 
 import argparse
@@ -126,6 +127,7 @@ def supervise(path: str, count: int) -> int:
 
     stops: list[int] = []
     processes: list[Process] = []
+    has_ever_loaded = False
     with on_signals(stop):
         processes += [Process(path, place + 1) for place in range(count)]
         while not stops:
@@ -134,9 +136,10 @@ def supervise(path: str, count: int) -> int:
                 code = process.poll()
                 if code is None or stops:
                     continue
-                if code == MISTAKE_OF_PROCESS:
+                has_ever_loaded = has_ever_loaded or any(each.has_loaded() for each in processes)
+                if code == MISTAKE_OF_PROCESS and (process.has_loaded() or not has_ever_loaded):
                     stops.append(MISTAKE)
-                elif code not in KILLED and not process.has_loaded():  # For example, native code has crashed.
+                elif code not in KILLED and not has_ever_loaded:  # For example, native code has crashed.
                     print(f"error: process {place + 1} ended with {code} while it loaded {path}", file=sys.stderr)
                     stops.append(MISTAKE)
                 else:
