@@ -16,7 +16,7 @@ use raftdeck_platform::{
     telemetry::{latency::Latencies, observer::Observer, problems::Problems},
 };
 use raftdeck_raft::{GroupId, NodeId};
-use raftdeck_replica::{group::bootstrap::Standing, scheduler::Budget, status::BusiestQueues};
+use raftdeck_replica::{group::bootstrap::BootstrapState, scheduler::Budget, status::BusiestQueues};
 use raftdeck_shared::{
     client::{ClusterCredentials, Dial, admin},
     cluster::{ClusterFile, JobSettings},
@@ -78,7 +78,7 @@ pub struct NodeContext {
     /// The placement table, published by group 1's driver.
     pub table: SharedTable,
     /// What group 1 knows about bootstraps and recoveries. Published along with `table`.
-    pub standing: tokio::sync::watch::Sender<Standing>,
+    pub bootstrap_state: tokio::sync::watch::Sender<BootstrapState>,
     /// A handle to each group's replica.
     pub handles: Arc<[Handle]>,
 }

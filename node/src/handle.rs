@@ -19,9 +19,9 @@ use raftdeck_placement::{Lineage, Table};
 use raftdeck_raft::{Envelope, Index, NodeId};
 pub use raftdeck_replica::scheduler::{Control, Proposal};
 use raftdeck_replica::{
-    group::{self, Applied, Outcome, Refused, Replica, Reply, recovery::Order},
+    group::{self, Applied, Outcome, Refused, Replica, Reply, recovery::RecoveryRequest},
     scheduler::{Answer, Health, Request, Response},
-    storage::{StorageError, rescue::recovery::Kept, snapshot::sealed::Sealed},
+    storage::{StorageError, rescue::recovery::RecoveryOutcome, snapshot::sealed::Sealed},
 };
 use raftdeck_shared::wire::DiskSpace;
 use raftdeck_state_machine::LogFormat;
@@ -218,8 +218,12 @@ impl Handle {
     }
 
     /// Recovers the group, using this node's replica as the starting point.
-    pub(crate) async fn recover(&self, order: Order, lineage: Lineage) -> Result<Kept, RequestError> {
-        let Answer::Recovered(kept) = self.ask(Request::Recover(Box::new((order, lineage)))).await? else {
+    pub(crate) async fn recover(
+        &self,
+        recovery_request: RecoveryRequest,
+        lineage: Lineage,
+    ) -> Result<RecoveryOutcome, RequestError> {
+        let Answer::Recovered(kept) = self.ask(Request::Recover(Box::new((recovery_request, lineage)))).await? else {
             unreachable!("not the answer to a recovery")
         };
         Ok(kept)

@@ -47,7 +47,7 @@ impl Change for Bench {
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
         // Ignore environment variables. We only put load on a running cluster if the command line names it.
-        if !context.cluster_args.name_running() {
+        if !context.cluster_args.names_running_cluster() {
             return Ok(Subject::Throwaway);
         }
         let cluster = context.for_preview(async { context.target()?.snapshot().await }).await?;
@@ -75,7 +75,7 @@ impl Change for Bench {
 
     async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let cluster_args = &context.cluster_args;
-        let running = if cluster_args.name_running() { Some(Target::find(cluster_args)?) } else { None };
+        let running = if cluster_args.names_running_cluster() { Some(Target::find(cluster_args)?) } else { None };
         let measured = measure_all(&plan, running.as_ref(), cluster_args.dir.as_deref(), &context.out);
         Signals::listen().context("bench")?.or("bench", measured).await?;
         Ok(Outcome::PRINTED)
@@ -201,7 +201,7 @@ impl Cluster for BenchCluster {
 
     fn kill_leader(&self) -> LocalBoxFuture<'_, Result<(String, Instant), String>> {
         Box::pin(async {
-            let snapshot = self.target.ask().await.snapshot();
+            let snapshot = self.target.query_nodes().await.snapshot();
             let name = snapshot.name(snapshot.selected_group().leader.ok_or("no leader to kill")?);
             let directory = self.directory()?;
             let process = directory.process(directory.node(&name)?).ok_or_else(|| format!("{name} is not running"))?;
@@ -215,8 +215,8 @@ impl Cluster for BenchCluster {
         Box::pin(async move {
             let directory = self.directory()?;
             let started = directory.restart_node(&node)?;
-            ready::one(directory, directory.node(&node)?, &started).await?;
-            ready::caught_up(directory, &node).await
+            ready::wait_for_node(directory, directory.node(&node)?, &started).await?;
+            ready::wait_until_caught_up(directory, &node).await
         })
     }
 }

@@ -124,7 +124,7 @@ fn draw(args: &Replay, picture: &Path, console_args: &ConsoleArgs) -> Result<Out
     let end_ms = headless.length_ms();
     let default_ms = if args.length.is_some() { 0 } else { end_ms };
     let at_ms = args.at.map_or(default_ms, ms).min(end_ms);
-    headless.at(at_ms);
+    headless.seek(at_ms);
     headless.press(&args.keys).map_err(Failure::Usage)?;
     let svg = match args.length {
         Some(length) => headless.animation(args.size, at_ms, at_ms.saturating_add(ms(length)).min(end_ms)),

@@ -12,13 +12,13 @@ use std::{
 
 use clap::Args;
 use raftdeck_admin::{
-    certificates::{DIRECTORY, client_in, rows::paths},
+    certificates::{DIRECTORY, client_identity, rows::certificate_paths},
     cluster::up::warn_of_few_replicas,
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
     failure::Failure,
     launch::{
         CLUSTER_FILE,
-        certificates::{self, CA_LASTS, CERTIFICATE_LASTS, CertificateAuthority},
+        certificates::{self, CA_LIFETIME, CERTIFICATE_LIFETIME, CertificateAuthority},
         directory::new_cluster_id,
         machines,
     },
@@ -125,7 +125,9 @@ fn ipv6_only(hosts: &[String]) -> BTreeSet<String> {
 }
 
 fn old_clients(directory: &Path, cluster_id: &str) -> Result<Vec<(String, Role)>, String> {
-    let clients = Vec::from_iter(paths(directory)?.iter().filter_map(|path| client_in(directory, path, cluster_id)));
+    let clients = Vec::from_iter(
+        certificate_paths(directory)?.iter().filter_map(|path| client_identity(directory, path, cluster_id)),
+    );
     if clients.is_empty() {
         return Err(format!("--clients: {} has no client certificate of cluster {cluster_id:?}", directory.display()));
     }
@@ -184,10 +186,10 @@ fn write(path: &Path, file: &ClusterFile, also: &[String], clients: &[(String, R
     fs::write(path, file.to_toml()).map_err(|error| format!("{}: {error}", path.display()))?;
     let file = ClusterFile::load(path).map_err(|error| error.message)?;
     let directory = path.with_file_name(DIRECTORY);
-    let ca = CertificateAuthority::create(&directory, CA_LASTS)?;
-    file.nodes.iter().try_for_each(|node| ca.sign_node(&file, node, also, CERTIFICATE_LASTS))?;
+    let ca = CertificateAuthority::create(&directory, CA_LIFETIME)?;
+    file.nodes.iter().try_for_each(|node| ca.sign_node(&file, node, also, CERTIFICATE_LIFETIME))?;
     for (name, role) in clients {
-        ca.sign_client(&file.cluster_id, name, *role, CERTIFICATE_LASTS)?;
+        ca.sign_client(&file.cluster_id, name, *role, CERTIFICATE_LIFETIME)?;
     }
     certificates::complete(&directory, &file)?;
     machines::fill(path, &file)

@@ -106,7 +106,7 @@ fn run(mut cli: Cli, command: Option<&Command>) -> Result<(), Failure> {
         command.filter(|command| command.changes_cluster()).is_some_and(|command| match command.verb.impact {
             Impact::ReadOnly => false,
             Impact::Changes(_) => true,
-            Impact::ChangesIfNamed => cli.cluster_args.name_running(),
+            Impact::ChangesIfNamed => cli.cluster_args.names_running_cluster(),
         });
     if changes_cluster && let Some(what) = read_only {
         return Err(Failure::Usage(format!("{what} allows no command that changes the cluster")));

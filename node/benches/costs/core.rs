@@ -28,7 +28,7 @@ pub(crate) struct Step {
 impl Step {
     pub(crate) fn new() -> Step {
         let raft = |id: u64| {
-            let members = Membership::of([NodeId(1), NodeId(2)]);
+            let members = Membership::from_voters([NodeId(1), NodeId(2)]);
             Raft::new(Config::new(NodeId(id), StorageId(id.into()), members, id), Restart::default())
         };
         let mut step = Step { leader: raft(1), follower: raft(2) };

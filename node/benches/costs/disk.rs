@@ -89,7 +89,7 @@ impl Work for State {
         let changes = self.machine.take_changes();
         assert_eq!(changes.records.jobs.len(), 1_000);
         let index = Index(self.machine.applied());
-        let start = LogStart { index, term: Term(1), membership: Membership::of([NodeId(1)]) };
+        let start = LogStart { index, term: Term(1), membership: Membership::from_voters([NodeId(1)]) };
         let Opened { state_store, state, .. } = &mut self.disk.opened;
         let took =
             timed(1, || _ = state_store.write(state, &changes, &start).expect("the state database can be written"));

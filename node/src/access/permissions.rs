@@ -174,7 +174,7 @@ pub(super) fn restrictions_allow(grant: &Grant, path: &str) -> bool {
 pub(super) fn needs_users(path: &str, groups: usize) -> bool {
     let is_harmless = match path.rsplit_once('/') {
         Some(("/raftdeck.v1.Jobs", _)) => groups == 1,
-        // Checked against the users in the recovered data instead. See `Order::unchecked_user`.
+        // Checked against the users in the recovered data instead. See `RecoveryRequest::unchecked_user`.
         Some(("/raftdeck.v1.Groups", "Recover")) => true,
         call => matches!(call, Some(("/raftdeck.v1.Admin", "Status" | "Members" | "Observe"))),
     };

@@ -92,7 +92,7 @@ fn a_node_that_cannot_check_users_sends_clients_of_keys_to_another() {
 
 #[test]
 fn a_removed_node_denies_nothing_for_good() {
-    let book = raftdeck_platform::address_book::AddressBook::of(&Default::default());
+    let book = raftdeck_platform::address_book::AddressBook::from_file(&Default::default());
     let checks = caller::Checks::new(
         &[crate::handle::channel().0],
         book.into(),
@@ -148,8 +148,8 @@ fn a_disabled_name_is_refused_also_in_a_certificate_of_another_ca() {
 }
 
 fn checks(handles: &[crate::handle::Handle]) -> caller::Checks {
-    let book = raftdeck_platform::address_book::AddressBook::of(&Default::default());
-    book.follow(&raftdeck_raft::Membership::of([NodeId(1)]));
+    let book = raftdeck_platform::address_book::AddressBook::from_file(&Default::default());
+    book.update_members(&raftdeck_raft::Membership::from_voters([NodeId(1)]));
     caller::Checks::new(handles, book.into(), Default::default(), Default::default())
 }
 

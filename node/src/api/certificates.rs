@@ -61,7 +61,9 @@ async fn report_batch(context: &GroupContext, tls: &Tls, client: &Client) -> Res
         let users = context.handle.users();
         let recorded = users.certificates();
         // Drop names that do not fit. The certificate list shows that it is full.
-        if recorded.lacks(name, *certificate, now_ms) && recorded.find_room(name, certificate.kind, now_ms).is_ok() {
+        if recorded.would_add(name, *certificate, now_ms)
+            && recorded.check_capacity(name, certificate.kind, now_ms).is_ok()
+        {
             missing.push(to_wire(name, *certificate));
         }
     }
@@ -86,7 +88,7 @@ pub(super) async fn record(context: &GroupContext, reported: &[wire::ClientCerti
     let mut proposals = Vec::new();
     for one in reported {
         let certificate = from_wire(one)?;
-        if context.handle.users().certificates().lacks(&one.name, certificate, now_ms) {
+        if context.handle.users().certificates().would_add(&one.name, certificate, now_ms) {
             let op = Op { user: one.name.as_str().into(), change: Change::RecordCertificate(certificate) };
             proposals.push(propose(context, op));
         }

@@ -41,7 +41,7 @@ impl Gaps {
     /// Checks whether a leaderless period has started or ended. Call this after every step of the replica.
     pub(crate) fn update(&mut self, group: GroupId, raft: &Raft) {
         self.detect_pause(group);
-        if raft.in_touch() {
+        if raft.has_recent_contact() {
             if let Contact::Lost(gap) = self.contact {
                 self.record(LeaderGap { until_ms: Some(wall_ms()), term_after: raft.term().0, ..gap });
             }

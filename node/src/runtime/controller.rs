@@ -42,7 +42,7 @@ async fn lead(context: &GroupContext) {
         let query = context.handle.query(move |replica, _| {
             let (raft, placement) = (replica.raft(), &replica.machine().service().placement);
             let creation = || placement.creation(first_table::first_table(&cluster).ok()?, raft.membership());
-            placement.table().map(|table| Survey::of(raft, table, led_ms, timeouts)).ok_or_else(creation)
+            placement.table().map(|table| Survey::start(raft, table, led_ms, timeouts)).ok_or_else(creation)
         });
         let op = match query.await {
             Err(_) => return,

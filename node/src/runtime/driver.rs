@@ -111,7 +111,7 @@ impl Driver {
         let mut stopped = std::pin::pin!(async move { stops.wait_for(|stop| *stop).await.is_ok() });
         let mut fault_changes = self.faults.changed();
         loop {
-            if self.faults.holds_replica() {
+            if self.faults.is_replica_paused() {
                 self.wait_while_paused(&mut stop).await;
             }
             // Wait for the next event. Earlier branches have priority.
@@ -159,7 +159,7 @@ impl Driver {
     /// Waits while an injected fault pauses the replica. Requests are queued, but queries are still served.
     async fn wait_while_paused(&mut self, stop: &mut watch::Receiver<bool>) {
         let mut changed = self.faults.changed();
-        while self.faults.holds_replica() {
+        while self.faults.is_replica_paused() {
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|stop| *stop) => return,
@@ -187,7 +187,7 @@ impl Driver {
         }
         if elapsed.count > 0 {
             let unix_ms = self.faults.clock(cluster_time::unix_ms());
-            self.scheduler.tick(elapsed.count, elapsed.was_suspended, unix_ms, self.disk.free_space.now());
+            self.scheduler.tick(elapsed.count, elapsed.was_suspended, unix_ms, self.disk.free_space.last_measurement());
         }
     }
 
@@ -299,11 +299,11 @@ impl Driver {
         }
         self.placement_checked_ms = self.now_ms();
         let Setup { memory_by_group, context, .. } = &*self.setup;
-        let NodeContext { table, standing, .. } = &**context;
+        let NodeContext { table, bootstrap_state, .. } = &**context;
         memory_by_group.set(self.disk.group, self.scheduler.replica().memory_use().bytes);
         if let Some(table) = &*table.borrow() {
-            let others = Vec::from_iter(memory_by_group.beside(self.disk.group));
-            self.scheduler.follow_table(self.placement_checked_ms, table, &standing.borrow(), &others);
+            let others = Vec::from_iter(memory_by_group.other_groups(self.disk.group));
+            self.scheduler.follow_table(self.placement_checked_ms, table, &bootstrap_state.borrow(), &others);
         }
         self.run_scheduler();
     }

@@ -196,7 +196,7 @@ mod tests {
         let (node, path) = (NodeId(1), dir.join("cluster.toml"));
         let text = "cluster_id = 'x'\n[[nodes]]\nid = 1\napi = '127.0.0.1:1'\npeer = '127.0.0.1:2'";
         std::fs::write(&path, text).unwrap();
-        let book = AddressBook::of(&ClusterFile::load(&path).unwrap());
+        let book = AddressBook::from_file(&ClusterFile::load(&path).unwrap());
         let faults = Faults::new(false, node, book.into(), Observer::new(node).into());
         let directory = Directory::open(&dir.join("n1")).unwrap();
         let opened = open_groups(&directory, GROUPS, &Identity { cluster_id: "x".into(), node }).unwrap();

@@ -9,7 +9,7 @@ use raftdeck_platform::telemetry::{
 };
 use raftdeck_raft::{GroupId, Index, RoleKind, Term};
 use raftdeck_replica::{
-    group::{Event, Replica, bootstrap::Standing},
+    group::{Event, Replica, bootstrap::BootstrapState},
     scheduler::{Response, Scheduler},
     status::is_resyncing,
 };
@@ -90,7 +90,7 @@ impl Publisher {
             leads,
             leader: raft.leader(),
             term: raft.term().0,
-            in_touch: raft.in_touch(),
+            in_touch: raft.has_recent_contact(),
             is_resyncing: is_resyncing(raft) || scheduler.health().is_held_up,
             is_superseded: raft.is_superseded(),
             is_disk_stalled: replica.progress().stalled_nodes().any(|node| node == raft.id()),
@@ -140,7 +140,7 @@ impl Publisher {
         if let Some(table) = state.placement.table()
             && self.setup.context.table.borrow().as_ref().map(Table::epoch) != Some(table.epoch())
         {
-            self.setup.context.standing.send_replace(Standing::of(replica));
+            self.setup.context.bootstrap_state.send_replace(BootstrapState::of(replica));
             self.setup.context.table.send_replace(Some(table.clone()));
         }
         // Compare the term as well, because a log truncation may have replaced the entry at this index.
@@ -159,7 +159,7 @@ impl Publisher {
             self.published.is_second_copy = true;
             error!("this replica is a second copy of its group: it keeps its data and halts; {EXPORT_FIRST}");
             if replica.group() == GroupId::FIRST {
-                self.setup.context.standing.send_replace(Standing::of(replica));
+                self.setup.context.bootstrap_state.send_replace(BootstrapState::of(replica));
             }
         }
         let was_superseded = std::mem::replace(&mut self.published.is_superseded, raft.is_superseded());

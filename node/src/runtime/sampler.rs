@@ -44,7 +44,7 @@ fn group_figures(replica: &Replica, busiest: &mut BusiestQueues) -> Option<Group
         return None;
     }
     let jobs = &replica.machine().service().jobs;
-    let queues = busiest.look(jobs).iter().map(|name| QueueFigures {
+    let queues = busiest.refresh(jobs).iter().map(|name| QueueFigures {
         name: name.as_str().to_owned(),
         available: jobs.queue_counts(name).get(JobState::Available),
     });

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use raftdeck_placement::Placement;
-use raftdeck_platform::{clock::wall_ms, resources::memory::Taken};
+use raftdeck_platform::{clock::wall_ms, resources::memory::MemoryByGroup};
 use raftdeck_raft::{Config, GroupId, Membership, StorageId};
 use raftdeck_replica::{
     codec::membership,
@@ -20,7 +20,7 @@ use crate::context::NodeContext;
 pub(crate) struct Setup {
     pub(crate) context: Arc<NodeContext>,
     pub(crate) storage: StorageId,
-    pub(crate) memory_by_group: Taken,
+    pub(crate) memory_by_group: MemoryByGroup,
     snapshot_gate: SnapshotGate,
 }
 
@@ -29,7 +29,7 @@ impl Setup {
         let storage = membership::storage_id(&context.storage_id).expect("the storage makes its own ids");
         Setup {
             storage,
-            memory_by_group: Taken::new(context.handles.len()),
+            memory_by_group: MemoryByGroup::new(context.handles.len()),
             snapshot_gate: SnapshotGate::default(),
             context,
         }

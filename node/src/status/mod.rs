@@ -53,7 +53,7 @@ impl GroupContext {
         status.at_ms = wall_ms();
         status.uptime_ms = millis(self.started.elapsed());
         status.last_backup_ms = self.last_backup.at_ms().unwrap_or(0);
-        status.disk_space = Some(self.free_space.now());
+        status.disk_space = Some(self.free_space.last_measurement());
         status.commit_latency =
             if status.role() == wire::Role::Leader { self.latencies.commit.statistics() } else { None };
         status.fsync_latency = self.latencies.fsync.statistics();
@@ -68,13 +68,17 @@ impl GroupContext {
         status.known = self.book.known();
         // With several groups, add a summary of each group's replica, and the placement table.
         if self.handles.len() > 1 {
-            // `standing` is what group 1 knows about bootstraps and recoveries.
-            let standing = self.table.borrow().is_some().then(|| Arc::new(self.standing.borrow().clone()));
+            // `bootstrap_state` is what group 1 knows about bootstraps and recoveries.
+            let bootstrap_state =
+                self.table.borrow().is_some().then(|| Arc::new(self.bootstrap_state.borrow().clone()));
             let queries = self.handles.iter().map(|handle| {
-                let standing = standing.clone();
+                let bootstrap_state = bootstrap_state.clone();
                 handle.query(move |replica, _| wire::GroupStatus {
-                    emptied: standing.as_ref().is_some_and(|standing| standing.is_emptied(replica)),
-                    wanted_generation: standing.map_or(0, |standing| standing.lineage.generation(replica.group())),
+                    emptied: bootstrap_state
+                        .as_ref()
+                        .is_some_and(|bootstrap_state| bootstrap_state.is_emptied(replica)),
+                    wanted_generation: bootstrap_state
+                        .map_or(0, |bootstrap_state| bootstrap_state.lineage.generation(replica.group())),
                     ..group_status(replica)
                 })
             });

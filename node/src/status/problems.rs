@@ -184,7 +184,7 @@ async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]
         node: context.node.0,
         now_ms: cluster_time::unix_ms(),
         crashes: crashes.to_vec(),
-        disk_space: context.free_space.now(),
+        disk_space: context.free_space.last_measurement(),
         median_fsync_ms: median_ms(context.latencies.fsync.statistics()),
         pending_fsync_ms: context.latencies.fsync.in_flight().map_or(0, millis),
         median_commit_ms: unintended_ms(context.latencies.commit.statistics()),
@@ -218,7 +218,10 @@ impl GroupMonitor {
         let mut copied = Vec::new();
         // A new leader's jobs are only up to date once it has applied an entry from its own term.
         let raft = replica.raft();
-        if leads && raft.in_touch() && raft.log().term_at(Index(replica.machine().applied())) == Some(raft.term()) {
+        if leads
+            && raft.has_recent_contact()
+            && raft.log().term_at(Index(replica.machine().applied())) == Some(raft.term())
+        {
             let jobs = &replica.machine().service().jobs;
             let elsewhere = &context.problems.workers_outside(context.group);
             // Skip the scan while the cluster is on hold, since jobs are supposed to wait then.
@@ -230,7 +233,7 @@ impl GroupMonitor {
             }
             if has_groups {
                 let mut busiest = context.busiest.lock().expect("no holder panics");
-                queues = named_queues(jobs, busiest.look(jobs).iter().take(LED_QUEUES_MAX));
+                queues = named_queues(jobs, busiest.refresh(jobs).iter().take(LED_QUEUES_MAX));
                 add_statistics(&mut queues, replica, cluster_time::unix_ms());
             }
         } else {
@@ -291,14 +294,14 @@ fn replica_sample(context: &GroupContext, replica: &Replica, woke_at: Option<Ins
         now_ms: cluster_time::unix_ms(),
         term: raft.term().0,
         commit: raft.commit().0,
-        is_out_of_touch: !raft.in_touch() && raft.membership().contains(context.node),
-        is_resyncing: !raft.is_whole(),
+        is_out_of_touch: !raft.has_recent_contact() && raft.membership().contains(context.node),
+        is_resyncing: !raft.is_intact(),
         is_superseded: raft.is_superseded(),
         is_second_copy: raft.is_second_copy(),
         is_corrupt: health.is_corrupt,
         corrupt_records: health.corrupt_records,
         jobs_deleted_early: health.jobs_deleted_early,
-        lacks_room_for: health.lacks_room_for,
+        oversized_snapshot_bytes: health.oversized_snapshot_bytes,
         connection_failures: connected.map(|peer| context.links.failures(peer)).sum(),
         ..ReplicaSample::default()
     };

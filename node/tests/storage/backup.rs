@@ -78,7 +78,7 @@ fn all_founders_begin_with_the_state_of_a_backup() {
     let (home, mut old) = with_entries(0);
     persist(&mut old, 40, 9);
     let (_, file) = backup_of(&home, &old);
-    let founders = Membership::of([1, 2].map(NodeId));
+    let founders = Membership::from_voters([1, 2].map(NodeId));
     let mut hashes = Vec::new();
     for node in [1, 2] {
         let home = Home::new();
@@ -144,7 +144,7 @@ fn a_survivor_continues_alone_with_its_whole_log() {
     let mut all = with_entries(0).1;
     persist(&mut all, 20, 3);
     let opened = open(&home, "new", 1).unwrap();
-    assert_eq!(opened.found.start.membership, Membership::of([NodeId(1)]));
+    assert_eq!(opened.found.start.membership, Membership::from_voters([NodeId(1)]));
     assert_eq!((opened.found.start.index, opened.machine.applied()), (Index(20 + SKIPPED), 20 + SKIPPED));
     assert!(
         opened.machine.service().jobs.live().eq(all.machine.service().jobs.live()),
@@ -184,7 +184,7 @@ fn no_node_starts_after_an_interrupted_restore_and_the_next_one_succeeds() {
         restore::restore(
             &Directory::open(&home.data()).unwrap(),
             &in_cluster("new", 1),
-            &[Membership::of([NodeId(1)])],
+            &[Membership::from_voters([NodeId(1)])],
             file,
             &Start::default(),
         )
@@ -208,8 +208,13 @@ fn a_restore_tells_what_will_run_and_expire_and_a_hold_prevents_it() {
         let mut start = Start { is_held, now_ms: days * 86_400_000, finished_bytes_max, ..Start::default() };
         start.keep.keep_finished_mb = Some(1);
         let directory = Directory::open(&new.data()).unwrap();
-        let forecasts =
-            restore::restore(&directory, &in_cluster("new", 1), &[Membership::of([NodeId(1)])], &file[..], &start);
+        let forecasts = restore::restore(
+            &directory,
+            &in_cluster("new", 1),
+            &[Membership::from_voters([NodeId(1)])],
+            &file[..],
+            &start,
+        );
         assert_eq!(
             Vec::from_iter(forecasts.unwrap().into_values()),
             [RestoreForecast { due_jobs: 5, deleted_jobs, ..RestoreForecast::default() }]

@@ -73,7 +73,7 @@ pub(crate) fn command(text: &str) -> EntryKind {
 pub(crate) fn entry(index: u64, term: u64) -> Entry {
     let kind = match index % 16 {
         0 => EntryKind::Noop,
-        1 => EntryKind::Membership(Box::new(Membership::of([1, 2, index].map(NodeId)))),
+        1 => EntryKind::Membership(Box::new(Membership::from_voters([1, 2, index].map(NodeId)))),
         _ => command(&format!("payload of {index} in {term}")),
     };
     Entry { index: Index(index), term: Term(term), kind }
@@ -92,7 +92,7 @@ pub(crate) fn write(term: u64, entries: Vec<Entry>, from: u64) -> Write {
 }
 
 pub(crate) fn start(index: u64, term: u64) -> LogStart {
-    LogStart { index: Index(index), term: Term(term), membership: Membership::of([1, 2, 3].map(NodeId)) }
+    LogStart { index: Index(index), term: Term(term), membership: Membership::from_voters([1, 2, 3].map(NodeId)) }
 }
 
 pub(crate) fn append(opened: &mut Opened, writes: &[Write]) {

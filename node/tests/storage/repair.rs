@@ -212,7 +212,7 @@ fn scrubbing_finds_an_index_that_lacks_a_job() {
 fn a_node_does_not_take_its_own_cleared_state_for_a_replaced_file() {
     let (home, mut node) = filled(LogFormat::NEWEST, 0);
     let directory = Directory::open(&home.data()).unwrap();
-    directory.know().unwrap();
+    directory.record_open_files().unwrap();
     // While the old file is open, no new one gets its inode.
     let _old = std::fs::File::open(home.data().join("state.db")).unwrap();
     raftdeck_replica::storage::snapshot::install_empty(&mut node.state, &directory).unwrap();

@@ -8,12 +8,12 @@ use raftdeck_raft::{Config, Entry, EntryKind, GroupId, Index, Membership, NodeId
 use raftdeck_replica::{
     group::{
         Command,
-        recovery::{Order, Source},
+        recovery::{RecoveryRequest, Source},
     },
     storage::{
         Directory, Files, GroupFiles, Opened, STATE, StateStore, StorageError, open, open_groups,
         rescue::{
-            recovery::{self, Before, Recovered},
+            recovery::{self, OldReplica, Recovered},
             salvage::Scope,
         },
         snapshot::{self, backup, sealed},
@@ -126,11 +126,11 @@ fn recover(files: &dyn Files, opened: &mut Opened, entries: Vec<Entry>) -> Resul
     let found = Restart { hard: hard(4), entries, ..Restart::default() };
     let raft = Raft::new(Config::new(node, StorageId(1), Membership::default(), 1), found);
     let recovery = Recovery { group, node, generation: 1, silent: BTreeSet::new() };
-    let order = Order {
+    let recovery_request = RecoveryRequest {
         recovery,
         source: Source::SetAside,
         unix_ms: 1,
-        is_trial: false,
+        is_dry_run: false,
         unchecked_user: None,
         file_settings: None,
         row: None,
@@ -138,7 +138,8 @@ fn recover(files: &dyn Files, opened: &mut Opened, entries: Vec<Entry>) -> Resul
         other_log: None,
     };
     let files = GroupFiles { files, group };
-    recovery::install(&mut opened.state, &files, &opened.state_store, &order, &Before::of(&raft)).map(Result::ok)
+    recovery::install(&mut opened.state, &files, &opened.state_store, &recovery_request, &OldReplica::of(&raft))
+        .map(Result::ok)
 }
 
 #[test]
@@ -280,7 +281,7 @@ fn a_node_that_gives_up_its_data_does_not_take_its_files_for_replaced() {
     let home = Home::new();
     let directory = Directory::open(&home.data()).unwrap();
     let _opened = open_groups(&directory, 1, &identity(1)).unwrap();
-    directory.know().unwrap();
+    directory.record_open_files().unwrap();
     let reason = raftdeck_replica::storage::give_up(&directory, Index(7));
     assert!(matches!(reason, StorageError::Diverged(Index(7))), "{reason}");
     directory.check().unwrap();
@@ -294,7 +295,7 @@ fn the_deletion_of_any_open_file_is_noticed() {
         let home = Home::new();
         let directory = Directory::open(&home.data()).unwrap();
         let _opened = open_groups(&directory, 2, &identity(1)).unwrap();
-        directory.know().unwrap();
+        directory.record_open_files().unwrap();
         directory.check().unwrap();
         std::fs::remove_file(home.data().join(name)).unwrap();
         assert!(directory.check().unwrap_err().to_string().contains(name), "{name}");
@@ -306,7 +307,7 @@ fn closed_databases_do_not_count_as_deleted() {
     let home = Home::new();
     let directory = Directory::open(&home.data()).unwrap();
     let opened = open_groups(&directory, 2, &identity(1)).unwrap();
-    directory.know().unwrap();
+    directory.record_open_files().unwrap();
     drop(opened);
     directory.check().unwrap();
 }

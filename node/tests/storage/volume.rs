@@ -3,7 +3,7 @@
 use std::{fs, sync::atomic::Ordering};
 
 use raftdeck_raft::{GroupId, HardState, NodeId, StorageId};
-use raftdeck_replica::storage::{Directory, Found, OpenedNode, advance_generation, open_groups};
+use raftdeck_replica::storage::{Directory, LoadedLog, OpenedNode, advance_generation, open_groups};
 
 use super::{
     crash::Failing,
@@ -17,7 +17,7 @@ fn open(home: &Home) -> OpenedNode {
     open_groups(&Directory::open(&home.data()).unwrap(), GROUPS, &identity(1)).unwrap()
 }
 
-fn found(home: &Home) -> Vec<Found> {
+fn found(home: &Home) -> Vec<LoadedLog> {
     open(home).groups.into_iter().map(|group| group.found).collect()
 }
 
@@ -32,7 +32,7 @@ fn run(home: &Home, term: u64, last: u64) -> OpenedNode {
 }
 
 /// Returns a stopped node with three entries of term 3, and what its start finds.
-fn with_volume() -> (Home, Vec<Found>) {
+fn with_volume() -> (Home, Vec<LoadedLog>) {
     let home = Home::in_memory();
     let mut node = run(&home, 3, 3);
     let mut bound = start(2, 3);
@@ -95,7 +95,7 @@ fn an_unbound_voter_does_not_vote_again_in_the_term_of_its_stand_in() {
     swap(&home);
     drop(run(&home, 5, 0));
     swap(&home);
-    assert_eq!(found(&home), [before[0].clone(), Found { hard: without_vote(5), ..before[1].clone() }]);
+    assert_eq!(found(&home), [before[0].clone(), LoadedLog { hard: without_vote(5), ..before[1].clone() }]);
 }
 
 #[test]

@@ -150,7 +150,7 @@ async fn run(target: &Target, args: &Backup, out: &Out) -> Result<Outcome, Failu
     if is_stdout {
         // The backup itself has gone to stdout, so the report goes to stderr.
         let summary = if out.json { outcome.json } else { outcome.text };
-        summary.lines().for_each(|line| target.caller.tell(line));
+        summary.lines().for_each(|line| target.caller.notify(line));
         return Ok(Outcome::PRINTED);
     }
     Ok(outcome)
@@ -217,7 +217,10 @@ async fn record_backup_time(target: &Target, snapshot: &Snapshot, out: &Out) {
     if let Some(status) =
         replies.into_iter().filter_map(Result::err).find(|status| status.code() != Code::Unimplemented)
     {
-        out.warn(&format!("the backup is complete, but no node has recorded its time: {}", one_node::why(&status)));
+        out.warn(&format!(
+            "the backup is complete, but no node has recorded its time: {}",
+            one_node::describe_status(&status)
+        ));
     }
 }
 
@@ -332,7 +335,7 @@ fn defect(header: &BackupHeader, group: u64) -> Option<String> {
 
 /// Copies all groups into `file`, and returns the cluster's status at the start.
 async fn copy_all(target: &Target, file: &mut File, error_prefix: &str) -> Result<Snapshot, Failure> {
-    let snapshot = target.ask_with_timeout(STATUS_TIMEOUT).await.reached()?;
+    let snapshot = target.ask_with_timeout(STATUS_TIMEOUT).await.require_snapshot()?;
     let health = &snapshot.health;
     let space = SpaceCheck::new(file, &snapshot)?;
     let mut has_copy = false;
@@ -373,7 +376,7 @@ async fn copy(
     space: &SpaceCheck,
 ) -> Result<bool, Failure> {
     let mut failures = Vec::new();
-    match target.client_of_caller()?.members(quorum_timeout).await {
+    match target.interactive_client()?.members(quorum_timeout).await {
         Ok(members) => {
             let request = BackupRequest { min_index: members.index, ..BackupRequest::default() };
             let source = |member: &Member| Source { name: name(member), api: member.api.clone(), request };
@@ -388,7 +391,9 @@ async fn copy(
             let Some(corrupt) = failures.iter().find(|failure| is_all_corrupt && failure.is_corrupt()) else {
                 return Err(all_sources_failed(&failures));
             };
-            target.caller.tell(&format!("no replica is intact, so this copy does without a quorum; {}", corrupt.text));
+            target
+                .caller
+                .notify(&format!("no replica is intact, so this copy does without a quorum; {}", corrupt.text));
             failures.clear();
         }
         Err(ClientError::Refused { code: Code::PermissionDenied | Code::Unauthenticated, message }) => {
@@ -397,14 +402,14 @@ async fn copy(
         Err(_) => {}
     }
     // There is no quorum or no intact replica, so fall back to the replica with the newest log.
-    let sources = sources_without_quorum(&target.ask_with_timeout(STATUS_TIMEOUT).await.reached()?);
+    let sources = sources_without_quorum(&target.ask_with_timeout(STATUS_TIMEOUT).await.require_snapshot()?);
     if try_sources(target, &sources, file, error_prefix, space, &mut failures).await? {
         return Ok(true);
     }
     if !failures.iter().all(SourceFailure::is_corrupt) {
         return Err(all_sources_failed(&failures));
     }
-    failures.iter().for_each(|failure| target.caller.tell(&failure.text));
+    failures.iter().for_each(|failure| target.caller.notify(&failure.text));
     Ok(false)
 }
 
@@ -446,7 +451,7 @@ async fn try_sources(
         let Err(why) = copy_from(target, source, file, space).await else {
             if source.request.with_log {
                 let other_failures = failures.iter().filter(|failure| failure.node != source.name);
-                other_failures.for_each(|failure| target.caller.tell(&failure.text));
+                other_failures.for_each(|failure| target.caller.notify(&failure.text));
             }
             return Ok(true);
         };
@@ -457,7 +462,7 @@ async fn try_sources(
         file.set_len(start)?;
         file.seek(SeekFrom::Start(start))?;
         let status = why.downcast_ref::<Status>();
-        let text = format!("{}: {}", source.name, status.map_or_else(|| format!("{why:#}"), one_node::why));
+        let text = format!("{}: {}", source.name, status.map_or_else(|| format!("{why:#}"), one_node::describe_status));
         let failure = SourceFailure { node: source.name.clone(), code: status.map(Status::code), text };
         if !failures.contains(&failure) {
             failures.push(failure);
@@ -576,7 +581,7 @@ pub async fn with_progress<T>(caller: &Caller, what: &str, work: impl Future<Out
     match tokio::time::timeout(PROGRESS_DELAY, &mut work).await {
         Ok(done) => done,
         Err(_) => {
-            caller.tell(&format!("waiting, {what}"));
+            caller.notify(&format!("waiting, {what}"));
             work.await
         }
     }

@@ -65,7 +65,7 @@ impl Change for Release {
 
 /// Sends the request to one group. Returns true if the group was held.
 async fn end_hold(target: &Target, group: GroupId, request: EndHoldRequest) -> Result<bool, Failure> {
-    let client = Target { group: Some(group), ..target.clone() }.client_of_caller()?;
+    let client = Target { group: Some(group), ..target.clone() }.interactive_client()?;
     let reply = client.end_hold(request, CALL_TIMEOUT).await.map_err(|error| format!("group {}: {error}", group.0))?;
     Ok(reply.was_held)
 }

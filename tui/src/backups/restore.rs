@@ -94,8 +94,8 @@ impl Change for Restore {
         let now = format!("{} without data", count(plan.nodes.len(), "node"));
         let after =
             format!("a new cluster has {jobs} in {}, with the keys and users", count(plan.file.groups.count, "group"));
-        let question = format!("Restore {} into {}?", self.file.display(), into.display());
-        Ok((Arc::clone(checked), Preview::new(question, now, after)))
+        let prompt = format!("Restore {} into {}?", self.file.display(), into.display());
+        Ok((Arc::clone(checked), Preview::new(prompt, now, after)))
     }
 
     async fn apply(&self, checked: Self::Plan, _: &Context) -> Result<Outcome, Failure> {
@@ -376,7 +376,8 @@ impl Plan {
         }
         file.nodes.iter_mut().for_each(|node| node.joins = false);
         let cluster_dir = ClusterDirectory::planned(&dir, file)?;
-        let nodes = cluster_dir.file.nodes.iter().map(|node| (node.clone(), cluster_dir.home(node))).collect();
+        let nodes =
+            cluster_dir.file.nodes.iter().map(|node| (node.clone(), cluster_dir.data_directory(node))).collect();
         Ok(Plan { file: cluster_dir.file, nodes, cluster_dir: Some(dir) })
     }
 

@@ -16,7 +16,7 @@ use raftdeck_admin::{
     command::Command,
     connect::{
         Target,
-        poll::{self, Seen},
+        poll::{self, PollResult},
     },
     failure::Failure,
     groups::placing,
@@ -221,9 +221,9 @@ pub(super) async fn wait_until_healthy(target: &Target, timeout: Duration) -> Re
     poll::until(timeout, async || {
         let poll_start = Instant::now();
         let snapshot = fetch_snapshot(target).await;
-        let Some(why) = unhealthy_reason(&snapshot, &mut commits) else { return Ok(Seen::Done(snapshot)) };
+        let Some(why) = unhealthy_reason(&snapshot, &mut commits) else { return Ok(PollResult::Done(snapshot)) };
         back_off(poll_start).await;
-        Ok(Seen::NotYet(why))
+        Ok(PollResult::NotYet(why))
     })
     .await
 }
@@ -274,10 +274,10 @@ fn unhealthy_reason(snapshot: &Snapshot, commits: &mut BTreeMap<u64, u64>) -> Op
 /// Retries `work` until it succeeds. Returns the last error on timeout.
 pub(super) async fn retry<T>(timeout: Duration, work: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
     poll::until(timeout, async || match work().await {
-        Ok(done) => Ok(Seen::Done(done)),
+        Ok(done) => Ok(PollResult::Done(done)),
         Err(why) => {
             tokio::time::sleep(RETRY_DELAY).await;
-            Ok(Seen::NotYet(why.message().to_owned()))
+            Ok(PollResult::NotYet(why.message().to_owned()))
         }
     })
     .await

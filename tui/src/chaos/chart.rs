@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
-use raftdeck_text::values::xml;
+use raftdeck_text::values::escape_xml;
 
 use super::{
     plan::Kind,
@@ -63,7 +63,7 @@ impl Chart {
 
     fn row_label(&mut self, text: &str, y: f64) {
         let x = LEFT - 8.0;
-        self.add(format_args!("<text class=\"label\" x=\"{x}\" y=\"{:.1}\">{}</text>", y + 13.0, xml(text)));
+        self.add(format_args!("<text class=\"label\" x=\"{x}\" y=\"{:.1}\">{}</text>", y + 13.0, escape_xml(text)));
     }
 
     fn bar(&mut self, class: &str, from: Duration, to: Duration, text: &str, tip: &str) {
@@ -73,13 +73,13 @@ impl Chart {
         let height = ROW - 3.0;
         self.add(format_args!(
             "<rect class=\"{class}\" x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{height}\"><title>{}</title></rect>",
-            xml(tip)
+            escape_xml(tip)
         ));
         // Only label the bar if the text fits, at about 7 units per character.
         if width > 7.0 * text.len() as f64 + 3.0 {
             let x = x + width / 2.0;
             let y = y + 11.5;
-            self.add(format_args!("<text class=\"bar\" x=\"{x:.1}\" y=\"{y:.1}\">{}</text>", xml(text)));
+            self.add(format_args!("<text class=\"bar\" x=\"{x:.1}\" y=\"{y:.1}\">{}</text>", escape_xml(text)));
         }
     }
 

@@ -131,7 +131,7 @@ impl Minority {
 pub(super) async fn inject(target: &Target, line: &str) -> Result<(), Failure> {
     if let Some(node) = line.strip_prefix(plan::FLIP) {
         let directory = ClusterDirectory::open(&target.local("a corrupt disk")?.dir)?;
-        return Ok(flip_jobs(&directory.home(directory.node(node)?), FLIPS_MAX).map(drop)?);
+        return Ok(flip_jobs(&directory.data_directory(directory.node(node)?), FLIPS_MAX).map(drop)?);
     }
     let command = Command::parse(line.split(' '))?;
     let injected = retry(2 * RENEW_INTERVAL, async || command.run(target).await.map(drop)).await;

@@ -105,16 +105,16 @@ impl Change for Chaos {
     }
 
     fn plan(&self, _: &Snapshot, running: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
-        let question = format!("Inject random faults for {}?", format_duration(self.length));
+        let prompt = format!("Inject random faults for {}?", format_duration(self.length));
         if let Some(nodes) = self.nodes {
             let now = format!("a throwaway cluster of {nodes} is started");
             let subject = Subject::Throwaway { nodes, groups: self.group_settings(nodes)? };
-            return Ok((subject, Preview::new(question, now, "that cluster is removed")));
+            return Ok((subject, Preview::new(prompt, now, "that cluster is removed")));
         }
         let cluster = running.as_ref().expect("without --nodes, the running cluster is read");
         cluster.nodes.iter().try_for_each(|node| node.check_faults())?;
         let after = format!("nodes are killed and cut off until it ends, under {} test jobs a second", self.rate);
-        Ok((Subject::Running, Preview { loses_quorum: true, ..Preview::new(question, cluster.quorum(), after) }))
+        Ok((Subject::Running, Preview { loses_quorum: true, ..Preview::new(prompt, cluster.quorum(), after) }))
     }
 
     async fn apply(&self, subject: Self::Plan, context: &Context) -> Result<Outcome, Failure> {

@@ -2,7 +2,7 @@
 
 use std::{fmt::Write as _, time::Duration};
 
-use raftdeck_text::{clock, ms, values::xml};
+use raftdeck_text::{clock, ms, values::escape_xml};
 use time::OffsetDateTime;
 
 use super::{
@@ -41,12 +41,12 @@ pub(super) fn html(record: &Record, verdict: &Verdict, repeat: &str) -> String {
     let mut add = |text: String| page.push_str(&text);
     add(summary(record, verdict));
     if !verdict.violations.is_empty() {
-        let items = verdict.violations.iter().map(|violation| format!("<li>{}</li>\n", xml(violation)));
+        let items = verdict.violations.iter().map(|violation| format!("<li>{}</li>\n", escape_xml(violation)));
         add(format!("<h2>Violations</h2>\n<ul class=\"failed\">\n{}</ul>\n", items.collect::<String>()));
     }
     add(chart::draw(record));
     add(faults(record));
-    add(format!("<h2>Run it again</h2>\n<p><code>{}</code></p>\n</html>\n", xml(repeat)));
+    add(format!("<h2>Run it again</h2>\n<p><code>{}</code></p>\n</html>\n", escape_xml(repeat)));
     page
 }
 
@@ -74,7 +74,7 @@ fn summary(record: &Record, verdict: &Verdict) -> String {
         ("Leader after the end of the faults", format!("within {} ms", verdict.leader_after_ms)),
     ];
     rows.extend(verdict.longest_outage_ms.map(|ms| ("Longest outage with a broken minority", format!("{ms} ms"))));
-    let row = |(name, value): &(&str, String)| format!("<tr><td>{name}</td><td>{}</td></tr>\n", xml(value));
+    let row = |(name, value): &(&str, String)| format!("<tr><td>{name}</td><td>{}</td></tr>\n", escape_xml(value));
     format!("<table>\n{}</table>\n", rows.iter().map(row).collect::<String>())
 }
 
@@ -90,7 +90,7 @@ fn faults(record: &Record) -> String {
     for (index, fault) in record.faults.iter().enumerate() {
         let Fault { kind: _, command, from, to, refused } = fault;
         let (lasted, note) = match refused {
-            Some(why) => ("-".to_owned(), format!("<br>not injected: {}", xml(why))),
+            Some(why) => ("-".to_owned(), format!("<br>not injected: {}", escape_xml(why))),
             None => (format!("{:.1} s", (*to - *from).as_secs_f64()), String::new()),
         };
         // A fault's round ends with the first heal after the fault began.
@@ -105,7 +105,7 @@ fn faults(record: &Record) -> String {
             "<tr><td class=\"n\">{}</td><td class=\"n\">{}</td><td class=\"n\">{lasted}</td><td><code>{}</code>{note}</td><td class=\"n\">{leader}</td></tr>",
             index + 1,
             format_elapsed(*from),
-            xml(command)
+            escape_xml(command)
         );
     }
     format!(

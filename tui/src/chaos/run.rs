@@ -23,10 +23,10 @@ use raftdeck_admin::{
     command::Command,
     connect::{
         Target, one_node,
-        poll::{self, Seen},
+        poll::{self, PollResult},
     },
     failure::Failure,
-    load::{Clients, Load, News, Totals},
+    load::{Clients, Load, LoadEvent, Totals},
     out::Out,
     signals::Signals,
 };
@@ -335,19 +335,19 @@ impl Jobs<'_> {
         }
     }
 
-    fn record_event(&mut self, event: &News) {
+    fn record_event(&mut self, event: &LoadEvent) {
         match *event {
-            News::Acknowledged { id: _, after } => {
+            LoadEvent::Acknowledged { id: _, after } => {
                 self.submits.push(Submit { at: self.start.elapsed().saturating_sub(after), took: Some(after) });
             }
-            News::Unanswered => self.submits.push(Submit { at: self.start.elapsed(), took: None }),
-            News::Ended { id, finished_at_ms, .. } => {
+            LoadEvent::Unanswered => self.submits.push(Submit { at: self.start.elapsed(), took: None }),
+            LoadEvent::Ended { id, finished_at_ms, .. } => {
                 self.ends.push(Duration::from_millis(finished_at_ms.saturating_sub(self.started_at_ms)));
                 if self.settings.is_throwaway {
                     self.finished.insert(id, finished_at_ms);
                 }
             }
-            News::Gone { .. } | News::Waited | News::Violation(_) => {}
+            LoadEvent::Gone { .. } | LoadEvent::Waited | LoadEvent::Violation(_) => {}
         }
         for what in &self.load.violations[self.violations_printed..] {
             let _ = self.out.note(&format!("{:>6}  {what}", format_elapsed(self.start.elapsed()))); // Also in the verdict.
@@ -522,7 +522,7 @@ impl<'a> Rounds<'a> {
         let Some(directory) = self.operator.target.directory.clone() else { return };
         let mut started = BTreeSet::new();
         let all_answer = poll::until(self.settings.recover_within, async || {
-            let mut seen = Seen::Done(());
+            let mut seen = PollResult::Done(());
             for node in &directory.file.nodes {
                 let name = &node.name;
                 let credentials = directory.credentials.clone().for_cluster(&directory.file.cluster_id);
@@ -530,7 +530,7 @@ impl<'a> Rounds<'a> {
                 if status.is_ok() {
                     continue;
                 }
-                seen = Seen::NotYet(format!("{name} does not answer after its start"));
+                seen = PollResult::NotYet(format!("{name} does not answer after its start"));
                 if directory.process(node).is_none() {
                     if !self.killed.remove(name) {
                         self.record_violation(format!("{name} has ended by itself: {}", directory.last_error(node, 0)));

@@ -10,7 +10,7 @@ use raftdeck_admin::{
     command::Outcome,
     connect::{
         Target,
-        poll::{self, Seen},
+        poll::{self, PollResult},
         ready,
     },
     failure::Failure,
@@ -64,13 +64,13 @@ async fn script(target: &Target, length: Duration, sender: EventSender) -> Resul
         // The receiver lives as long as the script.
         let _ = sender.notice(format!("demo: {text}")).await;
     };
-    let snapshot = target.ask().await.snapshot();
+    let snapshot = target.query_nodes().await.snapshot();
     let nodes = directory.file.nodes.len();
     if let Some(leader) = snapshot.leader() {
         say(format!("{}, {} leads in term {}", count(nodes, "node"), snapshot.name(leader.id()), leader.term)).await;
     }
     tokio::time::sleep(length * 3 / 10).await;
-    let snapshot = target.ask().await.snapshot();
+    let snapshot = target.query_nodes().await.snapshot();
     let leader = snapshot.leader().ok_or("demo: no leader to kill")?;
     let name = snapshot.name(leader.id());
     let row = snapshot.node(&name)?;
@@ -79,10 +79,10 @@ async fn script(target: &Target, length: Duration, sender: EventSender) -> Resul
     kill(target, row).await.map_err(|why| format!("demo: {why}"))?;
     if nodes >= 3 {
         let next = poll::until(NEXT_LEADER_TIMEOUT, async || -> Result<_, Failure> {
-            let snapshot = target.ask().await.snapshot();
+            let snapshot = target.query_nodes().await.snapshot();
             Ok(match snapshot.leader().filter(|next| next.term > leader.term) {
-                Some(next) => Seen::Done(snapshot.name(next.id())),
-                None => Seen::NotYet(format!("demo: no new leader after {name} was killed")),
+                Some(next) => PollResult::Done(snapshot.name(next.id())),
+                None => PollResult::NotYet(format!("demo: no new leader after {name} was killed")),
             })
         });
         say(format!("{} leads, {} ms after the kill", next.await?, killed.elapsed().as_millis())).await;
@@ -91,7 +91,7 @@ async fn script(target: &Target, length: Duration, sender: EventSender) -> Resul
     tokio::time::sleep(until_restart).await;
     // Restart on this thread. After an interrupt, another thread could start the node after the others have stopped.
     let started = directory.restart_node(&name)?;
-    ready::one(directory, directory.node(&name)?, &started).await?;
+    ready::wait_for_node(directory, directory.node(&name)?, &started).await?;
     say(format!("{name} is back, pid {}", started.process.pid)).await;
     tokio::time::sleep(length.saturating_sub(start.elapsed())).await;
     Ok(())

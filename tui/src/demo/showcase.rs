@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use raftdeck_admin::{
     connect::{
         CALL_TIMEOUT, Target,
-        poll::{self, Seen},
+        poll::{self, PollResult},
     },
     failure::Failure,
 };
@@ -71,8 +71,8 @@ async fn wait_for_handlers(client: &Client, handlers: &[&str]) -> Result<(), Fai
         let workers = client.workers(CALL_TIMEOUT).await?.workers;
         let known = Vec::from_iter(workers.iter().flat_map(|worker| &worker.handlers).map(String::as_str));
         Ok(match handlers.iter().find(|handler| !known.contains(handler)) {
-            Some(handler) => Seen::NotYet(format!("demo: no worker has registered {handler}")),
-            None => Seen::Done(()),
+            Some(handler) => PollResult::NotYet(format!("demo: no worker has registered {handler}")),
+            None => PollResult::Done(()),
         })
     })
     .await

@@ -9,7 +9,7 @@ use raftdeck_admin::{
     scenario::{library::Entry, throwaway},
 };
 use raftdeck_scenario::{
-    part::Part,
+    part::LessonLine,
     statement::{Line, Statement},
 };
 use raftdeck_sim::play;
@@ -55,25 +55,25 @@ struct Page {
 
 impl Page {
     /// Appends one of the lesson's statements, such as a step heading, an explanation or a question.
-    fn part(&mut self, part: &Part) {
+    fn part(&mut self, part: &LessonLine) {
         self.end_commands();
         self.text += &match part {
-            Part::Title(_) | Part::Simulated(_) | Part::Look { .. } | Part::Replay => return,
-            Part::Step(name) => {
+            LessonLine::Title(_) | LessonLine::Simulated(_) | LessonLine::Look { .. } | LessonLine::Replay => return,
+            LessonLine::Step(name) => {
                 self.steps += 1;
                 format!("\n## {}. {name}\n", self.steps)
             }
-            Part::Say(text) => format!("\n{text}\n"),
-            Part::Ask(text) => {
+            LessonLine::Say(text) => format!("\n{text}\n"),
+            LessonLine::Ask(text) => {
                 self.questions += 1;
                 format!("\n**Question {}.** {text}\n\n", self.questions)
             }
-            Part::Choice(letter, text) => format!("- {letter}) {text}\n"),
-            Part::Answer(letter, why) => {
+            LessonLine::Choice(letter, text) => format!("- {letter}) {text}\n"),
+            LessonLine::Answer(letter, why) => {
                 self.answers += &format!("\n{}. **{letter})** {why}\n", self.questions);
                 return;
             }
-            Part::Try(text) => format!("\n*Try it:* {text}\n"),
+            LessonLine::Try(text) => format!("\n*Try it:* {text}\n"),
         };
     }
 

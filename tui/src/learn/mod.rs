@@ -214,7 +214,7 @@ fn check_in_simulator(entry: &Entry) -> Result<(), PlayError> {
 }
 
 fn simulation(entry: &Entry) -> Simulation {
-    simulation::of_scenario(entry.scenario.with_moments(), SEED, format!("raftdeck learn {} --sim", entry.name))
+    simulation::of_scenario(entry.scenario.with_text_pauses(), SEED, format!("raftdeck learn {} --sim", entry.name))
 }
 
 /// Runs the lesson in the simulator. Shows it in the console if there is a terminal, or else returns a transcript.

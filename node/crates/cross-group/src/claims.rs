@@ -15,7 +15,7 @@ use raftdeck_shared::{
     wire::{AwaitJobsRequest, ClaimReply, ClaimRequest, call::Request},
 };
 
-use crate::{Cause, Host, OTHER_GROUP_MAX, PeerError, ask, lookups::ReadParents, timeout};
+use crate::{Cause, Host, OTHER_GROUP_TIMEOUT, PeerError, call_leader, lookups::ReadParents, timeout};
 
 /// The timeout for a silent group. It is short, so that a group that is down does not slow down claims in the others.
 const SILENT_GROUP_TIMEOUT: Duration = Duration::from_millis(50);
@@ -121,13 +121,13 @@ impl<'a, H: Host> ActiveClaim<'a, H> {
         let predict = |group| async move {
             self.probe(group);
             let is_silent = host.volatile_state().silent_since(group).is_some();
-            let time_limit = if is_silent { SILENT_GROUP_TIMEOUT } else { host.limit(OTHER_GROUP_MAX) };
+            let time_limit = if is_silent { SILENT_GROUP_TIMEOUT } else { host.scaled(OTHER_GROUP_TIMEOUT) };
             (group, host.predict(group, self.caller, call, time_limit).await)
         };
         let is_electing = |group| {
             host.volatile_state()
                 .silent_since(group)
-                .is_some_and(|since| host.now() < since + host.limit(ELECTION_WAIT_MAX))
+                .is_some_and(|since| host.now() < since + host.scaled(ELECTION_WAIT_MAX))
         };
         loop {
             let answers = join_all(Vec::from_iter(groups.in_turn(turn).map(predict))).await;
@@ -145,11 +145,13 @@ impl<'a, H: Host> ActiveClaim<'a, H> {
 
     /// Occasionally probes a silent group in the background with the normal timeout, in case it is merely slow.
     fn probe(&self, group: GroupId) {
-        if self.host.volatile_state().start_probe_if_due(group, self.host.limit(OTHER_GROUP_MAX), self.host.now()) {
+        if self.host.volatile_state().start_probe_if_due(group, self.host.scaled(OTHER_GROUP_TIMEOUT), self.host.now())
+        {
             let host = self.host.clone();
             // Any read will do, and every release supports this one.
-            self.host
-                .spawn(async move { drop(ask(&host, group, None, &ReadParents(Vec::new()), OTHER_GROUP_MAX).await) });
+            self.host.spawn(async move {
+                drop(call_leader(&host, group, None, &ReadParents(Vec::new()), OTHER_GROUP_TIMEOUT).await)
+            });
         }
     }
 
@@ -161,7 +163,7 @@ impl<'a, H: Host> ActiveClaim<'a, H> {
     /// Claims from one group without waiting. A group with no leader or no disk space is treated as having no jobs.
     async fn claim_now(&self, group: GroupId) -> Result<ClaimReply, PeerError> {
         match self.claim_in(group).await {
-            Err(PeerError { cause: Cause::NotDone(_) | Cause::NoRoom, .. }) => {
+            Err(PeerError { cause: Cause::NotDone(_) | Cause::LimitReached, .. }) => {
                 self.host.sleep(SILENT_GROUP_TIMEOUT).await;
                 Ok(ClaimReply::default())
             }

@@ -12,7 +12,7 @@ use raftdeck_shared::wire;
 use raftdeck_state_machine::LogFormat;
 use serde::{Deserialize, Serialize};
 
-use crate::{Caller, Host, Kind, LocalGroup as _, PeerError, PeerRequest, ask};
+use crate::{Caller, Host, Kind, LocalGroup as _, PeerError, PeerRequest, call_leader};
 
 /// Maximum number of dependencies to show, and likewise of dependents.
 const SHOWN_MAX: usize = 50;
@@ -112,7 +112,8 @@ pub async fn add_relatives<H: Host>(
     let Some((tree, local, watchers)) = local.await? else { return Ok(()) };
     // Ask the groups that watch this job for their dependents, while we fetch the remote parts of the tree.
     let request = ReadChildren(id);
-    let asks = watchers.into_iter().map(|group| ask(host, GroupId(group), Some(caller), &request, GROUP_TIMEOUT));
+    let asks =
+        watchers.into_iter().map(|group| call_leader(host, GroupId(group), Some(caller), &request, GROUP_TIMEOUT));
     let (tree, remote_dependents) = join(expand_remote_rows(host, tree, caller), join_all(Vec::from_iter(asks))).await;
     job.dependents =
         local.into_iter().chain(remote_dependents.into_iter().flatten().flatten()).take(SHOWN_MAX).collect();
@@ -131,14 +132,14 @@ pub async fn add_relatives<H: Host>(
 /// Replaces each row for a job in another group with that job's subtree. Once a group has failed to answer, or the time
 /// is up, we leave the rows as they are.
 async fn expand_remote_rows<H: Host>(host: &H, mut tree: Vec<Branch>, caller: &H::Caller) -> Vec<Branch> {
-    let end = host.now() + host.limit(GROUP_TIMEOUT);
+    let end = host.now() + host.scaled(GROUP_TIMEOUT);
     let mut failed_groups = Vec::new();
     for index in 0..SHOWN_MAX {
         let Some(&Branch { depth, remote: Some(job), .. }) = tree.get(index) else { continue };
-        if failed_groups.contains(&job.group()) || host.now() > end + host.limit(GROUP_TIMEOUT) {
+        if failed_groups.contains(&job.group()) || host.now() > end + host.scaled(GROUP_TIMEOUT) {
             continue;
         }
-        match ask(host, GroupId(job.group()), Some(caller), &ReadTree { job, depth }, GROUP_TIMEOUT).await {
+        match call_leader(host, GroupId(job.group()), Some(caller), &ReadTree { job, depth }, GROUP_TIMEOUT).await {
             Ok(subtree) => drop(tree.splice(index..=index, subtree)),
             Err(_) => failed_groups.push(job.group()),
         }

@@ -118,7 +118,7 @@ impl PeerRequest for FindDependents {
 
 async fn look_up_all(group: &impl LocalGroup, ids: Vec<JobId>) -> Result<Vec<Lookup>, PeerError> {
     let lookups = group.read_jobs(move |jobs, applied| ids.iter().map(|id| jobs.look_up(*id, applied)).collect());
-    group.completed(lookups.await?).await
+    group.complete_lookups(lookups.await?).await
 }
 
 /// Iterates over the jobs that were found and that the caller may see.
@@ -189,18 +189,18 @@ impl<H: Host> Walk<'_, H> {
             let parents_in_group =
                 Vec::from_iter(parents.iter().copied().filter(|id| GroupSet::of_job(id.0, count).contains(group)));
             for ids in parents_in_group.chunks(PAGE_MAX) {
-                self.next_level.extend(self.action.ask(group, &AwaitedAs(ids.to_vec())).await?);
+                self.next_level.extend(self.action.call_leader(group, &AwaitedAs(ids.to_vec())).await?);
             }
         }
         while !self.next_level.is_empty() {
             for conditions in Vec::from_iter(std::mem::take(&mut self.next_level)).chunks(PAGE_MAX) {
                 let first = FindDependents { conditions: conditions.to_vec(), after: JobId(0) };
-                let asks = Vec::from_iter(groups.iter().map(|group| self.action.ask(*group, &first)));
+                let asks = Vec::from_iter(groups.iter().map(|group| self.action.call_leader(*group, &first)));
                 let first_pages = join_all(asks).await;
                 for (&group, page) in groups.iter().zip(first_pages) {
                     let mut page = page?;
                     while let Some(after) = self.retry_page(group, page).await? {
-                        page = self.action.ask(group, &FindDependents { after, ..first.clone() }).await?;
+                        page = self.action.call_leader(group, &FindDependents { after, ..first.clone() }).await?;
                     }
                 }
             }
@@ -218,7 +218,7 @@ impl<H: Host> Walk<'_, H> {
         selection.jobs.retain(|id| !self.visited.contains(id));
         if !selection.jobs.is_empty() {
             self.action.audit_start(group).await;
-            let outcome = self.action.ask(group, &RetrySelected { selection, force: false }).await?;
+            let outcome = self.action.call_leader(group, &RetrySelected { selection, force: false }).await?;
             self.revived.retried.extend(outcome.retried);
             self.revived.refused.extend(outcome.refused);
         }

@@ -14,8 +14,8 @@ pub struct PeerError {
 pub enum Cause {
     /// A retry may succeed. Idempotent requests also report this after a timeout, when they may have been executed.
     NotDone(NotDone),
-    /// The request was not executed, but may succeed once there is room.
-    NoRoom,
+    /// The request was not executed because a limit was reached. It may succeed later.
+    LimitReached,
     /// The request may or may not have been executed.
     Unknown(Unknown),
     /// A retry would fail in the same way.

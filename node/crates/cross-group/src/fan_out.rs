@@ -21,7 +21,7 @@ use raftdeck_shared::{
 };
 
 use crate::{
-    Cause, Host, LEADER_MAX, NotDone, OTHER_GROUP_MAX, PeerError, Pending, Refusal, ask, claims,
+    Cause, Host, LEADER_TIMEOUT, NotDone, OTHER_GROUP_TIMEOUT, PeerError, PeerFuture, Refusal, call_leader, claims,
     requests::{JoinSession, KeepEvent},
     timeout,
 };
@@ -33,7 +33,8 @@ const EVENT_STEP_TIMEOUT: Duration = Duration::from_millis(600);
 pub async fn open_session<H: Host>(host: &H, caller: &H::Caller, session: SessionId) -> Result<(), PeerError> {
     // Include group 1: all nodes are members of it, so it knows whether any runs an older release.
     let request = JoinSession(session);
-    let joins = GroupId::all(host.group_count()).map(|group| ask(host, group, Some(caller), &request, OTHER_GROUP_MAX));
+    let joins = GroupId::all(host.group_count())
+        .map(|group| call_leader(host, group, Some(caller), &request, OTHER_GROUP_TIMEOUT));
     let joined = join_all(Vec::from_iter(joins)).await;
     let mut errors = joined.iter().filter_map(|joined| joined.as_ref().err());
     if let Some(error) = errors.find(|error| error.cause == Cause::OlderPeer) {
@@ -73,7 +74,7 @@ struct FanOut<'a, H: Host> {
 }
 
 impl<H: Host> FanOut<'_, H> {
-    fn send(&self, group: GroupId, request: Request) -> impl Pending<Outcome> {
+    fn send(&self, group: GroupId, request: Request) -> impl PeerFuture<Outcome> {
         self.host.send(group, self.caller, request)
     }
 
@@ -123,7 +124,7 @@ impl<H: Host> FanOut<'_, H> {
         let count = self.host.group_count();
         let parts = Vec::from_iter(groups.iter().map(|group| (group, parts::part(request, group, count))));
         let sends = parts.iter().map(|(group, part)| async {
-            let sent = timeout(self.host, self.host.limit(OTHER_GROUP_MAX), self.send(*group, part.clone())).await;
+            let sent = timeout(self.host, self.host.scaled(OTHER_GROUP_TIMEOUT), self.send(*group, part.clone())).await;
             sent.unwrap_or_else(|| Err(PeerError::unknown(format!("group {} does not answer", group.0))))
         });
         let outcomes = join_all(Vec::from_iter(sends)).await;
@@ -164,7 +165,7 @@ impl<H: Host> FanOut<'_, H> {
         let request = &Request::Event(event.clone());
         let requests = groups
             .iter()
-            .map(|group| self.host.predict(group, self.caller, request, self.host.limit(EVENT_STEP_TIMEOUT)));
+            .map(|group| self.host.predict(group, self.caller, request, self.host.scaled(EVENT_STEP_TIMEOUT)));
         let predictions = Vec::from_iter(groups.iter().zip(join_all(Vec::from_iter(requests)).await));
         if let Some((group, _)) =
             predictions.iter().find(|(_, prediction)| matches!(prediction, Ok(Prediction::Refused)))
@@ -182,7 +183,7 @@ impl<H: Host> FanOut<'_, H> {
         // Send the event to the groups that are up, then have one of them keep it for the rest.
         let sends = up
             .iter()
-            .map(|group| timeout(self.host, self.host.limit(EVENT_STEP_TIMEOUT), self.send(group, request.clone())));
+            .map(|group| timeout(self.host, self.host.scaled(EVENT_STEP_TIMEOUT), self.send(group, request.clone())));
         let sent = up.iter().zip(join_all(Vec::from_iter(sends)).await);
         let (done, outcomes): (Vec<_>, Vec<_>) = sent.filter_map(|(group, sent)| Some((group, sent?.ok()?))).unzip();
         let missing = Vec::from_iter(groups.iter().filter(|group| !done.contains(group)).map(|group| group.0));
@@ -194,7 +195,7 @@ impl<H: Host> FanOut<'_, H> {
             let partial_failure = |error: PeerError| {
                 PeerError::unknown(format!("done in {}; {}", GroupSet::from_iter(done.clone()), error.message))
             };
-            ask(self.host, *outbox_group, None, &keep, LEADER_MAX).await.map_err(partial_failure)?;
+            call_leader(self.host, *outbox_group, None, &keep, LEADER_TIMEOUT).await.map_err(partial_failure)?;
         }
         Ok(parts::sum(request, self.host.group_count(), outcomes))
     }
@@ -218,7 +219,7 @@ impl<H: Host> FanOut<'_, H> {
             Request::SubmitBulk(wire::SubmitBulkRequest { jobs: jobs.collect(), session: bulk.session })
         };
         let requests = groups.iter().map(|group| async move {
-            self.host.predict(group, self.caller, &part(group), self.host.limit(LEADER_MAX)).await
+            self.host.predict(group, self.caller, &part(group), self.host.scaled(LEADER_TIMEOUT)).await
         });
         let predictions: Vec<Prediction> =
             join_all(Vec::from_iter(requests)).await.into_iter().collect::<Result<_, _>>()?;

@@ -13,15 +13,15 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     error::PeerError,
-    local_group::{LocalGroup, Pending},
+    local_group::{LocalGroup, PeerFuture},
     volatile_state::VolatileState,
 };
 
 /// The timeout for a request to another group. A client only waits two seconds for a node.
-pub const OTHER_GROUP_MAX: Duration = Duration::from_secs(1);
+pub const OTHER_GROUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a node searches for a group's leader before telling the caller that nothing was done.
-pub const LEADER_MAX: Duration = Duration::from_millis(1500);
+pub const LEADER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The node that the algorithms run on. Clones share all state.
 pub trait Host: Clone + Send + Sync + 'static {
@@ -41,7 +41,7 @@ pub trait Host: Clone + Send + Sync + 'static {
     fn unix_ms(&self) -> u64;
 
     /// Scales a timeout to the cluster's timing settings. `default` is the timeout under the default timing.
-    fn limit(&self, default: Duration) -> Duration;
+    fn scaled(&self, default: Duration) -> Duration;
 
     fn sleep(&self, time: Duration) -> impl Future<Output = ()> + Send;
 
@@ -49,14 +49,14 @@ pub trait Host: Clone + Send + Sync + 'static {
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static);
 
     /// Sends a request to a remote leader. The leader passes it to [`serve`], which checks the caller again. Algorithms
-    /// should use [`ask`] instead.
+    /// should use [`call_leader`] instead.
     fn transmit<R: PeerRequest>(
         &self,
         group: GroupId,
         caller: Option<&Self::Caller>,
         request: &R,
         timeout: Duration,
-    ) -> impl Pending<R::Reply>;
+    ) -> impl PeerFuture<R::Reply>;
 
     /// Executes an operation on a group's leader. This and the next two methods forward the client's own wire request.
     fn send(
@@ -64,7 +64,7 @@ pub trait Host: Clone + Send + Sync + 'static {
         group: GroupId,
         caller: &Self::Caller,
         call: wire::call::Request,
-    ) -> impl Pending<wire::answer::Outcome>;
+    ) -> impl PeerFuture<wire::answer::Outcome>;
 
     /// Asks one group to predict a call's outcome, without executing it.
     fn predict(
@@ -73,13 +73,18 @@ pub trait Host: Clone + Send + Sync + 'static {
         caller: &Self::Caller,
         call: &wire::call::Request,
         timeout: Duration,
-    ) -> impl Pending<Prediction>;
+    ) -> impl PeerFuture<Prediction>;
 
     /// Waits until a claim would get a job in one group. Returns false if its wait time runs out.
-    fn await_jobs(&self, group: GroupId, caller: &Self::Caller, request: wire::AwaitJobsRequest) -> impl Pending<bool>;
+    fn await_jobs(
+        &self,
+        group: GroupId,
+        caller: &Self::Caller,
+        request: wire::AwaitJobsRequest,
+    ) -> impl PeerFuture<bool>;
 
     /// Retries these jobs' dependents by listing all cancelled jobs. A fallback for groups without a dependents index.
-    fn retry_unindexed(&self, caller: &Self::Caller, parents: &[JobId]) -> impl Pending<Revived>;
+    fn retry_unindexed(&self, caller: &Self::Caller, parents: &[JobId]) -> impl PeerFuture<Revived>;
 
     /// Adds an entry to a group's audit log, falling back to the node-local audit log.
     fn audit(
@@ -117,7 +122,7 @@ pub trait PeerRequest: Clone + Serialize + DeserializeOwned + Send + Sync + 'sta
     type Reply: Serialize + DeserializeOwned + Send + 'static;
 
     /// Answers the request on the leader. `caller` is `None` if a node is asking on its own behalf.
-    fn answer<H: Host>(self, host: &H, group: &H::Group, caller: Option<&H::Caller>) -> impl Pending<Self::Reply>;
+    fn answer<H: Host>(self, host: &H, group: &H::Group, caller: Option<&H::Caller>) -> impl PeerFuture<Self::Reply>;
 }
 
 /// Identifies a request type. Add new kinds at the end, since a variant's position is its number on the wire.
@@ -130,7 +135,7 @@ pub enum Kind {
     Children,
     /// Used by releases up to 0.4.0 for [`Host::predict`].
     WrappedPrediction,
-    Kept,
+    FinishedJobs,
     Trim,
     JoinSession,
     KeepEvent,
@@ -148,7 +153,7 @@ pub enum Kind {
 }
 
 /// Sends a request to a group's leader, whether local or remote. `default_timeout` is scaled to the cluster's timing.
-pub fn ask<'a, H: Host, R: PeerRequest>(
+pub fn call_leader<'a, H: Host, R: PeerRequest>(
     host: &'a H,
     group: GroupId,
     caller: Option<&'a H::Caller>,
@@ -157,7 +162,7 @@ pub fn ask<'a, H: Host, R: PeerRequest>(
 ) -> BoxFuture<'a, Result<R::Reply, PeerError>> {
     Box::pin(async move {
         let run_locally = async { Box::pin(serve(host, group, caller, request.clone())).await };
-        at_leader(host, group, host.limit(default_timeout), run_locally, |time_left| {
+        at_leader(host, group, host.scaled(default_timeout), run_locally, |time_left| {
             host.transmit(group, caller, request, time_left)
         })
         .await
@@ -165,11 +170,11 @@ pub fn ask<'a, H: Host, R: PeerRequest>(
 }
 
 /// Runs `run_locally` if this node leads the group. If it does not, or `run_locally` had no effect, runs `send_to_leader` with the time left.
-pub async fn at_leader<H: Host, T, Remote: Pending<T>>(
+pub async fn at_leader<H: Host, T, Remote: PeerFuture<T>>(
     host: &H,
     group: GroupId,
     time: Duration,
-    run_locally: impl Pending<T>,
+    run_locally: impl PeerFuture<T>,
     send_to_leader: impl FnOnce(Duration) -> Remote,
 ) -> Result<T, PeerError> {
     let deadline = host.now() + time;

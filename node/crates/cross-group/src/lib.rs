@@ -1,6 +1,6 @@
 //! Algorithms that span several Raft groups, and the requests that nodes send each other to run them.
 //!
-//! [`ask`] sends a [`PeerRequest`] to a group's leader and returns a typed reply. This crate does not use clocks,
+//! [`call_leader`] sends a [`PeerRequest`] to a group's leader and returns a typed reply. This crate does not use clocks,
 //! sockets or threads directly. The server and the simulator each provide a [`Host`], so both run the same code.
 //!
 //! | module | algorithm |
@@ -32,7 +32,9 @@ mod volatile_state;
 pub use self::{
     as_of::AsOf,
     error::{Cause, NotDone, PeerError, Refusal, Unknown, unexpected},
-    host::{Caller, Host, Kind, LEADER_MAX, OTHER_GROUP_MAX, PeerRequest, ask, at_leader, serve, timeout},
-    local_group::{LocalGroup, Pending},
+    host::{
+        Caller, Host, Kind, LEADER_TIMEOUT, OTHER_GROUP_TIMEOUT, PeerRequest, at_leader, call_leader, serve, timeout,
+    },
+    local_group::{LocalGroup, PeerFuture},
     volatile_state::VolatileState,
 };

@@ -8,7 +8,7 @@ use raftdeck_raft::GroupId;
 use raftdeck_state_machine::LogFormat;
 use serde::{Deserialize, Serialize};
 
-use crate::{Cause, Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerError, PeerRequest, ask};
+use crate::{Cause, Host, Kind, LocalGroup, OTHER_GROUP_TIMEOUT, PeerError, PeerRequest, call_leader};
 
 /// Maximum number of parents to look up at once, since a lookup blocks the replica.
 pub const LOOKUPS_MAX: usize = 256;
@@ -55,7 +55,7 @@ pub async fn readings_for<H: Host>(host: &H, group: &H::Group, submit: &Submit) 
 }
 
 /// Builds the operation that retries a job. With `keeps_waiting`, a blocked job stays blocked unless `force` is set.
-pub async fn retry_of<H: Host>(
+pub async fn build_retry<H: Host>(
     host: &H,
     group: &H::Group,
     lookup: &Lookup,
@@ -78,7 +78,7 @@ async fn read_parents<H: Host>(host: &H, group: &H::Group, ids: BTreeSet<JobId>)
         if host.group_count() == 1 || parent_group == group.id() {
             return read_local_parents(group, &ids).await;
         }
-        Ok(ask(host, parent_group, None, &ReadParents(ids), OTHER_GROUP_MAX).await.unwrap_or_default())
+        Ok(call_leader(host, parent_group, None, &ReadParents(ids), OTHER_GROUP_TIMEOUT).await.unwrap_or_default())
     };
     // Read each group's parents with one request, and all groups concurrently.
     let ids = Vec::from_iter(ids);
@@ -95,7 +95,7 @@ async fn read_local_parents(group: &impl LocalGroup, ids: &[JobId]) -> Result<Pa
         let ids = ids.to_vec();
         let lookups =
             group.read_jobs(move |jobs, applied| ids.iter().map(|id| jobs.look_up_parent(*id, applied)).collect());
-        parents.extend([Parents::from_iter(&group.completed(lookups.await?).await?)]);
+        parents.extend([Parents::from_iter(&group.complete_lookups(lookups.await?).await?)]);
     }
     Ok(parents)
 }
@@ -114,7 +114,7 @@ async fn read_lock<H: Host>(host: &H, group: &H::Group, submit: &Submit) -> Resu
     if is_held_here {
         return Ok(None);
     }
-    match ask(host, GroupId::FIRST, None, &ReadLock { lock: lock.clone(), token }, OTHER_GROUP_MAX).await {
+    match call_leader(host, GroupId::FIRST, None, &ReadLock { lock: lock.clone(), token }, OTHER_GROUP_TIMEOUT).await {
         Err(PeerError { cause: Cause::OlderPeer, .. }) => Ok(None),
         oldest => Ok(oldest?.map(|oldest| LockReading { oldest, index })),
     }

@@ -68,7 +68,7 @@ impl PeerRequest for Receive {
         let mut remaining = Some(batch);
         while let Some(batch) = remaining {
             let mut arrival = group.read_jobs(move |jobs, applied| jobs.arrival(batch, applied)).await?;
-            arrival.lookups = group.completed(std::mem::take(&mut arrival.lookups)).await?;
+            arrival.lookups = group.complete_lookups(std::mem::take(&mut arrival.lookups)).await?;
             let (op, rest) = arrival.op();
             remaining = rest;
             if let Some(op) = op {

@@ -3,7 +3,7 @@
 //! more.
 
 use futures_util::future::join_all;
-use raftdeck_jobs::{Expiry, Kept, Op, Trim};
+use raftdeck_jobs::{Expiry, Op, RetentionSample, Trim};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::storage::general_queues;
 use raftdeck_shared::{
@@ -13,27 +13,27 @@ use raftdeck_shared::{
 use raftdeck_state_machine::{Feature, LogFormat};
 use serde::{Deserialize, Serialize};
 
-use crate::{Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerError, PeerRequest, ask};
+use crate::{Host, Kind, LocalGroup, OTHER_GROUP_TIMEOUT, PeerError, PeerRequest, call_leader};
 
 /// Requests the number of finished jobs in a group, and the finish times of the oldest `surplus` of them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct CountKept {
+pub struct CountFinished {
     surplus: u64,
 }
 
-impl PeerRequest for CountKept {
-    const KIND: Kind = Kind::Kept;
+impl PeerRequest for CountFinished {
+    const KIND: Kind = Kind::FinishedJobs;
     const SINCE: LogFormat = LogFormat(4);
 
-    type Reply = Kept;
+    type Reply = RetentionSample;
 
     async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         group.read_barrier(0).await?;
         // A group that is held after a restore deletes nothing, so we do not count its jobs.
         if group.read_machine(|machine| machine.service().placement.is_held()).await? {
-            return Ok(Kept::default());
+            return Ok(RetentionSample::default());
         }
-        let Some(rules) = cluster_retention(group) else { return Ok(Kept::default()) };
+        let Some(rules) = cluster_retention(group) else { return Ok(RetentionSample::default()) };
         group.read_state_db(move |conn, store| store.with_retention(rules.clone()).kept(conn, self.surplus)).await
     }
 }
@@ -90,15 +90,15 @@ pub async fn trim(host: &impl Host) -> Result<bool, PeerError> {
     let mut trims = Vec::new();
     for (group, kept) in groups.iter().zip(&kept) {
         if kept.oldest_ms.first().is_some_and(|oldest_ms| *oldest_ms < before_ms) {
-            trims.push(ask(host, group, None, &request, OTHER_GROUP_MAX));
+            trims.push(call_leader(host, group, None, &request, OTHER_GROUP_TIMEOUT));
         }
     }
     Ok(!join_all(trims).await.is_empty())
 }
 
-/// Sends [`CountKept`] to each group. A group that does not answer counts as having no finished jobs.
-async fn count_finished_jobs(host: &impl Host, groups: GroupSet, surplus: u64) -> Vec<Kept> {
-    let request = CountKept { surplus };
-    let asks = Vec::from_iter(groups.iter().map(|group| ask(host, group, None, &request, OTHER_GROUP_MAX)));
+/// Sends [`CountFinished`] to each group. A group that does not answer counts as having no finished jobs.
+async fn count_finished_jobs(host: &impl Host, groups: GroupSet, surplus: u64) -> Vec<RetentionSample> {
+    let request = CountFinished { surplus };
+    let asks = Vec::from_iter(groups.iter().map(|group| call_leader(host, group, None, &request, OTHER_GROUP_TIMEOUT)));
     join_all(asks).await.into_iter().map(Result::unwrap_or_default).collect()
 }

@@ -15,7 +15,7 @@ use raftdeck_state_machine::LogFormat;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use crate::{Cause, Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerError, PeerRequest, Refusal, ask};
+use crate::{Cause, Host, Kind, LocalGroup, OTHER_GROUP_TIMEOUT, PeerError, PeerRequest, Refusal, call_leader};
 
 /// The polling interval while another group is adding the same name.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -118,7 +118,7 @@ pub async fn set_unique<H: Host>(
 /// Returns the lowest other group that is adding the name. Fails if another group already has it.
 async fn first_rival(host: &impl Host, own_group: GroupId, request: &UseOfName) -> Result<Option<GroupId>, PeerError> {
     let others = Vec::from_iter(GroupSet::all(host.group_count()).iter().filter(|group| *group != own_group));
-    let asks = Vec::from_iter(others.iter().map(|group| ask(host, *group, None, request, OTHER_GROUP_MAX)));
+    let asks = Vec::from_iter(others.iter().map(|group| call_leader(host, *group, None, request, OTHER_GROUP_TIMEOUT)));
     let mut rival = None;
     for (group, answer) in others.into_iter().zip(join_all(asks).await) {
         match answer {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use raftdeck_jobs::{Holding, Jobs};
+use raftdeck_jobs::{Jobs, ResourceKind};
 use raftdeck_shared::wire::{Problem, ProblemCause, problem::Fix};
 use raftdeck_types::size;
 
@@ -105,7 +105,7 @@ impl Capacity {
             let (keys, keys_max) = jobs.idempotency_keys(Some(user));
             let rows = [
                 share.memory_bytes.map(|limit| Capacity::new(Resource::ShareOfMemory, usage.bytes(), limit)),
-                share.jobs.map(|limit| Capacity::new(Resource::ShareOfJobs, usage.of(Holding::Jobs).count, limit)),
+                share.jobs.map(|limit| Capacity::new(Resource::ShareOfJobs, usage.of(ResourceKind::Jobs).count, limit)),
                 (keys > 0).then(|| Capacity::new(Resource::IdempotencyKeys, keys, keys_max)),
             ];
             let scope = || Scope { user: user.to_string(), ..Scope::default() };

@@ -502,7 +502,7 @@ impl Kind {
     }
 
     /// Returns the kinds that a single node can report. The others are derived from the statuses of several nodes.
-    pub fn of_nodes() -> impl Iterator<Item = Kind> {
+    pub fn reported_by_nodes() -> impl Iterator<Item = Kind> {
         const CLUSTER_WIDE: [Kind; 5] = [
             Kind::NoQuorum,
             Kind::NoLeader,
@@ -590,7 +590,7 @@ impl Kind {
     }
 
     /// Returns whether this kind is detected by the transport rather than by a rule.
-    pub fn is_of_link(self) -> bool {
+    pub fn is_link_problem(self) -> bool {
         self.is_connection_failure() || matches!(self, Kind::Cause(ProblemCause::TooFar | ProblemCause::Unspecified))
     }
 

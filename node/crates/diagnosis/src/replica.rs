@@ -41,7 +41,7 @@ pub struct ReplicaSample {
     pub is_corrupt: bool,
     pub corrupt_records: usize,
     /// The size of a snapshot that the replica needs but has no disk space for.
-    pub lacks_room_for: Option<u64>,
+    pub oversized_snapshot_bytes: Option<u64>,
     /// How many jobs `keep_finished_mb` recently deleted that had not completed, or had their own retention rule.
     pub jobs_deleted_early: u64,
     /// Failed connection attempts to the peers that are now connected. This changes when one of them restarts.
@@ -190,7 +190,7 @@ fn corrupt(sample: &ReplicaSample) -> Option<Problem> {
 }
 
 fn no_room_for_snapshot(sample: &ReplicaSample) -> Option<Problem> {
-    let mb = sample.lacks_room_for?.div_ceil(MB);
+    let mb = sample.oversized_snapshot_bytes?.div_ceil(MB);
     Some(Kind::LowDisk.problem(sample.node, format!("no disk space for a snapshot of {mb} MB")))
 }
 

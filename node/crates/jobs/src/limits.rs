@@ -69,7 +69,7 @@ pub const TICK_MOVES_MAX: u32 = 10_000;
 pub const STEP_MOVES_MAX: u32 = 1_000;
 /// Maximum number of pending changes, such as dropping expired keys, that an operation makes on top of its own work.
 /// Applies from log format 5 on. Ticks do the rest.
-pub const PASSING_MOVES_MAX: u32 = 16;
+pub const EXTRA_MOVES_MAX: u32 = 16;
 /// Maximum number of users with a share, i.e. a quota.
 pub const SHARES_MAX: usize = 10_000;
 

@@ -117,7 +117,7 @@ impl Job {
     pub fn head_bytes(&self) -> usize {
         let history_bytes: usize = self.history.iter().map(|event| EVENT_BYTES + event.note.len()).sum();
         // If the texts have been evicted, assume that they are as long as one maximum-length error.
-        let absent_bytes = if self.lacks_notes() { ERROR_BYTES_MAX } else { 0 };
+        let absent_bytes = if self.has_evicted_notes() { ERROR_BYTES_MAX } else { 0 };
         RECORD_BYTES + absent_bytes + history_bytes + self.end.error.as_deref().map_or(0, str::len)
     }
 }
@@ -301,7 +301,7 @@ impl Jobs {
             if job.state.is_final() {
                 return Err(RestoreError::NotLive { job: job.id, state: job.state });
             }
-            if !self.was_made(job.id) {
+            if !self.was_submitted(job.id) {
                 return Err(RestoreError::BeyondNext { job: job.id, last: self.next_id.0.saturating_sub(1) });
             }
             let digest = found.add(&job);

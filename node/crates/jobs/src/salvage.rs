@@ -37,7 +37,7 @@ impl FromIterator<Job> for Census {
 impl Jobs {
     /// Repairs the tables that are not part of the state hash, and returns the number of missing unfinished jobs. Call
     /// this before [`Jobs::complete`].
-    pub fn count_again(&mut self, meta: &Meta, census: &Census) -> u64 {
+    pub fn repair_counts(&mut self, meta: &Meta, census: &Census) -> u64 {
         self.recents.fill_gaps(meta.finish_seq, self.bounds.recent_max);
         let counters = self.withdrawals.counters();
         let requeued = counters.requeued.min(meta.finish_seq);

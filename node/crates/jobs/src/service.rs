@@ -155,7 +155,7 @@ impl Service for Jobs {
         self.complete(meta, live.jobs.into_iter().map(Arc::unwrap_or_clone).map(crate::Stored::Job))
     }
 
-    fn take_settings(&mut self, from: &Self) {
+    fn copy_local_state(&mut self, from: &Self) {
         self.statistics = from.statistics.clone();
     }
 

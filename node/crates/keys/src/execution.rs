@@ -24,7 +24,7 @@ pub(crate) struct Execution {
     writes: bool,
     is_txn: bool,
     /// Whether a read stops at its limit, instead of going on to count all keys in its range.
-    pub(crate) counts_partly: bool,
+    pub(crate) stops_at_limit: bool,
     /// Why the first failing read fails. We defer this error, because an error from a put takes precedence.
     unreadable: Option<Refusal>,
     /// The remaining cost budget. `None` if the action has no budget.
@@ -78,7 +78,7 @@ impl Execution {
             before,
             writes: !action.only_reads(),
             is_txn: matches!(action, Action::Txn(_)),
-            counts_partly: false,
+            stops_at_limit: false,
             unreadable: None,
             allowance: None,
             checks: vec![Check::Action(action)],
@@ -112,7 +112,7 @@ impl Execution {
                     let ((piece, rest), count) = keys.history.split_and_count(&range.span, revision, budget);
                     partial.add(range, (piece, count), revision, &keys.history);
                     // Continue with the rest of the range, unless we have reached the limit and need no full count.
-                    let stops_early = self.counts_partly && partial.is_full();
+                    let stops_early = self.stops_at_limit && partial.is_full();
                     if let Some(rest) = rest
                         && !stops_early
                     {

@@ -59,6 +59,6 @@ pub use self::{
     span::Span,
     store::Keys,
     txn::{Compare, Relation, Target, Txn},
-    watches::{Interest, Taken, WatchId, Watches},
+    watches::{Interest, WatchId, WatchPoll, Watches},
 };
 pub use raftdeck_types::keys::{lock_limit, lock_value};

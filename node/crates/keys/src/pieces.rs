@@ -31,7 +31,7 @@ pub(crate) struct InFlight {
     task: Task,
     /// The store's revision, the sequence number of its last change, and its key count, all from before the operation.
     revision: i64,
-    places: u64,
+    last_seq: u64,
     key_count: usize,
 }
 
@@ -169,7 +169,7 @@ impl Keys {
             index: at.index,
             task,
             revision: self.revision(),
-            places: self.last_seq(),
+            last_seq: self.last_seq(),
             key_count: self.len(),
         };
         self.run_piece(in_flight, self.pieces.left()).unwrap_or(Ok(Outcome::Begun { index: at.index }))
@@ -204,7 +204,7 @@ impl Keys {
         };
         self.pieces.spend(work - budget);
         // Each change advances the revision, so set it back until the operation has finished.
-        if self.last_seq() > in_flight.places {
+        if self.last_seq() > in_flight.last_seq {
             self.set_visible_revision(in_flight.revision + i64::from(outcome.is_some()));
         }
         // Save an unfinished operation. It is replicated state, so it must not depend on which values are in memory.

@@ -12,7 +12,7 @@ use crate::{Keys, LeaseView, Op, Outcome, Refusal, Reply, Span, absent::NeededRa
 pub struct Scan {
     op: Op,
     /// Whether the scan stops at the read's limit, instead of counting all keys in the range.
-    counts_partly: bool,
+    stops_at_limit: bool,
     /// `None` before the first piece.
     progress: Option<ScanState>,
 }
@@ -38,11 +38,11 @@ impl ScanState {
     }
 
     /// Creates the state for the first piece. Returns `None` if the operation is small enough to run at once.
-    fn begin(op: &Op, store: &Keys, piece_keys: usize, counts_partly: bool) -> Option<ScanState> {
+    fn begin(op: &Op, store: &Keys, piece_keys: usize, stops_at_limit: bool) -> Option<ScanState> {
         match op {
             Op::Do(action) if action.has_range() || action.has_many_parts() => {
                 let mut execution = Execution::unlimited(action.clone(), store.revision());
-                execution.counts_partly = counts_partly;
+                execution.stops_at_limit = stops_at_limit;
                 Some(Self::Action(execution))
             }
             Op::Lease { lease } if store.in_flight().is_some() || store.leases.keys(*lease).len() > piece_keys => {
@@ -77,13 +77,13 @@ impl ScanState {
 impl Scan {
     /// Starts a scan. [`Op::only_reads`] must hold.
     pub fn new(op: Op) -> Scan {
-        Scan { op, counts_partly: false, progress: None }
+        Scan { op, stops_at_limit: false, progress: None }
     }
 
     /// Starts the scan of a [page](crate::Range::is_page) when the caller already knows the count. The scan stops at
     /// the limit, so the count in its reply may be too low.
     pub fn of_page(op: Op) -> Scan {
-        Scan { counts_partly: true, ..Scan::new(op) }
+        Scan { stops_at_limit: true, ..Scan::new(op) }
     }
 
     /// Returns the number of keys found so far.
@@ -109,7 +109,7 @@ impl Scan {
         let (sender, op) = self.op.split();
         // If our revision has been compacted since the last piece, discard the progress and start over.
         let so_far = self.progress.take().filter(|progress| progress.revision() >= store.compacted());
-        let Some(mut progress) = so_far.or_else(|| ScanState::begin(op, store, piece_keys, self.counts_partly)) else {
+        let Some(mut progress) = so_far.or_else(|| ScanState::begin(op, store, piece_keys, self.stops_at_limit)) else {
             return ControlFlow::Break(store.read(&self.op).expect("the operation only reads"));
         };
         let outcome = store.permits(sender, op).and_then(|()| progress.advance(store, piece_keys));

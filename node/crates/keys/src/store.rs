@@ -38,7 +38,7 @@ struct Counters {
     /// The history before this revision is compacted; -1 before the first compaction.
     compacted: i64,
     /// The sequence number of the last change.
-    places: u64,
+    last_seq: u64,
     /// The history has been garbage-collected up to this sequence number.
     cleaned: u64,
     /// All leases count as renewed no earlier than this steady time.
@@ -49,7 +49,7 @@ struct Counters {
 
 impl Default for Counters {
     fn default() -> Self {
-        Self { revision: 1, compacted: -1, places: 0, cleaned: 0, leases_from_ms: 0, has_new_leader: false }
+        Self { revision: 1, compacted: -1, last_seq: 0, cleaned: 0, leases_from_ms: 0, has_new_leader: false }
     }
 }
 
@@ -366,13 +366,13 @@ impl Keys {
         }
         self.update_counters(|counters| {
             counters.revision = change.modified;
-            counters.places += 1;
+            counters.last_seq += 1;
         });
         self.history.add(self.last_seq(), change);
     }
 
     pub(crate) fn last_seq(&self) -> u64 {
-        self.counters().places
+        self.counters().last_seq
     }
 
     /// Sets the newest revision that readers see.
@@ -637,7 +637,7 @@ impl Keys {
         let last = self.history.after(self.last_seq()).last().map(|(seq, change)| (seq, change.modified));
         if let Some((seq, revision)) = last {
             self.update_counters(|counters| {
-                *counters = Counters { revision, compacted: revision, places: seq, ..*counters }
+                *counters = Counters { revision, compacted: revision, last_seq: seq, ..*counters }
             });
         }
         self.history.remove_lost(lost_values);

@@ -25,7 +25,7 @@ pub struct WatchId(u64);
 
 /// The result of [`Watches::take`].
 #[derive(Debug)]
-pub enum Taken {
+pub enum WatchPoll {
     /// The watch is up to date, and will be woken when there are new events.
     Nothing,
     /// The watch has advanced. The batch may be empty.
@@ -175,15 +175,15 @@ impl<W> Watches<W> {
     }
 
     /// Takes a watch's next events from the buffer, looking at about `limit` changes.
-    pub fn take(&mut self, id: WatchId, limit: usize) -> Taken {
-        let Some(watch) = self.watches.get_mut(&id).filter(|watch| watch.is_behind) else { return Taken::Nothing };
+    pub fn take(&mut self, id: WatchId, limit: usize) -> WatchPoll {
+        let Some(watch) = self.watches.get_mut(&id).filter(|watch| watch.is_behind) else { return WatchPoll::Nothing };
         if watch.next < self.start {
-            return Taken::TooOld;
+            return WatchPoll::TooOld;
         }
         let first = self.buffer.partition_point(|event| event.change.modified < watch.next);
         let changes = self.buffer.range(first..).map(|event| (&event.change, || event.clone()));
         let events = Events::collect(changes, &watch.interest.span, limit, self.next);
-        Taken::Some(watch.deliver(events, self.next))
+        WatchPoll::Some(watch.deliver(events, self.next))
     }
 
     /// Like [`Watches::take`], but reads the history. A large revision takes several calls, and the last call returns

@@ -31,20 +31,20 @@ impl Epoch {
 pub struct Lineage {
     /// The cluster's original data directories. Only these may bootstrap a group, since a newer directory may have
     /// replaced one that already had the group's log.
-    pub(crate) charter: BTreeMap<NodeId, StorageId>,
+    pub(crate) original_storages: BTreeMap<NodeId, StorageId>,
     /// The number of recoveries of each group that has been recovered.
     pub(crate) generations: BTreeMap<GroupId, u32>,
 }
 
 impl Lineage {
     /// Returns whether this is one of the cluster's original data directories, which may bootstrap a group.
-    pub fn may_found(&self, node: NodeId, storage: StorageId) -> bool {
-        self.charter.get(&node) == Some(&storage)
+    pub fn may_bootstrap(&self, node: NodeId, storage: StorageId) -> bool {
+        self.original_storages.get(&node) == Some(&storage)
     }
 
     /// Returns whether a data directory is known to have been created after the cluster.
     pub fn is_newer(&self, node: NodeId, storage: StorageId) -> bool {
-        !self.charter.is_empty() && !self.may_found(node, storage)
+        !self.original_storages.is_empty() && !self.may_bootstrap(node, storage)
     }
 
     pub fn generation(&self, group: GroupId) -> u32 {
@@ -138,14 +138,14 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_charter_counts_and_a_restored_cluster_has_none() {
+    fn only_the_first_original_storages_count_and_a_restored_cluster_has_none() {
         let mut placement = placed(3);
         let again = Op::CreateFor(placement.table().unwrap().clone(), [(NodeId(1), StorageId(2))].into());
         placement.apply(&again).unwrap();
-        assert_eq!([1, 2].map(|disk| placement.lineage().may_found(NodeId(1), StorageId(disk))), [true, false]);
+        assert_eq!([1, 2].map(|disk| placement.lineage().may_bootstrap(NodeId(1), StorageId(disk))), [true, false]);
         placement.apply(&Op::Clear).unwrap();
         placement.apply(&again).unwrap();
-        assert!(placement.table().is_some() && placement.lineage().charter.is_empty());
+        assert!(placement.table().is_some() && placement.lineage().original_storages.is_empty());
     }
 
     #[test]
@@ -155,7 +155,8 @@ mod tests {
         let survivor = *table.nodes().keys().find(|node| !lost.contains(node)).unwrap();
         let mut placement = Placement::default();
         placement.apply(&Op::Found(raftdeck_raft::Origin::new(1, 0, survivor))).unwrap();
-        let Some(Op::Create(table)) = placement.creation(table, &raftdeck_raft::Membership::of([survivor])) else {
+        let Some(Op::Create(table)) = placement.creation(table, &raftdeck_raft::Membership::from_voters([survivor]))
+        else {
             panic!()
         };
         let row = &table.groups()[&GroupId::FIRST];

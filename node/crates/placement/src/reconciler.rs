@@ -72,7 +72,7 @@ impl Reconciler {
         now_ms: u64,
     ) -> Option<Step> {
         let previous_commit = std::mem::replace(&mut self.commit, raft.commit());
-        if !is_settled(raft) || raft.hands_over() {
+        if !is_settled(raft) || raft.is_transferring() {
             return None;
         }
         // On the first step of a new term, delay transfers and remember which row we took over from the previous
@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn only_a_new_row_interrupts_a_snapshot() {
         let ids = [1, 2, 3].map(NodeId);
-        let config = |id: NodeId| Config::new(id, StorageId(id.0.into()), Membership::of(ids), id.0);
+        let config = |id: NodeId| Config::new(id, StorageId(id.0.into()), Membership::from_voters(ids), id.0);
         let mut nodes = ids.map(|id| Raft::new(config(id), Restart::default()));
         nodes[1..].iter_mut().for_each(|raft| raft.let_others_campaign(true));
         run(&mut nodes, 200);
@@ -255,7 +255,7 @@ mod tests {
         let all = BTreeSet::from([n1, n2, n3]);
         let caught_up = |node| (node, Learner { promote: false, storage: Some(StorageId(7)) });
         for learners in [[].into(), [n2, n3].map(caught_up).into()] {
-            let current = Membership { learners, ..Membership::of([n1]) };
+            let current = Membership { learners, ..Membership::from_voters([n1]) };
             let next = Reconciler::new(GroupId(2), 50).next_membership(&current, &all, &all, &[n2].into());
             assert!(!next.contains(n2) && next.contains(n3), "{next:?}");
         }
@@ -267,8 +267,10 @@ mod tests {
         let moving = Some(Move { from, to, abandoned: true });
         let row = Group { replicas: [n1, n2, from].into(), leader: n1, moving, is_pinned: false, epoch: Epoch(1) };
         for (promote, wanted) in [(true, to), (false, from)] {
-            let current =
-                Membership { learners: [(to, Learner { promote, storage: None })].into(), ..Membership::of([n1, n2]) };
+            let current = Membership {
+                learners: [(to, Learner { promote, storage: None })].into(),
+                ..Membership::from_voters([n1, n2])
+            };
             assert_eq!(wanted_voters(&row, &current), [n1, n2, wanted].into());
         }
     }

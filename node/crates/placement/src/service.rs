@@ -157,7 +157,7 @@ impl Placement {
     }
 
     pub fn lineage(&self) -> &Lineage {
-        static NONE: Lineage = Lineage { charter: BTreeMap::new(), generations: BTreeMap::new() };
+        static NONE: Lineage = Lineage { original_storages: BTreeMap::new(), generations: BTreeMap::new() };
         self.origins.get(&KEY).map_or(&NONE, |origins| &origins.lineage)
     }
 
@@ -181,8 +181,8 @@ impl Placement {
         // For a new cluster, record each member's original data directory. Return `None` while any is still unknown.
         let storage = |node| members.storages.get(node).copied().or_else(|| members.learners.get(node)?.storage);
         let founders = table.nodes.keys().filter(|node| members.contains(**node));
-        let charter = founders.map(|node| Some((*node, storage(node)?))).collect::<Option<_>>()?;
-        Some(Op::CreateFor(table, charter))
+        let original_storages = founders.map(|node| Some((*node, storage(node)?))).collect::<Option<_>>()?;
+        Some(Op::CreateFor(table, original_storages))
     }
 
     /// Returns whether the groups have been placed before. This includes a restored or recovered cluster.
@@ -209,7 +209,7 @@ impl Placement {
             Op::Clear => {
                 stored = Stored::default();
                 if let Some(origins) = self.origins.get_mut(&KEY) {
-                    origins.lineage.charter.clear();
+                    origins.lineage.original_storages.clear();
                 }
             }
             Op::Found(origin) => {
@@ -246,9 +246,9 @@ impl Placement {
                 self.config.insert(KEY, config);
                 return Ok(());
             }
-            Op::CreateFor(new, charter) => {
+            Op::CreateFor(new, original_storages) => {
                 if !self.has_had_table() {
-                    self.origins_mut().lineage.charter = charter;
+                    self.origins_mut().lineage.original_storages = original_storages;
                 }
                 stored.table = stored.table.or(Some(new));
             }

@@ -32,9 +32,9 @@ pub struct Timeouts {
 impl Survey {
     /// Starts a survey on group 1's replica, which has been the leader for `led_ms`. Returns `None` unless it has led
     /// for long enough to know which nodes are silent.
-    pub fn of(raft: &Raft, table: &Table, led_ms: u64, timeouts: Timeouts) -> Option<Survey> {
+    pub fn start(raft: &Raft, table: &Table, led_ms: u64, timeouts: Timeouts) -> Option<Survey> {
         let Timeouts { tick_ms, silent_after_ms, dead_after_ms } = timeouts;
-        if raft.role() != RoleKind::Leader || !raft.in_touch() || led_ms <= silent_after_ms {
+        if raft.role() != RoleKind::Leader || !raft.has_recent_contact() || led_ms <= silent_after_ms {
             return None;
         }
         let last_contact: BTreeMap<_, _> =

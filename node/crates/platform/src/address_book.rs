@@ -53,7 +53,7 @@ pub struct TooManyUnknown;
 impl AddressBook {
     /// Creates an address book from the nodes in a cluster file.
     #[must_use]
-    pub fn of(cluster: &ClusterFile) -> AddressBook {
+    pub fn from_file(cluster: &ClusterFile) -> AddressBook {
         let file = cluster.nodes.iter().map(|n| (n.id, MemberAddress::from(n))).collect::<BTreeMap<_, _>>();
         AddressBook { allow_remote: cluster.is_remote_allowed(), file, learnt: Mutex::default() }
     }
@@ -65,7 +65,7 @@ impl AddressBook {
     }
 
     /// Updates the members and their addresses from a new membership.
-    pub fn follow(&self, membership: &Membership) {
+    pub fn update_members(&self, membership: &Membership) {
         let mut learnt = self.learnt.lock().expect("no holder panics");
         learnt.members = membership.members();
         let addresses = membership.addresses.iter();
@@ -76,7 +76,7 @@ impl AddressBook {
     ///
     /// # Errors
     /// Fails if too many unknown nodes have connected.
-    pub fn heard(&self, node: NodeId, advertised: Option<&MemberAddress>) -> Result<(), TooManyUnknown> {
+    pub fn record_hello(&self, node: NodeId, advertised: Option<&MemberAddress>) -> Result<(), TooManyUnknown> {
         let mut learnt = self.learnt.lock().expect("no holder panics");
         let is_unknown = |n: &NodeId| !self.file.contains_key(n) && !learnt.members.contains(n);
         let unknown = learnt.from_hello.keys().filter(|n| is_unknown(n)).count();
@@ -193,53 +193,53 @@ mod tests {
 
     #[test]
     fn an_address_is_taken_from_the_cluster_file_then_the_log_then_the_hello() {
-        let book = AddressBook::of(&file());
+        let book = AddressBook::from_file(&file());
         let node = |id, name: &str| assert_eq!(book.name_of(NodeId(id)), name);
         let apis = || book.members().into_iter().map(|m| m.api).collect::<Vec<_>>();
         node(4, "n4");
-        book.heard(NodeId(4), Some(&at(4))).unwrap();
-        book.heard(NodeId(1), Some(&at(9))).unwrap();
+        book.record_hello(NodeId(4), Some(&at(4))).unwrap();
+        book.record_hello(NodeId(1), Some(&at(9))).unwrap();
         node(4, "p4");
         node(1, "n1");
-        let mut membership = Membership::of([1, 4].map(NodeId));
+        let mut membership = Membership::from_voters([1, 4].map(NodeId));
         membership.addresses = [(NodeId(4), membership::address_bytes(&at(5)))].into();
-        book.follow(&membership);
+        book.update_members(&membership);
         node(4, "p5");
         assert_eq!(apis(), ["127.0.0.1:1", "h:15"]);
         // A removed node keeps its address, because it may not know of its removal yet.
-        book.follow(&Membership::of([NodeId(1)]));
+        book.update_members(&Membership::from_voters([NodeId(1)]));
         node(4, "p4");
         assert_eq!(apis(), ["127.0.0.1:1"]);
     }
 
     #[test]
     fn a_changed_address_overrides_the_file_unless_the_node_confirms_the_file() {
-        let book = AddressBook::of(&file());
+        let book = AddressBook::from_file(&file());
         let node = NodeId(1);
         book.follow_moves(&[(node, membership::address_bytes(&at(5)).to_vec())].into());
         assert_eq!(book.peer_addresses(node), ["h:5", "127.0.0.1:2"]);
-        book.heard(node, Some(&MemberAddress::from(&file().nodes[0]))).unwrap();
+        book.record_hello(node, Some(&MemberAddress::from(&file().nodes[0]))).unwrap();
         assert_eq!(book.peer_addresses(node), ["127.0.0.1:2", "h:5"]);
-        book.heard(node, Some(&at(5))).unwrap();
+        book.record_hello(node, Some(&at(5))).unwrap();
         assert_eq!(book.members()[0].api, "h:15");
     }
 
     #[test]
     fn a_node_that_has_missed_a_move_falls_back_to_the_address_in_the_hello() {
-        let book = AddressBook::of(&file());
-        book.heard(NodeId(1), Some(&at(5))).unwrap();
+        let book = AddressBook::from_file(&file());
+        book.record_hello(NodeId(1), Some(&at(5))).unwrap();
         assert_eq!(book.peer_addresses(NodeId(1)), ["127.0.0.1:2", "h:5"]);
     }
 
     #[test]
     fn the_number_of_unknown_nodes_is_bounded() {
-        let book = AddressBook::of(&file());
+        let book = AddressBook::from_file(&file());
         for id in 10..10 + UNKNOWN_MAX as u64 {
-            book.heard(NodeId(id), Some(&at(1))).unwrap();
+            book.record_hello(NodeId(id), Some(&at(1))).unwrap();
         }
-        assert_eq!(book.heard(NodeId(1000), Some(&at(1))), Err(TooManyUnknown));
-        book.heard(NodeId(10), Some(&at(2))).unwrap();
-        book.follow(&Membership::of([NodeId(10)]));
-        book.heard(NodeId(1000), Some(&at(1))).unwrap();
+        assert_eq!(book.record_hello(NodeId(1000), Some(&at(1))), Err(TooManyUnknown));
+        book.record_hello(NodeId(10), Some(&at(2))).unwrap();
+        book.update_members(&Membership::from_voters([NodeId(10)]));
+        book.record_hello(NodeId(1000), Some(&at(1))).unwrap();
     }
 }

@@ -23,7 +23,7 @@ pub fn name_variable(value: Option<&OsStr>) -> Option<&'static str> {
 /// Returns whether the caller of a job listing can handle an empty page. That requires resuming from `next_before`,
 /// whereas older callers resume after a page's last job. Searches and summaries were added along with `next_before`, so
 /// they imply support for it. Their 0.2.0 callers also time out on a page after two seconds.
-pub fn takes_empty_page(request: &ListRequest) -> bool {
+pub fn accepts_empty_page(request: &ListRequest) -> bool {
     let ListRequest { allow_empty, summary, words, error, older_than_ms, newer_than_ms, batch, .. } = request;
     *allow_empty
         || *summary

@@ -16,7 +16,7 @@ use crate::{
     Entry, NodeId,
     node::Node,
     progress::Progress,
-    role::{DeferredCommits, Leader, OwnDisk, Reads, Thrift},
+    role::{DeferredCommits, Leader, OwnDisk, Reads, ThriftyReplication},
 };
 
 impl Leader {
@@ -32,7 +32,7 @@ impl Leader {
             heartbeat_at: now,
             grace_until: now,
             own_disk: OwnDisk { durable: node.log.durable(), since: now },
-            thrift: Thrift { due: last, is_busy: false },
+            thrift: ThriftyReplication { due: last, is_busy: false },
             deferred_commits: DeferredCommits::default(),
             reads: Reads::default(),
             new_directories: BTreeMap::new(),
@@ -96,7 +96,7 @@ impl Leader {
     where
         T: Ord + Copy + Default,
     {
-        node.membership().reached(|voter| {
+        node.membership().majority_value(|voter| {
             if voter == node.id() {
                 own
             } else {
@@ -145,7 +145,7 @@ impl Leader {
         self.heartbeat_at = 0;
         self.grace_until = 0;
         self.own_disk = OwnDisk { durable: node.log.durable(), since: 0 };
-        self.thrift = Thrift { due: node.log.last().0, is_busy: false };
+        self.thrift = ThriftyReplication { due: node.log.last().0, is_busy: false };
         self.reads.waiting.iter_mut().for_each(|read| read.asked_at = 0);
         let removed_until = 2 * u64::from(node.config.election_ticks_max);
         self.followers.values_mut().for_each(|progress| progress.reset_times(removed_until));

@@ -17,7 +17,7 @@ impl Raft {
 
     /// Returns whether this node has lost neither log entries nor its state machine.
     #[must_use]
-    pub fn is_whole(&self) -> bool {
+    pub fn is_intact(&self) -> bool {
         !self.is_damaged() && !self.lacks_state()
     }
 
@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn a_node_without_its_state_votes_and_never_campaigns() {
-        let start = LogStart { index: Index(5), term: Term(1), membership: Membership::of([1, 2, 3].map(NodeId)) };
+        let start =
+            LogStart { index: Index(5), term: Term(1), membership: Membership::from_voters([1, 2, 3].map(NodeId)) };
         let found = Restart { hard: HardState { term: Term(1), ..HardState::default() }, start, ..Restart::default() };
         let mut raft = Raft::new(Config::new(NodeId(1), StorageId(1), Membership::default(), 1), found);
         (0..1_000).for_each(|_| raft.tick());
@@ -99,8 +100,10 @@ mod tests {
         for (leader_term, said, committed) in [(2, 3, 3), (2, 2, 2), (2, 4, 0), (3, 3, 0)] {
             let hard = HardState { term: Term(2), ..HardState::default() };
             let found = Restart { hard, entries: entries.clone(), ..Restart::default() };
-            let mut raft =
-                Raft::new(Config::new(NodeId(1), StorageId(1), Membership::of([1, 2, 3].map(NodeId)), 1), found);
+            let mut raft = Raft::new(
+                Config::new(NodeId(1), StorageId(1), Membership::from_voters([1, 2, 3].map(NodeId)), 1),
+                found,
+            );
             raft.receive(Envelope {
                 id: 1,
                 from: NodeId(2),

@@ -54,7 +54,7 @@ pub struct Membership {
 impl Membership {
     /// Creates a membership with these voters and no learners.
     #[must_use]
-    pub fn of(voters: impl IntoIterator<Item = NodeId>) -> Membership {
+    pub fn from_voters(voters: impl IntoIterator<Item = NodeId>) -> Membership {
         Membership { voters: voters.into_iter().collect(), ..Membership::default() }
     }
 
@@ -111,7 +111,7 @@ impl Membership {
 
     /// Returns the highest value that a majority of the voters has reached (of each set, in a joint membership).
     #[must_use]
-    pub fn reached<T: Ord + Copy>(&self, value_of: impl Fn(NodeId) -> T) -> T {
+    pub fn majority_value<T: Ord + Copy>(&self, value_of: impl Fn(NodeId) -> T) -> T {
         let reached = |set: &BTreeSet<NodeId>| quorum::reached_by_majority(set.iter().copied().map(&value_of));
         if self.is_joint() { reached(&self.voters).min(reached(&self.outgoing)) } else { reached(&self.voters) }
     }
@@ -170,7 +170,10 @@ mod tests {
 
     #[test]
     fn it_takes_three_voters_to_resync_one() {
-        assert_eq!([1, 2, 3].map(|count| Membership::of((1..=count).map(NodeId)).can_resync()), [false, false, true]);
+        assert_eq!(
+            [1, 2, 3].map(|count| Membership::from_voters((1..=count).map(NodeId)).can_resync()),
+            [false, false, true]
+        );
     }
 
     fn set(of: impl Strategy<Value = usize>) -> impl Strategy<Value = BTreeSet<NodeId>> {
@@ -223,7 +226,7 @@ mod tests {
             let by = |node: NodeId| Index(at[usize::try_from(node.0 - 1).unwrap()]);
             let have = |index: u64| (1..=NODES).map(NodeId).filter(|n| by(*n) >= Index(index)).collect();
             let expected = (0..6).rev().find(|index| agree(&membership, &have(*index))).unwrap();
-            prop_assert_eq!(membership.reached(by), Index(expected));
+            prop_assert_eq!(membership.majority_value(by), Index(expected));
         }
 
         /// In any sequence of changes, the majorities of consecutive memberships overlap, and each target is reached.

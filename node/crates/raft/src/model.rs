@@ -83,7 +83,7 @@ fn group(voters: u64) -> Bounds {
 /// A membership of these voters, each bound to its data directory.
 fn bound(voters: impl Iterator<Item = NodeId> + Clone) -> Membership {
     let storages = voters.clone().map(|n| (n, bounds::storage(n))).collect();
-    Membership { storages, ..Membership::of(voters) }
+    Membership { storages, ..Membership::from_voters(voters) }
 }
 
 fn nodes<const N: usize>(ids: [u64; N]) -> Vec<NodeId> {

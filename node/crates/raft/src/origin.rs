@@ -74,7 +74,7 @@ impl Raft {
     }
 
     /// Sets the group's initial members. Does nothing if this node already knows them.
-    pub fn found(&mut self, founders: Membership) {
+    pub fn set_initial_members(&mut self, founders: Membership) {
         self.node.log.set_first_membership(founders);
     }
 
@@ -94,7 +94,7 @@ impl Raft {
 
     /// Tells a peer about the newest generation, if the group has been recovered. We use a heartbeat reply, which is
     /// harmless to a peer that already knows.
-    pub fn tell_generation(&mut self, peer: NodeId) {
+    pub fn announce_generation(&mut self, peer: NodeId) {
         if !self.was_recovered() || self.is_second_copy() {
             return;
         }
@@ -157,7 +157,7 @@ impl Raft {
         self.learn_generation(theirs.generation);
         // Drop a request from an outdated generation, and tell its sender about the newest one.
         if !is_response && theirs.generation < self.node.newest_generation {
-            self.tell_generation(envelope.from);
+            self.announce_generation(envelope.from);
             return false;
         }
         !self.node.is_second_copy

@@ -239,7 +239,7 @@ impl Raft {
 
     /// Tells the node that its process was suspended for longer than an election timeout. Messages received before then
     /// no longer show that a peer is alive.
-    pub fn slept(&mut self) {
+    pub fn resumed_after_pause(&mut self) {
         self.node.last_leader_contact_at = None;
         if let Role::Leader(leader) = &mut self.role {
             leader.followers.values_mut().for_each(Progress::forget_contact);
@@ -259,7 +259,7 @@ impl Raft {
     }
 
     /// Sets the state machine hash to include in heartbeats and their replies.
-    pub fn say_state(&mut self, state: Option<StateHash>) {
+    pub fn set_state_hash(&mut self, state: Option<StateHash>) {
         self.node.state = state;
     }
 

@@ -71,7 +71,7 @@ pub(crate) struct Leader {
     /// The leader does not step down before this tick. After a suspension, it needs time to hear from its peers again.
     pub(crate) grace_until: u64,
     pub(crate) own_disk: OwnDisk,
-    pub(crate) thrift: Thrift,
+    pub(crate) thrift: ThriftyReplication,
     pub(crate) deferred_commits: DeferredCommits,
     pub(crate) reads: Reads,
     /// Members that have sent messages from a data directory other than the one they are bound to.
@@ -114,7 +114,7 @@ pub(crate) struct NewDirectory {
 /// The state of thrifty replication as of the last tick. While a leader is busy, it delays appends to the followers
 /// that it does not need for a majority. See `thrift`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Thrift {
+pub(crate) struct ThriftyReplication {
     /// The last index at that tick. Entries up to here are sent to all followers without delay.
     pub(crate) due: Index,
     pub(crate) is_busy: bool,

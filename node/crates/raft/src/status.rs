@@ -74,7 +74,7 @@ impl Raft {
 
     /// Returns whether this node is a leader that is transferring leadership.
     #[must_use]
-    pub fn hands_over(&self) -> bool {
+    pub fn is_transferring(&self) -> bool {
         self.role() == RoleKind::Leader && self.node.transfer.is_some()
     }
 
@@ -104,7 +104,7 @@ impl Raft {
     /// Returns whether we have heard from our leader (or, as leader, from a majority) within the maximum election
     /// timeout. If not, the group may have moved on without us, and we should not answer from our local state.
     #[must_use]
-    pub fn in_touch(&self) -> bool {
+    pub fn has_recent_contact(&self) -> bool {
         match &self.role {
             Role::Leader(leader) => leader.hears_majority(&self.node),
             Role::Follower { leader } => {

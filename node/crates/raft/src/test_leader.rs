@@ -11,7 +11,7 @@ pub(crate) struct TestLeader {
 
 impl TestLeader {
     pub(crate) fn new() -> TestLeader {
-        let voters = Membership::of(MEMBERS.map(NodeId));
+        let voters = Membership::from_voters(MEMBERS.map(NodeId));
         let storages = MEMBERS.map(|id| (NodeId(id), StorageId(id.into()))).into();
         let config = Config::new(NodeId(1), StorageId(1), Membership { storages, ..voters }, 7);
         let mut leader = TestLeader { raft: Raft::new(config, Restart::default()) };

@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use crate::{
     Index, NodeId, Sending, majority,
     node::Node,
-    role::{Leader, Thrift},
+    role::{Leader, ThriftyReplication},
 };
 
 /// A leader is busy if it both appends and commits at least this many entries within one tick. A leader with slow links
@@ -25,7 +25,7 @@ impl Leader {
     pub(crate) fn release_to_spares(&mut self, node: &Node) {
         // `due` was our last index at the previous tick, so any commits beyond it are of entries appended since then.
         let is_busy = node.commit.0 >= self.thrift.due.0 + BUSY_ENTRIES;
-        self.thrift = Thrift { due: node.log.last().0, is_busy };
+        self.thrift = ThriftyReplication { due: node.log.last().0, is_busy };
     }
 
     /// Returns the followers whose entries can wait for the next tick.

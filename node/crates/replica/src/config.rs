@@ -159,7 +159,7 @@ impl ConfigSources {
     }
 
     /// Records a peer's report. Peers that run an older release send none.
-    pub fn heard(&mut self, node: NodeId, report: Option<NodeConfig>) {
+    pub fn record_report(&mut self, node: NodeId, report: Option<NodeConfig>) {
         self.peers.remove(&node);
         if let Some(report) = report {
             let settings = ClusterSettings::parse(&report.settings).ok();
@@ -337,9 +337,9 @@ mod tests {
 
     fn agreed_among(members: u64, files: &[u64], stored: Option<Op>) -> Option<u64> {
         let mut node = keeping(files[0]);
-        (2..).zip(&files[1..]).for_each(|(id, jobs)| node.heard(NodeId(id), Some(keeping(*jobs).report())));
+        (2..).zip(&files[1..]).for_each(|(id, jobs)| node.record_report(NodeId(id), Some(keeping(*jobs).report())));
         node.set_stored(&stored.map(|op| logged(&op)).unwrap_or_default());
-        let mut membership = Membership::of([1, 2, 3].map(NodeId));
+        let mut membership = Membership::from_voters([1, 2, 3].map(NodeId));
         let learner = |id| (NodeId(id), raftdeck_raft::Learner { promote: false, storage: None });
         membership.learners = (4..=members).map(learner).collect();
         Some(node.agreement(NodeId(1), &membership).settings?.jobs.keep_finished)
@@ -365,7 +365,7 @@ mod tests {
         assert_eq!(node.retention(LogFormat(6)).keep_finished, u64::MAX);
         node.set_stored(&logged(&Op::Agree(keeping(5).report().settings)));
         assert_eq!(node.retention(LogFormat(6)).keep_finished, u64::MAX);
-        node.heard(NodeId(2), Some(keeping(5).report()));
+        node.record_report(NodeId(2), Some(keeping(5).report()));
         assert_eq!(node.retention(LogFormat(6)).keep_finished, 5);
     }
 
@@ -374,11 +374,11 @@ mod tests {
     fn lead(log: &mut Placement, voters: u64, files: &[u64]) -> u64 {
         let mut node = keeping(files[0]);
         for (id, jobs) in (2..).zip(&files[1..]) {
-            node.heard(NodeId(id), Some(keeping(*jobs).report()));
+            node.record_report(NodeId(id), Some(keeping(*jobs).report()));
         }
         for _ in 0..3 {
             node.set_stored(log);
-            let agreement = node.agreement(NodeId(1), &Membership::of((1..=voters).map(NodeId)));
+            let agreement = node.agreement(NodeId(1), &Membership::from_voters((1..=voters).map(NodeId)));
             let settings = agreement.settings.map(|settings| Op::Agree(settings.to_toml()));
             let ops = Vec::from_iter(settings.into_iter().chain(agreement.files.map(Op::RecordFiles)));
             if ops.is_empty() {
@@ -422,7 +422,7 @@ mod tests {
     fn one_small_disk_does_not_lower_the_bound_for_finished_jobs() {
         let mut node = ConfigSources { finished_bytes_max: 1, ..keeping(5) };
         for (peer, bytes) in [(2, 100), (3, 900)] {
-            node.heard(NodeId(peer), Some(NodeConfig { finished_bytes_max: bytes, ..keeping(5).report() }));
+            node.record_report(NodeId(peer), Some(NodeConfig { finished_bytes_max: bytes, ..keeping(5).report() }));
             assert_eq!(node.default_finished_bytes(), Some(100));
         }
         assert_eq!(keeping(5).default_finished_bytes(), None);
@@ -431,16 +431,16 @@ mod tests {
     #[test]
     fn only_a_file_outside_the_majority_is_reported() {
         let mut node = keeping(5);
-        node.heard(NodeId(2), Some(keeping(9).report()));
+        node.record_report(NodeId(2), Some(keeping(9).report()));
         assert_eq!(node.deviation().unwrap().0, Reference::FileOf(NodeId(2)));
-        node.heard(NodeId(3), Some(keeping(5).report()));
+        node.record_report(NodeId(3), Some(keeping(5).report()));
         assert_eq!(node.deviation(), None);
     }
 
     #[test]
     fn a_node_deletes_nothing_until_it_has_the_settings_that_a_peer_has() {
         let mut node = keeping(5);
-        node.heard(NodeId(2), Some(NodeConfig { version: 1, ..keeping(5).report() }));
+        node.record_report(NodeId(2), Some(NodeConfig { version: 1, ..keeping(5).report() }));
         assert_eq!(node.retention(LogFormat(5)).keep_finished, u64::MAX);
         node.set_presence(|_| Presence::Disconnected);
         assert_eq!(node.retention(LogFormat(5)).keep_finished, u64::MAX);
@@ -454,7 +454,7 @@ mod tests {
     #[test]
     fn a_handler_exists_while_any_member_has_it() {
         let mut node = keeping(5);
-        node.heard(NodeId(2), Some(NodeConfig { handlers: vec!["mail".into()], ..keeping(5).report() }));
+        node.record_report(NodeId(2), Some(NodeConfig { handlers: vec!["mail".into()], ..keeping(5).report() }));
         assert_eq!(node.missing_handlers(), BTreeSet::from(["mail"]));
         node.set_presence(|_| Presence::Disconnected);
         assert!(node.missing_handlers().is_empty() && node.guard().declares("mail"));

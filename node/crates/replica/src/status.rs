@@ -34,7 +34,7 @@ pub struct BusiestQueues {
 
 impl BusiestQueues {
     /// Examines the next batch of queues, and returns the busiest queues found so far, busiest first.
-    pub fn look(&mut self, jobs: &Jobs) -> &[Name] {
+    pub fn refresh(&mut self, jobs: &Jobs) -> &[Name] {
         let batch: Vec<&str> = jobs.queues_after(&self.last).map(|(name, _)| name).take(QUEUES_EXAMINED_MAX).collect();
         // Continue after the last name next time, or start over if the batch was not full.
         self.last = batch.get(QUEUES_EXAMINED_MAX - 1).copied().unwrap_or_default().into();
@@ -61,7 +61,7 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
         id: replica.group().0,
         term: raft.term().0,
         leader: raft.leader().map_or(0, |node| node.0),
-        in_touch: raft.in_touch(),
+        in_touch: raft.has_recent_contact(),
         lacks_state: raft.lacks_state(),
         commit: raft.commit().0,
         last: raft.log().last().0.0,
@@ -69,7 +69,7 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
         joining: joining.iter().map(|node| node.0).collect(),
         leaving: membership.outgoing.difference(&membership.voters).map(|node| node.0).collect(),
         learners: membership.learners.keys().map(|node| node.0).collect(),
-        damaged: !raft.is_whole() || is_halted(raft),
+        damaged: !raft.is_intact() || is_halted(raft),
         last_term: raft.log().last().1.0,
         generation: raft.origin().generation,
         second_copy: raft.is_second_copy(),
@@ -118,7 +118,7 @@ pub fn replica_status(
     busiest: &mut BusiestQueues,
 ) -> wire::NodeStatus {
     let jobs = &replica.machine().service().jobs;
-    let queues = queues(jobs, busiest.look(jobs));
+    let queues = queues(jobs, busiest.refresh(jobs));
     // Sum up the jobs of all queues that are not listed in a single row, `others`.
     let listed_jobs = |state| queues.iter().map(|queue| queue.count(state)).sum::<u64>();
     let others =
@@ -164,7 +164,7 @@ pub fn replica_status(
         state_hash: machine.state_hash(),
         voters: raft.membership().voters.union(&raft.membership().outgoing).map(|n| n.0).collect(),
         membership: Some(membership::to_wire(raft.membership())),
-        damaged: !raft.is_whole() || is_halted(raft),
+        damaged: !raft.is_intact() || is_halted(raft),
         generation: raft.origin().generation,
         second_copy: raft.is_second_copy(),
         stalled_nodes: replica.progress().stalled_nodes().map(|node| node.0).collect(),
@@ -239,7 +239,7 @@ pub fn named_queues<'a>(jobs: &Jobs, names: impl Iterator<Item = &'a Name>) -> V
 /// next node.
 pub fn is_resyncing(raft: &Raft) -> bool {
     let membership = raft.membership();
-    !raft.is_whole()
+    !raft.is_intact()
         || raft.log().last().0 == Index(0)
         || !membership.admits(raft.id(), raft.storage())
         || membership.learners.get(&raft.id()).is_some_and(|learner| learner.promote)
@@ -260,9 +260,9 @@ mod tests {
         machine.apply(1, &Command::of(1, Op::Submit(Submit::of(jobs)), None));
         let mut busiest = BusiestQueues::default();
         for _ in 0..3 {
-            assert_eq!(busiest.look(machine.service()).len(), QUEUES_MAX);
+            assert_eq!(busiest.refresh(machine.service()).len(), QUEUES_MAX);
         }
-        assert_eq!(busiest.look(machine.service())[0], "order-04500-busy");
+        assert_eq!(busiest.refresh(machine.service())[0], "order-04500-busy");
         let (mut pages, mut after) = (0, String::new());
         while let Some(last) = page_of_queues(machine.service(), &after).pop() {
             (pages, after) = (pages + 1, last.name);

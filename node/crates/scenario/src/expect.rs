@@ -45,7 +45,7 @@ pub(crate) fn check(world: &mut impl World, programs: &Programs, expect: &Expect
                 false => format!("it is held by {}", found.join(" and ")),
             });
         }
-        Expect::Figure(figure, name, count) => {
+        Expect::Metric(figure, name, count) => {
             let found = programs.figure(*figure, name)?;
             return ensure(count.admits(found), || format!("it is {found}"));
         }
@@ -120,7 +120,7 @@ pub(crate) fn check(world: &mut impl World, programs: &Programs, expect: &Expect
         Expect::Client(..)
         | Expect::SameAnswer(..)
         | Expect::Holders(..)
-        | Expect::Figure(..)
+        | Expect::Metric(..)
         | Expect::LeaderOf(..)
         | Expect::Groups(..) => Ok(()), // Checked above.
     }

@@ -1,13 +1,13 @@
 //! A lesson is a scenario that is divided into steps, with explanations, questions and views to look at.
 //!
-//! A *part* is a line that addresses the reader, such as an explanation or a question (see [`Part`]).
+//! A [`LessonLine`] addresses the reader, for example with an explanation or a question.
 //!
-//! Invariant: a lesson is a valid scenario. The parts do not affect the cluster.
+//! Invariant: a lesson is a valid scenario. Its lesson lines do not affect the cluster.
 
 use std::time::Duration;
 
 use crate::{
-    part::Part,
+    part::LessonLine,
     statement::{Line, ParseError, Scenario, Statement},
 };
 
@@ -18,7 +18,7 @@ impl Scenario {
         let us = u64::try_from(pause.as_micros()).unwrap_or(u64::MAX);
         let mut lines = Vec::new();
         for line in &self.lines {
-            if matches!(line.command, Some(Statement::Lesson(Part::Step(_)))) {
+            if matches!(line.command, Some(Statement::Lesson(LessonLine::Step(_)))) {
                 lines.push(pause_before(line, us));
             }
             lines.push(line.clone());
@@ -29,7 +29,7 @@ impl Scenario {
     /// Returns the scenario with a short pause wherever it switches between commands and texts for the reader. Each
     /// text then gets its own timestamp, as it would on real nodes.
     #[must_use]
-    pub fn with_moments(&self) -> Scenario {
+    pub fn with_text_pauses(&self) -> Scenario {
         let mut lines: Vec<Line> = Vec::new();
         let mut has_started = false;
         let mut was_text = false;
@@ -110,10 +110,12 @@ impl Lesson {
                 question.check(part).map_err(|message| error_at_line(&message))?;
             }
             match (part, steps.last_mut()) {
-                (Some(Part::Title(_)), _) if title.is_some() => return Err(error_at_line("a lesson has one title")),
-                (Some(Part::Title(text)), _) => title = Some(text),
-                (Some(Part::Simulated(why)), _) => simulated = Some(why),
-                (Some(Part::Step(name)), _) => steps.push(Step { name, lines: Vec::new() }),
+                (Some(LessonLine::Title(_)), _) if title.is_some() => {
+                    return Err(error_at_line("a lesson has one title"));
+                }
+                (Some(LessonLine::Title(text)), _) => title = Some(text),
+                (Some(LessonLine::Simulated(why)), _) => simulated = Some(why),
+                (Some(LessonLine::Step(name)), _) => steps.push(Step { name, lines: Vec::new() }),
                 (Some(_), None) => return Err(error_at_line("expected a step first, such as: step The leader dies")),
                 (None, None) => setup.push(line),
                 (_, Some(step)) => step.lines.push(line),
@@ -121,7 +123,7 @@ impl Lesson {
         }
         let error_at_end = |message: &str| ParseError { line: last, message: message.into() };
         // Check that the last question has an answer, by pretending that another step follows.
-        question.check(&Part::Step(String::new())).map_err(|message| error_at_end(&message))?;
+        question.check(&LessonLine::Step(String::new())).map_err(|message| error_at_end(&message))?;
         let title = title.ok_or_else(|| error_at_end("expected a title, such as: title The leader dies"))?;
         if steps.is_empty() {
             return Err(error_at_end("expected a step, such as: step The leader dies"));
@@ -155,17 +157,21 @@ struct Question(Option<u8>);
 
 impl Question {
     /// Checks that the parts of a question come in the right order.
-    fn check(&mut self, part: &Part) -> Result<(), String> {
+    fn check(&mut self, part: &LessonLine) -> Result<(), String> {
         let letter = |choice: u8| char::from(b'a' + choice);
         match (part, self.0) {
-            (Part::Ask(_), None) => self.0 = Some(0),
-            (Part::Choice(found, _), Some(choices)) if *found == letter(choices) => self.0 = Some(choices + 1),
-            (Part::Choice(..), Some(choices)) => return Err(format!("expected the choice {})", letter(choices))),
-            (Part::Answer(_, _), Some(0 | 1)) => return Err("expected at least two choices, a) and b)".into()),
-            (Part::Answer(right, _), Some(choices)) if *right < letter(choices) => self.0 = None,
-            (Part::Answer(right, _), Some(_)) => return Err(format!("the question has no choice {right})")),
-            (Part::Choice(..) | Part::Answer(..), None) => return Err("expected a question first: ask ..".into()),
-            (Part::Ask(_) | Part::Step(_), Some(_)) => return Err("the question before has no answer".into()),
+            (LessonLine::Ask(_), None) => self.0 = Some(0),
+            (LessonLine::Choice(found, _), Some(choices)) if *found == letter(choices) => self.0 = Some(choices + 1),
+            (LessonLine::Choice(..), Some(choices)) => return Err(format!("expected the choice {})", letter(choices))),
+            (LessonLine::Answer(_, _), Some(0 | 1)) => return Err("expected at least two choices, a) and b)".into()),
+            (LessonLine::Answer(right, _), Some(choices)) if *right < letter(choices) => self.0 = None,
+            (LessonLine::Answer(right, _), Some(_)) => return Err(format!("the question has no choice {right})")),
+            (LessonLine::Choice(..) | LessonLine::Answer(..), None) => {
+                return Err("expected a question first: ask ..".into());
+            }
+            (LessonLine::Ask(_) | LessonLine::Step(_), Some(_)) => {
+                return Err("the question before has no answer".into());
+            }
             _ => {}
         }
         Ok(())
@@ -193,7 +199,7 @@ mod tests {
         let scenario =
             Scenario::parse("title A\ncluster 3\nstep B\nsay C\ncut n1\nheal\nexpect no leader\nsay D\n").unwrap();
         let runs = |line: &Line| if let Some(Statement::Run(us)) = line.command { us / 1000 } else { 0 };
-        let moments: Vec<u64> = scenario.with_moments().lines.iter().map(runs).collect();
+        let moments: Vec<u64> = scenario.with_text_pauses().lines.iter().map(runs).collect();
         assert_eq!(moments, [0, 0, 200, 0, 0, 2, 0, 0, 0, 200, 0]);
     }
 

@@ -14,8 +14,8 @@ use raftdeck_types::NodeId;
 use crate::{
     group_rows::GroupFilter,
     messages::{Arrival, Forgery, Traffic},
-    part::{self, Part},
-    programs::{Figure, Program, Recipe},
+    part::{self, LessonLine},
+    programs::{Metric, Program, Recipe},
     shell::{self, ShellLine},
     statement::{
         ClockSetting, Condition, Count, Expect, Line, LogIndex, NodeAction, ParseError, Request, RequestState,
@@ -66,7 +66,7 @@ impl Scenario {
                 }
                 Some(Statement::Cluster { .. }) => has_cluster = true,
                 Some(Statement::Let(name, value)) => placeholders.name(name, value),
-                None | Some(Statement::Lesson(Part::Title(_) | Part::Simulated(_))) => {}
+                None | Some(Statement::Lesson(LessonLine::Title(_) | LessonLine::Simulated(_))) => {}
                 Some(_) if !has_cluster => return Err(error_at_line(EXPECTED_CLUSTER.into())),
                 Some(_) => {}
             }
@@ -296,8 +296,8 @@ fn expect(words: &[&str]) -> Result<Expect, String> {
             names.sort();
             Expect::Holders(Recipe::parse(recipe.trim_end_matches(':'))?, names)
         }
-        [figure, name, found @ ..] if let Some(figure) = Figure::parse(figure) => {
-            Expect::Figure(figure, client_name(name)?, count(found)?)
+        [figure, name, found @ ..] if let Some(figure) = Metric::parse(figure) => {
+            Expect::Metric(figure, client_name(name)?, count(found)?)
         }
         _ => return Err(format!("unknown expectation {:?}", words.join(" "))),
     })

@@ -13,7 +13,7 @@ pub const PANES: [&str; 5] = ["nodes", "logs", "links", "events", "groups"];
 
 /// A line of a lesson that addresses the reader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum LessonLine {
     Title(String),
     /// Why the lesson runs only in the simulator.
     Simulated(String),
@@ -37,10 +37,10 @@ pub enum Part {
     Try(String),
 }
 
-impl Part {
-    /// Parses a line of a scenario; `None` if it is not a valid part of a lesson.
+impl LessonLine {
+    /// Parses a line of a scenario; `None` if it is not a valid lesson line.
     #[must_use]
-    pub fn parse(line: &str) -> Option<Part> {
+    pub fn parse(line: &str) -> Option<LessonLine> {
         parse_part(&line.split_whitespace().collect::<Vec<_>>())?.ok()
     }
 }
@@ -50,22 +50,22 @@ const TITLE_MAX: usize = 40;
 const TEXT_MAX: usize = 300;
 const CHOICE_MAX: usize = 70;
 
-/// Parses the words of a line. Returns `None` if the line is not a lesson part.
-pub(crate) fn parse_part(words: &[&str]) -> Option<Result<Part, String>> {
+/// Parses the words of a line. Returns `None` if the line is not a lesson line.
+pub(crate) fn parse_part(words: &[&str]) -> Option<Result<LessonLine, String>> {
     Some(match words {
-        ["title", title @ ..] => join_text(title, TITLE_MAX).map(Part::Title),
-        ["simulated", why @ ..] => join_text(why, TEXT_MAX).map(Part::Simulated),
-        ["step", name @ ..] => join_text(name, TITLE_MAX).map(Part::Step),
-        ["say", say @ ..] => join_text(say, TEXT_MAX).map(Part::Say),
-        ["ask", question @ ..] => join_text(question, TEXT_MAX).map(Part::Ask),
+        ["title", title @ ..] => join_text(title, TITLE_MAX).map(LessonLine::Title),
+        ["simulated", why @ ..] => join_text(why, TEXT_MAX).map(LessonLine::Simulated),
+        ["step", name @ ..] => join_text(name, TITLE_MAX).map(LessonLine::Step),
+        ["say", say @ ..] => join_text(say, TEXT_MAX).map(LessonLine::Say),
+        ["ask", question @ ..] => join_text(question, TEXT_MAX).map(LessonLine::Ask),
         ["answer", letter, why @ ..] => {
-            parse_letter(letter).and_then(|letter| Ok(Part::Answer(letter, join_text(why, TEXT_MAX)?)))
+            parse_letter(letter).and_then(|letter| Ok(LessonLine::Answer(letter, join_text(why, TEXT_MAX)?)))
         }
         ["look", view, args @ ..] => parse_look(view, args),
-        ["replay"] => Ok(Part::Replay),
-        ["try", what @ ..] => join_text(what, TEXT_MAX).map(Part::Try),
+        ["replay"] => Ok(LessonLine::Replay),
+        ["try", what @ ..] => join_text(what, TEXT_MAX).map(LessonLine::Try),
         [letter, choice @ ..] if letter.len() == 2 && letter.ends_with(')') => {
-            parse_letter(&letter[..1]).and_then(|letter| Ok(Part::Choice(letter, join_text(choice, CHOICE_MAX)?)))
+            parse_letter(&letter[..1]).and_then(|letter| Ok(LessonLine::Choice(letter, join_text(choice, CHOICE_MAX)?)))
         }
         _ => return None,
     })
@@ -86,7 +86,7 @@ fn parse_letter(word: &str) -> Result<char, String> {
 }
 
 /// Parses the arguments of `look`: a view, optionally followed by nodes. The cluster view may have a pane first.
-fn parse_look(view: &str, args: &[&str]) -> Result<Part, String> {
+fn parse_look(view: &str, args: &[&str]) -> Result<LessonLine, String> {
     if !VIEWS.contains(&view) {
         return Err(format!("expected a view ({}), got {view:?}", VIEWS.join(", ")));
     }
@@ -98,5 +98,5 @@ fn parse_look(view: &str, args: &[&str]) -> Result<Part, String> {
         "cluster" if pane.is_none() => format!("{error}, or a pane: {}", PANES.join(", ")),
         _ => error,
     })?;
-    Ok(Part::Look { view: view.to_owned(), pane, nodes })
+    Ok(LessonLine::Look { view: view.to_owned(), pane, nodes })
 }

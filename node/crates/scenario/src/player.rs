@@ -290,7 +290,7 @@ fn nodes_in_expectation(expect: &Expect) -> Vec<NodeId> {
         | Expect::Groups(..)
         | Expect::Jobs(_)
         | Expect::Holders(..)
-        | Expect::Figure(..)
+        | Expect::Metric(..)
         | Expect::Client(..)
         | Expect::SameAnswer(..) => Vec::new(),
     }

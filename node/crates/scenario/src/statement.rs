@@ -50,8 +50,8 @@ use thiserror::Error;
 use crate::{
     group_rows::GroupFilter,
     messages::{Arrival, Forgery, Traffic},
-    part::Part,
-    programs::{Figure, Program, Recipe},
+    part::LessonLine,
+    programs::{Metric, Program, Recipe},
     shell::ShellLine,
 };
 
@@ -117,8 +117,8 @@ pub enum Statement {
     Show(View),
     /// Stops the scenario unless an expectation holds.
     Expect(Expect),
-    /// A part of a lesson, for its reader.
-    Lesson(Part),
+    /// A line of a lesson, for its reader.
+    Lesson(LessonLine),
 }
 
 /// A request of a client or an operator.
@@ -263,7 +263,7 @@ pub enum Expect {
     /// Exactly these programs of a recipe believe that they hold its lock, or lead. The names are sorted.
     Holders(Recipe, Vec<String>),
     /// A number that a program reports, such as its wakeups, or the sum over all programs of one kind.
-    Figure(Figure, String, Count),
+    Metric(Metric, String, Count),
 }
 
 /// A comparison with a number: equal, greater or less.

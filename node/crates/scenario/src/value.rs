@@ -8,7 +8,7 @@ use raftdeck_types::NodeId;
 use crate::{
     expect::leader,
     group_rows::{self, GroupFilter, GroupRows},
-    programs::{Figure, Programs},
+    programs::{Metric, Programs},
     statement::LogIndex,
     words,
     world::Nodes,
@@ -58,7 +58,7 @@ impl ValueContext<'_> {
             }
             ["groups", filter @ ..] => Ok(group_filter(filter, self.names)?.count(self.groups).to_string()),
             ["follower", number] => self.follower(words::number(number)?),
-            [figure, name] if let Some(figure) = Figure::parse(figure) => {
+            [figure, name] if let Some(figure) = Metric::parse(figure) => {
                 Ok(self.programs.figure(figure, name)?.to_string())
             }
             [field] => self.number(field, self.leader()?),
@@ -150,7 +150,7 @@ impl Placeholders {
                 Ok(self.node(&words.join(" ")))
             }
             ["client" | "waited"] => Ok("1".into()),
-            [figure, _] if Figure::parse(figure).is_some() => Ok("1".into()),
+            [figure, _] if Metric::parse(figure).is_some() => Ok("1".into()),
             [field] if is_number(field) => Ok("1".into()),
             [field, node] if is_number(field) => match self.0.contains_key(*node) {
                 true => Ok("1".into()),

@@ -12,7 +12,7 @@ use raftdeck_sim::{Cluster, ClusterEvent, Control, Options};
 const READS_MAX: usize = 3;
 
 fn replica(id: u64) -> Replica {
-    let usual = Config::new(NodeId(id), StorageId(id.into()), Membership::of([NodeId(1), NodeId(2)]), id);
+    let usual = Config::new(NodeId(id), StorageId(id.into()), Membership::from_voters([NodeId(1), NodeId(2)]), id);
     let config = Config { reads_max: READS_MAX, ..usual };
     Replica::new(GroupId::FIRST, config, Restart::default(), Machine::new(), LogCompaction::default())
 }

@@ -78,7 +78,7 @@ impl Busy {
         let (machine, jobs) = (self.machine(), &self.machine().service().jobs);
         assert!(machine.is_new_call(SessionCall { seq: 2, ..call }), "the session has expired");
         assert_eq!((jobs.workers().count(), jobs.live_count()), (1, 3), "the worker and the idempotency key stay");
-        let shown_ms = jobs.shown(&jobs.job(LEASED).unwrap()).lease.unwrap().deadline_ms;
+        let shown_ms = jobs.with_log_times(&jobs.job(LEASED).unwrap()).lease.unwrap().deadline_ms;
         assert!((1..LASTS_MS).contains(&(shown_ms - machine.now_ms())), "clients see a deadline in log time");
         self.cluster.run_for(4_000_000).unwrap();
         assert_eq!(self.lasts(), [false; 3]);

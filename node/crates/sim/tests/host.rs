@@ -52,7 +52,7 @@ impl Host {
 
     pub(crate) fn with_compaction(uncommitted_bytes_max: usize, compaction: LogCompaction) -> Host {
         let (node, group, drive) = (NodeId(1), GroupId::FIRST, Drive::new(1));
-        let mut settings = settings(Membership::of([node]), compaction);
+        let mut settings = settings(Membership::from_voters([node]), compaction);
         settings.raft.uncommitted_bytes_max = uncommitted_bytes_max;
         let opened = storage::open(&drive, &Identity { cluster_id: "x".into(), node }).unwrap();
         let scheduler = Scheduler::new(settings, Restart::default(), new_machine(group), DISK);

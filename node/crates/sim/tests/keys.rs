@@ -38,7 +38,7 @@ fn seeds_draw_every_operation_on_keys_and_meet_pieces() {
 
 #[test]
 fn a_replica_applies_about_one_piece_in_a_call() {
-    let config = Config::new(NodeId(1), StorageId(1), Membership::of([NodeId(1)]), 1);
+    let config = Config::new(NodeId(1), StorageId(1), Membership::from_voters([NodeId(1)]), 1);
     let mut replica =
         Replica::new(GroupId::FIRST, config, Restart::default(), Machine::new(), LogCompaction::default());
     while replica.raft().role() != RoleKind::Leader {

@@ -19,7 +19,7 @@ use crate::host::{DISK, Host, settings};
 
 #[test]
 fn an_unfit_follower_says_so_without_showing_a_term_that_is_not_on_its_disk() {
-    let settings = settings(Membership::of([1, 2, 3].map(NodeId)), LogCompaction::default());
+    let settings = settings(Membership::from_voters([1, 2, 3].map(NodeId)), LogCompaction::default());
     let full = DiskSpace { free_bytes: 0, limit_bytes: 1 << 20 };
     let mut scheduler = Scheduler::new(settings, Restart::default(), new_machine(GroupId::FIRST), full);
     scheduler.hello(NodeId(2), LogFormat::NEWEST, 0);

@@ -277,7 +277,7 @@ fn a_repeated_claim_waits_for_the_one_in_the_log_of_a_new_leader() {
     run_until(&mut cluster, |cluster| cluster.leader().is_some());
     let next = cluster.leader().expect("there is a new leader");
     cluster.hold_disk(next);
-    run_until(&mut cluster, |cluster| cluster.replica(next).unwrap().raft().in_touch());
+    run_until(&mut cluster, |cluster| cluster.replica(next).unwrap().raft().has_recent_contact());
     let replica = cluster.replica(next).unwrap();
     let (applied, last) = (replica.machine().applied(), replica.raft().log().last().0);
     assert_eq!(

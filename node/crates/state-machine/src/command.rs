@@ -164,7 +164,7 @@ impl<O: Operation> Command<O> {
     }
 
     /// Returns whether `op` may be added to this command. See the invariant at the top of this file.
-    pub fn takes(&self, op: &O) -> bool {
+    pub fn can_append(&self, op: &O) -> bool {
         match self.calls.first() {
             None => true,
             Some(first) if first.op.stands_alone() || op.stands_alone() => false,

@@ -235,7 +235,7 @@ impl<S: Service> Machine<S> {
     }
 
     /// Returns the answer to a call that has already run, if its session still has it.
-    pub fn kept_answer(&self, call: SessionCall, op: &S::Op) -> Option<Answer<S::Reply>> {
+    pub fn cached_answer(&self, call: SessionCall, op: &S::Op) -> Option<Answer<S::Reply>> {
         let last = self.sessions.table.get(&call.session)?.last.as_ref()?;
         (last.seq == call.seq && last.request_digest == op.request_digest())
             .then(|| Self::stored_answer(&self.service, last))
@@ -261,9 +261,9 @@ impl<S: Service> Machine<S> {
             + service.overhead_bytes()
     }
 
-    /// See [`Service::take_settings`].
-    pub fn take_settings(&mut self, from: &S) {
-        self.service.take_settings(from);
+    /// See [`Service::copy_local_state`].
+    pub fn copy_local_state(&mut self, from: &S) {
+        self.service.copy_local_state(from);
     }
 
     /// Returns the index of the last applied entry.

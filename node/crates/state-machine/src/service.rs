@@ -86,7 +86,7 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     fn restore(&mut self, meta: &Self::Meta, records: Self::Records) -> Result<(), Self::RestoreError>;
 
     /// Copies node-local state, such as statistics, from another instance. Replicated state must not depend on it.
-    fn take_settings(&mut self, _from: &Self) {}
+    fn copy_local_state(&mut self, _from: &Self) {}
 
     /// Called for an entry without a command: a leader's first entry or a membership change. Clients may have been
     /// without a leader for any length of time before it.

@@ -73,13 +73,13 @@ pub struct Certificates {
 
 impl Certificates {
     /// Returns whether recording this certificate would add anything to the inventory.
-    pub fn lacks(&self, name: &str, new: Certificate, now_ms: u64) -> bool {
+    pub fn would_add(&self, name: &str, new: Certificate, now_ms: u64) -> bool {
         let mut recorded = self.table.get(name).into_iter().flatten();
         new.expires_ms > now_ms && !recorded.any(|old| old.kind == new.kind && old.expires_ms >= new.expires_ms)
     }
 
     /// Checks that a certificate can be recorded. Returns the expired name that must be evicted for it, if any.
-    pub fn find_room(
+    pub fn check_capacity(
         &self,
         name: &str,
         kind: CertificateKind,
@@ -112,10 +112,10 @@ impl Certificates {
 
     /// Records a certificate, unless it adds nothing to the inventory. Fails if there is no room for a new name.
     pub(crate) fn record(&mut self, name: &CompactString, new: Certificate, now_ms: u64) -> Result<(), TooManyNames> {
-        if !self.lacks(name, new, now_ms) {
+        if !self.would_add(name, new, now_ms) {
             return Ok(());
         }
-        if let Some(expired) = self.find_room(name, new.kind, now_ms)? {
+        if let Some(expired) = self.check_capacity(name, new.kind, now_ms)? {
             self.table.remove(&expired);
         }
         let mut records = self.table.get(name).cloned().unwrap_or_default();
@@ -183,6 +183,6 @@ mod tests {
         assert_eq!(all.record(&"0".into(), worker, 99), Ok(()));
         assert_eq!(all.record(&"more".into(), worker, 100), Ok(()));
         assert_eq!(all.table.len(), CERTIFICATE_NAMES_MAX);
-        assert!(!all.lacks("0", worker, 100));
+        assert!(!all.would_add("0", worker, 100));
     }
 }

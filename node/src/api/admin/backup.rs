@@ -126,7 +126,7 @@ impl Backup {
             origin: origin.map_err(|error| Status::unavailable(error.to_string()))?,
             at_ms: wall_ms(),
             source: if with_log { BackupSource::Replica } else { BackupSource::Quorum }.into(),
-            ..backup::lacking(header, &losses)
+            ..backup::with_losses(header, &losses)
         };
         // Group 1's backup also carries the cluster's settings.
         if self.context.group == GroupId::FIRST {
@@ -168,9 +168,9 @@ impl Backup {
     async fn check_disk_space(&self) -> Result<(), Status> {
         let size = |files: &dyn Files| files.size(STATE).map_err(|source| StorageError::Io { file: STATE, source });
         let bytes = self.on_disk(size).await?.unwrap_or_default();
-        if !self.context.free_space.now().has_room_for(bytes) {
+        if !self.context.free_space.last_measurement().has_room_for(bytes) {
             let mb = bytes / MB;
-            let space = self.context.free_space.now();
+            let space = self.context.free_space.last_measurement();
             return Err(Status::resource_exhausted(format!("no disk space for a copy of {mb} MB: {space}")));
         }
         Ok(())

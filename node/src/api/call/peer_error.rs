@@ -38,7 +38,7 @@ fn code_of(cause: Cause) -> Code {
     match cause {
         Cause::NotDone(NotDone::NoLeader) | Cause::Refused(Refusal::Session) => Code::FailedPrecondition,
         Cause::NotDone(NotDone::Superseded) => Code::Aborted,
-        Cause::NoRoom => Code::ResourceExhausted,
+        Cause::LimitReached => Code::ResourceExhausted,
         Cause::OlderPeer => Code::Unimplemented,
         Cause::Unknown(Unknown::Unconfirmed) => Code::Unknown,
         Cause::Unknown(Unknown::Unreachable) => Code::Unavailable,
@@ -60,7 +60,7 @@ fn cause_of(status: &Status) -> Cause {
         Code::FailedPrecondition if status.metadata().contains_key(SESSION_HEADER) => Cause::Refused(Refusal::Session),
         Code::FailedPrecondition => Cause::NotDone(NotDone::NoLeader),
         Code::Aborted => Cause::NotDone(NotDone::Superseded),
-        Code::ResourceExhausted => Cause::NoRoom,
+        Code::ResourceExhausted => Cause::LimitReached,
         Code::Unimplemented => Cause::OlderPeer,
         Code::Unknown | Code::Ok => Cause::Unknown(Unknown::Unconfirmed),
         Code::Unavailable => Cause::Unknown(Unknown::Unreachable),

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_keys::{Events, Interest, Keys, Span, Taken, WatchId, Watches};
+use raftdeck_keys::{Events, Interest, Keys, Span, WatchId, WatchPoll, Watches};
 use tokio::{sync::Notify, time::sleep};
 use tonic::Status;
 
@@ -91,7 +91,7 @@ impl Feed {
 }
 
 impl Watcher {
-    pub(super) fn take(&self) -> Taken {
+    pub(super) fn take(&self) -> WatchPoll {
         self.feed.lock().take(self.id, CHANGES_MAX)
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raftdeck_keys::{
     Action, Bounds, Compare, Delete, Done, Found, Interest, KeyValue, LeaseId, Op, Put, Range, Relation, SortBy, Span,
-    Taken, Target, Txn,
+    Target, Txn, WatchPoll,
 };
 use raftdeck_shared::task;
 use tokio::sync::Notify;
@@ -73,12 +73,12 @@ impl Store {
         let watcher = self.feed.watch(Interest { span, ..Interest::default() }, revision + 1, &wake)?;
         loop {
             let batch = match watcher.take() {
-                Taken::Nothing => tokio::select! {
+                WatchPoll::Nothing => tokio::select! {
                     () = wake.notified() => continue,
                     status = self.moved_away() => return Err(status),
                 },
-                Taken::Some(batch) => Ok(batch),
-                Taken::TooOld => self.query(watcher.history_reader()).await?,
+                WatchPoll::Some(batch) => Ok(batch),
+                WatchPoll::TooOld => self.query(watcher.history_reader()).await?,
             };
             let Ok(batch) = batch else { return Ok(None) };
             if let Some(event) = batch.events.first() {

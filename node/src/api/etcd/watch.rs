@@ -8,7 +8,7 @@ use futures_util::{
     stream::{BoxStream, FuturesUnordered},
 };
 use prost::Message as _;
-use raftdeck_keys::{Access, Events, Interest, Keys, Refusal, Span, Taken};
+use raftdeck_keys::{Access, Events, Interest, Keys, Refusal, Span, WatchPoll};
 use raftdeck_shared::{
     etcd::etcdserverpb::{self as pb, watch_create_request::FilterType, watch_request::RequestUnion, watch_server},
     task,
@@ -293,9 +293,9 @@ impl Stream {
     async fn send_changes(&mut self, id: i64) -> Result<(), Disconnected> {
         let Some(watch) = self.watches.get(&id) else { return Ok(()) };
         let mut events = match watch.watcher.take() {
-            Taken::Nothing => return Ok(()),
-            Taken::Some(events) => events,
-            Taken::TooOld => {
+            WatchPoll::Nothing => return Ok(()),
+            WatchPoll::Some(events) => events,
+            WatchPoll::TooOld => {
                 match in_turn(self.store.query(watch.watcher.history_reader())).await.map_err(|_| Disconnected)? {
                     Ok(events) => events,
                     Err(compacted) => return self.end_compacted(id, compacted).await,

@@ -7,8 +7,8 @@ use raftdeck_placement::Recovery;
 use raftdeck_platform::clock::wall_ms;
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::{
-    group::recovery::{Order, Source},
-    storage::rescue::recovery::Kept,
+    group::recovery::{RecoveryRequest, Source},
+    storage::rescue::recovery::RecoveryOutcome,
 };
 use raftdeck_shared::wire::{RecoverReply, RecoverRequest, RecoverySource};
 use raftdeck_state_machine::Feature;
@@ -52,7 +52,7 @@ impl GroupsService {
         };
         let handle = &self.context.handles[recovery.group.position()];
         // The lineage is the history of earlier recoveries.
-        let lineage = self.context.standing.borrow().lineage.clone();
+        let lineage = self.context.bootstrap_state.borrow().lineage.clone();
         let row = self.context.table.borrow().as_ref().and_then(|table| table.groups().get(&recovery.group).cloned());
         // If our replica of group 1 is empty, we had no users to check the caller against, so pass the user's name on.
         let has_users = self.context.handles[0].replica_state().borrow().applied > 0;
@@ -61,19 +61,19 @@ impl GroupsService {
         let has_epochs = self.context.handle.query(|first, _| first.machine().format().has(Feature::Epochs)).await;
         let has_epochs = has_epochs.map_err(|error| refused(&self.context, &error))?;
         let other_log = tails::fetch(&self.context, recovery.group, request.log_node).await?;
-        let order = Order {
+        let recovery_request = RecoveryRequest {
             recovery,
             source,
             unix_ms: wall_ms(),
-            is_trial: request.trial,
+            is_dry_run: request.trial,
             unchecked_user,
             file_settings,
             row,
             has_epochs,
             other_log,
         };
-        let kept = handle.recover(order, lineage).await;
-        let Kept { last, losses } = kept.map_err(|error| refused(&self.context, &error))?;
+        let kept = handle.recover(recovery_request, lineage).await;
+        let RecoveryOutcome { last, losses } = kept.map_err(|error| refused(&self.context, &error))?;
         Ok(RecoverReply {
             last: last.0,
             corrupt_jobs: losses.job_count(),

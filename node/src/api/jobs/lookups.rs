@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use futures_util::future::{BoxFuture, join_all};
 use raftdeck_cross_group::{
-    LocalGroup as _, OTHER_GROUP_MAX, PeerError,
+    LocalGroup as _, OTHER_GROUP_TIMEOUT, PeerError,
     lookups::{self, LOOKUPS_MAX},
     schedule_names,
 };
@@ -42,7 +42,7 @@ impl Leader {
                 let applied = match &proposal.op {
                     Op::Retry(retry) => {
                         let lookup = self.group.look_up(retry.job).await?;
-                        let retry = lookups::retry_of(
+                        let retry = lookups::build_retry(
                             &self.forwarder,
                             &self.group,
                             &lookup,
@@ -100,7 +100,7 @@ impl Leader {
                 found.is_ok_and(|found| found.job().is_some_and(|job| caller.principal.may_use(&job.queue)))
             } else {
                 let client = self.forwarder.client_of(group, Some(caller));
-                client.get(job, 0, self.group.scaled(OTHER_GROUP_MAX)).await.is_ok()
+                client.get(job, 0, self.group.scaled(OTHER_GROUP_TIMEOUT)).await.is_ok()
             };
             if is_readable { None } else { Some(job) }
         };
@@ -122,7 +122,7 @@ impl Leader {
                 &self.forwarder,
                 GroupId(watches[0].to()),
                 &OutboxBatch::Reminders(watches.to_vec()),
-                OTHER_GROUP_MAX / 2,
+                OTHER_GROUP_TIMEOUT / 2,
             )
             .await
         };

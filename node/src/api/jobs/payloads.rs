@@ -10,7 +10,7 @@ use std::{
 use futures_util::future::join_all;
 use raftdeck_cross_group::LocalGroup as _;
 use raftdeck_jobs::{ClaimedJob, Job, JobId, Reply, limits::JOB_BYTES};
-use raftdeck_replica::scheduler::give_back;
+use raftdeck_replica::scheduler::release_unreadable;
 use raftdeck_shared::task;
 use tonic::Status;
 use tracing::warn;
@@ -84,7 +84,7 @@ pub(super) async fn load(group: &Arc<Group>, jobs: &mut Vec<ClaimedJob>) -> Resu
     let unread = Vec::from_iter(jobs.extract_if(.., |job| job.absent.is_some()));
     if !unread.is_empty() {
         // If this fails, the client retries its claim, and another leader may be able to read the payloads.
-        let released = group.handle().request(Proposal::of(give_back(&unread))).await;
+        let released = group.handle().request(Proposal::of(release_unreadable(&unread))).await;
         released.map_err(|error| Status::unknown(format!("a payload cannot be read, and {error}")))?;
     }
     Ok(())

@@ -69,7 +69,7 @@ impl Group {
 
 /// Returns the jobs held back by limits, per queue and per key, along with the jobs that they are waiting for.
 fn waits(jobs: &Jobs, principal: &Principal) -> Vec<wire::Wait> {
-    let held = Vec::from_iter(jobs.held_before(JobId(u64::MAX), &[JobState::Running]).take(SCANNED_MAX));
+    let held = Vec::from_iter(jobs.in_memory_before(JobId(u64::MAX), &[JobState::Running]).take(SCANNED_MAX));
     let mut running: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     for job in held.iter().filter(|job| job.state == JobState::Running) {
         running.entry(&job.queue).or_default().push(job.id.0);

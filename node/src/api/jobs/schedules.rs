@@ -174,7 +174,7 @@ impl Group {
     ) -> Result<Vec<wire::ScheduleStatus>, Status> {
         let ids = Vec::from_iter(schedules.iter().map(|status| JobId(status.last_job.unwrap_or(0))));
         let lookups = self.read_jobs(move |jobs, applied| ids.iter().map(|id| jobs.look_up(*id, applied)).collect());
-        let lookups = self.completed(lookups.await.map_err(to_status)?).await.map_err(to_status)?;
+        let lookups = self.complete_lookups(lookups.await.map_err(to_status)?).await.map_err(to_status)?;
         for (status, lookup) in schedules.iter_mut().zip(lookups) {
             if let Some(job) = lookup.job() {
                 status.last_state = job.state.number().into();

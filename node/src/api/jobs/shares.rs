@@ -5,7 +5,7 @@ use std::{cmp::Reverse, time::Duration};
 
 use futures_util::{TryFutureExt as _, future::BoxFuture};
 use raftdeck_cross_group::LocalGroup as _;
-use raftdeck_jobs::{Free, FreeCursor, Holding, Jobs, Op, Reply, SetShare, Share};
+use raftdeck_jobs::{Free, FreeCursor, Jobs, Op, Reply, ResourceKind, SetShare, Share};
 use raftdeck_replica::group::{Applied, audited::outcome_of_jobs};
 use raftdeck_shared::{
     cluster::check_name,
@@ -159,7 +159,7 @@ fn free<'a>(
 fn usage(jobs: &Jobs, user: &str, group: u64) -> wire::ShareUsage {
     let share = jobs.share(user);
     let usage = jobs.usage(user);
-    let mut holdings = Vec::from(Holding::ALL.map(|holding| wire::ShareHolding {
+    let mut holdings = Vec::from(ResourceKind::ALL.map(|holding| wire::ShareHolding {
         kind: holding.as_str().into(),
         count: usage.of(holding).count,
         memory_bytes: usage.of(holding).bytes,
@@ -170,7 +170,7 @@ fn usage(jobs: &Jobs, user: &str, group: u64) -> wire::ShareUsage {
         share: Some(wire::Share { user: user.into(), memory_bytes: share.memory_bytes, jobs: share.jobs }),
         group,
         memory_bytes: usage.bytes(),
-        jobs: usage.of(Holding::Jobs).count,
+        jobs: usage.of(ResourceKind::Jobs).count,
         holdings,
     }
 }

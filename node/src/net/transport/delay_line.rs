@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use raftdeck_platform::{cluster_time::sleep_until, faults::Fate};
+use raftdeck_platform::{cluster_time::sleep_until, faults::Delivery};
 use tokio::time::Instant;
 
 const MESSAGES_MAX: usize = 4096;
@@ -51,8 +51,8 @@ impl<T: Clone> DelayLine<T> {
     /// Queues a message according to its *fate*: whether the fault loses, delays, reorders or duplicates it. Returns
     /// false if the message was dropped because the queue is full.
     #[must_use]
-    pub(super) fn push(&mut self, now: Instant, (message, bytes): (T, usize), fault: u64, fate: Fate) -> bool {
-        let Fate::Passes { delay, held_back, doubled } = fate else { return true };
+    pub(super) fn push(&mut self, now: Instant, (message, bytes): (T, usize), fault: u64, delivery: Delivery) -> bool {
+        let Delivery::Passes { delay, held_back, doubled } = delivery else { return true };
         // A message cannot leave before its predecessor. `held_back` is an extra delay that later messages do not wait
         // for, which is how they overtake this one.
         let mut due = self.last_due.map_or(now + delay, |last| last.max(now + delay));
@@ -126,8 +126,8 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    fn passes(delay_ms: u32, held_back_ms: u32) -> Fate {
-        Fate::Passes { delay: MS * delay_ms, held_back: MS * held_back_ms, doubled: false }
+    fn passes(delay_ms: u32, held_back_ms: u32) -> Delivery {
+        Delivery::Passes { delay: MS * delay_ms, held_back: MS * held_back_ms, doubled: false }
     }
 
     /// Takes the messages that are due at this time after the start.
@@ -149,8 +149,8 @@ mod tests {
     #[test]
     fn only_messages_that_are_held_back_are_overtaken() {
         let (mut line, start) = (DelayLine::new(), Instant::now());
-        for (message, fate) in [(1, passes(50, 0)), (2, passes(10, 0)), (3, passes(10, 5)), (4, passes(10, 0))] {
-            assert!(line.push(start, (message, 1), 7, fate));
+        for (message, delivery) in [(1, passes(50, 0)), (2, passes(10, 0)), (3, passes(10, 5)), (4, passes(10, 0))] {
+            assert!(line.push(start, (message, 1), 7, delivery));
         }
         assert_eq!(due_after(&mut line, start, 49), [0; 0]);
         assert_eq!(due_after(&mut line, start, 50), [1, 2, 4]);
@@ -161,8 +161,8 @@ mod tests {
     #[test]
     fn a_duplicated_message_is_sent_twice_and_a_lost_one_never() {
         let (mut line, start) = (DelayLine::new(), Instant::now());
-        assert!(line.push(start, (1, 1), 7, Fate::Passes { delay: MS, held_back: Duration::ZERO, doubled: true }));
-        assert!(line.push(start, (2, 1), 7, Fate::Lost));
+        assert!(line.push(start, (1, 1), 7, Delivery::Passes { delay: MS, held_back: Duration::ZERO, doubled: true }));
+        assert!(line.push(start, (2, 1), 7, Delivery::Lost));
         let due = line.take_due(start + MS, usize::MAX, usize::MAX);
         assert_eq!((due.messages, due.delays), (vec![1, 1], vec![(7, MS)]), "its delay is counted once");
         assert!(line.is_empty());
@@ -193,8 +193,8 @@ mod tests {
     #[test]
     fn after_the_fault_all_messages_are_sent_in_order() {
         let (mut line, start) = (DelayLine::new(), Instant::now());
-        for (message, fate) in [(1, passes(50, 9)), (2, passes(50, 0)), (3, passes(90, 0))] {
-            assert!(line.push(start, (message, 1), 7, fate));
+        for (message, delivery) in [(1, passes(50, 9)), (2, passes(50, 0)), (3, passes(90, 0))] {
+            assert!(line.push(start, (message, 1), 7, delivery));
         }
         line.release_all(start + MS);
         assert_eq!(due_after(&mut line, start, 1), [1, 2, 3]);

@@ -11,7 +11,7 @@ use raftdeck_platform::{
     address_book::AddressBook,
     clock::wall_ms,
     cluster_time,
-    faults::{Fate, Faults},
+    faults::{Delivery, Faults},
     resources::free_space::FreeSpace,
     telemetry::{
         latency::{Histogram, Latency},
@@ -118,18 +118,18 @@ impl Links {
     }
 
     /// Reports outgoing messages to observers, including whether each is delayed or lost.
-    pub(super) fn report(&self, messages: &[RaftMessage], fates: impl IntoIterator<Item = Fate>) {
-        self.tap.report(messages.iter().zip(fates).filter_map(|(message, fate)| {
-            let fault_delay = match fate {
-                Fate::Passes { delay, held_back, .. } => delay + held_back,
-                Fate::Lost => Duration::ZERO,
+    pub(super) fn report(&self, messages: &[RaftMessage], deliveries: impl IntoIterator<Item = Delivery>) {
+        self.tap.report(messages.iter().zip(deliveries).filter_map(|(message, delivery)| {
+            let fault_delay = match delivery {
+                Delivery::Passes { delay, held_back, .. } => delay + held_back,
+                Delivery::Lost => Duration::ZERO,
             };
             let now = self.observer.now();
             Some(SentMessage {
                 at_ms: now.at_ms,
                 logical: now.logical,
                 delay_ms: u32::try_from(self.timing.message_delay_ms + millis(fault_delay)).unwrap_or(u32::MAX),
-                lost: fate == Fate::Lost || self.faults.is_cut(NodeId(message.to)),
+                lost: delivery == Delivery::Lost || self.faults.is_cut(NodeId(message.to)),
                 ..summary::of_message(message)?
             })
         }));

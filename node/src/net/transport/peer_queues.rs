@@ -69,7 +69,7 @@ impl Outbox {
     /// Opens a stream to every member. `membership` must be group 1's, which includes all nodes.
     pub fn follow(&self, membership: &Membership) {
         let mut streams = self.lock();
-        streams.book.follow(membership);
+        streams.book.update_members(membership);
         streams.members = membership.members();
         for node in membership.members() {
             streams.queues(node);

@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt as _, stream};
-use raftdeck_platform::{address_book::AddressBook, cluster_time, faults::Way, telemetry::observer::Moment};
+use raftdeck_platform::{address_book::AddressBook, cluster_time, faults::Direction, telemetry::observer::Moment};
 use raftdeck_raft::{NodeId, StorageId};
 use raftdeck_replica::{
     codec::{membership, message::decode},
@@ -121,7 +121,7 @@ impl Peer for Receiver {
         let from = self.check(&hello, &caller)?;
         cluster_time::follow_peer(hello.clock);
         let config = self.me.config.clone();
-        config.send_modify(|config| config.heard(from, hello.config.clone()));
+        config.send_modify(|config| config.record_report(from, hello.config.clone()));
         for handle in &*self.handles {
             handle.peer_hello(from, hello.log_format, hello.state_bytes_max).await;
         }
@@ -168,7 +168,8 @@ impl Receiver {
             "the nodes were restored from different backups, or only one with --hold; restore the wrong one again"
                 .to_owned()
         } else {
-            match self.book.heard(from, hello.sender.as_ref().filter(|advertised| is_valid_address(advertised))) {
+            match self.book.record_hello(from, hello.sender.as_ref().filter(|advertised| is_valid_address(advertised)))
+            {
                 Ok(()) => return Ok(from),
                 Err(error) => error.to_string(),
             }
@@ -199,12 +200,12 @@ async fn read(
         let batch = match frame.frame {
             Some(Frame::Batch(batch)) => batch,
             Some(Frame::Hello(wire::Hello { config: Some(report), .. })) => {
-                config.send_modify(|config| config.heard(from, Some(report)));
+                config.send_modify(|config| config.record_report(from, Some(report)));
                 continue;
             }
             _ => return Err(Status::invalid_argument("expected a batch of messages")),
         };
-        if links.faults.stops(Way::In, from, batch.messages.len()) {
+        if links.faults.drops(Direction::In, from, batch.messages.len()) {
             continue;
         }
         links.record_contact(from, &batch.messages);

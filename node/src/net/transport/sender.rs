@@ -10,7 +10,7 @@ use futures_util::{StreamExt as _, stream};
 use raftdeck_platform::{
     address_book::AddressBook,
     cluster_time,
-    faults::{Fate, Way},
+    faults::{Delivery, Direction},
 };
 use raftdeck_raft::NodeId;
 use raftdeck_replica::config::ConfigSources;
@@ -212,7 +212,7 @@ async fn send_until_broken(
     // on departure and on arrival.
     let depart = |messages: Vec<wire::RaftMessage>| {
         let Some(cable) = &cable else { return messages };
-        if !messages.is_empty() && !faults.stops(Way::Out, peer, messages.len()) {
+        if !messages.is_empty() && !faults.drops(Direction::Out, peer, messages.len()) {
             cable.push(messages);
         }
         Vec::new()
@@ -275,21 +275,21 @@ fn apply_link_fault(
     line: &mut DelayLine<wire::RaftMessage>,
 ) -> Vec<wire::RaftMessage> {
     let now = cluster_time::now();
-    let (fault, fates) = match links.faults.fates(peer, messages.len()) {
-        Some(fates) => fates,
+    let (fault, deliveries) = match links.faults.deliveries(peer, messages.len()) {
+        Some(deliveries) => deliveries,
         None if line.is_empty() => {
-            links.report(&messages, repeat(Fate::UNHARMED));
+            links.report(&messages, repeat(Delivery::UNHARMED));
             return messages;
         }
         None => {
             line.release_all(now);
-            (0, vec![Fate::UNHARMED; messages.len()])
+            (0, vec![Delivery::UNHARMED; messages.len()])
         }
     };
-    links.report(&messages, fates.iter().copied());
-    for (message, fate) in messages.into_iter().zip(fates) {
+    links.report(&messages, deliveries.iter().copied());
+    for (message, delivery) in messages.into_iter().zip(deliveries) {
         let bytes = payload_bytes(&message);
-        if !line.push(now, (message, bytes), fault, fate) {
+        if !line.push(now, (message, bytes), fault, delivery) {
             links.faults.count(fault, |done| done.dropped += 1);
         }
     }
@@ -303,7 +303,7 @@ async fn send(
     messages: Vec<wire::RaftMessage>,
     frames: &mpsc::Sender<wire::PeerFrame>,
 ) -> Result<(), String> {
-    if links.faults.stops(Way::Out, peer, messages.len()) {
+    if links.faults.drops(Direction::Out, peer, messages.len()) {
         return Ok(());
     }
     let now = links.observer.now();
@@ -351,7 +351,7 @@ async fn discard_for(links: &Links, queued: &mut Messages, time: Duration) -> bo
     loop {
         tokio::select! {
             message = queued.recv() => match message {
-                Some(message) => links.report(&[message], [Fate::Lost]),
+                Some(message) => links.report(&[message], [Delivery::Lost]),
                 None => return false,
             },
             () = sleep_until(until) => return true,

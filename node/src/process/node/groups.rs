@@ -8,7 +8,7 @@ use raftdeck_replica::{
     first_table::first_table,
     group::bootstrap::Start,
     scheduler::Scheduler,
-    storage::{Files, Found, GroupFiles, OpenedGroup, OpenedNode, StorageError},
+    storage::{Files, GroupFiles, LoadedLog, OpenedGroup, OpenedNode, StorageError},
 };
 use raftdeck_shared::{client::Client, cluster::ClusterFile, task};
 use tokio::{sync::watch, task::JoinHandle};
@@ -67,7 +67,7 @@ pub(super) fn start(
     let mut parts = Vec::new();
     for (group, (opened, inbox)) in GroupId::all(count).zip(groups.into_iter().zip(inboxes)) {
         let bootstrap = match count {
-            1 if !joins => Membership::of(cluster.founders().map(|node| node.id)),
+            1 if !joins => Membership::from_voters(cluster.founders().map(|node| node.id)),
             _ => startup.first_members(group, last_index(&opened.found) == 0),
         };
         let (scheduler, disk) = load(&setup, group, opened, bootstrap, &log, &files);
@@ -84,7 +84,7 @@ pub(super) fn start(
 }
 
 /// Returns the placement table that an initial member bootstraps its groups from. `first` is group 1's log.
-fn bootstrap_table(cluster: &ClusterFile, stored: &Placement, first: &Found) -> Result<Option<Table>, NodeError> {
+fn bootstrap_table(cluster: &ClusterFile, stored: &Placement, first: &LoadedLog) -> Result<Option<Table>, NodeError> {
     Ok(match stored.table() {
         Some(table) => Some(table.clone()), // The cluster file may no longer have enough nodes to build one.
         None if first.hard.term.0 > 0 => first_table(cluster).ok(),
@@ -92,7 +92,7 @@ fn bootstrap_table(cluster: &ClusterFile, stored: &Placement, first: &Found) -> 
     })
 }
 
-fn last_index(found: &Found) -> u64 {
+fn last_index(found: &LoadedLog) -> u64 {
     found.start.index.0 + found.entries.len() as u64
 }
 
@@ -107,7 +107,7 @@ fn load(
 ) -> (Scheduler, Disk) {
     let context = &setup.context;
     let end = last_index(&opened.found);
-    let OpenedGroup { state, mut state_store, found: Found { hard, start, entries, .. }, machine } = opened;
+    let OpenedGroup { state, mut state_store, found: LoadedLog { hard, start, entries, .. }, machine } = opened;
     let applied = Index(machine.applied());
     span(group, context.handles.len()).in_scope(|| {
         info!(
@@ -116,7 +116,8 @@ fn load(
         );
     });
     let found = Restart { hard, start, entries, applied };
-    let scheduler = Scheduler::new(setup.settings(group, bootstrap), found, machine, context.free_space.now());
+    let scheduler =
+        Scheduler::new(setup.settings(group, bootstrap), found, machine, context.free_space.last_measurement());
     state_store.cache_bytes = context.budget.cache_bytes();
     let disk = Disk {
         group,

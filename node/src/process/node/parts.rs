@@ -63,7 +63,7 @@ impl Node {
         let cluster = Arc::new(cluster);
         let current_file = watch::Sender::new(Arc::clone(&cluster));
         let credentials = tls.as_ref().map(|tls| tls.credentials().forwarded_by("")).unwrap_or_default();
-        let book = Arc::new(AddressBook::of(&cluster));
+        let book = Arc::new(AddressBook::from_file(&cluster));
         let journal = Journal::open(data.clone(), wall_ms());
         let listener = EventListener { journal: Arc::clone(&journal), book: Arc::clone(&book) };
         let observer = Arc::new(Observer::new(entry.id).with_listener(listener));
@@ -97,12 +97,12 @@ impl Node {
             is_draining_jobs: Arc::default(),
             audit: Arc::new(audit),
             table: SharedTable::default(),
-            standing: watch::Sender::default(),
+            bootstrap_state: watch::Sender::default(),
             handles: handles.into(),
             executing: Arc::default(),
         });
         let me = introduction(&context, &storage.directory, credentials);
-        context.book.heard(entry.id, Some(&me.address)).expect("it is in the cluster file");
+        context.book.record_hello(entry.id, Some(&me.address)).expect("it is in the cluster file");
         Ok((Node { context, entry, data, directory: storage.directory.clone(), tls, me }, inboxes))
     }
 

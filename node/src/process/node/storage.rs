@@ -39,7 +39,7 @@ pub(super) async fn open(Options { cluster, node, data, .. }: &Options, budget: 
         free_space::release_reserve(&path);
         let opened = storage::open_with_budget(&directory, groups, &identity, log_bytes)?;
         // Remember which files are open, so that `files_replaced` can detect a change.
-        directory.know().map_err(|source| StorageError::Io { file: "data directory", source })?;
+        directory.record_open_files().map_err(|source| StorageError::Io { file: "data directory", source })?;
         Ok(Storage { directory, opened })
     });
     let storage = unwrap_joined(opening.await).map_err(|source| NodeError::storage(data, source))?;

@@ -17,7 +17,7 @@ const SERIES_MAX: usize = 200;
 pub(super) fn write(status: &NodeStatus, out: &mut MetricsWriter<'_>) -> fmt::Result {
     // Always emit a series for every cause, so that queries can tell "no problem" from "no data".
     let mut counts: BTreeMap<(String, Severity), f64> =
-        Kind::of_nodes().map(|kind| ((kind.name(), kind.severity()), 0.0)).collect();
+        Kind::reported_by_nodes().map(|kind| ((kind.name(), kind.severity()), 0.0)).collect();
     for problem in &status.problems {
         *counts.entry((Kind::of(problem).name(), Severity::of(problem))).or_default() += 1.0;
     }

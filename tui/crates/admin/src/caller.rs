@@ -40,7 +40,7 @@ impl Caller {
     }
 
     /// Shows a line that is not part of the result, such as a warning. On the command line it goes to stderr.
-    pub fn tell(&self, line: &str) {
+    pub fn notify(&self, line: &str) {
         match self {
             Caller::CommandLine => print_to_stderr(line),
             Caller::Capturing(sink) => sink.write(format!("{}\n", plain(line)).as_bytes()),

@@ -52,7 +52,7 @@ impl Out {
 
     /// Prints a warning to stderr, even with `--json`.
     pub fn warn(&self, warning: &str) {
-        self.caller.tell(&format!("warning: {warning}"));
+        self.caller.notify(&format!("warning: {warning}"));
     }
 
     pub(crate) fn line(&self, text: &str) -> Result<(), Failure> {

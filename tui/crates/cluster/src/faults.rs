@@ -43,7 +43,7 @@ pub fn name(node: &str, fault: &Fault, names: &dyn Fn(NodeId) -> String) -> Stri
 }
 
 /// Formats a fault's location: `n1` for a node, `n1 -> n2` for one direction of a link, or `n1 - n2` for both.
-pub fn place(node: &str, fault: &fault_spec::Fault, name: impl Fn(NodeId) -> String) -> String {
+pub fn location(node: &str, fault: &fault_spec::Fault, name: impl Fn(NodeId) -> String) -> String {
     let arrow = if matches!(fault, fault_spec::Fault::Cut(_)) { "-" } else { "->" };
     faults::peer(fault).map_or_else(|| node.to_owned(), |peer| format!("{node} {arrow} {}", name(NodeId(peer))))
 }

@@ -36,7 +36,7 @@ use raftdeck_cluster::history::simulation::Simulation;
 use raftdeck_cluster::{
     history::{
         recording::{self, Writer},
-        simulation::Stretch,
+        simulation::SimulationBatch,
     },
     world::fact::Fact,
 };
@@ -109,10 +109,10 @@ pub async fn simulate(simulation: Simulation, console_args: &ConsoleArgs) -> any
     need_terminal("raftdeck sim, in a pipe")?;
     let (sender, inbox) = sender();
     let mut model = model(None, console_args, sender.clock.now());
-    let mut stretches = io::simulator::start(&simulation).context("cannot simulate")?;
-    let first = stretches.recv().await.context("the simulation did not begin")?;
+    let mut batches = io::simulator::start(&simulation).context("cannot simulate")?;
+    let first = batches.recv().await.context("the simulation did not begin")?;
     playback::open_simulation(&mut model, simulation, first);
-    open(model, None, Some(stretches), (sender, inbox), console_args).await
+    open(model, None, Some(batches), (sender, inbox), console_args).await
 }
 
 /// Runs a lesson on a simulated cluster, and shows it in the console.
@@ -182,12 +182,12 @@ pub fn need_terminal(instead: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Sets up the terminal and runs the event loop. `rpc` is set for a real cluster, and `stretches` (the simulator's
+/// Sets up the terminal and runs the event loop. `rpc` is set for a real cluster, and `batches` (the simulator's
 /// output) for a simulation that is still running.
 async fn open(
     model: Model,
     rpc: Option<Rpc>,
-    stretches: Option<mpsc::Receiver<Stretch>>,
+    batches: Option<mpsc::Receiver<SimulationBatch>>,
     (sender, inbox): (EventSender, mpsc::Receiver<Msg>),
     console_args: &ConsoleArgs,
 ) -> anyhow::Result<()> {
@@ -208,7 +208,7 @@ async fn open(
         model,
         screen,
         rpc,
-        stretches,
+        batches,
         inbox,
         keys,
         sender,

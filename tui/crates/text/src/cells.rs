@@ -41,7 +41,7 @@ pub fn clean(text: &str) -> String {
 }
 
 /// Returns a sort key that puts n2 before n10.
-pub fn natural(name: &str) -> impl Ord + use<> {
+pub fn natural_sort_key(name: &str) -> impl Ord + use<> {
     // Among names with the same prefix, a shorter name has a smaller number.
     let head = name.trim_end_matches(|c: char| c.is_ascii_digit());
     (head.to_owned(), name.len(), name.to_owned())

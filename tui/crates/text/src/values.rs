@@ -29,7 +29,7 @@ pub fn size(text: &str) -> Result<(u16, u16), String> {
 }
 
 /// Parses a duration of at most 10 s into milliseconds.
-pub fn short_ms(text: &str) -> Result<u32, String> {
+pub fn parse_delay_ms(text: &str) -> Result<u32, String> {
     let time = duration(text)?;
     match u32::try_from(time.as_millis()) {
         Ok(ms) if ms > 0 && time <= DELAY_MAX => Ok(ms),
@@ -89,7 +89,7 @@ pub fn host(text: &str) -> Result<String, String> {
 }
 
 /// Escapes a text for use in the content or an attribute of an HTML or SVG element.
-pub fn xml(text: &str) -> String {
+pub fn escape_xml(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
@@ -103,7 +103,7 @@ pub fn now_ms() -> u64 {
 }
 
 /// Formats a duration in at most five cells: `12ms`, `1.3s`, `42s`, `7m`, `3h`.
-pub fn span_ms(ms: u64) -> String {
+pub fn format_span_ms(ms: u64) -> String {
     match ms {
         0..1000 => format!("{ms}ms"),
         1000..10_000 => format!("{}.{}s", ms / 1000, ms % 1000 / 100),
@@ -176,9 +176,9 @@ mod tests {
         for text in ["", "%", "10", "0%", "100.1%", "-1%", "1.%", ".5%", "0.00001%", "1e1%", "99999999999%", "1 %"] {
             assert_eq!(percent_ppm(text), Err("expected a percentage such as 10% or 0.5%".into()), "{text}");
         }
-        assert_eq!((short_ms("1ms"), short_ms("10s")), (Ok(1), Ok(10_000)));
+        assert_eq!((parse_delay_ms("1ms"), parse_delay_ms("10s")), (Ok(1), Ok(10_000)));
         for text in ["0ms", "10001ms", "1h"] {
-            assert_eq!(short_ms(text), Err(format!("expected 1ms to 10s, got {text}")));
+            assert_eq!(parse_delay_ms(text), Err(format!("expected 1ms to 10s, got {text}")));
         }
         assert_eq!((offset_ms("30s"), offset_ms("+1ms"), offset_ms("-10m")), (Ok(30_000), Ok(1), Ok(-600_000)));
         for text in ["0s", "-0s", "601s", "-601s"] {

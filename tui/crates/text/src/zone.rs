@@ -2,7 +2,7 @@
 
 use time::{OffsetDateTime, UtcOffset};
 
-use super::values::{clock, date_time, span_ms};
+use super::values::{clock, date_time, format_span_ms};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -56,7 +56,7 @@ impl Zone {
     }
 
     /// Formats a time in full: `2026-01-31 12:04:31 +09:00, 3m ago`.
-    pub fn whole(self, unix_ms: u64, now_ms: u64) -> String {
+    pub fn full(self, unix_ms: u64, now_ms: u64) -> String {
         let ago = if unix_ms > now_ms { "" } else { " ago" };
         format!("{} {}, {}{ago}", date_time(self.shifted(unix_ms)), self.name(unix_ms), age(unix_ms, now_ms))
     }
@@ -66,7 +66,7 @@ impl Zone {
 pub fn age(unix_ms: u64, now_ms: u64) -> String {
     let span = match unix_ms.abs_diff(now_ms) {
         ms @ 0..10_000 => format!("{}s", ms / 1000),
-        ms if ms < 2 * DAY_MS => span_ms(ms),
+        ms if ms < 2 * DAY_MS => format_span_ms(ms),
         ms => format!("{}d", ms / DAY_MS),
     };
     // A time less than a second ahead counts as now, rather than as "in 0s".
@@ -80,8 +80,8 @@ mod tests {
     #[test]
     fn a_time_has_its_date_its_zone_and_its_age() {
         let now_ms = 20_000 * DAY_MS + 43_471_200;
-        assert_eq!(Zone::Utc.whole(now_ms - 200_000, now_ms), "2024-10-04 12:01:11 UTC, 3m ago");
-        assert_eq!(Zone::Utc.whole(now_ms + 7 * DAY_MS, now_ms), "2024-10-11 12:04:31 UTC, in 7d");
+        assert_eq!(Zone::Utc.full(now_ms - 200_000, now_ms), "2024-10-04 12:01:11 UTC, 3m ago");
+        assert_eq!(Zone::Utc.full(now_ms + 7 * DAY_MS, now_ms), "2024-10-11 12:04:31 UTC, in 7d");
         assert_eq!(Zone::Utc.brief(now_ms - 7 * DAY_MS, now_ms), "2024-09-27 12:04:31");
         assert_eq!(Zone::Local.brief(u64::MAX, 0), u64::MAX.to_string());
     }

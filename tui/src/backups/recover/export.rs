@@ -199,7 +199,7 @@ fn export_group(
         losses: LossReport::of(&losses),
         acknowledged,
     });
-    Ok(Some((GroupExport { report, text: lines.join("\n  ") }, sealed, backup::lacking(header, &losses))))
+    Ok(Some((GroupExport { report, text: lines.join("\n  ") }, sealed, backup::with_losses(header, &losses))))
 }
 
 /// Adds the cluster's id and layout to a group's header. Only the first group's header holds the cluster file.

@@ -10,7 +10,7 @@ use raftdeck_admin::{
     command::Outcome,
     connect::{
         CALL_TIMEOUT, Target, one_node,
-        poll::{self, Seen},
+        poll::{self, PollResult},
     },
     failure::{Failure, print_to_stderr},
     out::Out,
@@ -96,7 +96,7 @@ impl TrialRuns {
 }
 
 async fn fetch_snapshot(target: &Target) -> Result<Snapshot, Failure> {
-    let snapshot = target.ask_with_timeout(STATUS_TIMEOUT).await.reached();
+    let snapshot = target.ask_with_timeout(STATUS_TIMEOUT).await.require_snapshot();
     Ok(snapshot.map_err(|why| format!("{}; start the nodes that are left first", why.message()))?)
 }
 
@@ -272,14 +272,14 @@ async fn ask_node(target: &Target, plan: &Plan, trial: bool) -> Result<RecoverRe
     let request = RecoverRequest { trial, ..plan.request.clone() };
     let mut groups = GroupsClient::new(target.credentials.channel(api)?);
     let reply = with_progress(&Caller::CommandLine, &format!("{name} copies its state"), groups.recover(request)).await;
-    Ok(reply.map_err(|status| format!("{name}: {}", one_node::why(&status)))?.into_inner())
+    Ok(reply.map_err(|status| format!("{name}: {}", one_node::describe_status(&status)))?.into_inner())
 }
 
 /// Recovers the group, and waits until it can commit again.
 async fn execute(target: &Target, plan: &Plan) -> Result<RecoverReply, Failure> {
     let request = &plan.request;
     if GroupId(request.group) != GroupId::FIRST {
-        target.client_of_caller()?.announce_recovery(request.clone(), CALL_TIMEOUT).await?;
+        target.interactive_client()?.announce_recovery(request.clone(), CALL_TIMEOUT).await?;
         wait_for_replica(target, plan, "has not learned of the recovery", |replica| {
             replica.wanted_generation >= request.generation
         })
@@ -305,8 +305,8 @@ async fn wait_for_replica(
         let status = one_node::status(&target.credentials, &plan.api, STATUS_TIMEOUT).await.ok();
         let replica = status.as_ref().and_then(|status| reports::replica(status, id));
         Ok(match replica {
-            Some(replica) if condition(&replica) => Seen::Done(()),
-            _ => Seen::NotYet(format!("group {}: {} {not_yet}", id.0, plan.name)),
+            Some(replica) if condition(&replica) => PollResult::Done(()),
+            _ => PollResult::NotYet(format!("group {}: {} {not_yet}", id.0, plan.name)),
         })
     })
     .await

@@ -18,7 +18,7 @@ use raftdeck_admin::{
     command::{ANYBODY, ActionKind, Change, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},
     connect::{
         Target,
-        ready::{self, Answer},
+        ready::{self, Listener},
     },
     failure::Failure,
     launch::{ClusterDirectory, new_cluster_id},
@@ -210,8 +210,11 @@ async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Fa
         Some(cluster_dir) => (cluster_dir.file.clone(), cluster_dir.node(name)?.clone()),
         None => node_of_file(cluster_args, name)?,
     };
-    let data =
-        args.data.clone().or(cluster_dir.as_ref().map(|cluster_dir| cluster_dir.home(&node))).unwrap_or_default();
+    let data = args
+        .data
+        .clone()
+        .or(cluster_dir.as_ref().map(|cluster_dir| cluster_dir.data_directory(&node)))
+        .unwrap_or_default();
     let is_directory =
         if args.set_aside || args.to.is_some() { data.is_dir() } else { FileMark::exists(&data.join(MARK)) };
     if !is_directory {
@@ -224,7 +227,8 @@ async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Fa
     if let Some(named) = &args.merge {
         let mut others = named.clone();
         if let Some(cluster_dir) = &cluster_dir {
-            let data_dirs = file.nodes.iter().filter(|other| other.id != node.id).map(|other| cluster_dir.home(other));
+            let data_dirs =
+                file.nodes.iter().filter(|other| other.id != node.id).map(|other| cluster_dir.data_directory(other));
             others.extend(data_dirs.filter(|home| home.is_dir()));
         }
         let directories = [vec![directory], merge::open_all(&others)?].concat();
@@ -287,7 +291,7 @@ async fn create_new_cluster(new: &NewCluster) -> Result<Outcome, Failure> {
 async fn check_others_stopped(cluster_dir: &ClusterDirectory, survivor: &NodeEntry) -> Result<(), Failure> {
     let others: Vec<&NodeEntry> = cluster_dir.file.nodes.iter().filter(|node| node.id != survivor.id).collect();
     let answers = join_all(others.iter().map(|node| ready::identify(cluster_dir, node))).await;
-    match others.iter().zip(answers).find(|(_, answer)| matches!(answer, Answer::Node(_))) {
+    match others.iter().zip(answers).find(|(_, answer)| matches!(answer, Listener::Node(_))) {
         Some((node, _)) => {
             let how = "stop it first; if a majority can run, the cluster needs no recovery";
             Err(format!("{} still runs: {how}", node.name).into())

@@ -7,7 +7,7 @@ use raftdeck_shared::wire;
 use raftdeck_users::audit::Outcome;
 use tokio::sync::{oneshot, watch};
 
-use crate::{Caller as _, Cause, Host, PeerError, PeerRequest, ask};
+use crate::{Caller as _, Cause, Host, PeerError, PeerRequest, call_leader};
 
 /// How long to keep retrying a step while its group has no leader or is at a limit.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,13 +43,13 @@ impl<H: Host> Action<H> {
     }
 
     /// Sends a step to a group's leader, retrying until it gets a definite answer or times out.
-    pub(crate) async fn ask<R: PeerRequest>(&self, group: GroupId, request: &R) -> Result<R::Reply, PeerError> {
+    pub(crate) async fn call_leader<R: PeerRequest>(&self, group: GroupId, request: &R) -> Result<R::Reply, PeerError> {
         let host = &self.host;
-        let deadline = host.now() + host.limit(STEP_TIMEOUT);
+        let deadline = host.now() + host.scaled(STEP_TIMEOUT);
         loop {
             self.caller.check_current()?;
-            match ask(host, group, Some(&self.caller), request, ATTEMPT_TIMEOUT).await {
-                Err(PeerError { cause: Cause::NotDone(_) | Cause::NoRoom | Cause::Unknown(_), .. })
+            match call_leader(host, group, Some(&self.caller), request, ATTEMPT_TIMEOUT).await {
+                Err(PeerError { cause: Cause::NotDone(_) | Cause::LimitReached | Cause::Unknown(_), .. })
                     if host.now() < deadline => {}
                 outcome => return outcome,
             }

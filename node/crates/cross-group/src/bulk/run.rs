@@ -109,7 +109,8 @@ impl<H: Host> BulkRun<H> {
         let groups = GroupSet::of_queues(&self.query.queues(), self.steps.host.group_count());
         let is_included = |group: &GroupId| self.request.as_of.is_empty() || self.as_of.applied.contains_key(group);
         let included = Vec::from_iter(groups.iter().filter(is_included));
-        let starts = join_all(Vec::from_iter(included.iter().map(|group| self.steps.ask(*group, &Begin)))).await;
+        let starts =
+            join_all(Vec::from_iter(included.iter().map(|group| self.steps.call_leader(*group, &Begin)))).await;
         // If a group is down, still run the action in the others, and report the error at the end.
         let mut outcome = Ok(());
         let mut started = Vec::new();
@@ -170,7 +171,7 @@ impl<H: Host> BulkRun<H> {
     /// Selects and acts on batches of jobs in one group, until none are left.
     async fn run_in_group(&mut self, group: GroupId, mut select: Select) -> Result<(), PeerError> {
         loop {
-            let Selected { selection, uncounted, next } = self.steps.ask(group, &select).await?;
+            let Selected { selection, uncounted, next } = self.steps.call_leader(group, &select).await?;
             self.reply.index = selection.read.index;
             let selected = selection.jobs.len() as u64;
             // If the selection was outdated, select again.
@@ -204,7 +205,7 @@ impl<H: Host> BulkRun<H> {
             BulkAction::Retry => return self.retry(group, selection).await.map(Some),
             other => return Err(PeerError::new(Cause::OlderPeer, format!("this node cannot {other} jobs"))),
         };
-        let stepped: Option<Stepped> = self.steps.ask(group, &BulkStep { change, selection }).await?;
+        let stepped: Option<Stepped> = self.steps.call_leader(group, &BulkStep { change, selection }).await?;
         let Some(Stepped { done, index }) = stepped else { return Ok(None) };
         self.reply.index = index;
         Ok(Some(done))
@@ -220,7 +221,7 @@ impl<H: Host> BulkRun<H> {
         host.sleep(self.next_retry.saturating_sub(host.now())).await;
         let started = host.now();
         let request = RetrySelected { selection: selection.clone(), force: self.request.force };
-        let Retried { retried, refused } = self.steps.ask(group, &request).await?;
+        let Retried { retried, refused } = self.steps.call_leader(group, &request).await?;
         let done = retried.len() as u64;
         self.next_retry = started + Duration::from_secs(done) / self.rate();
         if self.request.dependents {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Caller as _, Cause, Host, Kind, LocalGroup, PeerError, PeerRequest,
-    lookups::retry_of,
+    lookups::build_retry,
     search::{self, Collector, SLICE, Search},
     unexpected,
 };
@@ -115,12 +115,12 @@ struct Selector {
 impl Collector for Selector {
     fn add(&mut self, job: &Job) -> ControlFlow<()> {
         // Ignore jobs that were submitted or finished after the action began.
-        let has_ended_later = job.state.is_final() && !job.is_as_it_was(self.started_at, false);
+        let has_ended_later = job.state.is_final() && !job.is_unchanged_since(self.started_at, false);
         if job.submit_index > self.started_at || has_ended_later {
             return ControlFlow::Continue(());
         }
         // If the action is limited to a count, skip jobs that have changed since, as they may not have been counted.
-        if self.counted_at.is_none_or(|index| job.is_as_it_was(index, self.ignores_progress)) {
+        if self.counted_at.is_none_or(|index| job.is_unchanged_since(index, self.ignores_progress)) {
             self.jobs.push(job.id);
             self.bytes += (job.head_bytes() + job.payload_bytes() + job.end.result.len()) as u64;
         } else {
@@ -157,7 +157,7 @@ impl PeerRequest for Select {
         let deadline = host.now() + SLICE;
         while !group.query(Replica::has_room_for_bulk_step).await? {
             if host.now() >= deadline {
-                return Err(PeerError::new(Cause::NoRoom, "the state database of the leader is behind"));
+                return Err(PeerError::new(Cause::LimitReached, "the state database of the leader is behind"));
             }
             host.sleep(POLL_INTERVAL).await;
         }
@@ -284,13 +284,13 @@ async fn retry_one<H: Host>(
     loop {
         let lookup = group.look_up(id).await?;
         let Some(job) = lookup.job() else { return Ok(RetryResult::Skipped) };
-        if !job.is_as_it_was(selected_at, false) {
+        if !job.is_unchanged_since(selected_at, false) {
             // An earlier attempt at this step may already have retried the job.
             let was_retried =
                 job.history.iter().any(|event| event.index > selected_at && event.what == HistoryKind::Retried);
             return Ok(if was_retried { RetryResult::Done } else { RetryResult::Skipped });
         }
-        let retry = retry_of(host, group, &lookup, force, true).await?;
+        let retry = build_retry(host, group, &lookup, force, true).await?;
         return Ok(match group.propose(Proposal::of(Op::Retry(retry))).await?.reply {
             reply if reply.is_outdated() => continue,
             Reply::Retried(Ok(outcome)) if outcome.has_changed() => RetryResult::Done,

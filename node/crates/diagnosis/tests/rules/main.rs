@@ -75,7 +75,7 @@ fn a_limit_counts_at_once_and_backpressure_only_if_it_persists() {
 #[test]
 fn every_kind_survives_the_wire_and_is_documented() {
     let page = include_str!("../../../../../docs/reference/problems.md");
-    for kind in Kind::of_nodes() {
+    for kind in Kind::reported_by_nodes() {
         assert_eq!(Kind::of(&kind.problem(1, "")), kind);
         assert!(page.contains(&format!("| `{}` |", kind.name())), "{kind:?}");
     }
@@ -96,11 +96,11 @@ fn every_cause_of_a_queue_has_an_alert_and_every_alert_a_cause() {
     let rules = include_str!("../../../../../config/monitoring/alerts.yaml");
     let selectors = rules.split("{cause=").skip(1).map(|rest| rest.split('"').nth(1).unwrap());
     let selected = Vec::from_iter(selectors.flat_map(|names| names.split('|')));
-    for kind in Kind::of_nodes().filter(|kind| kind.is_job_problem()) {
+    for kind in Kind::reported_by_nodes().filter(|kind| kind.is_job_problem()) {
         assert!(selected.contains(&&*kind.name()), "{kind:?}");
     }
     for name in selected {
-        assert!(Kind::of_nodes().any(|kind| kind.name() == name), "{name}");
+        assert!(Kind::reported_by_nodes().any(|kind| kind.name() == name), "{name}");
     }
 }
 

@@ -174,7 +174,10 @@ fn corrupt_record() {
 
 #[test]
 fn no_room_for_a_snapshot() {
-    assert_eq!(of_replica(&ReplicaSample { lacks_room_for: Some(9), ..ReplicaSample::default() }), [Kind::LowDisk]);
+    assert_eq!(
+        of_replica(&ReplicaSample { oversized_snapshot_bytes: Some(9), ..ReplicaSample::default() }),
+        [Kind::LowDisk]
+    );
 }
 
 #[test]

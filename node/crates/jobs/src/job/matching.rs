@@ -33,7 +33,7 @@ impl Job {
     /// tell from the history, because it records every change that a query can see.
     ///
     /// `ignores_progress` means that the query keeps matching while the job waits, runs and fails.
-    pub fn is_as_it_was(&self, index: u64, ignores_progress: bool) -> bool {
+    pub fn is_unchanged_since(&self, index: u64, ignores_progress: bool) -> bool {
         let earlier = self.history.partition_point(|event| event.index <= index);
         // Every event is normal progress, except for a manual retry or a replacement of the job's work.
         let is_progress = |what| !matches!(what, HistoryKind::Retried | HistoryKind::Replaced);

@@ -89,7 +89,7 @@ pub(crate) mod as_bytes {
 pub struct ActiveLease {
     pub token: LeaseToken,
     /// When the lease expires unless a heartbeat extends it. In steady time, see
-    /// [`Jobs::shown`](crate::state::Jobs::shown).
+    /// [`Jobs::with_log_times`](crate::state::Jobs::with_log_times).
     pub deadline_ms: u64,
     /// When the attempt times out, regardless of heartbeats. In steady time.
     pub timeout_at_ms: Option<u64>,

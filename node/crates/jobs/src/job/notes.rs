@@ -160,7 +160,7 @@ impl Job {
     }
 
     /// Returns whether some of the job's notes are only in the state database.
-    pub fn lacks_notes(&self) -> bool {
+    pub fn has_evicted_notes(&self) -> bool {
         self.notes().is_some_and(|notes| notes.absent_events > 0)
     }
 

@@ -32,7 +32,7 @@ pub struct Lookup {
     /// The job's result, if we keep a copy of it for the jobs that depend on it.
     result: Option<Bytes>,
     /// Whether a job with this id was ever created.
-    was_made: bool,
+    was_submitted: bool,
     /// The point in the log at which the lookup started.
     read: ReadAt,
 }
@@ -41,14 +41,14 @@ impl Jobs {
     /// Starts a lookup of a job. `applied` is the index of the last applied entry.
     pub fn look_up(&self, id: JobId, applied: u64) -> Lookup {
         // Convert the lease of a running job from steady time to log time, which is what clients see.
-        let shown = |job: Arc<Job>| if job.lease.is_some() { Arc::new(self.shown(&job)) } else { job };
+        let shown = |job: Arc<Job>| if job.lease.is_some() { Arc::new(self.with_log_times(&job)) } else { job };
         let record = self.job(id).map(shown);
-        let was_made = self.was_made(id);
+        let was_submitted = self.was_submitted(id);
         let needs_database = match &record {
             // Parts of an in-memory job may have been evicted.
-            Some(job) => job.absent_bytes > 0 || job.lacks_notes(),
+            Some(job) => job.absent_bytes > 0 || job.has_evicted_notes(),
             // The stored record of a withdrawn job is obsolete, and about to be removed.
-            None => was_made && !self.withdrawn().contains(&id),
+            None => was_submitted && !self.withdrawn().contains(&id),
         };
         Lookup {
             id,
@@ -58,7 +58,7 @@ impl Jobs {
             deleted: self.deleted.clone(),
             recent_state: self.recents.get(id).map(|recent| recent.state),
             result: self.results.get(id).cloned(),
-            was_made,
+            was_submitted,
             read: self.read_at(applied),
         }
     }
@@ -79,7 +79,7 @@ impl Jobs {
 /// Fills in an in-memory job's absent payload and notes from its stored record. Returns `None` if the stored record is
 /// newer and no longer matches.
 fn merge_stored(in_memory: &Job, stored: &Job) -> Option<Job> {
-    if in_memory.lacks_notes() && stored.event_count() > in_memory.event_count() {
+    if in_memory.has_evicted_notes() && stored.event_count() > in_memory.event_count() {
         return None;
     }
     let in_memory = if in_memory.absent_bytes > 0 { in_memory.with_payload_of(stored)? } else { in_memory.clone() };
@@ -154,7 +154,7 @@ impl Lookup {
         match self.job().map(|job| job.state).or(self.recent_state) {
             Some(state) if state.is_final() => Parent::Finished(state),
             Some(_) => Parent::Live,
-            None if self.was_made => Parent::Deleted,
+            None if self.was_submitted => Parent::Deleted,
             None => Parent::Unknown,
         }
     }

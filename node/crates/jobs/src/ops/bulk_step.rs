@@ -95,7 +95,7 @@ impl Jobs {
         for &id in &selection.jobs {
             // Skip a job that may no longer match the query. It still counts as done if it already has the change.
             let state = match self.live.get(&id) {
-                Some(job) if job.is_as_it_was(selection.read.index, selection.ignores_progress) => job.state,
+                Some(job) if job.is_unchanged_since(selection.read.index, selection.ignores_progress) => job.state,
                 _ => {
                     done += u64::from(self.was_changed(id, change, selection.read));
                     continue;

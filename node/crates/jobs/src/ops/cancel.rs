@@ -55,7 +55,7 @@ impl Jobs {
             let state = self.change(id, at, |job| job.cancel(at)).state;
             return Ok(if state == JobState::Cancelled { CancelOutcome::Cancelled } else { CancelOutcome::Requested });
         }
-        if !self.was_made(id) {
+        if !self.was_submitted(id) {
             return Err(CancelRefusal::UnknownJob { job: id });
         }
         Ok(CancelOutcome::AlreadyFinished { state: self.recents.get(id).map(|recent| recent.state) })

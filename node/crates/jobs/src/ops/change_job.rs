@@ -49,7 +49,7 @@ impl JobOp for ChangeJob {
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
         use JobState::{Available, Retryable, Scheduled, Suspended};
         let Self { job, change } = *self;
-        let missing = if jobs.was_made(job) { ChangeRefusal::Finished(job) } else { ChangeRefusal::Unknown(job) };
+        let missing = if jobs.was_submitted(job) { ChangeRefusal::Finished(job) } else { ChangeRefusal::Unknown(job) };
         let (transition, event): (fn(&mut Job, At), _) = match (change, jobs.live.get(&job).ok_or(missing)?.state) {
             (JobChange::Suspend, Scheduled | Available | Retryable) => (Job::suspend, JobEvent::Suspended { job }),
             (JobChange::Unsuspend, Suspended) => (Job::unsuspend, JobEvent::Unsuspended { job }),

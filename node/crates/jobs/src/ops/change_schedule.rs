@@ -12,7 +12,7 @@ use crate::{
     job::event::{JobEvent, JobSpan},
     limits::{BACKFILL_MAX, ERROR_BYTES_MAX},
     schedule::Fire,
-    state::{Jobs, firing::Trigger, ledger::Holding},
+    state::{Jobs, firing::Trigger, ledger::ResourceKind},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,8 +83,8 @@ impl Jobs {
             ScheduleChange::Resume => None,
             ScheduleChange::Remove => {
                 self.schedules.remove(name);
-                self.ledger.refund(Holding::Schedules, name);
-                self.ledger.refund(Holding::ScheduleHistories, name);
+                self.ledger.refund(ResourceKind::Schedules, name);
+                self.ledger.refund(ResourceKind::ScheduleHistories, name);
                 return Ok(ScheduleOutcome { changed: true, next_ms: None, submitted: 0 });
             }
             ScheduleChange::Backfill { from_ms, until_ms } => {

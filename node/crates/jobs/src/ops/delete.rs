@@ -42,7 +42,7 @@ impl JobOp for Delete {
         let (live, finished): (Vec<JobId>, Vec<JobId>) = self.jobs.iter().partition(|job| jobs.live.contains_key(job));
         let mut deleted = BTreeSet::new();
         for job in &finished {
-            if jobs.was_made(*job) {
+            if jobs.was_submitted(*job) {
                 jobs.withdraw(*job);
                 deleted.insert(*job);
             }

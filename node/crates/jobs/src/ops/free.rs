@@ -9,7 +9,7 @@ use super::{JobChange, job_op::JobOp};
 use crate::{
     job::event::{JobEvent, JobSpan},
     limits::WORKER_TTL_MS,
-    state::{Jobs, ledger::Holding},
+    state::{Jobs, ledger::ResourceKind},
 };
 
 /// One step of freeing a user's resources. The caller repeats it with the returned cursor until there is none.
@@ -67,16 +67,16 @@ impl JobOp for Free {
 impl Free {
     /// Forgets the user's handlers that no worker has registered lately. The table is small enough for a single step.
     fn forget_idle_handlers(&self, jobs: &mut Jobs, at: At) {
-        if !self.holds(jobs, Holding::RegisteredHandlers) {
+        if !self.holds(jobs, ResourceKind::RegisteredHandlers) {
             return;
         }
         let now_ms = jobs.skipped.to_steady(at.now_ms);
         let idle =
             jobs.workers.handlers.iter().filter(|(_, seen_ms)| now_ms.saturating_sub(**seen_ms) >= WORKER_TTL_MS);
         for name in Vec::from_iter(idle.map(|(name, _)| name.clone())) {
-            if jobs.ledger.payer(Holding::RegisteredHandlers, &name) == Some(&self.user) {
+            if jobs.ledger.payer(ResourceKind::RegisteredHandlers, &name) == Some(&self.user) {
                 jobs.workers.handlers.remove(&name);
-                jobs.ledger.refund(Holding::RegisteredHandlers, &name);
+                jobs.ledger.refund(ResourceKind::RegisteredHandlers, &name);
             }
         }
     }
@@ -86,14 +86,14 @@ impl Free {
         let mut scanned = Vec::from_iter(jobs.uniques.periods.after(after).take(maximum).map(|(key, _)| key.clone()));
         let mut keys = 0;
         for key in &scanned {
-            if jobs.ledger.payer(Holding::UniqueKeys, key) == Some(&self.user) {
+            if jobs.ledger.payer(ResourceKind::UniqueKeys, key) == Some(&self.user) {
                 jobs.uniques.forget(key, &mut jobs.ledger);
                 keys += 1;
             }
         }
         // Move on to the jobs once the scan is complete, or the user has no unique keys left.
         let next = match scanned.pop() {
-            Some(last) if self.holds(jobs, Holding::UniqueKeys) => Some(FreeCursor::UniqueKeysAfter(last)),
+            Some(last) if self.holds(jobs, ResourceKind::UniqueKeys) => Some(FreeCursor::UniqueKeysAfter(last)),
             _ if self.terminates_jobs => Some(FreeCursor::JobsBefore(jobs.next_id)),
             _ => None,
         };
@@ -116,12 +116,12 @@ impl Free {
         }
         let count = owned.len() as u64;
         events.extend(JobSpan::of(owned).map(|jobs| JobEvent::ChangedTogether { jobs, change: JobChange::Terminate }));
-        let next = if self.holds(jobs, Holding::Jobs) { last.map(FreeCursor::JobsBefore) } else { None };
+        let next = if self.holds(jobs, ResourceKind::Jobs) { last.map(FreeCursor::JobsBefore) } else { None };
         Freed { keys: 0, jobs: count, next }
     }
 
     /// Returns whether the user is still charged for anything of this kind.
-    fn holds(&self, jobs: &Jobs, holding: Holding) -> bool {
+    fn holds(&self, jobs: &Jobs, holding: ResourceKind) -> bool {
         jobs.usage(&self.user).of(holding).count > 0
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     limits::{HANDLER_TTL_MS, HANDLERS_MAX, LABELS_MAX, NAMES_MAX, WORKERS_MAX},
     state::{
         Jobs,
-        ledger::{Holding, Ledger, user_of_worker},
+        ledger::{Ledger, ResourceKind, user_of_worker},
         workers::{HandlerTable, Worker, list_bytes},
     },
 };
@@ -100,7 +100,7 @@ fn add_handlers(
         let old = known.iter().filter(|(_, seen_ms)| now_ms - **seen_ms > HANDLER_TTL_MS);
         for name in Vec::from_iter(old.map(|(name, _)| name.clone())) {
             known.remove(&name);
-            ledger.refund(Holding::RegisteredHandlers, &name);
+            ledger.refund(ResourceKind::RegisteredHandlers, &name);
         }
     }
     if size(known) > HANDLERS_MAX {
@@ -108,7 +108,7 @@ fn add_handlers(
     }
     for name in names {
         if known.get(name).is_none() {
-            ledger.charge(payer, Holding::RegisteredHandlers, name, name.len());
+            ledger.charge(payer, ResourceKind::RegisteredHandlers, name, name.len());
         }
         known.insert(name.clone(), now_ms);
     }

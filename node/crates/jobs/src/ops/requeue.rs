@@ -46,7 +46,7 @@ impl Jobs {
 
     /// Makes a finished job available again, and drops any conditions that it waited for.
     pub(super) fn requeue(&mut self, record: &Job, read: ReadAt, at: At) -> Result<RetryOutcome, RetryRefusal> {
-        if self.live.contains_key(&record.id) || !self.was_made(record.id) {
+        if self.live.contains_key(&record.id) || !self.was_submitted(record.id) {
             return self.retry(record.id, at);
         }
         self.check_requeueable(record, read)?;

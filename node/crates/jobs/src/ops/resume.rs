@@ -38,7 +38,7 @@ impl Jobs {
             // Another retry got there first. Don't override the conditions that the job now waits for.
             Some(JobState::Blocked) if !force => return Ok(RetryOutcome::Blocked),
             Some(_) => return self.retry(id, at),
-            None if !self.was_made(id) => return self.retry(id, at),
+            None if !self.was_submitted(id) => return self.retry(id, at),
             None => self.check_requeueable(record, requeue.read)?,
         }
         if self.outdated_parent(parents).is_some() {

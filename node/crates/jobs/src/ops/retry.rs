@@ -120,7 +120,7 @@ impl Jobs {
     /// the reply must not depend on that.
     pub(super) fn retry(&mut self, id: JobId, at: At) -> Result<RetryOutcome, RetryRefusal> {
         let Some(live) = self.live.get(&id) else {
-            if !self.was_made(id) {
+            if !self.was_submitted(id) {
                 return Err(RetryRefusal::UnknownJob { job: id });
             }
             return Err(RetryRefusal::Finished { job: id, state: self.recents.get(id).map(|recent| recent.state) });

@@ -11,7 +11,7 @@ use super::{Op, job_op::JobOp};
 use crate::{
     job::{event::JobEvent, options::JobOption},
     schedule::Schedule,
-    state::{Jobs, ledger::Holding},
+    state::{Jobs, ledger::ResourceKind},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,7 +86,10 @@ impl SetSchedule {
     pub(crate) fn grows(&self, jobs: &Jobs, user: &str) -> bool {
         let is_changed = jobs.schedules.get(&self.name) != Some(&*self.schedule);
         is_changed
-            && jobs.ledger.paid_bytes(user, Holding::Schedules, &self.name).is_none_or(|paid| self.data_bytes() > paid)
+            && jobs
+                .ledger
+                .paid_bytes(user, ResourceKind::Schedules, &self.name)
+                .is_none_or(|paid| self.data_bytes() > paid)
     }
 }
 
@@ -119,8 +122,8 @@ impl Jobs {
             }
         }
         // Charge the caller for a changed schedule, and for an unchanged schedule that nobody pays for yet.
-        if changed || self.ledger.payer(Holding::Schedules, name).is_none() {
-            self.ledger.charge_caller(Holding::Schedules, name, request.data_bytes());
+        if changed || self.ledger.payer(ResourceKind::Schedules, name).is_none() {
+            self.ledger.charge_caller(ResourceKind::Schedules, name, request.data_bytes());
         }
         self.schedule_outcome(name, changed, 0)
     }

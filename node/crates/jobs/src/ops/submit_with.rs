@@ -116,7 +116,7 @@ impl Jobs {
             return as_read.or(Some(Parent::Live));
         }
         match self.recents.get(job) {
-            _ if !self.was_made(job) => Some(Parent::Unknown),
+            _ if !self.was_submitted(job) => Some(Parent::Unknown),
             _ if self.live.contains_key(&job) => Some(Parent::Live),
             Some(recent) => Some(Parent::Finished(recent.state)),
             None if read.is_none() => Some(Parent::Deleted),

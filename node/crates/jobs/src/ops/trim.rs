@@ -76,7 +76,7 @@ impl Queues {
 
 /// A group's report on the finished jobs that it retains.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kept {
+pub struct RetentionSample {
     pub jobs: u64,
     /// The finish times of the oldest job and of one in every [`Trim::stride`] after it, up to the surplus.
     pub oldest_ms: Vec<u64>,
@@ -93,12 +93,12 @@ impl Trim {
     }
 
     /// Returns how many jobs the next round should delete.
-    pub fn surplus(groups: &[Kept], keep: u64) -> u64 {
+    pub fn surplus(groups: &[RetentionSample], keep: u64) -> u64 {
         groups.iter().map(|group| group.jobs).sum::<u64>().saturating_sub(keep).min(TRIM_MAX)
     }
 
     /// Chooses a cutoff time that deletes no more than the surplus. Each group has sampled its oldest `sampled` jobs.
-    pub fn choose(groups: &[Kept], keep: u64, sampled: u64) -> Option<Trim> {
+    pub fn choose(groups: &[RetentionSample], keep: u64, sampled: u64) -> Option<Trim> {
         let surplus = Trim::surplus(groups, keep).min(sampled);
         if surplus == 0 {
             return None;
@@ -155,7 +155,9 @@ mod tests {
                         times.iter().copied().take(asked as usize + 1).step_by(Trim::stride(asked) as usize).collect()
                     };
                     Vec::from_iter(
-                        groups.iter().map(|times| Kept { jobs: times.len() as u64, oldest_ms: oldest(times) }),
+                        groups
+                            .iter()
+                            .map(|times| RetentionSample { jobs: times.len() as u64, oldest_ms: oldest(times) }),
                     )
                 };
                 let asked = Trim::surplus(&report(0), keep);

@@ -9,7 +9,7 @@ use raftdeck_types::JobId;
 use super::Jobs;
 use crate::{
     job::Job,
-    limits::{JOB_BYTES, PASSING_MOVES_MAX, STEP_MOVES_MAX, TICK_BYTES_MAX},
+    limits::{EXTRA_MOVES_MAX, JOB_BYTES, STEP_MOVES_MAX, TICK_BYTES_MAX},
 };
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,7 +45,7 @@ impl Backpressure {
 impl Jobs {
     /// Returns how many pending changes an operation may make on top of its own work.
     pub(crate) fn extra_moves(&self) -> u32 {
-        if self.format.has(Feature::FairSteps) { PASSING_MOVES_MAX } else { self.bounds.tick_moves_max }
+        if self.format.has(Feature::FairSteps) { EXTRA_MOVES_MAX } else { self.bounds.tick_moves_max }
     }
 
     /// Returns how many changes of one kind an operation may make, after it has made `moved` other changes.
@@ -65,7 +65,7 @@ impl Jobs {
 
     /// Changes a job that is due or signalled, and counts the bytes that this costs.
     pub(crate) fn change_in_tick(&mut self, id: JobId, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {
-        let is_cold = self.live.unpacked(id).is_none_or(|job| job.absent_bytes > 0 || job.lacks_notes());
+        let is_cold = self.live.unpacked(id).is_none_or(|job| job.absent_bytes > 0 || job.has_evicted_notes());
         let job = self.change(id, at, edit);
         self.backpressure.operation_bytes += job.payload_bytes() as u64;
         if is_cold {

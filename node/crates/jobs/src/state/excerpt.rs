@@ -62,7 +62,8 @@ impl Jobs {
             withdrawn.get(JOBS_MAX - 1).copied(),
         ];
         // Convert the leases of running jobs to log time, which is what clients see.
-        let shown = |job: Arc<Job>| (job.id, if job.lease.is_some() { Arc::new(self.shown(&job)) } else { job });
+        let shown =
+            |job: Arc<Job>| (job.id, if job.lease.is_some() { Arc::new(self.with_log_times(&job)) } else { job });
         Excerpt {
             ids: truncated_at.into_iter().flatten().max().unwrap_or(JobId(0))..before,
             deleted: self.deleted.clone(),

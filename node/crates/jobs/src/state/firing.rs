@@ -7,7 +7,7 @@ use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::{JobId, JobState, Name};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Jobs, ledger::Holding};
+use super::{Jobs, ledger::ResourceKind};
 use crate::{
     job::{
         new_job::NewJob,
@@ -88,7 +88,7 @@ impl Jobs {
         // exempt, so that one queue's backlog does not stop them.
         let is_short = self.queue_counts(&schedule.job.queue).live() < SHORT_QUEUE_JOBS;
         let is_full = self.live.len() >= MANY_JOBS && !(self.format.has(Feature::LargeBacklog) && is_short);
-        let owner = self.ledger.payer(Holding::Schedules, name);
+        let owner = self.ledger.payer(ResourceKind::Schedules, name);
         let superseded = self.superseded_job(name).filter(|job| {
             trigger != Trigger::Backfill && self.check_run(schedule, RunPlan::Supersede(*job), at).is_ok()
         });
@@ -132,7 +132,7 @@ impl Jobs {
             let run_at_ms = time_ms.saturating_add(run_jitter_ms(name, time_ms, schedule.jitter_ms));
             NewJob { run_at_ms: Some(run_at_ms), ..schedule.job.clone() }
         };
-        let owner = self.ledger.payer(Holding::Schedules, name).cloned();
+        let owner = self.ledger.payer(ResourceKind::Schedules, name).cloned();
         // Submit on behalf of the schedule's owner. We restore the original caller below.
         let caller = std::mem::replace(&mut self.ledger.caller, owner);
         let fire = match plan {
@@ -198,13 +198,13 @@ impl Jobs {
         state.fires += u32::from(fires.get(&key).is_none());
         fires.insert(key, fire);
         let is_full = state.fires > self.bounds.fires_kept || (fires.len() > self.bounds.fires_max && state.fires > 1);
-        let payer = self.ledger.payer(Holding::Schedules, name).cloned();
+        let payer = self.ledger.payer(ResourceKind::Schedules, name).cloned();
         let is_beyond_share = payer.as_ref().is_some_and(|payer| self.ledger.has_long_histories(payer));
         // Drop up to two entries, so that a table over its limit shrinks.
         let dropped = if is_full || is_beyond_share { (state.fires - 1).min(2) } else { 0 };
         state.fires -= dropped;
         let data_bytes = state.fires as usize * (FIRE_BYTES + name.len());
-        self.ledger.charge(payer.as_ref(), Holding::ScheduleHistories, name, data_bytes);
+        self.ledger.charge(payer.as_ref(), ResourceKind::ScheduleHistories, name, data_bytes);
         let dropped: Vec<Name> =
             self.schedules.history_of(name).take(dropped as usize).map(|(key, _)| key.clone()).collect();
         for key in &dropped {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Jobs,
-    ledger::{Holding, Ledger},
+    ledger::{Ledger, ResourceKind},
     limit_reached::Limit,
 };
 use crate::limits::Bounds;
@@ -74,7 +74,7 @@ fn user_of(key: &str) -> Option<&str> {
 /// Charges a key to its user, if it has one. A negative `change` refunds it.
 fn count(key: &str, change: i64, ledger: &mut Ledger) {
     if let Some(user) = user_of(key) {
-        ledger.count(user, Holding::IdempotencyKeys, key.len(), change);
+        ledger.count(user, ResourceKind::IdempotencyKeys, key.len(), change);
     }
 }
 
@@ -87,7 +87,7 @@ impl super::Jobs {
     /// Returns the current and the maximum number of keys, for a user or for the whole group.
     pub fn idempotency_keys(&self, user: Option<&str>) -> (u64, u64) {
         match user {
-            Some(user) => (self.usage(user).of(Holding::IdempotencyKeys).count, user_max(&self.bounds) as u64),
+            Some(user) => (self.usage(user).of(ResourceKind::IdempotencyKeys).count, user_max(&self.bounds) as u64),
             None => (self.keys.table.len() as u64, self.bounds.keys_max as u64),
         }
     }
@@ -134,7 +134,8 @@ impl IdempotencyKeys {
 
     /// Returns the limit that a submit with this key would exceed, if the key is new and there is no room for it.
     pub(crate) fn refusal(&self, key: &str, bounds: &Bounds, ledger: &Ledger) -> Option<Limit> {
-        let of_user = user_of(key).map(|user| (user, ledger.usage(user).of(Holding::IdempotencyKeys).count as usize));
+        let of_user =
+            user_of(key).map(|user| (user, ledger.usage(user).of(ResourceKind::IdempotencyKeys).count as usize));
         // Report the user's limit if the user has reached it, and otherwise check the limit of the whole table.
         let (user, kept, limit) = match of_user {
             Some((user, kept)) if kept >= user_max(bounds) => (Some(user.into()), kept, user_max(bounds)),

@@ -34,15 +34,15 @@ pub struct Settled {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum LeaseRefusal {
     /// The token is not the job's current token.
-    #[error("stale lease: job {job} {standing}{}", .standing.not(*.token))]
-    StaleLease { job: JobId, token: LeaseToken, standing: Standing },
+    #[error("stale lease: job {job} {status}{}", .status.not(*.token))]
+    StaleLease { job: JobId, token: LeaseToken, status: LeaseStatus },
     #[error("there is no job {job}")]
     UnknownJob { job: JobId },
 }
 
 /// The state of a job, as reported to the holder of a stale lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Standing {
+pub enum LeaseStatus {
     Leased(LeaseToken),
     NotLeased(JobState),
     /// A different ack or fail with the same token has already ended the lease, and left the job in this state.
@@ -51,7 +51,7 @@ pub enum Standing {
     FinishedLongAgo,
 }
 
-impl Standing {
+impl LeaseStatus {
     /// Returns the end of the error message. It names the stale token if the job is leased under another one.
     fn not(self, shown: LeaseToken) -> String {
         match self {
@@ -61,7 +61,7 @@ impl Standing {
     }
 }
 
-impl fmt::Display for Standing {
+impl fmt::Display for LeaseStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Leased(token) => write!(f, "is leased under token {token}"),
@@ -98,16 +98,16 @@ impl Jobs {
 
     /// Builds the refusal for a lease that is not the job's current lease.
     pub(crate) fn stale(&self, Lease { job, token }: Lease) -> LeaseRefusal {
-        let standing = match (self.live.get(&job), self.recents.get(job)) {
+        let status = match (self.live.get(&job), self.recents.get(job)) {
             (Some(held), _) => match &held.lease {
-                Some(live) => Standing::Leased(live.token),
-                None => Standing::NotLeased(held.state),
+                Some(live) => LeaseStatus::Leased(live.token),
+                None => LeaseStatus::NotLeased(held.state),
             },
-            (None, Some(recent)) => Standing::NotLeased(recent.state),
-            (None, None) if self.was_made(job) => Standing::FinishedLongAgo,
+            (None, Some(recent)) => LeaseStatus::NotLeased(recent.state),
+            (None, None) if self.was_submitted(job) => LeaseStatus::FinishedLongAgo,
             (None, None) => return LeaseRefusal::UnknownJob { job },
         };
-        LeaseRefusal::StaleLease { job, token, standing }
+        LeaseRefusal::StaleLease { job, token, status }
     }
 }
 
@@ -118,7 +118,7 @@ impl Settlement {
             return Ok(Settled { state: self.state, repeated: true });
         }
         let Lease { job, token } = lease;
-        Err(LeaseRefusal::StaleLease { job, token, standing: Standing::SettledOtherwise(self.state) })
+        Err(LeaseRefusal::StaleLease { job, token, status: LeaseStatus::SettledOtherwise(self.state) })
     }
 }
 

@@ -31,7 +31,7 @@ const STEP_BYTES: usize = 100;
 
 /// A kind of resource that a user holds. Add new kinds at the end, because the table encodes them by position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Holding {
+pub enum ResourceKind {
     Jobs,
     /// A queue counts once for each handler and set of labels.
     Queues,
@@ -53,8 +53,8 @@ pub enum Holding {
     RegisteredHandlers,
 }
 
-impl Holding {
-    pub const ALL: [Holding; 14] = [
+impl ResourceKind {
+    pub const ALL: [ResourceKind; 14] = [
         Self::Jobs,
         Self::Queues,
         Self::Handlers,
@@ -117,12 +117,12 @@ pub struct Amount {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Usage([Amount; Holding::ALL.len()]);
+pub struct Usage([Amount; ResourceKind::ALL.len()]);
 
 footprint!(flat: Usage);
 
 impl Usage {
-    pub fn of(&self, holding: Holding) -> Amount {
+    pub fn of(&self, holding: ResourceKind) -> Amount {
         self.0[holding as usize]
     }
 
@@ -132,8 +132,8 @@ impl Usage {
 
     /// Returns the usage without reservations, i.e. only the memory that is in use now.
     pub(super) fn without_reserved(mut self) -> Usage {
-        self.0[Holding::HistoryRoom as usize] = Amount::default();
-        self.0[Holding::ResultRoom as usize] = Amount::default();
+        self.0[ResourceKind::HistoryRoom as usize] = Amount::default();
+        self.0[ResourceKind::ResultRoom as usize] = Amount::default();
         self
     }
 }
@@ -142,7 +142,7 @@ impl Usage {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Charge {
     user: Name,
-    holding: Holding,
+    holding: ResourceKind,
     data_bytes: usize,
 }
 
@@ -193,7 +193,7 @@ impl Ledger {
     }
 
     /// Adds `change` items to a user's account, or removes them if `change` is negative.
-    pub(crate) fn count(&mut self, user: &str, holding: Holding, data_bytes: usize, change: i64) {
+    pub(crate) fn count(&mut self, user: &str, holding: ResourceKind, data_bytes: usize, change: i64) {
         let mut usage = self.accounts.or_default(user.into());
         let amount = &mut usage.0[holding as usize];
         amount.count = amount.count.saturating_add_signed(change);
@@ -208,7 +208,7 @@ impl Ledger {
     pub(crate) fn count_job(&mut self, job: &Job, change: i64) {
         if let Some(user) = job.lease.as_ref().and_then(|lease| user_of_worker(&lease.worker)) {
             let data_bytes = 2 * EVENT_BYTES * job.history_len() + LOG_LINE_BYTES_MAX * job.log().len();
-            self.count(user, Holding::Leases, data_bytes, change);
+            self.count(user, ResourceKind::Leases, data_bytes, change);
         }
         if let Some(owner) = job.options.owner() {
             let options: usize = job.options.iter().map(|option| option_price(option, &job.queue)).sum();
@@ -216,7 +216,7 @@ impl Ledger {
             // Reserve room for each awaited parent's result, once per user however many jobs wait for it.
             for parent in job.options.iter().filter_map(JobOption::awaited_parent) {
                 if self.count_use(parent_key(owner, parent), change) {
-                    self.count(owner, Holding::ResultRoom, 0, change);
+                    self.count(owner, ResourceKind::ResultRoom, 0, change);
                 }
             }
         }
@@ -234,9 +234,9 @@ impl Ledger {
     ) {
         let events = events.clamp(FREE_EVENTS, HISTORY_MAX);
         let data_bytes = option_bytes + COLD_EVENT_BYTES * (events - FREE_EVENTS);
-        self.count(owner, Holding::Jobs, data_bytes + route.len() + queue.len(), change);
-        self.count(owner, Holding::HistoryRoom, COLD_EVENT_BYTES * (HISTORY_MAX - events), change);
-        for (holding, queue) in [(Holding::Queues, queue), (Holding::Handlers, "")] {
+        self.count(owner, ResourceKind::Jobs, data_bytes + route.len() + queue.len(), change);
+        self.count(owner, ResourceKind::HistoryRoom, COLD_EVENT_BYTES * (HISTORY_MAX - events), change);
+        for (holding, queue) in [(ResourceKind::Queues, queue), (ResourceKind::Handlers, "")] {
             if self.count_use(digest(&(owner, route, queue)), change) {
                 self.count(owner, holding, route.len() + queue.len(), change.signum());
             }
@@ -260,7 +260,13 @@ impl Ledger {
     }
 
     /// Charges a user for an item, and refunds whoever paid for it before.
-    pub(crate) fn charge(&mut self, user: Option<&Name>, holding: Holding, name: &impl Serialize, data_bytes: usize) {
+    pub(crate) fn charge(
+        &mut self,
+        user: Option<&Name>,
+        holding: ResourceKind,
+        name: &impl Serialize,
+        data_bytes: usize,
+    ) {
         self.refund(holding, name);
         if let Some(user) = user {
             self.count(user, holding, data_bytes, 1);
@@ -268,11 +274,11 @@ impl Ledger {
         }
     }
 
-    pub(crate) fn charge_caller(&mut self, holding: Holding, name: &Name, data_bytes: usize) {
+    pub(crate) fn charge_caller(&mut self, holding: ResourceKind, name: &Name, data_bytes: usize) {
         self.charge(self.caller.clone().as_ref(), holding, name, data_bytes);
     }
 
-    pub(crate) fn refund(&mut self, holding: Holding, name: &impl Serialize) {
+    pub(crate) fn refund(&mut self, holding: ResourceKind, name: &impl Serialize) {
         if !self.charges.is_empty()
             && let Some(charge) = self.charges.remove(&digest(&(holding, name)))
         {
@@ -281,18 +287,18 @@ impl Ledger {
     }
 
     /// Returns the data bytes that an item is charged for, if this user pays for it.
-    pub(crate) fn paid_bytes(&self, user: &str, holding: Holding, name: &Name) -> Option<usize> {
+    pub(crate) fn paid_bytes(&self, user: &str, holding: ResourceKind, name: &Name) -> Option<usize> {
         let charge = self.charges.get(&digest(&(holding, name)))?;
         (charge.user.as_str() == user).then_some(charge.data_bytes)
     }
 
-    pub(crate) fn payer(&self, holding: Holding, name: &Name) -> Option<&Name> {
+    pub(crate) fn payer(&self, holding: ResourceKind, name: &Name) -> Option<&Name> {
         self.charges.get(&digest(&(holding, name))).map(|charge| &charge.user)
     }
 }
 
 fn parent_key(user: &str, parent: JobId) -> u64 {
-    digest(&(Holding::ResultRoom, user, parent))
+    digest(&(ResourceKind::ResultRoom, user, parent))
 }
 
 /// Returns the price of one option. A job's owner and labels cost nothing here.

@@ -2,7 +2,7 @@
 
 use raftdeck_types::{Name, size};
 
-use crate::state::ledger::{Holding, Usage};
+use crate::state::ledger::{ResourceKind, Usage};
 
 /// A limit that has been reached, with the current or requested amount and the maximum.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -25,7 +25,7 @@ pub enum Limit {
     )]
     ShareForResults { user: Name, held: u64, needed: u64, share: u64 },
     #[error("user {user} would have {rows} {}, its share is {share}", .holding.as_str())]
-    ShareOfRows { user: Name, holding: Holding, rows: usize, share: usize },
+    ShareOfRows { user: Name, holding: ResourceKind, rows: usize, share: usize },
     #[error("{}, the limit for the keys of a user without a share is {}", .usage.describe(.user), size::format(*.limit))]
     KeysWithoutShare { user: Name, usage: Box<Usage>, limit: u64 },
 }

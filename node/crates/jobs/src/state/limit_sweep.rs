@@ -11,7 +11,7 @@ use raftdeck_types::{Name, scoped};
 
 use super::{
     Jobs,
-    ledger::Holding,
+    ledger::ResourceKind,
     queue_limits::{Limited, QueueLimits, Starts},
 };
 
@@ -88,7 +88,7 @@ impl Jobs {
         for (line, restarts_rate) in lines.into_iter().zip(restarts) {
             if restarts_rate {
                 self.limited.set_starts(line.clone(), Starts::default());
-                self.ledger.refund(Holding::Rates, &line);
+                self.ledger.refund(ResourceKind::Rates, &line);
             }
             self.refresh_line(queue, &line);
         }

@@ -329,7 +329,7 @@ impl Jobs {
     }
 
     /// Returns a copy of a job for a client, with the lease times converted from steady time to log time.
-    pub fn shown(&self, job: &Job) -> Job {
+    pub fn with_log_times(&self, job: &Job) -> Job {
         let mut job = job.clone();
         if let Some(lease) = &mut job.lease {
             lease.deadline_ms = self.skipped.to_log(lease.deadline_ms);
@@ -344,7 +344,7 @@ impl Jobs {
     }
 
     /// Returns the in-memory jobs below `id` that may be in one of `states` (any state if empty), newest first.
-    pub fn held_before(&self, id: JobId, states: &[JobState]) -> impl Iterator<Item = Arc<Job>> {
+    pub fn in_memory_before(&self, id: JobId, states: &[JobState]) -> impl Iterator<Item = Arc<Job>> {
         let wants = |is: fn(JobState) -> bool| states.is_empty() || states.iter().any(|state| is(*state));
         let all = wants(|state| !state.is_final() && !has_begun(state)).then(|| self.live.before(id));
         let begun = (all.is_none() && wants(has_begun)).then(|| self.begun.range(..id).rev());
@@ -443,7 +443,7 @@ impl Jobs {
     }
 
     /// Returns whether a job with this id was ever submitted.
-    pub fn was_made(&self, id: JobId) -> bool {
+    pub fn was_submitted(&self, id: JobId) -> bool {
         id >= JobId(1) && id < self.next_id
     }
 }

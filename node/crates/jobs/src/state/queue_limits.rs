@@ -14,7 +14,7 @@ use raftdeck_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Jobs, ledger::Holding, limit_sweep::SweepTable};
+use super::{Jobs, ledger::ResourceKind, limit_sweep::SweepTable};
 use crate::limits::{MANY_JOBS, RATE_JOBS_MAX, RATE_MS_MAX, RATE_MS_MIN, WHOLE_PPM};
 
 /// A rate's period is divided into this many buckets, and a tick expires one bucket at a time. A start counts until the
@@ -297,7 +297,7 @@ impl Jobs {
         if let Some(line) = record.line()
             && let Some(rate) = self.limited.line_limits(&record.queue, &line).rate_per_key
         {
-            self.ledger.charge(record.options.owner(), Holding::Rates, &line, line.len());
+            self.ledger.charge(record.options.owner(), ResourceKind::Rates, &line, line.len());
             self.limited.started(line, rate, now_ms);
         }
     }
@@ -313,7 +313,7 @@ impl Jobs {
             let queue = scope.split(' ').next().unwrap_or_default().into();
             if scope != queue {
                 if self.limited.starts.get(&scope).is_none() {
-                    self.ledger.refund(Holding::Rates, &scope);
+                    self.ledger.refund(ResourceKind::Rates, &scope);
                 }
                 self.refresh_line(&queue, &scope);
             }

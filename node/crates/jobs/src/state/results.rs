@@ -10,7 +10,7 @@ use raftdeck_state_machine::{Feature, Table, Tracked, footprint};
 use raftdeck_types::{JobId, JobState};
 use serde::{Deserialize, Serialize};
 
-use super::{Jobs, ledger::Holding};
+use super::{Jobs, ledger::ResourceKind};
 use crate::{
     job::{
         Job,
@@ -123,7 +123,7 @@ impl Jobs {
             // Charge the result to the owner of one of the children.
             let reader = self.children(parent).next().or_else(|| self.job(self.results.first_reader(parent)?));
             let owner = reader.as_ref().and_then(|reader| reader.options.owner());
-            self.ledger.charge(owner, Holding::Results, &parent, result.len());
+            self.ledger.charge(owner, ResourceKind::Results, &parent, result.len());
             // Copy the result, because the original may keep a whole log entry's buffer alive.
             self.results.table.insert(parent.0, Bytes::copy_from_slice(result));
         }
@@ -133,7 +133,7 @@ impl Jobs {
     pub(crate) fn release_result(&mut self, parent: JobId) {
         if self.results.get(parent).is_some() && !self.needs_result(parent) {
             self.results.table.remove(&parent.0);
-            self.ledger.refund(Holding::Results, &parent);
+            self.ledger.refund(ResourceKind::Results, &parent);
         }
     }
 

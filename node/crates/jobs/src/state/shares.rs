@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Jobs,
-    ledger::{Holding, Ledger, Usage, user_of_worker},
+    ledger::{Ledger, ResourceKind, Usage, user_of_worker},
     limit_reached::Limit,
 };
 use crate::{ChangeSchedule, JobOption, NewJob, Op, Retry, ScheduleChange, Unique, Until};
@@ -50,7 +50,7 @@ impl Table for ShareTable {
 impl Usage {
     /// Formats the usage, e.g. `user shop holds 9.1 MB of memory (idempotency keys: 35000, jobs: 12)`.
     pub(super) fn describe(&self, user: &str) -> String {
-        let mut held = Vec::from_iter(Holding::ALL.into_iter().filter(|holding| self.of(*holding).count > 0));
+        let mut held = Vec::from_iter(ResourceKind::ALL.into_iter().filter(|holding| self.of(*holding).count > 0));
         held.sort_by_key(|holding| Reverse(self.of(*holding).bytes));
         let parts =
             held.into_iter().take(LISTED_KINDS_MAX).map(|kind| format!("{}: {}", kind.as_str(), self.of(kind).count));
@@ -62,7 +62,7 @@ impl Ledger {
     /// Returns the limit that prevents a user from adding more data, including `new_jobs` jobs.
     pub(crate) fn refusal(&self, user: &str, new_jobs: u64) -> Option<Limit> {
         let limit = self.shares.get(user)?.jobs.unwrap_or(u64::MAX);
-        let jobs = self.usage(user).of(Holding::Jobs).count + new_jobs;
+        let jobs = self.usage(user).of(ResourceKind::Jobs).count + new_jobs;
         if new_jobs > 0 && jobs > limit {
             return Some(Limit::ShareOfJobs { user: user.into(), jobs, share: limit });
         }
@@ -72,7 +72,7 @@ impl Ledger {
     /// Returns whether a user's schedule histories must be trimmed to leave room for the user's jobs.
     pub(super) fn has_long_histories(&self, user: &str) -> bool {
         let share = self.shares.get(user).and_then(|share| share.memory_bytes);
-        share.is_some_and(|share| self.usage(user).of(Holding::ScheduleHistories).bytes > share / HISTORY_DIVISOR)
+        share.is_some_and(|share| self.usage(user).of(ResourceKind::ScheduleHistories).bytes > share / HISTORY_DIVISOR)
     }
 
     /// Returns a refusal if a user has reached their memory share and has also used up any extra allowance. `is_spent`
@@ -112,25 +112,25 @@ impl Jobs {
             Op::Submit(_) | Op::SetSchedule(_) => self.new_jobs_refusal(user?, op),
             Op::Retry(Retry { record: Some(requeue), .. }) => self.ledger.refusal(requeue.job.options.owner()?, 1),
             Op::ChangeSchedule(ChangeSchedule { name, change: ScheduleChange::Backfill { .. } }) => {
-                self.ledger.refusal(self.ledger.payer(Holding::Schedules, name)?, 1)
+                self.ledger.refusal(self.ledger.payer(ResourceKind::Schedules, name)?, 1)
             }
             Op::RunSchedule(run) if self.job_retried_by_run(&run.name).is_none() => {
                 // A run that replaces a stuck job does not increase the number of jobs.
                 let adds_job = self.superseded_job(&run.name).is_none();
-                self.ledger.refusal(self.ledger.payer(Holding::Schedules, &run.name)?, adds_job.into())
+                self.ledger.refusal(self.ledger.payer(ResourceKind::Schedules, &run.name)?, adds_job.into())
             }
             Op::Claim(claim) => self.ledger.memory_refusal(user_of_worker(&claim.worker)?, |usage, share| {
-                usage.of(Holding::Leases).bytes > share / ALLOWANCE
+                usage.of(ResourceKind::Leases).bytes > share / ALLOWANCE
             }),
             Op::Register(register) if register.grows(self) => {
                 self.ledger.memory_refusal(user_of_worker(&register.worker)?, |usage, share| {
-                    usage.of(Holding::Workers).bytes > share / ALLOWANCE
+                    usage.of(ResourceKind::Workers).bytes > share / ALLOWANCE
                 })
             }
             Op::Report(report) if !report.progress.steps.is_empty() => {
                 let owner = self.live.unpacked(report.lease.job)?.options.owner()?;
                 self.ledger.memory_refusal(owner, |usage, share| {
-                    usage.of(Holding::Jobs).bytes > share.saturating_add(share / ALLOWANCE)
+                    usage.of(ResourceKind::Jobs).bytes > share.saturating_add(share / ALLOWANCE)
                 })
             }
             _ => None,
@@ -157,7 +157,7 @@ impl Jobs {
         let parents = new.flat_map(|(_, options)| options).filter_map(JobOption::awaited_parent);
         let unreserved =
             parents.filter(|parent| !self.ledger.has_reserved_result(user, *parent)).collect::<BTreeSet<_>>();
-        let needed = unreserved.len() as u64 * Holding::ResultRoom.price(0);
+        let needed = unreserved.len() as u64 * ResourceKind::ResultRoom.price(0);
         let held = self.usage(user).bytes();
         (needed > 0 && held + needed > share).then(|| Limit::ShareForResults { user: user.into(), held, needed, share })
     }
@@ -171,7 +171,7 @@ impl Jobs {
     pub(crate) fn default_share_refusal(&self, user: &str, op: &Op, limit: u64) -> Option<Limit> {
         op.new_jobs().next()?;
         let usage = self.usage(user).without_reserved();
-        let kept_bytes = usage.of(Holding::IdempotencyKeys).bytes + usage.of(Holding::UniqueKeys).bytes;
+        let kept_bytes = usage.of(ResourceKind::IdempotencyKeys).bytes + usage.of(ResourceKind::UniqueKeys).bytes;
         if kept_bytes < limit / 2 || self.share(user).memory_bytes.is_some() {
             return None;
         }

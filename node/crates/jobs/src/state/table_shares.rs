@@ -3,7 +3,7 @@
 
 use super::{
     Jobs,
-    ledger::{Holding, user_of_worker},
+    ledger::{ResourceKind, user_of_worker},
     limit_reached::Limit,
 };
 use crate::{
@@ -24,20 +24,20 @@ impl Jobs {
                 let free_workers = WORKERS_MAX.saturating_sub(self.workers.table.len());
                 let new_handlers = register.handlers.iter().filter(|name| !self.has_handler(name)).count();
                 let free_handlers = HANDLERS_MAX.saturating_sub(self.workers.handlers.len());
-                self.rows_refusal(user, Holding::Workers, new_workers, free_workers)
-                    .or_else(|| self.rows_refusal(user, Holding::RegisteredHandlers, new_handlers, free_handlers))
+                self.rows_refusal(user, ResourceKind::Workers, new_workers, free_workers)
+                    .or_else(|| self.rows_refusal(user, ResourceKind::RegisteredHandlers, new_handlers, free_handlers))
             }
             Op::SetSchedule(set) => {
                 let new = usize::from(self.schedules.get(&set.name).is_none());
                 let free = self.bounds.schedules_max.saturating_sub(self.schedules.table.len());
-                self.rows_refusal(user?, Holding::Schedules, new, free)
+                self.rows_refusal(user?, ResourceKind::Schedules, new, free)
             }
             _ => None,
         }
     }
 
     /// Returns a refusal if a user with a share may not add `new` rows to a table that has `free` rows left.
-    fn rows_refusal(&self, user: &str, holding: Holding, new: usize, free: usize) -> Option<Limit> {
+    fn rows_refusal(&self, user: &str, holding: ResourceKind, new: usize, free: usize) -> Option<Limit> {
         self.ledger.shares.get(user)?;
         let user_rows = self.usage(user).of(holding).count as usize;
         // Other users have left `user_rows + free` rows, and this user may have half of them.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Jobs,
-    ledger::{Holding, Ledger},
+    ledger::{Ledger, ResourceKind},
 };
 use crate::job::{
     Job,
@@ -102,7 +102,7 @@ impl Uniques {
     pub(crate) fn forget(&mut self, key: &Name, ledger: &mut Ledger) {
         if let Some(period) = self.periods.remove(key) {
             self.ends.remove(&(period.until_ms, key.clone()));
-            ledger.refund(Holding::UniqueKeys, key);
+            ledger.refund(ResourceKind::UniqueKeys, key);
         }
     }
 
@@ -127,7 +127,7 @@ impl Uniques {
                 self.ends.remove(&(before.until_ms, key.clone()));
             }
             self.ends.insert((until_ms, key.clone()));
-            ledger.charge_caller(Holding::UniqueKeys, &key, key.len());
+            ledger.charge_caller(ResourceKind::UniqueKeys, &key, key.len());
             self.periods.insert(key, Period { until_ms, first });
         }
     }

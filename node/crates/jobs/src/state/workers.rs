@@ -16,7 +16,7 @@ use super::activity::{LastStart, Presence, SHORT_WAIT_MS};
 use super::statistics::Statistics;
 use super::{
     Jobs,
-    ledger::{Holding, Ledger, user_of_worker},
+    ledger::{Ledger, ResourceKind, user_of_worker},
 };
 use crate::{job::Job, limits::WORKER_TTL_MS};
 
@@ -83,7 +83,12 @@ impl Worker {
     /// Charges the registration to the worker's user, if it has one. A negative `change` refunds it.
     fn count(&self, name: &str, change: i64, ledger: &mut Ledger) {
         if let Some(user) = user_of_worker(name) {
-            ledger.count(user, Holding::Workers, 2 * name.len() + list_bytes(&self.handlers, &self.labels), change);
+            ledger.count(
+                user,
+                ResourceKind::Workers,
+                2 * name.len() + list_bytes(&self.handlers, &self.labels),
+                change,
+            );
         }
     }
 }

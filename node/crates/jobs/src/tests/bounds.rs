@@ -1,7 +1,7 @@
 //! Limits: jobs that are no longer in memory, and extreme values in entries.
 
 use super::*;
-use crate::{Name, Standing};
+use crate::{LeaseStatus, Name};
 
 #[test]
 fn jobs_that_finished_long_ago_are_reported_as_such() {
@@ -12,8 +12,8 @@ fn jobs_that_finished_long_ago_are_reported_as_such() {
     }
     assert!(log.jobs().job(leases[0].job).is_some(), "the job is still in memory, but replies must not depend on that");
     let Lease { job, token } = leases[0];
-    let standing = Standing::FinishedLongAgo;
-    assert_eq!(log.ack(leases[0], ""), Err(LeaseRefusal::StaleLease { job, token, standing }));
+    let status = LeaseStatus::FinishedLongAgo;
+    assert_eq!(log.ack(leases[0], ""), Err(LeaseRefusal::StaleLease { job, token, status }));
     assert_eq!(log.cancel(job), Ok(CancelOutcome::AlreadyFinished { state: None }));
     assert!(log.ack(leases[1], "").unwrap().repeated);
 }

@@ -1,7 +1,7 @@
 //! Leases: tokens, the end of an attempt, and repeated requests.
 
 use super::*;
-use crate::Standing;
+use crate::LeaseStatus;
 
 #[test]
 fn a_wrong_token_is_stale_and_changes_nothing() {
@@ -35,8 +35,8 @@ fn the_worker_that_lost_its_lease_cannot_ack_the_next_attempt() {
     log.wait(5000).tick();
     let new = log.claim();
     assert!(new.token > old.token);
-    let standing = Standing::Leased(new.token);
-    let refusal = Err(LeaseRefusal::StaleLease { job: old.job, token: old.token, standing });
+    let status = LeaseStatus::Leased(new.token);
+    let refusal = Err(LeaseRefusal::StaleLease { job: old.job, token: old.token, status });
     assert_eq!(log.ack(old, ""), refusal);
     assert_eq!(log.ack(new, ""), settled(JobState::Completed, false));
 }

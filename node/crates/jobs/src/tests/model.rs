@@ -2,7 +2,7 @@
 //! indexes, counters or digests, and nothing is ever evicted from memory.
 
 use super::{limits_model::LimitsModel, options_model::Options, schedule_model::Planned, *};
-use crate::{Name, Standing, job::backoff};
+use crate::{LeaseStatus, Name, job::backoff};
 
 pub(crate) struct Model {
     pub(super) bounds: Bounds,
@@ -521,7 +521,7 @@ impl Model {
             if *first == report {
                 return Ok(Settled { state: *state, repeated: true });
             }
-            return Err(LeaseRefusal::StaleLease { job, token, standing: Standing::SettledOtherwise(*state) });
+            return Err(LeaseRefusal::StaleLease { job, token, status: LeaseStatus::SettledOtherwise(*state) });
         }
         Err(self.refusal(job, token))
     }
@@ -608,12 +608,12 @@ impl Model {
     pub(super) fn refusal(&mut self, job: JobId, token: LeaseToken) -> LeaseRefusal {
         let forgotten = self.forgotten(job);
         let Some(row) = self.row(job) else { return LeaseRefusal::UnknownJob { job } };
-        let standing = match &row.lease {
-            Some(live) => Standing::Leased(live.token),
-            None if forgotten => Standing::FinishedLongAgo,
-            None => Standing::NotLeased(row.state),
+        let status = match &row.lease {
+            Some(live) => LeaseStatus::Leased(live.token),
+            None if forgotten => LeaseStatus::FinishedLongAgo,
+            None => LeaseStatus::NotLeased(row.state),
         };
-        LeaseRefusal::StaleLease { job, token, standing }
+        LeaseRefusal::StaleLease { job, token, status }
     }
 
     pub(super) fn forgotten(&self, job: JobId) -> bool {

@@ -321,7 +321,7 @@ impl Bench {
             Some(mut command) => {
                 for (action, call) in step.beside {
                     let further = self.command(action, call, command.stamp_ms).map(|further| further.calls);
-                    let joins = |call: &Call| command.takes(&call.op);
+                    let joins = |call: &Call| command.can_append(&call.op);
                     command.calls.extend(further.filter(|calls| calls.iter().all(joins)).into_iter().flatten());
                 }
                 self.apply(index, command);

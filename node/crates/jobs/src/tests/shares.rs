@@ -1,7 +1,7 @@
 //! What users are charged, and what a share refuses.
 
 use super::*;
-use crate::{Block, Free, FreeCursor, Holding, SetShare, Share, Stored, Usage};
+use crate::{Block, Free, FreeCursor, ResourceKind, SetShare, Share, Stored, Usage};
 
 pub(super) fn by(user: &str, mut op: Op) -> Call {
     op.assign_to(user);
@@ -89,7 +89,7 @@ fn periods_end_without_another_submit() {
     log.apply(keys_and_periods("shop", 5));
     log.stamp_ms = log.jobs().next_due_ms().unwrap();
     log.tick();
-    assert_eq!(log.jobs().usage("shop").of(Holding::UniqueKeys).count, 0);
+    assert_eq!(log.jobs().usage("shop").of(ResourceKind::UniqueKeys).count, 0);
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn children_reserve_room_for_results_and_results_stop_no_claim() {
     assert_eq!(log.apply(child_of(2)).refusal(), None);
 
     log.apply(Op::SetShare(SetShare { user: "shop".into(), share: Share { memory_bytes: Some(100), jobs: None } }));
-    assert!(log.jobs().usage("shop").of(Holding::Results).bytes > 100);
+    assert!(log.jobs().usage("shop").of(ResourceKind::Results).bytes > 100);
     assert!(is_admitted(&log, &by("shop", Op::Claim(claim_of(&[], &["h".into()])))));
 }
 
@@ -200,7 +200,7 @@ fn a_schedule_without_a_payer_gets_one_who_also_pays_for_its_history() {
     for _ in 0..100 {
         log.wait(5000).tick();
     }
-    let history_bytes = |log: &TestLog| log.jobs().usage("shop").of(Holding::ScheduleHistories).bytes;
+    let history_bytes = |log: &TestLog| log.jobs().usage("shop").of(ResourceKind::ScheduleHistories).bytes;
     assert!((2300..2700).contains(&history_bytes(&log)), "a quarter of the share");
     log.apply(change_schedule(ScheduleChange::Remove));
     assert_eq!(history_bytes(&log), 0);
@@ -239,7 +239,7 @@ fn freeing_forgets_the_handlers_that_have_no_worker() {
     log.wait(WORKER_TTL_MS).apply(register("shop", "w", "new"));
     log.apply(Op::Free(Free { user: "shop".into(), terminates_jobs: false, from: FreeCursor::default() }));
     assert_eq!(Vec::from_iter(log.jobs().handlers()), ["new", "other"]);
-    assert_eq!(log.jobs().usage("shop").of(Holding::RegisteredHandlers).count, 1);
+    assert_eq!(log.jobs().usage("shop").of(ResourceKind::RegisteredHandlers).count, 1);
 }
 
 #[test]
@@ -253,5 +253,5 @@ fn a_manual_run_is_charged_to_the_user_of_the_schedule_and_a_superseded_job_make
     log.apply(set_schedule("shop", "s", "right"));
     assert!(is_admitted(&log, &run));
     assert_eq!(log.apply(run).refusal(), None);
-    assert_eq!(log.jobs().usage("shop").of(Holding::Jobs).count, 1);
+    assert_eq!(log.jobs().usage("shop").of(ResourceKind::Jobs).count, 1);
 }

@@ -48,7 +48,7 @@ impl Tables {
 
     /// Returns a job with its payload and notes filled in.
     pub(crate) fn whole(&self, job: &Job) -> Job {
-        let job = if job.lacks_notes() { job.clone().with_notes_of(&self.stored(job.id)) } else { job.clone() };
+        let job = if job.has_evicted_notes() { job.clone().with_notes_of(&self.stored(job.id)) } else { job.clone() };
         if job.absent_bytes == 0 { job } else { job.with_payload_of(&self.stored(job.id)).expect("it was written") }
     }
 

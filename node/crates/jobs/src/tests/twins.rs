@@ -63,7 +63,7 @@ fn eviction_and_restarts_change_no_reply_no_text_and_no_charge() {
             tables.write(&changes);
             cold.machine.persisted(&changes);
             cold.machine.evict(&changes, 0);
-            evicted += cold.jobs().live().filter(|job| job.lacks_notes()).count();
+            evicted += cold.jobs().live().filter(|job| job.has_evicted_notes()).count();
             if below(4) == 0 {
                 cold.machine = tables.restore_into(newest_machine(STEP), tables.live()).unwrap();
             }
@@ -128,7 +128,7 @@ fn evicted_events_change_nothing_that_operations_read() {
             }
             let read = |job: &Job| {
                 let last = kinds.map(|kind| Some(job.history.iter().rfind(|event| event.what == kind)?.index));
-                let is_same = [0, 1, 20, 50, 70].map(|back| job.is_as_it_was(index.saturating_sub(back), true));
+                let is_same = [0, 1, 20, 50, 70].map(|back| job.is_unchanged_since(index.saturating_sub(back), true));
                 (is_same, job.digest(), job.lost_attempts(), job.last_attempt(), job.history_len(), last)
             };
             assert_eq!(read(&cold), read(&whole), "seed {seed}, entry {index}");

@@ -139,15 +139,18 @@ fn a_claim_never_follows_a_failure_in_the_same_entry() {
     let submit = Op::Submit(Submit::of(vec![job()]));
     let mut command = Command::of(1, submit.clone(), None);
     for op in [&claim, &claim, &fail, &submit] {
-        assert!(command.takes(op), "{op:?}");
+        assert!(command.can_append(op), "{op:?}");
         command.calls.push(Call::of(op.clone()));
     }
-    assert!(!command.takes(&claim), "after a fail");
+    assert!(!command.can_append(&claim), "after a fail");
     let release = Op::Release(Release { leases: vec![], delay_ms: 0 });
-    assert!(!Command::of(1, release, None).takes(&claim), "after a release");
+    assert!(!Command::of(1, release, None).can_append(&claim), "after a release");
     for alone in [Op::Tick, Op::OPEN_SESSION] {
-        assert!(!command.takes(&alone), "{alone:?} joins others");
+        assert!(!command.can_append(&alone), "{alone:?} joins others");
         let command = Command::of(1, alone, None);
-        assert!([&claim, &fail, &submit, &Op::Tick].iter().all(|op| !command.takes(op)), "others join {command:?}");
+        assert!(
+            [&claim, &fail, &submit, &Op::Tick].iter().all(|op| !command.can_append(op)),
+            "others join {command:?}"
+        );
     }
 }

@@ -38,19 +38,19 @@ impl Store {
         self.keys.apply(op, at)
     }
 
-    /// The value that storage has at a place.
-    fn stored(&self, place: u64) -> Bytes {
-        let row = |table| self.rows.get(&(table, Key::Number(place)));
+    /// The value that storage has at a sequence number.
+    fn stored(&self, seq: u64) -> Bytes {
+        let row = |table| self.rows.get(&(table, Key::Number(seq)));
         decode_record::<KeyValue>(row(VALUE_TABLE).or(row(CHANGE_TABLE)).unwrap()).unwrap().value
     }
 
-    fn supply(&mut self, places: &[u64]) {
-        self.keys.load_values(&Vec::from_iter(places.iter().map(|place| (*place, self.stored(*place)))), u64::MAX);
+    fn supply(&mut self, seqs: &[u64]) {
+        self.keys.load_values(&Vec::from_iter(seqs.iter().map(|seq| (*seq, self.stored(*seq)))), u64::MAX);
     }
 
     fn add_value(&self, key: &mut KeyValue) {
-        if let Some((place, change)) = self.keys.stored_as(key).filter(|_| key.is_absent()) {
-            key.value = if change.is_absent() { self.stored(place) } else { change.value.clone() };
+        if let Some((seq, change)) = self.keys.stored_as(key).filter(|_| key.is_absent()) {
+            key.value = if change.is_absent() { self.stored(seq) } else { change.value.clone() };
             key.absent_bytes = 0;
         }
     }

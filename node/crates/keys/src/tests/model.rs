@@ -1,6 +1,6 @@
 //! A reference model that keeps a full copy of the store for each revision.
 //!
-//! It has no places or garbage collection, and treats ranges as plain filters, so it shares no logic with the store.
+//! It has no sequence numbers or garbage collection, and treats ranges as plain filters, so it shares no logic with the store.
 
 use std::collections::BTreeMap;
 

@@ -143,7 +143,7 @@ fn a_watch_reads_a_large_revision_in_pieces_and_delivers_it_whole() {
     assert_eq!(watches.advance(&store.keys, 1_000, |()| ()), start + 1);
     let [all, one] = ids.map(|id| {
         let mut batches = Vec::new();
-        while let Taken::TooOld = watches.take(id, 1_000) {
+        while let WatchPoll::TooOld = watches.take(id, 1_000) {
             batches.push(watches.take_from_history(id, &store.keys, 1_000).unwrap().events.len());
         }
         batches

@@ -12,7 +12,7 @@ use raftdeck_shared::{
 };
 use tokio::{sync::watch, time::Instant};
 
-use super::{Active, Fate, Faults};
+use super::{Active, Delivery, Faults};
 use crate::cluster_time;
 
 /// A failed write kills the process, so we delay it this long to let the reply to the fault injection go out first.
@@ -20,16 +20,16 @@ const REPLY_DELAY: Duration = Duration::from_millis(100);
 
 /// The direction of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum Direction {
     Out,
     In,
 }
 
 /// Returns whether a fault drops all messages to or from a peer.
-fn cuts(fault: &Fault, way: Way, peer: NodeId) -> bool {
+fn cuts(fault: &Fault, direction: Direction, peer: NodeId) -> bool {
     let is_cut = match fault {
         Fault::Cut(_) => true,
-        Fault::OneWayCut(_) => way == Way::Out,
+        Fault::OneWayCut(_) => direction == Direction::Out,
         _ => false,
     };
     is_cut && faults::peer(fault) == Some(peer.0)
@@ -46,14 +46,14 @@ impl Faults {
     pub fn is_cut(&self, peer: NodeId) -> bool {
         let now = cluster_time::now();
         let is_down = |active: &Active| faults::peer(&active.fault) == Some(peer.0) && active.is_flapped_down(now);
-        let cuts = |active: &Active| cuts(&active.fault, Way::Out, peer) || is_down(active);
+        let cuts = |active: &Active| cuts(&active.fault, Direction::Out, peer) || is_down(active);
         self.enabled && self.state().active.values().any(cuts)
     }
 
     /// Returns whether a cut drops these messages, and if so counts them as dropped.
-    pub fn stops(&self, way: Way, peer: NodeId, messages: usize) -> bool {
+    pub fn drops(&self, direction: Direction, peer: NodeId, messages: usize) -> bool {
         let cut = self.find_active(|_, active| {
-            if !cuts(&active.fault, way, peer) {
+            if !cuts(&active.fault, direction, peer) {
                 return None;
             }
             active.measured.dropped += messages as u64;
@@ -64,27 +64,27 @@ impl Faults {
 
     /// Returns the ID of the link fault for `peer`, and the *fate* of each message: whether it is lost, delayed or
     /// duplicated. Returns `None` if there is no such fault.
-    pub fn fates(&self, peer: NodeId, messages: usize) -> Option<(u64, Vec<Fate>)> {
+    pub fn deliveries(&self, peer: NodeId, messages: usize) -> Option<(u64, Vec<Delivery>)> {
         self.find_active(|id, active| {
             let Fault::Link(link) = active.fault else { return None };
             if link.peer != peer.0 {
                 return None;
             }
-            let fates: Vec<Fate> = match active.is_flapped_down(cluster_time::now()) {
-                true => vec![Fate::Lost; messages],
-                false => (0..messages).map(|_| active.random.fate(&link)).collect(),
+            let deliveries: Vec<Delivery> = match active.is_flapped_down(cluster_time::now()) {
+                true => vec![Delivery::Lost; messages],
+                false => (0..messages).map(|_| active.random.delivery(&link)).collect(),
             };
             active.measured.messages += messages as u64;
-            for fate in &fates {
-                match fate {
-                    Fate::Lost => active.measured.dropped += 1,
-                    Fate::Passes { delay: _, held_back, doubled } => {
+            for delivery in &deliveries {
+                match delivery {
+                    Delivery::Lost => active.measured.dropped += 1,
+                    Delivery::Passes { delay: _, held_back, doubled } => {
                         active.measured.duplicated += u64::from(*doubled);
                         active.measured.reordered += u64::from(!held_back.is_zero());
                     }
                 }
             }
-            Some((id, fates))
+            Some((id, deliveries))
         })
     }
 
@@ -106,7 +106,7 @@ impl Faults {
     }
 
     /// Returns whether a fault has paused the replica. The first call starts measuring the stall.
-    pub fn holds_replica(&self) -> bool {
+    pub fn is_replica_paused(&self) -> bool {
         let now = cluster_time::now();
         let paused = self.find_active(|_, active| {
             let Fault::Pause(_) = active.fault else { return None };

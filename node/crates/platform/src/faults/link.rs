@@ -9,7 +9,7 @@ pub(super) const HELD_BACK_MAX: Duration = Duration::from_millis(20);
 
 /// What happens to a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum Delivery {
     Lost,
     Passes {
         /// A delay that preserves order: later messages wait behind this one.
@@ -21,9 +21,10 @@ pub enum Fate {
     },
 }
 
-impl Fate {
+impl Delivery {
     /// The fate of a message that no fault affects.
-    pub const UNHARMED: Fate = Fate::Passes { delay: Duration::ZERO, held_back: Duration::ZERO, doubled: false };
+    pub const UNHARMED: Delivery =
+        Delivery::Passes { delay: Duration::ZERO, held_back: Duration::ZERO, doubled: false };
 }
 
 #[derive(Clone, Debug)]
@@ -50,9 +51,9 @@ impl Random {
     }
 
     /// Randomly picks a message's fate.
-    pub(super) fn fate(&mut self, link: &LinkFault) -> Fate {
+    pub(super) fn delivery(&mut self, link: &LinkFault) -> Delivery {
         if self.chance(link.loss_ppm) {
-            return Fate::Lost;
+            return Delivery::Lost;
         }
         let delay = Duration::from_millis(link.delay_ms.into());
         let jitter = Duration::from_millis(link.jitter_ms.into());
@@ -61,7 +62,7 @@ impl Random {
         } else {
             Duration::ZERO
         };
-        Fate::Passes { delay: delay + self.up_to(jitter), held_back, doubled: self.chance(link.duplicate_ppm) }
+        Delivery::Passes { delay: delay + self.up_to(jitter), held_back, doubled: self.chance(link.duplicate_ppm) }
     }
 }
 
@@ -69,15 +70,15 @@ impl Random {
 mod tests {
     use super::*;
 
-    fn fates(link: &LinkFault) -> Vec<Fate> {
+    fn deliveries(link: &LinkFault) -> Vec<Delivery> {
         let mut random = Random::new(7);
-        (0..10_000).map(|_| random.fate(link)).collect()
+        (0..10_000).map(|_| random.delivery(link)).collect()
     }
 
     #[test]
     fn loss_follows_its_rate_and_is_exact_at_none_and_all() {
-        let all = |loss_ppm| fates(&LinkFault { loss_ppm, delay_ms: 1, ..Default::default() });
-        let lost = |loss_ppm| all(loss_ppm).iter().filter(|fate| **fate == Fate::Lost).count();
+        let all = |loss_ppm| deliveries(&LinkFault { loss_ppm, delay_ms: 1, ..Default::default() });
+        let lost = |loss_ppm| all(loss_ppm).iter().filter(|delivery| **delivery == Delivery::Lost).count();
         assert_eq!((lost(0), lost(WHOLE_PPM)), (0, 10_000));
         assert!((900..1100).contains(&lost(100_000)), "{} of 10000 are lost", lost(100_000));
     }
@@ -92,8 +93,8 @@ mod tests {
             ..Default::default()
         };
         let (mut doubles, mut held, mut minimum, mut maximum) = (0, 0, Duration::MAX, Duration::ZERO);
-        for fate in fates(&link) {
-            let Fate::Passes { delay, held_back, doubled } = fate else { panic!("nothing is lost here") };
+        for delivery in deliveries(&link) {
+            let Delivery::Passes { delay, held_back, doubled } = delivery else { panic!("nothing is lost here") };
             (minimum, maximum) = (minimum.min(delay), maximum.max(delay));
             assert!(held_back <= HELD_BACK_MAX + Duration::from_micros(1));
             doubles += u32::from(doubled);

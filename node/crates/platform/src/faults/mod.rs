@@ -34,7 +34,7 @@ use tracing::warn;
 use self::link::Random;
 use crate::{address_book::AddressBook, clock::wall_ms, cluster_time, legacy, telemetry::observer::Observer};
 
-pub use self::{effects::Way, link::Fate};
+pub use self::{effects::Direction, link::Delivery};
 
 /// How long a fault lasts if the request does not say.
 pub const TTL_DEFAULT: Duration = Duration::from_secs(60);

@@ -19,7 +19,7 @@ fn faults(enabled: bool) -> Arc<Faults> {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("cluster.toml");
     std::fs::write(&path, text).unwrap();
-    let book = Arc::new(AddressBook::of(&ClusterFile::load(&path).unwrap()));
+    let book = Arc::new(AddressBook::from_file(&ClusterFile::load(&path).unwrap()));
     Arc::new(Faults::new(enabled, NodeId(1), book, Arc::new(Observer::new(NodeId(1)))))
 }
 
@@ -84,11 +84,11 @@ async fn a_fault_expires_and_is_still_listed() {
     let long = faults.inject(request(cut(3), 600_000)).unwrap().id;
     let short = faults.inject(request(cut(2), 2_000)).unwrap();
     assert_eq!((short.left_ms, short.end()), (2_000, FaultEnd::Unspecified));
-    assert!(faults.stops(Way::Out, N2, 3));
+    assert!(faults.drops(Direction::Out, N2, 3));
     let mut changed = faults.changed();
     changed.changed().await.unwrap();
     assert_eq!(start.elapsed(), 2_000 * MS);
-    assert!(!faults.stops(Way::Out, N2, 3));
+    assert!(!faults.drops(Direction::Out, N2, 3));
     assert_eq!(faults.active().iter().map(|f| f.id).collect::<Vec<_>>(), [long]);
     let ended = faults.ended();
     assert_eq!((ended[0].id, ended[0].end(), ended[0].effect.unwrap().dropped), (short.id, FaultEnd::Expired, 3));
@@ -135,29 +135,29 @@ async fn a_repeated_fault_is_extended_and_another_of_its_kind_replaces_it() {
 async fn a_cut_drops_both_directions_and_a_one_way_cut_outgoing_messages() {
     let faults = faults(true);
     let both = inject(&faults, cut(2));
-    assert!(faults.is_cut(N2) && faults.stops(Way::Out, N2, 2) && faults.stops(Way::In, N2, 1));
-    assert!(!faults.is_cut(NodeId(3)) && !faults.stops(Way::In, NodeId(3), 1));
+    assert!(faults.is_cut(N2) && faults.drops(Direction::Out, N2, 2) && faults.drops(Direction::In, N2, 1));
+    assert!(!faults.is_cut(NodeId(3)) && !faults.drops(Direction::In, NodeId(3), 1));
     faults.heal(&HealFaultsRequest::default());
     let one_way = inject(&faults, Fault::OneWayCut(OneWayCutFault { peer: 2 }));
-    assert!(faults.is_cut(N2) && faults.stops(Way::Out, N2, 5) && !faults.stops(Way::In, N2, 7));
+    assert!(faults.is_cut(N2) && faults.drops(Direction::Out, N2, 5) && !faults.drops(Direction::In, N2, 7));
     assert_eq!((effect_of(&faults, both).dropped, effect_of(&faults, one_way).dropped), (3, 5));
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_fate_of_each_message_is_drawn_and_counted() {
     let faults = faults(true);
-    assert_eq!(faults.fates(N2, 3), None);
+    assert_eq!(faults.deliveries(N2, 3), None);
     let link =
         LinkFault { peer: 2, loss_ppm: 250_000, duplicate_ppm: 500_000, reorder_ppm: 500_000, ..Default::default() };
     let id = inject(&faults, Fault::Link(link));
     assert!(faults.has_link_fault(N2) && !faults.has_link_fault(NodeId(3)));
-    let (by, fates) = faults.fates(N2, 1000).unwrap();
-    let count = |which: fn(&Fate) -> bool| fates.iter().filter(|fate| which(fate)).count() as u64;
+    let (by, deliveries) = faults.deliveries(N2, 1000).unwrap();
+    let count = |which: fn(&Delivery) -> bool| deliveries.iter().filter(|delivery| which(delivery)).count() as u64;
     let measured = effect_of(&faults, id);
     assert_eq!((by, measured.messages), (id, 1000));
-    assert_eq!(measured.dropped, count(|fate| *fate == Fate::Lost));
-    assert_eq!(measured.duplicated, count(|fate| matches!(fate, Fate::Passes { doubled: true, .. })));
-    assert_eq!(measured.reordered, count(|f| matches!(f, Fate::Passes { held_back, .. } if !held_back.is_zero())));
+    assert_eq!(measured.dropped, count(|delivery| *delivery == Delivery::Lost));
+    assert_eq!(measured.duplicated, count(|delivery| matches!(delivery, Delivery::Passes { doubled: true, .. })));
+    assert_eq!(measured.reordered, count(|f| matches!(f, Delivery::Passes { held_back, .. } if !held_back.is_zero())));
     assert!(measured.dropped > 0 && measured.duplicated > 0 && measured.reordered > 0, "{measured:?}");
     // Delayed effects are still counted after the fault has ended.
     faults.heal(&HealFaultsRequest::default());
@@ -171,8 +171,8 @@ async fn a_flapping_link_is_down_in_the_first_half_of_each_period() {
     let faults = faults(true);
     let id = inject(&faults, Fault::Link(LinkFault { peer: 2, flap_ms: 200, ..Default::default() }));
     for is_down in [true, false, true] {
-        let fate = if is_down { Fate::Lost } else { Fate::UNHARMED };
-        assert_eq!((faults.is_cut(N2), faults.fates(N2, 2)), (is_down, Some((id, vec![fate; 2]))));
+        let delivery = if is_down { Delivery::Lost } else { Delivery::UNHARMED };
+        assert_eq!((faults.is_cut(N2), faults.deliveries(N2, 2)), (is_down, Some((id, vec![delivery; 2]))));
         tokio::time::advance(100 * MS).await;
     }
     assert!(!faults.is_cut(NodeId(3)));
@@ -227,16 +227,16 @@ async fn a_full_disk_and_a_failed_fsync_look_like_disk_errors() {
 #[tokio::test(start_paused = true)]
 async fn a_pause_is_measured_from_its_first_effect_to_its_end() {
     let faults = faults(true);
-    assert!(!faults.holds_replica());
+    assert!(!faults.is_replica_paused());
     let id = inject(&faults, Fault::Pause(PauseFault {}));
     tokio::time::sleep(5 * MS).await;
-    assert!(faults.holds_replica());
+    assert!(faults.is_replica_paused());
     tokio::time::sleep(200 * MS).await;
-    assert!(faults.holds_replica());
+    assert!(faults.is_replica_paused());
     assert_eq!(effect_of(&faults, id).stalled_ms, 200);
     faults.heal(&HealFaultsRequest::default());
     tokio::time::sleep(200 * MS).await;
-    assert!(!faults.holds_replica());
+    assert!(!faults.is_replica_paused());
     assert_eq!((effect_of(&faults, id).stalls, effect_of(&faults, id).stalled_ms), (1, 200));
 }
 

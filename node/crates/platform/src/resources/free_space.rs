@@ -73,14 +73,14 @@ impl FreeSpace {
 
     /// Returns the last measurement.
     #[must_use]
-    pub fn now(&self) -> DiskSpace {
+    pub fn last_measurement(&self) -> DiskSpace {
         *self.measured.lock().expect("no holder panics")
     }
 
     /// Returns the last measurement if this node is low on disk space.
     #[must_use]
     pub fn low(&self) -> Option<DiskSpace> {
-        Some(self.now()).filter(DiskSpace::is_low)
+        Some(self.last_measurement()).filter(DiskSpace::is_low)
     }
 
     /// Periodically measures the free space and maintains the reserve, until the process exits.
@@ -125,7 +125,8 @@ impl FreeSpace {
     /// Creates the reserve file if it is missing and there is room for it above the limit.
     fn ensure_reserve(&self) {
         let path = self.directory.join(RESERVE);
-        let has_room = self.now().free_bytes >= self.now().limit_bytes.saturating_add(RESERVE_BYTES);
+        let has_room =
+            self.last_measurement().free_bytes >= self.last_measurement().limit_bytes.saturating_add(RESERVE_BYTES);
         if !has_room || self.has_reserve_failed.load(Ordering::Relaxed) || path.exists() {
             return;
         }

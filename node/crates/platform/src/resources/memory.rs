@@ -17,11 +17,11 @@ pub fn budget(cluster: &ClusterFile) -> Budget {
 
 /// The memory used by each of this node's replicas.
 #[derive(Debug)]
-pub struct Taken(Vec<AtomicU64>);
+pub struct MemoryByGroup(Vec<AtomicU64>);
 
-impl Taken {
-    pub fn new(groups: usize) -> Taken {
-        Taken((0..groups).map(|_| AtomicU64::new(0)).collect())
+impl MemoryByGroup {
+    pub fn new(groups: usize) -> MemoryByGroup {
+        MemoryByGroup((0..groups).map(|_| AtomicU64::new(0)).collect())
     }
 
     pub fn set(&self, group: GroupId, bytes: u64) {
@@ -29,7 +29,7 @@ impl Taken {
     }
 
     /// Returns the memory use of all groups except `own` and group 1, which has no queues.
-    pub fn beside(&self, own: GroupId) -> impl Iterator<Item = (GroupId, u64)> {
+    pub fn other_groups(&self, own: GroupId) -> impl Iterator<Item = (GroupId, u64)> {
         let others = GroupId::all(self.0.len()).skip(1).filter(move |group| *group != own);
         others.map(|group| (group, self.0[group.position()].load(Relaxed)))
     }

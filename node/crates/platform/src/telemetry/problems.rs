@@ -69,7 +69,7 @@ impl Problems {
     pub fn all(&self, link_problems: Vec<Problem>) -> Vec<Problem> {
         let tracker = self.tracker();
         let mut all = tracker.problems();
-        all.retain(|problem| !Kind::of(problem).is_of_link());
+        all.retain(|problem| !Kind::of(problem).is_link_problem());
         all.extend(
             link_problems
                 .into_iter()
@@ -89,7 +89,7 @@ impl Problems {
         let changes = records.iter().filter_map(|record| record.problem.as_ref());
         let mut changes = Vec::from_iter(changes.filter_map(|change| Some((change.problem.as_ref()?, change.ended))));
         // Skip faults and links, which are logged elsewhere. Log a problem that affects many groups only once.
-        changes.retain(|(problem, _)| Kind::of(problem) != Kind::FaultInjected && !Kind::of(problem).is_of_link());
+        changes.retain(|(problem, _)| Kind::of(problem) != Kind::FaultInjected && !Kind::of(problem).is_link_problem());
         changes.dedup_by_key(|(problem, ended)| (Problem { group: 0, since_ms: 0, ..problem.clone() }, *ended));
         for (problem, has_ended) in changes {
             let node = book.name_of(NodeId(problem.node));

@@ -5,7 +5,7 @@ const LEADER: NodeId = NodeId(1);
 
 /// A follower in a group of three that has just heard its leader.
 fn follower(seed: u64) -> Raft {
-    let members = Membership::of([1, 2, 3].map(NodeId));
+    let members = Membership::from_voters([1, 2, 3].map(NodeId));
     let mut raft = Raft::new(Config::new(NodeId(2), StorageId(2), members, seed), Restart::default());
     let body = Body::Heartbeat { commit: Index(0), read: ReadRound(0), state: None };
     raft.receive(Envelope {

@@ -73,7 +73,7 @@ proptest! {
             let (last, term) = list.last();
             let place = |n: usize| list.entries.get(n).map(|e| e.index);
             // Make every entry unique, so that a mix-up is detected.
-            let named = Membership::of([NodeId(id)]);
+            let named = Membership::from_voters([NodeId(id)]);
             match step {
                 Step::Append { term_up, membership } => {
                     let command = || EntryKind::Command(Bytes::copy_from_slice(&id.to_be_bytes()));

@@ -18,7 +18,7 @@ fn a_leader_that_was_suspended_waits_for_its_members_before_it_replaces_them() {
     leader.tick();
     let asked = 1;
     leader.answer(3, NEW_DIRECTORY, asked);
-    leader.raft.slept();
+    leader.raft.resumed_after_pause();
     leader.tick();
     assert_eq!(leader.voters(), 3, "n3 had no time to send a message yet");
     for _ in 0..=2 * timeout {

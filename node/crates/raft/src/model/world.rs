@@ -290,7 +290,7 @@ impl Bounds {
                 next
             }
             Action::DeliverLate(envelope) => self.update_node(&world.without(envelope), envelope.to, |host, _| {
-                host.raft.slept();
+                host.raft.resumed_after_pause();
                 host.raft.receive(Envelope::clone(envelope));
                 true
             })?,

@@ -5,7 +5,7 @@ use crate::{
 
 /// Returns a follower of n1 in term 2. It has entries 1 and 2 from term 1 (committed) and entry 3 from term 2.
 fn follower() -> Raft {
-    let members = Membership::of([1, 2, 3].map(NodeId));
+    let members = Membership::from_voters([1, 2, 3].map(NodeId));
     let mut raft = Raft::new(Config::new(NodeId(2), StorageId(2), members, 7), Restart::default());
     let entries = vec![entry(1, 1), entry(2, 1), entry(3, 2)];
     receive(&mut raft, 1, 2, Body::Append(Append { prev: (Index(0), Term(0)), entries, commit: Index(2) }));
@@ -44,7 +44,8 @@ fn receive(raft: &mut Raft, from: u64, term: u64, body: Body) -> Option<MessageR
 #[test]
 fn a_message_that_contradicts_committed_entries_changes_nothing() {
     let offer = |index, term| {
-        let start = LogStart { index: Index(index), term: Term(term), membership: Membership::of([NodeId(3)]) };
+        let start =
+            LogStart { index: Index(index), term: Term(term), membership: Membership::from_voters([NodeId(3)]) };
         Body::SnapshotOffer(Box::new(SnapshotMeta { start, bytes: 9, checksum: 9 }))
     };
     for (body, at) in [

@@ -10,7 +10,7 @@ const FOLLOWERS: [NodeId; 2] = [NodeId(2), NodeId(3)];
 
 /// The leader and only voter, with a log that begins after index 3, and two learners with empty logs.
 fn leader() -> Raft {
-    let mut membership = Membership::of([LEADER]);
+    let mut membership = Membership::from_voters([LEADER]);
     membership.learners = FOLLOWERS.map(|n| (n, Learner { promote: false, storage: None })).into();
     let mut raft = Raft::new(Config::new(LEADER, StorageId(1), membership, 1), Restart::default());
     while raft.leader() != Some(LEADER) {

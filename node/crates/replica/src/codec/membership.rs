@@ -91,7 +91,7 @@ pub(super) mod tests {
             .into(),
             storages: [(NodeId(1), StorageId(u128::MAX))].into(),
             addresses: [(NodeId(4), address_bytes(&where_it_is))].into(),
-            ..Membership::of([1, 2, 3].map(NodeId))
+            ..Membership::from_voters([1, 2, 3].map(NodeId))
         }
     }
 

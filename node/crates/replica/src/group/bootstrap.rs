@@ -25,10 +25,10 @@ impl Start<'_> {
     /// Returns the membership that a replica assumes until its log contains one.
     #[must_use]
     pub fn first_members(&self, group: GroupId, is_empty: bool) -> Membership {
-        // An empty replica of any other group starts without members. It gets its "charter", the permission to
-        // bootstrap, from group 1 (see `Standing::tell`).
-        let awaits_charter = is_empty && group != GroupId::FIRST;
-        if awaits_charter || self.stored.lineage().is_newer(self.node, self.storage) {
+        // An empty replica of any other group starts without members. It gets the permission to bootstrap from
+        // group 1 (see `BootstrapState::apply_to`).
+        let awaits_permission = is_empty && group != GroupId::FIRST;
+        if awaits_permission || self.stored.lineage().is_newer(self.node, self.storage) {
             return Membership::default();
         }
         // Prefer the stored table, because the cluster file changes as nodes come and go.
@@ -41,7 +41,7 @@ impl Start<'_> {
 #[must_use]
 pub fn founders(table: &Table, group: GroupId, node: NodeId) -> Membership {
     let voters = table.founders(group);
-    let mut membership = Membership::of(voters.iter().copied());
+    let mut membership = Membership::from_voters(voters.iter().copied());
     if group == GroupId::FIRST {
         // Every node has a replica of group 1, so the nodes that are not voters start as learners.
         let others = table.nodes().keys().filter(|node| !voters.contains(node));
@@ -53,34 +53,34 @@ pub fn founders(table: &Table, group: GroupId, node: NodeId) -> Membership {
 
 /// What a node's replica of group 1 shares with the node's other replicas, apart from the table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct BootstrapState {
     /// The original data directories, and how often each group has been recovered.
     pub lineage: Lineage,
     /// True if the data directory is one of the cluster's original directories.
-    pub may_found: bool,
+    pub may_bootstrap: bool,
     /// True if this node's group 1 is a *second copy*: it was bootstrapped although the group already existed
     /// elsewhere. Every group that it bootstrapped is then a second copy too.
     pub is_second_copy: bool,
 }
 
-impl Standing {
-    /// Reads the standing from `first`, this node's replica of group 1.
+impl BootstrapState {
+    /// Reads the state from `first`, this node's replica of group 1.
     #[must_use]
-    pub fn of(first: &Replica) -> Standing {
+    pub fn of(first: &Replica) -> BootstrapState {
         let raft = first.raft();
         let lineage = first.machine().service().placement.lineage();
-        let may_found = lineage.may_found(raft.id(), raft.storage());
-        Standing { lineage: lineage.clone(), may_found, is_second_copy: raft.is_second_copy() }
+        let may_bootstrap = lineage.may_bootstrap(raft.id(), raft.storage());
+        BootstrapState { lineage: lineage.clone(), may_bootstrap, is_second_copy: raft.is_second_copy() }
     }
 
     /// Passes what group 1 knows on to `replica`: the cluster's nodes, the group's generation and, if the replica may
     /// bootstrap its group, the initial members.
-    pub fn tell(&self, replica: &mut Replica, table: &Table) {
+    pub fn apply_to(&self, replica: &mut Replica, table: &Table) {
         replica.set_cluster(table.nodes().keys().copied());
         let group = replica.group();
         let raft = replica.raft_mut();
-        if self.may_found && raft.membership().voters.is_empty() {
-            raft.found(founders(table, group, raft.id()));
+        if self.may_bootstrap && raft.membership().voters.is_empty() {
+            raft.set_initial_members(founders(table, group, raft.id()));
         }
         raft.learn_generation(self.lineage.generation(group));
         if self.is_second_copy {
@@ -93,7 +93,7 @@ impl Standing {
     pub fn is_emptied(&self, replica: &Replica) -> bool {
         let raft = replica.raft();
         let was_recovered = self.lineage.generation(replica.group()) > 0;
-        raft.log().last().0 == Index(0) && (!self.may_found || raft.is_damaged() || was_recovered)
+        raft.log().last().0 == Index(0) && (!self.may_bootstrap || raft.is_damaged() || was_recovered)
     }
 }
 

@@ -201,7 +201,7 @@ mod tests {
 
     /// Commits entries one by one on a single node, and returns how many each compaction removes.
     fn removed(mut compaction: LogCompaction, entries: usize, entry_bytes: usize) -> Vec<u64> {
-        let config = Config::new(NodeId(1), StorageId(1), Membership::of([NodeId(1)]), 1);
+        let config = Config::new(NodeId(1), StorageId(1), Membership::from_voters([NodeId(1)]), 1);
         let (mut raft, payload) = (Raft::new(config, Restart::default()), Bytes::from(vec![0; entry_bytes]));
         let store = |raft: &mut Raft| {
             while let Some(write) = raft.take_output().write {

@@ -91,7 +91,7 @@ impl Comparison {
     fn publish_hash(&mut self, hash: StateHash, raft: &mut Raft) {
         self.own = Some(hash);
         self.hash_due_at = None;
-        raft.say_state(self.own);
+        raft.set_state_hash(self.own);
     }
 
     /// Hashes the state after the entry at `index` was applied, if a hash is needed there.
@@ -191,7 +191,7 @@ impl Comparison {
         let has_diverged = received.hash != own.hash && is_common(received.hash);
         if !own.is_common && is_common(own.hash) {
             self.own = Some(StateHash { is_common: true, ..own });
-            raft.say_state(self.own);
+            raft.set_state_hash(self.own);
         }
         has_diverged
     }

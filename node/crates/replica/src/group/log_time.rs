@@ -177,7 +177,7 @@ impl LogTime {
 
     /// Returns the latest time that a majority of the voters' clocks has reached, or `None` if too few are known.
     fn majority_time(&self, membership: &Membership) -> Option<i64> {
-        if membership.voters.is_empty() { None } else { membership.reached(|voter| self.clock_of(voter)) }
+        if membership.voters.is_empty() { None } else { membership.majority_value(|voter| self.clock_of(voter)) }
     }
 
     /// Like [`LogTime::majority_time`], but only if a majority of the clocks agrees with that time.
@@ -293,7 +293,7 @@ mod tests {
 
     impl Group {
         fn new() -> Group {
-            Group(LogTime::new(NOON_MS, 60), Membership::of([1, 2, 3].map(NodeId)))
+            Group(LogTime::new(NOON_MS, 60), Membership::from_voters([1, 2, 3].map(NodeId)))
         }
 
         /// Reads these clocks and returns the log time after noon.

@@ -217,7 +217,7 @@ impl LongPolls {
         replies: &mut Vec<(Ticket, Outcome<Reply>)>,
     ) {
         let refusal = match raft.role() {
-            RoleKind::Leader if raft.in_touch() => None,
+            RoleKind::Leader if raft.has_recent_contact() => None,
             RoleKind::Leader => Some(Refused::NoMajority),
             RoleKind::Follower | RoleKind::PreCandidate | RoleKind::Candidate => {
                 Some(Refused::NotLeader { leader: raft.leader() })

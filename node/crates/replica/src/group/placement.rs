@@ -43,7 +43,7 @@ pub fn has_moved_away(replica: &Replica, table: &Table) -> bool {
     let row =
         table.groups().get(&replica.group()).filter(|row| replica.group() != GroupId::FIRST && !row.uses(raft.id()));
     // The group has left this replica behind if it has entries, but no contact with a leader and no pending requests.
-    let is_abandoned = raft.log().last().0 > Index(0) && !raft.in_touch() && replica.unanswered() == 0;
+    let is_abandoned = raft.log().last().0 > Index(0) && !raft.has_recent_contact() && replica.unanswered() == 0;
     // After a recovery and a restart, the table may not list the only voter yet, and that voter has the only copy. A
     // damaged replica is different: it may just have lost the entries of its move.
     if is_only_voter(replica) && !raft.is_superseded() && !raft.is_damaged() {
@@ -136,7 +136,7 @@ mod tests {
                 entries: vec![Entry { index: Index(1), term: Term(1), kind: EntryKind::Noop }],
                 applied: Index(0),
             };
-            let config = Config::new(node, StorageId(1), Membership::of(voters), 1);
+            let config = Config::new(node, StorageId(1), Membership::from_voters(voters), 1);
             let replica = Replica::new(group, config, restart, new_machine(group), LogCompaction::new(100, 1 << 20));
             assert_eq!((has_moved_away(&replica, &table), may_be_only_copy(&replica)), (has_moved, is_kept));
         }
@@ -148,7 +148,7 @@ mod tests {
         let entries = (1..).zip(kinds).map(|(index, kind)| Entry { index: Index(index), term: Term(1), kind });
         let hard = HardState { term: Term(1), ..HardState::default() };
         let restart = Restart { hard, entries: entries.collect(), ..Restart::default() };
-        let config = Config::new(NodeId(4), StorageId(1), Membership::of(voters.map(NodeId)), 1);
+        let config = Config::new(NodeId(4), StorageId(1), Membership::from_voters(voters.map(NodeId)), 1);
         let replica =
             Replica::new(GroupId(2), config, restart, new_machine(GroupId(2)), LogCompaction::new(100, 1 << 20));
         has_moved_away(&replica, &table)
@@ -163,7 +163,7 @@ mod tests {
 
     fn change(outgoing: &[u64], voters: [u64; 3]) -> EntryKind {
         let outgoing = outgoing.iter().copied().map(NodeId).collect();
-        EntryKind::Membership(Box::new(Membership { outgoing, ..Membership::of(voters.map(NodeId)) }))
+        EntryKind::Membership(Box::new(Membership { outgoing, ..Membership::from_voters(voters.map(NodeId)) }))
     }
 
     #[test]

@@ -62,7 +62,7 @@ impl StallDetector {
         let is_member = raft.term() > Term(0) && raft.membership().contains(raft.id());
         // A member expects the commit index to advance if it has uncommitted entries, or has lost contact with the
         // group.
-        self.commit.update(raft.commit(), is_member && (last > raft.commit() || !raft.in_touch()), self.now);
+        self.commit.update(raft.commit(), is_member && (last > raft.commit() || !raft.has_recent_contact()), self.now);
 
         self.stored.retain(|node, _| *node == raft.id() || raft.followers().any(|(follower, _)| follower == *node));
         let durable = raft.log().durable();

@@ -42,12 +42,12 @@ pub enum Source {
 
 /// An operator's request to recover a group from this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Order {
+pub struct RecoveryRequest {
     pub recovery: Recovery,
     pub source: Source,
     pub unix_ms: u64,
     /// If true, only check whether the recovery is possible.
-    pub is_trial: bool,
+    pub is_dry_run: bool,
     /// The name in the caller's certificate. Set if this node's group 1 is empty and has no users to check the name
     /// against. Group 1 is then only recovered if its recovered users accept the name as an admin. No other group can
     /// be recovered before group 1.
@@ -63,7 +63,7 @@ pub struct Order {
     pub other_log: Option<Tail>,
 }
 
-impl Order {
+impl RecoveryRequest {
     /// Checks that `replica` may carry out this order. `lineage` comes from this node's group 1.
     ///
     /// # Errors
@@ -83,8 +83,8 @@ impl Order {
             && replica.progress().commit_stalled_ms().is_some();
         match self.source {
             _ if raft.is_second_copy() => refuse("is a second copy on this node"),
-            _ if raft.in_touch() && !is_stuck_leader => refuse("has a leader, and needs no recovery"),
-            _ if group != GroupId::FIRST && !self.is_trial && lineage.generation(group) != generation => {
+            _ if raft.has_recent_contact() && !is_stuck_leader => refuse("has a leader, and needs no recovery"),
+            _ if group != GroupId::FIRST && !self.is_dry_run && lineage.generation(group) != generation => {
                 refuse(&format!("is to have generation {}, not {generation}", lineage.generation(group)))
             }
             Source::Empty if group == GroupId::FIRST => refuse("cannot begin empty: restore a backup"),
@@ -145,7 +145,7 @@ impl Order {
         }
 
         // This node becomes the only voter.
-        let mut membership = Membership { storages: [(node, storage)].into(), ..Membership::of([node]) };
+        let mut membership = Membership { storages: [(node, storage)].into(), ..Membership::from_voters([node]) };
         if group == GroupId::FIRST {
             // All nodes stay in the cluster. With a table, the reconciler gives them their votes.
             let old = &end.membership;
@@ -245,12 +245,12 @@ mod tests {
     use super::*;
     use crate::storage::new_machine;
 
-    fn order(generation: u32) -> Order {
-        Order {
+    fn request(generation: u32) -> RecoveryRequest {
+        RecoveryRequest {
             recovery: Recovery { group: GroupId(2), node: NodeId(1), generation, silent: [].into() },
             source: Source::Replica,
             unix_ms: 1,
-            is_trial: false,
+            is_dry_run: false,
             unchecked_user: None,
             file_settings: None,
             row: None,
@@ -280,8 +280,8 @@ mod tests {
                 if drawn.is_multiple_of(2) {
                     machine.await_epoch(crate::storage::rescue::restore::SKIPPED);
                 } else {
-                    let order = order(machine.service().placement.origin().generation + 1);
-                    order.begin(&mut machine, &LogStart::default(), (Term(1), StorageId(1))).unwrap();
+                    let request = request(machine.service().placement.origin().generation + 1);
+                    request.begin(&mut machine, &LogStart::default(), (Term(1), StorageId(1))).unwrap();
                 }
                 states.push(machine.clone());
                 let unix_ms = 1_800_000_000_000 + 1_000 * second;
@@ -303,8 +303,8 @@ mod tests {
         let mut machine = new_machine(group);
         apply(&mut machine, vec![Op::Follow(Group { moving, epoch: Epoch(1), ..row.clone() })]);
 
-        let order = Order { row: Some(row.clone()), ..order(1) };
-        order.begin(&mut machine, &LogStart::default(), (Term(1), StorageId(1))).unwrap();
+        let request = RecoveryRequest { row: Some(row.clone()), ..request(1) };
+        request.begin(&mut machine, &LogStart::default(), (Term(1), StorageId(1))).unwrap();
         assert_eq!(machine.service().placement.followed(), Some(&row));
     }
 }

@@ -401,8 +401,8 @@ impl Service for State {
         self.jobs.restore(meta, live)
     }
 
-    fn take_settings(&mut self, from: &Self) {
-        self.jobs.take_settings(&from.jobs);
+    fn copy_local_state(&mut self, from: &Self) {
+        self.jobs.copy_local_state(&from.jobs);
     }
 
     fn leader_changed(&mut self) {

@@ -33,7 +33,7 @@ struct Group(Replica);
 
 impl Group {
     fn new() -> Group {
-        let config = Config::new(NodeId(1), StorageId(1), Membership::of([NodeId(1)]), 1);
+        let config = Config::new(NodeId(1), StorageId(1), Membership::from_voters([NodeId(1)]), 1);
         let machine = Machine::new();
         let mut group =
             Group(Replica::new(GroupId::FIRST, config, Restart::default(), machine, LogCompaction::default()));
@@ -77,7 +77,7 @@ impl Nodes {
     /// Adds a node whose log has an entry of each of these terms, all of them applied. Another number gives another state.
     fn start(&mut self, terms: &[u64], number: u64) {
         let id = self.up.len() as u64 + 1;
-        let config = Config::new(NodeId(id), StorageId(id.into()), Membership::of([1, 2, 3].map(NodeId)), id);
+        let config = Config::new(NodeId(id), StorageId(id.into()), Membership::from_voters([1, 2, 3].map(NodeId)), id);
         let mut machine = Machine::with_id_offset(number);
         let entry =
             |(index, term): (u64, &u64)| Entry { index: Index(index), term: Term(*term), kind: EntryKind::Noop };

@@ -148,7 +148,7 @@ impl Admission {
 
     /// Records whether the group has a leader. Called after each round of the replica.
     pub(super) fn note_leader(&mut self, cx: &Context) {
-        let is_leaderless = cx.raft().leader().is_none() || cx.raft().hands_over();
+        let is_leaderless = cx.raft().leader().is_none() || cx.raft().is_transferring();
         self.leaderless_since_ms = is_leaderless.then(|| self.leaderless_since_ms.unwrap_or(cx.now_ms));
     }
 

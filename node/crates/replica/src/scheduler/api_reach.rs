@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     fn after_complaints(peers: &[u64], every_ms: usize, for_ms: u64) -> ApiReach {
-        let members = Membership::of([1, 2, 3].map(NodeId));
+        let members = Membership::from_voters([1, 2, 3].map(NodeId));
         let mut reach = ApiReach::default();
         for now_ms in (0..=for_ms).step_by(every_ms) {
             for peer in peers {

@@ -101,7 +101,7 @@ impl Context {
     /// Returns whether this is one of several groups, and either only exchanges heartbeats or has no replica here.
     pub(super) fn is_idle_among_groups(&self) -> bool {
         let raft = self.raft();
-        let needs_no_election = || self.leads() || raft.in_touch() || !raft.membership().contains(raft.id());
+        let needs_no_election = || self.leads() || raft.has_recent_contact() || !raft.membership().contains(raft.id());
         self.settings.has_other_groups && raft.log().last().0 == self.persisted && needs_no_election()
     }
 

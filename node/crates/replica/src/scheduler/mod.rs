@@ -82,14 +82,14 @@ use self::{
 pub use self::{
     budget::Budget,
     context::Output,
-    repair::give_back,
+    repair::release_unreadable,
     request::{Answer, Control, Proposal, Request, Response},
     settings::{Pacing, Settings},
     space::SnapshotGate,
 };
 use crate::{
     config::ConfigSources,
-    group::{Guard, Input, Machine, Refused, Replica, Ticket, bootstrap::Standing, placement},
+    group::{Guard, Input, Machine, Refused, Replica, Ticket, bootstrap::BootstrapState, placement},
     storage::{
         StorageError,
         tasks::{Access, Done, FileDone, LogDone, StateDone},
@@ -148,7 +148,7 @@ pub struct Health {
     /// The replica cannot store entries until it gets a snapshot or more disk space.
     pub is_held_up: bool,
     /// The size of a snapshot that this follower needs but has no room for.
-    pub lacks_room_for: Option<u64>,
+    pub oversized_snapshot_bytes: Option<u64>,
     /// A follower of this leader that responds, but has failed to store the snapshot we offered it.
     pub stuck_follower: Option<NodeId>,
     /// How many jobs `keep_finished_mb` recently deleted early: jobs that did not complete, or have their own
@@ -312,7 +312,13 @@ impl Scheduler {
 
     /// Moves this group one step towards the placement table. With several groups, the host calls this between runs,
     /// about ten times a second. `others` lists the memory that each other group with queues uses on this node.
-    pub fn follow_table(&mut self, now_ms: u64, table: &Table, standing: &Standing, others: &[(GroupId, u64)]) {
+    pub fn follow_table(
+        &mut self,
+        now_ms: u64,
+        table: &Table,
+        bootstrap_state: &BootstrapState,
+        others: &[(GroupId, u64)],
+    ) {
         if self.is_replacing() || !self.cx.inputs.is_empty() {
             return;
         }
@@ -323,7 +329,7 @@ impl Scheduler {
                 settings.budget.limit_by_table(table, (settings.group, settings.raft.id), (node, bytes), others);
             replica.set_memory_limit(node, limit);
         }
-        standing.tell(replica, table);
+        bootstrap_state.apply_to(replica, table);
         let step =
             placement::next_input(&mut self.reconciler, replica, table, now_ms - self.replica_since_ms, Ticket::OWN);
         if is_disk_idle && placement::has_moved_away(replica, table) {
@@ -406,8 +412,8 @@ impl Scheduler {
                 self.retention.record_expired(expired, rules);
                 self.sending.limit_wal(cx, wal_bytes);
             }
-            StateDone::Loaded { places, values } => {
-                if !cx.replica.take_awaited(&places, &values) {
+            StateDone::Loaded { seqs, values } => {
+                if !cx.replica.take_awaited(&seqs, &values) {
                     self.found_corruption(
                         StorageError::Corrupt("the state database lacks the value of a key".into()),
                         Access::Load,
@@ -546,7 +552,7 @@ impl Scheduler {
             repaired_records: self.repairs.repaired,
             is_corrupt: self.resync.is_corrupt(),
             is_held_up: self.receiving.is_active() || self.space_guard.is_dropping_appends(&self.cx),
-            lacks_room_for: self.receiving.lacks_room_for(&self.cx),
+            oversized_snapshot_bytes: self.receiving.oversized_snapshot_bytes(&self.cx),
             stuck_follower: self.sending.stuck_follower(&self.cx),
             jobs_deleted_early: self.retention.jobs_deleted_early(self.cx.now_ms),
         }

@@ -157,7 +157,7 @@ impl Receiving {
             }
             Some(_) => {}
         }
-        if self.lacks_room_for(cx).is_some() {
+        if self.oversized_snapshot_bytes(cx).is_some() {
             self.free_space(cx);
         }
     }
@@ -222,7 +222,7 @@ impl Receiving {
 
     /// Returns the size of the snapshot if it does not fit on disk. We only report this after `DISK_MEASUREMENT_MS`, so
     /// that a new measurement of the free space has confirmed it.
-    pub(super) fn lacks_room_for(&self, cx: &Context) -> Option<u64> {
+    pub(super) fn oversized_snapshot_bytes(&self, cx: &Context) -> Option<u64> {
         let transfer = self.transfer.as_ref()?;
         let waited_ms = cx.now_ms - transfer.no_space_since_ms?;
         (waited_ms >= DISK_MEASUREMENT_MS).then_some(transfer.meta.bytes)
@@ -237,11 +237,11 @@ impl Receiving {
         let Some(transfer) = &self.transfer else { return false };
         let raft = cx.raft();
         let without_state = DiskSpace { free_bytes: cx.disk.free_bytes + transfer.state_bytes, ..cx.disk };
-        self.lacks_room_for(cx).is_some()
+        self.oversized_snapshot_bytes(cx).is_some()
             && without_state.has_room_for(transfer.missing_bytes())
             && cx.persisted > Index(0)
             && raft.may_drop_state()
-            && raft.in_touch()
+            && raft.has_recent_contact()
             && !raft.is_superseded()
     }
 }

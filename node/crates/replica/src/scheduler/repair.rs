@@ -38,7 +38,7 @@ const GIVE_UP_MS: u64 = 15_000;
 const UNREADABLE_DELAY_MS: u64 = 5_000;
 
 /// Returns the operation that releases claimed jobs whose payloads are corrupt, without using up an attempt.
-pub fn give_back<'a>(jobs: impl IntoIterator<Item = &'a ClaimedJob>) -> Op {
+pub fn release_unreadable<'a>(jobs: impl IntoIterator<Item = &'a ClaimedJob>) -> Op {
     let leases = jobs.into_iter().map(|job| Lease { job: job.id, token: job.token }).collect();
     Op::Release(Release { leases, delay_ms: UNREADABLE_DELAY_MS })
 }

@@ -11,10 +11,10 @@ use tracing::{info, warn};
 
 use super::{context::Context, receiving::copy_aside, request::Answer};
 use crate::{
-    group::{Machine, Ticket, placement, recovery::Order},
+    group::{Machine, Ticket, placement, recovery::RecoveryRequest},
     storage::{
         StorageError, new_machine,
-        rescue::recovery::{Before, Kept},
+        rescue::recovery::{OldReplica, RecoveryOutcome},
         tasks::{Done, LogDone, LogTask, StateDone, StateTask, Task},
     },
 };
@@ -37,7 +37,7 @@ pub(super) enum Reason {
     /// The replica has lost its state, and its leader runs an older release that can only resync an empty log.
     OlderLeader,
     /// An operator is recovering the group from this node.
-    Recover(Ticket, Box<(Order, Lineage)>),
+    Recover(Ticket, Box<(RecoveryRequest, Lineage)>),
 }
 
 /// A replacement in progress. Its `steps` are disk tasks, which run one at a time.
@@ -54,8 +54,8 @@ pub(super) struct Replacement {
 #[derive(Debug)]
 struct Recovery {
     ticket: Ticket,
-    order: Order,
-    kept: Option<Kept>,
+    request: RecoveryRequest,
+    kept: Option<RecoveryOutcome>,
 }
 
 impl Replacement {
@@ -106,14 +106,14 @@ impl Replacement {
                 plan.next = Some(without_state(cx));
             }
             Reason::Recover(ticket, request) => {
-                let (order, lineage) = *request;
-                if let Err(refused) = order.check(&cx.replica, &lineage) {
+                let (request, lineage) = *request;
+                if let Err(refused) = request.check(&cx.replica, &lineage) {
                     cx.respond(ticket, Err(refused));
                     return None;
                 }
-                let before = Before::of(cx.raft());
-                plan.steps.push_back(Task::State(StateTask::Recover(Box::new((order.clone(), before)))));
-                plan.recovery = Some(Recovery { ticket, order, kept: None });
+                let old_replica = OldReplica::of(cx.raft());
+                plan.steps.push_back(Task::State(StateTask::Recover(Box::new((request.clone(), old_replica)))));
+                plan.recovery = Some(Recovery { ticket, request, kept: None });
             }
         }
         Some(plan)
@@ -137,7 +137,7 @@ impl Replacement {
                 self.next = Some((Restart { hard, ..Restart::default() }, new_machine(cx.settings.group)));
             }
             (Done::State(StateDone::Recovered(outcome)), Some(recovery)) => match *outcome {
-                Ok(recovered) if !recovery.order.is_trial => {
+                Ok(recovered) if !recovery.request.is_dry_run => {
                     self.steps.push_back(Task::Log(LogTask::Append(vec![recovered.write()])));
                     self.next = Some((recovered.found, recovered.machine));
                     recovery.kept = Some(recovered.kept);
@@ -150,10 +150,10 @@ impl Replacement {
 
     /// Completes the replacement after the last step. Returns the initial state of the next replica, if any.
     pub(super) fn end(self, cx: &mut Context) -> Option<(Restart, Machine)> {
-        if let Some(Recovery { ticket, order, kept: Some(kept) }) = self.recovery {
+        if let Some(Recovery { ticket, request, kept: Some(kept) }) = self.recovery {
             warn!(
                 "continues as generation {}, with what this node had up to entry {}",
-                order.recovery.generation, kept.last
+                request.recovery.generation, kept.last
             );
             cx.respond(ticket, Ok(Answer::Recovered(kept)));
         }

@@ -8,8 +8,8 @@ use raftdeck_state_machine::SessionCall;
 use raftdeck_users::audit::Note;
 
 use crate::{
-    group::{Applied, Call, Change, ChangeMode, Op, Refused, Reply, recovery::Order},
-    storage::{Record, rescue::recovery::Kept, snapshot::sealed::Sealed},
+    group::{Applied, Call, Change, ChangeMode, Op, Refused, Reply, recovery::RecoveryRequest},
+    storage::{Record, rescue::recovery::RecoveryOutcome, snapshot::sealed::Sealed},
 };
 
 /// A request to the scheduler. Each variant is answered by the [`Answer`] variant in the same position.
@@ -18,7 +18,7 @@ pub enum Request {
     Op(Proposal<Op>),
     Control(Control),
     /// Recover the group from this node. The lineage comes from this node's replica of group 1.
-    Recover(Box<(Order, Lineage)>),
+    Recover(Box<(RecoveryRequest, Lineage)>),
     /// Freeze and check the state database.
     Backup,
     /// Repair a record that a read found corrupt.
@@ -32,7 +32,7 @@ pub enum Answer {
     Applied(Applied<Reply>),
     /// The log index at which the request took effect.
     Index(Index),
-    Recovered(Kept),
+    Recovered(RecoveryOutcome),
     /// The database stays frozen until the caller drops this value, unless the disk runs out of space.
     Backup(Arc<Sealed>),
     /// The record can be read again.

@@ -150,7 +150,7 @@ impl Scheduler {
         self.replacement.is_none()
             && !self.cx.leads()
             && (self.is_state_behind() || is_full())
-            && replica.raft().in_touch()
+            && replica.raft().has_recent_contact()
     }
 
     /// Starts the next log task, if none is in flight: either a read for a lagging follower, or all queued writes.

@@ -52,7 +52,9 @@ impl Scheduler {
             // An idle leader wakes three times within an election timeout, together with the other leaders of this node.
             None => until_multiple_of(heartbeat * (election / heartbeat / 3).max(1)),
             // Heartbeats wake a follower. If none come, wake before the timeout: late elections would tie more often.
-            Some((left, _)) if self.cx.raft().in_touch() => left.min(election).saturating_sub(heartbeat).max(1),
+            Some((left, _)) if self.cx.raft().has_recent_contact() => {
+                left.min(election).saturating_sub(heartbeat).max(1)
+            }
             // This node is not a member, so it starts no election.
             Some(_) => until_multiple_of(election),
         }

@@ -235,7 +235,7 @@ impl Directory {
     ///
     /// # Errors
     /// A file is missing.
-    pub fn know(&self) -> io::Result<()> {
+    pub fn record_open_files(&self) -> io::Result<()> {
         let files = fs::read_dir(&self.path)?.flatten().filter_map(|file| file.file_name().into_string().ok());
         let mut inodes = BTreeMap::new();
         for name in files.filter(|name| is_state(name)).chain([LOG, MARK].map(str::to_owned)) {

@@ -51,7 +51,7 @@ pub use self::{
     jobs::{expiries::Expired, retention::general_queues},
     log::{
         mark::{DurableWatermark, FileMark, MARK_SYNCED_AFTER_MS, MarkFile, acknowledged_in_mark},
-        store::{Found, LogStore},
+        store::{LoadedLog, LogStore},
         tail::Tail,
     },
     rescue::forecast::RestoreForecast,

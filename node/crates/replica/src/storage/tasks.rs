@@ -18,7 +18,7 @@ use super::{
     DatabaseSize, Expired, Files, GroupFiles, Record, STATE, StateStore, StorageError, Tail, give_up,
     rescue::{
         read_errors::unreadable_blocks,
-        recovery::{self, Before, Recovered},
+        recovery::{self, OldReplica, Recovered},
         repair::{self, Verdict},
         set_aside,
     },
@@ -28,7 +28,7 @@ use super::{
     },
     state::scrub::{self, Cursor, Scrubbed},
 };
-use crate::group::{Changes, Machine, Refused, recovery::Order};
+use crate::group::{Changes, Machine, Refused, recovery::RecoveryRequest};
 
 /// A piece of disk work. At most one task of each kind runs at a time for a group.
 #[derive(Debug)]
@@ -108,7 +108,7 @@ pub enum StateTask {
     /// Replace the database with an empty one.
     Clear,
     /// Replace the database with the first state of a new generation.
-    Recover(Box<(Order, Before)>),
+    Recover(Box<(RecoveryRequest, OldReplica)>),
     /// Exit and restart as a new member, because the state at this index is wrong.
     StartOver(Index),
     /// End the process with this error.
@@ -129,7 +129,7 @@ pub enum StateDone {
         rules: Arc<JobSettings>,
     },
     Loaded {
-        places: Vec<u64>,
+        seqs: Vec<u64>,
         values: Vec<(u64, Bytes)>,
     },
     Scrubbed(Scrubbed),
@@ -278,10 +278,10 @@ impl GroupDisk<'_> {
                 let size = DatabaseSize::of(conn).map_err(StorageError::sqlite(STATE))?;
                 Ok(StateDone::Written { changes, has_more, size, wal_bytes: self.wal_bytes()?, expired, rules })
             }
-            StateTask::LoadValues(places) => {
-                let changes = StateStore::key_changes(conn, &places)?;
+            StateTask::LoadValues(seqs) => {
+                let changes = StateStore::key_changes(conn, &seqs)?;
                 let values = changes.into_iter().map(|(row_id, change)| (row_id, change.value)).collect();
-                Ok(StateDone::Loaded { places, values })
+                Ok(StateDone::Loaded { seqs, values })
             }
             StateTask::Scrub { from, bytes_max, moves_payloads } => {
                 scrub::step(conn, from, bytes_max, moves_payloads).map(StateDone::Scrubbed)
@@ -317,8 +317,14 @@ impl GroupDisk<'_> {
             StateTask::MoveAside { .. } => StateStore::move_aside(conn, files).map(ended),
             StateTask::Clear => snapshot::install_empty(conn, files).map(ended),
             StateTask::Recover(recovery) => {
-                let (order, before) = *recovery;
-                Ok(StateDone::Recovered(Box::new(recovery::install(conn, files, store, &order, &before)?)))
+                let (recovery_request, old_replica) = *recovery;
+                Ok(StateDone::Recovered(Box::new(recovery::install(
+                    conn,
+                    files,
+                    store,
+                    &recovery_request,
+                    &old_replica,
+                )?)))
             }
             StateTask::StartOver(index) => Err(give_up(files.files, index)),
             StateTask::Exit(error) => Err(error),

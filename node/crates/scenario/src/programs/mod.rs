@@ -65,7 +65,7 @@ pub struct Program {
 
 /// A per-program number that a scenario can check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Figure {
+pub enum Metric {
     /// How often a watch has woken the program since any program was last stopped or killed.
     Wakeups,
     /// The fencing token of the program's lock.
@@ -74,12 +74,12 @@ pub enum Figure {
     Tasks,
 }
 
-impl Figure {
-    pub(crate) fn parse(word: &str) -> Option<Figure> {
+impl Metric {
+    pub(crate) fn parse(word: &str) -> Option<Metric> {
         match word {
-            "wakeups" => Some(Figure::Wakeups),
-            "token" => Some(Figure::Token),
-            "tasks" => Some(Figure::Tasks),
+            "wakeups" => Some(Metric::Wakeups),
+            "token" => Some(Metric::Token),
+            "tasks" => Some(Metric::Tasks),
             _ => None,
         }
     }
@@ -168,14 +168,14 @@ impl Programs {
     }
 
     /// Returns a program's figure or, if `name` is a recipe, the sum over its programs.
-    pub(crate) fn figure(&self, figure: Figure, name: &str) -> Result<u64, String> {
+    pub(crate) fn figure(&self, figure: Metric, name: &str) -> Result<u64, String> {
         let state = locked(&self.state);
         let named =
             state.running.iter().filter(|entry| entry.program.name == name || entry.program.recipe.name() == name);
         let figures = named.map(|entry| match figure {
-            Figure::Wakeups => entry.belief.wakeups,
-            Figure::Token => entry.belief.token,
-            Figure::Tasks => entry.belief.tasks,
+            Metric::Wakeups => entry.belief.wakeups,
+            Metric::Token => entry.belief.token,
+            Metric::Tasks => entry.belief.tasks,
         });
         figures.reduce(u64::saturating_add).ok_or_else(|| unknown(name))
     }

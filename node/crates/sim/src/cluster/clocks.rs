@@ -78,7 +78,7 @@ impl Cluster {
             // Take each voter's largest lead, and find the lead that a majority of the voters has reached.
             let largest_lead =
                 |voter| readings.range((voter, 0)..=(voter, i64::MAX)).next_back().map_or(0, |((_, ms), _)| *ms);
-            self.readings.allowed_ms = self.readings.allowed_ms.max(membership.reached(largest_lead));
+            self.readings.allowed_ms = self.readings.allowed_ms.max(membership.majority_value(largest_lead));
         }
     }
 

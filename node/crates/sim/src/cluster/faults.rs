@@ -175,7 +175,7 @@ impl Cluster {
             let raft = replica.raft();
             let is_bound = |m: &Membership| m.voters.iter().all(|n| m.storages.contains_key(n));
             let is_member = !membership.contains(*id) || membership.admits(*id, raft.storage());
-            raft.is_whole() && is_member && is_bound(raft.membership())
+            raft.is_intact() && is_member && is_bound(raft.membership())
         };
         let caught_up = |id: &NodeId| self.replica(*id).is_some_and(|r| r.raft().commit() >= self.damaged_at);
         self.nodes.iter().all(is_healthy)

@@ -163,7 +163,7 @@ impl Checks {
         if raft.is_superseded() {
             self.superseded.insert(node, None);
         } else if raft.origin().generation > 0
-            && raft.is_whole()
+            && raft.is_intact()
             && let Some(installed_at) = self.superseded.get_mut(&node)
         {
             let installed_at = *installed_at.get_or_insert(raft.log().last().0);

@@ -4,7 +4,7 @@ use raftdeck_placement::{Op, Table};
 use raftdeck_raft::{EntryKind, GroupId, Index, Membership, NodeId, StorageId};
 use raftdeck_replica::group::{
     Ticket,
-    bootstrap::{Standing, Start},
+    bootstrap::{BootstrapState, Start},
 };
 use raftdeck_scenario::messages::Traffic;
 
@@ -138,8 +138,8 @@ impl Cluster {
         else {
             return Ok(false);
         };
-        let mut standing = Standing::of(local_first_group);
-        standing.may_found &= !node.joins;
+        let mut bootstrap_state = BootstrapState::of(local_first_group);
+        bootstrap_state.may_bootstrap &= !node.joins;
         // Group 1 follows its own table. We clone that table, since the scheduler is borrowed mutably below.
         let own_table;
         let table = match first_group {
@@ -150,7 +150,7 @@ impl Cluster {
             }
         };
         let Some(table) = table else { return Ok(false) };
-        up.scheduler.follow_table(up.ms_at(self.now_us), table, &standing, others);
+        up.scheduler.follow_table(up.ms_at(self.now_us), table, &bootstrap_state, others);
         let is_deleted = up.scheduler.is_replacing();
         if up.scheduler.has_work() {
             self.handle(id, Vec::new())?;
@@ -181,7 +181,7 @@ impl Cluster {
             self.replica(*node).map(|replica| replica.raft()).is_some_and(|raft| {
                 let has_caught_up = raft.commit() >= self.damaged_at.max(leader.raft().log().membership_index());
                 has_caught_up
-                    && raft.is_whole()
+                    && raft.is_intact()
                     && raft.membership() == membership
                     && membership.admits(*node, raft.storage())
             })

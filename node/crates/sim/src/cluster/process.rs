@@ -187,7 +187,7 @@ impl Cluster {
     fn bootstrap(&self, storage: StorageId) -> Membership {
         let founders = self.nodes.iter().filter_map(|(id, n)| Some((*id, n.bootstrapped?)));
         let storages: BTreeMap<NodeId, StorageId> = founders.collect();
-        let unbound = Membership::of(storages.keys().copied());
+        let unbound = Membership::from_voters(storages.keys().copied());
         // `storage` only matches a founder's original data directory if the node has not lost its disk.
         let is_first = storages.values().any(|first| *first == storage);
         if self.options.bound && is_first { Membership { storages, ..unbound } } else { unbound }

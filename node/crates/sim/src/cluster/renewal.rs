@@ -13,7 +13,7 @@ use raftdeck_raft::{Index, LogStart, Membership, NodeId};
 use raftdeck_replica::{
     group::{
         Machine, Ticket,
-        recovery::{Order, Source},
+        recovery::{RecoveryRequest, Source},
     },
     scheduler::Request,
     storage::Tail,
@@ -86,8 +86,8 @@ impl Cluster {
     }
 
     /// Asks a node to recover the group. Returns whether the recovery happened.
-    pub(crate) fn recover(&mut self, order: &Order, lineage: &Lineage) -> Result<bool, Violation> {
-        let id = order.recovery.node;
+    pub(crate) fn recover(&mut self, recovery_request: &RecoveryRequest, lineage: &Lineage) -> Result<bool, Violation> {
+        let id = recovery_request.recovery.node;
         let expected = self.expected_jobs(self.committed_on(id));
         let node = self.nodes.get_mut(&id).expect("the node exists");
         let Some(up) = node.up.as_mut().filter(|up| up.paused.is_none()) else { return Ok(false) };
@@ -96,7 +96,7 @@ impl Cluster {
         if !is_idle {
             return Ok(false);
         }
-        let request = Request::Recover(Box::new((order.clone(), lineage.clone())));
+        let request = Request::Recover(Box::new((recovery_request.clone(), lineage.clone())));
         if up.scheduler.request(Ticket::OWN, request).is_err() {
             return Ok(false);
         }
@@ -110,7 +110,7 @@ impl Cluster {
         up.is_recovering = false;
         let replica = self.replica(id).expect("the node is up");
         let is_recovered = replica.raft().origin().generation > before;
-        if is_recovered && order.source == Source::Replica {
+        if is_recovered && recovery_request.source == Source::Replica {
             self.check_has_jobs(id, replica.machine(), &expected)?;
         }
         Ok(is_recovered)
@@ -135,7 +135,7 @@ impl Cluster {
         let (Some(first), Some(last)) = (expected.ids.first(), expected.ids.last()) else { return Ok(()) };
         let first = if expected.is_first_epoch { job_id_offset(self.group) + 1 } else { first.0 };
         let is_counted = jobs.total_counts().total() > expected.initial_count + (last.0 - first);
-        if is_counted && jobs.was_made(*last) { Ok(()) } else { Err(Violation::Lost { job: *last, node }) }
+        if is_counted && jobs.was_submitted(*last) { Ok(()) } else { Err(Violation::Lost { job: *last, node }) }
     }
 
     /// Returns the acknowledged jobs that this generation created up to the given index.
@@ -219,18 +219,18 @@ mod tests {
         assert_eq!(jobs(&cluster), 0);
 
         let recovery = Recovery { group: cluster.group, node, generation: 1, silent: [].into() };
-        let order = Order {
+        let recovery_request = RecoveryRequest {
             has_epochs: true,
             other_log: None,
             recovery,
             source: Source::Replica,
             unix_ms: 1,
-            is_trial: false,
+            is_dry_run: false,
             unchecked_user: None,
             file_settings: None,
             row: None,
         };
-        assert_eq!(cluster.recover(&order, &Lineage::default()), Ok(true));
+        assert_eq!(cluster.recover(&recovery_request, &Lineage::default()), Ok(true));
         assert_eq!(jobs(&cluster), 1);
     }
 }

@@ -8,7 +8,7 @@ use raftdeck_keys::KeyValue;
 use raftdeck_raft::{Envelope, Index, Membership, NodeId, Observation, Observed, Term};
 use raftdeck_replica::{
     group::{self, Applied, Event as ReplicaEvent, Input, Outcome, Refused, Ticket},
-    scheduler::{Answer, Output, Proposal, Request, Response, give_back},
+    scheduler::{Answer, Output, Proposal, Request, Response, release_unreadable},
     storage::StorageError,
 };
 use raftdeck_scenario::messages::Traffic;
@@ -171,7 +171,7 @@ impl Cluster {
         // Like a real server, hold the reply until the unreadable jobs are back in their queues. If giving them back
         // fails, the outcome of the claim is unknown.
         let up = self.up_mut(id).expect("the node is up");
-        if up.scheduler.request(ticket, Proposal::of(give_back(&unreadable)).into()).is_ok() {
+        if up.scheduler.request(ticket, Proposal::of(release_unreadable(&unreadable)).into()).is_ok() {
             up.tickets.insert(ticket);
             up.held_claims.insert(ticket, reply);
         } else {

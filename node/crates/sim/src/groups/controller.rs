@@ -59,7 +59,7 @@ impl Controller {
             self.proposed = Some(nodes.groups[0].propose_placement(self.node, op)?);
             return Ok(());
         }
-        // After a long gap, such as a pause of this node, behave like a newly elected leader. `Survey::of` then returns
+        // After a long gap, such as a pause of this node, behave like a newly elected leader. `Survey::start` then returns
         // `None` until we have led for long enough to know which nodes are silent.
         if now_ms - self.surveyed_ms > 2 * ANSWER_TIMEOUT_MS {
             self.leading_since_ms = now_ms;
@@ -71,7 +71,7 @@ impl Controller {
             self.decision = placement.creation(nodes.first_table.clone(), replica.raft().membership());
             return Ok(());
         };
-        let Some(mut survey) = Survey::of(replica.raft(), table, now_ms - self.leading_since_ms, timeouts) else {
+        let Some(mut survey) = Survey::start(replica.raft(), table, now_ms - self.leading_since_ms, timeouts) else {
             return Ok(());
         };
         // Survey the nodes. A node that does not answer makes the survey take longer.

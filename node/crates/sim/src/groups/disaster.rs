@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use raftdeck_placement::{Op, Recovery, State};
 use raftdeck_raft::{GroupId, Index, NodeId};
 use raftdeck_replica::{
-    group::recovery::{Order, Source},
+    group::recovery::{RecoveryRequest, Source},
     storage::{Files as _, MARK},
 };
 use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
@@ -29,7 +29,7 @@ struct GroupRecovery {
     timer_start_ms: u64,
     /// The generation of the last recovery that the operator ordered.
     generation: u32,
-    order: Option<Order>,
+    recovery_request: Option<RecoveryRequest>,
 }
 
 /// Damages or crashes most or all voters of a random group. Does nothing unless the cluster is healthy.
@@ -60,8 +60,11 @@ pub(super) fn destroy_majority(
             _ => nodes.groups[0].crash(node),
         }
     }
-    let recovery_state =
-        |group: &Cluster| GroupRecovery { timer_start_ms: nodes.now_ms(), generation: group.generation(), order: None };
+    let recovery_state = |group: &Cluster| GroupRecovery {
+        timer_start_ms: nodes.now_ms(),
+        generation: group.generation(),
+        recovery_request: None,
+    };
     Some((RecoveryOperator { groups: nodes.groups.iter().map(recovery_state).collect() }, (fault, victims[0])))
 }
 
@@ -75,28 +78,30 @@ impl RecoveryOperator {
     pub(super) fn step(&mut self, nodes: &mut Nodes, rng: &mut StdRng) -> Result<OperatorAction, Violation> {
         let now_ms = nodes.now_ms();
         for (group_index, recovery_state) in self.groups.iter_mut().enumerate() {
-            if working_leader(&nodes.groups[group_index]).is_some() && recovery_state.order.is_none() {
+            if working_leader(&nodes.groups[group_index]).is_some() && recovery_state.recovery_request.is_none() {
                 recovery_state.timer_start_ms = now_ms;
             } else if now_ms - recovery_state.timer_start_ms >= OPERATOR_TIMEOUT_MS {
                 nodes.groups[group_index].need_all();
-                recovery_state.order = order_recovery(nodes, group_index, recovery_state.generation + 1, rng)?;
-                if recovery_state.order.is_some() {
+                recovery_state.recovery_request =
+                    order_recovery(nodes, group_index, recovery_state.generation + 1, rng)?;
+                if recovery_state.recovery_request.is_some() {
                     recovery_state.timer_start_ms = now_ms;
                     recovery_state.generation = recovery_state.generation + 1;
                 }
             }
-            let Some(order) = &mut recovery_state.order else { continue };
-            let node = order.recovery.node;
-            order.row = nodes.first().stored_table(node).map(|table| table.groups()[&order.recovery.group].clone());
+            let Some(recovery_request) = &mut recovery_state.recovery_request else { continue };
+            let node = recovery_request.recovery.node;
+            recovery_request.row =
+                nodes.first().stored_table(node).map(|table| table.groups()[&recovery_request.recovery.group].clone());
             let lineage =
                 nodes.first().replica(node).map(|first| first.machine().service().placement.lineage().clone());
-            if nodes.groups[group_index].recover(order, &lineage.unwrap_or_default())? {
-                let name = match order.source {
+            if nodes.groups[group_index].recover(recovery_request, &lineage.unwrap_or_default())? {
+                let name = match recovery_request.source {
                     Source::Replica => "recover",
                     Source::SetAside => "recover-set-aside",
                     Source::Empty => "recover-empty",
                 };
-                recovery_state.order = None;
+                recovery_state.recovery_request = None;
                 recovery_state.timer_start_ms = now_ms;
                 return Ok(Some((name, node)));
             }
@@ -112,7 +117,7 @@ fn working_leader(group: &Cluster) -> Option<NodeId> {
     let can_commit = raft.membership().majority_of(|id| {
         group.replica(id).is_some_and(|replica| raft.membership().counts(id, replica.raft().storage()))
     });
-    (raft.in_touch() && can_commit).then_some(raft.id())
+    (raft.has_recent_contact() && can_commit).then_some(raft.id())
 }
 
 /// Chooses the replica with the newest log to recover from, and announces the recovery to the controller.
@@ -121,7 +126,7 @@ fn order_recovery(
     group_index: usize,
     generation: u32,
     rng: &mut StdRng,
-) -> Result<Option<Order>, Violation> {
+) -> Result<Option<RecoveryRequest>, Violation> {
     let first = nodes.first();
     let group = &nodes.groups[group_index];
     // The controller runs on the leader of group 1, so there is none while group 1 itself needs a recovery.
@@ -149,11 +154,11 @@ fn order_recovery(
     if let Some(controller) = controller {
         nodes.groups[0].propose_placement(controller, Op::Recover(recovery.clone()))?;
     }
-    Ok(Some(Order {
+    Ok(Some(RecoveryRequest {
         recovery,
         source,
         unix_ms: nodes.now_ms(),
-        is_trial: false,
+        is_dry_run: false,
         unchecked_user: None,
         file_settings: None,
         row: None,

@@ -64,7 +64,7 @@ impl Nodes {
         for (group, backup) in self.groups.iter_mut().zip(old.groups.iter().zip(&backups)) {
             let id = group.group();
             group.restore(backup, &indexes, |node| match indexes.len() {
-                1 => Membership::of(table.nodes().keys().copied()),
+                1 => Membership::from_voters(table.nodes().keys().copied()),
                 _ => founders(table, id, node),
             })?;
         }

@@ -126,8 +126,8 @@ fn readiness(group: &Cluster) -> Readiness {
     let row = newest.and_then(|replica| replica.machine().service().placement.followed());
     let commit = newest.map_or(Index(0), |replica| replica.raft().commit());
     let ready = replicas().map(|replica| replica.raft()).filter(|raft| {
-        let keeps_up = raft.in_touch() && raft.commit().0 + BEHIND_MAX >= commit.0;
-        keeps_up && raft.is_whole() && members.admits(raft.id(), raft.storage())
+        let keeps_up = raft.has_recent_contact() && raft.commit().0 + BEHIND_MAX >= commit.0;
+        keeps_up && raft.is_intact() && members.admits(raft.id(), raft.storage())
     });
     Readiness {
         group: group.group(),

@@ -9,9 +9,9 @@ use std::{
 };
 
 use raftdeck_jobs::{
-    ChangeJob, ChangeSchedule, Claim, Condition, Free, FreeCursor, Heartbeat, HistoryKind, Holding, IfExists, IfFailed,
-    Job, JobChange, JobId, JobOption, JobState, Jobs, Lease, Name, NewJob, Op, QueueLimits, Quiet, Register, Reply,
-    ScheduleChange, SendEvent, SetLimits, SetShare, Share, Submit, Unique, Until,
+    ChangeJob, ChangeSchedule, Claim, Condition, Free, FreeCursor, Heartbeat, HistoryKind, IfExists, IfFailed, Job,
+    JobChange, JobId, JobOption, JobState, Jobs, Lease, Name, NewJob, Op, QueueLimits, Quiet, Register, Reply,
+    ResourceKind, ScheduleChange, SendEvent, SetLimits, SetShare, Share, Submit, Unique, Until,
 };
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::{Applied, Machine, Ticket};
@@ -284,7 +284,7 @@ impl Features {
 fn check_share(jobs: &Jobs, live: &[std::sync::Arc<Job>]) -> Result<(), (&'static str, JobId)> {
     let own_jobs = Vec::from_iter(live.iter().filter(|job| job.options.owner().is_some_and(|owner| owner == USERS[0])));
     let newest = own_jobs.last().map_or(JobId(0), |job| job.id);
-    if jobs.usage(USERS[0]).of(Holding::Jobs).count != own_jobs.len() as u64 {
+    if jobs.usage(USERS[0]).of(ResourceKind::Jobs).count != own_jobs.len() as u64 {
         return Err(("a user is charged for exactly its live jobs", newest));
     }
     // Retries can exceed the share, because only the leader checks them and it ignores those in flight.

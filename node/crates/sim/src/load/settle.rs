@@ -56,7 +56,7 @@ impl Cluster {
             if !same {
                 return Err(format!("{id} differs from its leader {leader}"));
             }
-            if !replica.raft().is_whole() {
+            if !replica.raft().is_intact() {
                 return Err(format!("{id} is damaged"));
             }
         }

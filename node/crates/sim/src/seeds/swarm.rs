@@ -363,7 +363,7 @@ impl SeedRun<'_> {
         let memberships: Vec<Membership> = replicas.iter().map(|r| r.raft().membership().clone()).collect();
         let mut candidates: BTreeMap<NodeId, StorageId> = replicas
             .iter()
-            .filter(|r| r.raft().is_whole() && r.raft().log().last().0 > Index(0))
+            .filter(|r| r.raft().is_intact() && r.raft().log().last().0 > Index(0))
             .map(|r| (r.raft().id(), r.raft().storage()))
             .collect();
         let directories = candidates.clone();

@@ -69,7 +69,7 @@ impl History {
         let changes = self.machine.take_changes();
         self.machine.persisted(&changes);
         self.machine.evict(&changes, 0);
-        let membership = Membership::of((1..=self.voters).map(NodeId));
+        let membership = Membership::from_voters((1..=self.voters).map(NodeId));
         let start = LogStart { index: Index(changes.applied), term, membership };
         self.calls.push(Call::Persist(Box::new(changes), start));
     }

@@ -1,7 +1,7 @@
 //! Tests the log that all groups of a node share. No group may lose acknowledged data without noticing.
 
 use raftdeck_raft::{Entry, EntryKind, GroupId, HardState, Index, NodeId, Term, Write, WriteSeq};
-use raftdeck_replica::storage::{self, Found, GroupFiles, Identity, OpenedNode, StorageError, snapshot};
+use raftdeck_replica::storage::{self, GroupFiles, Identity, LoadedLog, OpenedNode, StorageError, snapshot};
 use raftdeck_sim::disk::vfs::{Drive, Operation, Survivors};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
@@ -61,13 +61,13 @@ fn run(fault: impl FnOnce(&Drive)) -> (Drive, usize) {
     (drive, done)
 }
 
-fn recover(drive: &Drive, when: &str) -> Vec<Found> {
+fn recover(drive: &Drive, when: &str) -> Vec<LoadedLog> {
     let node = open(drive, GROUPS).unwrap_or_else(|error| panic!("{when}: {error}"));
     drive.kill();
     node.groups.into_iter().map(|group| group.found).collect()
 }
 
-fn terms(found: &Found) -> Vec<u64> {
+fn terms(found: &LoadedLog) -> Vec<u64> {
     found.entries.iter().map(|entry| entry.term.0).collect()
 }
 

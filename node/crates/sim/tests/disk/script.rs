@@ -49,7 +49,7 @@ impl Script {
                 hashes.insert(machine.applied(), machine.state_hash());
                 let index = Index(machine.applied());
                 let term = log[usize::try_from(index.prev().0).unwrap()].term;
-                let start = LogStart { index, term, membership: Membership::of([NodeId(1)]) };
+                let start = LogStart { index, term, membership: Membership::from_voters([NodeId(1)]) };
                 script.push(Call::Persist(Box::new(changes), start));
             } else {
                 let mut writes = Vec::new();

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
-use raftdeck_cross_group::{Caller as _, Host, Kind, LEADER_MAX, LocalGroup as _, PeerError, PeerRequest, ask};
+use raftdeck_cross_group::{
+    Caller as _, Host, Kind, LEADER_TIMEOUT, LocalGroup as _, PeerError, PeerRequest, call_leader,
+};
 use raftdeck_http::{QueueDepth, WantedQueues};
 use raftdeck_jobs::{JobState, Jobs, Name};
 use raftdeck_shared::groups::GroupSet;
@@ -49,7 +51,8 @@ impl Forwarder {
             WantedQueues::Page { .. } => GroupSet::all(self.router.count()),
         };
         let request = ReadDepths(wanted.clone());
-        let requests = Vec::from_iter(groups.iter().map(|group| ask(self, group, Some(caller), &request, LEADER_MAX)));
+        let requests =
+            Vec::from_iter(groups.iter().map(|group| call_leader(self, group, Some(caller), &request, LEADER_TIMEOUT)));
         let mut partitions = try_join_all(requests).await.map_err(to_status)?.concat();
         partitions.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(partitions.chunk_by(|a, b| a.name == b.name).map(sum).collect())

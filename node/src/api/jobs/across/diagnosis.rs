@@ -8,7 +8,7 @@
 use std::{sync::Arc, time::Duration};
 
 use prost::Message as _;
-use raftdeck_cross_group::{Kind, LEADER_MAX, LocalGroup as _, PeerError};
+use raftdeck_cross_group::{Kind, LEADER_TIMEOUT, LocalGroup as _, PeerError};
 use raftdeck_diagnosis::waiting::{BusyWorkers, busy_workers};
 use raftdeck_platform::cluster_time;
 use raftdeck_shared::wire::{Problem, forward_request::Method};
@@ -96,5 +96,5 @@ async fn ask(forwarder: &Forwarder, group: &Group, request: Request) -> Result<R
         return answer(group, request).await;
     }
     let request = forwarder.request(group.id(), None, Method::Inquiry, &pack(&(Kind::Diagnosis, request)));
-    encoding::reply(forwarder.transmit_packed(SINCE, request, LEADER_MAX).await?)
+    encoding::reply(forwarder.transmit_packed(SINCE, request, LEADER_TIMEOUT).await?)
 }

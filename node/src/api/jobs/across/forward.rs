@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use prost::Message;
-use raftdeck_cross_group::{Host as _, LEADER_MAX, LocalGroup as _, PeerError};
+use raftdeck_cross_group::{Host as _, LEADER_TIMEOUT, LocalGroup as _, PeerError};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     calls,
@@ -99,8 +99,8 @@ impl Forwarder {
             // Forward over a shared stream if possible. A long poll that finds no room there gets its own RPC.
             let wait_ms = if let call::Request::Claim(claim) = &request { claim.wait_ms } else { 0 };
             // `grace` is the extra time allowed for the leader's answer: the write timeout, plus the claim's wait.
-            let grace = self.limit(WRITE_TIMEOUT) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
-            let timeout = self.limit(LEADER_MAX);
+            let grace = self.scaled(WRITE_TIMEOUT) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
+            let timeout = self.scaled(LEADER_TIMEOUT);
             let permit = if wait_ms > 0 { self.peers.long_poll_permit() } else { None };
             let outcome = if wait_ms == 0 || permit.is_some() {
                 let client = permit.as_ref().map_or(&self.peers.client, |permit| permit.client);
@@ -131,7 +131,7 @@ impl Forwarder {
     /// Retries one job, waiting for an election in its group if necessary.
     pub(crate) async fn retry(&self, request: wire::RetryRequest, caller: &Caller) -> Result<wire::RetryReply, Status> {
         let group = GroupSet::of_job(request.id, self.router.count()).only().expect("a job has one group");
-        let deadline = self.now() + self.limit(WRITE_TIMEOUT);
+        let deadline = self.now() + self.scaled(WRITE_TIMEOUT);
         loop {
             match self.send(group, request.into_call(), caller).await {
                 Err(status) if is_not_done(&status) && self.now() < deadline => self.sleep(RETRY_PAUSE).await,

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use bytes::Bytes;
 use futures_util::{TryFutureExt as _, future::BoxFuture};
 use raftdeck_cross_group::{
-    Host, LocalGroup as _, PeerError, PeerRequest, VolatileState, ask, at_leader, requests::AddToAudit,
+    Host, LocalGroup as _, PeerError, PeerRequest, VolatileState, at_leader, call_leader, requests::AddToAudit,
 };
 use raftdeck_jobs::{JobId, Name};
 use raftdeck_platform::cluster_time;
@@ -60,7 +60,7 @@ impl Host for Forwarder {
         cluster_time::unix_ms()
     }
 
-    fn limit(&self, default: Duration) -> Duration {
+    fn scaled(&self, default: Duration) -> Duration {
         self.router.first().scaled(default)
     }
 
@@ -130,7 +130,9 @@ impl Host for Forwarder {
         let context = &self.router.first().context;
         let record = AuditRecord::new(context, caller, details);
         // Try to store the entry in the group's replicated audit log. If that fails, write it to our local file.
-        if ask(self, group, None, &AddToAudit(record.note(context), outcome.clone()), 2 * RECORD_TIMEOUT).await.is_ok()
+        if call_leader(self, group, None, &AddToAudit(record.note(context), outcome.clone()), 2 * RECORD_TIMEOUT)
+            .await
+            .is_ok()
         {
             record.announce(context, outcome);
         } else {

@@ -6,7 +6,7 @@
 use std::{cmp::Reverse, time::Duration};
 
 use futures_util::future::join_all;
-use raftdeck_cross_group::{AsOf, Host as _, LEADER_MAX, search::SLICE};
+use raftdeck_cross_group::{AsOf, Host as _, LEADER_TIMEOUT, search::SLICE};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     groups::{GroupSet, group_of_job, job_id_offset},
@@ -57,7 +57,7 @@ impl Forwarder {
         let has_one_group = groups.only().is_some();
         // Older callers resume after the last job of a page, and may mistake a short page for the final one.
         let knows_positions = request.before_ms.is_some();
-        let until = Instant::now() + LEADER_MAX / 2;
+        let until = Instant::now() + LEADER_TIMEOUT / 2;
         let mut next = self.start_of(request, has_one_group, caller).await?;
         let mut page = ListReply::default();
         loop {
@@ -210,9 +210,9 @@ impl Forwarder {
     async fn list_in(&self, group: GroupId, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
         let request = ListRequest { min_index: 0, allow_empty: true, ..request.clone() };
         let is_silent = request.skip_unavailable && self.volatile_state().silent_since(group).is_some();
-        let timeout = self.limit(if is_silent { SILENT_TIMEOUT } else { LEADER_MAX });
+        let timeout = self.scaled(if is_silent { SILENT_TIMEOUT } else { LEADER_TIMEOUT });
         let client = self.client_of(group, Some(caller));
-        let reply = client.forward::<ListReply>(Method::List, &request, timeout, self.limit(LEADER_MAX)).await;
+        let reply = client.forward::<ListReply>(Method::List, &request, timeout, self.scaled(LEADER_TIMEOUT)).await;
         let reply = reply.map_err(|error| not_done_in(group, error));
         self.volatile_state().set_silent(group, reply.as_ref().is_err_and(is_not_done), self.now());
         match reply? {

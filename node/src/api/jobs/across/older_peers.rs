@@ -81,7 +81,7 @@ pub(super) async fn deliver(
     let request = wire::DeliverRequest { messages: pack(messages).into() };
     forwarder
         .client_of(to, None)
-        .deliver(request, forwarder.limit(timeout))
+        .deliver(request, forwarder.scaled(timeout))
         .await
         .map_err(not_done)
         .map_err(from_status)
@@ -107,7 +107,7 @@ pub(super) async fn retry_dependents(
     };
     forwarder
         .client_for(caller)
-        .retry_dependents_with(parents, forwarder.limit(WRITE_TIMEOUT), retry)
+        .retry_dependents_with(parents, forwarder.scaled(WRITE_TIMEOUT), retry)
         .await
         .map_err(not_done)
 }

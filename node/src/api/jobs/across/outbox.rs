@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use raftdeck_cross_group::{Cause, LocalGroup as _, PeerError, ask, requests::Receive};
+use raftdeck_cross_group::{Cause, LocalGroup as _, PeerError, call_leader, requests::Receive};
 use raftdeck_jobs::{OutboxBatch, OutboxSender, REMIND_EVERY_MS};
 use raftdeck_raft::GroupId;
 use tokio::time::{Instant, sleep, timeout};
@@ -82,7 +82,7 @@ pub(crate) async fn send_batch(
     batch: &OutboxBatch,
     timeout: Duration,
 ) -> Result<(), PeerError> {
-    match ask(forwarder, to, None, &Receive(batch.clone()), timeout).await {
+    match call_leader(forwarder, to, None, &Receive(batch.clone()), timeout).await {
         Err(refusal) if refusal.cause == Cause::OlderPeer => {
             older_peers::deliver(forwarder, to, batch, refusal, timeout).await
         }

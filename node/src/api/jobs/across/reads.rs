@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, future::try_join_all, stream::FuturesUnordered};
 use prost::Message;
-use raftdeck_cross_group::{Host as _, LEADER_MAX};
+use raftdeck_cross_group::{Host as _, LEADER_TIMEOUT};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     client::CLAIM_WAIT_MAX,
@@ -24,7 +24,7 @@ impl Forwarder {
         let wait = Duration::from_millis(request.wait_ms).min(CLAIM_WAIT_MAX);
         let client = self.client_for_wait(group, Some(caller), wait);
         let request = wire::GetRequest { min_index: 0, ..request };
-        let reply = client.forward(Method::Get, &request, 2 * self.limit(LEADER_MAX), wait).await;
+        let reply = client.forward(Method::Get, &request, 2 * self.scaled(LEADER_TIMEOUT), wait).await;
         reply.map_err(|error| not_done_in(group, error))
     }
 
@@ -95,7 +95,7 @@ impl Forwarder {
         caller: &Caller,
     ) -> Result<Reply, Status> {
         let client = self.client_of(group, Some(caller));
-        let reply = client.forward(method, request, self.limit(LEADER_MAX), Duration::ZERO).await;
+        let reply = client.forward(method, request, self.scaled(LEADER_TIMEOUT), Duration::ZERO).await;
         reply.map_err(|error| not_done_in(group, error))
     }
 }

@@ -11,7 +11,7 @@ use raftdeck_cross_group::{
     dependents::{AwaitedAs, FindDependents},
     lookups::{ReadLock, ReadParents},
     requests::{AddToAudit, JoinSession, KeepEvent, Receive},
-    retention::{CountKept, TrimOldest},
+    retention::{CountFinished, TrimOldest},
     schedule_names::UseOfName,
 };
 use raftdeck_jobs::BulkStep;
@@ -117,7 +117,7 @@ async fn answer_any(leader: &Leader, packed: &[u8], caller: &Caller) -> Result<V
         Kind::ScheduleName => answer::<UseOfName>,
         Kind::Tree => answer::<ReadTree>,
         Kind::Children => answer::<ReadChildren>,
-        Kind::Kept => answer::<CountKept>,
+        Kind::FinishedJobs => answer::<CountFinished>,
         Kind::Trim => answer::<TrimOldest>,
         Kind::JoinSession => answer::<JoinSession>,
         Kind::KeepEvent => answer::<KeepEvent>,

@@ -66,7 +66,7 @@ pub(crate) fn list<'a>(
             count(&search, before, as_of).await.map_err(to_status)?
         } else {
             let step = |before, rows| search.step(before, rows);
-            page(step, before, limit, Instant::now() + SLICE, legacy::takes_empty_page(request))
+            page(step, before, limit, Instant::now() + SLICE, legacy::accepts_empty_page(request))
                 .await
                 .map_err(to_status)?
         };

@@ -38,7 +38,7 @@ fn position_of(job: &Job) -> Position {
 }
 
 fn newest_in_memory(jobs: &Jobs, before: JobId) -> Option<Position> {
-    jobs.held_before(before, &[]).next().map(|job| position_of(&job))
+    jobs.in_memory_before(before, &[]).next().map(|job| position_of(&job))
 }
 
 /// Returns the submit time of the newest job with an ID below `before`, if there is one.

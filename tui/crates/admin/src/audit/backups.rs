@@ -28,7 +28,7 @@ impl Resource for Backups {
     async fn read(&self, reader: &Reader) -> Result<Partial<Report>, Failure> {
         let requests = rows::latest(reader, rows::BACKUP_TEXT).await?;
         // A requested backup may still fail on the caller's machine, so the nodes also record the last complete one.
-        let snapshot = reader.target.ask().await.snapshot();
+        let snapshot = reader.target.query_nodes().await.snapshot();
         let last_complete_ms = snapshot.statuses().map(|status| status.last_backup_ms).max().filter(|ms| *ms > 0);
         Ok(requests.map(|backups| Report { backups, last_complete_ms }))
     }

@@ -131,7 +131,7 @@ async fn run(target: &Target, args: &Audit, out: &Out) -> Result<Outcome, Failur
         && page.more
         && !out.json
     {
-        target.caller.tell(&format!("for older requests, add --before {}", plain(&oldest.id)));
+        target.caller.notify(&format!("for older requests, add --before {}", plain(&oldest.id)));
     }
     let mut lines = Vec::new();
     for request in &mut page.requests {

@@ -42,9 +42,9 @@ pub async fn search(reader: &Reader, search: &SearchAuditRequest) -> Result<Part
             Ok(reply) => page.merge(reply, &|id| snapshot.name(id)),
             // A refusal fails the whole search, unless it only means that this node is removed or empty.
             Err(status) if one_node::refused(&status) && status.code() != tonic::Code::FailedPrecondition => {
-                return Err(one_node::why(&status).into());
+                return Err(one_node::describe_status(&status).into());
             }
-            Err(status) => missing.push(Missing { source: node.name.clone(), why: one_node::why(&status) }),
+            Err(status) => missing.push(Missing { source: node.name.clone(), why: one_node::describe_status(&status) }),
         }
     }
     Ok(Partial { found: page.finish(), missing })

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     command::{Change, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
     failure::Failure,
-    launch::certificates::{CERTIFICATE_LASTS, CertificateAuthority, DAY, OWN_CLIENT},
+    launch::certificates::{CERTIFICATE_LIFETIME, CertificateAuthority, DAY, OWN_CLIENT},
     list::Reader,
     users::{
         access::{AccessList, Account, local_certificates},
@@ -33,7 +33,7 @@ pub struct Client {
     #[arg(long)]
     role: Role,
     /// Days until it expires
-    #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LIFETIME), value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
 }
 
@@ -128,7 +128,7 @@ pub(super) async fn record(context: &Context, cluster: &Reader) {
         Err(_) => false,
     };
     if !is_recorded {
-        context.out.caller.tell(
+        context.out.caller.notify(
             "the cluster may not have recorded the certificate: until its first use, `user list` may show it only here",
         );
     }

@@ -24,13 +24,13 @@ use raftdeck_shared::{
 use raftdeck_text::{count, host, nearest::nearest};
 use serde::Serialize;
 
-use self::rows::{Listed, RENEWAL_DAYS, days, listed, paths};
+use self::rows::{ListedCertificate, RENEWAL_DAYS, certificate_paths, days, list_certificates};
 use crate::{
     command::{ANYBODY, ActionKind, Change, Context, Execute, Impact, Outcome, Preview, Roles, Shown, Statuses, roles},
     connect::ClusterArgs,
     failure::Failure,
     launch::{
-        certificates::{self, CA_LASTS, CERTIFICATE_LASTS, CertificateAuthority, DAY, PendingCertificates},
+        certificates::{self, CA_LIFETIME, CERTIFICATE_LIFETIME, CertificateAuthority, DAY, PendingCertificates},
         machines,
     },
     list::{Columns, column, table},
@@ -54,7 +54,7 @@ pub struct Ca {
     #[arg(long)]
     forget_old: bool,
     /// Days until it expires
-    #[arg(long, value_name = "N", default_value_t = days(CA_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    #[arg(long, value_name = "N", default_value_t = days(CA_LIFETIME), value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
 }
 
@@ -129,7 +129,7 @@ pub struct Node {
     #[arg(requires = "node", value_parser = host_or_wildcard)]
     hosts: Vec<String>,
     /// Days until it expires
-    #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LIFETIME), value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
 }
 
@@ -206,7 +206,7 @@ impl Change for All {
 #[derive(Clone, Debug, Args)]
 pub struct Renew {
     /// Days until they expire
-    #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LIFETIME), value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
 }
 
@@ -275,7 +275,7 @@ pub struct CertificateStore {
     file: ClusterFile,
     directory: PathBuf,
     /// The certificates that were in the directory before the command ran.
-    existing: Vec<Listed>,
+    existing: Vec<ListedCertificate>,
     /// Whether the directory has a CA that the running cluster does not trust.
     has_unknown_ca: bool,
 }
@@ -285,7 +285,7 @@ impl CertificateStore {
         let path = cluster_args.cluster_file("cert")?;
         let file = ClusterFile::load(&path)?;
         let directory = file.tls.as_ref().map_or_else(|| path.with_file_name(DIRECTORY), |tls| tls.folder(&path));
-        let existing = listed(&directory).unwrap_or_default();
+        let existing = list_certificates(&directory).unwrap_or_default();
         Ok(CertificateStore { path, file, directory, existing, has_unknown_ca: false })
     }
 
@@ -309,7 +309,8 @@ impl CertificateStore {
 
     /// Builds the preview. Given a file name, `is_replaced` says whether the command overwrites that certificate.
     fn preview(&self, action: &str, after: String, is_replaced: impl Fn(&str) -> bool) -> Preview {
-        let replaced = Vec::from_iter(self.existing.iter().filter(|one| is_replaced(&one.file)).map(Listed::describe));
+        let replaced =
+            Vec::from_iter(self.existing.iter().filter(|one| is_replaced(&one.file)).map(ListedCertificate::describe));
         let now = if replaced.is_empty() { "there is no such certificate".to_owned() } else { replaced.join("; ") };
         let mut preview = Preview::new(
             format!("{action} for cluster {}, in {}?", self.file.cluster_id, self.directory.display()),
@@ -377,7 +378,7 @@ struct CheckResult {
 
 /// Returns a certificate's name and role, provided that it belongs to a client of this cluster and has the standard
 /// file name.
-pub fn client_in(directory: &Path, path: &Path, cluster_id: &str) -> Option<(String, Role)> {
+pub fn client_identity(directory: &Path, path: &Path, cluster_id: &str) -> Option<(String, Role)> {
     let identity = read_certificates(path).and_then(|chain| Identity::of(&chain[0])).ok()?;
     let Owner::Client { name, role } = identity.owner else { return None };
     (identity.cluster == cluster_id && Files::of_client(directory, &name).certificate == path).then_some((name, role))
@@ -391,8 +392,8 @@ fn renew(directory: &Path, file: &ClusterFile, lifetime: Duration, out: &Out) ->
         ca.sign_node(file, node, &[], lifetime)?;
         written_files.push(format!("node.{}", node.name));
     }
-    for path in paths(directory)? {
-        if let Some((name, role)) = client_in(directory, &path, &file.cluster_id) {
+    for path in certificate_paths(directory)? {
+        if let Some((name, role)) = client_identity(directory, &path, &file.cluster_id) {
             ca.sign_client(&file.cluster_id, &name, role, lifetime)?;
             written_files.push(format!("client.{name}"));
         } else if !path.ends_with(AUTHORITIES)
@@ -441,7 +442,7 @@ fn check_certificates(directory: &Path, file: &ClusterFile) -> Result<Vec<CheckR
         let has_expired = expiries?.iter().all(|expiry| *expiry <= SystemTime::now());
         if has_expired { Err(format!("{}: the authority has expired", path.display())) } else { Ok(()) }
     };
-    let mut paths = BTreeSet::from_iter(paths(directory)?);
+    let mut paths = BTreeSet::from_iter(certificate_paths(directory)?);
     // Also check the paths where the nodes' certificates should be, so that we report missing ones. Skip this in a
     // per-machine directory, which has no CA key and holds only its own node's certificate.
     let nodes = Vec::from_iter(file.nodes.iter().map(|node| Files::of_running_node(directory, &node.name).certificate));
@@ -493,7 +494,7 @@ fn check(directory: &Path, file: &ClusterFile) -> Result<Outcome, Failure> {
 const COLUMNS: Columns = &[column("file", 0), column("owner", 0), column("expires", 1), column("days", 0)];
 
 fn list(directory: &Path, out: &Out) -> Result<Outcome, Failure> {
-    let certificates = listed(directory)?;
-    let text = table(COLUMNS, out.columns, &Vec::from_iter(certificates.iter().map(Listed::row)));
+    let certificates = list_certificates(directory)?;
+    let text = table(COLUMNS, out.columns, &Vec::from_iter(certificates.iter().map(ListedCertificate::row)));
     Ok(Outcome::new(&Report { folder: directory, certificates }, text))
 }

@@ -29,14 +29,14 @@ pub const REPLACED: &str = "replaced";
 const SECONDS_PER_DAY: u64 = 86_400;
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Listed {
+pub struct ListedCertificate {
     pub file: String,
     owner: String,
     expires: Option<String>,
     days: Option<u32>,
 }
 
-impl Listed {
+impl ListedCertificate {
     pub fn describe(&self) -> String {
         format!("{} ({}) until {}", self.file, self.owner, self.expires.as_deref().unwrap_or("an unknown day"))
     }
@@ -53,15 +53,15 @@ impl Listed {
 }
 
 /// Lists the certificates in a directory, followed by the replaced client certificates that are still valid.
-pub fn listed(directory: &Path) -> Result<Vec<Listed>, String> {
+pub fn list_certificates(directory: &Path) -> Result<Vec<ListedCertificate>, String> {
     let mut all = Vec::new();
-    let mut replaced = paths(&directory.join(REPLACED)).unwrap_or_default();
+    let mut replaced = certificate_paths(&directory.join(REPLACED)).unwrap_or_default();
     replaced.retain(|path| valid_client(directory, path).is_some());
-    for path in paths(directory)?.into_iter().chain(replaced) {
+    for path in certificate_paths(directory)?.into_iter().chain(replaced) {
         let is_ca = path.ends_with(AUTHORITIES);
         let file = path.strip_prefix(directory).unwrap_or(&path).to_string_lossy();
         let Ok(chain) = read_certificates(&path) else {
-            all.push(Listed {
+            all.push(ListedCertificate {
                 file: file.to_string(),
                 owner: "no certificate in PEM".into(),
                 expires: None,
@@ -81,7 +81,7 @@ pub fn listed(directory: &Path) -> Result<Vec<Listed>, String> {
             let expires = expires.map_err(|why| format!("{}: {why}", path.display()))?;
             let days = days(expires.duration_since(SystemTime::now()).unwrap_or_default());
             let date = day(ms(expires.duration_since(UNIX_EPOCH).unwrap_or_default()));
-            all.push(Listed { file: file.to_string(), owner, expires: Some(date), days: Some(days) });
+            all.push(ListedCertificate { file: file.to_string(), owner, expires: Some(date), days: Some(days) });
         }
     }
     Ok(all)
@@ -89,8 +89,8 @@ pub fn listed(directory: &Path) -> Result<Vec<Listed>, String> {
 
 /// Returns a cluster's valid client certificates in a directory, including replaced ones. Skips unreadable files.
 pub fn issued_clients(directory: &Path, cluster_id: &str) -> Vec<ClientCertificate> {
-    let mut all = paths(directory).unwrap_or_default();
-    all.extend(paths(&directory.join(REPLACED)).unwrap_or_default());
+    let mut all = certificate_paths(directory).unwrap_or_default();
+    all.extend(certificate_paths(&directory.join(REPLACED)).unwrap_or_default());
     let clients = all.iter().filter_map(|path| valid_client(directory, path));
     clients.filter(|client| client.cluster_id == cluster_id).map(|client| client.record).collect()
 }
@@ -113,7 +113,7 @@ pub(crate) fn valid_client(directory: &Path, path: &Path) -> Option<ValidClient>
 }
 
 /// Returns the paths of the `.crt` files in a directory, sorted by name.
-pub fn paths(directory: &Path) -> Result<Vec<PathBuf>, String> {
+pub fn certificate_paths(directory: &Path) -> Result<Vec<PathBuf>, String> {
     let entries = fs::read_dir(directory).map_err(|e| format!("{}: {e}", directory.display()))?;
     let is_certificate = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "crt");
     let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).filter(is_certificate).collect();

@@ -25,7 +25,7 @@ use crate::{
     command::{ActionKind, Change, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Shown, Statuses, roles},
     connect::{
         ClusterArgs, Target,
-        ready::{self, Answer},
+        ready::{self, Listener},
         target::DEFAULT_DIR,
     },
     failure::Failure,
@@ -163,13 +163,13 @@ async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<Outcome,
     let mut stopped_nodes = Vec::new();
     for (node, answer) in nodes.iter().zip(answers) {
         match answer {
-            Answer::Other(description) => return Err(description.into()),
-            Answer::Node(pid) => {
+            Listener::Other(description) => return Err(description.into()),
+            Listener::Node(pid) => {
                 directory.adopt(node, pid);
                 running.push(node);
             }
-            Answer::Silent if directory.process(node).is_some() => running.push(node),
-            Answer::Silent => stopped_nodes.push(node),
+            Listener::Silent if directory.process(node).is_some() => running.push(node),
+            Listener::Silent => stopped_nodes.push(node),
         }
     }
     if args.dry_run {
@@ -399,7 +399,7 @@ fn dry_run(
     }
     let lines: Vec<String> = nodes.iter().flat_map(|node| &node.run).map(|words| shell_line(words)).collect();
     let text = if lines.is_empty() { "nothing to start: all nodes are running".into() } else { lines.join("\n") };
-    Ok(Outcome::of_nodes(&nodes, text))
+    Ok(Outcome::reported_by_nodes(&nodes, text))
 }
 
 /// Formats the closing message of `up`: how many nodes were started, and some commands to try next.
@@ -494,7 +494,7 @@ impl Change for Down {
             let pid = pid.map_or_else(String::new, |pid| format!(" (pid {pid})"));
             lines.push(format!("{name} {ended}{pid}"));
         }
-        Ok(Outcome::of_nodes(&reports, lines.join("\n")))
+        Ok(Outcome::reported_by_nodes(&reports, lines.join("\n")))
     }
 }
 

@@ -107,7 +107,7 @@ impl Statuses {
     pub(crate) async fn gather(self, context: &Context) -> Result<Snapshot, Failure> {
         match self {
             Statuses::Unused => Ok(Snapshot::default()),
-            Statuses::Optional => Ok(context.target()?.ask().await.snapshot()),
+            Statuses::Optional => Ok(context.target()?.query_nodes().await.snapshot()),
             Statuses::Required => context.target()?.snapshot().await,
         }
     }

@@ -142,7 +142,7 @@ impl Context {
                 if has_tls && self.out.caller.is_command_line() && self.cluster_args.has_only_empty_token() {
                     self.out
                         .caller
-                        .tell("warning: RAFTDECK_TOKEN is empty, so this uses the cluster's own client certificate");
+                        .notify("warning: RAFTDECK_TOKEN is empty, so this uses the cluster's own client certificate");
                 }
                 self.resolved_target.get_or_init(|| target)
             }
@@ -165,7 +165,7 @@ impl Context {
             target.check_changeable()?;
         }
         if target.fallback.is_some() {
-            Caller::CommandLine.tell(&format!("using the installed cluster {}", target.name()));
+            Caller::CommandLine.notify(&format!("using the installed cluster {}", target.name()));
         }
         Ok(target)
     }

@@ -93,7 +93,7 @@ impl Outcome {
     }
 
     /// Creates the outcome of a command that reports on each of several nodes.
-    pub(crate) fn of_nodes(nodes: &[impl Serialize], text: String) -> Outcome {
+    pub(crate) fn reported_by_nodes(nodes: &[impl Serialize], text: String) -> Outcome {
         #[derive(Serialize)]
         struct Report<'a, T> {
             nodes: &'a [T],

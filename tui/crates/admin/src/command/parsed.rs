@@ -120,7 +120,7 @@ impl Command {
     }
 
     /// Returns true if facts must be read before the command can be previewed.
-    pub fn lacks_facts(&self) -> bool {
+    pub fn needs_facts(&self) -> bool {
         matches!(&self.value, Value::Change(change) if !change.can_plan_with(&self.facts))
     }
 
@@ -142,7 +142,7 @@ impl Command {
     /// The command would be refused.
     pub fn preview(&self, cluster: &Snapshot) -> Result<Option<Preview>, Failure> {
         match &self.value {
-            Value::Change(change) if !self.lacks_facts() => Ok(Some(change.plan(cluster, &self.facts)?.preview)),
+            Value::Change(change) if !self.needs_facts() => Ok(Some(change.plan(cluster, &self.facts)?.preview)),
             Value::Change(_) | Value::Read(_) => Ok(None),
         }
     }
@@ -150,7 +150,7 @@ impl Command {
     /// Reads the facts needed for the console's confirmation dialog.
     pub async fn with_facts(mut self, target: &Target) -> Result<Command, Failure> {
         if let Value::Change(change) = &self.value
-            && self.lacks_facts()
+            && self.needs_facts()
         {
             self.facts = change.read(&Context::of_target(target, self.json).with_needs(Needs::ALL)).await?;
         }
@@ -164,7 +164,7 @@ impl Command {
 
     /// Marks the plan that [`Command::preview`] shows for `cluster` as confirmed, so that exactly this plan is applied.
     pub fn confirm(&mut self, cluster: Arc<Snapshot>) {
-        if !self.lacks_facts() {
+        if !self.needs_facts() {
             self.confirmed_on = Some(cluster);
         }
     }
@@ -289,9 +289,9 @@ impl Command {
     }
 
     /// Like [`Command::line`], but adds the options that restrict the command to what its preview shows.
-    pub fn bound_line(&self, cluster: &Snapshot, flags: &[String]) -> String {
+    pub fn restricted_line(&self, cluster: &Snapshot, flags: &[String]) -> String {
         let preview = self.preview(cluster).ok().flatten().unwrap_or_default();
-        self.line(&[&preview.binding[..], flags].concat())
+        self.line(&[&preview.restricting_options[..], flags].concat())
     }
 
     /// Returns the phrase that the operator must type to confirm a loss of quorum, such as `kill n1`.

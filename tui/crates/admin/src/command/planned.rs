@@ -59,13 +59,13 @@ impl ErasedPlan<'_> {
         let preview = self.preview;
         let cluster = context.cluster_name();
         let mut lines = preview.lines(cluster.as_deref(), "now");
-        lines.insert(0, format!("dry run: {}", plain(&preview.question)));
+        lines.insert(0, format!("dry run: {}", plain(&preview.prompt)));
         let report = DryRun { summary: preview.summary.as_ref().map(filter::Summary::of), cluster, preview: &preview };
         if let Some(summary) = &preview.summary {
             // Scripts read the count of jobs from stdout.
             context.out.print(&report, || filter::describe_summary(summary))?;
             if !context.out.json {
-                lines.iter().for_each(|line| context.out.caller.tell(line));
+                lines.iter().for_each(|line| context.out.caller.notify(line));
             }
             if summary.incomplete {
                 return Err(format!("the count is incomplete: {}", preview.now).into());

@@ -14,7 +14,8 @@ use crate::list::row::Values;
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Preview {
     /// The confirmation question, which names the affected objects.
-    pub question: String,
+    #[serde(rename = "question")]
+    pub prompt: String,
     pub now: String,
     pub after: String,
     /// The values of an existing object that would change.
@@ -40,15 +41,15 @@ pub struct Preview {
     pub deletes_all: bool,
     /// The options that restrict the equivalent command line to what this preview shows.
     #[serde(skip)]
-    pub binding: Vec<String>,
+    pub restricting_options: Vec<String>,
     /// The jobs that a filter selects.
     #[serde(skip)]
     pub summary: Option<JobSummary>,
 }
 
 impl Preview {
-    pub fn new(question: impl Into<String>, now: impl Into<String>, after: impl Into<String>) -> Preview {
-        Preview { question: question.into(), now: now.into(), after: after.into(), ..Preview::default() }
+    pub fn new(prompt: impl Into<String>, now: impl Into<String>, after: impl Into<String>) -> Preview {
+        Preview { prompt: prompt.into(), now: now.into(), after: after.into(), ..Preview::default() }
     }
 
     /// Sets the undo command. `tui/tests/real/plans.rs` runs it, and checks that it restores the previous state.
@@ -59,7 +60,7 @@ impl Preview {
 
     /// Returns true if the preview describes the change, rather than just carrying warnings.
     pub fn has_description(&self) -> bool {
-        !self.question.is_empty()
+        !self.prompt.is_empty()
     }
 
     pub fn all_warnings(&self) -> impl Iterator<Item = &String> {

@@ -74,10 +74,9 @@ fn is_typed_by_person() -> bool {
 /// Shows the plan and asks for confirmation. Fails unless the answer is yes.
 fn confirm(command: &Command, preview: &Preview, context: &Context) -> Result<(), Failure> {
     let lines = preview.lines(context.cluster_name().as_deref(), "now").join("\n");
-    let question =
-        if preview.has_description() { preview.question.clone() } else { format!("Run {}?", command.title()) };
+    let prompt = if preview.has_description() { preview.prompt.clone() } else { format!("Run {}?", command.title()) };
     // Prompt on stdout, since that is the only output we know to be a terminal.
-    context.out.bytes(format!("{lines}\n{} [y/N] ", plain(&question)).as_bytes())?;
+    context.out.bytes(format!("{lines}\n{} [y/N] ", plain(&prompt)).as_bytes())?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
     if !matches!(&*answer.trim().to_lowercase(), "y" | "yes") {

@@ -194,7 +194,7 @@ impl Change for Apply {
         condition.check("the settings or the file", Comparison::read(context, &self.file)).await?;
         let changes = plan.changes();
         let request = ApplyConfigRequest { cluster_id: plan.cluster_id, settings: plan.wanted.to_toml() };
-        context.target()?.client_of_caller()?.apply_config(request, CALL_TIMEOUT).await?;
+        context.target()?.interactive_client()?.apply_config(request, CALL_TIMEOUT).await?;
         let text = format!("{} changed; all nodes follow the settings in the log", count(changes.len(), "setting"));
         Ok(Outcome::new(&Differences { differences: changes }, text))
     }
@@ -233,7 +233,7 @@ impl Change for Address {
     type Plan = SetAddressesRequest;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        let config = context.target()?.client_of_caller()?.config(CALL_TIMEOUT).await?;
+        let config = context.target()?.interactive_client()?.config(CALL_TIMEOUT).await?;
         Ok(config.members.into_iter().filter_map(|member| member.address).collect())
     }
 
@@ -254,18 +254,18 @@ impl Change for Address {
             etcd: self.etcd.clone(),
             http: self.http.clone(),
         };
-        let question = format!("Change the addresses of {}?", old.name);
-        Ok((request, Preview::new(question, old.describe_ports(), new.describe_ports())))
+        let prompt = format!("Change the addresses of {}?", old.name);
+        Ok((request, Preview::new(prompt, old.describe_ports(), new.describe_ports())))
     }
 
     async fn apply(&self, request: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        let member = context.target()?.client_of_caller()?.set_addresses(request, CALL_TIMEOUT).await?;
+        let member = context.target()?.interactive_client()?.set_addresses(request, CALL_TIMEOUT).await?;
         Ok(outcome(&AddressReport { members: [Addresses::of(&member)] }, &[member_line(&member)]))
     }
 }
 
 async fn read_config(context: &Context) -> Result<(GetConfigReply, ClusterSettings), Failure> {
-    let config = context.target()?.client_of_caller()?.config(CALL_TIMEOUT).await?;
+    let config = context.target()?.interactive_client()?.config(CALL_TIMEOUT).await?;
     let settings = ClusterSettings::parse(&config.settings)?;
     Ok((config, settings))
 }

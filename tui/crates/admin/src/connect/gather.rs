@@ -34,11 +34,11 @@ pub struct Answers<'a> {
 impl Target {
     /// Returns a snapshot of all nodes. Fails if no node responds.
     pub async fn snapshot(&self) -> Result<Snapshot, Failure> {
-        self.ask().await.reached()
+        self.query_nodes().await.require_snapshot()
     }
 
     /// Queries all known nodes concurrently, followed by any further members that they report.
-    pub async fn ask(&self) -> Answers<'_> {
+    pub async fn query_nodes(&self) -> Answers<'_> {
         let timing = self.file.as_ref().map(|file| file.timing).unwrap_or_default();
         self.ask_with_timeout(timing.stretch(one_node::STATUS_TIMEOUT)).await
     }
@@ -57,7 +57,7 @@ impl Target {
 
     /// Adds all members that can be discovered, including those that joined after the cluster file was written.
     pub async fn complete(self) -> Target {
-        let members = self.ask().await.members();
+        let members = self.query_nodes().await.members();
         Target { members, ..self }
     }
 }
@@ -71,7 +71,7 @@ impl Answers<'_> {
     }
 
     /// Returns the snapshot, or an error that explains why no node responded.
-    pub fn reached(&self) -> Result<Snapshot, Failure> {
+    pub fn require_snapshot(&self) -> Result<Snapshot, Failure> {
         if self.statuses().next().is_some() {
             return Ok(self.snapshot());
         }
@@ -232,7 +232,8 @@ mod tests {
 
     #[test]
     fn the_error_without_a_reachable_node_lists_the_addresses() {
-        let error = Answers { target: &target(), all: vec![closed("h:1"), closed("h:2")] }.reached().unwrap_err();
+        let error =
+            Answers { target: &target(), all: vec![closed("h:1"), closed("h:2")] }.require_snapshot().unwrap_err();
         let remedy = ProblemCause::ClosedPort.remedy();
         assert_eq!(error.message(), format!("no node reachable: tried h:1, h:2: connection refused; {remedy}"));
     }

@@ -16,7 +16,7 @@ use raftdeck_shared::{
 use raftdeck_text::ms;
 use tonic::{Code, Request, Response, Status};
 
-pub use raftdeck_shared::client::describe as why;
+pub use raftdeck_shared::client::describe as describe_status;
 
 /// Timeout for a status probe. It is short, because the command carries on without the nodes that don't respond.
 pub const STATUS_TIMEOUT: Duration = Duration::from_secs(1);

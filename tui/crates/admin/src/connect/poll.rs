@@ -7,7 +7,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(5);
 /// The maximum pause between polls.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
-pub enum Seen<T> {
+pub enum PollResult<T> {
     Done(T),
     /// The condition doesn't hold yet. The reason becomes the error message on timeout.
     NotYet(String),
@@ -16,14 +16,14 @@ pub enum Seen<T> {
 /// Calls `check` until it returns `Done`. Fails on timeout, or as soon as `check` fails.
 pub async fn until<T, E: From<String>>(
     timeout: Duration,
-    mut check: impl AsyncFnMut() -> Result<Seen<T>, E>,
+    mut check: impl AsyncFnMut() -> Result<PollResult<T>, E>,
 ) -> Result<T, E> {
     let deadline = Instant::now() + timeout;
     let mut pause = PAUSE_MIN;
     loop {
         let why = match check().await? {
-            Seen::Done(done) => return Ok(done),
-            Seen::NotYet(why) => why,
+            PollResult::Done(done) => return Ok(done),
+            PollResult::NotYet(why) => why,
         };
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {

@@ -14,7 +14,7 @@ use raftdeck_shared::{cluster::NodeEntry, ids::NodeId, wire::LinkState};
 
 use super::{
     Target, one_node,
-    poll::{self, Seen},
+    poll::{self, PollResult},
 };
 use crate::launch::{
     directory::{ClusterDirectory, Started},
@@ -32,7 +32,7 @@ const READ_BYTES_PER_SECOND_MIN: u64 = 5_000_000;
 
 /// Who responded at a node's address.
 #[derive(Clone, Debug)]
-pub enum Answer {
+pub enum Listener {
     Silent,
     /// The expected node, with its pid.
     Node(u32),
@@ -41,31 +41,31 @@ pub enum Answer {
 }
 
 /// Finds out who is listening at a node's address.
-pub async fn identify(directory: &ClusterDirectory, node: &NodeEntry) -> Answer {
+pub async fn identify(directory: &ClusterDirectory, node: &NodeEntry) -> Listener {
     // Don't send a cluster id, so that a node from another cluster also responds with its pid.
     let credentials = directory.credentials.clone().into();
     let Ok(status) = one_node::status(&credentials, &node.api.to_string(), one_node::STATUS_TIMEOUT).await else {
-        return Answer::Silent;
+        return Listener::Silent;
     };
     if status.cluster_id == directory.file.cluster_id && status.node == node.id.0 {
         return match directory.other_data_directory(node, status.pid) {
-            Some(home) if node.api.is_local() => Answer::Other(format!(
+            Some(home) if node.api.is_local() => Listener::Other(format!(
                 "{} runs from another directory: {} (pid {})",
                 node.name,
                 home.display(),
                 status.pid
             )),
-            Some(_) | None => Answer::Node(status.pid),
+            Some(_) | None => Listener::Node(status.pid),
         };
     }
     let other = format!("node {} of cluster {:?} (pid {})", status.name, status.cluster_id, status.pid);
-    Answer::Other(format!("{}: {} is taken by {other}", node.name, node.api))
+    Listener::Other(format!("{}: {} is taken by {other}", node.name, node.api))
 }
 
 /// Records the process of a running node, even if the node was started by hand.
 pub async fn adopt(directory: &ClusterDirectory, node: &NodeEntry) {
     if directory.process(node).is_none()
-        && let Answer::Node(pid) = identify(directory, node).await
+        && let Listener::Node(pid) = identify(directory, node).await
     {
         directory.adopt(node, pid);
     }
@@ -77,7 +77,7 @@ pub async fn start(directory: &ClusterDirectory, nodes: &[&NodeEntry]) -> Result
     for &node in nodes {
         started.push((node, directory.start_beside_others(node)?));
     }
-    join_all(started.iter().map(|(node, started)| one(directory, node, started))).await.into_iter().collect()
+    join_all(started.iter().map(|(node, started)| wait_for_node(directory, node, started))).await.into_iter().collect()
 }
 
 /// Starts stopped nodes. Waits until all local nodes respond and every group has a leader.
@@ -104,10 +104,10 @@ pub async fn wait_for_links(directory: &ClusterDirectory) {
     let target = Target::of_directory(directory);
     // Ignore a timeout. A link that stays down is a partition, not a failed start.
     let _: Result<(), String> = poll::until(CONNECT_TIMEOUT, async || {
-        if has_pending_link(&target.ask().await.snapshot()) {
-            return Ok(Seen::NotYet("a link is down".to_owned()));
+        if has_pending_link(&target.query_nodes().await.snapshot()) {
+            return Ok(PollResult::NotYet("a link is down".to_owned()));
         }
-        Ok(Seen::Done(()))
+        Ok(PollResult::Done(()))
     })
     .await;
 }
@@ -123,13 +123,13 @@ fn has_pending_link(snapshot: &Snapshot) -> bool {
 async fn wait_for_leaders(directory: &ClusterDirectory, started: &[(&NodeEntry, Started)]) -> Result<Snapshot, String> {
     let target = Target::of_directory(directory);
     poll_while_alive(directory, started, async || {
-        let snapshot = target.ask().await.snapshot();
+        let snapshot = target.query_nodes().await.snapshot();
         // Only wait for local nodes. Members on other machines still appear in the snapshot.
         let is_local = |row: &&Node| directory.file.nodes.iter().any(|node| Some(node.id) == row.id);
         let unreachable = snapshot.nodes.iter().filter(is_local).filter(|row| !row.answers());
         let unreachable: Vec<String> = unreachable.map(|node| node.name.clone()).collect();
         if !unreachable.is_empty() {
-            return Seen::NotYet(format!("{} did not answer", unreachable.join(", ")));
+            return PollResult::NotYet(format!("{} did not answer", unreachable.join(", ")));
         }
         let health = &snapshot.health;
         // A group is ready once it has a leader and a majority of its voters is present. With several groups, we also
@@ -141,32 +141,32 @@ async fn wait_for_leaders(directory: &ClusterDirectory, started: &[(&NodeEntry, 
         };
         match health.groups().iter().find(|group| !is_ready(group)) {
             Some(group) if health.has_several_groups() => {
-                Seen::NotYet(format!("group {} elected no leader", group.id.0))
+                PollResult::NotYet(format!("group {} elected no leader", group.id.0))
             }
-            Some(_) => Seen::NotYet("no leader was elected".to_owned()),
-            None => Seen::Done(snapshot),
+            Some(_) => PollResult::NotYet("no leader was elected".to_owned()),
+            None => PollResult::Done(snapshot),
         }
     })
     .await
 }
 
 /// Waits until a started node answers.
-pub async fn one(directory: &ClusterDirectory, node: &NodeEntry, started: &Started) -> Result<(), String> {
+pub async fn wait_for_node(directory: &ClusterDirectory, node: &NodeEntry, started: &Started) -> Result<(), String> {
     poll_while_alive(directory, &[(node, started.clone())], async || match identify(directory, node).await {
-        Answer::Node(pid) if pid == started.process.pid => Seen::Done(()),
-        _ => Seen::NotYet(format!("{} did not answer", node.name)),
+        Listener::Node(pid) if pid == started.process.pid => PollResult::Done(()),
+        _ => PollResult::NotYet(format!("{} did not answer", node.name)),
     })
     .await
 }
 
 /// Waits until a node has applied the leader's current commit index, and all of the node's groups work again.
-pub async fn caught_up(directory: &ClusterDirectory, name: &str) -> Result<(), String> {
+pub async fn wait_until_caught_up(directory: &ClusterDirectory, name: &str) -> Result<(), String> {
     let target = Target::of_directory(directory);
     // Fix the commit indexes to reach when we first see them, so that new writes don't keep moving the goal.
     let mut committed = None;
     let mut group_commits = BTreeMap::new();
     poll_while_alive(directory, &[], async || {
-        let snapshot = target.ask().await.snapshot();
+        let snapshot = target.query_nodes().await.snapshot();
         committed = committed.or_else(|| snapshot.leader().map(|leader| leader.commit));
         let has_caught_up = snapshot.node(name).ok().and_then(|row| row.status()).is_some_and(|status| {
             let node = NodeId(status.node);
@@ -179,7 +179,7 @@ pub async fn caught_up(directory: &ClusterDirectory, name: &str) -> Result<(), S
                     works && commit >= *group_commits.entry(group.id).or_insert(group.commit)
                 })
         });
-        if has_caught_up { Seen::Done(()) } else { Seen::NotYet(format!("{name} did not catch up")) }
+        if has_caught_up { PollResult::Done(()) } else { PollResult::NotYet(format!("{name} did not catch up")) }
     })
     .await
 }
@@ -188,7 +188,7 @@ pub async fn caught_up(directory: &ClusterDirectory, name: &str) -> Result<(), S
 fn startup_timeout(directory: &ClusterDirectory) -> Duration {
     // In slow motion, a single election takes seconds.
     let election = READY_TIMEOUT.max(5 * Duration::from_millis(directory.file.timing.election_max_ms));
-    let directories = directory.file.nodes.iter().filter_map(|node| directory.home(node).read_dir().ok());
+    let directories = directory.file.nodes.iter().filter_map(|node| directory.data_directory(node).read_dir().ok());
     let databases = directories.flatten().flatten().filter(|file| file.file_name().to_string_lossy().contains(".db"));
     let bytes: u64 = databases.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum();
     election + Duration::from_secs(bytes / READ_BYTES_PER_SECOND_MIN)
@@ -198,21 +198,21 @@ fn startup_timeout(directory: &ClusterDirectory) -> Duration {
 async fn poll_while_alive<T>(
     directory: &ClusterDirectory,
     started: &[(&NodeEntry, Started)],
-    mut check: impl AsyncFnMut() -> Seen<T>,
+    mut check: impl AsyncFnMut() -> PollResult<T>,
 ) -> Result<T, String> {
     let time_limit = startup_timeout(directory);
     poll::until(time_limit, async || {
         let why = match check().await {
-            Seen::NotYet(why) => why,
+            PollResult::NotYet(why) => why,
             done => return Ok(done),
         };
         if let Some((node, ended)) = started.iter().find(|(_, started)| !started.process.is_alive()) {
             return Err(match identify(directory, node).await {
-                Answer::Other(description) => description,
-                Answer::Silent | Answer::Node(_) => directory.end_reason(node, ended),
+                Listener::Other(description) => description,
+                Listener::Silent | Listener::Node(_) => directory.end_reason(node, ended),
             });
         }
-        Ok(Seen::NotYet(format!("{why} within {} s", time_limit.as_secs())))
+        Ok(PollResult::NotYet(format!("{why} within {} s", time_limit.as_secs())))
     })
     .await
 }
@@ -229,7 +229,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let directory = ClusterDirectory::create(dir.path(), &new_file(ports::free(1).unwrap())).unwrap();
         assert_eq!(startup_timeout(&directory).as_secs(), 15);
-        let home = directory.home(&directory.file.nodes[0]);
+        let home = directory.data_directory(&directory.file.nodes[0]);
         fs::create_dir_all(&home).unwrap();
         fs::File::create(home.join("g2.state.db")).unwrap().set_len(100_000_000).unwrap();
         assert_eq!(startup_timeout(&directory).as_secs(), 35);

@@ -29,8 +29,8 @@ impl InGroup {
         if self.group.is_none() {
             return Ok(target);
         }
-        let answers = target.ask().await;
-        answers.reached()?.health.find_group(self.id())?;
+        let answers = target.query_nodes().await;
+        answers.require_snapshot()?.health.find_group(self.id())?;
         Ok(Target { members: answers.members(), group: Some(self.id()), ..target })
     }
 }

@@ -123,7 +123,7 @@ enum Location {
 
 impl ClusterArgs {
     /// Returns true if `--cluster` or `--connect` was given. Ignores the environment.
-    pub fn name_running(&self) -> bool {
+    pub fn names_running_cluster(&self) -> bool {
         self.cluster.is_some() || !self.connect.is_empty()
     }
 
@@ -385,7 +385,7 @@ impl Target {
 
     /// Returns a client for interactive commands. It doesn't wait for nodes that are down. On the command line, it
     /// reports whatever else it is waiting for.
-    pub fn client_of_caller(&self) -> Result<Client, Failure> {
+    pub fn interactive_client(&self) -> Result<Client, Failure> {
         let client = self.client()?;
         Ok(match self.caller {
             Caller::CommandLine => client.interactive(print_to_stderr),

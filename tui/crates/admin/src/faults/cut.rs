@@ -183,7 +183,7 @@ impl Sides {
             }
             // Judge the side by its best-connected node. `share` counts the voters that this node still reaches.
             let best = after.best_of(&side.iter().copied().collect::<BTreeSet<_>>());
-            let share = best.map(|node| after.share_of(node)).unwrap_or_default();
+            let share = best.map(|node| after.reachable_votes(node)).unwrap_or_default();
             let verdict = if share.is_majority() { "quorum" } else { "no quorum" };
             format!("{}: {} of {} voters, {verdict}", cluster.names(side, ","), share.have, share.of)
         };

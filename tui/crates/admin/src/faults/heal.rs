@@ -125,10 +125,10 @@ impl Change for Heal {
                     lines.push(format!("{name}: {} healed", count(faults, "fault")));
                 }
                 Err(status) if one_node::refused(&status) => {
-                    return Err(format!("{name}: {}", one_node::why(&status)).into());
+                    return Err(format!("{name}: {}", one_node::describe_status(&status)).into());
                 }
                 Err(status) if !self.what.is_empty() => {
-                    return Err(format!("{name} is not reachable: {}", one_node::why(&status)).into());
+                    return Err(format!("{name} is not reachable: {}", one_node::describe_status(&status)).into());
                 }
                 Err(_) => unreachable.push(name),
             }

@@ -23,7 +23,7 @@ use crate::{
     },
     connect::{
         CALL_TIMEOUT, Target, one_node,
-        poll::{self, Seen},
+        poll::{self, PollResult},
     },
     failure::Failure,
     launch::audit,
@@ -170,7 +170,7 @@ async fn end_process(target: &Target, name: &str, api: &str, before: Option<&Sta
     if let Err(status) = killed
         && one_node::refused(&status)
     {
-        return Err(format!("{name}: {}", one_node::why(&status)));
+        return Err(format!("{name}: {}", one_node::describe_status(&status)));
     }
     poll::until(EXIT_TIMEOUT, async || {
         let is_gone = match one_node::status(&target.credentials, api, one_node::STATUS_TIMEOUT).await {
@@ -181,9 +181,9 @@ async fn end_process(target: &Target, name: &str, api: &str, before: Option<&Sta
         let pid = before.pid;
         let waited = EXIT_TIMEOUT.as_millis();
         Ok(if is_gone {
-            Seen::Done(pid)
+            PollResult::Done(pid)
         } else {
-            Seen::NotYet(format!("{name}: pid {pid} has not ended {waited} ms after the kill"))
+            PollResult::NotYet(format!("{name}: pid {pid} has not ended {waited} ms after the kill"))
         })
     })
     .await

@@ -9,7 +9,7 @@ use raftdeck_shared::{
     ids::NodeId,
     wire::{LinkFault, fault_spec::Fault},
 };
-use raftdeck_text::{percent_ppm, short_ms};
+use raftdeck_text::{parse_delay_ms, percent_ppm};
 
 use super::timed::{FaultArgs, Faults, parse_duration};
 use crate::failure::Failure;
@@ -22,10 +22,10 @@ pub struct Link {
     /// Name of the other node
     b: String,
     /// Delay each message by this much (max 10s)
-    #[arg(long, value_name = "DURATION", group = "link fault", value_parser = short_ms)]
+    #[arg(long, value_name = "DURATION", group = "link fault", value_parser = parse_delay_ms)]
     delay: Option<u32>,
     /// Random extra delay, up to this much
-    #[arg(long, value_name = "DURATION", group = "link fault", value_parser = short_ms)]
+    #[arg(long, value_name = "DURATION", group = "link fault", value_parser = parse_delay_ms)]
     jitter: Option<u32>,
     /// Share of messages lost
     #[arg(long, value_name = "PERCENT", group = "link fault", value_parser = percent_ppm)]

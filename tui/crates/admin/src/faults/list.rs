@@ -1,7 +1,7 @@
 //! `faults`: active and past faults, with their measured effect.
 
 use clap::Args;
-use raftdeck_cluster::faults::{describe, effect, kind, place};
+use raftdeck_cluster::faults::{describe, effect, kind, location};
 use raftdeck_shared::{
     describe::fault_end,
     faults,
@@ -100,7 +100,7 @@ impl Listed {
             node: name(node),
             kind: kind(fault).map_or("unknown", faults::kind),
             what: describe(fault),
-            place: kind(fault).map_or_else(|| name(node), |kind| place(&name(node), kind, name)),
+            place: kind(fault).map_or_else(|| name(node), |kind| location(&name(node), kind, name)),
             left_ms: if has_ended { 0 } else { fault.left_ms },
             ended: has_ended.then(|| fault_end(fault.end())),
             label: plain(&fault.label),
@@ -117,7 +117,7 @@ impl Listed {
             format!("{}: {}", self.place, self.what)
         };
         Row::new(&self.id)
-            .of(self.object.clone())
+            .with_object(self.object.clone())
             .toned("fault", what, Tone::Bad)
             .field("id", &*self.id)
             .field("effect", &*self.effect)

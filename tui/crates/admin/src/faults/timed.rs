@@ -10,7 +10,7 @@ use std::{fmt::Debug, time::Duration};
 use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_cluster::{
-    faults::place,
+    faults::location,
     health::{Disruption, Health},
     snapshot::Snapshot,
 };
@@ -162,12 +162,12 @@ impl Injection {
         let injected = injected.map(|(node, fault)| async move {
             let name = &node.name;
             let what = faults::words(&fault);
-            let place = place(name, &fault, |id| cluster.name(id));
+            let place = location(name, &fault, |id| cluster.name(id));
             match one_node::inject(&target.credentials, &node.api, fault, duration, target.caller.label()).await {
                 Ok(injected) => {
                     Ok(InjectedFault { id: format!("{name}:{}", injected.id), kind: faults::kind(&fault), what, place })
                 }
-                Err(status) => Err(format!("{place}: cannot set {what}: {}", one_node::why(&status))),
+                Err(status) => Err(format!("{place}: cannot set {what}: {}", one_node::describe_status(&status))),
             }
         });
         Ok(join_all(injected).await.into_iter().collect::<Result<Vec<_>, String>>()?)

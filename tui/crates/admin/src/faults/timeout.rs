@@ -77,7 +77,7 @@ impl Change for Timeout {
     async fn apply(&self, injection: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         injection.inject(&context.target()?, TIMEOUT).await?;
         let text = format!("election timeout expires now: {}", self.nodes.join(", "));
-        Ok(Outcome::of_nodes(&self.nodes, text))
+        Ok(Outcome::reported_by_nodes(&self.nodes, text))
     }
 }
 

@@ -10,7 +10,7 @@ use raftdeck_text::format_duration;
 use crate::{
     connect::{
         CALL_TIMEOUT, Target,
-        poll::{self, Seen},
+        poll::{self, PollResult},
     },
     failure::Failure,
     progress::ProgressLine,
@@ -37,26 +37,26 @@ pub fn node(snapshot: &Snapshot, wanted: &str) -> Result<(NodeId, String), Strin
 
 /// Changes the placement table, and returns the log index of the change.
 pub async fn change(target: &Target, change: Change) -> Result<u64, Failure> {
-    Ok(target.client_of_caller()?.place(change, CALL_TIMEOUT).await?.index)
+    Ok(target.interactive_client()?.place(change, CALL_TIMEOUT).await?.index)
 }
 
-/// Polls the cluster, showing progress, until `check` returns [`Seen::Done`]. Ignores snapshots in which no node has
+/// Polls the cluster, showing progress, until `check` returns [`PollResult::Done`]. Ignores snapshots in which no node has
 /// applied `index` yet.
 pub async fn until<T>(
     target: &Target,
     index: u64,
     timeout: Duration,
-    mut check: impl FnMut(&Snapshot) -> Result<Seen<T>, Failure>,
+    mut check: impl FnMut(&Snapshot) -> Result<PollResult<T>, Failure>,
 ) -> Result<T, Failure> {
     let mut printed = String::new();
     let mut printed_at = Instant::now();
     let progress = ProgressLine::new(&target.caller);
     poll::until(timeout, async || {
-        let snapshot = target.ask().await.snapshot();
+        let snapshot = target.query_nodes().await.snapshot();
         let is_current = snapshot.statuses().any(|status| status.applied >= index);
         let why = if is_current {
             match check(&snapshot)? {
-                Seen::NotYet(why) => why,
+                PollResult::NotYet(why) => why,
                 done => return Ok(done),
             }
         } else {
@@ -67,11 +67,11 @@ pub async fn until<T>(
         if progress.is_shown() {
             progress.show(|| format!("waiting, {why}"));
         } else if why != printed && printed_at.elapsed() >= PROGRESS_EVERY {
-            target.caller.tell(&format!("waiting, {why}"));
+            target.caller.notify(&format!("waiting, {why}"));
             printed.clone_from(&why);
             printed_at = Instant::now();
         }
-        Ok(Seen::NotYet(format!(
+        Ok(PollResult::NotYet(format!(
             "after {}, {why}; the cluster continues without this command",
             format_duration(timeout)
         )))

@@ -7,7 +7,7 @@ use raftdeck_shared::{
     query::Query,
     wire::{BulkReply, BulkRequest},
 };
-use raftdeck_text::{ms, span_ms};
+use raftdeck_text::{format_span_ms, ms};
 use serde::Serialize;
 
 use super::text::count_jobs;
@@ -69,7 +69,7 @@ impl Bulk {
         let show = |so_far: &BulkReply| progress.count(&format!("jobs {participle}"), so_far.done, total);
         let reply = client.bulk(request, CALL_TIMEOUT, show).await?;
 
-        let mut text = format!("{participle} {} in {}", count_jobs(reply.done), span_ms(ms(started.elapsed())));
+        let mut text = format!("{participle} {} in {}", count_jobs(reply.done), format_span_ms(ms(started.elapsed())));
         // `skipped` includes the jobs that the node refused, which the caller reports. The rest have changed.
         match reply.skipped.saturating_sub(reply.refused) {
             0 => {}

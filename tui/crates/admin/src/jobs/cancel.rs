@@ -57,7 +57,7 @@ impl Change for Cancel {
     }
 
     async fn apply(&self, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
-        let client = context.target()?.client_of_caller()?;
+        let client = context.target()?.interactive_client()?;
         let outcome = match &plan.scope {
             Scope::Ids(ids) => by_id::each(ids, async |id| cancel(&client, id).await).await,
             Scope::Matching(bulk) => bulk.run(&client, context).await?,

@@ -179,7 +179,7 @@ fn refusal(change: BulkAction, found: &JobLookup) -> Option<String> {
 }
 
 async fn apply(change: BulkAction, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
-    let client = context.target()?.client_of_caller()?;
+    let client = context.target()?.interactive_client()?;
     let change_one = async |id| {
         let request = ChangeJobRequest { id, change: change.to_string(), session: None };
         let reply = client.call(request, CALL_TIMEOUT).await.map_err(|error| job_error(id, &error))?;

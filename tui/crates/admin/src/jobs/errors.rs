@@ -49,7 +49,7 @@ impl Resource for Errors {
         // The node returns only the largest error groups. Tell the user how many jobs are in none of those.
         let others = summary.jobs_beyond(usize::MAX);
         if others > 0 {
-            reader.target.caller.tell(&format!("{others} more jobs are in smaller groups"));
+            reader.target.caller.notify(&format!("{others} more jobs are in smaller groups"));
         }
         let rows = summary.groups.iter().filter_map(|group| row(group, &query)).collect();
         let missing = reply.unavailable_groups.iter().map(|group| Missing::new(&GroupId(*group), "it does not answer"));
@@ -77,7 +77,7 @@ pub fn row(group: &JobGroup, filter: &Query) -> Option<Row> {
     if group.pattern.is_empty() {
         return Some(row);
     }
-    Some(row.leading_to(query.clone()).of(ObjectId::Jobs(query)))
+    Some(row.leading_to(query.clone()).with_object(ObjectId::Jobs(query)))
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ impl Change for Event {
     type Plan = EventRequest;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        let client = context.target()?.client_of_caller()?;
+        let client = context.target()?.interactive_client()?;
         context.for_preview(client.limits(CALL_TIMEOUT)).await
     }
 
@@ -56,7 +56,7 @@ impl Change for Event {
 
     async fn apply(&self, request: EventRequest, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
-        let reply = target.client_of_caller()?.call(request, CALL_TIMEOUT).await?;
+        let reply = target.interactive_client()?.call(request, CALL_TIMEOUT).await?;
         let report = EventReport { event: &self.name, waiting: reply.waiting, index: reply.index };
         Ok(Outcome::new(&report, format!("event {}: {} waited for it", self.name, count_jobs(reply.waiting))))
     }

@@ -56,7 +56,7 @@ impl Execute for ListArgs {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = context.target()?;
-        let client = target.client_of_caller()?;
+        let client = target.interactive_client()?;
         if self.summary {
             return filter::summarize(&client, &self.filter, context).await;
         }
@@ -155,7 +155,7 @@ pub fn row(job: &Job, now_ms: u64) -> Row {
         .field("due", job_due_ms(job).map(Value::Age))
         .toned("ran", ran_ms.map(Value::Span), tone)
         .field("worker, error", status_summary(job))
-        .of(ObjectId::Job(job.id))
+        .with_object(ObjectId::Job(job.id))
         .leading_to(similar)
         .paused(job.state() == wire::JobState::Suspended)
         .argument("state", Some(job_state(job.state)))

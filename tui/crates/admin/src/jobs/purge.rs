@@ -61,7 +61,7 @@ impl Change for Purge {
     }
 
     async fn apply(&self, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
-        let client = context.target()?.client_of_caller()?;
+        let client = context.target()?.interactive_client()?;
         match &plan.scope {
             Scope::Ids(ids) => delete(&client, ids).await,
             Scope::Matching(bulk) => self.purge_matching(bulk, &client, context).await,

@@ -72,7 +72,7 @@ impl Change for Retry {
     }
 
     async fn apply(&self, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
-        let client = context.target()?.client_of_caller()?;
+        let client = context.target()?.interactive_client()?;
         match &plan.scope {
             Scope::Ids(ids) => Ok(by_id::each(ids, async |id| self.retry_one(&client, id).await).await),
             Scope::Matching(bulk) => self.retry_matching(bulk, &client, context).await,
@@ -199,7 +199,7 @@ impl Retry {
             context
                 .out
                 .caller
-                .tell(&format!("waiting, about {duration}: {jobs} jobs, {} a second (--rate)", self.rate));
+                .notify(&format!("waiting, about {duration}: {jobs} jobs, {} a second (--rate)", self.rate));
         }
     }
 }

@@ -4,7 +4,7 @@ use raftdeck_shared::{
     states,
     wire::{JobState, JobTiming},
 };
-use raftdeck_text::{count, span_ms};
+use raftdeck_text::{count, format_span_ms};
 
 use super::{by_id::JobLookup, dependents::Dependents, selected::Jobs, text::count_jobs};
 use crate::command::Preview;
@@ -24,7 +24,8 @@ pub(crate) fn add_timing(jobs: &Jobs, preview: &mut Preview) {
     }
     if timing.not_due > 0 {
         let jobs_early = count_jobs(timing.not_due);
-        let line = format!("{jobs_early} not yet due will run early, by up to {}", span_ms(timing.last_due_in_ms));
+        let line =
+            format!("{jobs_early} not yet due will run early, by up to {}", format_span_ms(timing.last_due_in_ms));
         // Running early is the point of retrying a scheduled job, so a hint is enough. Other jobs get a warning,
         // because no list shows that a cancelled job is not due yet.
         if are_all_scheduled(jobs) {

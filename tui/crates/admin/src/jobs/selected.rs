@@ -128,14 +128,14 @@ impl Selected {
         let Jobs::Counted { summary, unavailable_groups } = &self.jobs else { return Ok((bulk, Preview::default())) };
         bulk.count = Some(Count { jobs: summary.jobs, as_of: summary.as_of.clone() });
 
-        let question = format!("{} {} with {}?", self.verb(), count_jobs(summary.jobs), bulk.query);
-        let mut preview = Preview::new(question, describe(summary), after);
+        let prompt = format!("{} {} with {}?", self.verb(), count_jobs(summary.jobs), bulk.query);
+        let mut preview = Preview::new(prompt, describe(summary), after);
         if let Some(groups) = unavailable_groups {
             preview.now += &format!("; {groups}");
         }
         // Record the count's `as_of` token, so that an equivalent command can be restricted to the jobs counted here.
         if selection.as_of.is_none() {
-            preview.binding = vec!["--as-of".to_owned(), summary.as_of.clone()];
+            preview.restricting_options = vec!["--as-of".to_owned(), summary.as_of.clone()];
         }
         preview.summary = Some(summary.clone());
         Ok((bulk, preview))
@@ -150,7 +150,7 @@ impl Selected {
 
 async fn read_jobs(selection: &Selection, query: &Query, context: &Context) -> Result<Jobs, Failure> {
     let target = context.target()?;
-    let client = target.client_of_caller()?;
+    let client = target.interactive_client()?;
     if selection.is_by_id() {
         return Ok(Jobs::ById { found: by_id::look_up(&client, &selection.ids).await?, read_at_ms: now_ms() });
     }

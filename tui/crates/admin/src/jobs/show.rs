@@ -7,7 +7,7 @@ use raftdeck_shared::{
     query::error_line,
     wire::{self, Job},
 };
-use raftdeck_text::{BytesField, cells::clean, clock, excerpt, now_ms, span_ms, tone::Tone, zone::Zone};
+use raftdeck_text::{BytesField, cells::clean, clock, excerpt, format_span_ms, now_ms, tone::Tone, zone::Zone};
 use serde::Serialize;
 
 use super::{
@@ -39,7 +39,7 @@ impl Execute for ShowArgs {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let id = self.id;
-        let client = context.target()?.client_of_caller()?;
+        let client = context.target()?.interactive_client()?;
         let reply = client.get(JobId(id), 0, CALL_TIMEOUT).await.map_err(|error| job_error(id, &error))?;
         let job = reply.job.ok_or_else(|| format!("job {id}: no such job"))?;
         let bytes = if self.payload {
@@ -145,7 +145,7 @@ fn describe(job: &wire::Job) -> String {
         add("waiting", plain(&job.wait_reason));
     }
     if let Some(at_ms) = job_due_ms(job) {
-        add("runs at", Zone::Utc.whole(at_ms, now_ms()));
+        add("runs at", Zone::Utc.full(at_ms, now_ms()));
     }
     add("payload", shorten(&job.payload, "payload"));
     if let Some(bytes) = job_output(job) {
@@ -184,7 +184,7 @@ pub fn with_details(mut row: Row, job: &Job) -> Row {
         }
     }
     let step = |step: &wire::JobEvent| {
-        let after = span_ms(step.at_ms.saturating_sub(job.submitted_at_ms));
+        let after = format_span_ms(step.at_ms.saturating_sub(job.submitted_at_ms));
         let note = error_line(&step.note);
         clean(&format!("+{after:<6} entry {:<7} attempt {:<3} {}  {note}", step.index, step.attempt, step.what))
     };

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_cluster::world::submit_step::{Step, Told};
+use raftdeck_cluster::world::submit_step::{Step, SubmitOutcome};
 use raftdeck_shared::{
     client::{AttemptListener, Client, ClientError, error_of_attempt, jobs},
     wire::{NewJob, SubmitRequest, Submitted},
@@ -31,7 +31,7 @@ const STOPPED_CLOCK_TIMEOUT: Duration = Duration::from_secs(3600);
 pub async fn with_retries(target: &Target, job: NewJob) -> Result<Submitted, Failure> {
     let reporter = Arc::new(Reporter::new(target));
     let client: Client =
-        target.client_of_caller()?.with_sessions(target.sessions.clone()).with_listener(reporter.clone());
+        target.interactive_client()?.with_sessions(target.sessions.clone()).with_listener(reporter.clone());
     // The timeout must cover a failover, which takes much longer in slow motion.
     let limit = if is_slow_motion(target) { 3 * CALL_TIMEOUT } else { CALL_TIMEOUT };
     // In the console, the user can stop the cluster's clock. We then measure `limit` on that clock, and give the client
@@ -117,9 +117,9 @@ impl Reporter {
     /// Reports the final step: whether the job was accepted or refused, or whether the outcome is unknown.
     fn ended(&self, outcome: &Result<Submitted, ClientError>) {
         self.show(Step::Ended(match outcome {
-            Ok(job) => Told::Done { job: job.id, index: job.index },
-            Err(ClientError::Unknown(why)) => Told::Unknown(clean(why)),
-            Err(error) => Told::Refused(clean(&error.to_string())),
+            Ok(job) => SubmitOutcome::Done { job: job.id, index: job.index },
+            Err(ClientError::Unknown(why)) => SubmitOutcome::Unknown(clean(why)),
+            Err(error) => SubmitOutcome::Refused(clean(&error.to_string())),
         }));
     }
 }
@@ -141,7 +141,7 @@ impl AttemptListener for Reporter {
         if is_new && !is_routine && self.target.caller.is_command_line() && io::stderr().is_terminal() {
             let member = self.target.members.iter().find(|member| member.api == address);
             let node = member.and_then(|member| member.name.as_deref()).unwrap_or(address);
-            self.target.caller.tell(&format!("{}: {why}; trying again", clean(node)));
+            self.target.caller.notify(&format!("{}: {why}; trying again", clean(node)));
         }
     }
 }

@@ -210,7 +210,7 @@ async fn count_waiting(target: &Target, job: &NewJob, node: Option<&str>) -> Res
 async fn send(target: &Target, args: &Submit, submission: Submission, out: &Out) -> Result<(), Failure> {
     let file_count = submission.file_count();
     let Submission { template, bulks, .. } = submission;
-    let client = target.client_of_caller()?;
+    let client = target.interactive_client()?;
     let wait = args.wait.then_some(args.within);
     if file_count == 0 {
         let submitted = match &args.node {

@@ -56,11 +56,11 @@ impl Change for Delete {
         let warnings = Vec::from_iter(deletes_all.then(|| "the prefix is empty, so all keys are deleted".to_owned()));
         let Some(found) = found else { return Ok((None, Preview { warnings, ..Preview::default() })) };
         let Range { key, prefix } = &self.range;
-        let (question, now) = if *prefix {
-            let question =
+        let (prompt, now) = if *prefix {
+            let prompt =
                 if deletes_all { "Delete ALL keys?".into() } else { format!("Delete the keys that begin with {key}?") };
             let first = found.kvs.first().map(|first| format!("; the first is {}", one_line(&first.key)));
-            (question, count(usize::try_from(found.count)?, "key") + &first.unwrap_or_default())
+            (prompt, count(usize::try_from(found.count)?, "key") + &first.unwrap_or_default())
         } else {
             (
                 format!("Delete key {key}?"),
@@ -71,7 +71,7 @@ impl Change for Delete {
             note: "A client that holds a lock with a deleted key loses it.".into(),
             warnings,
             deletes_all,
-            ..Preview::new(question, now, "gone")
+            ..Preview::new(prompt, now, "gone")
         };
         Ok((Some(found.header.unwrap_or_default().revision), preview))
     }

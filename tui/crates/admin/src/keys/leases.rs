@@ -51,7 +51,7 @@ impl Lease {
 
     pub fn row(&self) -> Row {
         Row::new(&self.lease)
-            .of(ObjectId::Lease(self.id))
+            .with_object(ObjectId::Lease(self.id))
             .name("lease", &self.lease)
             .field("ttl", Value::Span(self.ttl_s.unsigned_abs().saturating_mul(1000)))
             .field("left", Value::Span(self.left_s.saturating_mul(1000)))

@@ -67,6 +67,6 @@ impl Claim {
             .field("token", self.token.unsigned_abs())
             .field("lease", &*self.lease)
             .field("left", Value::Span(self.left_s.saturating_mul(1000)))
-            .of(self.key.clone())
+            .with_object(self.key.clone())
     }
 }

@@ -42,7 +42,7 @@ pub fn key_row(key: &KeyRow) -> Row {
         .field("revision", key.modified.unsigned_abs())
         .field("lease", (key.lease != 0).then(|| format!("{:x}", key.lease)))
         .field("value", value.map_or_else(|| key.value.clone(), |value| clean(&escaped(value))))
-        .of(key_id(&key.whole_key))
+        .with_object(key_id(&key.whole_key))
         .argument("key", form_text(&key.whole_key))
         .argument("copy", form_text(&key.whole_key))
         .argument("value", value.and_then(form_text))

@@ -25,12 +25,12 @@ pub fn record(directory: &ClusterDirectory, node: &NodeEntry, command: &str, cal
     let entry =
         Observation { at_ms, node: node.id.0, what: Some(What::Operator(Box::new(request))), ..Default::default() };
     let line = serde_json::to_string(&entry).expect("an observation is JSON") + "\n";
-    let path = directory.home(node).join(audit::FILE);
+    let path = directory.data_directory(node).join(audit::FILE);
     let written = File::options().read(true).append(true).open(&path).and_then(|file| audit::append(&file, &line));
     // A missing file just means that the node has never run.
     if let Err(error) = written
         && error.kind() != io::ErrorKind::NotFound
     {
-        caller.tell(&format!("warning: the audit log lacks this command: {}: {error}", path.display()));
+        caller.notify(&format!("warning: the audit log lacks this command: {}: {error}", path.display()));
     }
 }

@@ -33,8 +33,8 @@ use crate::certificates::rows::{REPLACED, valid_client};
 
 pub const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-pub const CA_LASTS: Duration = DAY.saturating_mul(3650);
-pub const CERTIFICATE_LASTS: Duration = DAY.saturating_mul(365);
+pub const CA_LIFETIME: Duration = DAY.saturating_mul(3650);
+pub const CERTIFICATE_LIFETIME: Duration = DAY.saturating_mul(365);
 
 /// `up` replaces a certificate that expires within this time.
 const RENEWAL_WINDOW: Duration = DAY.saturating_mul(30);
@@ -311,15 +311,15 @@ impl PendingCertificates {
             return Ok(());
         }
         let ca = if self.ca {
-            CertificateAuthority::create(directory, CA_LASTS)?
+            CertificateAuthority::create(directory, CA_LIFETIME)?
         } else {
             CertificateAuthority::open(directory)?
         };
         for node in &self.nodes {
-            ca.sign_node(cluster, node, &[], CERTIFICATE_LASTS)?;
+            ca.sign_node(cluster, node, &[], CERTIFICATE_LIFETIME)?;
         }
         if self.own_client {
-            ca.sign_client(&cluster.cluster_id, OWN_CLIENT, Role::Admin, CERTIFICATE_LASTS)?;
+            ca.sign_client(&cluster.cluster_id, OWN_CLIENT, Role::Admin, CERTIFICATE_LIFETIME)?;
         }
         Ok(())
     }

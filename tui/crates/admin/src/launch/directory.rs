@@ -161,14 +161,14 @@ impl ClusterDirectory {
 
     /// Removes the data of a node that never became a member.
     pub fn forget(&self, node: &NodeEntry) {
-        let _ = fs::remove_dir_all(self.home(node)); // Leftovers only block this name, with a clear error.
+        let _ = fs::remove_dir_all(self.data_directory(node)); // Leftovers only block this name, with a clear error.
         let _ = fs::remove_file(self.storage_id(&node.name));
     }
 
     /// Deletes the data directory of a stopped node. Deleting its storage id as well simulates a new disk.
     pub fn wipe(&self, node: &NodeEntry, with_storage_id: bool) -> Result<(), String> {
         let cannot_remove = |e: io::Error| format!("{}: cannot remove its data: {e}", node.name);
-        fs::remove_dir_all(self.home(node)).map_err(cannot_remove)?;
+        fs::remove_dir_all(self.data_directory(node)).map_err(cannot_remove)?;
         if with_storage_id {
             fs::remove_file(self.storage_id(&node.name)).map_err(cannot_remove)?;
         }
@@ -184,12 +184,12 @@ impl ClusterDirectory {
     }
 
     /// Returns a node's data directory.
-    pub fn home(&self, node: &NodeEntry) -> PathBuf {
+    pub fn data_directory(&self, node: &NodeEntry) -> PathBuf {
         self.dir.join(&node.name)
     }
 
     pub fn log(&self, node: &NodeEntry) -> PathBuf {
-        self.home(node).join("node.log")
+        self.data_directory(node).join("node.log")
     }
 
     /// Returns the process of a node, if it runs.
@@ -200,7 +200,7 @@ impl ClusterDirectory {
     /// Returns the data directory that process `pid` is using, if it differs from this directory's one for the node.
     /// This happens when a cluster directory has been copied.
     pub fn other_data_directory(&self, node: &NodeEntry, pid: u32) -> Option<PathBuf> {
-        let own = fs::metadata(self.home(node).join(LOG_DATABASE)).ok()?;
+        let own = fs::metadata(self.data_directory(node).join(LOG_DATABASE)).ok()?;
         let (path, open) = system::files_of(pid, |name| name == LOG_DATABASE).pop()?;
         // Compare the log database that the process has open with ours. A deleted file has no links and doesn't count.
         let is_other = open.is_file() && open.nlink() > 0 && (open.dev(), open.ino()) != (own.dev(), own.ino());
@@ -208,7 +208,7 @@ impl ClusterDirectory {
     }
 
     fn recorded_process(&self, node: &NodeEntry) -> Option<Process> {
-        let text = fs::read_to_string(self.home(node).join("pid")).ok()?;
+        let text = fs::read_to_string(self.data_directory(node).join("pid")).ok()?;
         text.parse().ok().filter(Process::is_alive)
     }
 
@@ -219,9 +219,9 @@ impl ClusterDirectory {
             && node.api.is_local()
             && process::program(pid).as_deref() == Some(binary::NAME)
             && let Some(process) = Process::of(pid)
-            && fs::create_dir_all(self.home(node)).is_ok()
+            && fs::create_dir_all(self.data_directory(node)).is_ok()
         {
-            let _ = fs::write(self.home(node).join("pid"), format!("{process}\n"));
+            let _ = fs::write(self.data_directory(node).join("pid"), format!("{process}\n"));
         }
     }
 
@@ -233,7 +233,7 @@ impl ClusterDirectory {
         if let Some(process) = self.process(node) {
             return Err(format!("{name} is already running, pid {}", process.pid));
         }
-        let home = self.home(node);
+        let home = self.data_directory(node);
         let failed = |e: io::Error| format!("{name}: cannot write {}: {e}", home.display());
         fs::create_dir_all(&home).map_err(failed)?;
         let log_from = fs::metadata(self.log(node)).map_or(0, |metadata| metadata.len());
@@ -266,7 +266,7 @@ impl ClusterDirectory {
             None => Ok(vec![[vec![launch.program], launch.arguments].concat()]),
             Some(terminal) => {
                 let remaining = self.file.nodes.iter().skip_while(|other| other.id != node.id).count();
-                Tab::plan(terminal, &self.home(node), is_first, remaining)
+                Tab::plan(terminal, &self.data_directory(node), is_first, remaining)
             }
         }
     }
@@ -290,7 +290,7 @@ impl ClusterDirectory {
     fn launch(&self, node: &NodeEntry) -> Result<Launch, String> {
         let mut arguments = vec!["--cluster".to_owned(), binary::text(&self.dir.join(CLUSTER_FILE))?];
         arguments.extend(["--node".to_owned(), node.name.clone()]);
-        arguments.extend(["--data".to_owned(), binary::text(&self.home(node))?]);
+        arguments.extend(["--data".to_owned(), binary::text(&self.data_directory(node))?]);
         if self.file.enable_faults {
             arguments.push("--enable-faults".to_owned());
         }
@@ -305,12 +305,12 @@ impl ClusterDirectory {
 
     /// Returns the tab of a node, if it is still open.
     pub fn tab(&self, node: &NodeEntry) -> Option<Tab> {
-        Tab::find(&self.home(node))
+        Tab::find(&self.data_directory(node))
     }
 
     /// Opens the tab in which a node will start.
     pub fn open_tab(&self, node: &NodeEntry, terminal: &Terminal) -> Result<Tab, String> {
-        let home = self.home(node);
+        let home = self.data_directory(node);
         fs::create_dir_all(&home).map_err(|e| format!("{}: cannot write {}: {e}", node.name, home.display()))?;
         let tabs = Vec::from_iter(self.file.nodes.iter().filter_map(|other| self.tab(other)));
         // If the node gets a pane, it goes below the last pane that is open in this terminal.
@@ -349,7 +349,7 @@ impl ClusterDirectory {
             && let Some(other) = self.file.nodes.iter().find_map(|other| self.tab(other))
         {
             // A new node gets a tab, because there may be no room for another pane.
-            let shape = Tab::last_shape(&self.home(node)).unwrap_or(Shape::Tab);
+            let shape = Tab::last_shape(&self.data_directory(node)).unwrap_or(Shape::Tab);
             let _ = self.open_tab(node, &other.terminal.with_shape(shape));
         }
         self.start(node, None)
@@ -366,7 +366,7 @@ impl ClusterDirectory {
         let seconds = self.file.executor.drain_ms.div_ceil(1000);
         thread::spawn(move || {
             if ended.recv_timeout(DRAIN_NOTICE_DELAY) == Err(mpsc::RecvTimeoutError::Timeout) {
-                caller.tell(&format!("waiting, up to {seconds} s for running jobs to finish"));
+                caller.notify(&format!("waiting, up to {seconds} s for running jobs to finish"));
             }
         });
         notice
@@ -396,7 +396,7 @@ impl ClusterDirectory {
                 process.kill();
                 let _ = process.ended_by(Instant::now() + KILL_TIMEOUT);
             }
-            let _ = fs::remove_file(self.home(node).join("pid"));
+            let _ = fs::remove_file(self.data_directory(node).join("pid"));
             if has_ended { Stopped::Ended { pid } } else { Stopped::Killed { pid } }
         });
         stopped.collect()
@@ -492,8 +492,8 @@ mod tests {
         assert_eq!(directory.kill("n1").unwrap_err(), "n1 is not running");
         directory.adopt(n1, std::process::id());
         assert_eq!(directory.process(n1), None, "the process of this test is not a node");
-        let pid_file = directory.home(n1).join("pid");
-        fs::create_dir_all(directory.home(n1)).unwrap();
+        let pid_file = directory.data_directory(n1).join("pid");
+        fs::create_dir_all(directory.data_directory(n1)).unwrap();
         let own = Process::of(std::process::id()).unwrap();
         fs::write(&pid_file, format!("{own}\n")).unwrap();
         assert_eq!(directory.process(n1), Some(own));
@@ -506,7 +506,7 @@ mod tests {
     fn the_error_of_a_failed_start_is_its_last_error_line() {
         let (_dir, directory) = directory();
         let n1 = directory.node("n1").unwrap();
-        fs::create_dir_all(directory.home(n1)).unwrap();
+        fs::create_dir_all(directory.data_directory(n1)).unwrap();
         fs::write(directory.log(n1), "error: of old\n").unwrap();
         assert!(directory.last_error(n1, 14).starts_with("ended at its start and logged nothing"));
         fs::write(directory.log(n1), "error: of old\nstarting\nerror: port taken\nbye\n").unwrap();

@@ -88,7 +88,7 @@ impl Reader {
 
     /// Creates a reader for an interactive command.
     pub fn of(target: &Target) -> Result<Reader, Failure> {
-        Ok(Reader::new(target.clone(), target.client_of_caller()?, CALL_TIMEOUT))
+        Ok(Reader::new(target.clone(), target.interactive_client()?, CALL_TIMEOUT))
     }
 
     /// Returns a reader that shares these connections but uses the given snapshot.

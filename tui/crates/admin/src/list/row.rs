@@ -7,9 +7,9 @@ use raftdeck_shared::{
     query::Query,
 };
 use raftdeck_text::{
-    cells::{CHARS_MAX, clean, natural},
+    cells::{CHARS_MAX, clean, natural_sort_key},
     tone::Tone,
-    values::{date_time, now_ms, span_ms},
+    values::{date_time, format_span_ms, now_ms},
     zone::{Zone, age},
 };
 
@@ -39,7 +39,7 @@ impl Row {
     }
 
     /// Adds an object that actions on this row apply to.
-    pub fn of(mut self, object: impl Into<Option<ObjectId>>) -> Row {
+    pub fn with_object(mut self, object: impl Into<Option<ObjectId>>) -> Row {
         self.objects.extend(object.into());
         self
     }
@@ -82,7 +82,7 @@ impl Row {
     }
 
     /// Returns the argument with the given name.
-    pub fn given(&self, name: &str) -> Option<&str> {
+    pub fn argument_value(&self, name: &str) -> Option<&str> {
         self.arguments.iter().find(|(known, _)| *known == name).map(|(_, text)| &**text)
     }
 
@@ -141,7 +141,7 @@ impl Value {
             Value::None => String::new(),
             Value::Text(text) => clean(text),
             Value::Number(number) => number.to_string(),
-            Value::Span(ms) => span_ms(*ms),
+            Value::Span(ms) => format_span_ms(*ms),
             Value::Time(at_ms) => zone.brief(*at_ms, now_ms),
             Value::Age(at_ms) => age(*at_ms, now_ms),
             Value::Lines(lines) => lines.first().cloned().unwrap_or_default(),
@@ -149,11 +149,11 @@ impl Value {
     }
 
     /// Returns the sanitised lines for a detail page.
-    pub fn whole(&self, zone: Zone, now_ms: u64) -> Arc<Vec<String>> {
+    pub fn detail_lines(&self, zone: Zone, now_ms: u64) -> Arc<Vec<String>> {
         match self {
             Value::Lines(lines) => Arc::clone(lines),
             Value::Text(text) => Arc::new(lines(text.as_bytes())),
-            Value::Time(at_ms) => Arc::new(vec![zone.whole(*at_ms, now_ms)]),
+            Value::Time(at_ms) => Arc::new(vec![zone.full(*at_ms, now_ms)]),
             other => Arc::new(vec![other.brief(zone, now_ms)]),
         }
     }
@@ -174,7 +174,7 @@ impl Value {
     /// Compares values for sorting: text ascending, numbers descending, times oldest first, and missing values last.
     pub fn order(a: Option<&Value>, b: Option<&Value>) -> Ordering {
         match (a, b) {
-            (Some(Value::Text(a)), Some(Value::Text(b))) => natural(a).cmp(&natural(b)),
+            (Some(Value::Text(a)), Some(Value::Text(b))) => natural_sort_key(a).cmp(&natural_sort_key(b)),
             (Some(Value::Number(a) | Value::Span(a)), Some(Value::Number(b) | Value::Span(b))) => b.cmp(a),
             (Some(Value::Time(a) | Value::Age(a)), Some(Value::Time(b) | Value::Age(b))) => a.cmp(b),
             // The values are of different kinds or missing. Numbers sort first, then other values, then missing ones.

@@ -9,7 +9,7 @@ use raftdeck_text::{clock, count, now_ms, values};
 use serde::Serialize;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::{Load, News, Totals};
+use super::{Load, LoadEvent, Totals};
 use crate::{
     command::{ActionKind, Change, Context, Impact, Outcome, Preview, Risk, Roles, Shown, Statuses, roles},
     connect::CALL_TIMEOUT,
@@ -63,7 +63,7 @@ impl Change for LoadArgs {
         let out = &context.out;
         let mut signals = Signals::of(&target.caller).context("load")?;
         // Make one call first, so that we fail at once if the cluster is unreachable or refuses us.
-        target.client_of_caller()?.members(CALL_TIMEOUT).await?;
+        target.interactive_client()?.members(CALL_TIMEOUT).await?;
         let mut load = Load::start(Arc::new(target.client()?), self.rate);
         let until = async {
             tokio::select! {
@@ -97,15 +97,15 @@ struct SecondStats {
 }
 
 impl SecondStats {
-    fn add(&mut self, event: &News) {
+    fn add(&mut self, event: &LoadEvent) {
         match event {
-            News::Acknowledged { after, .. } => {
+            LoadEvent::Acknowledged { after, .. } => {
                 self.submitted += 1;
                 self.latencies.push(*after);
             }
-            News::Unanswered => self.unanswered += 1,
-            News::Ended { .. } | News::Gone { .. } => self.ended += 1,
-            News::Waited | News::Violation(_) => {}
+            LoadEvent::Unanswered => self.unanswered += 1,
+            LoadEvent::Ended { .. } | LoadEvent::Gone { .. } => self.ended += 1,
+            LoadEvent::Waited | LoadEvent::Violation(_) => {}
         }
     }
 

@@ -57,7 +57,7 @@ pub type Clients = watch::Receiver<Arc<Client>>;
 #[derive(Debug)]
 pub struct Load {
     submitting: JoinSet<()>,
-    events: mpsc::UnboundedReceiver<News>,
+    events: mpsc::UnboundedReceiver<LoadEvent>,
     /// The ids of the acknowledged jobs that have not finished yet.
     open: BTreeSet<u64>,
     pub totals: Totals,
@@ -84,7 +84,7 @@ pub struct Totals {
 
 /// An event in the life of a job.
 #[derive(Debug)]
-pub enum News {
+pub enum LoadEvent {
     Acknowledged {
         id: u64,
         /// The latency of the submit.
@@ -133,17 +133,17 @@ impl Load {
     }
 
     /// Waits for the next event and counts it. Returns `None` once all jobs have finished after [`Load::stop`].
-    pub async fn next(&mut self) -> Option<News> {
+    pub async fn next(&mut self) -> Option<LoadEvent> {
         let event = self.events.recv().await?;
         match &event {
-            News::Acknowledged { id, .. } => {
+            LoadEvent::Acknowledged { id, .. } => {
                 self.totals.submitted += 1;
                 if !self.open.insert(*id) {
                     self.record_violation(format!("job {id} was given to two submits"));
                 }
             }
-            News::Unanswered => self.totals.unanswered += 1,
-            News::Ended { id, verdict, .. } => {
+            LoadEvent::Unanswered => self.totals.unanswered += 1,
+            LoadEvent::Ended { id, verdict, .. } => {
                 self.open.remove(id);
                 match verdict {
                     Ok(JobState::Completed) => self.totals.completed += 1,
@@ -154,13 +154,13 @@ impl Load {
                     }
                 }
             }
-            News::Gone { id } => {
+            LoadEvent::Gone { id } => {
                 self.open.remove(id);
                 self.totals.lost += 1;
                 self.record_violation(format!("job {id} was acknowledged and is gone"));
             }
-            News::Waited => self.children += 1,
-            News::Violation(what) => self.record_violation(what.clone()),
+            LoadEvent::Waited => self.children += 1,
+            LoadEvent::Violation(what) => self.record_violation(what.clone()),
         }
         Some(event)
     }
@@ -203,7 +203,7 @@ async fn submit_steadily(
     clients: Clients,
     rate: u32,
     queues: Option<Vec<String>>,
-    events: mpsc::UnboundedSender<News>,
+    events: mpsc::UnboundedSender<LoadEvent>,
 ) {
     let mut interval = interval(Duration::from_secs(1) / rate.max(1));
     // Each job, or parent and child pair, holds a semaphore permit (a slot) until it finishes. The number of slots is
@@ -245,13 +245,13 @@ async fn submit_steadily(
 /// Submits and tracks individual jobs, and reports their events to the [`Load`].
 struct Submitter {
     clients: Clients,
-    events: mpsc::UnboundedSender<News>,
+    events: mpsc::UnboundedSender<LoadEvent>,
     /// The highest id that each group has acknowledged.
     newest: Mutex<BTreeMap<GroupId, u64>>,
 }
 
 impl Submitter {
-    fn send_event(&self, event: News) {
+    fn send_event(&self, event: LoadEvent) {
         let _ = self.events.send(event); // The reader may have gone.
     }
 
@@ -280,16 +280,18 @@ impl Submitter {
         let before = self.newest.lock().expect("no holder panics").clone();
         let sent_at = Instant::now();
         let Ok(submitted) = client.submit(job, CALL_TIMEOUT).await else {
-            self.send_event(News::Unanswered);
+            self.send_event(LoadEvent::Unanswered);
             return None;
         };
         let id = submitted.id;
         let group = group_of_job(submitted.id);
-        self.send_event(News::Acknowledged { id, after: sent_at.elapsed() });
+        self.send_event(LoadEvent::Acknowledged { id, after: sent_at.elapsed() });
         // Concurrent submits may be acknowledged in any order, so we compare the id only with those that had been
         // acknowledged before this submit was sent.
         if let Some(before) = before.get(&group).filter(|before| **before >= id) {
-            self.send_event(News::Violation(format!("job {id} got its id after job {before}: ids are used again")));
+            self.send_event(LoadEvent::Violation(format!(
+                "job {id} got its id after job {before}: ids are used again"
+            )));
         }
         let mut newest = self.newest.lock().expect("no holder panics");
         newest.entry(group).and_modify(|newest| *newest = id.max(*newest)).or_insert(id);
@@ -304,7 +306,7 @@ impl Submitter {
             sleep(pause).await;
             pause = (2 * pause).min(POLL_INTERVAL_MAX);
             let Ok(job) = self.read(submitted).await else { continue };
-            let Some(job) = job else { return self.send_event(News::Gone { id }) };
+            let Some(job) = job else { return self.send_event(LoadEvent::Gone { id }) };
             // Reading the parent after the child has started proves their order without comparing clocks.
             if let Some(awaited) = parent
                 && job.attempt > 0
@@ -316,7 +318,7 @@ impl Submitter {
             if states::from_number(job.state).is_some_and(JobState::is_final) {
                 let finished_at_ms = job.finished_at_ms.unwrap_or_default();
                 let verdict = check_outcome(&job, expected);
-                return self.send_event(News::Ended { id, finished_at_ms, verdict });
+                return self.send_event(LoadEvent::Ended { id, finished_at_ms, verdict });
             }
         }
     }
@@ -331,12 +333,13 @@ impl Submitter {
 }
 
 /// Checks that a parent has completed, given that its child has started. A missing parent is reported separately.
-fn check_order(child: u64, parent: Option<&Job>) -> News {
+fn check_order(child: u64, parent: Option<&Job>) -> LoadEvent {
     match parent.filter(|parent| states::from_number(parent.state) != Some(JobState::Completed)) {
-        Some(Job { id, state, .. }) => {
-            News::Violation(format!("job {child} began while job {id}, which it waits for, was {}", job_state(*state)))
-        }
-        None => News::Waited,
+        Some(Job { id, state, .. }) => LoadEvent::Violation(format!(
+            "job {child} began while job {id}, which it waits for, was {}",
+            job_state(*state)
+        )),
+        None => LoadEvent::Waited,
     }
 }
 
@@ -403,10 +406,10 @@ mod tests {
     #[test]
     fn a_child_must_not_begin_before_its_parent_has_completed() {
         let parent = |state: JobState| Job { id: 7, state: state.number().into(), ..Job::default() };
-        assert!(matches!(check_order(8, Some(&parent(JobState::Completed))), News::Waited));
+        assert!(matches!(check_order(8, Some(&parent(JobState::Completed))), LoadEvent::Waited));
         let early = check_order(8, Some(&parent(JobState::Running)));
         assert!(
-            matches!(early, News::Violation(why) if why == "job 8 began while job 7, which it waits for, was running")
+            matches!(early, LoadEvent::Violation(why) if why == "job 8 began while job 7, which it waits for, was running")
         );
     }
 
@@ -421,9 +424,10 @@ mod tests {
             children: 0,
             violations: Vec::new(),
         };
-        let acknowledged = |id| News::Acknowledged { id, after: Duration::ZERO };
-        let ended = News::Ended { id: 1, finished_at_ms: 0, verdict: Ok(JobState::Completed) };
-        for event in [acknowledged(1), acknowledged(2), acknowledged(3), News::Unanswered, ended, News::Gone { id: 3 }]
+        let acknowledged = |id| LoadEvent::Acknowledged { id, after: Duration::ZERO };
+        let ended = LoadEvent::Ended { id: 1, finished_at_ms: 0, verdict: Ok(JobState::Completed) };
+        for event in
+            [acknowledged(1), acknowledged(2), acknowledged(3), LoadEvent::Unanswered, ended, LoadEvent::Gone { id: 3 }]
         {
             sender.send(event).unwrap();
         }

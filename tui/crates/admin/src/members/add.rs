@@ -37,7 +37,7 @@ use crate::{
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
     },
-    connect::{CALL_TIMEOUT, Target, address, one_node, poll::Seen, ready},
+    connect::{CALL_TIMEOUT, Target, address, one_node, poll::PollResult, ready},
     failure::Failure,
     groups::placing,
     launch::{ClusterDirectory, Started, ports},
@@ -117,9 +117,9 @@ impl Change for Add {
         if self.api.is_none() && target.directory.is_none() {
             return Err(Failure::Usage(NOT_LOCAL.into()));
         }
-        let client = target.client_of_caller()?;
+        let client = target.interactive_client()?;
         let members = client.members(CALL_TIMEOUT).await?;
-        let snapshot = target.ask().await.snapshot();
+        let snapshot = target.query_nodes().await.snapshot();
         let has_groups = snapshot.health.has_several_groups();
         if has_groups && self.learner {
             return Err("--learner needs a cluster with one group; with several, `drain` keeps a node empty".into());
@@ -183,7 +183,7 @@ impl Change for Add {
 
     async fn apply(&self, addition: Addition, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
-        let client = target.client_of_caller()?;
+        let client = target.interactive_client()?;
         let has_groups = addition.has_groups;
         let (request, local) = match addition.newcomer {
             Newcomer::Remote(request) => (*request, None),
@@ -228,8 +228,8 @@ impl Add {
     ) -> Result<AddMemberRequest, Failure> {
         let api = self.api.clone().unwrap_or_default();
         let status = one_node::status(&target.credentials, &api, one_node::READ_TIMEOUT).await;
-        let status =
-            status.map_err(|why| format!("no node answers at {api} ({}): start it first", one_node::why(&why)))?;
+        let status = status
+            .map_err(|why| format!("no node answers at {api} ({}): start it first", one_node::describe_status(&why)))?;
         let name = plain(&status.name);
         if name != self.node && status.node.to_string() != self.node {
             return Err(format!("{name} answers at {api}, not {}", self.node).into());
@@ -255,7 +255,7 @@ impl Add {
         }
         // Only warn about a different address, since it may go through a proxy or NAT.
         if self.peer.is_some() && !reported_peer.is_empty() && peer != reported_peer {
-            target.caller.tell(&format!(
+            target.caller.notify(&format!(
                 "warning: --peer is {peer}, but the cluster file of {name} says {}",
                 plain(&reported_peer)
             ));
@@ -293,7 +293,7 @@ impl LocalNode {
 
     async fn start_process(&self) -> Result<Started, String> {
         let started = self.directory.start_beside_others(&self.node)?;
-        ready::one(&self.directory, &self.node, &started).await?;
+        ready::wait_for_node(&self.directory, &self.node, &started).await?;
         Ok(started)
     }
 
@@ -421,7 +421,7 @@ async fn wait_until_joined(
             return Err(directory.end_reason(node, started).into());
         }
         let Some(member) = members.members.iter().find(|m| m.node == request.node) else {
-            return Ok(Seen::NotYet(format!("{name} is not a member after {waited}: run the command again")));
+            return Ok(PollResult::NotYet(format!("{name} is not a member after {waited}: run the command again")));
         };
         // A voter is done once the membership change has settled. A learner is done once it has answered the leader.
         let is_done = match member.role() {
@@ -430,11 +430,11 @@ async fn wait_until_joined(
             MemberRole::Outgoing | MemberRole::Unspecified => false,
         };
         if is_done {
-            return Ok(Seen::Done(role(member)));
+            return Ok(PollResult::Done(role(member)));
         }
         if has_never_answered(member) && member.match_index == 0 {
             let advice = "if that address is wrong, run the command again with the right --peer";
-            return Ok(Seen::NotYet(format!(
+            return Ok(PollResult::NotYet(format!(
                 "{name} has not answered the leader at {} after {waited}: {advice}",
                 plain(&member.peer)
             )));
@@ -443,7 +443,7 @@ async fn wait_until_joined(
         let progress = format!("its log is at {} of {}", member.match_index, members.last);
         let why =
             format!("{name} is not a {goal} after {waited}: {progress}; the cluster continues without this command");
-        Ok(Seen::NotYet(why))
+        Ok(PollResult::NotYet(why))
     })
     .await
 }
@@ -456,11 +456,13 @@ async fn wait_for_replicas(target: &Target, node: NodeId, timeout: Duration) -> 
         let moves = snapshot.health.groups().iter().filter(|group| group.moving.is_some()).count();
         Ok(match drain::count_replicas(snapshot, node) {
             replicas if moves == 0 && (replicas > 0 || start.elapsed() >= FIRST_MOVE_TIMEOUT.min(timeout)) => {
-                Seen::Done(replicas)
+                PollResult::Done(replicas)
             }
-            replicas => {
-                Seen::NotYet(format!("{} is being filled: {} so far", snapshot.name(node), count(replicas, "replica")))
-            }
+            replicas => PollResult::NotYet(format!(
+                "{} is being filled: {} so far",
+                snapshot.name(node),
+                count(replicas, "replica")
+            )),
         })
     })
     .await

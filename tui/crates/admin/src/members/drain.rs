@@ -17,7 +17,7 @@ use crate::{
         preview::Preview,
         words,
     },
-    connect::{Target, poll::Seen},
+    connect::{Target, poll::PollResult},
     failure::Failure,
     groups::placing,
 };
@@ -67,7 +67,7 @@ impl Change for Drain {
         let snapshot = placing::multi_group_snapshot(target).await?;
         let (id, name) = placing::node(&snapshot, &self.node)?;
         let change = if self.undo { PlacementChange::Undrain(id.0) } else { PlacementChange::Drain(id.0) };
-        let reply = checks::placement_change(&target.client_of_caller()?, &snapshot, change).await?;
+        let reply = checks::placement_change(&target.interactive_client()?, &snapshot, change).await?;
         if let Some(why) = reply.no_spare {
             return Err(why.into());
         }
@@ -84,10 +84,10 @@ impl Change for Drain {
         let state = |is_draining| {
             if is_draining { format!("{name} gets no replicas") } else { format!("{name} may hold replicas") }
         };
-        let question = if self.undo { format!("Use {name} again?") } else { format!("Move all replicas off {name}?") };
+        let prompt = if self.undo { format!("Use {name} again?") } else { format!("Move all replicas off {name}?") };
         let preview = Preview {
             note: "Each new replica catches up before the old one leaves: jobs continue.".into(),
-            ..Preview::new(question, state(node.is_draining), state(!self.undo))
+            ..Preview::new(prompt, state(node.is_draining), state(!self.undo))
         };
         Ok((node.clone(), preview))
     }
@@ -135,9 +135,9 @@ pub(super) fn count_replicas(snapshot: &Snapshot, node: NodeId) -> usize {
 pub(super) async fn drain_and_wait(target: &Target, node: NodeId, timeout: Duration) -> Result<(), Failure> {
     let index = placing::change(target, PlacementChange::Drain(node.0)).await?;
     placing::until(target, index, timeout, |snapshot| match (count_replicas(snapshot, node), snapshot.name(node)) {
-        (0, _) => Ok(Seen::Done(())),
+        (0, _) => Ok(PollResult::Done(())),
         (_, name) if !snapshot.draining().contains(&node.0) => Err(format!("the drain of {name} was undone").into()),
-        (left, name) => Ok(Seen::NotYet(format!("{name} still has {}", count(left, "replica")))),
+        (left, name) => Ok(PollResult::NotYet(format!("{name} still has {}", count(left, "replica")))),
     })
     .await
 }

@@ -18,7 +18,7 @@ use crate::{
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
     },
-    connect::{poll::Seen, select},
+    connect::{poll::PollResult, select},
     failure::Failure,
     groups::placing,
 };
@@ -69,7 +69,7 @@ impl Change for Move {
         let (old, from) = placing::node(&snapshot, &self.from)?;
         let (new, to) = placing::node(&snapshot, &self.to)?;
         let request = ReplicaMove { group: self.group, from: old.0, to: new.0 };
-        checks::placement_change(&target.client_of_caller()?, &snapshot, PlacementChange::Replica(request)).await?;
+        checks::placement_change(&target.interactive_client()?, &snapshot, PlacementChange::Replica(request)).await?;
         Ok(CheckedMove { request, from, to })
     }
 
@@ -97,9 +97,9 @@ impl Change for Move {
         let stays =
             placing::until(target, index, self.within, |snapshot| match snapshot.health.group(GroupId(group)) {
                 Some(row) if row.replicas.contains(&new) => {
-                    Ok(Seen::Done(row.moving.is_none_or(|(leaves, _)| leaves != new)))
+                    Ok(PollResult::Done(row.moving.is_none_or(|(leaves, _)| leaves != new)))
                 }
-                Some(row) if row.uses(new) => Ok(Seen::NotYet(format!("group {group} is moving to {to}"))),
+                Some(row) if row.uses(new) => Ok(PollResult::NotYet(format!("group {group} is moving to {to}"))),
                 _ => {
                     Err(format!("the controller gave up the move: it needs {to} and a quorum of group {group}").into())
                 }

@@ -90,7 +90,7 @@ fn roll_call(snapshot: &Snapshot) -> RollCall {
 fn healthy_nodes(group: &Group) -> Nodes {
     let network = &group.network;
     let unable = &network.resyncing | &network.stalled;
-    &network.strongest() - &unable
+    &network.best_connected_voters() - &unable
 }
 
 /// Fails if a remaining member's cluster file has different retention settings than the cluster. Until all nodes are

@@ -11,7 +11,7 @@ use raftdeck_shared::{
 
 use crate::{
     connect::{
-        poll::{self, Seen},
+        poll::{self, PollResult},
         target::CALL_TIMEOUT,
     },
     failure::Failure,
@@ -78,11 +78,11 @@ pub async fn begin(
     }
 }
 
-/// Polls the membership until `check` returns [`Seen::Done`].
+/// Polls the membership until `check` returns [`PollResult::Done`].
 pub async fn until<T>(
     client: &Client,
     timeout: Duration,
-    mut check: impl FnMut(&MembersReply) -> Result<Seen<T>, Failure>,
+    mut check: impl FnMut(&MembersReply) -> Result<PollResult<T>, Failure>,
 ) -> Result<T, Failure> {
     let deadline = Instant::now() + timeout;
     let mut last_reason = None;
@@ -92,9 +92,9 @@ pub async fn until<T>(
             Ok(members) => check(&members)?,
             Err(refused @ ClientError::Refused { .. }) => return Err(refused.into()),
             // The members cannot be read during an election. The last state that we saw is more useful than that error.
-            Err(error) => Seen::NotYet(last_reason.clone().unwrap_or_else(|| error.to_string())),
+            Err(error) => PollResult::NotYet(last_reason.clone().unwrap_or_else(|| error.to_string())),
         };
-        if let Seen::NotYet(why) = &state {
+        if let PollResult::NotYet(why) = &state {
             last_reason = Some(why.clone());
         }
         Ok(state)

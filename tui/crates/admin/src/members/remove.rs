@@ -40,7 +40,7 @@ use crate::{
         preview::Preview,
         words,
     },
-    connect::{poll::Seen, ready},
+    connect::{poll::PollResult, ready},
     failure::Failure,
     groups::placing,
     launch::{ClusterDirectory, Stopped},
@@ -108,7 +108,7 @@ impl Change for Remove {
 
     async fn read(&self, context: &Context) -> Result<Removal, Failure> {
         let target = &context.target()?;
-        let client = target.client_of_caller()?;
+        let client = target.interactive_client()?;
         let snapshot = target.snapshot().await?;
         let members = read::ask(&snapshot, &client, &self.node, self.within).await?;
         let member = match find(&members, &self.node) {
@@ -165,7 +165,7 @@ impl Change for Remove {
 
     async fn apply(&self, removal: Removal, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
-        let client = target.client_of_caller()?;
+        let client = target.interactive_client()?;
         let Removal { id, name, leads, departure } = &removal;
         let start = Instant::now();
         match departure {
@@ -277,9 +277,9 @@ impl Remove {
         }
         until(client, self.within, |members| {
             Ok(if members.settled && members.members.iter().all(|m| m.node != id) {
-                Seen::Done(())
+                PollResult::Done(())
             } else {
-                Seen::NotYet(unfinished_error(&format!("waited {}", format_duration(self.within))))
+                PollResult::NotYet(unfinished_error(&format!("waited {}", format_duration(self.within))))
             })
         })
         .await

@@ -37,7 +37,7 @@ use crate::{
     },
     connect::{
         Target,
-        poll::{self, Seen},
+        poll::{self, PollResult},
         ready,
     },
     failure::Failure,
@@ -208,7 +208,7 @@ async fn restart(target: &Target, directory: &ClusterDirectory, node: &NodeEntry
     let _notice = directory.notify_if_draining_is_slow(target.caller.clone());
     let started = directory.restart_node(&node.name)?;
     crate::launch::audit::record(directory, node, "restart", &target.caller);
-    ready::one(directory, node, &started).await?;
+    ready::wait_for_node(directory, node, &started).await?;
     Ok(started.process.pid)
 }
 
@@ -244,7 +244,7 @@ async fn restart_rolling(
         }
     };
     let text = Vec::from_iter(nodes.iter().map(Restarted::line)).join("\n");
-    Ok(Outcome { failed, ..Outcome::of_nodes(&nodes, text) })
+    Ok(Outcome { failed, ..Outcome::reported_by_nodes(&nodes, text) })
 }
 
 /// Waits until some node can be restarted, and returns it. Returns `None` once all nodes have restarted and caught up.
@@ -261,25 +261,27 @@ async fn wait_for_next_node<'a>(
     poll::until(timeout, async || {
         let down =
             local_nodes().filter(|node| directory.process(node).is_none()).map(|node| node.id).collect::<BTreeSet<_>>();
-        let snapshot = target.ask().await.snapshot();
+        let snapshot = target.query_nodes().await.snapshot();
         let health = &snapshot.health;
         let groups: Vec<Readiness> =
             health.groups().iter().map(|group| readiness(&snapshot, group, &mut commits)).collect();
         // If no node answers, the only safe step is to start a node that is already down.
         if snapshot.statuses().next().is_none() && remaining.is_disjoint(&down) {
-            return Ok(Seen::NotYet("no node answers, so it is unknown which one can be stopped safely".into()));
+            return Ok(PollResult::NotYet("no node answers, so it is unknown which one can be stopped safely".into()));
         }
         match next_restart(&remaining, restarted, &down, &groups) {
             // Ready followers can reach their leader, but they may not reach each other once this node is down.
-            RestartStep::Restart(node) if !down.contains(&node) && health.needs(node) => Ok(Seen::NotYet(format!(
-                "{} cannot be stopped: a fault or a broken link leaves the others no quorum",
-                snapshot.name(node)
-            ))),
-            RestartStep::Restart(node) => Ok(Seen::Done(directory.file.by_id(node))),
-            RestartStep::Done => Ok(Seen::Done(None)),
+            RestartStep::Restart(node) if !down.contains(&node) && health.needs(node) => {
+                Ok(PollResult::NotYet(format!(
+                    "{} cannot be stopped: a fault or a broken link leaves the others no quorum",
+                    snapshot.name(node)
+                )))
+            }
+            RestartStep::Restart(node) => Ok(PollResult::Done(directory.file.by_id(node))),
+            RestartStep::Done => Ok(PollResult::Done(None)),
             // `Interrupt` means that the restart costs the group its quorum. Go ahead if the preview warned of that.
             RestartStep::Interrupt(obstacle) if losing_quorum.contains(&obstacle.group) => {
-                Ok(Seen::Done(directory.file.by_id(obstacle.node)))
+                Ok(PollResult::Done(directory.file.by_id(obstacle.node)))
             }
             // The preview did not mention this outage, so the console's user has not agreed to it.
             RestartStep::Interrupt(obstacle) if !target.caller.is_command_line() => {
@@ -287,12 +289,14 @@ async fn wait_for_next_node<'a>(
                     .into())
             }
             RestartStep::Interrupt(obstacle) => {
-                target.caller.tell(&format!("warning: {}", describe(&snapshot, obstacle)));
-                Ok(Seen::Done(directory.file.by_id(obstacle.node)))
+                target.caller.notify(&format!("warning: {}", describe(&snapshot, obstacle)));
+                Ok(PollResult::Done(directory.file.by_id(obstacle.node)))
             }
-            RestartStep::Wait(obstacle) => {
-                Ok(Seen::NotYet(format!("{}; waited {}", describe(&snapshot, obstacle), format_duration(timeout))))
-            }
+            RestartStep::Wait(obstacle) => Ok(PollResult::NotYet(format!(
+                "{}; waited {}",
+                describe(&snapshot, obstacle),
+                format_duration(timeout)
+            ))),
         }
     })
     .await

@@ -47,17 +47,17 @@ impl Change for TakeSnapshot {
         cluster.health.find_group(self.group.id())?;
         let node = cluster.node(&self.node)?;
         node.check_reachable()?;
-        let question = format!("Snapshot the state of {} and compact its log?", node.name);
+        let prompt = format!("Snapshot the state of {} and compact its log?", node.name);
         let preview = Preview {
             note: "A follower that needs a dropped entry gets the snapshot instead.".into(),
-            ..Preview::new(question, cluster.quorum(), cluster.quorum())
+            ..Preview::new(prompt, cluster.quorum(), cluster.quorum())
         };
         Ok((node.clone(), preview))
     }
 
     async fn apply(&self, node: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let reply = one_node::snapshot(&context.target()?.credentials, &node.api, Some(self.group.id())).await;
-        let reply = reply.map_err(|status| format!("{}: {}", node.name, one_node::why(&status)))?;
+        let reply = reply.map_err(|status| format!("{}: {}", node.name, one_node::describe_status(&status)))?;
         let name = &node.name;
         let first = reply.first;
         let text = match reply.cut {

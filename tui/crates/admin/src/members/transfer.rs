@@ -19,7 +19,7 @@ use crate::{
         preview::Preview,
         words,
     },
-    connect::{CALL_TIMEOUT, InGroup, Target, poll::Seen},
+    connect::{CALL_TIMEOUT, InGroup, Target, poll::PollResult},
     failure::Failure,
     groups::placing,
 };
@@ -98,9 +98,9 @@ impl Change for Transfer {
 
         let from = group.leader.map(|leader| cluster.name(leader));
         let now = format!("{} leads", from.as_deref().unwrap_or("no node"));
-        let question = format!("Make {name} the leader{group_suffix}?");
+        let prompt = format!("Make {name} the leader{group_suffix}?");
         let mut preview =
-            Preview { note: NOTE.into(), hits_leader: true, ..Preview::new(question, now, format!("{name} leads")) };
+            Preview { note: NOTE.into(), hits_leader: true, ..Preview::new(prompt, now, format!("{name} leads")) };
         if changes_table {
             // Offer no undo: rebalancing also moves the leaders of other groups, and one transfer cannot restore them
             // all.
@@ -118,7 +118,7 @@ impl Change for Transfer {
         let term = if changes_table {
             place_leader(&target, self.group.id(), to, &name).await?
         } else {
-            target.client_of_caller()?.transfer_leadership(to.0, CALL_TIMEOUT).await?.term
+            target.interactive_client()?.transfer_leadership(to.0, CALL_TIMEOUT).await?.term
         };
         let took_ms = ms(start.elapsed());
         let report = Transferred { node: &name, from, term, took_ms };
@@ -156,8 +156,8 @@ async fn place_leader(target: &Target, id: GroupId, to: NodeId, name: &str) -> R
             "the controller undid the transfer: with {name} leading group {group}, the leaders are not balanced"
         )
         .into()),
-        row if row.leader == Some(to) => Ok(Seen::Done(row.term)),
-        _ => Ok(Seen::NotYet(format!("{name} does not lead group {group} yet"))),
+        row if row.leader == Some(to) => Ok(PollResult::Done(row.term)),
+        _ => Ok(PollResult::NotYet(format!("{name} does not lead group {group} yet"))),
     })
     .await
 }

@@ -132,7 +132,7 @@ impl Listed {
 /// Returns a node's row in the `nodes` list, including the problems in `findings` that concern this node.
 pub fn row(snapshot: &Snapshot, node: &Node, findings: &[Finding]) -> Row {
     let row = Row::new(&node.name)
-        .of(node.id.map(ObjectId::Node))
+        .with_object(node.id.map(ObjectId::Node))
         .name("node", &node.name)
         .argument("copy", Some(&*node.api));
     let Some(status) = node.status() else {

@@ -85,14 +85,14 @@ impl Change for Reload {
                 Err(status) if status.code() == Code::Unimplemented => {
                     errors.push(format!("{name}: its release cannot reload, so restart it"));
                 }
-                Err(status) => errors.push(format!("{name}: {}", plain(&one_node::why(&status)))),
+                Err(status) => errors.push(format!("{name}: {}", plain(&one_node::describe_status(&status)))),
             }
         }
         let failed = (!errors.is_empty()).then(|| errors.join("; "));
         // If at least one node reloaded, report those results along with the errors.
         match failed {
             Some(why) if nodes.is_empty() => Err(why.into()),
-            failed => Ok(Outcome { failed, ..Outcome::of_nodes(&nodes, lines.join("\n")) }),
+            failed => Ok(Outcome { failed, ..Outcome::reported_by_nodes(&nodes, lines.join("\n")) }),
         }
     }
 }

@@ -81,7 +81,7 @@ async fn run(target: &Target, args: &Doctor) -> Result<Outcome, Failure> {
         fs::create_dir(&directory)
             .map_err(|error| format!("{}: {error}; `--output -` prints the report", directory.display()))?;
     }
-    let snapshot = target.ask().await.snapshot();
+    let snapshot = target.query_nodes().await.snapshot();
     let findings = diagnose(&snapshot);
     let problems_text: String = findings.iter().map(|finding| finding.text(now) + "\n").collect();
     let builds = sqlite_builds(&snapshot);
@@ -131,7 +131,7 @@ async fn output_of(command: impl Execute, target: &Target, format: Format) -> St
     let target = Target { caller: Caller::Capturing(buffer.clone()), ..target.clone() };
     let context = Context::of_target(&target, format == Format::Json);
     if let Err(failure) = command.run(&context).await.and_then(|outcome| outcome.print(&context.out)) {
-        target.caller.tell(&format!("error: {}", failure.message()));
+        target.caller.notify(&format!("error: {}", failure.message()));
     }
     buffer.text()
 }

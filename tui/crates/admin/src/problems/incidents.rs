@@ -57,7 +57,7 @@ async fn add_journal(history: &mut History, reader: &Reader, address: &str) -> R
         let reply = tokio::time::timeout(reader.timeout, client.read_journal(request))
             .await
             .map_err(|_| "it does not answer")?;
-        let page = reply.map_err(|status| one_node::why(&status))?.into_inner();
+        let page = reply.map_err(|status| one_node::describe_status(&status))?.into_inner();
         page.records.iter().for_each(|record| history.add(page.node, record));
         next = if page.more { page.next } else { None };
     }

@@ -197,8 +197,8 @@ impl Change for Limit {
             return Ok((Plan { old: None, new: self.given_limits()? }, Preview::default()));
         };
         let new = self.applied_to(old)?;
-        let question = format!("{} the limits of queue {}?", if self.none { "Remove" } else { "Set" }, self.queue);
-        let mut preview = Preview::new(question, describe_limits(old), describe_limits(&new));
+        let prompt = format!("{} the limits of queue {}?", if self.none { "Remove" } else { "Set" }, self.queue);
+        let mut preview = Preview::new(prompt, describe_limits(old), describe_limits(&new));
         preview.note = "Running jobs continue.".into();
         preview.hints.extend(facts.unknown_queue.clone());
         if has_any(old) {
@@ -216,7 +216,7 @@ impl Change for Limit {
 
     async fn apply(&self, Plan { old, new }: Plan, context: &Context) -> Result<Outcome, Failure> {
         let queue = &self.queue;
-        let client = context.target()?.client_of_caller()?;
+        let client = context.target()?.interactive_client()?;
         Condition::if_confirmed(old, context)
             .check(&format!("the limits of queue {queue}"), self.stored(&client))
             .await?;

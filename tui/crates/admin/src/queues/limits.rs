@@ -161,7 +161,7 @@ impl Listed {
     }
 
     pub fn row(&self) -> Row {
-        let mut row = Row::new(&self.queue).name("queue", &self.queue).of(ObjectId::Queue(self.queue.clone()));
+        let mut row = Row::new(&self.queue).name("queue", &self.queue).with_object(ObjectId::Queue(self.queue.clone()));
         for (name, limit) in
             [("running", self.running), ("running-per-key", self.running_per_key), ("waiting", self.waiting)]
         {
@@ -188,7 +188,7 @@ impl Listed {
 pub fn limit_values(limits: &QueueLimits) -> Values<7> {
     let row = Listed::of(limits).row();
     ["running", "running-per-key", "waiting", "rate", "rate-per-key", "max-wait", "max-discarded"]
-        .map(|name| (name, row.given(name).map(str::to_owned)))
+        .map(|name| (name, row.argument_value(name).map(str::to_owned)))
 }
 
 pub fn describe_limits(limits: &QueueLimits) -> String {

@@ -12,7 +12,7 @@ use raftdeck_shared::{
     query::Query,
     wire::{HandlerFigures, NodeStatus, QueueStatus, StatusRequest},
 };
-use raftdeck_text::{span_ms, tone::Tone};
+use raftdeck_text::{format_span_ms, tone::Tone};
 use serde::{Serialize, Serializer};
 
 use crate::{
@@ -187,7 +187,7 @@ impl Queue {
         let handlers = || self.handlers().map(|(_, stats)| stats);
         let groups = self.has_groups.then(|| Vec::from_iter(self.partitions.keys().map(GroupId::to_string)).join(","));
         let mut row = Row::new(&self.name)
-            .of(ObjectId::Queue(self.name.clone()))
+            .with_object(ObjectId::Queue(self.name.clone()))
             .leading_to(Query::default().in_queues([self.name.as_str()]))
             .paused(all.paused)
             .name("queue", &self.name)
@@ -221,7 +221,7 @@ impl Queue {
 
     /// Formats one handler's statistics as a line of text.
     fn describe(&self, stats: &HandlerFigures) -> String {
-        let percentiles = |p50, p99| format!("{} (p99 {})", span_ms(p50), span_ms(p99));
+        let percentiles = |p50, p99| format!("{} (p99 {})", format_span_ms(p50), format_span_ms(p99));
         let wait = percentiles(stats.wait_p50_ms, stats.wait_p99_ms);
         let run = percentiles(stats.run_p50_ms, stats.run_p99_ms);
         format!(
@@ -304,13 +304,13 @@ impl Handler {
         Row::default()
             .field("queue", queue)
             .field("handler", &*self.handler)
-            .field("oldest waits", self.oldest_waits_ms.map(span_ms))
+            .field("oldest waits", self.oldest_waits_ms.map(format_span_ms))
             .field("jobs/s", format!("{:?}", self.completed_per_s))
             .field("failed", self.failed)
-            .field("wait p50", span_ms(self.wait_p50_ms))
-            .field("wait p99", span_ms(self.wait_p99_ms))
-            .field("run p50", span_ms(self.run_p50_ms))
-            .field("run p99", span_ms(self.run_p99_ms))
+            .field("wait p50", format_span_ms(self.wait_p50_ms))
+            .field("wait p99", format_span_ms(self.wait_p99_ms))
+            .field("run p50", format_span_ms(self.run_p50_ms))
+            .field("run p99", format_span_ms(self.run_p99_ms))
     }
 }
 

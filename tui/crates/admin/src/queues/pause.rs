@@ -79,7 +79,7 @@ impl QueueLookup {
     }
 
     /// Builds a preview that describes the queue's current state.
-    fn preview(&self, question: String, after: String) -> Preview {
+    fn preview(&self, prompt: String, after: String) -> Preview {
         match self {
             QueueLookup::Exists(queue) => {
                 let status = queue.sum();
@@ -88,13 +88,13 @@ impl QueueLookup {
                 let available = status.count(JobState::Available);
                 let running = status.count(JobState::Running);
                 let now = format!("{paused}{waiting} waiting ({available} available), {running} running");
-                Preview::new(question, now, after)
+                Preview::new(prompt, now, after)
             }
             QueueLookup::Absent { warning } => Preview {
                 hints: Vec::from_iter(warning.clone()),
-                ..Preview::new(question, "it has never had a job", after)
+                ..Preview::new(prompt, "it has never had a job", after)
             },
-            QueueLookup::Unknown => Preview::new(question, "not known, because not all queues could be read", ""),
+            QueueLookup::Unknown => Preview::new(prompt, "not known, because not all queues could be read", ""),
         }
     }
 }
@@ -133,10 +133,10 @@ impl Change for Pause {
     }
 
     fn plan(&self, _: &Snapshot, lookup: &QueueLookup) -> Result<((), Preview), Failure> {
-        let question = format!("Pause queue {}? No new jobs will start.", self.queue);
+        let prompt = format!("Pause queue {}? No new jobs will start.", self.queue);
         let after =
             format!("{} running jobs finish; the others wait until you resume", lookup.count(JobState::Running));
-        let mut preview = lookup.preview(question, after);
+        let mut preview = lookup.preview(prompt, after);
         preview.note = "The queue still accepts submits.".into();
         // Only offer `resume` as an undo if we know that no part of the queue is paused already.
         let is_running = match lookup {
@@ -151,7 +151,7 @@ impl Change for Pause {
     }
 
     async fn apply(&self, (): (), context: &Context) -> Result<Outcome, Failure> {
-        let reply = context.target()?.client_of_caller()?.pause_queue(&self.queue, CALL_TIMEOUT).await?;
+        let reply = context.target()?.interactive_client()?.pause_queue(&self.queue, CALL_TIMEOUT).await?;
         let what = if reply.changed { "paused; running jobs finish" } else { "is already paused" };
         Ok(outcome(&self.queue, true, reply, what))
     }
@@ -192,7 +192,7 @@ impl Change for Resume {
     }
 
     async fn apply(&self, (): (), context: &Context) -> Result<Outcome, Failure> {
-        let reply = context.target()?.client_of_caller()?.resume_queue(&self.queue, CALL_TIMEOUT).await?;
+        let reply = context.target()?.interactive_client()?.resume_queue(&self.queue, CALL_TIMEOUT).await?;
         Ok(outcome(&self.queue, false, reply, if reply.changed { "resumed" } else { "is not paused" }))
     }
 }

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use raftdeck_cluster::world::submit_step::{Step, Told};
+use raftdeck_cluster::world::submit_step::{Step, SubmitOutcome};
 use raftdeck_scenario::{statement::RequestState, world::Answer};
 use raftdeck_shared::{
     client::{Channel, ClusterCredentials, admin, jobs},
@@ -262,9 +262,9 @@ impl Clients {
         self.send(async move {
             let reply = run.await;
             match sink.0.get() {
-                Some(Told::Unknown(why)) => Err(Status::unknown(why)),
-                Some(done @ Told::Done { .. }) => Ok(format!("{done:?}")),
-                Some(Told::Refused(_)) | None => reply,
+                Some(SubmitOutcome::Unknown(why)) => Err(Status::unknown(why)),
+                Some(done @ SubmitOutcome::Done { .. }) => Ok(format!("{done:?}")),
+                Some(SubmitOutcome::Refused(_)) | None => reply,
             }
         });
     }
@@ -287,7 +287,7 @@ impl Clients {
 
 /// A sink that records how a submit ended, and discards its output.
 #[derive(Debug, Default)]
-struct OutcomeSink(OnceLock<Told>);
+struct OutcomeSink(OnceLock<SubmitOutcome>);
 
 impl Sink for OutcomeSink {
     fn write(&self, _: &[u8]) {}
@@ -318,7 +318,7 @@ fn answer(reply: Reply) -> Answer {
         Err(status) => {
             let is_refused = one_node::refused(&status) || status.code() == Code::ResourceExhausted;
             let state = if is_refused { RequestState::Refused } else { RequestState::Unknown };
-            Answer { state, reply: one_node::why(&status) }
+            Answer { state, reply: one_node::describe_status(&status) }
         }
     }
 }

@@ -210,7 +210,7 @@ impl Real {
         let faults = faults.collect::<Result<Vec<_>, Stop>>()?;
         let set = faults.into_iter().map(|(node, api, fault)| async move {
             let set = one_node::inject(&self.target.credentials, &api, fault, TTL_MAX, LABEL).await;
-            set.map(drop).map_err(|status| unexpected(format!("{node}: {}", one_node::why(&status))))
+            set.map(drop).map_err(|status| unexpected(format!("{node}: {}", one_node::describe_status(&status))))
         });
         self.runtime.block_on(join_all(set)).into_iter().collect()
     }
@@ -230,7 +230,7 @@ impl Real {
             (!ids.is_empty()).then(|| one_node::heal(&self.target.credentials, &row.api, ids))
         });
         let healed: Result<Vec<_>, _> = self.runtime.block_on(join_all(heal)).into_iter().collect();
-        healed.map(drop).map_err(|status| unexpected(one_node::why(&status)))
+        healed.map(drop).map_err(|status| unexpected(one_node::describe_status(&status)))
     }
 
     /// Sends a scenario's request to a node in the background.
@@ -309,7 +309,7 @@ impl Real {
             NodeAction::Flip => {
                 let directory = self.directory_to_damage("flip", nodes)?;
                 nodes.iter().try_for_each(|node| {
-                    let data = directory.home(directory.node(&node.to_string()).map_err(Stop::Unexpected)?);
+                    let data = directory.data_directory(directory.node(&node.to_string()).map_err(Stop::Unexpected)?);
                     flip_jobs(&data, usize::MAX).map(drop).map_err(|error| unexpected(format!("{node}: {error}")))
                 })
             }

@@ -45,12 +45,12 @@ impl State {
         let world = &mut player.world;
         let load = world.load_rate();
         let clients = world.clients.mark();
-        let state = State::of_nodes(&world.nodes());
+        let state = State::reported_by_nodes(&world.nodes());
         let jobs = if load == 0 { state.jobs } else { None };
         State { jobs, load, clients, mark, ..state }
     }
 
-    fn of_nodes(nodes: &Nodes) -> State {
+    fn reported_by_nodes(nodes: &Nodes) -> State {
         let up = || nodes.iter().filter_map(|(id, status)| Some((*id, status.as_ref()?)));
         // A deposed leader may still believe that it leads, so take the leader with the highest term.
         let leader = up().filter(|(_, status)| status.role() == Role::Leader).max_by_key(|(_, status)| status.term);
@@ -102,12 +102,12 @@ impl State {
         let world = &mut player.world;
         world.load(0)?;
         world.heal(&[], |_| true)?;
-        let now = State::of_nodes(&world.nodes());
+        let now = State::reported_by_nodes(&world.nodes());
         // `missing` returns the nodes that are up in `from` but down in `to`.
         let missing = |from: &State, to: &State| from.up.difference(&to.up).copied().collect::<Vec<_>>();
         world.do_to(NodeAction::Start, &missing(self, &now))?;
         self.restore_leader(player)?;
-        if State::of_nodes(&player.world.nodes()).voters != self.voters && !self.voters.is_empty() {
+        if State::reported_by_nodes(&player.world.nodes()).voters != self.voters && !self.voters.is_empty() {
             return Err(Stop::Unexpected("the cluster has other members; leave the lesson, and start it again".into()));
         }
         self.restore_jobs(&mut player.world)?;

@@ -195,7 +195,7 @@ impl Change for Add {
     }
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        let client = context.target()?.client_of_caller()?;
+        let client = context.target()?.interactive_client()?;
         let payload = payload(self.payload.as_deref(), &context.out.caller)?;
         let lookup = find(&client, &self.name);
         // `--merge` cannot work without the old schedule. `--replace` needs it to warn about settings that would be

@@ -145,7 +145,7 @@ impl Schedule {
             .field("catch up", &*self.catch_up)
             .field("payload", self.payload.as_ref().and_then(|payload| payload.bytes.as_deref()).map(Value::block))
             .paused(self.paused)
-            .of(ObjectId::Schedule(self.name.clone()))
+            .with_object(ObjectId::Schedule(self.name.clone()))
     }
 
     /// Returns the row for the command line. Its table has no state column, so the state goes into the other columns.

@@ -45,7 +45,7 @@ pub(super) async fn find(client: &Client, name: &str) -> Result<ScheduleLookup, 
 
 /// Reads a schedule, and fails if it does not exist.
 pub(super) async fn existing(context: &Context, name: &str) -> Result<wire::ScheduleStatus, Failure> {
-    let client = context.target()?.client_of_caller()?;
+    let client = context.target()?.interactive_client()?;
     match find(&client, name).await? {
         ScheduleLookup::Schedule(status) => Ok(*status),
         ScheduleLookup::Absent => Err(no_such_schedule(context, &client, name).await),
@@ -66,7 +66,7 @@ pub(super) async fn checked_client(
     name: &str,
     previewed: Option<Definition>,
 ) -> Result<Client, Failure> {
-    let client = context.target()?.client_of_caller()?;
+    let client = context.target()?.interactive_client()?;
     let current = async { Ok(find(&client, name).await?.definition()) };
     Condition::if_confirmed(previewed, context).check(&format!("schedule {name}"), current).await?;
     Ok(client)

@@ -29,7 +29,7 @@ impl Resource for List {
     async fn read(&self, reader: &Reader) -> Result<Partial<AccessList>, Failure> {
         let list = AccessList::read(reader).await?;
         if let Some(warning) = list.warning() {
-            reader.target.caller.tell(&format!("warning: {warning}"));
+            reader.target.caller.notify(&format!("warning: {warning}"));
         }
         Ok(Partial::complete(list))
     }

@@ -401,8 +401,8 @@ impl Change for RevokeToken {
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         facts.require_user()?;
         let token = facts.user().map(|user| self.find_token(user)).transpose()?;
-        let question = format!("Revoke token {} of user {}?", self.id, self.user);
-        let (plan, mut preview) = facts.plan(question, "calls with this token are refused")?;
+        let prompt = format!("Revoke token {} of user {}?", self.id, self.user);
+        let (plan, mut preview) = facts.plan(prompt, "calls with this token are refused")?;
         if let Some(token) = token {
             preview.now = format!("it is valid until {}", day(token.expires_ms));
         }

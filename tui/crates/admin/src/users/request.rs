@@ -96,7 +96,7 @@ impl Facts {
     }
 
     /// Builds the plan and its preview, or fails if the leader has said that it would refuse the request.
-    pub(super) fn plan(&self, question: String, after: &str) -> Result<(Plan, Preview), Failure> {
+    pub(super) fn plan(&self, prompt: String, after: &str) -> Result<(Plan, Preview), Failure> {
         if let Some(refusal) = &self.refusal {
             return Err(refusal.into());
         }
@@ -105,16 +105,13 @@ impl Facts {
             return Ok((Plan { request, previewed: Condition::Always }, Preview::default()));
         }
         let now = self.account().map_or_else(|| "there is no such user".to_owned(), Account::summary);
-        Ok((
-            Plan { request, previewed: Condition::Unchanged(self.user().cloned()) },
-            Preview::new(question, now, after),
-        ))
+        Ok((Plan { request, previewed: Condition::Unchanged(self.user().cloned()) }, Preview::new(prompt, now, after)))
     }
 }
 
 /// Returns why the leader would refuse a request.
 async fn leader_refusal(context: &Context, request: &wire::ChangeUserRequest) -> Result<Option<String>, Failure> {
-    match context.target()?.client_of_caller()?.check_user_change(request.clone(), CALL_TIMEOUT).await {
+    match context.target()?.interactive_client()?.check_user_change(request.clone(), CALL_TIMEOUT).await {
         // Older nodes lack this RPC, and only validate the request when it is really sent.
         Ok(()) | Err(ClientError::Refused { code: Code::Unimplemented, .. }) => Ok(None),
         Err(refusal @ ClientError::Refused { .. }) => Ok(Some(refusal.to_string())),
@@ -151,14 +148,14 @@ impl Plan {
 
     pub(super) async fn send(self, context: &Context) -> Result<wire::ChangeUserReply, Failure> {
         let target = context.target()?;
-        let reply = target.client_of_caller()?.change_user(self.request, CALL_TIMEOUT).await?;
+        let reply = target.interactive_client()?.change_user(self.request, CALL_TIMEOUT).await?;
         // Warn about nodes that may still apply the old rights. A new token takes no rights away, so it needs no
         // warning.
         if !reply.unconfirmed_nodes.is_empty() && reply.created.is_none() {
             let nodes = plain(&reply.unconfirmed_nodes.join(", "));
             target
                 .caller
-                .tell(&format!("not confirmed by {nodes}: the old rights apply there until it hears the leader"));
+                .notify(&format!("not confirmed by {nodes}: the old rights apply there until it hears the leader"));
         }
         Ok(reply)
     }

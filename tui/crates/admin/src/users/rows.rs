@@ -9,7 +9,7 @@ pub fn user_row(user: &User) -> Row {
     let grant = user.grant.clone().unwrap_or_default();
     let (state, tone) = if user.disabled { ("disabled", Tone::Bad) } else { ("enabled", Tone::Good) };
     Row::new(&user.name)
-        .of(ObjectId::User(user.name.clone()))
+        .with_object(ObjectId::User(user.name.clone()))
         .name("user", &user.name)
         .field("role", (!user.disabled).then(|| role_list(grant.all_roles())))
         .toned("state", state, tone)

@@ -53,7 +53,7 @@ impl Set {
 
 /// Reads a user's usage in each group.
 async fn read_usage(context: &Context, user: &str) -> Result<Vec<ShareUsage>, Failure> {
-    let mut all = context.target()?.client_of_caller()?.shares(CALL_TIMEOUT).await?;
+    let mut all = context.target()?.interactive_client()?.shares(CALL_TIMEOUT).await?;
     all.retain(|usage| usage.share.as_ref().is_some_and(|share| share.user == user));
     Ok(all)
 }
@@ -88,10 +88,10 @@ fn values(share: &Share) -> Values<2> {
     [("memory", share.memory_bytes.map(size::format)), ("jobs", share.jobs.map(|jobs| jobs.to_string()))]
 }
 
-fn preview(question: String, old: &Share, new: &Share) -> Preview {
+fn preview(prompt: String, old: &Share, new: &Share) -> Preview {
     let [now, after] = [old, new].map(|share| describe_values(values(share), "no share"));
     let changes = if *old == Share::default() { Vec::new() } else { Difference::between(values(old), values(new)) };
-    Preview { changes, note: "What the user holds stays.".into(), ..Preview::new(question, now, after) }
+    Preview { changes, note: "What the user holds stays.".into(), ..Preview::new(prompt, now, after) }
 }
 
 fn bytes(text: &str) -> Result<u64, &'static str> {
@@ -115,8 +115,8 @@ impl Change for Set {
 
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let new = self.applied_to(&facts.read.clone().unwrap_or_default());
-        let question = format!("Set the share of user {}?", self.user);
-        let mut preview = facts.read.as_ref().map(|old| preview(question, old, &new)).unwrap_or_default();
+        let prompt = format!("Set the share of user {}?", self.user);
+        let mut preview = facts.read.as_ref().map(|old| preview(prompt, old, &new)).unwrap_or_default();
         preview.warnings = Merge::removed_limit_warnings(&preview.changes);
         preview.warnings.extend(facts.unknown_name_warning.clone());
         Ok(((new, facts.read.clone()), preview))
@@ -150,8 +150,8 @@ impl Change for Remove {
 
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let new = Share { user: self.user.clone(), ..Share::default() };
-        let question = format!("Remove the share of user {}?", self.user);
-        let mut preview = facts.read.as_ref().map(|old| preview(question, old, &new)).unwrap_or_default();
+        let prompt = format!("Remove the share of user {}?", self.user);
+        let mut preview = facts.read.as_ref().map(|old| preview(prompt, old, &new)).unwrap_or_default();
         preview.hints.extend(facts.unknown_name_warning.clone());
         Ok((new, preview))
     }
@@ -170,7 +170,7 @@ struct Stored {
 
 /// Stores a share and reports it. A share without any limits removes the user's quota.
 async fn set(context: &Context, share: Share) -> Result<Outcome, Failure> {
-    context.target()?.client_of_caller()?.set_share(share.clone(), CALL_TIMEOUT).await?;
+    context.target()?.interactive_client()?.set_share(share.clone(), CALL_TIMEOUT).await?;
     let Share { user, memory_bytes, jobs } = share;
     let mut limits = Vec::new();
     limits.extend(memory_bytes.map(|bytes| format!("{} of memory", size::format(bytes))));
@@ -222,7 +222,7 @@ impl Change for Free {
     }
 
     async fn apply(&self, request: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        let freed = context.target()?.client_of_caller()?.free_share(request, CALL_TIMEOUT).await?;
+        let freed = context.target()?.interactive_client()?.free_share(request, CALL_TIMEOUT).await?;
         let keys = count(freed.keys as usize, "idempotency key");
         let jobs = count(freed.jobs as usize, "job");
         let text = format!("forgot {keys} and terminated {jobs} of user {}", self.user);

@@ -48,7 +48,7 @@ impl Token {
     pub fn row(&self) -> Row {
         let Token { user, id, expires_ms } = self;
         Row::new(&format!("{user} {id}"))
-            .of(ObjectId::Token { user: user.clone(), id: id.clone() })
+            .with_object(ObjectId::Token { user: user.clone(), id: id.clone() })
             .name("user", user)
             .name("token", id)
             .field("ends", Value::Age(*expires_ms))

@@ -100,7 +100,7 @@ impl Worker {
             .argument("handler", Some(self.handlers.join(" ")))
             .leading_to(Query::default().in_states(&[JobState::Running]).held_by(&self.name))
             .paused(self.is_quiet)
-            .of(ObjectId::Worker(self.name.clone()))
+            .with_object(ObjectId::Worker(self.name.clone()))
     }
 }
 

@@ -46,7 +46,7 @@ impl Change for Quiet {
     type Plan = QuietRequest;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        let client = context.target()?.client_of_caller()?;
+        let client = context.target()?.interactive_client()?;
         // A preview requires the list of workers. Without a preview we still try to read it, to catch a misspelt name.
         match context.for_preview(client.workers(CALL_TIMEOUT)).await? {
             Some(listed) => Ok(Some(listed)),
@@ -59,8 +59,8 @@ impl Change for Quiet {
         let request = QuietRequest { worker: self.worker.clone(), quiet, session: None };
         let Some(listed) = listed else { return Ok((request, Preview::default())) };
 
-        let question = format!("Give worker {} {}?", self.worker, job_supply(quiet));
-        let mut preview = Preview::new(question, "it is not listed", format!("it gets {}", job_supply(quiet)));
+        let prompt = format!("Give worker {} {}?", self.worker, job_supply(quiet));
+        let mut preview = Preview::new(prompt, "it is not listed", format!("it gets {}", job_supply(quiet)));
         preview.note = "Running jobs continue.".into();
         let worker = match listed.workers.iter().find(|worker| worker.name == self.worker) {
             Some(worker) if !worker.stopping => worker,
@@ -77,7 +77,7 @@ impl Change for Quiet {
     }
 
     async fn apply(&self, request: QuietRequest, context: &Context) -> Result<Outcome, Failure> {
-        let reply = context.target()?.client_of_caller()?.call(request, CALL_TIMEOUT).await?;
+        let reply = context.target()?.interactive_client()?.call(request, CALL_TIMEOUT).await?;
         let report = QuietReport { worker: &self.worker, quiet: reply.quiet, index: reply.index };
         Ok(Outcome::new(&report, format!("worker {} gets {}", self.worker, job_supply(reply.quiet))))
     }

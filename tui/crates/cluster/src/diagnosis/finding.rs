@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fmt};
 
 use raftdeck_diagnosis::{Command, Kind, Remedy, Severity};
 use raftdeck_shared::wire::{Problem, ProblemCause};
-use raftdeck_text::{cells::clean, span_ms};
+use raftdeck_text::{cells::clean, format_span_ms};
 use serde::{Serialize, Serializer};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -172,7 +172,7 @@ impl Finding {
 
     /// Returns the lines that `status` and `doctor` print.
     pub fn text(&self, now_ms: u64) -> String {
-        let age = self.since_ms.map(|since_ms| format!(", for {}", span_ms(now_ms.saturating_sub(since_ms))));
+        let age = self.since_ms.map(|since_ms| format!(", for {}", format_span_ms(now_ms.saturating_sub(since_ms))));
         let mut text =
             format!("{}\n  {} ({}{})", self.line(), self.remedy(), self.severity().name(), age.unwrap_or_default());
         for effect in &self.effects {

@@ -81,7 +81,7 @@ pub(super) fn add(
     }
     // Warn about groups that still commit, but would lose their quorum with one more failure.
     for group in groups.iter().filter(|group| group.state.can_commit() && !group.network.has_spare_vote()) {
-        let missing: Nodes = &group.network.voters.all() - &group.network.strongest();
+        let missing: Nodes = &group.network.voters.all() - &group.network.best_connected_voters();
         if let Some(node) = missing.first() {
             let at_risk = finding(Kind::QuorumAtRisk, node.0, "one more failure loses the quorum");
             merge(findings, Finding { groups: shown_id(group).into_iter().collect(), ..at_risk });

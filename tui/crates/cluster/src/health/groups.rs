@@ -96,7 +96,7 @@ impl Group {
     /// Returns how many voters the leader reaches. Without a leader, uses the node that is closest to a quorum.
     pub fn votes(&self) -> VoteCount {
         let best = self.leader.or_else(|| self.network.best_of(&self.network.voters.all()));
-        best.map(|node| self.network.share_of(node)).unwrap_or_default()
+        best.map(|node| self.network.reachable_votes(node)).unwrap_or_default()
     }
 
     /// Derives a group's health from the reports. `network` describes the nodes and links, which all groups share.

@@ -76,7 +76,7 @@ impl Voters {
 
     /// Counts the voters that match. During a membership change, returns the count of the old or new voters,
     /// whichever has the smaller margin.
-    pub fn share(&self, matches: impl Fn(NodeId) -> bool) -> VoteCount {
+    pub fn count(&self, matches: impl Fn(NodeId) -> bool) -> VoteCount {
         let share = |set: &Nodes| VoteCount { have: set.iter().filter(|node| matches(**node)).count(), of: set.len() };
         let current = share(&self.current);
         match share(&self.outgoing) {
@@ -87,7 +87,7 @@ impl Voters {
 
     /// Returns true if a majority matches. During a change, both the old and the new voters need a majority.
     pub fn majority(&self, matches: impl Fn(NodeId) -> bool) -> bool {
-        self.share(matches).is_majority()
+        self.count(matches).is_majority()
     }
 
     /// Describes what a candidate needs, such as `3 of 5 votes`.
@@ -178,22 +178,22 @@ impl Network {
     }
 
     /// Counts the voters that a node can reach.
-    pub fn share_of(&self, node: NodeId) -> VoteCount {
-        self.voters.share(|voter| self.reaches(node, voter))
+    pub fn reachable_votes(&self, node: NodeId) -> VoteCount {
+        self.voters.count(|voter| self.reaches(node, voter))
     }
 
     /// Whether a node reaches enough voters to lead.
     pub fn can_lead(&self, node: NodeId) -> bool {
-        self.share_of(node).is_majority()
+        self.reachable_votes(node).is_majority()
     }
 
     /// Returns the node among `nodes` that is closest to a quorum. Ties go to the lowest id.
     pub fn best_of(&self, nodes: &Nodes) -> Option<NodeId> {
-        nodes.iter().copied().min_by_key(|node| std::cmp::Reverse(self.share_of(*node).margin()))
+        nodes.iter().copied().min_by_key(|node| std::cmp::Reverse(self.reachable_votes(*node).margin()))
     }
 
     /// Finds the voter that is closest to a quorum, and returns the voters it reaches.
-    pub fn strongest(&self) -> Nodes {
+    pub fn best_connected_voters(&self) -> Nodes {
         let voters = self.voters.all();
         let best = self.best_of(&voters);
         voters.into_iter().filter(|voter| best.is_some_and(|best| self.reaches(best, *voter))).collect()
@@ -322,7 +322,7 @@ mod tests {
         let two_dead = |network: &Network| network.without(NodeId(3)).without(NodeId(4));
         assert!(changing.has_quorum() && two_dead(&five).has_quorum());
         assert!(!two_dead(&changing).has_quorum());
-        assert_eq!(two_dead(&changing).share_of(NodeId(1)), VoteCount { have: 2, of: 4 });
+        assert_eq!(two_dead(&changing).reachable_votes(NodeId(1)), VoteCount { have: 2, of: 4 });
         assert_eq!(changing.voters.needed(), "3 of 4 votes of the new members and 3 of 5 of the old ones");
         // The old voters need a majority, too: of n1, n2 and n3, only n1 is left.
         let voters = Voters { current: nodes([1, 4, 5]), outgoing: nodes([1, 2, 3]) };
@@ -335,7 +335,7 @@ mod tests {
         let five = connected(5);
         let two_lost = five.without(NodeId(1)).without(NodeId(2));
         assert!(two_lost.has_quorum());
-        assert_eq!(two_lost.strongest(), nodes([3, 4, 5]));
+        assert_eq!(two_lost.best_connected_voters(), nodes([3, 4, 5]));
         assert!(!two_lost.without(NodeId(3)).has_quorum());
     }
 
@@ -352,7 +352,7 @@ mod tests {
             (nodes([2, 3]), true),
             "n3 is up, as the others have a link to it"
         );
-        assert_eq!(network.share_of(NodeId(2)), VoteCount { have: 2, of: 3 });
+        assert_eq!(network.reachable_votes(NodeId(2)), VoteCount { have: 2, of: 3 });
     }
 
     #[test]
@@ -377,7 +377,7 @@ mod tests {
         star.cut(NodeId(1), NodeId(3));
         assert!(star.has_quorum());
         assert!(connected(3).has_spare_vote() && !star.has_spare_vote(), "n1 and n3 cannot do without n2");
-        assert_eq!(star.strongest(), nodes([1, 2, 3]));
+        assert_eq!(star.best_connected_voters(), nodes([1, 2, 3]));
     }
 
     #[test]

@@ -371,7 +371,7 @@ impl History {
         self.at(position).map(|stored| (&stored.record.fact, stored.significance))
     }
 
-    pub fn place(&self, position: u64) -> Option<(Time, Moment)> {
+    pub fn time_and_moment(&self, position: u64) -> Option<(Time, Moment)> {
         self.at(position).map(|stored| (stored.time(), stored.moment))
     }
 
@@ -431,7 +431,7 @@ mod tests {
     }
 
     fn texts(world: &World) -> Vec<String> {
-        world.wanted(true, None).into_iter().map(|l| l.text).collect()
+        world.filtered_events(true, None).into_iter().map(|l| l.text).collect()
     }
 
     #[test]

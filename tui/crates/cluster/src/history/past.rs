@@ -6,7 +6,7 @@ use super::{
     facts::{History, Moment},
     replay::Replay,
 };
-use crate::world::{World, fact::Time, messages::traffic::Stretched};
+use crate::world::{World, fact::Time, messages::traffic::ReplayAnimation};
 
 /// The playback speeds, in percent.
 const SPEEDS: [u64; 7] = [1, 10, 50, 100, 200, 500, 1000];
@@ -116,8 +116,8 @@ impl Playback {
     }
 
     /// Returns the progress of the messages being animated, if a slow replay has frozen time to show them.
-    pub fn stretched(&self) -> Option<Stretched> {
-        self.replay.as_ref()?.stretched()
+    pub fn animation(&self) -> Option<ReplayAnimation> {
+        self.replay.as_ref()?.animation()
     }
 
     pub fn show(&mut self, history: &History, run_ms: u64) {
@@ -126,7 +126,7 @@ impl Playback {
 
     /// Seeks so that the record at `position` is the newest one shown.
     pub fn show_record(&mut self, history: &History, position: u64) {
-        if let Some((time, moment)) = history.place(position) {
+        if let Some((time, moment)) = history.time_and_moment(position) {
             self.seek(history, time.run_ms.saturating_mul(100), moment);
         }
     }
@@ -155,7 +155,7 @@ impl Playback {
     pub fn add_record(&mut self, history: &History, new: Moment) {
         if new <= self.upto
             && let Some(position) = history.position(new).checked_sub(1)
-            && history.place(position).is_some_and(|(_, moment)| moment == new)
+            && history.time_and_moment(position).is_some_and(|(_, moment)| moment == new)
         {
             history.forward(&mut self.world, position, position + 1);
         }

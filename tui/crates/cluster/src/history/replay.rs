@@ -11,7 +11,7 @@ use raftdeck_shared::wire::{MessageKind, Role, SentMessage, observation::What};
 use super::{facts::History, significance::Significance, simulation::observed};
 use crate::world::{
     fact::{Fact, NodeMsg},
-    messages::traffic::{self, Stretched},
+    messages::traffic::{self, ReplayAnimation},
 };
 
 /// How long time stands still at each stop.
@@ -54,8 +54,8 @@ struct ActiveStop {
 impl Replay {
     /// Finds the last election or fault before a position. An election's replay begins with the fault that caused it.
     pub fn of_last(history: &History, before: u64, election_timeout_ms: u64) -> Option<Replay> {
-        let time = |position: u64| history.place(position).map_or(0, |(time, _)| time.run_ms);
-        let wall_ms = |position: u64| history.place(position).map_or(0, |(time, _)| time.unix_ms);
+        let time = |position: u64| history.time_and_moment(position).map_or(0, |(time, _)| time.run_ms);
+        let wall_ms = |position: u64| history.time_and_moment(position).map_or(0, |(time, _)| time.unix_ms);
         let between_ms = |from: u64, until: u64| history.clock.span_ms(wall_ms(from), wall_ms(until));
         let is_fault_or_election =
             |fact: &Fact, _| is_fault(fact) || matches!(new_role(fact), Some(Role::Candidate | Role::Leader));
@@ -97,9 +97,12 @@ impl Replay {
         })
     }
 
-    pub(super) fn stretched(&self) -> Option<Stretched> {
+    pub(super) fn animation(&self) -> Option<ReplayAnimation> {
         let ActiveStop { first, passed_ms } = self.stop?;
-        Some(Stretched { first: traffic::stamp(&first?), progress: (passed_ms as f32 / TRAVEL_MS as f32).min(1.0) })
+        Some(ReplayAnimation {
+            first: traffic::stamp(&first?),
+            progress: (passed_ms as f32 / TRAVEL_MS as f32).min(1.0),
+        })
     }
 
     /// Lets `ms` pass at the current stop. Returns true if the stop is not over yet.

@@ -6,35 +6,37 @@ use std::sync::Arc;
 
 use raftdeck_scenario::observer::{Ending, Observer};
 use raftdeck_shared::wire::{Role, observation::What};
-use raftdeck_text::{span_ms, tone::Tone};
+use raftdeck_text::{format_span_ms, tone::Tone};
 
 use super::significance::Significance;
 use crate::world::fact::{Fact, NodeMsg, Record};
 
-/// A condition for stopping a simulation. `fits` returns true for the records to stop at.
+/// A condition for stopping a simulation. `matches` returns true for the records to stop at.
 #[derive(Clone, Copy, Debug)]
 pub struct Stop {
     pub name: &'static str,
-    pub fits: fn(&Fact, Significance) -> bool,
+    pub matches: fn(&Fact, Significance) -> bool,
 }
 
 impl Stop {
     pub const OBSERVATION: Stop =
-        Stop { name: "observation", fits: |_, significance| significance >= Significance::Detail };
-    pub const EVENT: Stop = Stop { name: "event", fits: |_, significance| significance >= Significance::Event };
+        Stop { name: "observation", matches: |_, significance| significance >= Significance::Detail };
+    pub const EVENT: Stop = Stop { name: "event", matches: |_, significance| significance >= Significance::Event };
     pub const TURN: Stop =
-        Stop { name: "fault or election", fits: |_, significance| significance >= Significance::TurningPoint };
+        Stop { name: "fault or election", matches: |_, significance| significance >= Significance::TurningPoint };
 
-    pub const CAMPAIGN: Stop =
-        Stop { name: "campaign", fits: |fact, _| becomes(fact, Role::PreCandidate) || becomes(fact, Role::Candidate) };
+    pub const CAMPAIGN: Stop = Stop {
+        name: "campaign",
+        matches: |fact, _| becomes(fact, Role::PreCandidate) || becomes(fact, Role::Candidate),
+    };
 
     /// The stops that the `until` command accepts.
     pub const NAMED: [Stop; 6] = [
-        Stop { name: "election", fits: |fact, _| becomes(fact, Role::Candidate) },
-        Stop { name: "leader", fits: |fact, _| becomes(fact, Role::Leader) },
-        Stop { name: "commit", fits: |fact, _| matches!(observed(fact), Some(What::Committed(_))) },
-        Stop { name: "fault", fits: |fact, _| is_fault(fact) },
-        Stop { name: "violation", fits: |_, significance| significance == Significance::Broken },
+        Stop { name: "election", matches: |fact, _| becomes(fact, Role::Candidate) },
+        Stop { name: "leader", matches: |fact, _| becomes(fact, Role::Leader) },
+        Stop { name: "commit", matches: |fact, _| matches!(observed(fact), Some(What::Committed(_))) },
+        Stop { name: "fault", matches: |fact, _| is_fault(fact) },
+        Stop { name: "violation", matches: |_, significance| significance == Significance::Broken },
         Stop::EVENT,
     ];
 }
@@ -73,7 +75,7 @@ pub enum Goal {
 impl Goal {
     pub fn describe(&self) -> String {
         match self {
-            Goal::Time(ms) => format!("to {}", span_ms(*ms)),
+            Goal::Time(ms) => format!("to {}", format_span_ms(*ms)),
             Goal::Stop { stop, .. } => format!("to the next {}", stop.name),
             Goal::End => "to its end".into(),
         }
@@ -96,14 +98,14 @@ impl SimulationProgress {
     }
 
     /// Sets the goal, unless the simulation has ended.
-    pub fn go_on(&mut self, goal: Goal) {
+    pub fn set_goal(&mut self, goal: Goal) {
         self.goal = self.ending.is_none().then_some(goal);
     }
 }
 
 /// One batch of the simulator's output, covering a period of simulated time.
 #[derive(Clone, Debug)]
-pub struct Stretch {
+pub struct SimulationBatch {
     pub records: Vec<Record>,
     /// All records before this time are known.
     pub upto_ms: u64,

@@ -42,8 +42,8 @@ impl Snapshot {
 
     /// Says which voters are connected, whether they are enough, and which are missing.
     fn describe_voters(&self, network: &Network) -> String {
-        let connected_voters = network.strongest();
-        let votes = network.voters.share(|voter| connected_voters.contains(&voter));
+        let connected_voters = network.best_connected_voters();
+        let votes = network.voters.count(|voter| connected_voters.contains(&voter));
         let verdict = if network.has_quorum() { "quorum" } else { "NO QUORUM" };
         let connected =
             if connected_voters.is_empty() { "none".to_owned() } else { self.names(&connected_voters, " ") };

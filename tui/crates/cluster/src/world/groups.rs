@@ -10,7 +10,7 @@ use raftdeck_shared::{
     ids::{GroupId, NodeId},
     wire::QueueStatus,
 };
-use raftdeck_text::{span_ms, tone::Tone};
+use raftdeck_text::{format_span_ms, tone::Tone};
 
 use super::{World, node::Node};
 use crate::{health::groups::Group, snapshot::status::Status};
@@ -105,7 +105,7 @@ impl World {
         {
             let gap_ms = self.now.run_ms.saturating_sub(since);
             self.outages.groups_lead_again(gap_ms);
-            let gap = span_ms(gap_ms);
+            let gap = format_span_ms(gap_ms);
             self.note(Tone::Good, format!("all groups have a leader again after {gap} (slowest: {slowest})"));
         }
         self.group_leaders.known = leaders;

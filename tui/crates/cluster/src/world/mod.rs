@@ -7,6 +7,7 @@ pub mod checks;
 pub mod clock;
 pub mod events;
 pub mod fact;
+pub mod fault_periods;
 pub mod figures;
 pub mod groups;
 pub mod journal;
@@ -17,10 +18,9 @@ pub mod node;
 pub mod order;
 pub mod outage;
 pub mod overview;
+pub mod partition_layout;
 mod reports;
-pub mod seating;
 pub mod submit_step;
-pub mod troubles;
 pub mod work;
 
 use std::{
@@ -33,7 +33,7 @@ use raftdeck_shared::{
     ids::{GroupId, Index, NodeId, Term},
     wire::{Fault, Job, KeysSummary, ListReply, Observation, QueueStatus, Reason, Role, observation::What},
 };
-use raftdeck_text::{span_ms, tone::Tone};
+use raftdeck_text::{format_span_ms, tone::Tone};
 use raftdeck_types::JobState;
 
 use self::{
@@ -46,21 +46,21 @@ use self::{
         timeline::{Timeline, TimelineEvent},
     },
     fact::{Fact, NodeMsg, Slot, Time},
+    fault_periods::FaultPeriods,
     figures::Figures,
     groups::GroupLeaders,
     journal::Journal,
     leadership::{Change, Leadership},
     log::{captions::RecentLogChanges, entries::Entries, followed::Followed},
     messages::{
-        lost::{Losses, on_the_way},
+        lost::{Losses, fault_between},
         trace::Trace,
         traffic::Traffic,
         votes::{self, Election},
     },
     node::{Conn, Node},
     outage::{Cause, Outages},
-    seating::Seating,
-    troubles::Troubles,
+    partition_layout::PartitionLayout,
     work::{depth::Depth, queues::KnownQueues, throughput::Throughput},
 };
 use crate::{
@@ -90,8 +90,8 @@ pub struct World {
     pub depth: Depth,
     pub known_queues: KnownQueues,
     pub timeline: Timeline,
-    troubles: Troubles,
-    pub seating: Seating,
+    fault_periods: FaultPeriods,
+    pub partition_layout: PartitionLayout,
     pub traffic: Traffic,
     pub entries: Entries,
     pub followed: Followed,
@@ -142,7 +142,7 @@ impl World {
         raftdeck_text::abbreviation::abbreviate(name, &all, cells, '~')
     }
 
-    pub fn called(&self, word: &str) -> Option<Slot> {
+    pub fn slot_by_name(&self, word: &str) -> Option<Slot> {
         let matches = |n: &Node| n.name == word || n.id.is_some_and(|id| id.0.to_string() == word);
         self.slots().find(|(_, n)| matches(n)).map(|(slot, _)| slot)
     }
@@ -169,8 +169,8 @@ impl World {
     }
 
     /// The lines of the events pane that match a filter, oldest first.
-    pub fn wanted(&self, every: bool, filter: Option<&Filter>) -> Vec<Line> {
-        self.events.wanted(every, filter, &|id| self.name(id))
+    pub fn filtered_events(&self, every: bool, filter: Option<&Filter>) -> Vec<Line> {
+        self.events.filtered_events(every, filter, &|id| self.name(id))
     }
 
     /// The events that a person would mention, oldest first.
@@ -206,12 +206,12 @@ impl World {
     }
 
     /// Returns true if a node has left the cluster: it does not answer and is no longer a member.
-    pub fn gone(&self, node: &Node) -> bool {
+    pub fn has_left(&self, node: &Node) -> bool {
         !node.live() && self.removed(node)
     }
 
     pub fn members(&self) -> usize {
-        self.nodes.iter().filter(|n| !self.gone(n)).count()
+        self.nodes.iter().filter(|n| !self.has_left(n)).count()
     }
 
     /// Returns the number of cut links and the number of other active faults. A link cut at both ends counts once.
@@ -424,7 +424,7 @@ impl World {
                 self.snapshot.take();
                 match o.what {
                     Some(What::RoleChanged(_) | What::TermChanged(_)) => {}
-                    Some(What::FaultStarted(_) | What::FaultEnded(_)) => return self.track_seating(),
+                    Some(What::FaultStarted(_) | What::FaultEnded(_)) => return self.track_partition_layout(),
                     // The frequent observations do not change the leader.
                     _ => return,
                 }
@@ -433,7 +433,7 @@ impl World {
         self.snapshot.take();
         self.track_group_leaders();
         self.track_leadership();
-        self.track_seating();
+        self.track_partition_layout();
         self.track_fault_periods();
         self.track_work();
         self.track_queues();
@@ -457,7 +457,7 @@ impl World {
     fn disconnected(&mut self, slot: Slot, why: &str) {
         let node = &self.nodes[slot.0];
         let name = node.name.clone();
-        if self.gone(node) {
+        if self.has_left(node) {
             self.note(Tone::Plain, format!("console: {name} has left the cluster"));
             return;
         }
@@ -622,7 +622,7 @@ impl World {
         let status = |id| self.by_id(id).and_then(Node::last_status);
         let silent = voters.into_iter().filter(|voter| *voter != candidate);
         let silent =
-            silent.map(|voter| (voter, on_the_way(status(candidate), status(voter)))).collect::<BTreeMap<_, _>>();
+            silent.map(|voter| (voter, fault_between(status(candidate), status(voter)))).collect::<BTreeMap<_, _>>();
         self.losses.record_request(request, silent, self.cluster_ms());
     }
 
@@ -664,7 +664,7 @@ impl World {
             self.leadership.update(leader, statuses, now)
         {
             let leaderless_ms = self.clock.span_ms(elected_at_ms.saturating_sub(leaderless_ms), elected_at_ms);
-            let gap = span_ms(leaderless_ms);
+            let gap = format_span_ms(leaderless_ms);
             self.events.announce(term);
             self.outages.leader_changed(term, leaderless_ms, elected_at_ms);
             let group_prefix = if self.has_groups() { format!("{}: ", self.group()) } else { String::new() };

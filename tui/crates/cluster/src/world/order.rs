@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use raftdeck_text::cells::natural;
+use raftdeck_text::cells::natural_sort_key;
 
 use super::{World, fact::Slot, node::Node, overview::Overview};
 use crate::faults;
@@ -59,7 +59,7 @@ impl Order {
                 slots.sort_by_cached_key(|(_, n)| (!votes(n), !world.has_replica(n)));
             }
             By::Listed => {}
-            By::Name => slots.sort_by_key(|(_, n)| natural(&n.name)),
+            By::Name => slots.sort_by_key(|(_, n)| natural_sort_key(&n.name)),
             By::Role => slots.sort_by_key(|(slot, n)| (follows(*slot), !n.live(), Reverse(role(n)))),
             By::Term => slots.sort_by_key(|(_, n)| Reverse(term(n))),
             By::Last => slots.sort_by_key(|(_, n)| Reverse(last(n))),
@@ -88,7 +88,7 @@ pub fn most_important(world: &World, overview: &Overview, slots: &mut Vec<Slot>,
         let reasons = [
             overview.leader == Some(*slot),
             *slot == cursor,
-            !node.live() && !world.gone(node),
+            !node.live() && !world.has_left(node),
             is_cut_off || has_fault,
         ];
         (reasons.iter().position(|holds| *holds).unwrap_or(reasons.len()), at.abs_diff(cursor_index))

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raftdeck_shared::ids::Term;
-use raftdeck_text::span_ms;
+use raftdeck_text::format_span_ms;
 
 const KEPT_MAX: usize = 100;
 
@@ -82,7 +82,7 @@ impl Outage {
             ("recovered after", self.recovered_ms),
         ];
         let mut parts =
-            Vec::from_iter(times.into_iter().filter_map(|(what, ms)| Some(format!("{what} {}", span_ms(ms?)))));
+            Vec::from_iter(times.into_iter().filter_map(|(what, ms)| Some(format!("{what} {}", format_span_ms(ms?)))));
         if self.refused > 0 {
             parts.push(format!("{} refused", self.refused));
         }

@@ -15,7 +15,7 @@ pub enum Step {
         api: String,
         why: String,
     },
-    Ended(Told),
+    Ended(SubmitOutcome),
     /// The command has ended, with or without a reply.
     Left,
 }
@@ -23,7 +23,7 @@ pub enum Step {
 /// The final answer that the client received.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Told {
+pub enum SubmitOutcome {
     Done { job: u64, index: u64 },
     Refused(String),
     Unknown(String),

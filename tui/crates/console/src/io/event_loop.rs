@@ -15,7 +15,7 @@ use raftdeck_admin::{
     terminal_input,
 };
 use raftdeck_cluster::{
-    history::{recording::Writer, simulation::Stretch},
+    history::{recording::Writer, simulation::SimulationBatch},
     world::{
         World,
         fact::{NodeMsg, Slot},
@@ -104,9 +104,9 @@ async fn await_after<T>(time: Instant, future: impl Future<Output = T>) -> T {
 }
 
 /// Receives the simulator's next batch of output. Never returns if there is no simulation.
-async fn next_stretch(stretches: &mut Option<mpsc::Receiver<Stretch>>) -> Option<Stretch> {
-    match stretches {
-        Some(stretches) => stretches.recv().await,
+async fn next_simulation_batch(batches: &mut Option<mpsc::Receiver<SimulationBatch>>) -> Option<SimulationBatch> {
+    match batches {
+        Some(batches) => batches.recv().await,
         None => std::future::pending().await,
     }
 }
@@ -158,7 +158,7 @@ pub(crate) struct EventLoop {
     /// The connections to the cluster. `None` if the console shows a recording or a simulation.
     pub(crate) rpc: Option<Rpc>,
     /// The simulator's output, if the console shows a simulation.
-    pub(crate) stretches: Option<mpsc::Receiver<Stretch>>,
+    pub(crate) batches: Option<mpsc::Receiver<SimulationBatch>>,
     pub(crate) inbox: mpsc::Receiver<Msg>,
     /// Key presses have their own queue, so that they never wait behind messages from nodes.
     pub(crate) keys: mpsc::Receiver<Msg>,
@@ -191,8 +191,8 @@ impl EventLoop {
                 Some(msg) = self.keys.recv() => batch.push(msg),
                 Some(msg) = await_after(due, self.inbox.recv()) => queue.push(msg),
                 () = await_after(due, self.sender.newest.changed()) => {}
-                Some(stretch) = next_stretch(&mut self.stretches), if playback::needs_simulation(&self.model) => {
-                    batch.push(self.msg(Body::Stretch(Box::new(stretch))));
+                Some(simulated) = next_simulation_batch(&mut self.batches), if playback::needs_simulation(&self.model) => {
+                    batch.push(self.msg(Body::SimulationBatch(Box::new(simulated))));
                 }
                 () = sleep_until(last_tick + tick_interval.unwrap_or_default()), if tick_interval.is_some() => {}
                 () = sleep_until(last_frame + self.model.frame_interval()), if changed => {}
@@ -324,9 +324,9 @@ impl EventLoop {
         let mut any = false;
         while playback::needs_simulation(&self.model)
             && Instant::now() < until
-            && let Some(stretch) = self.stretches.as_mut().and_then(|stretches| stretches.try_recv().ok())
+            && let Some(simulated) = self.batches.as_mut().and_then(|batches| batches.try_recv().ok())
         {
-            let msg = self.msg(Body::Stretch(Box::new(stretch)));
+            let msg = self.msg(Body::SimulationBatch(Box::new(simulated)));
             update(&mut self.model, msg);
             any = true;
         }

@@ -65,7 +65,7 @@ impl Headless {
         let records = recording::read(file).map_err(anyhow::Error::msg)?;
         let mut headless = Headless::watching(None, console_args);
         playback::open_recording(&mut headless.model, records);
-        headless.at(u64::MAX);
+        headless.seek(u64::MAX);
         Ok(headless)
     }
 
@@ -90,7 +90,7 @@ impl Headless {
     }
 
     /// Seeks to `ms` milliseconds after the start of the recording, and pauses.
-    pub fn at(&mut self, ms: u64) {
+    pub fn seek(&mut self, ms: u64) {
         let first = self.model.history.span().map_or(0, |(first, _)| first.run_ms);
         playback::seek(&mut self.model, first.saturating_add(ms));
         if self.model.playing() {
@@ -123,7 +123,7 @@ impl Headless {
     pub fn animation(&mut self, size: (u16, u16), from_ms: u64, to_ms: u64) -> String {
         let mut frames: Vec<(Buffer, u64)> = Vec::new();
         for at_ms in (from_ms..=to_ms).step_by(FRAME_MS as usize) {
-            self.at(at_ms);
+            self.seek(at_ms);
             // Render as if the recording were playing, so that animations show.
             if let Some(playback) = &mut self.model.playback {
                 playback.playing = true;

@@ -25,7 +25,7 @@ use raftdeck_cluster::history::simulation::Simulation;
 use raftdeck_scenario::{
     action::ActionKind,
     lesson::Lesson,
-    part::Part,
+    part::LessonLine,
     player::Player,
     statement::{Line, Statement},
 };
@@ -97,7 +97,10 @@ pub(crate) async fn simulate(model: &mut Model, simulation: Simulation, lesson: 
 }
 
 fn starts_page(line: &Line) -> bool {
-    matches!(line.command, Some(Statement::Lesson(Part::Say(_) | Part::Ask(_) | Part::Answer(..) | Part::Try(_))))
+    matches!(
+        line.command,
+        Some(Statement::Lesson(LessonLine::Say(_) | LessonLine::Ask(_) | LessonLine::Answer(..) | LessonLine::Try(_)))
+    )
 }
 
 struct Runner {
@@ -199,7 +202,7 @@ impl Runner {
         match &command {
             Statement::Cluster { .. } => return Ok(()),
             Statement::Lesson(part) => {
-                self.send(RunnerReport::Part(part.clone()));
+                self.send(RunnerReport::LessonLine(part.clone()));
                 return Ok(());
             }
             Statement::Let(..) | Statement::Expect(_) => {}

@@ -18,7 +18,7 @@ use raftdeck_admin::{
     failure::Failure,
     load::ledger::Ledger,
 };
-use raftdeck_cluster::world::submit_step::{Step, Told};
+use raftdeck_cluster::world::submit_step::{Step, SubmitOutcome};
 use tokio::{
     sync::{Notify, Semaphore, oneshot},
     time::{sleep, timeout},
@@ -168,7 +168,7 @@ impl Runner {
             }
             let steps = std::mem::take(&mut *pipe.steps.lock().expect("no holder panics"));
             for step in steps {
-                if let (Some(ledger), Step::Ended(Told::Done { job, index })) = (&self.ledger, &step) {
+                if let (Some(ledger), Step::Ended(SubmitOutcome::Done { job, index })) = (&self.ledger, &step) {
                     ledger.add_unless_known(*job, *index);
                 }
                 self.send(Body::Submit(command_id, step)).await;

@@ -1,5 +1,5 @@
 //! Connects the console to a simulated cluster. The simulator runs on its own thread and emits *frames*, each with the
-//! changes at one simulated moment. We convert each frame into a [`Stretch`], a batch of the same records (*facts*)
+//! changes at one simulated moment. We convert each frame into a [`SimulationBatch`] of the same records (*facts*)
 //! that real nodes produce.
 //!
 //! Invariant: the simulator runs at most a fixed number of frames ahead, then blocks until the console takes one. This
@@ -13,7 +13,7 @@ use std::{
 };
 
 use raftdeck_cluster::{
-    history::simulation::{Simulation, Stretch},
+    history::simulation::{Simulation, SimulationBatch},
     snapshot::status::Status,
     world::fact::{Fact, NEVER, NodeMsg, Record, Slot, Time},
 };
@@ -34,7 +34,7 @@ const SIMULATED_ADDRESS: &str = "simulated";
 pub(crate) const THREAD: &str = "simulation";
 
 /// Starts the simulator, which runs until the simulation ends or the returned receiver is dropped.
-pub(crate) fn start(simulation: &Simulation) -> std::io::Result<mpsc::Receiver<Stretch>> {
+pub(crate) fn start(simulation: &Simulation) -> std::io::Result<mpsc::Receiver<SimulationBatch>> {
     let (queue, receiver) = mpsc::channel(AHEAD_MAX);
     let simulation = simulation.clone();
     thread::Builder::new().name(THREAD.into()).spawn(move || send_to(&simulation, &queue))?;
@@ -42,13 +42,13 @@ pub(crate) fn start(simulation: &Simulation) -> std::io::Result<mpsc::Receiver<S
 }
 
 /// Runs the simulation, sending each frame and then the final outcome to `queue`.
-fn send_to(simulation: &Simulation, queue: &mpsc::Sender<Stretch>) {
+fn send_to(simulation: &Simulation, queue: &mpsc::Sender<SimulationBatch>) {
     let converter = Arc::new(Mutex::new(Converter::default()));
     let shared = Arc::clone(&converter);
     let out = queue.clone();
     let observer: Observer = Arc::new(move |frame| {
-        let stretch = shared.lock().expect("no holder panics").convert(frame);
-        if out.blocking_send(stretch).is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        let batch = shared.lock().expect("no holder panics").convert(frame);
+        if out.blocking_send(batch).is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
     if let Some(ending) = (simulation.run)(&observer) {
         let last = converter.lock().expect("no holder panics").end(ending, &simulation.again);
@@ -65,28 +65,28 @@ struct Converter {
 }
 
 impl Converter {
-    fn convert(&mut self, frame: Frame) -> Stretch {
+    fn convert(&mut self, frame: Frame) -> SimulationBatch {
         self.at_ms = frame.at_us / 1000;
         let facts = frame.updates.into_iter().filter_map(|update| self.fact(update)).collect();
-        self.stretch(facts, None)
+        self.batch(facts, None)
     }
 
     /// Converts the simulation's outcome. After a failure, it includes `rerun_command`, the command that reproduces the
     /// run.
-    fn end(&self, ending: Ending, rerun_command: &str) -> Stretch {
+    fn end(&self, ending: Ending, rerun_command: &str) -> SimulationBatch {
         let message = clean(&ending.message);
         let facts = match ending.ok {
             true => vec![Fact::Own(Tone::Good, message)],
             false => vec![Fact::Broken(message), Fact::Own(Tone::Plain, format!("again: {}", clean(rerun_command)))],
         };
-        self.stretch(facts, Some(ending))
+        self.batch(facts, Some(ending))
     }
 
-    fn stretch(&self, facts: Vec<Fact>, ending: Option<Ending>) -> Stretch {
+    fn batch(&self, facts: Vec<Fact>, ending: Option<Ending>) -> SimulationBatch {
         // In a simulation, the time of day is simply the time since the start.
         let at = Time { run_ms: self.at_ms, unix_ms: self.at_ms };
         let records = facts.into_iter().map(|fact| Record { at, fact }).collect();
-        Stretch { records, upto_ms: self.at_ms, ending }
+        SimulationBatch { records, upto_ms: self.at_ms, ending }
     }
 
     fn fact(&mut self, update: Update) -> Option<Fact> {

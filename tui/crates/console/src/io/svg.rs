@@ -172,7 +172,7 @@ fn row(cells: &[Cell], defaults: &DefaultColours) -> String {
         if text.trim().is_empty() {
             continue;
         }
-        let text = raftdeck_text::values::xml(&text);
+        let text = raftdeck_text::values::escape_xml(&text);
         let fill = if fore == defaults.text { String::new() } else { format!(" style=\"fill:{fore}\"") };
         let bold = if run[0].modifier.contains(Modifier::BOLD) { " font-weight=\"bold\"" } else { "" };
         let _ = write!(texts, "<text x=\"{left}\" y=\"{BASELINE}\" textLength=\"{width}\"{fill}{bold}>{text}</text>");

@@ -1,6 +1,6 @@
 //! The certificates in the local directory that the cluster file names.
 
-use raftdeck_admin::certificates::rows::{Listed, listed};
+use raftdeck_admin::certificates::rows::{ListedCertificate, list_certificates};
 use raftdeck_shared::task;
 
 use super::{
@@ -30,6 +30,6 @@ async fn read(reader: Reader, _: Request) -> Answer {
     let tls = file.tls.as_ref().ok_or("the cluster has no TLS")?;
     let directory = tls.folder(&reader.target.location.cluster_file("certificates")?);
     let state = directory.display().to_string();
-    let all = task::spawn_blocking(move || listed(&directory)).await??;
-    Ok(Table { state, ..all.iter().map(Listed::row).collect() })
+    let all = task::spawn_blocking(move || list_certificates(&directory)).await??;
+    Ok(Table { state, ..all.iter().map(ListedCertificate::row).collect() })
 }

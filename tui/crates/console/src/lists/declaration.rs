@@ -8,7 +8,7 @@ use std::mem::discriminant;
 pub(crate) use raftdeck_admin::command::operation::{Arity, Operation};
 pub(super) use raftdeck_admin::list::column;
 use raftdeck_admin::list::{Columns, Resource};
-use raftdeck_cluster::world::events::filter::{Fields, Takes};
+use raftdeck_cluster::world::events::filter::{FieldType, Fields};
 use raftdeck_shared::identity::Role;
 use raftdeck_types::JobState;
 
@@ -87,11 +87,11 @@ impl List {
     }
 
     /// Returns the fields that a filter can name, each with the kind of value it takes.
-    pub(crate) fn filter_fields(&self) -> Vec<(&'static str, Takes)> {
+    pub(crate) fn filter_fields(&self) -> Vec<(&'static str, FieldType)> {
         if self.has_query {
-            return raftdeck_shared::query::Query::field_names().map(|name| (name, Takes::JobQuery)).collect();
+            return raftdeck_shared::query::Query::field_names().map(|name| (name, FieldType::JobQuery)).collect();
         }
-        self.fields.iter().copied().chain(self.columns.iter().map(|column| (column.field, Takes::Any))).collect()
+        self.fields.iter().copied().chain(self.columns.iter().map(|column| (column.field, FieldType::Any))).collect()
     }
 }
 

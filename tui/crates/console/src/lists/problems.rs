@@ -4,7 +4,7 @@ use raftdeck_admin::problems;
 pub(crate) use raftdeck_admin::problems::list::{row_id, tone};
 use raftdeck_cluster::{
     diagnosis::{Finding, Kind, Object},
-    world::events::filter::{Fields, Filter, Takes},
+    world::events::filter::{FieldType, Fields, Filter},
 };
 use raftdeck_shared::query::Query;
 use raftdeck_types::JobState;
@@ -17,7 +17,7 @@ use super::{
 };
 
 /// Lets filters use the `cause` field. It has no column, because cause names are meant for scripts.
-pub(super) const CAUSE: Fields = &[("cause", Takes::Any)];
+pub(super) const CAUSE: Fields = &[("cause", FieldType::Any)];
 
 pub(crate) const LIST: List = List {
     name: "problems",

@@ -54,5 +54,5 @@ impl Table {
 pub(crate) fn matches(row: &Row, filter: &Filter) -> bool {
     let text = Vec::from_iter(row.fields.iter().filter_map(|(_, value, _)| value.searched())).join(" ");
     let field = |name: &str| row.get(name).and_then(|(value, _)| value.searched());
-    filter.wants(&text, |name| row.given(name).map(str::to_owned).or_else(|| field(name)))
+    filter.matches(&text, |name| row.argument_value(name).map(str::to_owned).or_else(|| field(name)))
 }

@@ -27,7 +27,7 @@ fn local_rows(LocalData { world, .. }: &LocalData<'_>) -> Table {
     let mut summaries = Vec::new();
     let mut more = 0_u64;
     let mut notes = Vec::new();
-    for node in world.nodes.iter().filter(|node| !world.gone(node) && world.has_replica(node)) {
+    for node in world.nodes.iter().filter(|node| !world.has_left(node) && world.has_replica(node)) {
         match &node.keys {
             _ if !node.live() => {
                 notes.push((Tone::Warn, format!("{} does not answer; its watches are not shown", node.name)));

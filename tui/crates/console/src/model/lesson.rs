@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use raftdeck_cluster::world::fact::{Fact, Record};
-use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::Part, statement::Statement};
+use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::LessonLine, statement::Statement};
 use raftdeck_shared::ids::NodeId;
 
 use super::view::{Pane, View};
@@ -28,7 +28,7 @@ pub(crate) enum RunnerRequest {
 /// What the runner reports.
 #[derive(Clone, Debug)]
 pub enum RunnerReport {
-    Part(Part),
+    LessonLine(LessonLine),
     CommandStarted(String, ActionKind),
     /// The runner is waiting for the reader before it runs the step's commands.
     Ready,
@@ -143,7 +143,7 @@ impl LessonState {
             is_simulated: false,
             stops_time: lesson.is_slow_motion(),
             shows_keys: lesson.steps.iter().flat_map(|step| &step.lines).any(|line| {
-                matches!(&line.command, Some(Statement::Lesson(Part::Look { view, .. })) if view == View::Keys.name())
+                matches!(&line.command, Some(Statement::Lesson(LessonLine::Look { view, .. })) if view == View::Keys.name())
             }),
         }
     }
@@ -164,10 +164,10 @@ impl LessonState {
     pub(crate) fn read(&mut self, record: &Record) -> bool {
         let Fact::Script { text, action } = &record.fact else { return false };
         let at_ms = record.at.run_ms;
-        match (Part::parse(text), action) {
+        match (LessonLine::parse(text), action) {
             (None, _) if text.is_empty() => {} // Only time passes.
             // The first step is number 0, so only later steps advance the counter.
-            (Some(Part::Step(_)), _) => self.step += usize::from(!self.pages.is_empty()),
+            (Some(LessonLine::Step(_)), _) => self.step += usize::from(!self.pages.is_empty()),
             (Some(part), _) => self.add(part, at_ms),
             (None, ActionKind::Comment | ActionKind::Check) => {}
             (None, _) => {
@@ -266,34 +266,34 @@ impl LessonState {
 impl LessonState {
     /// Adds one statement of the lesson's script. A text starts a new page. The other statements amend the last page,
     /// or set what later pages show.
-    pub(crate) fn add(&mut self, part: Part, now_ms: u64) {
+    pub(crate) fn add(&mut self, part: LessonLine, now_ms: u64) {
         if let Some(since_ms) = self.commands_since_ms.take() {
             self.command_times = Some((since_ms, now_ms));
         }
         let text = match part {
-            Part::Title(_) | Part::Simulated(_) | Part::Step(_) => return,
-            Part::Look { view, pane, nodes } => {
+            LessonLine::Title(_) | LessonLine::Simulated(_) | LessonLine::Step(_) => return,
+            LessonLine::Look { view, pane, nodes } => {
                 let view = View::ALL.into_iter().find(|known| known.name() == view).unwrap_or_default();
                 let pane = Pane::ALL.into_iter().find(|known| Some(known.title().to_lowercase()) == pane);
                 self.layout = Some((view, pane, nodes.into_iter().collect()));
                 return;
             }
-            Part::Choice(letter, choice) => {
+            LessonLine::Choice(letter, choice) => {
                 if let Some(Page { text: Text::Ask(_, choices), .. }) = self.pages.last_mut() {
                     choices.push((letter, choice));
                 }
                 return;
             }
-            Part::Replay => {
+            LessonLine::Replay => {
                 if let Some(page) = self.pages.last_mut() {
                     page.replays = true;
                 }
                 return;
             }
-            Part::Say(text) => Text::Say(text),
-            Part::Ask(text) => Text::Ask(text, Vec::new()),
-            Part::Answer(letter, why) => Text::Answer(letter, why, None),
-            Part::Try(text) => Text::Try(text),
+            LessonLine::Say(text) => Text::Say(text),
+            LessonLine::Ask(text) => Text::Ask(text, Vec::new()),
+            LessonLine::Answer(letter, why) => Text::Answer(letter, why, None),
+            LessonLine::Try(text) => Text::Try(text),
         };
         // A page describes the present if the step has not run a command yet, or if time stops for reading.
         let at_ms = (self.has_run_commands && !self.stops_time).then_some(now_ms);

@@ -238,7 +238,7 @@ impl Model {
                     .live
                     .nodes
                     .iter()
-                    .filter(|node| !self.live.gone(node))
+                    .filter(|node| !self.live.has_left(node))
                     .map(|node| node.name.clone())
                     .collect();
             }
@@ -252,7 +252,7 @@ impl Model {
         // Add the names that appear in the rows of any list that we have fetched.
         let answers =
             lists::ALL.iter().filter_map(|list| self.listing(list).feeds.get(&FeedKind::Rows)?.answer.as_ref());
-        for text in answers.flat_map(|(_, table, _)| &table.rows).filter_map(|row| row.given(kind)) {
+        for text in answers.flat_map(|(_, table, _)| &table.rows).filter_map(|row| row.argument_value(kind)) {
             // A worker's row lists several handlers, separated by spaces.
             names.extend(
                 text.split(|c| c == ' ' && kind == "handler").filter(|name| !name.is_empty()).map(str::to_owned),

@@ -48,7 +48,7 @@ use raftdeck_cluster::{
         World,
         events::{
             self, Stamp,
-            filter::{Filter, Takes},
+            filter::{FieldType, Filter},
             hidden::Hidden,
         },
         fact::{Fact, Record, Slot, Time},
@@ -393,7 +393,7 @@ impl Model {
     }
 
     /// Returns the name of what `/` filters here and its filter fields, or `None` if there is nothing to filter.
-    pub(crate) fn filter_target(&self) -> Option<(&'static str, Vec<(&'static str, Takes)>)> {
+    pub(crate) fn filter_target(&self) -> Option<(&'static str, Vec<(&'static str, FieldType)>)> {
         let fields = match self.view {
             View::Cluster => events::FIELDS,
             View::Messages => messages::FIELDS,

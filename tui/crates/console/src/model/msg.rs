@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crossterm::event::KeyEvent;
 use raftdeck_admin::{command::Command, keys::register, load::ledger::Tally};
 use raftdeck_cluster::{
-    history::simulation::Stretch,
+    history::simulation::SimulationBatch,
     world::{
         fact::{KeysRead, NodeMsg, Slot, Time},
         submit_step::Step,
@@ -83,7 +83,7 @@ pub enum Body {
     /// A report from the thread that runs the lesson.
     Lesson(RunnerReport),
     /// The simulator's output for the next period of simulated time.
-    Stretch(Box<Stretch>),
+    SimulationBatch(Box<SimulationBatch>),
 }
 
 /// IO that `update` asks the event loop to perform. Each command that runs is answered with [`Body::Done`].

@@ -5,7 +5,7 @@
 
 use raftdeck_cluster::world::{
     log::entries::EntryId,
-    messages::traffic::{Flight, Pace, is_eventful},
+    messages::traffic::{AnimationMode, Flight, is_eventful},
 };
 
 use super::{Model, Source, view::View};
@@ -29,12 +29,14 @@ impl Model {
     /// Returns the messages to draw in the picture. The live overview leaves out routine heartbeats.
     pub(crate) fn flights(&self) -> Vec<Flight> {
         let shows_routine = self.playback.is_some() || self.is_picture_layout();
-        let pace = match &self.playback {
-            None => Pace::Running,
-            Some(playback) if playback.playing && !playback.is_replaying() && !self.is_teaching() => Pace::Running,
-            Some(playback) => playback.stretched().map_or(Pace::Still, Pace::Stretched),
+        let mode = match &self.playback {
+            None => AnimationMode::Running,
+            Some(playback) if playback.playing && !playback.is_replaying() && !self.is_teaching() => {
+                AnimationMode::Running
+            }
+            Some(playback) => playback.animation().map_or(AnimationMode::Still, AnimationMode::ReplayAnimation),
         };
-        self.shown().flights(pace, |message| shows_routine || is_eventful(message))
+        self.shown().flights(mode, |message| shows_routine || is_eventful(message))
     }
 
     /// Returns an animation's progress, from 0 to 1. A paused screen shows the animation's end state.
@@ -69,7 +71,8 @@ impl Model {
             return self.view == View::Cluster;
         }
         // Keep drawing past the end of the slide, so that its final position is shown.
-        let slides = self.live.seating.changed_run_ms.is_some_and(|at_ms| self.now.run_ms < at_ms + 2 * SLIDE_MS);
+        let slides =
+            self.live.partition_layout.changed_run_ms.is_some_and(|at_ms| self.now.run_ms < at_ms + 2 * SLIDE_MS);
         let has_traffic = !self.last_frame.flights.is_empty() || self.live.has_eventful_traffic();
         !self.last_frame.cards.is_empty() && (slides || has_traffic)
     }

@@ -5,8 +5,8 @@
 //!
 //! Invariant: the result of [`clean`] has only characters that take one or two cells, and at most [`CHARS_MAX`] of them.
 
-pub use raftdeck_text::cells::{CHARS_MAX, clean, natural, width};
-use raftdeck_text::{abbreviation::abbreviate, cells, span_ms};
+pub use raftdeck_text::cells::{CHARS_MAX, clean, natural_sort_key, width};
+use raftdeck_text::{abbreviation::abbreviate, cells, format_span_ms};
 
 /// Pads text to `cells` cells, aligned to the right if `align_right` is set. Longer text is truncated and ends with
 /// `~`.
@@ -89,7 +89,7 @@ pub fn rate(per_s: f64) -> String {
 pub fn span_us(us: u64) -> String {
     match us.div_ceil(100) {
         tenths @ 0..100 => format!("{}.{}ms", tenths / 10, tenths % 10),
-        _ => span_ms(us / 1000),
+        _ => format_span_ms(us / 1000),
     }
 }
 
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn names_are_sorted_by_their_numbers() {
         let mut names = ["n10", "n2", "west-3", "n1", "east-12", "east-9"];
-        names.sort_by_key(|name| natural(name));
+        names.sort_by_key(|name| natural_sort_key(name));
         assert_eq!(names, ["east-9", "east-12", "n1", "n2", "n10", "west-3"]);
     }
 
@@ -173,9 +173,9 @@ mod tests {
     #[test]
     fn durations_are_formatted_briefly() {
         for (ms, text) in [(0, "0ms"), (999, "999ms"), (1340, "1.3s"), (42_000, "42s"), (130_000, "2m")] {
-            assert_eq!(span_ms(ms), text);
+            assert_eq!(format_span_ms(ms), text);
         }
-        assert!(span_ms(999_999_999).len() <= 5);
+        assert!(format_span_ms(999_999_999).len() <= 5);
         assert_eq!([40, 850, 9_901, 12_400, 2_000_000].map(span_us), ["0.1ms", "0.9ms", "9ms", "12ms", "2.0s"]);
     }
 }

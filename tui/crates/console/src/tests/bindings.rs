@@ -19,7 +19,7 @@ use crate::{
 };
 
 fn events(console: &TestConsole) -> Vec<String> {
-    console.model.live.wanted(console.model.shows_all_events, None).into_iter().map(|l| l.text).collect()
+    console.model.live.filtered_events(console.model.shows_all_events, None).into_iter().map(|l| l.text).collect()
 }
 
 #[test]
@@ -262,8 +262,9 @@ fn the_cursor_stays_on_its_node_when_the_order_changes() {
 fn a_filter_applies_while_it_is_typed_and_esc_clears_it() {
     let mut console = TestConsole::healthy();
     election().into_iter().for_each(|o| console.observe(o));
-    let shown =
-        |console: &TestConsole| console.model.live.wanted(console.model.shows_all_events, console.model.filter()).len();
+    let shown = |console: &TestConsole| {
+        console.model.live.filtered_events(console.model.shows_all_events, console.model.filter()).len()
+    };
     assert_eq!(shown(&console), 6);
     console.keys("/votes");
     assert_eq!(shown(&console), 4);
@@ -278,8 +279,9 @@ fn a_filter_applies_while_it_is_typed_and_esc_clears_it() {
 fn an_invalid_filter_is_explained_and_the_last_valid_one_stays() {
     let mut console = TestConsole::healthy();
     election().into_iter().for_each(|o| console.observe(o));
-    let shown =
-        |console: &TestConsole| console.model.live.wanted(console.model.shows_all_events, console.model.filter()).len();
+    let shown = |console: &TestConsole| {
+        console.model.live.filtered_events(console.model.shows_all_events, console.model.filter()).len()
+    };
     console.keys("/votes");
     assert_eq!(shown(&console), 4);
     for typed in [" term>", "abc"] {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use crossterm::event::KeyCode;
 use raftdeck_admin::keys::register::Call;
 use raftdeck_cluster::world::fact::{NodeMsg, Slot};
-use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::Part};
+use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::LessonLine};
 use raftdeck_shared::wire::{
     ClusterClock, KeyRow, KeysSummary, MessageKind, NodeStarted, NodeStatus, Observation, SentMessage,
     observation::What,
@@ -136,7 +136,10 @@ fn time_stands_while_a_page_of_a_lesson_is_read() {
     let lesson = Lesson::parse("title One\ncluster 5 slow-motion\nstep One\nsay First.\n").unwrap();
     console.model.lesson = Some(Box::new(LessonState::new(&lesson)));
     for _ in 0..2 {
-        assert_eq!(speed(&console.tell(Body::Lesson(RunnerReport::Part(Part::Say("Look.".into()))))), Some(0));
+        assert_eq!(
+            speed(&console.tell(Body::Lesson(RunnerReport::LessonLine(LessonLine::Say("Look.".into()))))),
+            Some(0)
+        );
         assert!(console.model.playback.is_none(), "the page is about the present");
         console.tell(Body::Lesson(RunnerReport::Ready));
         console.keys(" ");

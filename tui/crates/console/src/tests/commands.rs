@@ -46,7 +46,7 @@ fn a_link_form_becomes_a_command() {
     console.keys("0.5%");
     assert_eq!(console.press(KeyCode::Enter), []);
     let (line, preview) = asked(&console);
-    assert_eq!(preview.question, "Disturb messages between n1 and n3: delay 50 ms, loss 0.5 %?");
+    assert_eq!(preview.prompt, "Disturb messages between n1 and n3: delay 50 ms, loss 0.5 %?");
     assert_eq!(preview.note, "The other nodes still form a majority, so commits stay fast. The fault ends after 1m.");
     assert_eq!(line, "raftdeck link n1 n3 --delay 50ms --loss 0.5%");
     assert_eq!(confirm(&mut console), [run(1, "link n1 n3 --delay 50ms --loss 0.5%")]);
@@ -394,7 +394,7 @@ fn transfer_and_remove_act_on_the_node_under_the_cursor() {
     let mut console = TestConsole::healthy();
     console.keys("jjT");
     assert_eq!(
-        (asked(&console).1.question.as_str(), asked(&console).1.undo.as_str()),
+        (asked(&console).1.prompt.as_str(), asked(&console).1.undo.as_str()),
         ("Make n3 the leader?", "transfer n2")
     );
     assert_eq!(confirm(&mut console), [run(1, "transfer n3")]);
@@ -402,7 +402,7 @@ fn transfer_and_remove_act_on_the_node_under_the_cursor() {
     console.press(KeyCode::Enter);
     give_facts(&mut console, removal(3, Departure::KeepsQuorum));
     assert_eq!(asked(&console).0, "raftdeck remove n3");
-    assert_eq!(asked(&console).1.question, "Remove n3 from the cluster?");
+    assert_eq!(asked(&console).1.prompt, "Remove n3 from the cluster?");
 }
 
 #[test]

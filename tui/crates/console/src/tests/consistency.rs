@@ -82,7 +82,7 @@ fn reported(facts: &[(Time, Fact)], model: &Model) -> (BTreeMap<usize, Reported>
 fn assert_consistent(facts: &[(Time, Fact)], model: &Model) {
     let playback = model.playback.as_ref().expect("the past is shown");
     let (nodes, stamps) = reported(facts, model);
-    let listed = model.shown().wanted(true, None);
+    let listed = model.shown().filtered_events(true, None);
     let newest = listed.iter().map(|line| line.stamp).max().unwrap_or_default();
     assert!(newest.at_ms <= playback.shown_ms(), "{newest:?} is listed at {}", playback.shown_ms());
     let missing = stamps.iter().find(|stamp| !listed.iter().any(|line| line.stamp == **stamp));
@@ -129,7 +129,7 @@ fn every_step_of_a_recording_shows_one_moment() {
             playback::seek(&mut model, 0);
             while model.toast.take().is_none() {
                 playback::jump(&mut model, Direction::Forward, stop);
-                let upto = model.shown().wanted(true, None).last().map(|line| line.stamp).unwrap_or_default();
+                let upto = model.shown().filtered_events(true, None).last().map(|line| line.stamp).unwrap_or_default();
                 assert!(upto.at_ms <= model.playback.as_ref().unwrap().shown_ms());
                 steps += 1;
             }
@@ -151,8 +151,9 @@ fn a_late_observation_is_shown_at_the_time_it_happened() {
     let roles = |console: &TestConsole| {
         [1, 2].map(|at: usize| console.model.shown().nodes[at].last_status().map(|s| (s.role(), s.term)))
     };
-    let lines =
-        |console: &TestConsole| console.model.shown().wanted(true, None).iter().filter(|l| l.stamp.node != 0).count();
+    let lines = |console: &TestConsole| {
+        console.model.shown().filtered_events(true, None).iter().filter(|l| l.stamp.node != 0).count()
+    };
     assert_eq!((roles(&console), lines(&console)), ([Some((Role::Leader, 8)), Some((Role::Follower, 7))], 2));
     console.run_ms = 145;
     console.observe(o(1, 3, 105, wire::Role::Follower));

@@ -83,7 +83,7 @@ fn a_silent_node_is_not_shown_as_live() {
     assert!(row(&console, " n4 ").contains("in sync"), "a status ends the silence");
     console.node(4, NodeMsg::Silent { since_run_ms: 8_400 });
     console.lose(4);
-    let events = console.model.live.wanted(false, None).into_iter().map(|line| line.text).collect::<Vec<_>>();
+    let events = console.model.live.filtered_events(false, None).into_iter().map(|line| line.text).collect::<Vec<_>>();
     assert_eq!(events, ["console: lost n4: connection refused"]);
 }
 

@@ -147,7 +147,7 @@ fn groups_that_lose_the_same_leader_share_their_events() {
         (next.groups[at].term, next.groups[at].leader) = (8, 3);
         console.status(next.clone());
     }
-    let lines = console.model.live.wanted(false, None).into_iter().map(|line| line.text);
+    let lines = console.model.live.filtered_events(false, None).into_iter().map(|line| line.text);
     assert_eq!(
         lines.filter(|line| line.contains("groups")).collect::<Vec<_>>(),
         ["2 groups lost their leader n2", "all groups have a leader again after 212ms (slowest: g7)"]

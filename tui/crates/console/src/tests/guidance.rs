@@ -1,7 +1,7 @@
 //! Tests how a newcomer finds their way: the bar, the help, toasts, and a demo without confirmations.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use raftdeck_cluster::world::submit_step::{Step, Told};
+use raftdeck_cluster::world::submit_step::{Step, SubmitOutcome};
 use raftdeck_shared::wire;
 
 use super::fixture::{TestConsole, acts, run, split, status, toast};
@@ -112,7 +112,7 @@ fn messages_end_with_their_reason() {
     assert_eq!(toast(&console), "");
 
     console.tell(Body::Submit(CommandId(1), Step::Sent { api: "127.0.0.1:7101".into() }));
-    console.tell(Body::Submit(CommandId(1), Step::Ended(Told::Refused("n2 is the leader".into()))));
+    console.tell(Body::Submit(CommandId(1), Step::Ended(SubmitOutcome::Refused("n2 is the leader".into()))));
     assert!(console.draw(80, 24).contains("refused"));
     console.run_ms = 10_000;
     console.tell(Body::Tick);

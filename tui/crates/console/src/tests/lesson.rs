@@ -2,7 +2,7 @@
 
 use crossterm::event::KeyCode;
 use raftdeck_admin::scenario::library;
-use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::Part, statement::Scenario};
+use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::LessonLine, statement::Scenario};
 
 use super::{
     fixture::{TestConsole, status, toast},
@@ -27,7 +27,7 @@ fn console() -> TestConsole {
 }
 
 fn say(console: &mut TestConsole, text: &str) {
-    console.tell(Body::Lesson(RunnerReport::Part(Part::Say(text.into()))));
+    console.tell(Body::Lesson(RunnerReport::LessonLine(LessonLine::Say(text.into()))));
 }
 
 fn shown(console: &TestConsole) -> Option<&Text> {
@@ -93,12 +93,12 @@ fn slow_motion_goes_through_the_events_of_a_page() {
 fn a_guess_is_compared_with_the_answer() {
     let mut console = console();
     for part in [
-        Part::Ask("What now?".into()),
-        Part::Choice('a', "Nothing".into()),
-        Part::Choice('b', "An election".into()),
-        Part::Answer('b', "Nobody else can lead.".into()),
+        LessonLine::Ask("What now?".into()),
+        LessonLine::Choice('a', "Nothing".into()),
+        LessonLine::Choice('b', "An election".into()),
+        LessonLine::Answer('b', "Nobody else can lead.".into()),
     ] {
-        console.tell(Body::Lesson(RunnerReport::Part(part)));
+        console.tell(Body::Lesson(RunnerReport::LessonLine(part)));
     }
     console.keys("a ");
     assert!(text(&console.model, 80, 24).contains("You chose a); the answer is b). Nobody else can lead."));
@@ -147,7 +147,7 @@ async fn a_simulated_lesson_is_read_like_a_real_one() {
 async fn a_page_shows_the_locks_and_watches_of_its_moment() {
     let entry = library::find("herd-effect").unwrap();
     let mut console = TestConsole::healthy();
-    let simulation = simulation::of_scenario(entry.scenario.with_moments(), 1, String::new());
+    let simulation = simulation::of_scenario(entry.scenario.with_text_pauses(), 1, String::new());
     io::lesson::simulate(&mut console.model, simulation, &entry.lesson).await.unwrap();
     let screen = text(&console.model, 80, 24);
     assert!(screen.contains("herd  holds  anna") && screen.contains("1 on n1, 2 on n2, 1 on n3"), "{screen}");

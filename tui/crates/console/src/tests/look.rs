@@ -188,7 +188,7 @@ fn a_partition_puts_the_majority_left_and_the_leaders_face_to_face() {
 #[test]
 fn cards_slide_for_400_ms_unless_the_screen_is_paused() {
     let mut console = in_picture_layout("cluster 5 slow-motion\nlead n1\nrun 2s\ncut n1\nrun 2s\n", 1);
-    let cut_ms = console.model.live.seating.changed_run_ms.unwrap();
+    let cut_ms = console.model.live.partition_layout.changed_run_ms.unwrap();
     let mut seat_at = |after_ms: i64, is_playing: bool| {
         playback::seek(&mut console.model, cut_ms.saturating_add_signed(after_ms));
         console.model.playback.as_mut().unwrap().playing = is_playing;

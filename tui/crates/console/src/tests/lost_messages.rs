@@ -140,7 +140,7 @@ fn a_removed_node_is_shown_as_gone_and_not_as_down() {
         console.status(wire::NodeStatus { membership: members(1..=4), voters: (1..=4).collect(), ..status(id) });
     }
     console.lose(5);
-    let events = console.model.live.wanted(false, None).into_iter().map(|l| l.text).collect::<Vec<_>>();
+    let events = console.model.live.filtered_events(false, None).into_iter().map(|l| l.text).collect::<Vec<_>>();
     assert_eq!(events, ["console: n5 has left the cluster"]);
     console.run_ms = 60_000;
     console.tell(Body::Tick);
@@ -152,7 +152,7 @@ fn a_removed_node_is_shown_as_gone_and_not_as_down() {
     assert_eq!(console.model.live.outages.newest().count(), 0, "a removal is no outage");
     // A member that cannot be reached is down.
     console.lose(4);
-    let events = console.model.live.wanted(false, None).into_iter().map(|l| l.text).collect::<Vec<_>>();
+    let events = console.model.live.filtered_events(false, None).into_iter().map(|l| l.text).collect::<Vec<_>>();
     assert_eq!(events[1], "console: lost n4: connection refused");
 }
 

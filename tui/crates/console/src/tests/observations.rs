@@ -15,7 +15,7 @@ use raftdeck_shared::{
 use super::fixture::{TestConsole, UNIX_MS, committed, election, role, seen, set_link, split, status};
 
 fn events(console: &TestConsole) -> Vec<String> {
-    console.model.live.wanted(console.model.shows_all_events, None).into_iter().map(|l| l.text).collect()
+    console.model.live.filtered_events(console.model.shows_all_events, None).into_iter().map(|l| l.text).collect()
 }
 
 #[test]

@@ -311,7 +311,7 @@ async fn check_pointers_of_lessons(count: usize) {
     let mut missing = Vec::new();
     for entry in library::lessons().unwrap().into_iter().filter(|entry| !entry.needs_real_nodes()).take(count) {
         let mut model = TestConsole::healthy().model;
-        let simulation = simulation::of_scenario(entry.scenario.with_moments(), 1, String::new());
+        let simulation = simulation::of_scenario(entry.scenario.with_text_pauses(), 1, String::new());
         io::lesson::simulate(&mut model, simulation, &entry.lesson).await.unwrap();
         for (at, page) in model.lesson.clone().unwrap().pages.iter().enumerate() {
             lesson::show_page(&mut model, at);

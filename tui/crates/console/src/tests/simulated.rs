@@ -4,7 +4,7 @@ use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use raftdeck_cluster::{
     history::{
         recording::Writer,
-        simulation::{Simulation, Stretch},
+        simulation::{Simulation, SimulationBatch},
     },
     world::fact::Time,
 };
@@ -63,16 +63,16 @@ run 2s
 /// A console that shows a simulation, without a terminal.
 pub(super) struct Console {
     pub(super) model: Model,
-    stretches: mpsc::Receiver<Stretch>,
+    batches: mpsc::Receiver<SimulationBatch>,
 }
 
 impl Console {
     pub(super) fn new(simulation: Simulation) -> Console {
-        let mut stretches = crate::io::simulator::start(&simulation).unwrap();
+        let mut batches = crate::io::simulator::start(&simulation).unwrap();
         let mut model = Headless::watching(None, &ConsoleArgs::default()).model;
-        let first = stretches.blocking_recv().unwrap();
+        let first = batches.blocking_recv().unwrap();
         playback::open_simulation(&mut model, simulation, first);
-        Console { model, stretches }
+        Console { model, batches }
     }
 
     /// Types a text; a line feed is Enter.
@@ -94,8 +94,8 @@ impl Console {
         let at = Time { run_ms: run_ms + after_ms, unix_ms: unix_ms + after_ms };
         update(&mut self.model, Msg { at, body });
         while playback::needs_simulation(&self.model) {
-            let Some(stretch) = self.stretches.blocking_recv() else { return };
-            update(&mut self.model, Msg { at, body: Body::Stretch(Box::new(stretch)) });
+            let Some(batch) = self.batches.blocking_recv() else { return };
+            update(&mut self.model, Msg { at, body: Body::SimulationBatch(Box::new(batch)) });
         }
     }
 }
@@ -112,7 +112,13 @@ fn times(console: &Console) -> (u64, u64) {
 }
 
 fn lines(console: &Console) -> Vec<String> {
-    console.model.shown().wanted(console.model.shows_all_events, None).into_iter().map(|line| line.text).collect()
+    console
+        .model
+        .shown()
+        .filtered_events(console.model.shows_all_events, None)
+        .into_iter()
+        .map(|line| line.text)
+        .collect()
 }
 
 fn toast(console: &Console) -> (Tone, &str) {
@@ -281,7 +287,7 @@ fn a_recording_of_a_seed_shows_its_faults() {
     let records = raftdeck_cluster::history::recording::read(&file).unwrap();
     let (_, world) = raftdeck_cluster::history::facts::History::of_records(records.into_iter());
     let actions = |world: &raftdeck_cluster::world::World| -> Vec<String> {
-        let lines = world.wanted(false, None).into_iter().map(|line| line.text);
+        let lines = world.filtered_events(false, None).into_iter().map(|line| line.text);
         lines.filter(|line| line.starts_with("> ")).collect()
     };
     assert_eq!(actions(&world), actions(&console.model.live));

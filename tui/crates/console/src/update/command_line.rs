@@ -8,7 +8,7 @@ use raftdeck_cluster::{
     history::simulation::{Goal, Stop},
     world::{fact::Slot, order::Order},
 };
-use raftdeck_text::{span_ms, values};
+use raftdeck_text::{format_span_ms, values};
 
 use super::{commands, groups, navigation, playback, rows};
 use crate::{
@@ -133,7 +133,7 @@ fn sort(model: &mut Model, word: &str) -> Result<(), String> {
 
 fn find_node(model: &Model, word: &str) -> Result<Slot, String> {
     let known = || model.live.nodes.iter().map(|n| n.name.as_str()).collect::<Vec<_>>().join(", ");
-    model.live.called(word).ok_or_else(|| format!("no node {word:?}: the cluster has {}", known()))
+    model.live.slot_by_name(word).ok_or_else(|| format!("no node {word:?}: the cluster has {}", known()))
 }
 
 /// Seeks to a time of day. In a simulation, the time counts from its start.
@@ -154,7 +154,7 @@ fn seek_to_time(model: &mut Model, word: &str) -> Result<(), String> {
             Ok(())
         }
         (None, Some((first, last))) => {
-            let length = span_ms(last.run_ms.saturating_sub(first.run_ms));
+            let length = format_span_ms(last.run_ms.saturating_sub(first.run_ms));
             let first = zone.clock(first.unix_ms);
             let last = zone.clock(last.unix_ms);
             Err(format!("{word} is not in the history, which goes from {first} to {last} ({length})"))
@@ -179,7 +179,7 @@ fn run_until(model: &mut Model, word: &str) -> Result<(), String> {
         return Err(format!("{word:?} is unknown: expected {known}"));
     };
     if word == "end" {
-        run.go_on(Goal::End);
+        run.set_goal(Goal::End);
         return Ok(());
     }
     // A number without a unit means seconds.

@@ -127,7 +127,7 @@ pub(crate) fn confirm_remedy(model: &mut Model, words: &[String]) -> Result<Vec<
 
 /// Opens the confirmation dialog, and starts binding the commands if they need it. `all` must not be empty.
 fn open_confirmation(model: &mut Model, mut all: Vec<Command>, form: Option<Form>) -> Vec<Effect> {
-    let needs_lookup = all.iter().any(Command::lacks_facts);
+    let needs_lookup = all.iter().any(Command::needs_facts);
     let lookup = if needs_lookup { Some(model.next_command_id()) } else { None };
     let effects = Vec::from_iter(lookup.map(|command_id| Effect::Bind { command_id, commands: all.clone() }));
     let command = all.remove(0);
@@ -183,10 +183,10 @@ pub(crate) fn start(model: &mut Model, commands: Vec<Command>, form: Option<&For
             let title = if command.has_private_title() { command.verb.name.to_owned() } else { command.title() };
             model.add_fact(Fact::Did { text: clean(&format!("YOU {title}")), action });
             if action == ActionKind::Kill {
-                model.killed.extend(title.split([' ', ',']).filter_map(|word| model.live.called(word)));
+                model.killed.extend(title.split([' ', ',']).filter_map(|word| model.live.slot_by_name(word)));
             }
         }
-        model.shell_command = command.bound_line(&cluster, &model.flags);
+        model.shell_command = command.restricted_line(&cluster, &model.flags);
         let pending = Pending {
             title: clean(&command.title()),
             is_private: command.has_private_title(),

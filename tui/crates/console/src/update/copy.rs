@@ -29,7 +29,7 @@ fn text_to_copy(model: &Model) -> Option<String> {
         (Some(Dialog::Confirm(confirm)), _) => {
             let cluster = commands::snapshot(model);
             let all = [&confirm.command].into_iter().chain(&confirm.more);
-            Some(Vec::from_iter(all.map(|command| command.bound_line(&cluster, &model.flags))).join("; "))
+            Some(Vec::from_iter(all.map(|command| command.restricted_line(&cluster, &model.flags))).join("; "))
         }
         _ if model.list().is_some() => {
             Some(Vec::from_iter(targets::rows(model).ok()?.iter().map(|row| row_text(model, row))).join("\n"))
@@ -43,11 +43,11 @@ fn text_to_copy(model: &Model) -> Option<String> {
 /// Returns the text to copy for a row. On a details page, that is the row's content or output. In a list, it is the
 /// row's `copy` text or its command. If the row has none of these, we copy all its fields.
 fn row_text(model: &Model, row: &Row) -> String {
-    let lines = |value: &Value| value.whole(model.skin.zone, model.shown().now.unix_ms).join("\n");
+    let lines = |value: &Value| value.detail_lines(model.skin.zone, model.shown().now.unix_ms).join("\n");
     let fields = |between| {
         Vec::from_iter(row.fields.iter().map(|(name, value, _)| format!("{name}: {}", lines(value)))).join(between)
     };
-    let given = |name| row.given(name).map(str::to_owned);
+    let given = |name| row.argument_value(name).map(str::to_owned);
     if model.view == View::Page {
         return given("content")
             .or_else(|| row.get("output").map(|(value, _)| lines(value)))

@@ -3,7 +3,7 @@
 
 use crossterm::event::{KeyCode, KeyEvent};
 use raftdeck_cluster::{history::simulation::Stop, world::fact::Fact};
-use raftdeck_scenario::part::Part;
+use raftdeck_scenario::part::LessonLine;
 use raftdeck_text::tone::Tone;
 
 use super::{clock, playback};
@@ -18,7 +18,7 @@ use crate::model::{
 
 pub(crate) fn handle_report(model: &mut Model, report: RunnerReport) {
     let now_ms = model.now.run_ms;
-    let is_replay = matches!(report, RunnerReport::Part(Part::Replay));
+    let is_replay = matches!(report, RunnerReport::LessonLine(LessonLine::Replay));
     follow_runner(model, &report);
     if let RunnerReport::CommandStarted(text, action) = &report {
         model.add_fact(Fact::Script { text: text.clone(), action: *action });
@@ -33,7 +33,7 @@ pub(crate) fn handle_report(model: &mut Model, report: RunnerReport) {
         RunnerReport::Ready => lesson.phase = Phase::Ready,
         RunnerReport::Ended => lesson.phase = Phase::Ended,
         RunnerReport::Failed(why) => (lesson.phase, lesson.wants_next_page) = (Phase::Failed(why), false),
-        RunnerReport::Part(part) => lesson.add(part, now_ms),
+        RunnerReport::LessonLine(part) => lesson.add(part, now_ms),
     }
     turn_page_if_due(model);
     // The request for a replay may arrive after its page is already on screen.

@@ -40,7 +40,7 @@ use crate::model::{
 /// Applies one message to the model, and returns the effects for the event loop to run.
 pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     // Note the state before the message, so that we can tell afterwards what the message changed.
-    let is_from_cluster = matches!(msg.body, Body::Node(..) | Body::Stretch(_));
+    let is_from_cluster = matches!(msg.body, Body::Node(..) | Body::SimulationBatch(_));
     let is_tick = matches!(msg.body, Body::Tick);
     let streaming = commands::streaming_command(model);
     let lookup = commands::pending_lookup(model);
@@ -124,7 +124,7 @@ fn dispatch(model: &mut Model, msg: Msg) -> Vec<Effect> {
         Body::Keys(slot, read) => model.add_fact(Fact::Keys(slot, read)),
         Body::Log(slot, read) => navigation::store_log(model, slot, read),
         Body::Lesson(report) => lesson::handle_report(model, report),
-        Body::Stretch(stretch) => playback::add_simulator_output(model, *stretch),
+        Body::SimulationBatch(batch) => playback::add_simulator_output(model, *batch),
         Body::ClockRefused(why) => clock::handle_refusal(model, &why),
         Body::Notice(Ok(text)) => model.notify(Tone::Good, text),
         Body::Notice(Err(why)) => model.notify(Tone::Bad, why),

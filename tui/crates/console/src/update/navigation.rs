@@ -56,7 +56,7 @@ pub(crate) fn move_vertically(model: &mut Model, by: isize) {
     let view = model.view;
     let count = match view {
         View::Cluster if model.focus == Pane::Events => {
-            let lines = model.shown().wanted(model.shows_all_events, model.filter());
+            let lines = model.shown().filtered_events(model.shows_all_events, model.filter());
             model.events_pane_end = scrolled(&lines, model.events_pane_end, by, |line| line.stamp);
             return;
         }
@@ -166,7 +166,7 @@ fn scroll_logs(model: &mut Model, by: isize) {
 pub(crate) fn go_to_match(model: &mut Model, direction: Direction) -> Result<(), String> {
     let filter = model.filter().ok_or("no search text: press / first")?;
     let log = &model.browse.log;
-    let is_match = |index: &usize| filter.wants(&log.lines[*index], |_| None);
+    let is_match = |index: &usize| filter.matches(&log.lines[*index], |_| None);
     let index = log.selected_line.unwrap_or(log.lines.len().saturating_sub(1));
     let next = match direction {
         Direction::Back => (0..index.min(log.lines.len())).rev().find(is_match),

@@ -7,7 +7,7 @@ use raftdeck_cluster::{
     history::{
         facts::History,
         past::Playback,
-        simulation::{Goal, Simulation, SimulationProgress, Stop, Stretch},
+        simulation::{Goal, Simulation, SimulationBatch, SimulationProgress, Stop},
     },
     world::{World, fact::Record},
 };
@@ -53,7 +53,7 @@ pub(crate) fn open_recording(model: &mut Model, records: Vec<Record>) {
     toggle_pause(model);
 }
 
-pub(crate) fn open_simulation(model: &mut Model, simulation: Simulation, first: Stretch) {
+pub(crate) fn open_simulation(model: &mut Model, simulation: Simulation, first: SimulationBatch) {
     model.skin.zone = Zone::Utc; // A simulation's time of day is the time since its start.
     model.live = World::default();
     model.history = History::of_simulation(model.live.clone());
@@ -70,13 +70,13 @@ pub(crate) fn needs_simulation(model: &Model) -> bool {
 
 /// Adds the simulator's output to the history. If the simulation is running towards a *goal* (an event, a time or its
 /// end), shows the latest moment until the goal is reached, and then pauses at the goal.
-pub(crate) fn add_simulator_output(model: &mut Model, stretch: Stretch) {
-    for record in stretch.records {
+pub(crate) fn add_simulator_output(model: &mut Model, batch: SimulationBatch) {
+    for record in batch.records {
         model.add_record(record);
     }
     let Source::Simulation(run) = &mut model.source else { return };
-    run.upto_ms = run.upto_ms.max(stretch.upto_ms);
-    run.ending = stretch.ending.map(|ending| match ending.ok {
+    run.upto_ms = run.upto_ms.max(batch.upto_ms);
+    run.ending = batch.ending.map(|ending| match ending.ok {
         true => (Tone::Good, ending.message),
         false => (Tone::Bad, format!("BROKEN: {}", ending.message)),
     });
@@ -87,7 +87,7 @@ pub(crate) fn add_simulator_output(model: &mut Model, stretch: Stretch) {
     let found = match goal {
         Goal::Stop { stop, from } => {
             run.goal = Some(Goal::Stop { stop, from: model.history.end() });
-            model.history.find(from, false, stop.fits)
+            model.history.find(from, false, stop.matches)
         }
         Goal::Time(_) | Goal::End => None,
     };
@@ -154,7 +154,7 @@ pub(crate) fn go_to_end(model: &mut Model) {
         }
         Source::Recording => None,
         Source::Simulation(run) if run.ending.is_none() && !was_playing && playback.at_ms() >= run.upto_ms => {
-            run.go_on(Goal::End);
+            run.set_goal(Goal::End);
             return;
         }
         Source::Simulation(run) => run.ending.clone(),
@@ -173,7 +173,7 @@ pub(crate) fn seek(model: &mut Model, run_ms: u64) {
     if let Source::Simulation(run) = &mut model.source
         && run_ms > end_ms
     {
-        run.go_on(Goal::Time(run_ms));
+        run.set_goal(Goal::Time(run_ms));
     }
     let run_ms = run_ms.clamp(first.run_ms, end_ms.max(first.run_ms));
     let playback = model.playback.get_or_insert_with(|| Playback::new(&model.history, run_ms, model.now));
@@ -199,9 +199,9 @@ pub(crate) fn jump(model: &mut Model, direction: Direction, stop: Stop) {
     pause(model);
     let Some(playback) = &model.playback else { return };
     let found = match direction {
-        Direction::Forward => model.history.find(playback.position, false, stop.fits),
+        Direction::Forward => model.history.find(playback.position, false, stop.matches),
         // Skip the record that is currently shown.
-        Direction::Back => model.history.find(playback.position.saturating_sub(1), true, stop.fits),
+        Direction::Back => model.history.find(playback.position.saturating_sub(1), true, stop.matches),
     };
     if let Some(position) = found {
         show_record(model, position);
@@ -209,7 +209,7 @@ pub(crate) fn jump(model: &mut Model, direction: Direction, stop: Stop) {
     }
     let ending = match (&mut model.source, direction) {
         (Source::Simulation(run), Direction::Forward) if run.ending.is_none() => {
-            run.go_on(Goal::Stop { stop, from: model.history.end() });
+            run.set_goal(Goal::Stop { stop, from: model.history.end() });
             return;
         }
         (Source::Simulation(run), Direction::Forward) => run.ending.as_ref().map(|(_, message)| format!("{message}; ")),
@@ -225,8 +225,8 @@ pub(crate) fn jump(model: &mut Model, direction: Direction, stop: Stop) {
 /// Returns true if a record that matches `stop` lies between the moment shown and `until_ms`.
 pub(crate) fn has_stop_before(model: &Model, stop: Stop, until_ms: u64) -> bool {
     let Some(playback) = &model.playback else { return false };
-    let next = model.history.find(playback.position, false, stop.fits);
-    next.and_then(|position| model.history.place(position)).is_some_and(|(time, _)| time.run_ms <= until_ms)
+    let next = model.history.find(playback.position, false, stop.matches);
+    next.and_then(|position| model.history.time_and_moment(position)).is_some_and(|(time, _)| time.run_ms <= until_ms)
 }
 
 pub(crate) fn change_speed(model: &mut Model, direction: Direction) {

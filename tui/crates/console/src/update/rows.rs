@@ -53,7 +53,7 @@ pub(crate) fn select(model: &mut Model, list: &List, index: usize) {
         listing.cursor_index = index;
         // In the list of nodes, also move the node cursor that the other views use.
         if list.open == Some(ListAction::Node)
-            && let Some(slot) = row.given("node").and_then(|name| model.live.called(name))
+            && let Some(slot) = row.argument_value("node").and_then(|name| model.live.slot_by_name(name))
         {
             model.cursor = slot.0;
         }
@@ -157,7 +157,7 @@ pub(crate) fn open_details(model: &mut Model, list: &'static List) {
 pub(crate) fn run_action(model: &mut Model, list: &'static List, action: ListAction) -> Result<Vec<Effect>, String> {
     let row = model.row();
     let no_row = || format!("no row of {} under the cursor", list.name);
-    let argument = |name| row.as_ref().and_then(|row| row.given(name)).ok_or_else(no_row);
+    let argument = |name| row.as_ref().and_then(|row| row.argument_value(name)).ok_or_else(no_row);
     match action {
         ListAction::Run(verb) if model.view != View::Page && !model.listing(list).marks.is_empty() => {
             return Err(format!("{verb} applies to all {}, not to marked ones (esc removes the marks)", list.name));
@@ -168,11 +168,11 @@ pub(crate) fn run_action(model: &mut Model, list: &'static List, action: ListAct
             // A form that edits a row is prefilled from that row. The `group` field defaults to the selected group.
             let chosen = if spec.edits { Some(only("this form", &targets::rows(model)?)?.clone()) } else { None };
             let row = chosen.as_ref();
-            if let Some(why) = row.and_then(|row| row.given("not editable")) {
+            if let Some(why) = row.and_then(|row| row.argument_value("not editable")) {
                 return Err(format!("this cannot be edited here: {why}"));
             }
             let group = feeds::group(model, list).map(|group| group.0.to_string());
-            let given = |name: &str| match row.and_then(|row| row.given(name)) {
+            let given = |name: &str| match row.and_then(|row| row.argument_value(name)) {
                 Some(value) => Some(value.to_owned()),
                 None if name == "group" => group.clone(),
                 None => None,
@@ -189,7 +189,7 @@ pub(crate) fn run_action(model: &mut Model, list: &'static List, action: ListAct
             jump(model, Destination::for_problem(&finding));
         }
         ListAction::Node => {
-            model.cursor = model.live.called(argument("node")?).ok_or_else(no_row)?.0;
+            model.cursor = model.live.slot_by_name(argument("node")?).ok_or_else(no_row)?.0;
             navigation::open_view(model, View::Log);
         }
         ListAction::Moment => {

@@ -35,7 +35,9 @@ pub(crate) fn rows(model: &Model) -> Result<Vec<Row>, String> {
     }
     if listing.is_all_marked {
         let query = model.filter().ok_or("the filter of the marked jobs is gone")?.query.clone();
-        return Ok(vec![Row::default().paused(query.states() == [JobState::Suspended]).of(ObjectId::Jobs(query))]);
+        return Ok(vec![
+            Row::default().paused(query.states() == [JobState::Suspended]).with_object(ObjectId::Jobs(query)),
+        ]);
     }
     // Refresh the marked rows, since their objects may have changed since they were marked.
     let mut marks = listing.marks.clone();

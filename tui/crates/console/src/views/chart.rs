@@ -11,7 +11,7 @@ use raftdeck_cluster::{
     health::quorum::Voters,
     world::{
         fact::Slot,
-        messages::trace::{Answered, TraceStep, acks},
+        messages::trace::{ReplyRecipient, TraceStep, acks},
         node::Node,
         overview::Overview,
     },
@@ -146,8 +146,8 @@ impl<'a> Chart<'a> {
                     _ => (text, tone, sender, Some(node_lane)),
                 }
             }
-            Some(Answered::Client) => (text, tone, Some(node_lane), clients),
-            Some(Answered::Worker(name, ids)) => match self.find_lane(|node| node.name == name) {
+            Some(ReplyRecipient::Client) => (text, tone, Some(node_lane), clients),
+            Some(ReplyRecipient::Worker(name, ids)) => match self.find_lane(|node| node.name == name) {
                 Some(lane) => (format!("{} claimed", job_events::jobs(&ids)), tone, Some(node_lane), Some(lane)),
                 // A worker that does not run inside a node counts as a client.
                 None => (text, tone, Some(node_lane), clients),
@@ -177,7 +177,7 @@ impl<'a> Chart<'a> {
             What::Committed(committed) => match acks(o) {
                 [] => (format!("commit {}", committed.index), Tone::Plain),
                 on_disk => {
-                    let disks = self.voters.share(|voter| on_disk.contains(&voter.0));
+                    let disks = self.voters.count(|voter| on_disk.contains(&voter.0));
                     (format!("commit {}: {} of {}", committed.index, disks.have, disks.of), Tone::Good)
                 }
             },

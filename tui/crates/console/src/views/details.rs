@@ -96,7 +96,7 @@ impl<'a> Details<'a> {
 fn wrap_fields(model: &Model, list: &List, row: &Row, value_width: usize, height: usize) -> Vec<Field> {
     let mut fields = Vec::new();
     for (label, value, tone) in &row.fields {
-        let full_value = value.whole(model.skin.zone, model.shown().now.unix_ms);
+        let full_value = value.detail_lines(model.skin.zone, model.shown().now.unix_ms);
         // Keep more lines than can be shown, because `draw` packs the overflow of a JSON value into its last row.
         let lines = full_value
             .iter()

@@ -7,7 +7,7 @@ use raftdeck_cluster::world::{
     overview::Overview,
 };
 use raftdeck_shared::wire::{Role, VoteRefusal, observation::What};
-use raftdeck_text::{span_ms, tone::Tone};
+use raftdeck_text::{format_span_ms, tone::Tone};
 
 use super::{
     chart::Chart,
@@ -85,7 +85,7 @@ fn title(model: &Model, overview: &Overview, election: &Election, is_newest: boo
         first.push_span(skin.span(Tone::Good, format!("  {} won with {votes} votes", world.name(leader))));
     }
     if let (true, Some(lost)) = (is_newest, world.leadership.lost) {
-        let gap = span_ms(world.age_ms(lost.unix_ms));
+        let gap = format_span_ms(world.age_ms(lost.unix_ms));
         first.push_span(skin.span(Tone::Bad, format!("  no leader for {gap}")));
     }
     vec![first, skin.span(Tone::Dim, rule).into()]
@@ -121,7 +121,7 @@ fn table(model: &Model, overview: &Overview, election: &Election, width: usize) 
     for candidate in election.candidates.keys() {
         let mut row = votes::row(model, (election, *candidate), &voters, WIDTHS);
         let granted = election.granted(*candidate);
-        let share = overview.network.voters.share(|voter| granted.contains(&voter));
+        let share = overview.network.voters.count(|voter| granted.contains(&voter));
         let tone = if share.is_majority() { Tone::Good } else { Tone::Plain };
         row.push(skin.span(tone, format!("{:>8}", format!("{} of {}", share.have, share.of))));
         let log = world.leadership.logs.get(&(election.term, *candidate));
@@ -157,7 +157,7 @@ fn messages(model: &Model, overview: &Overview, election: &Election, mut canvas:
         let term = request.term.saturating_add(is_pre.into());
         term == election.term.0 && (is_pre || !election.pre)
     };
-    let lost = world.losses.kept.iter().filter(|lost| lost.stamp >= election.begun());
+    let lost = world.losses.lost.iter().filter(|lost| lost.stamp >= election.begun());
     rows.extend(
         lost.filter(|lost| matches!(&lost.what, Loss::Request(request) if belongs_to_election(request)))
             .map(TraceStep::Lost),

@@ -38,7 +38,8 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
         && model.filter().is_none()
         && model.events_pane_end.is_none()
         && !model.shows_all_events;
-    let events = if is_brief { world.notable_events() } else { world.wanted(model.shows_all_events, model.filter()) };
+    let events =
+        if is_brief { world.notable_events() } else { world.filtered_events(model.shows_all_events, model.filter()) };
     let end = shown(&events, model.events_pane_end, |event| event.stamp);
     let filter = model.filter().map_or(String::new(), |f| format!("/{} ", f.text));
     let kind = if model.shows_all_events { "all events" } else { "main events" };

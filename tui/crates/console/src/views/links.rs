@@ -7,7 +7,7 @@ use raftdeck_cluster::{
     world::{node::Node, overview::Overview},
 };
 use raftdeck_shared::wire::LinkState;
-use raftdeck_text::{cells::width as cells, span_ms, tone::Tone};
+use raftdeck_text::{cells::width as cells, format_span_ms, tone::Tone};
 
 use super::{
     is_highlighted,
@@ -85,7 +85,7 @@ fn link_cell(model: &Model, overview: &Overview, node: &Node, peer: &Node) -> (S
     if id == other {
         return (glyphs.missing.into(), Tone::Dim);
     }
-    if world.gone(node) || world.gone(peer) {
+    if world.has_left(node) || world.has_left(peer) {
         return ("gone".into(), Tone::Dim);
     }
     let down = (glyphs.down.to_owned(), Tone::Bad);
@@ -111,7 +111,7 @@ fn link_cell(model: &Model, overview: &Overview, node: &Node, peer: &Node) -> (S
                 && world.has_replica(node)
                 && world.has_replica(peer) =>
         {
-            (format!("!{}", span_ms(ms)), Tone::Warn)
+            (format!("!{}", format_span_ms(ms)), Tone::Warn)
         }
         (LinkState::Up | LinkState::Unspecified, _) => ("idle".into(), Tone::Dim),
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use raftdeck_text::{
     cells::{clean, width},
-    count, span_ms,
+    count, format_span_ms,
     tone::Tone,
 };
 use ratatui::layout::Rect;
@@ -174,7 +174,7 @@ pub(super) fn data_notice(model: &Model, list: &List, kind: FeedKind) -> Option<
     let age_ms = model.answer(list, kind).map(|(_, age_ms)| age_ms).or(last_ms.filter(|_| kind == FeedKind::Rows));
     // An expensive list is refreshed less often, so its data may be older before we call it stale.
     let fresh_ms = if list.is_expensive { 10 * STALE_AFTER_MS } else { STALE_AFTER_MS };
-    let old = age_ms.filter(|age_ms| *age_ms > fresh_ms).map(|age_ms| format!("{} old", span_ms(age_ms)));
+    let old = age_ms.filter(|age_ms| *age_ms > fresh_ms).map(|age_ms| format!("{} old", format_span_ms(age_ms)));
     let is_long_search =
         list.has_query && model.filter().is_some() && (!feed.is_in_flight || feed.partial_reply.is_some());
     match (old, &feed.error) {

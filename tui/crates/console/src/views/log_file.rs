@@ -3,7 +3,7 @@
 
 use raftdeck_cluster::world::{fact::Slot, node::Node};
 use raftdeck_shared::ids::NodeId;
-use raftdeck_text::{cells::width, span_ms, tone::Tone, values::moment_ms};
+use raftdeck_text::{cells::width, format_span_ms, tone::Tone, values::moment_ms};
 
 use super::widgets::canvas::{Canvas, Line, Span};
 use crate::{
@@ -28,7 +28,9 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let age_ms = log.read_run_ms.map_or(0, |at_ms| model.now.run_ms.saturating_sub(at_ms));
     let (tone, state) = match log.selected_line {
         Some(index) => (Tone::Warn, format!("{search}held at line {} of {} (G)", index + 1, log.lines.len())),
-        None if age_ms > STALE_AFTER_MS => (Tone::Bad, format!("{search}{} old  {}", span_ms(age_ms), log.error)),
+        None if age_ms > STALE_AFTER_MS => {
+            (Tone::Bad, format!("{search}{} old  {}", format_span_ms(age_ms), log.error))
+        }
         None => (Tone::Dim, format!("{search}newest last")),
     };
     let mut canvas = canvas.frame(&format!("Log of {}", node.name), tone, &state);
@@ -83,7 +85,7 @@ fn rows(model: &Model, line: &str, max_width: usize) -> Vec<Line<'static>> {
     let (mut stamp, text) = stamped.map_or((String::new(), line), |(at_ms, text)| {
         (skin.zone.clock(at_ms), text.strip_prefix("INFO ").unwrap_or(text))
     });
-    let tone = if model.filter().is_some_and(|filter| filter.wants(line, |_| None)) {
+    let tone = if model.filter().is_some_and(|filter| filter.matches(line, |_| None)) {
         Tone::You
     } else if line.contains("ERROR") || line.contains("error:") {
         Tone::Bad
@@ -108,7 +110,7 @@ fn observed(model: &Model, name: &str, mut canvas: Canvas<'_>) {
     let why = if model.browse.log.error.is_empty() { "the past has no logs" } else { &model.browse.log.error };
     let mut canvas = canvas.frame(&format!("What {name} observed"), Tone::Dim, why);
     let world = model.shown();
-    let mut lines = world.wanted(true, model.filter());
+    let mut lines = world.filtered_events(true, model.filter());
     lines.retain(|line| world.name(NodeId(line.stamp.node)) == name);
     let max_width = canvas.width().saturating_sub(14);
     let newest = lines.iter().skip(lines.len().saturating_sub(canvas.height()));

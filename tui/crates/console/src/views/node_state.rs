@@ -27,7 +27,7 @@ pub(super) fn mark(model: &Model, overview: &Overview, node: &Node) -> Option<(&
     let glyphs = &model.skin.glyphs;
     if overview.leader.and_then(|slot| world.node(slot)).is_some_and(|leader| leader.id == node.id) {
         Some((glyphs.leader, Tone::Good))
-    } else if node.failed && !world.gone(node) {
+    } else if node.failed && !world.has_left(node) {
         Some((glyphs.down, Tone::Bad))
     } else if let Some(tone) = side(overview, node) {
         (tone == Tone::Bad).then_some((glyphs.cut, tone))
@@ -44,7 +44,7 @@ pub(super) fn role(model: &Model, overview: &Overview, slot: Slot) -> (String, T
     let glyphs = &model.skin.glyphs;
     let is_connected_to_others = node.id.is_some_and(|id| overview.up(id));
     let (text, tone) = match (&node.conn, node.last_status()) {
-        _ if model.shown().gone(node) => ("gone", Tone::Dim),
+        _ if model.shown().has_left(node) => ("gone", Tone::Dim),
         (Conn::Live, Some(_)) if model.shown().removed(node) => ("removed", Tone::Dim),
         (Conn::Live, Some(status)) if is_frozen(status) => ("FROZEN", Tone::Bad),
         (Conn::Live, Some(_)) if !model.shown().has_replica(node) => ("no replica", Tone::Dim),

@@ -22,7 +22,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let list = page.list;
     let row = model.row();
     let full_field = |(label, value, tone): &(&'static str, crate::lists::row::Value, Tone)| {
-        (*label, *tone, value.whole(skin.zone, model.shown().now.unix_ms))
+        (*label, *tone, value.detail_lines(skin.zone, model.shown().now.unix_ms))
     };
     let mut fields = Vec::from_iter(row.iter().flat_map(|row| &row.fields).map(full_field));
     // Move the error to the top, since it is usually what the user is looking for.
@@ -32,7 +32,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     if let Some(filter) = model.filter() {
         for (label, _, lines) in &mut fields {
             *lines = Arc::new(
-                lines.iter().filter(|line| filter.wants(&format!("{label} {line}"), |_| None)).cloned().collect(),
+                lines.iter().filter(|line| filter.matches(&format!("{label} {line}"), |_| None)).cloned().collect(),
             );
         }
     }

@@ -67,7 +67,7 @@ impl Panes<'_> {
         let problem = findings.into_iter().flatten().find(|finding| finding.kind != Kind::FaultInjected);
         let may_heal = model.is_live() && model.lesson.is_none() && model.allows(Action::Heal);
         // The picture itself shows a partition, so if there is no other fault, the title only says how to heal it.
-        let is_only_partition = !world.seating.sides.is_empty() && world.faults().1 == 0;
+        let is_only_partition = !world.partition_layout.sides.is_empty() && world.faults().1 == 0;
         let mut down = world.slots().filter(|(_, node)| world.is_down(overview, node));
         let restart =
             down.find_map(|(slot, _)| problems::restart_advice(model, slot)).filter(|_| model.lesson.is_none());

@@ -25,7 +25,7 @@ pub(super) fn draw(panes: Panes<'_>, mut canvas: Canvas<'_>) {
     if model.focus == Pane::Groups && model.lesson.is_some() {
         return panes.draw(Pane::Groups, canvas);
     }
-    let replicas = world.nodes.iter().filter(|node| world.has_replica(node) && !world.gone(node)).count();
+    let replicas = world.nodes.iter().filter(|node| world.has_replica(node) && !world.has_left(node)).count();
     // The rows that the logs pane needs besides the logs: its upper border, and perhaps a line that tracks a job.
     let around_logs = 1 + usize::from(panes.has_job_line());
     // Hand out rows in order of priority. `grow` takes what is available, and `grow_fully` takes all or nothing.

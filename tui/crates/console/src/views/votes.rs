@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use raftdeck_cluster::world::{messages::votes::Election, node::Node};
 use raftdeck_shared::{describe::refusal, ids::NodeId, wire::VoteRefusal};
-use raftdeck_text::{cells::natural, tone::Tone};
+use raftdeck_text::{cells::natural_sort_key, tone::Tone};
 
 use super::widgets::canvas::{Line, Span, wrap_with_label};
 use crate::{
@@ -63,7 +63,7 @@ pub(super) fn refusals(model: &Model, election: &Election, width: usize) -> Vec<
         }
     }
     let line = |(why, mut voters): (String, Vec<String>)| {
-        voters.sort_by_key(|name| natural(name));
+        voters.sort_by_key(|name| natural_sort_key(name));
         let text = model.skin.span(Tone::Warn, format!("no from {}: {why}", voters.join(" ")));
         wrap_with_label(" ".into(), &text, width.saturating_sub(1))
     };

@@ -122,7 +122,7 @@ impl Replica {
             return Err(Refused::NotLeader { leader: self.raft.leader() });
         }
         // We may have been replaced as leader. If we answered "no jobs", a worker would never look for the new leader.
-        if !self.raft.in_touch() {
+        if !self.raft.has_recent_contact() {
             return Err(Refused::NoMajority);
         }
         self.check_leases(call)?;

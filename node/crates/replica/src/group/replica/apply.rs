@@ -168,7 +168,7 @@ impl Replica {
         let index = meta.start.index;
         assert_eq!(Index(machine.applied()), index, "a snapshot's state is not at the index in its metadata");
         self.raft.snapshot_installed(meta);
-        machine.take_settings(self.machine.service());
+        machine.copy_local_state(self.machine.service());
         self.replaced = Some(Box::new(std::mem::replace(&mut self.machine, machine)));
         self.unapplied.clear();
         self.awaited.clear();

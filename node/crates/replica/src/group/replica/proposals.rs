@@ -48,7 +48,7 @@ impl Proposal {
     /// Returns whether `op` may join this entry: the entry is not full, and `op` may follow the calls already in it.
     fn accepts(&self, op: &Op) -> bool {
         let is_full = self.command.calls.len() >= COMMAND_CALLS_MAX || self.weight_bytes >= COMMAND_FULL_BYTES;
-        !is_full && self.command.takes(op)
+        !is_full && self.command.can_append(op)
     }
 
     fn is_tick(&self) -> bool {
@@ -59,7 +59,7 @@ impl Proposal {
 
 /// Adds one of the leader's own operations to the first proposal that can take it. If none can, the next round retries.
 fn add_leader_op(proposals: &mut [Proposal], op: Op) {
-    if let Some(proposal) = proposals.iter_mut().find(|proposal| proposal.command.takes(&op)) {
+    if let Some(proposal) = proposals.iter_mut().find(|proposal| proposal.command.can_append(&op)) {
         proposal.add(Call::of(op), None);
     }
 }
@@ -152,7 +152,7 @@ impl Replica {
     /// Adds any pending format upgrade and agreed settings to the proposals. Operations that fit in no proposal wait
     /// for a later round.
     fn add_format_and_settings(&mut self, proposals: &mut [Proposal]) {
-        let fits = |op: &mut Op| proposals.iter().any(|proposal| proposal.command.takes(op));
+        let fits = |op: &mut Op| proposals.iter().any(|proposal| proposal.command.can_append(op));
         let agreement = Vec::from_iter(self.agreement.extract_if(.., fits));
         for op in self.upgrade().into_iter().chain(agreement) {
             add_leader_op(proposals, op);

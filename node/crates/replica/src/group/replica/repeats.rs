@@ -56,11 +56,11 @@ impl Replica {
         now_ms: u64,
         effects: &mut Effects,
     ) -> bool {
-        if self.raft.role() != RoleKind::Leader || !self.raft.in_touch() {
+        if self.raft.role() != RoleKind::Leader || !self.raft.has_recent_contact() {
             return false;
         }
         let Some(session) = retryable_session(call) else { return false };
-        if let Some(Answer { index, reply }) = self.machine.kept_answer(session, &call.op) {
+        if let Some(Answer { index, reply }) = self.machine.cached_answer(session, &call.op) {
             // Only an entry can renew or end a session, so the retry goes through the log if the session is old.
             let stamp_ms = self.stamp_ms(now_ms);
             if self.is_idle_for(session, SESSION_TTL_MS / 2, stamp_ms) {

@@ -65,7 +65,7 @@ impl Replica {
                     self.durable = self.durable.max(seq);
                     self.raft.persisted(seq);
                 }
-                Input::Connected(peer) => self.raft.tell_generation(peer),
+                Input::Connected(peer) => self.raft.announce_generation(peer),
                 Input::LinkLost(peer) => self.raft.link_lost(peer),
                 Input::PeerGone(peer) => {
                     self.log_time.forget(|node| node == peer);
@@ -73,7 +73,7 @@ impl Replica {
                 }
                 Input::Slept => {
                     self.log_time.forget(|_| true);
-                    self.raft.slept();
+                    self.raft.resumed_after_pause();
                 }
                 Input::Read(ticket) => self.reads.begin(&mut self.raft, ticket, &mut effects.answers),
                 Input::Transfer(ticket, target) => {

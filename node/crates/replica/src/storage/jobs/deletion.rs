@@ -11,7 +11,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_jobs::{Expiry, FinishedJobs, Job, JobId, JobState, Kept, Meta, TRIM_MAX, Trim, Withdrawn};
+use raftdeck_jobs::{Expiry, FinishedJobs, Job, JobId, JobState, Meta, RetentionSample, TRIM_MAX, Trim, Withdrawn};
 use raftdeck_shared::cluster::JobSettings;
 use tokio_rusqlite::{
     params,
@@ -289,12 +289,17 @@ pub(crate) fn expired(
 
 /// Returns the number of jobs under the general retention rule, and a sample of the finish times of the oldest
 /// `surplus` jobs. `finished` is the number of jobs that ever finished.
-pub(crate) fn kept(conn: &Connection, keep: &JobSettings, finished: u64, surplus: u64) -> rusqlite::Result<Kept> {
+pub(crate) fn kept(
+    conn: &Connection,
+    keep: &JobSettings,
+    finished: u64,
+    surplus: u64,
+) -> rusqlite::Result<RetentionSample> {
     let rules = retention::rules(conn, keep, finished.saturating_sub(deleted(conn)?.0))?;
-    let Some(rule) = rules.iter().find(|rule| rule.is_general()) else { return Ok(Kept::default()) };
+    let Some(rule) = rules.iter().find(|rule| rule.is_general()) else { return Ok(RetentionSample::default()) };
     // Jobs that are being purged would push out those of other groups.
     if purges(conn)?.iter().any(|purge| purge.queue.as_deref() != Some("")) {
-        return Ok(Kept::default());
+        return Ok(RetentionSample::default());
     }
     let after_seq = rule.after_seq.max(expiries::after_seq(&expiries::read(conn)?, &rule.queues()));
     let mut select = conn.prepare_cached(if keep.queues.is_empty() {
@@ -305,7 +310,10 @@ pub(crate) fn kept(conn: &Connection, keep: &JobSettings, finished: u64, surplus
     })?;
     let wanted = if surplus == 0 { 0 } else { surplus.min(TRIM_MAX) + 1 };
     let times = select.query_map([after_seq, wanted.cast_signed()], |row| row.get(0).map(i64::cast_unsigned))?;
-    Ok(Kept { jobs: rule.jobs, oldest_ms: times.step_by(Trim::stride(surplus) as usize).collect::<Result<_, _>>()? })
+    Ok(RetentionSample {
+        jobs: rule.jobs,
+        oldest_ms: times.step_by(Trim::stride(surplus) as usize).collect::<Result<_, _>>()?,
+    })
 }
 
 /// Continues the pending purges. Returns false if the budget ran out.

@@ -45,12 +45,12 @@ pub(crate) fn head(job: &Job) -> Vec<u8> {
 /// Returns the job with its *notes*: its error and history. Reads them from the job's stored row if they were evicted
 /// from memory.
 pub(crate) fn with_notes<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>, StorageError> {
-    if !job.lacks_notes() {
+    if !job.has_evicted_notes() {
         return Ok(Cow::Borrowed(job));
     }
     let id = vec![Value::Integer(job.id.0.cast_signed())];
     match read_rows(db, "select record, crc from live where id = ?", id, read_job)?.pop() {
-        Some(stored) if !stored.lacks_notes() => Ok(Cow::Owned(job.clone().with_notes_of(&stored))),
+        Some(stored) if !stored.has_evicted_notes() => Ok(Cow::Owned(job.clone().with_notes_of(&stored))),
         _ => Err(corrupt(format!("the error and the history of job {} are missing", job.id))),
     }
 }
@@ -80,7 +80,7 @@ pub(crate) fn with_payload_and_notes<'a>(db: &impl Database, job: &'a Job) -> Re
 /// Decodes the columns `record` and `crc`, and loads the payload if the record is a head.
 pub(crate) fn read_full_job(conn: &Connection, row: &Row<'_>) -> Result<Job, StorageError> {
     let job = read_job(row)?;
-    if job.absent_bytes == 0 && !job.lacks_notes() {
+    if job.absent_bytes == 0 && !job.has_evicted_notes() {
         Ok(job)
     } else {
         with_payload_and_notes(conn, &job).map(Cow::into_owned)

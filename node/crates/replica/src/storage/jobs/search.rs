@@ -159,7 +159,7 @@ impl Step<'_> {
             return SKIPPED;
         }
         let mut job = self.excerpt.job(id).expect("an excerpt has the jobs that it lists");
-        if job.lacks_notes() && self.query.may_match(job.state, &job.queue, &job.handler) {
+        if job.has_evicted_notes() && self.query.may_match(job.state, &job.queue, &job.handler) {
             let sql =
                 "select record, crc from live where id = ?1 union all select record, crc from finished where id = ?1";
             // Without a row, the job has finished and was deleted since the excerpt.

@@ -29,7 +29,7 @@ use crate::storage::{
 
 /// The log of a group as found on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct LoadedLog {
     /// The id of the data directory. A node that starts as a new member gets a new one.
     pub storage_id: String,
     /// Term, vote and damage.
@@ -159,18 +159,18 @@ impl LogStore {
         let error = StorageError::sqlite(LOG);
         self.lower_mark(conn, batch)?;
         let tx = Transaction::begin(conn).map_err(&error)?;
-        // `is_voted` is set if any term, vote or damage changes. Only then do we wait for the mark to be synced.
-        let mut is_voted = false;
+        // `has_hard_state_changed` is set if any term, vote or damage changes. Only then do we wait for the mark to be synced.
+        let mut has_hard_state_changed = false;
         for (group, writes) in batch {
             let current = &mut self.stored[group.position()];
             let before = current.end.hard;
             writes.as_ref().iter().try_for_each(|write| apply_write(&tx, &mut self.rows, *group, current, write))?;
-            is_voted |= current.end.hard != before;
+            has_hard_state_changed |= current.end.hard != before;
         }
         let has_shrunk = self.rows.sweep(&tx).map_err(&error)?;
         tx.commit().map_err(&error)?;
         self.mark.set(&self.ends())?;
-        if is_voted {
+        if has_hard_state_changed {
             self.mark.sync()?;
         }
         if has_shrunk {

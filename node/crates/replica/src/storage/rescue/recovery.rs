@@ -18,7 +18,7 @@ use super::{
 use crate::{
     group::{
         Machine, Refused,
-        recovery::{Order, Source},
+        recovery::{RecoveryRequest, Source},
     },
     storage::{
         GroupFiles, INSTALLING, STATE, Tail,
@@ -35,17 +35,17 @@ const REPLACED: &str = "replaced.db";
 
 /// What storage needs to know about the replica being replaced.
 #[derive(Clone, Debug)]
-pub struct Before {
+pub struct OldReplica {
     tail: Tail,
     lacks_state: bool,
     term: Term,
     storage: StorageId,
 }
 
-impl Before {
+impl OldReplica {
     #[must_use]
-    pub fn of(raft: &Raft) -> Before {
-        Before { tail: Tail::of(raft), lacks_state: raft.lacks_state(), term: raft.term(), storage: raft.storage() }
+    pub fn of(raft: &Raft) -> OldReplica {
+        OldReplica { tail: Tail::of(raft), lacks_state: raft.lacks_state(), term: raft.term(), storage: raft.storage() }
     }
 }
 
@@ -54,12 +54,12 @@ impl Before {
 pub struct Recovered {
     pub found: Restart,
     pub machine: Machine,
-    pub kept: Kept,
+    pub kept: RecoveryOutcome,
 }
 
 /// How much of its source a new generation has kept.
 #[derive(Debug)]
-pub struct Kept {
+pub struct RecoveryOutcome {
     /// The last entry of the source.
     pub last: Index,
     pub losses: Losses,
@@ -81,7 +81,7 @@ impl Recovered {
     }
 }
 
-/// Replaces a group's state database with the recovered one. Runs on the database's thread. A refusal or a trial leaves
+/// Replaces a group's state database with the recovered one. Runs on the database's thread. A refusal or a dry run leaves
 /// the replica unchanged. Otherwise the old replica is set aside, unless the new one has all of its data.
 ///
 /// # Errors
@@ -90,19 +90,19 @@ pub fn install(
     conn: &mut Connection,
     files: &GroupFiles<&dyn Files>,
     store: &StateStore,
-    order: &Order,
-    before: &Before,
+    request: &RecoveryRequest,
+    old_replica: &OldReplica,
 ) -> Result<Result<Recovered, Refused>, StorageError> {
     // Build the new database. If it may lack some of the old replica's data, also make a copy of the old replica.
     let mut has_copy = false;
-    let prepared = prepare(files, store, order, before).and_then(|prepared| {
-        if prepared.as_ref().is_ok_and(|new| order.source != Source::Replica || !new.kept.losses.is_empty()) {
-            has_copy = set_aside::copy_aside(conn, files, store, order.recovery.group, &before.tail)?;
+    let prepared = prepare(files, store, request, old_replica).and_then(|prepared| {
+        if prepared.as_ref().is_ok_and(|new| request.source != Source::Replica || !new.kept.losses.is_empty()) {
+            has_copy = set_aside::copy_aside(conn, files, store, request.recovery.group, &old_replica.tail)?;
         }
         Ok(prepared)
     });
     let prepared = prepared.unwrap_or_else(|error| Err(Refused::NotNow(error.in_group(files.group).to_string())));
-    if prepared.is_err() || order.is_trial {
+    if prepared.is_err() || request.is_dry_run {
         remove(files, INSTALLING).and_then(|()| remove(files, ASIDE))?;
     } else {
         if has_copy {
@@ -124,18 +124,22 @@ pub(crate) fn finish_installation(files: &dyn Files) -> Result<(), StorageError>
 }
 
 /// Salvages the order's source into the file [`INSTALLING`].
-fn salvage(files: &GroupFiles<&dyn Files>, order: &Order, before: &Before) -> Result<Option<Salvaged>, StorageError> {
-    let mut salvage = Salvage::new(order.recovery.group, INSTALLING);
-    match order.source {
+fn salvage(
+    files: &GroupFiles<&dyn Files>,
+    request: &RecoveryRequest,
+    old_replica: &OldReplica,
+) -> Result<Option<Salvaged>, StorageError> {
+    let mut salvage = Salvage::new(request.recovery.group, INSTALLING);
+    match request.source {
         Source::Replica => {
             salvage.add_state((files, STATE), files, &|| ())?;
-            salvage.logs.extend([before.tail.clone()]);
-            salvage.logs.extend(order.other_log.clone());
+            salvage.logs.extend([old_replica.tail.clone()]);
+            salvage.logs.extend(request.other_log.clone());
         }
         Source::SetAside => {
             salvage.add_directories(std::slice::from_ref(files), Scope::SetAside, files)?;
-            if before.lacks_state {
-                salvage.logs.push(before.tail.clone());
+            if old_replica.lacks_state {
+                salvage.logs.push(old_replica.tail.clone());
             }
         }
         Source::Empty => {}
@@ -147,16 +151,16 @@ fn salvage(files: &GroupFiles<&dyn Files>, order: &Order, before: &Before) -> Re
 fn prepare(
     files: &GroupFiles<&dyn Files>,
     store: &StateStore,
-    order: &Order,
-    before: &Before,
+    request: &RecoveryRequest,
+    old_replica: &OldReplica,
 ) -> Result<Result<Recovered, Refused>, StorageError> {
-    let group = order.recovery.group;
-    let losses = match salvage(files, order, before)? {
+    let group = request.recovery.group;
+    let losses = match salvage(files, request, old_replica)? {
         Some(salvaged) => salvaged.losses,
-        None if order.source == Source::Empty => Losses::default(),
+        None if request.source == Source::Empty => Losses::default(),
         None => return Ok(Err(Refused::NotNow(format!("this node has set aside nothing of group {}", group.0)))),
     };
-    if !losses.is_empty() && !order.is_trial {
+    if !losses.is_empty() && !request.is_dry_run {
         warn!(
             "group {} continues without {} corrupt jobs, and with gaps in the tables {:?}",
             group.0,
@@ -166,7 +170,7 @@ fn prepare(
     }
     let mut state = StateCopy::open(files, group, INSTALLING)?;
     let last = state.end.index;
-    let start = match order.begin(&mut state.machine, &state.end, (before.term, before.storage)) {
+    let start = match request.begin(&mut state.machine, &state.end, (old_replica.term, old_replica.storage)) {
         Ok(start) => start,
         Err(refused) => return Ok(Err(refused)),
     };
@@ -176,6 +180,6 @@ fn prepare(
     Ok(Ok(Recovered {
         found: Restart { hard, applied: start.index, start, entries: Vec::new() },
         machine,
-        kept: Kept { last, losses },
+        kept: RecoveryOutcome { last, losses },
     }))
 }

@@ -140,7 +140,7 @@ fn repair_job(conn: &Connection, id: JobId, copy: Option<&[u8]>) -> Result<Verdi
     let tx = Transaction::begin(conn).map_err(&error)?;
     // If our record is intact, take only the payload, error and history from the copy. Otherwise take all of it.
     let verified = match &remains.job {
-        Some(job) if job.lacks_notes() && copy.event_count() < job.event_count() => None,
+        Some(job) if job.has_evicted_notes() && copy.event_count() < job.event_count() => None,
         Some(job) => job.clone().with_notes_of(&copy).with_payload(copy.payload),
         None => is_same_version(&tx, &remains, &copy)?.then_some(copy),
     };

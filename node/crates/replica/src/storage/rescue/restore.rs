@@ -87,7 +87,7 @@ pub struct Survivor {
 /// The groups cannot be placed on the founders.
 pub fn founders(cluster: &ClusterFile, node: NodeId) -> Result<Vec<Membership>, Refusal> {
     if cluster.groups.count == 1 {
-        return Ok(vec![Membership::of(cluster.founders().map(|node| node.id))]);
+        return Ok(vec![Membership::from_voters(cluster.founders().map(|node| node.id))]);
     }
     let table = first_table(cluster)?;
     Ok(table.groups().keys().map(|group| bootstrap::founders(&table, *group, node)).collect())
@@ -298,5 +298,5 @@ pub fn recover(
     recovery::forget_addresses(machine);
     recovery::keep_settings(machine, &ClusterSettings::of(file, RetentionScope::Cluster));
     let term = found.hard.term.max(end.term);
-    begin(&mut opened, GroupId::FIRST, term, Membership::of([survivor.identity.node]))
+    begin(&mut opened, GroupId::FIRST, term, Membership::from_voters([survivor.identity.node]))
 }

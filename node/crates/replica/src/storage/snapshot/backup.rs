@@ -141,7 +141,7 @@ pub fn export(
 
 /// Records the losses of a copy in its header.
 #[must_use]
-pub fn lacking(header: BackupHeader, losses: &Losses) -> BackupHeader {
+pub fn with_losses(header: BackupHeader, losses: &Losses) -> BackupHeader {
     BackupHeader {
         corrupt_jobs: losses.job_count(),
         corrupt_ids: losses.listed_ids(),

@@ -58,7 +58,7 @@ use super::{
     log::{
         mark::{DurableWatermark, LogEnd, MarkContent},
         read::{LogRead, Owner, upgrade},
-        store::{Found, LogStore},
+        store::{LoadedLog, LogStore},
     },
     rescue::{
         damaged_files::{damaged, exists, set_file_aside},
@@ -90,7 +90,7 @@ pub struct OpenedNode {
 pub struct OpenedGroup {
     pub state: Connection,
     pub state_store: StateStore,
-    pub found: Found,
+    pub found: LoadedLog,
     pub machine: Machine,
 }
 
@@ -104,7 +104,7 @@ pub struct Opened {
     pub state: Connection,
     pub state_store: StateStore,
     /// The content of `log.db`.
-    pub found: Found,
+    pub found: LoadedLog,
     /// The state machine, restored from `state.db`.
     pub machine: Machine,
 }

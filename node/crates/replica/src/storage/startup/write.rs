@@ -16,7 +16,7 @@ use crate::storage::{
     log::{
         mark::DurableWatermark,
         read::{ChainedStart, LogRead, Owner, read_logs},
-        store::{Found, LogStore},
+        store::{LoadedLog, LogStore},
     },
     rescue::{
         damaged_files::{damaged, exists, set_aside_unless_empty, set_file_aside},
@@ -147,7 +147,7 @@ pub(super) fn apply_state_plan(
     };
     let machine = if machine.applied() == 0 { new_machine(files.group) } else { machine };
     let Plan { beginning: ChainedStart { start, .. }, entries, hard, .. } = plan;
-    let found = Found { storage_id: owner.storage_id.clone(), hard, start, entries, joins: owner.joins };
+    let found = LoadedLog { storage_id: owner.storage_id.clone(), hard, start, entries, joins: owner.joins };
     Ok(OpenedGroup { state, state_store: StateStore::new(&owner.storage_id), found, machine })
 }
 

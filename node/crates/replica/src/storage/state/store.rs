@@ -507,7 +507,7 @@ impl StateStore {
     ///
     /// # Errors
     /// The disk failed.
-    pub fn kept(&self, conn: &Connection, surplus: u64) -> Result<raftdeck_jobs::Kept, StorageError> {
+    pub fn kept(&self, conn: &Connection, surplus: u64) -> Result<raftdeck_jobs::RetentionSample, StorageError> {
         let finished = read_meta(conn)?.map_or(0, |meta| meta.finish_seq);
         deletion::kept(conn, &self.retention, finished, surplus).map_err(StorageError::sqlite(STATE))
     }

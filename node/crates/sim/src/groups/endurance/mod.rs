@@ -211,7 +211,7 @@ impl<'a> EnduranceRun<'a> {
 
 /// Checks that a healthy node is up and undamaged, and stays within its size limits.
 fn check_healthy(group: &Cluster, node: NodeId) -> Result<(), Violation> {
-    let Some(replica) = group.replica(node).filter(|replica| replica.raft().is_whole()) else {
+    let Some(replica) = group.replica(node).filter(|replica| replica.raft().is_intact()) else {
         return Err(Violation::NotServed(format!(
             "the healthy node {node} is down or has lost its vote; {}",
             group.describe()

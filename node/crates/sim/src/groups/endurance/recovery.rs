@@ -288,7 +288,7 @@ fn are_all_caught_up(groups: &[Cluster], commits: &[Index]) -> bool {
     let is_caught_up = |group: &Cluster, node: NodeId, commit: Index| {
         group.scheduler(node).is_some_and(|scheduler| {
             let raft = scheduler.replica().raft();
-            raft.in_touch() && raft.may_lead(node) && scheduler.replica().machine().applied() >= commit.0
+            raft.has_recent_contact() && raft.may_lead(node) && scheduler.replica().machine().applied() >= commit.0
         })
     };
     groups

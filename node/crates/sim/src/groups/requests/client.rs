@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use raftdeck_cross_group::{
-    Cause, Host as _, LocalGroup as _, NotDone, PeerError, Pending, bulk, claims, lookups::readings_for,
+    Cause, Host as _, LocalGroup as _, NotDone, PeerError, PeerFuture, bulk, claims, lookups::readings_for,
 };
 use raftdeck_jobs::{Cancel, IfFailed, Job, JobId, JobOption, JobState, NewJob, Op, Reply, Submit};
 use raftdeck_raft::{GroupId, NodeId};
@@ -96,7 +96,7 @@ impl Client {
     }
 
     /// Retries `work` on the leader of a group until it succeeds.
-    pub(super) async fn at_leader<T: Send + 'static, Work: Pending<T> + 'static>(
+    pub(super) async fn at_leader<T: Send + 'static, Work: PeerFuture<T> + 'static>(
         &self,
         group: GroupId,
         work: impl FnOnce(Process) -> Work + Clone,

@@ -7,8 +7,8 @@ use std::{
 };
 
 use raftdeck_cross_group::{
-    Cause, Host, LocalGroup as _, OTHER_GROUP_MAX, PeerError, PeerRequest, Pending, Refusal, Unknown, VolatileState,
-    at_leader, serve, timeout, unexpected,
+    Cause, Host, LocalGroup as _, OTHER_GROUP_TIMEOUT, PeerError, PeerFuture, PeerRequest, Refusal, Unknown,
+    VolatileState, at_leader, serve, timeout, unexpected,
 };
 use raftdeck_jobs::{Claim, JobId, NewJob, Op, Reply, SessionCall, SessionId, Submit};
 use raftdeck_raft::{GroupId, NodeId};
@@ -72,7 +72,7 @@ impl Processes {
     }
 
     /// Runs a request on a node.
-    pub(super) async fn run<T: Send + 'static, Work: Pending<T> + 'static>(
+    pub(super) async fn run<T: Send + 'static, Work: PeerFuture<T> + 'static>(
         &self,
         node: NodeId,
         work: impl FnOnce(Process) -> Work,
@@ -95,7 +95,7 @@ impl Process {
     }
 
     /// Runs `work` on the leader of a group, retrying until `time` is up. As in the server, a timeout means "not done".
-    async fn forward<T: Send + 'static, Work: Pending<T> + 'static>(
+    async fn forward<T: Send + 'static, Work: PeerFuture<T> + 'static>(
         &self,
         group: GroupId,
         time: Duration,
@@ -199,7 +199,7 @@ impl Host for Process {
         EPOCH_MS + self.runtime.now_ms()
     }
 
-    fn limit(&self, default: Duration) -> Duration {
+    fn scaled(&self, default: Duration) -> Duration {
         default
     }
 
@@ -217,7 +217,7 @@ impl Host for Process {
         caller: Option<&Caller>,
         request: &R,
         timeout: Duration,
-    ) -> impl Pending<R::Reply> {
+    ) -> impl PeerFuture<R::Reply> {
         self.forward(group, timeout, move |leader| {
             let caller = caller.map(|caller| leader.users.review(caller.clone())).transpose();
             let request = request.clone();
@@ -227,7 +227,7 @@ impl Host for Process {
 
     async fn send(&self, group: GroupId, caller: &Caller, call: Request) -> Result<answer::Outcome, PeerError> {
         let work = |leader: Process| leader.execute(group, caller.clone(), proposal_of(&call));
-        match self.forward(group, 2 * OTHER_GROUP_MAX, work).await {
+        match self.forward(group, 2 * OTHER_GROUP_TIMEOUT, work).await {
             // A leader that did not answer may still have received the bulk submit, so the outcome is unknown.
             Err(error) if error.is_not_done() && matches!(call, Request::SubmitBulk(_)) => {
                 Err(PeerError::unknown(error.message))
@@ -256,7 +256,7 @@ impl Host for Process {
     ) -> Result<bool, PeerError> {
         let claim = Request::Claim(request.claim.unwrap_or_default());
         let work = |leader: Process| leader.prediction(group, caller.clone(), proposal_of(&claim));
-        Ok(self.forward(group, OTHER_GROUP_MAX, work).await? == Prediction::Ready)
+        Ok(self.forward(group, OTHER_GROUP_TIMEOUT, work).await? == Prediction::Ready)
     }
 
     async fn retry_unindexed(&self, _: &Caller, _: &[JobId]) -> Result<Revived, PeerError> {

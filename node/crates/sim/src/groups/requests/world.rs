@@ -178,7 +178,7 @@ impl World {
         for (node, mut config) in configs {
             if reachable.contains(&node) {
                 for (peer, report) in reports.iter().filter(|(peer, _)| *peer != node) {
-                    config.heard(*peer, Some(report.clone()));
+                    config.record_report(*peer, Some(report.clone()));
                 }
             }
             self.nodes.groups.iter_mut().for_each(|group| group.set_config(node, config.clone()));

@@ -11,7 +11,7 @@ mod writes;
 
 use std::collections::BTreeMap;
 
-use raftdeck_keys::{Interest, Keys, Taken, WatchId, Watches};
+use raftdeck_keys::{Interest, Keys, WatchId, WatchPoll, Watches};
 use raftdeck_raft::NodeId;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
@@ -165,10 +165,10 @@ impl Watcher {
             return self.received.check_progress(revision, model).map(|()| "watch-progress");
         }
         let (mut batch, situation) = match watches.take(id, limit) {
-            Taken::Nothing => return Ok("watch-ahead"),
+            WatchPoll::Nothing => return Ok("watch-ahead"),
             _ if !self.is_awake => return Err(self.received.violation("reliable", "it has events and was not woken")),
-            Taken::Some(batch) => (batch, "watch-from-buffer"),
-            Taken::TooOld => match watches.take_from_history(id, keys, limit) {
+            WatchPoll::Some(batch) => (batch, "watch-from-buffer"),
+            WatchPoll::TooOld => match watches.take_from_history(id, keys, limit) {
                 Ok(batch) => (batch, "watch-from-history"),
                 Err(revision) => {
                     self.stream = None;

@@ -75,7 +75,7 @@ impl World {
         let most_votes = candidates.iter().map(|candidate| votes_for(candidate.node)).max()?;
         // A candidate can still win if the nodes that have not voted yet would give it a majority.
         let undecided = self.live_statuses().filter(|status| status.term < term || status.voted_for == 0).count();
-        let needed = overview.network.voters.share(|_| true).needed();
+        let needed = overview.network.voters.count(|_| true).needed();
         if most_votes >= needed {
             None
         } else if most_votes + undecided >= needed {
@@ -98,15 +98,15 @@ impl World {
 
     /// Returns true if a member is down: neither the console nor any other node is connected to it.
     pub fn is_down(&self, overview: &Overview, node: &Node) -> bool {
-        node.failed && !self.gone(node) && !node.id.is_some_and(|id| overview.up(id))
+        node.failed && !self.has_left(node) && !node.id.is_some_and(|id| overview.up(id))
     }
 
     fn state_caption(&self, overview: &Overview) -> Caption {
         if self.live() == 0 {
             return (Tone::Warn, "No node reports to this console.".into());
         }
-        let reached = overview.network.strongest().len();
-        let needed = overview.network.voters.share(|_| true).needed();
+        let reached = overview.network.best_connected_voters().len();
+        let needed = overview.network.voters.count(|_| true).needed();
         let names = |matches: &dyn Fn(&Node) -> bool| {
             Vec::from_iter(self.nodes.iter().filter(|node| matches(node)).map(|node| &*node.name)).join(" ")
         };
@@ -186,7 +186,7 @@ impl World {
         let node = self.name(NodeId(o.node));
         let other = self.name(NodeId(cause.node));
         let term = format!("term {}", o.term);
-        let needed = overview.network.voters.share(|_| true).needed();
+        let needed = overview.network.voters.count(|_| true).needed();
         let text = match (role, cause.reason()) {
             (Role::Leader, _) if overview.leader.is_none() => return Some(self.state_caption(overview)),
             (Role::Leader, _) => {
@@ -203,7 +203,7 @@ impl World {
                 ));
             }
             (Role::PreCandidate, _) if !overview.network.can_lead(NodeId(o.node)) => {
-                let reached = overview.network.share_of(NodeId(o.node)).have;
+                let reached = overview.network.reachable_votes(NodeId(o.node)).have;
                 format!("{node} asks for pre-votes in vain: it needs {needed}, and can get only {reached}.")
             }
             (Role::PreCandidate, Reason::LeaderGone) => {
@@ -248,7 +248,7 @@ impl World {
                 return None;
             }
             VoteRefusal::None => {
-                let needed = overview.network.voters.share(|_| true).needed();
+                let needed = overview.network.voters.count(|_| true).needed();
                 let text = format!(
                     "{node} votes for {candidate}, whose log is at least as new. {candidate} needs {needed} votes."
                 );

@@ -8,7 +8,7 @@ use raftdeck_types::query::{Query, QueryError};
 
 /// The kind of value that a filter field accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Takes {
+pub enum FieldType {
     /// A substring.
     Text,
     /// A number, or a comparison with one.
@@ -21,16 +21,16 @@ pub enum Takes {
     Kind,
 }
 
-pub type Fields = &'static [(&'static str, Takes)];
+pub type Fields = &'static [(&'static str, FieldType)];
 
-impl Takes {
+impl FieldType {
     /// Checks the value typed for a field. The error describes the expected syntax.
     fn check(self, name: &str, comparison: Comparison, value: &str) -> Result<(), String> {
         let is_valid = match self {
-            Takes::Text | Takes::JobQuery => comparison == Comparison::Contains,
-            Takes::Any => comparison == Comparison::Contains || value.parse::<u64>().is_ok(),
-            Takes::Number => value.parse::<u64>().is_ok(),
-            Takes::Kind => {
+            FieldType::Text | FieldType::JobQuery => comparison == Comparison::Contains,
+            FieldType::Any => comparison == Comparison::Contains || value.parse::<u64>().is_ok(),
+            FieldType::Number => value.parse::<u64>().is_ok(),
+            FieldType::Kind => {
                 comparison == Comparison::Contains && KINDS.into_iter().chain(["lost"]).any(|kind| kind.contains(value))
             }
         };
@@ -38,10 +38,10 @@ impl Takes {
             return Ok(());
         }
         Err(match self {
-            Takes::Text | Takes::JobQuery => format!("{name}:TEXT"),
-            Takes::Any => format!("{name}:TEXT, {name}>6 or {name}<6"),
-            Takes::Number => format!("{name}:6, {name}>6 or {name}<6"),
-            Takes::Kind => format!("{name}:vote, {name}:append, {name}:lost and such"),
+            FieldType::Text | FieldType::JobQuery => format!("{name}:TEXT"),
+            FieldType::Any => format!("{name}:TEXT, {name}>6 or {name}<6"),
+            FieldType::Number => format!("{name}:6, {name}>6 or {name}<6"),
+            FieldType::Kind => format!("{name}:vote, {name}:append, {name}:lost and such"),
         })
     }
 }
@@ -94,8 +94,8 @@ pub struct Filter {
 
 impl Filter {
     /// Parses a filter for a list with these fields.
-    pub fn new(text: &str, fields: &[(&'static str, Takes)]) -> Result<Filter, String> {
-        if fields.iter().any(|(_, takes)| *takes == Takes::JobQuery) {
+    pub fn new(text: &str, fields: &[(&'static str, FieldType)]) -> Result<Filter, String> {
+        if fields.iter().any(|(_, takes)| *takes == FieldType::JobQuery) {
             let query = text.parse().map_err(|error: QueryError| error.to_string())?;
             return Ok(Filter { query, text: text.to_owned(), ..Filter::default() });
         }
@@ -131,7 +131,7 @@ impl Filter {
     }
 
     /// Returns true if the last word may be a half-typed field name, and so should not be searched for yet.
-    pub fn is_unfinished(text: &str, fields: &[(&'static str, Takes)]) -> bool {
+    pub fn is_unfinished(text: &str, fields: &[(&'static str, FieldType)]) -> bool {
         let last = text.rsplit(char::is_whitespace).next().unwrap_or_default().to_lowercase();
         let last = last.strip_prefix('!').unwrap_or(&last);
         !last.is_empty() && fields.iter().any(|(name, _)| name.starts_with(last))
@@ -153,7 +153,7 @@ impl Filter {
     }
 
     /// Returns true if a line matches the filter. `field` looks up the line's value for a field name.
-    pub fn wants(&self, text: &str, field: impl Fn(&str) -> Option<String>) -> bool {
+    pub fn matches(&self, text: &str, field: impl Fn(&str) -> Option<String>) -> bool {
         if let Some((name, value)) = &self.exact
             && field(name).as_ref() != Some(value)
         {
@@ -176,7 +176,7 @@ impl Filter {
 mod tests {
     use super::*;
 
-    const FIELDS: Fields = &[("node", Takes::Text), ("term", Takes::Number), ("kind", Takes::Kind)];
+    const FIELDS: Fields = &[("node", FieldType::Text), ("term", FieldType::Number), ("kind", FieldType::Kind)];
 
     #[test]
     fn a_filter_matches_when_all_of_its_words_match() {
@@ -199,7 +199,7 @@ mod tests {
             ("!", true),
         ] {
             let read = Filter::new(filter, FIELDS).unwrap();
-            assert_eq!(read.wants("n2 votes for n1 at 10:5", field), wanted, "{filter:?}");
+            assert_eq!(read.matches("n2 votes for n1 at 10:5", field), wanted, "{filter:?}");
         }
     }
 

@@ -24,13 +24,13 @@ use raftdeck_shared::{
     wire::{EntriesCommitted, Observation, observation::What},
 };
 use raftdeck_text::{
-    cells::{clean, natural},
+    cells::{clean, natural_sort_key},
     tone::Tone,
 };
 
 use self::{
     event_text::{CUT_TEMPLATES, Event, Prominence, fill, peer},
-    filter::{Fields, Filter, Takes},
+    filter::{FieldType, Fields, Filter},
 };
 
 /// Maximum number of events in each of the two buffers, `rare` and `frequent`.
@@ -209,11 +209,11 @@ impl Events {
     }
 
     /// The lines that match a filter, oldest first.
-    pub fn wanted(&self, show_all: bool, filter: Option<&Filter>, names: Names<'_>) -> Vec<Line> {
+    pub fn filtered_events(&self, show_all: bool, filter: Option<&Filter>, names: Names<'_>) -> Vec<Line> {
         let mut lines = self.lines(show_all, names);
         if let Some(filter) = filter {
             lines.retain(|line| {
-                filter.wants(&line.text, |field| match field {
+                filter.matches(&line.text, |field| match field {
                     "node" => (line.stamp.node != 0).then(|| names(NodeId(line.stamp.node))),
                     "term" => (line.term != 0).then(|| line.term.to_string()),
                     _ => None,
@@ -268,7 +268,7 @@ fn join_repeated(lines: &mut Vec<Line>) {
 }
 
 /// The fields of a line that a filter can name.
-pub const FIELDS: Fields = &[("node", Takes::Text), ("term", Takes::Number)];
+pub const FIELDS: Fields = &[("node", FieldType::Text), ("term", FieldType::Number)];
 
 /// Counts the rows up to and including the one that is pinned to the bottom of a scrolled list, or all rows if none is.
 pub fn shown<T>(rows: &[T], pinned: Option<Stamp>, stamp: fn(&T) -> Stamp) -> usize {
@@ -339,7 +339,7 @@ impl<'a> PendingEvents<'a> {
 
 fn add(names: &mut Vec<String>, more: impl IntoIterator<Item = String>) {
     names.extend(more);
-    names.sort_by_key(|name| natural(name));
+    names.sort_by_key(|name| natural_sort_key(name));
     names.dedup();
 }
 

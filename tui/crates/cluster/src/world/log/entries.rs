@@ -33,7 +33,7 @@ pub struct Entries(BTreeMap<EntryId, Content>);
 
 /// What became of an entry, with the number of voters that have it on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum EntryState {
     Stored(usize),
     Committed(usize),
     /// A later leader has committed a different history, so the entry will be overwritten.
@@ -140,7 +140,7 @@ impl Entries {
 
 impl World {
     /// Returns what became of an entry, or `None` if the known parts of the logs do not tell.
-    pub fn fate(&self, overview: &Overview, entry: EntryId) -> Option<Fate> {
+    pub fn entry_state(&self, overview: &Overview, entry: EntryId) -> Option<EntryState> {
         let logs = || self.nodes.iter().filter_map(|node| Some((node, node.last_status()?)));
         let has = |node: &Node| node.log.term_at(entry.index) == Some(entry.term);
         // If the entry is known to be committed, a node whose log starts after it has it in its snapshot.
@@ -151,7 +151,7 @@ impl World {
             .filter(|(_, status)| status.durable >= entry.index.0 && overview.network.voters.contains(status.id()))
             .count();
         if holders().any(|(_, status)| status.commit >= entry.index.0) {
-            return Some(Fate::Committed(stored));
+            return Some(EntryState::Committed(stored));
         }
         // Terms never decrease within a log, so a later term committed at an earlier index also rules the entry out.
         let is_ruled_out = logs().any(|(node, status)| {
@@ -161,9 +161,9 @@ impl World {
                 .is_some_and(|term| term > entry.term || (index == entry.index && term != entry.term))
         });
         match (is_ruled_out, holders().next().is_some()) {
-            (true, true) => Some(Fate::Superseded(stored)),
-            (true, false) => Some(Fate::Overwritten),
-            (false, true) => Some(Fate::Stored(stored)),
+            (true, true) => Some(EntryState::Superseded(stored)),
+            (true, false) => Some(EntryState::Overwritten),
+            (false, true) => Some(EntryState::Stored(stored)),
             (false, false) => None,
         }
     }

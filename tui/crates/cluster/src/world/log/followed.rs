@@ -9,12 +9,12 @@ use std::collections::VecDeque;
 use raftdeck_shared::ids::Index;
 use raftdeck_text::tone::Tone;
 
-use super::entries::{EntryId, Fate};
+use super::entries::{EntryId, EntryState};
 use crate::world::{
     World,
     fact::Slot,
     overview::Overview,
-    submit_step::{Step, Told},
+    submit_step::{Step, SubmitOutcome},
 };
 
 const SUBMITS_MAX: usize = 16;
@@ -46,7 +46,7 @@ struct Submit {
     is_retrying: bool,
     /// The job entries that appeared while the submit was waiting for its reply.
     candidates: Vec<EntryId>,
-    outcome: Option<Told>,
+    outcome: Option<SubmitOutcome>,
 }
 
 /// One coloured part of the line that describes the job.
@@ -60,8 +60,7 @@ impl Followed {
 
     /// Handles a new log entry with a job. It may belong to our newest pending submit, or else to another client.
     pub(crate) fn add_job_entry(&mut self, entry: EntryId) {
-        let is_confirmed =
-            |submit: &Submit| matches!(submit.outcome, Some(Told::Done { index, .. }) if index == entry.index.0);
+        let is_confirmed = |submit: &Submit| matches!(submit.outcome, Some(SubmitOutcome::Done { index, .. }) if index == entry.index.0);
         if self.submits.iter().any(is_confirmed) {
             return;
         }
@@ -100,7 +99,9 @@ impl World {
             }
             Step::Ended(outcome) => submit.outcome = Some(outcome.clone()),
             Step::Left if submit.contacted.is_empty() => return,
-            Step::Left => drop(submit.outcome.get_or_insert_with(|| Told::Unknown("it stopped waiting".into()))),
+            Step::Left => {
+                submit.outcome.get_or_insert_with(|| SubmitOutcome::Unknown("it stopped waiting".into()));
+            }
         }
         self.followed.last_step_ms = self.now.unix_ms;
         self.followed.follow(submit);
@@ -142,7 +143,7 @@ impl World {
         if self.has_groups() {
             return None;
         }
-        if let Some(Told::Done { index, .. }) = submit.outcome {
+        if let Some(SubmitOutcome::Done { index, .. }) = submit.outcome {
             let mut committed = self.nodes.iter().filter(|node| node.last_status().is_some_and(|s| s.commit >= index));
             let index = Index(index);
             let in_log = committed.find_map(|node| Some(EntryId { term: node.log.term_at(index)?, index }));
@@ -161,21 +162,23 @@ impl World {
 
     fn entry_phrase(&self, overview: &Overview, entry: EntryId) -> Option<Phrase> {
         let voters = overview.network.voters.all().len();
-        let (tone, fate) = match self.fate(overview, entry)? {
-            Fate::Stored(count) => (Tone::Warn, format!("stored on {count} of {voters}, not committed")),
-            Fate::Committed(count) if 2 * count > voters => (Tone::Good, format!("committed, on {count} of {voters}")),
+        let (tone, entry_state) = match self.entry_state(overview, entry)? {
+            EntryState::Stored(count) => (Tone::Warn, format!("stored on {count} of {voters}, not committed")),
+            EntryState::Committed(count) if 2 * count > voters => {
+                (Tone::Good, format!("committed, on {count} of {voters}"))
+            }
             // The followers' statuses have not caught up with their acknowledgements, so omit the count.
-            Fate::Committed(_) => (Tone::Good, "committed".to_owned()),
-            Fate::Superseded(count) => (Tone::Bad, format!("on {count} of {voters}, will be overwritten")),
-            Fate::Overwritten => (Tone::Bad, "overwritten, never committed".to_owned()),
+            EntryState::Committed(_) => (Tone::Good, "committed".to_owned()),
+            EntryState::Superseded(count) => (Tone::Bad, format!("on {count} of {voters}, will be overwritten")),
+            EntryState::Overwritten => (Tone::Bad, "overwritten, never committed".to_owned()),
         };
         let name = self.entries.name(entry, usize::MAX).unwrap_or_else(|| "job".into());
-        Some((tone, format!("{name} in entry {}: {fate}.", entry.index)))
+        Some((tone, format!("{name} in entry {}: {entry_state}.", entry.index)))
     }
 
     fn client_phrase(&self, submit: &Submit, with_reason: bool) -> Option<Phrase> {
         let age_ms = self.age_ms(self.followed.last_step_ms);
-        if matches!(submit.outcome, Some(Told::Refused(_))) && age_ms >= REFUSAL_MS {
+        if matches!(submit.outcome, Some(SubmitOutcome::Refused(_))) && age_ms >= REFUSAL_MS {
             return None;
         }
         let last = self.name_at(submit.contacted.last()?);
@@ -186,12 +189,12 @@ impl World {
         Some(match &submit.outcome {
             None if submit.is_retrying => (Tone::You, format!("Client retries{tried}")),
             None => (Tone::You, format!("Client waits for {last}{tried}")),
-            Some(Told::Done { job, .. }) if with_reason => {
+            Some(SubmitOutcome::Done { job, .. }) if with_reason => {
                 (Tone::Good, format!("Client was told: job {job} is accepted{tried}"))
             }
-            Some(Told::Done { .. }) => (Tone::Good, "Client was told: accepted".into()),
-            Some(Told::Refused(why)) => (Tone::Bad, format!("Client was told: refused{}", reason(why))),
-            Some(Told::Unknown(why)) => (Tone::Warn, format!("Client was told: unknown{}", reason(why))),
+            Some(SubmitOutcome::Done { .. }) => (Tone::Good, "Client was told: accepted".into()),
+            Some(SubmitOutcome::Refused(why)) => (Tone::Bad, format!("Client was told: refused{}", reason(why))),
+            Some(SubmitOutcome::Unknown(why)) => (Tone::Warn, format!("Client was told: unknown{}", reason(why))),
         })
     }
 }

@@ -95,7 +95,7 @@ pub struct PendingRequest {
 
 #[derive(Clone, Debug, Default)]
 pub struct Losses {
-    pub kept: VecDeque<Lost>,
+    pub lost: VecDeque<Lost>,
     pending: VecDeque<PendingRequest>,
 }
 
@@ -125,7 +125,7 @@ impl Losses {
         for pending in self.pending.iter_mut().filter(|pending| matches(&pending.request)) {
             pending.silent.remove(&voter);
         }
-        self.kept.retain(|lost| !matches!(&lost.what, Loss::Request(request) if lost.to == voter && matches(request)));
+        self.lost.retain(|lost| !matches!(&lost.what, Loss::Request(request) if lost.to == voter && matches(request)));
     }
 
     /// Removes and returns the next request that has timed out.
@@ -136,7 +136,7 @@ impl Losses {
     pub fn record_lost_request(&mut self, request: Arc<Observation>, to: NodeId, why: String) {
         // Use a sequence number far above any real one, so that the loss sorts directly after the request.
         let stamp = Stamp { seq: (u64::MAX / 4 * 3).saturating_add(to.0), ..Stamp::of(&request) };
-        push(&mut self.kept, Lost { stamp, from: NodeId(request.node), to, what: Loss::Request(request), why });
+        push(&mut self.lost, Lost { stamp, from: NodeId(request.node), to, what: Loss::Request(request), why });
     }
 
     /// Records the messages that a node's faults dropped between two statuses.
@@ -154,14 +154,14 @@ impl Losses {
                     && lost.from == after.id()
                     && after.at_ms.saturating_sub(lost.stamp.at_ms) < MERGE_WINDOW_MS
             };
-            if let Some(Lost { what: Loss::Dropped { count: sum, .. }, .. }) = self.kept.iter_mut().rev().find(same) {
+            if let Some(Lost { what: Loss::Dropped { count: sum, .. }, .. }) = self.lost.iter_mut().rev().find(same) {
                 *sum = sum.saturating_add(count);
                 continue;
             }
             let seq = (u64::MAX / 2).saturating_add(fault.id); // No observation has such a sequence number.
             let stamp = Stamp { at_ms: after.at_ms, logical: 0, node: after.node, seq };
             let what = Loss::Dropped { count, fault: fault.id };
-            push(&mut self.kept, Lost { stamp, from: after.id(), to, what, why: faults::describe(fault) });
+            push(&mut self.lost, Lost { stamp, from: after.id(), to, what, why: faults::describe(fault) });
         }
     }
 }
@@ -174,7 +174,7 @@ fn push<T>(kept: &mut VecDeque<T>, new: T) {
 }
 
 /// Describes a fault that could stop messages from `from` reaching `to`, if either node reports one.
-pub fn on_the_way(from: Option<&Status>, to: Option<&Status>) -> Option<String> {
+pub fn fault_between(from: Option<&Status>, to: Option<&Status>) -> Option<String> {
     let a = from.map(Status::id);
     let b = to.map(Status::id);
     let find = |status: Option<&Status>, matches: &dyn Fn(&Fault) -> bool| {

@@ -52,7 +52,7 @@ impl TraceStep<'_> {
 
 /// Who the leader replied to when a job changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answered {
+pub enum ReplyRecipient {
     Client,
     /// A worker's name and the jobs it claimed. A node's built-in executor uses the node's name.
     Worker(String, JobIds),
@@ -162,14 +162,14 @@ impl<'a> Trace<'a> {
     }
 
     /// Returns the client or worker that the leader replies to, if `o` is a job change on the leader.
-    pub fn answered(self, o: &Observation) -> Option<Answered> {
+    pub fn answered(self, o: &Observation) -> Option<ReplyRecipient> {
         let Some(What::Job(JobsChanged { event: Some(event), .. })) = &o.what else { return None };
         if self.leader(o) != Some(NodeId(o.node)) {
             return None;
         }
         match event {
-            Event::Claimed(claim) => Some(Answered::Worker(clean(&claim.worker), claim.jobs.unwrap_or_default())),
-            Event::Submitted(_) | Event::Cancelled(_) | Event::CancelRequested(_) => Some(Answered::Client),
+            Event::Claimed(claim) => Some(ReplyRecipient::Worker(clean(&claim.worker), claim.jobs.unwrap_or_default())),
+            Event::Submitted(_) | Event::Cancelled(_) | Event::CancelRequested(_) => Some(ReplyRecipient::Client),
             _ => None,
         }
     }

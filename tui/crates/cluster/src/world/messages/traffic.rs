@@ -36,7 +36,7 @@ pub struct Traffic(VecDeque<SentMessage>);
 
 /// The state of a slow replay, which freezes time while it animates the messages sent at or after `first`.
 #[derive(Clone, Copy, Debug)]
-pub struct Stretched {
+pub struct ReplayAnimation {
     pub first: Stamp,
     /// How far the messages have travelled, from 0 to 1.
     pub progress: f32,
@@ -124,12 +124,12 @@ pub fn is_eventful(message: &SentMessage) -> bool {
 
 /// How to animate messages that are too fast to watch in real time.
 #[derive(Clone, Copy, Debug)]
-pub enum Pace {
+pub enum AnimationMode {
     /// Show them at their destination.
     Still,
     /// Animate a sample of them, slowly enough for the eye to follow.
     Running,
-    Stretched(Stretched),
+    ReplayAnimation(ReplayAnimation),
 }
 
 fn is_vote_message(message: &SentMessage) -> bool {
@@ -155,11 +155,11 @@ impl World {
     }
 
     /// Returns the wanted messages that are young enough to be shown, oldest first.
-    fn recent_messages(&self, pace: Pace, is_wanted: impl Fn(&SentMessage) -> bool) -> Vec<&SentMessage> {
+    fn recent_messages(&self, mode: AnimationMode, is_wanted: impl Fn(&SentMessage) -> bool) -> Vec<&SentMessage> {
         let mut sampled = BTreeSet::new();
         let mut recent = Vec::new();
         for message in self.traffic.0.iter().filter(|message| is_wanted(message)) {
-            let is_shown = if matches!(pace, Pace::Running) && is_routine(message) {
+            let is_shown = if matches!(mode, AnimationMode::Running) && is_routine(message) {
                 // Sample fast messages: show the first of each kind per link and interval, and skip the replies.
                 let is_reply = matches!(message.kind(), MessageKind::AppendAccepted | MessageKind::HeartbeatReply);
                 let is_first = sampled.insert((message.from, message.to, message.kind, message.at_ms / SAMPLE_MS));
@@ -187,12 +187,12 @@ impl World {
     }
 
     /// Returns the wanted messages that are in flight or have just arrived, at most one per direction of each link.
-    pub fn flights(&self, pace: Pace, is_wanted: impl Fn(&SentMessage) -> bool) -> Vec<Flight> {
-        let stretch = |message: &SentMessage| match pace {
-            Pace::Stretched(stretched) if stamp(message) >= stretched.first => Some(stretched),
+    pub fn flights(&self, mode: AnimationMode, is_wanted: impl Fn(&SentMessage) -> bool) -> Vec<Flight> {
+        let stretch = |message: &SentMessage| match mode {
+            AnimationMode::ReplayAnimation(animation) if stamp(message) >= animation.first => Some(animation),
             _ => None,
         };
-        let mut shown = self.recent_messages(pace, is_wanted);
+        let mut shown = self.recent_messages(mode, is_wanted);
         // Several nodes may have asked for pre-votes. Once the real vote has begun, hide those.
         if let Some(term) = shown.iter().filter(|message| is_vote_message(message)).map(|message| message.term).max() {
             shown.retain(|message| is_vote_message(message) || !is_election_message(message) || message.term > term);
@@ -223,8 +223,8 @@ impl World {
         let flight = |message: &SentMessage| {
             let progress = match stretch(message) {
                 _ if is_slow(message) => self.age_ms(message.at_ms) as f32 / message.delay_ms as f32,
-                Some(stretched) => stretched.progress,
-                None if matches!(pace, Pace::Running) => self.age_ms(message.at_ms) as f32 / SAMPLE_MS as f32,
+                Some(animation) => animation.progress,
+                None if matches!(mode, AnimationMode::Running) => self.age_ms(message.at_ms) as f32 / SAMPLE_MS as f32,
                 None => 1.0,
             };
             let from = NodeId(message.from);

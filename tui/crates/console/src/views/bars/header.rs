@@ -10,7 +10,7 @@ use raftdeck_cluster::{
     world::{node::Node, overview::Overview, work::queues::waiting},
 };
 use raftdeck_shared::wire::{ClusterClock, Role};
-use raftdeck_text::{cells::width, span_ms, tone::Tone, values};
+use raftdeck_text::{cells::width, format_span_ms, tone::Tone, values};
 
 use super::verdict;
 use crate::{
@@ -152,7 +152,7 @@ fn leadership(model: &Model, overview: &Overview) -> Line<'static> {
         ]);
     }
     let candidates = world.nodes.iter().filter_map(Node::live_status).filter(|status| status.role() == Role::Candidate);
-    let lost = world.leadership.lost.map(|lost| format!(" for {}", span_ms(world.age_ms(lost.unix_ms))));
+    let lost = world.leadership.lost.map(|lost| format!(" for {}", format_span_ms(world.age_ms(lost.unix_ms))));
     match candidates.map(|status| status.term).max() {
         Some(contested) => Line::from(vec![Span::raw("election for "), term(contested)]),
         None if overview.term.0 == 0 => "no leader yet".into(),
@@ -248,7 +248,7 @@ fn time_items(model: &Model, overview: &Overview, is_wide: bool) -> Vec<Item> {
     }
     let mut items = Vec::new();
     // Skip nodes that are down for everyone, since the quorum already accounts for them.
-    let is_unreachable = |node: &Node| !node.live() && !world.gone(node) && !world.is_down(overview, node);
+    let is_unreachable = |node: &Node| !node.live() && !world.has_left(node) && !world.is_down(overview, node);
     if world.nodes.iter().any(is_unreachable) {
         let seen = world.live().min(world.members());
         items.push(item(Side::Right, 2, skin.span(Tone::Warn, format!(" console sees {seen} of {}", world.members()))));

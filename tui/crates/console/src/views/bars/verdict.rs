@@ -81,7 +81,7 @@ fn picture_verdict(model: &Model, overview: &Overview) -> Option<(Tone, String)>
     let world = model.shown();
     let down = Vec::from_iter(world.nodes.iter().filter(|node| world.is_down(overview, node)));
     match &down[..] {
-        _ if !world.seating.sides.is_empty() => Some((Tone::Bad, "Partition".into())),
+        _ if !world.partition_layout.sides.is_empty() => Some((Tone::Bad, "Partition".into())),
         _ if overview.leader.is_none() => Some((Tone::Warn, "No leader".into())),
         [] => None,
         [node] => Some((Tone::Bad, format!("{} is down", world.short_name(&node.name, NAME_CELLS_MAX)))),

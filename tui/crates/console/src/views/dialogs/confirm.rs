@@ -129,7 +129,7 @@ fn describe(text: &mut Text<'_>, confirm: &Confirm, lines_max: usize) {
             }
             None => text.gap(),
         }
-        text.add("", Tone::Title, &preview.question);
+        text.add("", Tone::Title, &preview.prompt);
         if is_alone {
             text.gap();
         }
@@ -138,7 +138,7 @@ fn describe(text: &mut Text<'_>, confirm: &Confirm, lines_max: usize) {
     }
     if is_alone {
         text.gap();
-        text.add("same as: ", Tone::Dim, &confirm.command.bound_line(&cluster, &text.model.flags));
+        text.add("same as: ", Tone::Dim, &confirm.command.restricted_line(&cluster, &text.model.flags));
     }
     if confirm.command.duration().is_some() {
         text.add("", Tone::Dim, "up, down: change how long it lasts");

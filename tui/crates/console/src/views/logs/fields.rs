@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use raftdeck_cluster::world::{
     World,
     log::{
-        entries::{EntryId, Fate},
+        entries::{EntryId, EntryState},
         replication::reference,
     },
     node::Node,
@@ -107,7 +107,8 @@ pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells:
 /// Returns true if the entry holds a job or a write that is stored but not committed.
 fn is_in_doubt(world: &World, overview: &Overview, entry: EntryId) -> bool {
     let holds_job_or_write = world.entries.noun(entry).is_some();
-    holds_job_or_write && matches!(world.fate(overview, entry), Some(Fate::Stored(_) | Fate::Superseded(_)))
+    holds_job_or_write
+        && matches!(world.entry_state(overview, entry), Some(EntryState::Stored(_) | EntryState::Superseded(_)))
 }
 
 /// Returns the columns to show while following the log: the newest entries, the first entry of the latest term, and the
@@ -120,7 +121,7 @@ fn columns_at_tail<'a>(
 ) -> Vec<Column> {
     let end = world.last_index().0;
     let Some(longest) = reference(world, overview) else { return newest(end, max_columns) };
-    let members = nodes.filter(|node| !world.gone(node)).chain([longest]);
+    let members = nodes.filter(|node| !world.has_left(node)).chain([longest]);
     let members = || members.clone().filter_map(|node| Some((node, node.last_status()?)));
     // Start a new run of similar entries wherever any log changes term, passes its commit index or ends.
     let mut starts = BTreeSet::new();

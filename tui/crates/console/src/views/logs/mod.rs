@@ -110,7 +110,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut p
         let mut band = canvas.region(band);
         // During a partition, tint each row by whether its side can elect a leader.
         if let Some(tone) = node_state::side(overview, row.node)
-            && !world.seating.sides.is_empty()
+            && !world.partition_layout.sides.is_empty()
         {
             band.fill(skin.tint(tone, 9));
         }
@@ -327,12 +327,12 @@ fn rows<'a>(model: &'a Model, overview: &Overview, max_rows: usize) -> Vec<LogLi
     let world = model.shown();
     let all = visible_nodes(model, overview, usize::MAX, |node| world.has_replica(node));
     let mut all = Vec::from_iter(all.map(|(slot, node)| LogLine { slot, node, nodes_in_row: vec![node] }));
-    let partition_order: Vec<NodeId> = world.seating.sides.concat();
+    let partition_order: Vec<NodeId> = world.partition_layout.sides.concat();
     all.sort_by_key(|row| partition_order.iter().position(|id| Some(*id) == row.node.id));
     if all.len() <= max_rows {
         return all;
     }
-    all.retain(|row| !world.gone(row.node));
+    all.retain(|row| !world.has_left(row.node));
     // There are too few rows. Put the leader first, then any stale leaders, and merge logs that end alike.
     all.sort_by_key(|row| (overview.leader != Some(row.slot), !overview.stale.contains(&row.slot)));
     // Under load, healthy logs always differ by the entries in flight. Treat all nodes that keep up as equal, except in

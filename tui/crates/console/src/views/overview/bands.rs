@@ -39,7 +39,7 @@ impl Bands {
             let ago_ms = now_ms.saturating_sub(at_ms).min(range.ms - 1);
             plot.right().saturating_sub(1 + (ago_ms * u64::from(plot.width) / range.ms) as u16)
         };
-        let periods = world.troubles().into_iter().filter(|period| period.until_ms.unwrap_or(now_ms) > start_ms);
+        let periods = world.fault_periods().into_iter().filter(|period| period.until_ms.unwrap_or(now_ms) > start_ms);
         let faults = periods.map(|period| Band {
             columns: column(period.from_ms)..column(period.until_ms.unwrap_or(now_ms)) + 1,
             tone: if period.until_ms.is_some() { Tone::Dim } else { Tone::Bad },

@@ -49,7 +49,7 @@ pub(crate) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let world = model.shown();
     let groups = &overview.groups;
     let glyphs = &model.skin.glyphs;
-    let nodes: Vec<&Node> = world.nodes.iter().filter(|node| !world.gone(node)).collect();
+    let nodes: Vec<&Node> = world.nodes.iter().filter(|node| !world.has_left(node)).collect();
     let name_width = nodes.iter().map(|node| width(&node.name)).max().unwrap_or_default().clamp(2, 12);
     let fits = nodes.len() + COMPACT_ROWS <= canvas.height() && name_width + groups.len() + 4 <= canvas.width();
     let is_compact = groups.len() >= COMPACT_FROM && fits && !model.zoom;
@@ -129,7 +129,7 @@ fn table(model: &Model, groups: &[Group], nodes: &[&Node], name_width: usize, mu
                 .collect();
             row.push(Span::raw(fit(&replicas, max_width, false)));
         }
-        let reachable = group.network.strongest().len();
+        let reachable = group.network.best_connected_voters().len();
         let detail = match (group.state, group.moving) {
             (State::NoQuorum, _) => format!("{reachable} of {}", group.network.voters.current.len()),
             (_, Some((from, to))) => format!("{}->{}", world.name(from), world.name(to)),

@@ -17,8 +17,8 @@ use raftdeck_cluster::{
 };
 use raftdeck_shared::{ids::NodeId, wire::Role};
 use raftdeck_text::{
-    cells::{natural, width},
-    span_ms,
+    cells::{natural_sort_key, width},
+    format_span_ms,
     tone::Tone,
     values,
 };
@@ -103,7 +103,7 @@ const DETAILED: [Column; 17] = [
     number("lag", 3, 4, |row| row.lag()),
     number("contact", 5, 7, |row| row.last_contact()),
     text("election", 4, TIMER_CELLS, |row| row.election_bar()),
-    number("", 7, 5, |row| (row.until_election().map_or(String::new(), |(left, _)| span_ms(left)), Tone::Dim)),
+    number("", 7, 5, |row| (row.until_election().map_or(String::new(), |(left, _)| format_span_ms(left)), Tone::Dim)),
     number("queue", 4, 5, |row| row.waiting()),
     number("run", 6, 3, |row| row.node.last_status().map_or_else(dash, |s| plain(count(s.executing)))),
     number("fsync", 6, 5, |row| row.fsync()),
@@ -169,7 +169,7 @@ fn summary(model: &Model, overview: &Overview, hidden: &[NodeLine<'_>]) -> (Tone
 /// Describes a membership change in progress: the old and new voters, and how far each set is from a majority.
 pub(crate) fn change_of_members(model: &Model, overview: &Overview) -> Option<String> {
     let voters = &overview.network.voters;
-    let reached = overview.network.strongest();
+    let reached = overview.network.best_connected_voters();
     let set = |label, nodes: &Nodes| {
         let names: Vec<String> = nodes.iter().map(|node| model.shown().name(*node)).collect();
         let share = VoteCount { have: nodes.intersection(&reached).count(), of: nodes.len() };
@@ -284,7 +284,7 @@ impl NodeLine<'_> {
     }
 
     fn is_gone(&self) -> bool {
-        self.model.shown().gone(self.node)
+        self.model.shown().has_left(self.node)
     }
 
     fn name(&self) -> Cell {
@@ -399,9 +399,9 @@ impl NodeLine<'_> {
     fn last_contact(&self) -> Cell {
         self.reported(|status| match status.role() {
             _ if self.is_gone() => dash(),
-            _ if !self.node.live() => (span_ms(self.node.age_ms(self.model.shown().now)), Tone::Warn),
+            _ if !self.node.live() => (format_span_ms(self.node.age_ms(self.model.shown().now)), Tone::Warn),
             Role::Leader => dash(),
-            _ => (span_ms(status.heard_ms), if status.heard_ms > SLOW_MS { Tone::Warn } else { Tone::Plain }),
+            _ => (format_span_ms(status.heard_ms), if status.heard_ms > SLOW_MS { Tone::Warn } else { Tone::Plain }),
         })
     }
 
@@ -434,12 +434,12 @@ impl NodeLine<'_> {
         match &self.node.conn {
             _ if self.is_gone() => dash(),
             Conn::Live => plain("live".into()),
-            Conn::Silent { .. } => (format!("{} ago", span_ms(self.node.age_ms(now))), Tone::Warn),
+            Conn::Silent { .. } => (format!("{} ago", format_span_ms(self.node.age_ms(now))), Tone::Warn),
             Conn::Connecting => ("connect".into(), Tone::Warn),
             // A simulated node is never retried; its scenario restarts it.
             Conn::Retrying { at_run_ms: NEVER, .. } => dash(),
             Conn::Retrying { at_run_ms, .. } => {
-                (format!("try {}", span_ms(at_run_ms.saturating_sub(now.run_ms))), Tone::Warn)
+                (format!("try {}", format_span_ms(at_run_ms.saturating_sub(now.run_ms))), Tone::Warn)
             }
             Conn::Foreign(_) => ("refused".into(), Tone::Bad),
         }
@@ -472,7 +472,7 @@ impl NodeLine<'_> {
                         (None, None) => faults::describe(fault),
                     })
                     .collect();
-                faults.sort_by_key(|name| natural(name));
+                faults.sort_by_key(|name| natural_sort_key(name));
                 if status.peers.len() > 1 && status.peers.iter().all(|peer| is_cut(peer.node)) {
                     faults = vec!["all".into()];
                 }
@@ -483,12 +483,12 @@ impl NodeLine<'_> {
                 let age = world.now.run_ms.saturating_sub(at.run_ms);
                 let left = match status.faults.iter().map(|fault| fault.left_ms).max() {
                     None | Some(NEVER) => String::new(),
-                    Some(left_ms) => format!("{} ", span_ms(left_ms.saturating_sub(age))),
+                    Some(left_ms) => format!("{} ", format_span_ms(left_ms.saturating_sub(age))),
                 };
                 (format!("{} {left}{}", self.model.skin.glyphs.cut, faults.join(" ")), tone)
             }
             (Conn::Live, Some((status, _))) if status.clock_ahead_ms != 0 => {
-                (format!("clock off by {}", span_ms(status.clock_ahead_ms.unsigned_abs())), Tone::Bad)
+                (format!("clock off by {}", format_span_ms(status.clock_ahead_ms.unsigned_abs())), Tone::Bad)
             }
             (Conn::Live, Some((status, _))) if status.disk_space.is_some_and(|space| space.is_low()) => {
                 ("low on disk space".into(), Tone::Bad)

@@ -13,7 +13,7 @@ use raftdeck_cluster::{
         overview::Overview,
     },
 };
-use raftdeck_text::{cells::width, span_ms, tone::Tone};
+use raftdeck_text::{cells::width, format_span_ms, tone::Tone};
 
 use crate::{
     lists::{
@@ -147,8 +147,9 @@ fn rows(
 
         let tone = verdict::tone(finding);
         let id = row_id(finding);
-        let age =
-            finding.since_ms.map(|since_ms| span_ms(model.shown().now.unix_ms.saturating_sub(since_ms).max(1000)));
+        let age = finding
+            .since_ms
+            .map(|since_ms| format_span_ms(model.shown().now.unix_ms.saturating_sub(since_ms).max(1000)));
         rows.push(ProblemLine { tone, id: id.clone(), object: Some(object), text, advice, age });
         let continued =
             |text| ProblemLine { tone, id: id.clone(), object: None, text, advice: String::new(), age: None };
@@ -202,7 +203,7 @@ fn remedy(model: &Model, finding: &Finding, max_width: usize) -> String {
         return format!("{} heals the faults", model.keys.label("heal"));
     }
     if let Object::Node(name) = &finding.object
-        && let Some(advice) = model.shown().called(name).and_then(|slot| restart_advice(model, slot))
+        && let Some(advice) = model.shown().slot_by_name(name).and_then(|slot| restart_advice(model, slot))
     {
         return advice;
     }

@@ -8,7 +8,7 @@ use raftdeck_cluster::world::{
 use raftdeck_shared::wire::HandlerFigures;
 use raftdeck_text::{
     cells::{clean, width},
-    span_ms,
+    format_span_ms,
     tone::Tone,
 };
 use raftdeck_types::JobState;
@@ -174,7 +174,7 @@ fn number(model: &Model, queue: &Queue<'_>, field: Field) -> String {
     };
     match field {
         Field::Waiting => with_commas(waiting(status)),
-        Field::Oldest => longest_wait_ms(status, now_ms).map_or_else(unknown, span_ms),
+        Field::Oldest => longest_wait_ms(status, now_ms).map_or_else(unknown, format_span_ms),
         Field::Running => with_commas(status.count(JobState::Running)),
         Field::Done => per_s(|figures| figures.completed),
         Field::Failed => per_s(|figures| figures.failed),

@@ -12,7 +12,7 @@ use raftdeck_cluster::{
     snapshot::status::Status,
     world::{
         fact::Slot,
-        log::entries::{EntryId, Fate},
+        log::entries::{EntryId, EntryState},
         node::Node,
         overview::Overview,
     },
@@ -289,7 +289,7 @@ impl Card<'_> {
             return skin.span(Tone::Dim, words.unwrap_or_default()).into();
         }
         if has_led {
-            let share = self.overview.network.share_of(status.id());
+            let share = self.overview.network.reachable_votes(status.id());
             let tone = if share.is_majority() { Tone::Plain } else { Tone::Bad };
             return self.labelled("reaches ", skin.span(tone, format!("{} of {}", share.have, share.of)), cells);
         }
@@ -335,7 +335,7 @@ impl Card<'_> {
         let status =
             self.node.live_status().filter(|status| matches!(status.role(), Role::Candidate | Role::PreCandidate))?;
         let votes = self.model.shown().votes(status.id());
-        let share = self.overview.network.voters.share(|voter| votes.contains(&voter));
+        let share = self.overview.network.voters.count(|voter| votes.contains(&voter));
         // A cluster's first election needs pre-votes from all voters.
         let needed = if status.role() == Role::PreCandidate && status.last == 0 { share.of } else { share.needed() };
         let missing = needed.saturating_sub(share.have);
@@ -389,11 +389,13 @@ impl Card<'_> {
         let entry = entries.find(|entry| world.entries.noun(*entry).is_some())?;
         let name = self.model.entry_name(entry, cells / 2)?;
         let is_own = status.role() == Role::Leader && entry.term.0 == status.term;
-        match world.fate(self.overview, entry)? {
-            Fate::Superseded(_) => Some((Tone::Bad, format!("{name} will never commit"))),
-            Fate::Committed(_) if is_own => Some((Tone::Good, format!("{} {name} committed", self.skin().glyphs.good))),
-            Fate::Stored(_) if is_own => Some((Tone::Warn, format!("{name} is not committed"))),
-            Fate::Committed(_) | Fate::Stored(_) | Fate::Overwritten => None,
+        match world.entry_state(self.overview, entry)? {
+            EntryState::Superseded(_) => Some((Tone::Bad, format!("{name} will never commit"))),
+            EntryState::Committed(_) if is_own => {
+                Some((Tone::Good, format!("{} {name} committed", self.skin().glyphs.good)))
+            }
+            EntryState::Stored(_) if is_own => Some((Tone::Warn, format!("{name} is not committed"))),
+            EntryState::Committed(_) | EntryState::Stored(_) | EntryState::Overwritten => None,
         }
     }
 }

@@ -156,7 +156,7 @@ fn permanent_links(picture: &Picture<'_>) -> Vec<PermanentLink> {
     let mut seen = BTreeSet::new();
     let mut links = Vec::new();
     for (from, to) in pairs {
-        let is_member = !picture.model.shown().gone(picture.nodes[to].1);
+        let is_member = !picture.model.shown().has_left(picture.nodes[to].1);
         if from == to || !is_member || picture.tear_between(from, to).is_some() {
             continue;
         }

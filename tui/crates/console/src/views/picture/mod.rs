@@ -12,7 +12,7 @@ mod routes;
 mod tear;
 mod wires;
 
-use raftdeck_cluster::world::{World, fact::Slot, node::Node, overview::Overview, seating::Sides};
+use raftdeck_cluster::world::{World, fact::Slot, node::Node, overview::Overview, partition_layout::Sides};
 use raftdeck_shared::ids::NodeId;
 use raftdeck_text::{cells::width, tone::Tone};
 use ratatui::layout::{Margin, Rect};
@@ -55,7 +55,7 @@ impl<'a> Picture<'a> {
         let caption_rows = if inside.width >= CAPTION_CELLS { 1 } else { 2 };
         let bounds = Rect { height: inside.height.checked_sub(caption_rows)?, ..inside };
         let caption = Rect { y: bounds.bottom(), height: caption_rows, ..inside };
-        let (sides, geometry) = lay_out(&nodes, &model.shown().seating.sides, bounds)?;
+        let (sides, geometry) = lay_out(&nodes, &model.shown().partition_layout.sides, bounds)?;
         Some(Picture { model, overview, nodes, sides, bounds, geometry, caption })
     }
 
@@ -63,10 +63,10 @@ impl<'a> Picture<'a> {
     pub(super) fn draw(&self, (tone, state): (Tone, String), mut canvas: Canvas<'_>) {
         let Picture { model, overview, .. } = *self;
         let mut canvas = canvas.frame(&in_group(model, "Cluster"), tone, &state);
-        let seating = &model.shown().seating;
-        let progress = seating.changed_run_ms.map_or(1.0, |at_ms| model.animation_progress(at_ms, SLIDE_MS));
+        let partition_layout = &model.shown().partition_layout;
+        let progress = partition_layout.changed_run_ms.map_or(1.0, |at_ms| model.animation_progress(at_ms, SLIDE_MS));
         // When a partition starts or ends, the cards slide to their new places. `before` is the layout that they left.
-        let before = if progress < 1.0 { lay_out(&self.nodes, &seating.before, self.bounds) } else { None };
+        let before = if progress < 1.0 { lay_out(&self.nodes, &partition_layout.before, self.bounds) } else { None };
         let before = before.map(|(_, geometry)| geometry).filter(|before| *before != self.geometry);
 
         // Old tears close during the first half of the animation, and new tears open during the second.
@@ -128,12 +128,12 @@ impl<'a> Picture<'a> {
 }
 
 /// Arranges the nodes by their sides of a partition. Falls back to a ring if there is no partition or no room for one.
-fn lay_out(nodes: &[(Slot, &Node)], seating: &Sides, bounds: Rect) -> Option<(Vec<Vec<usize>>, Geometry)> {
+fn lay_out(nodes: &[(Slot, &Node)], partition_layout: &Sides, bounds: Rect) -> Option<(Vec<Vec<usize>>, Geometry)> {
     // Card sizes assume a two-letter name, so this is the extra width that the longest name needs.
     let name_cells = (nodes.iter().map(|(_, node)| width(&node.name)).max()?.clamp(2, NAME_CELLS_MAX) - 2) as u16;
     let ring = Geometry::ring(bounds, nodes.len(), name_cells)?;
     let card_of = |id: &NodeId| nodes.iter().position(|(_, node)| node.id == Some(*id));
-    let mut sides = Vec::from_iter(seating.iter().map(|side| Vec::from_iter(side.iter().filter_map(card_of))));
+    let mut sides = Vec::from_iter(partition_layout.iter().map(|side| Vec::from_iter(side.iter().filter_map(card_of))));
     sides.retain(|side| !side.is_empty());
     let is_partition = sides.len() > 1 && sides.iter().map(Vec::len).sum::<usize>() == nodes.len();
     let split = if is_partition { Geometry::split(bounds, &sides, name_cells) } else { None };
@@ -151,7 +151,7 @@ fn interpolate(from: Rect, to: Rect, progress: f32) -> Rect {
 fn nodes(world: &World) -> Vec<(Slot, &Node)> {
     let mut nodes = Vec::from_iter(world.slots().filter(|(_, node)| world.has_replica(node)));
     if nodes.len() > NODES_WITH_FORMER_MEMBERS_MAX {
-        nodes.retain(|(_, node)| !world.gone(node));
+        nodes.retain(|(_, node)| !world.has_left(node));
     }
     nodes
 }

@@ -23,7 +23,7 @@ pub(super) fn draw_sides(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
     let network = &picture.overview.network;
     for (area, side) in picture.geometry.sides.iter().zip(&picture.sides) {
         let ids = Vec::from_iter(side.iter().filter_map(|card| picture.nodes[*card].1.id));
-        let share = network.voters.share(|voter| ids.contains(&voter) && network.up.contains(&voter));
+        let share = network.voters.count(|voter| ids.contains(&voter) && network.up.contains(&voter));
         let (tone, name, ability) = if ids.iter().any(|node| network.can_lead(*node)) {
             (Tone::Good, "MAJORITY", "can commit")
         } else if 2 * share.have < share.of {

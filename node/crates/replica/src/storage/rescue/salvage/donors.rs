@@ -154,7 +154,8 @@ impl Donors<'_> {
             let payload_rows = donors().filter_map(|donor| payloads::read(donor, head.id).ok().flatten());
             let payloads = payload_rows.chain(logged.get(&head.payload_digest).cloned());
             for copy in full_jobs.chain(payloads.filter_map(|payload| head.with_payload(payload))) {
-                if !copy.lacks_notes() && repair(conn, &Record::Job(head.id), Some(&copy.encode()))? != Verdict::Corrupt
+                if !copy.has_evicted_notes()
+                    && repair(conn, &Record::Job(head.id), Some(&copy.encode()))? != Verdict::Corrupt
                 {
                     break;
                 }

@@ -336,7 +336,7 @@ fn load(conn: &Connection, position: &LogStart, meta: &Meta, mode: Mode<'_>) -> 
     let mut missing_jobs = 0;
     let machine = jobs::store::read_live(conn, |jobs| {
         tables.restore_unverified(position.index.0, meta, |state: &mut State| {
-            missing_jobs = state.jobs.count_again(meta, &census);
+            missing_jobs = state.jobs.repair_counts(meta, &census);
             state.jobs.complete(meta, jobs.map(Stored::Job))?;
             match mode {
                 Mode::AsWritten => state.keys.restore(),

@@ -13,7 +13,7 @@ use raftdeck_placement::{Lineage, Recovery};
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::group::{
     Change,
-    recovery::{Order, Source},
+    recovery::{RecoveryRequest, Source},
 };
 use rand::RngExt as _;
 
@@ -72,11 +72,11 @@ impl RemovalRun<'_> {
     }
 
     fn recover_on(&mut self, node: NodeId, lost: &BTreeSet<NodeId>) -> Result<(), Violation> {
-        let order = Order {
+        let recovery_request = RecoveryRequest {
             recovery: Recovery { group: GroupId::FIRST, node, generation: 1, silent: lost.clone() },
             source: Source::Replica,
             unix_ms: self.world.nodes.now_ms(),
-            is_trial: false,
+            is_dry_run: false,
             unchecked_user: None,
             file_settings: None,
             row: None,
@@ -86,7 +86,8 @@ impl RemovalRun<'_> {
         self.until(|run| {
             // The node may have crashed in the middle of the previous attempt.
             run.cluster().start(node)?;
-            let is_done = run.cluster().generation() > 0 || run.cluster().recover(&order, &Lineage::default())?;
+            let is_done =
+                run.cluster().generation() > 0 || run.cluster().recover(&recovery_request, &Lineage::default())?;
             Ok(is_done.then_some(()))
         })?;
         self.commit()

@@ -1,6 +1,6 @@
 //! A pipeline that spans several groups fails at its first job, which is then retried with its dependents.
 
-use raftdeck_cross_group::{Host as _, LocalGroup as _, dependents, lookups::retry_of};
+use raftdeck_cross_group::{Host as _, LocalGroup as _, dependents, lookups::build_retry};
 use raftdeck_jobs::{JobId, JobState, Op};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::wire::BulkReply;
@@ -56,7 +56,7 @@ pub(super) async fn run(client: &Client) -> Result<(), Violation> {
 async fn retry(client: &Client, job: JobId) {
     let work = move |host: Process| async move {
         let group = host.group(GroupId(job.group()))?;
-        let retry = retry_of(&host, group, &group.look_up(job).await?, false, true).await?;
+        let retry = build_retry(&host, group, &group.look_up(job).await?, false, true).await?;
         group.propose_own(Op::Retry(retry)).await
     };
     while client.at_leader(GroupId(job.group()), work).await.reply.is_outdated() {}

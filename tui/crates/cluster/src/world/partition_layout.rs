@@ -1,5 +1,5 @@
-//! Decides how the console arranges its node cards during a network partition. A *seating* groups the nodes by their
-//! side of the partition. We keep the previous seating too, so that the cards can slide to their new places.
+//! Decides how the console arranges its node cards during a network partition. The layout groups the nodes by their
+//! side of the partition. We keep the previous layout too, so that the cards can slide to their new places.
 
 use std::cmp::Reverse;
 
@@ -17,7 +17,7 @@ const CONFIRMED_AFTER_MS: u64 = 1_500;
 pub type Sides = Vec<Vec<NodeId>>;
 
 #[derive(Clone, Debug, Default)]
-pub struct Seating {
+pub struct PartitionLayout {
     pub sides: Sides,
     pub before: Sides,
     pub changed_run_ms: Option<u64>,
@@ -25,18 +25,19 @@ pub struct Seating {
 }
 
 impl World {
-    pub(super) fn track_seating(&mut self) {
+    pub(super) fn track_partition_layout(&mut self) {
         let now_ms = self.now.run_ms;
         let found = self.snapshot().selected_group().network.sides();
-        let partitioned_since_ms = (!found.is_empty()).then(|| self.seating.partitioned_since_run_ms.unwrap_or(now_ms));
-        self.seating.partitioned_since_run_ms = partitioned_since_ms;
+        let partitioned_since_ms =
+            (!found.is_empty()).then(|| self.partition_layout.partitioned_since_run_ms.unwrap_or(now_ms));
+        self.partition_layout.partitioned_since_run_ms = partitioned_since_ms;
         let is_confirmed =
             |since_ms: u64| self.health().has_faults() || now_ms.saturating_sub(since_ms) >= CONFIRMED_AFTER_MS;
         let sides =
             if partitioned_since_ms.is_some_and(is_confirmed) { self.arrange_sides(found) } else { Sides::new() };
-        if sides != self.seating.sides {
-            self.seating.before = std::mem::replace(&mut self.seating.sides, sides);
-            self.seating.changed_run_ms = Some(now_ms);
+        if sides != self.partition_layout.sides {
+            self.partition_layout.before = std::mem::replace(&mut self.partition_layout.sides, sides);
+            self.partition_layout.changed_run_ms = Some(now_ms);
         }
     }
 
@@ -49,7 +50,7 @@ impl World {
 
         // A node that is down stays on its previous side. Otherwise it joins a side that no fault separates it from.
         for node in self.nodes.iter().filter_map(|node| node.id).filter(|node| !network.up.contains(node)) {
-            let old_side = self.seating.sides.iter().find(|side| side.contains(&node));
+            let old_side = self.partition_layout.sides.iter().find(|side| side.contains(&node));
             let was_beside = |side: &Vec<NodeId>| old_side.is_some_and(|old| old.contains(&side[0]));
             let is_linked = |side: &Vec<NodeId>| side.iter().all(|other| !self.is_cut(*other, node));
             let side_index = sides.iter().position(was_beside).or_else(|| sides.iter().position(is_linked));

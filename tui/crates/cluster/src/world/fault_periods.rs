@@ -1,5 +1,5 @@
-//! Tracks *troubles*: periods in which nodes were down, cut off or had another fault. The overview's graph shows each
-//! trouble as a band.
+//! Tracks the periods in which nodes were down, cut off or had another fault. The overview's graph shows each
+//! period as a band.
 
 use std::collections::VecDeque;
 
@@ -9,7 +9,7 @@ use super::{World, events::timeline::TimelineEvent, node::Node};
 
 const KEPT_MAX: usize = 100;
 
-/// A trouble shorter than this is treated as the start of the next one. A partition, for example, arrives link by link.
+/// A period shorter than this is treated as the start of the next one. A partition, for example, arrives link by link.
 const MERGE_BELOW_MS: u64 = 1_500;
 
 /// If more nodes than this are affected, we show their count instead of their names.
@@ -22,23 +22,23 @@ enum Cause {
     Fault,
 }
 
-/// A period of trouble, in Unix time.
+/// A period with a fault, in Unix time.
 #[derive(Clone, Debug)]
-pub struct Trouble {
+pub struct FaultPeriod {
     cause: Cause,
     pub from_ms: u64,
     pub until_ms: Option<u64>,
 }
 
-/// The troubles, oldest first. Only the newest can be ongoing.
+/// The periods, oldest first. Only the newest can be ongoing.
 #[derive(Clone, Debug, Default)]
-pub struct Troubles {
-    periods: VecDeque<Trouble>,
+pub struct FaultPeriods {
+    periods: VecDeque<FaultPeriod>,
     /// When this console began to watch.
     since_ms: Option<u64>,
 }
 
-impl Trouble {
+impl FaultPeriod {
     pub fn label(&self) -> String {
         let (nodes, what) = match &self.cause {
             Cause::Down(nodes) => (nodes, "down"),
@@ -55,12 +55,12 @@ impl Trouble {
 }
 
 impl World {
-    /// Starts, updates or ends the current trouble to match the cluster's state.
+    /// Starts, updates or ends the current period to match the cluster's state.
     pub(super) fn track_fault_periods(&mut self) {
         let now_ms = self.now.unix_ms;
         let cause = self.current_cause();
-        self.troubles.since_ms.get_or_insert(now_ms);
-        let periods = &mut self.troubles.periods;
+        self.fault_periods.since_ms.get_or_insert(now_ms);
+        let periods = &mut self.fault_periods.periods;
         let open = periods.back_mut().filter(|last| last.until_ms.is_none());
         match (open, cause) {
             (Some(open), Some(cause)) if open.cause == cause => {}
@@ -75,7 +75,7 @@ impl World {
                 if let Some(open) = open {
                     open.until_ms = Some(now_ms);
                 }
-                periods.extend(cause.map(|cause| Trouble { cause, from_ms: now_ms, until_ms: None }));
+                periods.extend(cause.map(|cause| FaultPeriod { cause, from_ms: now_ms, until_ms: None }));
             }
         }
         if periods.len() > KEPT_MAX {
@@ -87,10 +87,10 @@ impl World {
         let is_up = |id: NodeId| self.health().is_up(id);
         // A node that has never reported may not have been started yet.
         let is_down =
-            |node: &&Node| node.failed && node.status.is_some() && !self.gone(node) && !node.id.is_some_and(is_up);
+            |node: &&Node| node.failed && node.status.is_some() && !self.has_left(node) && !node.id.is_some_and(is_up);
         let down = Vec::from_iter(self.nodes.iter().filter(is_down).map(|node| node.name.clone()));
         // The first side is the majority, so the nodes on all other sides are cut off.
-        let mut cut_off = Vec::from_iter(self.seating.sides.iter().skip(1).flatten());
+        let mut cut_off = Vec::from_iter(self.partition_layout.sides.iter().skip(1).flatten());
         cut_off.sort_unstable();
         if !cut_off.is_empty() {
             Some(Cause::CutOff(cut_off.into_iter().map(|node| self.name(*node)).collect()))
@@ -101,22 +101,22 @@ impl World {
         }
     }
 
-    /// Returns the earlier faults found in the journals, followed by the troubles that this console has seen itself.
-    pub fn troubles(&self) -> Vec<Trouble> {
-        let since_ms = self.troubles.since_ms.unwrap_or_default();
+    /// Returns the earlier faults found in the journals, followed by the periods that this console has seen itself.
+    pub fn fault_periods(&self) -> Vec<FaultPeriod> {
+        let since_ms = self.fault_periods.since_ms.unwrap_or_default();
         let mut all = Vec::new();
         let mut began_ms = None;
         for (at_ms, mark) in self.timeline.marks().take_while(|(at_ms, _)| *at_ms < since_ms) {
             match (mark, began_ms) {
                 (TimelineEvent::Fault, _) => began_ms = Some(at_ms),
                 (TimelineEvent::Healed, Some(from_ms)) => {
-                    all.push(Trouble { cause: Cause::Fault, from_ms, until_ms: Some(at_ms) });
+                    all.push(FaultPeriod { cause: Cause::Fault, from_ms, until_ms: Some(at_ms) });
                     began_ms = None;
                 }
                 _ => {}
             }
         }
-        all.extend(self.troubles.periods.iter().cloned());
+        all.extend(self.fault_periods.periods.iter().cloned());
         all
     }
 }
