@@ -40,6 +40,12 @@ fn error_of(file: &[u8]) -> String {
 }
 
 #[test]
+fn only_a_backup_that_older_releases_can_run_has_their_format() {
+    let format_for = |log_format| backup::preface(&BackupHeader { log_format, ..BackupHeader::default() })[15];
+    assert_eq!([0, 7, 8].map(format_for), [2, 2, 3]);
+}
+
+#[test]
 fn a_backup_that_is_foreign_truncated_or_corrupt_is_refused() {
     let (home, mut opened) = with_entries(0);
     finish_jobs(&mut opened, 3);
@@ -64,10 +70,13 @@ fn a_backup_that_is_foreign_truncated_or_corrupt_is_refused() {
     assert_eq!(error_of(&[&file[..], b"x"].concat()), "it is damaged: bytes follow the database");
     for at in (0..start).chain([start, start + 4000, file.len() - 1]) {
         let mut corrupt = file.clone();
-        corrupt[at] ^= 1;
+        corrupt[at] ^= 4;
         let error = error_of(&corrupt);
         match at {
-            15 => assert_eq!(error, "it has format 3, this program reads formats up to 2"),
+            15 => assert_eq!(
+                error,
+                "it has format 6, this program reads formats up to 3; restore it with a newer release"
+            ),
             _ => assert!(error.starts_with("it is "), "byte {at}: {error}"),
         }
     }

@@ -6956,6 +6956,9 @@ pub struct BackupHeader {
     /// changes when the group starts empty or is recovered; 0 if unknown
     #[prost(uint64, tag = "18")]
     pub origin: u64,
+    /// the format of the group's log; 0 before release 0.7.0
+    #[prost(uint32, tag = "22")]
+    pub log_format: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MembersRequest {}

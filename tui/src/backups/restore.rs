@@ -271,7 +271,9 @@ pub async fn blocking<T: Send + 'static>(
 fn check(path: &Path) -> Result<Vec<BackupHeader>, String> {
     let failed = |error: BackupError| format!("{}: {error}", path.display());
     let file = File::open(path).map_err(|e| failed(e.into()))?;
-    backup::read(file, |_, _, _| Ok(())).map_err(failed)
+    let headers = backup::read(file, |_, _, _| Ok(())).map_err(failed)?;
+    backup::check_log_format(&headers).map_err(failed)?;
+    Ok(headers)
 }
 
 /// Fails if the new cluster would protect its data less than the old one did. Warns about other differences.

@@ -387,3 +387,24 @@ async fn a_held_cluster_runs_nothing_until_it_is_released() {
     }
     restored.node_until(1, "the end of the job", |status| status.live_jobs == 0).await;
 }
+
+#[test]
+fn a_backup_of_a_newer_release_is_called_newer() {
+    use raftdeck_replica::storage::snapshot::backup::{preface, read_header};
+
+    let cluster = Cluster::start(1, "");
+    cluster.run("submit echo hello --wait");
+    let path = cluster.path("backup").display().to_string();
+    cluster.run(&format!("backup {path}"));
+    let bytes = fs::read(&path).unwrap();
+    assert_eq!(bytes[15], 3, "a format that 0.6.0 refuses");
+
+    let mut database = &bytes[..];
+    let mut header = read_header(&mut database).unwrap();
+    header.log_format += 1;
+    fs::write(&path, [&preface(&header), database].concat()).unwrap();
+    let target = cluster.path("restored");
+    let output = Cluster::call_elsewhere(&["--dir", &target.display().to_string(), "restore", &path]);
+    assert!(output.code == 1 && output.err.contains("restore it with a newer release"), "{output:?}");
+    assert!(!target.exists());
+}

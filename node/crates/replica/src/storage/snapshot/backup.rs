@@ -12,6 +12,9 @@
 //!
 //! Format 2 adds the database's source and the cluster file to the header. It needs its own number because a release
 //! that only reads format 1 would silently ignore both.
+//!
+//! Format 3 has the same layout. It marks a state that releases before 0.7.0 cannot use, because they do not know the
+//! header's `log_format`: they would call such a backup damaged, or run its log by their older rules.
 
 use std::io::{self, Read};
 
@@ -19,7 +22,7 @@ use prost::Message as _;
 use raftdeck_keys::Keys;
 use raftdeck_raft::{GroupId, Index, LogStart, Membership, Term};
 use raftdeck_shared::wire::BackupHeader;
-use raftdeck_state_machine::SessionLimits;
+use raftdeck_state_machine::{LogFormat, SessionLimits};
 use thiserror::Error;
 use tokio_rusqlite::rusqlite::Connection;
 
@@ -43,8 +46,11 @@ use crate::{
 
 const MAGIC: &[u8; 15] = b"raftdeck backup";
 
-/// The format that this release writes.
-const FORMAT: u8 = 2;
+/// The newest format that this release reads and writes.
+const FORMAT: u8 = 3;
+
+/// The last log format that we store as a backup of format 2, so that 0.6.0 can restore a backup made mid-upgrade.
+const LOG_FORMAT_OF_FORMAT_2: u32 = 7;
 
 /// Maximum size of a header.
 const HEADER_BYTES_MAX: usize = 8 << 20;
@@ -60,9 +66,13 @@ const RESTORED_IDS_MAX: u64 = 1_000 * crate::storage::rescue::restore::SKIPPED;
 pub enum BackupError {
     #[error("it is not a backup of Raftdeck, nor a snapshot of etcd")]
     Foreign,
-    /// A newer release wrote it.
-    #[error("it has format {found}, this program reads formats up to {FORMAT}")]
+    #[error("it has format {found}, this program reads formats up to {FORMAT}; restore it with a newer release")]
     Format { found: u8 },
+    #[error(
+        "its log has format {found}, this program reads formats up to {}; restore it with a newer release",
+        LogFormat::NEWEST.0
+    )]
+    LogFormat { found: u32 },
     #[error("it is truncated: {0}")]
     Truncated(String),
     #[error("it is damaged: {0}")]
@@ -212,6 +222,7 @@ pub fn describe(sealed: &Sealed) -> BackupHeader {
         jobs: sealed.jobs,
         voters: u32::try_from(sealed.voters).unwrap_or(u32::MAX),
         bytes: sealed.bytes,
+        log_format: sealed.log_format.0,
         checksum: sealed.id.checksum.to_le_bytes().to_vec().into(),
         ..BackupHeader::default()
     }
@@ -220,10 +231,11 @@ pub fn describe(sealed: &Sealed) -> BackupHeader {
 /// Encodes the part of a backup file that precedes the database.
 #[must_use]
 pub fn preface(header: &BackupHeader) -> Vec<u8> {
+    let format = if header.log_format > LOG_FORMAT_OF_FORMAT_2 { FORMAT } else { 2 };
     let header = header.encode_to_vec();
     let length = u32::try_from(header.len()).expect("a header is short");
     let checksum = crc32fast::hash(&header);
-    [&MAGIC[..], &[FORMAT], &length.to_le_bytes(), &checksum.to_le_bytes(), &header].concat()
+    [&MAGIC[..], &[format], &length.to_le_bytes(), &checksum.to_le_bytes(), &header].concat()
 }
 
 /// Reads a backup and passes each group's database to `take` in parts, with their offsets. A checksum is only verified
@@ -256,6 +268,18 @@ pub fn read(
         return Err(BackupError::Corrupt("bytes follow the database"));
     }
     Ok(headers)
+}
+
+/// Checks that this release can run the state in a backup. [`read`] does not, so that it can still verify the backups
+/// that we take from newer nodes.
+///
+/// # Errors
+/// A newer release wrote the state.
+pub fn check_log_format(headers: &[BackupHeader]) -> Result<(), BackupError> {
+    match headers.iter().map(|header| header.log_format).max() {
+        Some(found) if found > LogFormat::NEWEST.0 => Err(BackupError::LogFormat { found }),
+        _ => Ok(()),
+    }
 }
 
 /// Passes one group's database to `take` in parts, then verifies its size and checksum.

@@ -16,6 +16,7 @@ use std::{io::Write, ops::Range};
 
 use bytes::Bytes;
 use raftdeck_raft::{Chunk, SnapshotId};
+use raftdeck_state_machine::LogFormat;
 use tokio_rusqlite::rusqlite::Connection;
 
 use crate::storage::{
@@ -42,6 +43,7 @@ pub struct Sealed {
     pub bytes: u64,
     pub(crate) jobs: u64,
     pub(crate) voters: usize,
+    pub(crate) log_format: LogFormat,
     file: ChunkedFile,
     /// The checksum of each chunk, in order.
     checksums: Vec<u32>,
@@ -83,7 +85,7 @@ pub fn thaw(conn: &Connection) -> Result<(), StorageError> {
 /// The database is corrupt or cannot be read.
 pub fn seal(files: &dyn Files, name: &'static str, chunk_bytes: usize) -> Result<Sealed, StorageError> {
     let conn = files.connect_frozen(name)?;
-    let Checked { applied, voters, .. } = state::store::check(&conn)?;
+    let Checked { applied, voters, log_format, .. } = state::store::check(&conn)?;
     let jobs = conn.value("select (select count(*) from live) + (select count(*) from finished)");
     let jobs: i64 = jobs.map_err(StorageError::sqlite(STATE))?;
     let file = ChunkedFile { name, chunk_bytes, unused: unused_bytes(files, name)? };
@@ -100,6 +102,7 @@ pub fn seal(files: &dyn Files, name: &'static str, chunk_bytes: usize) -> Result
         bytes,
         jobs: jobs.cast_unsigned(),
         voters,
+        log_format,
         file,
         checksums,
     })

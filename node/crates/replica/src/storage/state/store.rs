@@ -17,7 +17,7 @@ use raftdeck_keys::{CHANGE_TABLE, KeyValue, VALUE_TABLE};
 use raftdeck_placement::Placement;
 use raftdeck_raft::{Index, LogStart, Membership, Origin, Term};
 use raftdeck_shared::cluster::JobSettings;
-use raftdeck_state_machine::{DecodeError, Key, KeyKind, Persisted, Schema, TableChanges};
+use raftdeck_state_machine::{DecodeError, Key, KeyKind, LogFormat, Persisted, Schema, TableChanges};
 use raftdeck_users::audit::{self, Trail};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio_rusqlite::{
@@ -187,6 +187,7 @@ pub(crate) struct Checked {
     pub(crate) applied: Index,
     pub(crate) voters: usize,
     pub(crate) users: usize,
+    pub(crate) log_format: LogFormat,
 }
 
 /// Runs all the checks of [`check_records`] and [`read`]. Only holds one job or key at a time, because the node may not
@@ -201,7 +202,8 @@ pub(crate) fn check(conn: &Connection) -> Result<Checked, StorageError> {
     let checked = machine.check(&meta, |state| state.jobs.check_stored(&meta, &live));
     checked.map_err(|e| StorageError::Corrupt(format!("{STATE}: {e}")))?;
     let voters = position.map_or(0, |position| position.start.membership.voters.len());
-    Ok(Checked { applied: Index(applied), voters, users: machine.service().users.iter().count() })
+    let users = machine.service().users.iter().count();
+    Ok(Checked { applied: Index(applied), voters, users, log_format: machine.format() })
 }
 
 /// The *head* of a database: the contents of its rows `meta` and `position`.
