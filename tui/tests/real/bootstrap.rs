@@ -2,7 +2,10 @@
 
 use std::fs;
 
-use raftdeck_cluster::health::{Health, groups::State};
+use raftdeck_cluster::health::{
+    Health,
+    groups::{Group, State},
+};
 use raftdeck_raft::{Index, LogStart};
 use raftdeck_replica::{
     group::Command,
@@ -133,6 +136,28 @@ async fn a_lost_group_waits_for_the_operator_and_gives_no_id_again() {
     assert_eq!(json(&cluster, &format!("recover {holder} --set-aside --group 2 --accept-data-loss"))["generation"], 2);
     has(&cluster, new, "new");
     assert!(submit(&cluster, 2, "newer") > new + 1);
+}
+
+#[tokio::test]
+async fn emptying_a_group_without_a_survivor_spares_the_other_listed_groups() {
+    let cluster = Cluster::with_options("--nodes 4 --groups 4 --replicas 2");
+    let groups = settled(&cluster, |groups| groups.iter().all(|group| group.behind == Some(0))).await;
+    let lost = &groups[1].replicas;
+    let has_one_survivor = |group: &&Group| group.id.0 > 1 && group.replicas.difference(lost).count() == 1;
+    let spared = groups.iter().find(has_one_survivor).unwrap().id.0;
+    let job = submit(&cluster, spared, "old");
+    lost.iter().for_each(|node| drop(cluster.run(&format!("kill {node} --hard"))));
+    let down =
+        states(&cluster, |states| states[1] == State::NoQuorum && states[spared as usize - 1] == State::NoQuorum);
+    if down.await[0] == State::NoQuorum {
+        cluster.run("recover --group 1 --accept-data-loss");
+    }
+
+    let output = cluster.call(&["recover", "--group", &format!("2,{spared}"), "--empty", "--accept-data-loss"]);
+    assert!(output.code == 1 && output.err.contains("`raftdeck recover --group 2 --empty`"), "{output:?}");
+    cluster.run(&format!("recover --group {spared} --accept-data-loss"));
+    cluster.run("recover --group 2 --empty --accept-data-loss");
+    has(&cluster, job, "old");
 }
 
 #[tokio::test]

@@ -197,6 +197,18 @@ fn plan(snapshot: &Snapshot, id: GroupId, args: &Recover, node: Option<&str>) ->
         }
     };
     let name = snapshot.name(status.id());
+    // A user who adds --empty for a group without a survivor does not mean to discard the other listed groups.
+    let has_survivor = |group: u64| {
+        let mut replicas = snapshot.statuses().filter_map(|status| reports::replica(status, GroupId(group)));
+        replicas.any(|replica| has_data(&replica))
+    };
+    if args.empty
+        && has_survivor(number)
+        && let Some(without_data) = args.group.iter().find(|group| !has_survivor(**group))
+    {
+        let how = format!("recover it without --empty, and then run `raftdeck recover --group {without_data} --empty`");
+        return Err(format!("--empty would discard the data that is left of group {number}: {how}").into());
+    }
     let source = match () {
         () if args.set_aside => RecoverySource::SetAside,
         () if group.state == State::Lost && id == GroupId::FIRST && !args.empty => {
@@ -215,7 +227,8 @@ fn plan(snapshot: &Snapshot, id: GroupId, args: &Recover, node: Option<&str>) ->
         }
         () if node.is_some() => return Err(format!("{name} has no entries of group {number}").into()),
         () => {
-            let last_resort = if number == 1 { "restore a backup" } else { "begin the group again with --empty" };
+            let last_resort =
+                if number == 1 { "restore a backup" } else { "recover this group separately with --empty" };
             let how = format!("start one that has, name a node with --set-aside, or {last_resort}");
             return Err(format!("no node that answers has entries of group {number}: {how}").into());
         }
