@@ -21,7 +21,7 @@ use std::{
 use rustls::{
     RootCertStore,
     crypto::{CryptoProvider, ring},
-    pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject},
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
     sign::CertifiedKey,
 };
 use webpki::{EndEntityCert, KeyUsage};
@@ -129,6 +129,20 @@ impl Certificate {
             return Ok(certificate);
         }
         Err(format!("{}: the certificate is for {}, not {wanted}", files.certificate.display(), certificate.identity))
+    }
+
+    /// Checks that a node's certificate covers the host that clients use to reach it.
+    ///
+    /// # Errors
+    /// The certificate lacks the name. Our Rust client still accepts it, because it checks the node's identity instead.
+    pub fn check_host(&self, host: &str) -> Result<(), String> {
+        let leaf = self.key.cert.first().and_then(|leaf| EndEntityCert::try_from(leaf).ok());
+        match (leaf, ServerName::try_from(host)) {
+            (Some(leaf), Ok(name)) if leaf.verify_is_valid_for_subject_name(&name).is_ok() => Ok(()),
+            _ => {
+                Err(format!("it lacks the name {host}, so clients such as grpcurl, etcdctl and Python refuse the node"))
+            }
+        }
     }
 
     /// Returns the certificate and its key, in the form that rustls needs.

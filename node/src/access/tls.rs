@@ -56,7 +56,7 @@ pub struct Tls {
     etcd_allows_1_2: bool,
     servers: RwLock<Servers>,
     credentials: Credentials,
-    expires: RwLock<SystemTime>,
+    certificate: RwLock<Certificate>,
     /// The error from the last attempt to load the files, if it failed.
     error: RwLock<Option<String>>,
     pub(crate) presented: Presented,
@@ -95,7 +95,7 @@ impl Tls {
             etcd_authorities,
             etcd_allows_1_2: settings.etcd_allow_1_2,
             credentials: Credentials::new(&certificate),
-            expires: RwLock::new(certificate.expires),
+            certificate: RwLock::new(certificate),
             error: RwLock::default(),
             presented: Presented::default(),
             files,
@@ -110,7 +110,12 @@ impl Tls {
 
     /// Returns when the current certificate expires.
     pub(crate) fn expires(&self) -> SystemTime {
-        *self.expires.read().expect("no holder panics")
+        self.certificate.read().expect("no holder panics").expires
+    }
+
+    /// See [`Certificate::check_host`].
+    pub(crate) fn check_host(&self, host: &str) -> Result<(), String> {
+        self.certificate.read().expect("no holder panics").check_host(host)
     }
 
     /// Performs the TLS handshake. Returns the stream and the caller's principal, or why its certificate is invalid.
@@ -243,7 +248,7 @@ impl Tls {
         let servers = Servers::new(&certificate, &self.files, self.etcd_authorities.as_deref(), self.etcd_allows_1_2)?;
         *self.servers.write().expect("no holder panics") = servers;
         self.credentials.replace(&certificate);
-        *self.expires.write().expect("no holder panics") = certificate.expires;
+        *self.certificate.write().expect("no holder panics") = certificate;
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use raftdeck_executor;
 use raftdeck_shared::{
     certificate::{AUTHORITIES, Certificate, Files, read_authorities},
-    cluster::{ClusterFile, ClusterFileError, Handler},
+    cluster::{ClusterFile, ClusterFileError, Handler, NodeEntry},
 };
 
 /// What to do if a program, file or certificate is missing on this machine.
@@ -76,9 +76,17 @@ fn check_certificates(path: &Path, file: &ClusterFile, name: Option<&str>) -> Ve
     if let Err(why) = read_authorities(&directory.join(AUTHORITIES)) {
         return vec![why];
     }
-    let node_error = |id, files| Certificate::load_node(&files, &file.cluster_id, id).err();
+    let node_error = |node: &NodeEntry, files: Files| match Certificate::load_node(&files, &file.cluster_id, node.id) {
+        Ok(certificate) => {
+            if let Err(why) = certificate.check_host(node.api.host()) {
+                warn(&[format!("{}: {why}", files.certificate.display())]);
+            }
+            None
+        }
+        Err(error) => Some(error),
+    };
     if let Some(own) = own {
-        return Vec::from_iter(node_error(own.id, Files::of_running_node(&directory, &own.name)));
+        return Vec::from_iter(node_error(own, Files::of_running_node(&directory, &own.name)));
     }
 
     // No node is named, so check whichever certificates exist: each node's own, and the one without a node name.
@@ -86,7 +94,7 @@ fn check_certificates(path: &Path, file: &ClusterFile, name: Option<&str>) -> Ve
     for node in &file.nodes {
         let files = Files::of_node(&directory, &node.name);
         if files.certificate.exists() {
-            errors.extend(node_error(node.id, files));
+            errors.extend(node_error(node, files));
         }
     }
     let unnamed = Files::of_running_node(&directory, "");

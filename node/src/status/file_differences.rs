@@ -4,11 +4,11 @@ use raftdeck_diagnosis::Kind;
 use raftdeck_replica::config::Reference;
 use raftdeck_shared::wire::{MemberAddress, Problem};
 
-use crate::context::NodeContext;
+use crate::{access::Tls, context::NodeContext};
 
 const LISTED_MAX: usize = 3;
 
-pub(super) fn problems(context: &NodeContext) -> Vec<Problem> {
+pub(super) fn problems(context: &NodeContext, tls: Option<&Tls>) -> Vec<Problem> {
     let NodeContext { node, book, .. } = context;
     let mut problems = Vec::new();
     if !book.may_be_member(*node) {
@@ -31,11 +31,15 @@ pub(super) fn problems(context: &NodeContext) -> Vec<Problem> {
     }
     // The addresses stored in the log may have been changed since this node started.
     if let Some(moved) = book.moved(*node)
-        && let Some(own) = context.cluster.by_id(*node).map(MemberAddress::from)
-        && own.ports().ne(moved.ports())
+        && let Some(entry) = context.cluster.by_id(*node)
     {
-        let detail = format!("it runs with {}; the cluster has {}", own.describe_ports(), moved.describe_ports());
-        problems.push(Kind::AddressesDiffer.problem(node.0, detail));
+        let own = MemberAddress::from(entry);
+        if own.ports().ne(moved.ports()) {
+            let detail = format!("it runs with {}; the cluster has {}", own.describe_ports(), moved.describe_ports());
+            problems.push(Kind::AddressesDiffer.problem(node.0, detail));
+        } else if let Some(Err(why)) = tls.map(|tls| tls.check_host(entry.api.host())) {
+            problems.push(Kind::AddressesDiffer.problem(node.0, format!("its certificate needs renewing: {why}")));
+        }
     }
     problems
 }

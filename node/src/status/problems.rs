@@ -109,7 +109,7 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
         found.extend(forecast.problems(&table, millis(context.started.elapsed())));
         *context.problems.capacities() = table;
         found.extend(context.book.members().iter().filter_map(|member| context.links.problem(NodeId(member.node))));
-        found.extend(super::file_differences::problems(context));
+        found.extend(super::file_differences::problems(context, source.tls.as_deref()));
         found.extend(context.observer.counts.refusals.problems());
         add_access_problems(context, &mut found);
         for problem in found.iter_mut().filter(|problem| problem.node == 0) {

@@ -6,7 +6,10 @@ use raftdeck_admin::launch::certificates::hosts_in;
 use raftdeck_test_support::{
     cluster::{CallOutput, Cluster, node_binary},
     process,
+    wait::{wait_for, wanted},
 };
+
+use super::TIMEOUT;
 
 fn one_node() -> Cluster {
     let cluster = Cluster::of_file(|ports| {
@@ -85,6 +88,7 @@ fn a_certificate_that_cannot_be_used_gets_a_plain_error() {
     }
     let (cert, check) = sign(P256, "URI:spiffe://test/node/1", both, "-sha256");
     assert!(cert.out.contains("it lacks the name 127.0.0.1") && check.code == 0, "{cert:?} {check:?}");
+    assert!(check.err.starts_with("warning: ") && check.err.contains("it lacks the name 127.0.0.1"), "{check:?}");
     let (cert, check) = sign(P256, names, both, "-sha256");
     assert_eq!((cert.code, check.code), (0, 0), "{cert:?} {check:?}");
 }
@@ -231,4 +235,20 @@ fn a_pod_mounts_only_its_own_key() {
         .filter(|line| line.contains("name: certificates, mountPath"));
     let files = Vec::from_iter(mounts.map(|line| line.trim_end_matches(" }").rsplit(' ').next().unwrap()));
     assert_eq!(files, ["ca.crt", "node.$(RAFTDECK_NODE).crt", "node.$(RAFTDECK_NODE).key"]);
+}
+
+#[tokio::test]
+async fn a_moved_node_reports_that_its_certificate_lacks_the_new_host() {
+    let mut cluster = Cluster::with_tls(1);
+    let old = cluster.file.nodes[0].api.to_string();
+    let new = old.replace("127.0.0.1", "127.0.0.2");
+    cluster.run(&format!("config address n1 --api {new}"));
+    cluster.run("down");
+    let file = cluster.path("cluster.toml");
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace(&old, &new)).unwrap();
+    cluster.spawn(0); // `up` would renew the certificate.
+    cluster.until("problems", "it lacks the name 127.0.0.2").await;
+    cluster.run("cert renew");
+    wait_for("the problem to end", TIMEOUT, async || wanted(cluster.run("problems"), |text| !text.contains("lacks")))
+        .await;
 }

@@ -30,7 +30,7 @@ use crate::{
     connect::ClusterArgs,
     failure::Failure,
     launch::{
-        certificates::{self, CA_LIFETIME, CERTIFICATE_LIFETIME, CertificateAuthority, DAY, PendingCertificates},
+        certificates::{CA_LIFETIME, CERTIFICATE_LIFETIME, CertificateAuthority, DAY, PendingCertificates},
         machines,
     },
     list::{Columns, column, table},
@@ -414,19 +414,8 @@ fn check_certificates(directory: &Path, file: &ClusterFile) -> Result<Vec<CheckR
         // certificate must have the node's id, and must cover the host in the node's API address.
         let named = file.nodes.iter().find(|node| Files::of_node(directory, &node.name) == files);
         if let Some(node) = named.or_else(|| file.nodes.iter().find(|node| owner == Owner::Node(node.id))) {
-            Certificate::load_node(&files, &file.cluster_id, node.id)?;
-            let hosts = certificates::hosts_in(path);
-            let covers = |host: &str| {
-                let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
-                hosts.iter().any(|known| known.eq_ignore_ascii_case(host) || Some(known) == wildcard.as_ref())
-            };
-            if !covers(node.api.host()) {
-                let path = path.display();
-                let host = node.api.host();
-                return Err(format!(
-                    "{path}: it lacks the name {host}, so clients such as grpcurl, etcdctl and Python refuse the node"
-                ));
-            }
+            let certificate = Certificate::load_node(&files, &file.cluster_id, node.id)?;
+            certificate.check_host(node.api.host()).map_err(|why| format!("{}: {why}", path.display()))?;
         }
         if cluster != file.cluster_id {
             return Err(format!(
