@@ -23,6 +23,9 @@ pub(crate) fn readiness(context: &GroupContext) -> Result<(), String> {
         return Err("no leader is known".into());
     }
     check_replica(&replica_state)?;
+    if context.handles.len() > 1 && context.table.borrow().is_none() {
+        return Err("the groups have not been placed on the nodes yet".into());
+    }
     // Check each of our replicas too, except those that are moving to another node.
     for (id, row) in context.table.borrow().iter().flat_map(|table| table.groups()) {
         let stays = row.replicas.contains(&context.node) && row.moving.is_none_or(|moving| moving.from != context.node);

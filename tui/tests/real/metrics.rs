@@ -74,3 +74,18 @@ async fn a_node_without_a_majority_lives_and_is_not_ready() {
     wait_for("the node to notice", TIMEOUT, async || wanted(get(address, "/readyz"), |reply| reply.0 == 503)).await;
     assert_eq!((get(address, "/livez").0, get(address, "/other").0), (200, 404));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_node_is_ready_only_once_all_groups_have_a_leader() {
+    let mut cluster = Cluster::of_file(|ports| {
+        let (api, peer, metrics) = (ports.api(1), ports.peer(1), ports.metrics(1));
+        let node = format!("[[nodes]]\nid = 1\napi = '{api}'\npeer = '{peer}'\nmetrics = '{metrics}'\n");
+        format!("cluster_id = 'test'\n[groups]\ncount = 3\nreplicas = 1\n{node}")
+    });
+    cluster.spawn(0);
+    cluster.node_until(1, "the node to answer", |_| true).await;
+    let address = cluster.file.nodes[0].metrics.unwrap();
+    wait_for("the node to be ready", TIMEOUT, async || wanted(get(address, "/readyz"), |reply| reply.0 == 200)).await;
+    let groups = cluster.status(0).await.unwrap().groups;
+    assert_eq!(Vec::from_iter(groups.iter().map(|group| group.leader)), [1, 1, 1]);
+}
