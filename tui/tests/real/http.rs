@@ -187,7 +187,12 @@ async fn a_user_with_limited_queues_stays_in_them_on_every_node() {
     for place in 0..3 {
         let status = |line, body| send(&cluster, place, line, &[JSON, &alice], body).0;
         assert_eq!(status("POST /v1/jobs", r#"{"handler": "echo", "queue": "mail"}"#), 201);
-        assert_eq!([status("POST /v1/jobs", r#"{"handler": "echo"}"#), status("GET /v1/jobs", "")], [403, 403]);
+        assert_eq!(status("POST /v1/jobs", r#"{"handler": "echo"}"#), 403);
+        assert_eq!(status("GET /v1/jobs?queue=payroll", ""), 403);
+        let (_, listed) = send(&cluster, place, "GET /v1/jobs", &[&alice], "");
+        let queues =
+            Vec::from_iter(listed["jobs"].as_array().unwrap().iter().map(|job| job["queue"].as_str().unwrap()));
+        assert_eq!(queues, vec!["mail"; place + 1]);
         assert_eq!([status("GET /v1/queues/mail", ""), status("GET /v1/queues/payroll", "")], [200, 403]);
         let (_, listed) = send(&cluster, place, "GET /v1/queues", &[&alice], "");
         assert_eq!([&listed["queues"][0]["name"], &listed["queues"][1]], [&json!("mail"), &Value::Null]);
