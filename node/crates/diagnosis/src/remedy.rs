@@ -41,7 +41,7 @@ impl Command {
             // A leader on release 0.5.0 sets `last_ms` if the job has finished or may not be the culprit.
             (_, Kind::PoisonJob) if job > 0 && problem.last_ms == 0 => Command::Terminate { job },
             (_, Kind::TokenExpires) => Command::CreateToken { user },
-            (_, Kind::ReloadFailed | Kind::HandlerUnavailable | Kind::HandlersDiffer) => {
+            (_, Kind::ReloadFailed | Kind::HandlerUnavailable | Kind::HandlersDiffer | Kind::SettingsDiffer) => {
                 Command::Reload { node: node.to_owned() }
             }
             (_, Kind::CertificateExpires) => Command::RenewCertificates,

@@ -178,8 +178,8 @@ impl Change for Apply {
             return Err(format!("{file} is the file of cluster {file_cluster_id}, and this is cluster {found}").into());
         }
         let changes = Vec::from_iter(facts.comparison.changes().iter().map(difference));
-        let now = format!("the cluster differs from the file in {}", count(changes.len(), "setting"));
-        let after = "all nodes have the values of this file, whatever their own files say";
+        let now = format!("the cluster differs from the file in {}", count(changes.len(), "cluster-wide setting"));
+        let after = "all nodes have the cluster-wide settings of this file, whatever their own files say";
         let preview = Preview {
             changes,
             warnings: facts.losses.clone(),
@@ -195,7 +195,11 @@ impl Change for Apply {
         let changes = plan.changes();
         let request = ApplyConfigRequest { cluster_id: plan.cluster_id, settings: plan.wanted.to_toml() };
         context.target()?.interactive_client()?.apply_config(request, CALL_TIMEOUT).await?;
-        let text = format!("{} changed; all nodes follow the settings in the log", count(changes.len(), "setting"));
+        let text = format!(
+            "{} changed; all nodes follow the settings in the log\n\
+             only cluster-wide settings were applied: copy the file to each node, and run `raftdeck reload`",
+            count(changes.len(), "setting")
+        );
         Ok(Outcome::new(&Differences { differences: changes }, text))
     }
 }
