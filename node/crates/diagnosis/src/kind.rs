@@ -224,7 +224,7 @@ const DESCRIPTIONS: &[Description] = &[
         name: "corrupt",
         severity: Severity::Critical,
         hint: "start all nodes, check disk",
-        advice: "start the nodes that are down, so that they can send a good copy; then check the disk",
+        advice: "start the nodes that are down, so that they can send a good copy; if no node has one, terminate and purge the jobs that its log names; then check the disk",
     },
     Description {
         kind: Kind::Resyncing,
@@ -371,7 +371,7 @@ const DESCRIPTIONS: &[Description] = &[
         name: "addresses_differ",
         severity: Severity::Warning,
         hint: "correct its addresses",
-        advice: "restart it with the new addresses in its file, or correct them: see `raftdeck config address --help`",
+        advice: "restart it with the new addresses in its file and its certificate, or correct them: see `raftdeck config address --help`",
     },
     Description {
         kind: Kind::OlderRelease,

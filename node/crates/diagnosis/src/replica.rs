@@ -96,7 +96,6 @@ impl ReplicaHistory {
         self.add(sample);
         let rules = [
             commits_stalled,
-            cut_off,
             lost_data,
             corrupt,
             no_room_for_snapshot,
@@ -107,6 +106,7 @@ impl ReplicaHistory {
             held,
         ];
         let mut problems: Vec<Problem> = rules.iter().filter_map(|rule| rule(sample)).collect();
+        problems.extend(self.cut_off(sample));
         problems.extend(self.frequent_elections(sample));
         for follower in &sample.followers {
             problems.extend(silent(sample, follower).or_else(|| self.behind(sample, follower)));
@@ -136,6 +136,14 @@ impl ReplicaHistory {
         self.elections_ms.retain(|at_ms| now_ms.abs_diff(*at_ms) < ELECTIONS_WINDOW_MS);
     }
 
+    /// Reports a replica that has no contact with a leader. That is normal before the first election, and for a new
+    /// leader that is still waiting for its first replies.
+    fn cut_off(&self, sample: &ReplicaSample) -> Option<Problem> {
+        let is_new_leader = !sample.followers.is_empty() && sample.term != self.term;
+        let is_cut_off = sample.is_out_of_touch && sample.term > 0 && !is_new_leader;
+        is_cut_off.then(|| Kind::CutOff.problem(sample.node, "cut off: no contact with a leader"))
+    }
+
     fn frequent_elections(&self, sample: &ReplicaSample) -> Option<Problem> {
         let count = self.elections_ms.len();
         if count <= ELECTIONS_MAX || sample.now_ms.abs_diff(*self.elections_ms.back()?) >= STABLE_MS {
@@ -159,12 +167,6 @@ fn commits_stalled(sample: &ReplicaSample) -> Option<Problem> {
     let since_ms = sample.now_ms.saturating_sub(sample.commit_stalled_ms?);
     let problem = Kind::CommitsStalled.problem(sample.node, "nothing commits, although entries are pending");
     (!sample.is_out_of_touch).then_some(Problem { since_ms, ..problem })
-}
-
-/// Reports a replica that has no contact with a leader. Before the first election, that is not this node's fault.
-fn cut_off(sample: &ReplicaSample) -> Option<Problem> {
-    let is_cut_off = sample.is_out_of_touch && sample.term > 0;
-    is_cut_off.then(|| Kind::CutOff.problem(sample.node, "cut off: no contact with a leader"))
 }
 
 fn held(sample: &ReplicaSample) -> Option<Problem> {

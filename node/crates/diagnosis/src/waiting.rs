@@ -107,7 +107,7 @@ impl fmt::Display for Obstacle {
                 write!(f, "no worker for {wanted} since {worker} has stopped")
             }
             Obstacle::NoWorker { wanted, absent: Some((worker, _)) } => {
-                write!(f, "no worker for {wanted}; {worker} is not claiming")
+                write!(f, "no worker for {wanted}; {worker} is not claiming from this queue")
             }
             Obstacle::QuietWorker(worker) => write!(f, "no worker takes jobs: {worker} was set quiet"),
             Obstacle::OtherQueues(worker) => write!(f, "no worker for this queue; {worker} serves others"),
@@ -145,12 +145,18 @@ impl Inspection<'_> {
                 let requirements =
                     Requirements { queue: &job.queue, handler: &job.handler, labels: &labels, priority: job.priority };
                 match self.obstacle(requirements, job.available_since_ms()) {
+                    Obstacle::BusyWorkers { .. } if self.is_idle() => "no worker has claimed it yet".to_owned(),
                     // Don't name the other queue, because whoever reads this job may not have access to it.
                     Obstacle::BusyWorkers { .. } => Obstacle::BusyWorkers { with: None }.to_string(),
                     obstacle => obstacle.to_string(),
                 }
             }),
         })
+    }
+
+    /// Returns whether no job is running, as far as this node knows.
+    fn is_idle(&self) -> bool {
+        self.jobs.total_counts().get(JobState::Running) == 0 && self.elsewhere.is_empty()
     }
 
     /// Explains why a job is waiting behind its ordering key, if it is. A *line* is the jobs that share a key.

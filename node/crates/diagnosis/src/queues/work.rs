@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_jobs::{Activity, Backlog, Fire, FlowId, FlowSetbacks, Job, Name};
+use raftdeck_jobs::{Activity, Backlog, Fire, FlowId, FlowSetbacks, Job, Name, Setback};
 
 use super::{
     SIGNIFICANT_COUNT,
@@ -126,6 +126,10 @@ impl<'a> DueWork<'a> {
         let oldest = self.setbacks.into_iter().flat_map(FlowSetbacks::oldest_first).take(SIGNIFICANT_COUNT as usize);
         let retried = oldest.filter_map(|(since_ms, id)| {
             let job = self.inspection.jobs.job(id)?;
+            // Once another worker runs the job, a single lost worker needs no further action.
+            if job.lease.is_some() && job.setback() == Some(Setback::LostWorker) && job.lost_attempts() == 1 {
+                return None;
+            }
             let mut until_ms = job.lease.as_ref().map_or(self.inspection.now_ms, |lease| lease.claimed_at_ms);
             if self.inspection.jobs.queue_limits(&job.queue).has_rate() && !self.all_attempts_fail() {
                 until_ms = until_ms.min(job.run_at_ms);

@@ -150,6 +150,20 @@ fn cut_off_only_after_the_first_election() {
 }
 
 #[test]
+fn a_new_leader_is_not_cut_off_before_its_first_replies() {
+    let mut history = ReplicaHistory::default();
+    let elected = ReplicaSample {
+        is_out_of_touch: true,
+        term: 2,
+        followers: vec![FollowerSample::default()],
+        ..Default::default()
+    };
+    assert_eq!(history.problems(&elected), []);
+    assert_eq!(history.problems(&ReplicaSample { is_out_of_touch: false, ..elected.clone() }), []);
+    assert_eq!(kinds(&history.problems(&elected)), [Kind::CutOff]);
+}
+
+#[test]
 fn resync() {
     assert_eq!(of_replica(&ReplicaSample { is_resyncing: true, ..ReplicaSample::default() }), [Kind::Resyncing]);
 }

@@ -144,7 +144,7 @@ fn a_missing_worker_is_dated_from_the_last_start() {
     let problems = group.after(600);
     assert_eq!(kinds(&problems), [Kind::NoWorker]);
     assert_eq!(problems[0].since_ms, START_MS + 10_000);
-    assert_eq!(group.reason(2).unwrap(), "no worker for send; w1 is not claiming");
+    assert_eq!(group.reason(2).unwrap(), "no worker for send; w1 is not claiming from this queue");
     group.complete(2);
     assert_eq!(group.after(1), []);
 }
@@ -296,7 +296,7 @@ fn a_long_run_in_another_queue_does_not_hide_a_lost_worker() {
     let claim = Claim { worker: "w2".into(), queues, handlers, max_jobs: 1, lease_ms: LEASE_MS, round_robin: false };
     group.apply(Op::Claim(claim));
     group.submit(vec![job(); 10]);
-    assert_eq!(group.after(20)[0].detail, "no worker for send; w1 is not claiming (10 waiting)");
+    assert_eq!(group.after(20)[0].detail, "no worker for send; w1 is not claiming from this queue (10 waiting)");
 }
 
 #[test]
@@ -669,4 +669,30 @@ fn a_slow_outage_ends_with_five_completions() {
         assert_eq!(group.after(60).is_empty(), minute >= 10, "minute {minute}");
         group.submit(vec![job()]);
     }
+}
+
+#[test]
+fn a_job_that_runs_again_after_losing_its_worker_is_no_problem() {
+    let mut group = Group::with_jobs(0);
+    group.submit(vec![NewJob { max_attempts: 25, ..job() }]);
+    group.lease_ms = 10_000;
+    group.claim();
+    for _ in 0..20 {
+        group.after(30);
+    }
+    assert_eq!(kinds(&group.after(1)), [Kind::NoWorker]);
+    group.lease_ms = LEASE_MS;
+    group.claim();
+    for _ in 0..4 {
+        assert_eq!(group.after(10), []);
+    }
+}
+
+#[test]
+fn idle_workers_are_not_called_busy() {
+    let mut group = Group::with_jobs(1);
+    group.register(false);
+    group.complete(1);
+    group.submit(vec![NewJob { queue: "typo".into(), ..job() }]);
+    assert_eq!(group.reason(2).unwrap(), "no worker has claimed it yet");
 }
