@@ -9,7 +9,13 @@ use raftdeck_shared::wire::ProblemCause;
 use super::Finding;
 
 /// Drops redundant findings, nests each effect under its root cause, and sorts the worst problems first.
-pub(super) fn arrange(all: Vec<Finding>, is_injected: impl Fn(&Finding) -> bool) -> Vec<Finding> {
+pub(super) fn arrange(mut all: Vec<Finding>, is_injected: impl Fn(&Finding) -> bool) -> Vec<Finding> {
+    // The leader notices a silent node long before connections to it time out, so its report has the true start time.
+    for silent in Vec::from_iter(all.iter().filter(|finding| finding.kind == Kind::Silent).cloned()) {
+        for precise in all.iter_mut().filter(|other| is_duplicate_of(&silent, other)) {
+            precise.since_ms = precise.since_ms.into_iter().chain(silent.since_ms).min();
+        }
+    }
     let is_duplicate = |finding: &Finding| all.iter().any(|other| is_duplicate_of(finding, other));
     let duplicates: Vec<bool> = all.iter().map(is_duplicate).collect();
     let mut all: Vec<Finding> =

@@ -41,7 +41,8 @@ const ONGOING: u64 = u64::MAX;
 pub struct Incident {
     pub finding: Finding,
     until_ms: u64,
-    /// True if the node recorded the downtime itself. It really was down, and did not just seem so to an isolated peer.
+    /// True if the node really was down, and did not just seem so to an isolated peer. Either the node recorded the
+    /// downtime itself, or the current diagnosis says that it is down.
     is_downtime: bool,
 }
 
@@ -74,6 +75,13 @@ impl Incident {
     fn is_continued_by(&self, next: &Incident) -> bool {
         let own = &self.finding;
         let other = &next.finding;
+        // Whatever the peers saw of a node's downtime, it was one outage.
+        if (self.is_downtime || next.is_downtime)
+            && own.kind.is_connection_failure()
+            && other.kind.is_connection_failure()
+        {
+            return own.object == other.object;
+        }
         let are_schedules = own.kind == Kind::ScheduleFailing && other.kind == Kind::ScheduleFailing;
         // Jobs waiting behind their keys are an effect of late work, not an explanation for it.
         let is_explanation = |kind: Kind| kind.is_job_problem() && kind != Kind::HeldByKeys;
@@ -248,6 +256,8 @@ impl History {
         if incident.until_ms != ONGOING {
             return incident;
         }
+        let is_down_now = |now: &Finding| now.kind.is_connection_failure() && now.object == finding.object;
+        incident.is_downtime = finding.kind.is_connection_failure() && current.findings.iter().any(is_down_now);
         let mut current_findings = current.findings.iter().flat_map(Finding::with_effects);
         let is_reported = current
             .snapshot
@@ -362,11 +372,13 @@ fn merge_overlapping(all: Vec<Incident>) -> Vec<Incident> {
         if let Some(&position) = open.iter().find(|position| joined[**position].is_continued_by(&next)) {
             let first = &mut joined[position];
             first.until_ms = first.until_ms.max(next.until_ms);
-            first.is_downtime |= next.is_downtime;
-            let rank = |finding: &Finding| Rank::new(finding.own_severity, finding.kind);
-            if rank(&next.finding) > rank(&first.finding) {
+            let rank = |incident: &Incident| {
+                (incident.is_downtime, Rank::new(incident.finding.own_severity, incident.finding.kind))
+            };
+            if rank(&next) > rank(first) {
                 std::mem::swap(&mut first.finding, &mut next.finding);
             }
+            first.is_downtime |= next.is_downtime;
             first.finding.merge_report(next.finding);
         } else {
             open.push(joined.len());
@@ -438,6 +450,28 @@ mod tests {
         let downtime = Some(Downtime { since_ms: 900, until_ms: 19_000, crashed: true });
         history.add(3, &JournalRecord { downtime, ..Default::default() });
         assert_eq!(summaries(&history), ["seen", "was down after a crash"]);
+    }
+
+    #[test]
+    fn a_power_cut_is_one_incident() {
+        let mut history = History::default();
+        add(&mut history, 3, Kind::Cause(ProblemCause::NoAnswer));
+        let downtime = Some(Downtime { since_ms: 1_100, until_ms: 19_000, crashed: true });
+        history.add(3, &JournalRecord { downtime, ..Default::default() });
+        assert_eq!(summaries(&history), ["was down after a crash"]);
+    }
+
+    #[test]
+    fn a_node_that_is_still_down_is_no_effect_of_the_isolation_that_it_causes() {
+        let mut history = History::default();
+        let down = Kind::Cause(ProblemCause::ClosedPort).problem(3, "down");
+        let cut_off = Kind::CutOff.problem(1, "cut off");
+        let findings = [(&down, "n3"), (&cut_off, "n1")].map(|(problem, node)| Finding::of(problem, node.into(), "n1"));
+        for problem in [down, cut_off] {
+            let change = ProblemChange { problem: Some(problem), ended: false };
+            history.add(1, &JournalRecord { at_ms: 1_000, problem: Some(change), ..Default::default() });
+        }
+        assert_eq!(history.incidents(&Snapshot::default(), &findings).len(), 2);
     }
 
     #[test]

@@ -29,11 +29,11 @@ pub(super) fn add(
     name_of: &dyn Fn(u64) -> String,
 ) {
     let health = Health::of_statuses(statuses.iter().map(|status| status.message()));
-    let newest = health.group(selected).unwrap_or(health.first()).newest;
+    let newest_log_node = health.group(selected).unwrap_or(health.first()).newest;
     let finding =
         |kind: Kind, node: u64, detail: &str| Finding::of(&kind.problem(node, detail), name_of(node), &name_of(node));
     // If there is no newest log, none of the nodes that answer has any data.
-    let Some(newest) = statuses.iter().find(|status| Some(status.id()) == newest) else {
+    let Some(newest) = statuses.iter().find(|status| Some(status.id()) == newest_log_node) else {
         let (kind, detail) = if all_answer(statuses) {
             (Kind::GroupLost, "the nodes have no data: are their volumes mounted?")
         } else {
@@ -42,7 +42,10 @@ pub(super) fn add(
         return findings.extend(statuses.first().map(|status| finding(kind, status.node, detail)));
     };
     // A new cluster has not held an election yet, so we only report the members that it is waiting for.
-    if statuses.iter().all(|status| status.term == 0) {
+    // The others also wait if the first leader becomes unreachable before they have received its first entry.
+    let is_new = statuses.iter().all(|status| status.term == 0);
+    let first = health.first();
+    if is_new || (first.commit == 0 && first.state == State::NoQuorum) {
         for node in unreachable_initial_members(statuses, newest) {
             findings.push(finding(
                 Kind::Cause(ProblemCause::AwaitsFounder),
@@ -50,6 +53,8 @@ pub(super) fn add(
                 "the first election waits for all first members",
             ));
         }
+    }
+    if is_new {
         return;
     }
     let groups = health.groups();
@@ -66,12 +71,12 @@ pub(super) fn add(
             continue;
         }
         let ids: BTreeSet<u64> = affected.iter().copied().filter_map(shown_id).collect();
-        // An election is a problem only if a majority has lacked a leader for some time.
-        let reporters = findings.iter().filter(|finding| is_cut_off_in(finding, &ids)).count();
+        // An election is a problem only if a majority has lacked a leader for some time, or commits have stalled.
+        let nodes_without_leader = findings.iter().filter(|finding| is_cut_off_in(finding, &ids)).count();
         let stalled_ms = affected.iter().filter_map(|group| group.stalled_ms).max();
         if state == State::Electing
             && stalled_ms.is_none()
-            && affected.iter().all(|group| 2 * reporters <= group.network.voters.current.len())
+            && affected.iter().all(|group| 2 * nodes_without_leader <= group.network.voters.current.len())
         {
             continue;
         }
@@ -92,12 +97,13 @@ pub(super) fn add(
 /// Returns true if we have a status from every known member.
 fn all_answer(statuses: &[&Status]) -> bool {
     let mut known = statuses.iter().flat_map(|status| &status.known).peekable();
-    // An empty member list proves little: the console strips addresses from its statuses, and a single empty node may
+    // An empty member list proves little: the console clears `known` in its statuses, and a single empty node may
     // just be waiting to join.
     (known.peek().is_some() || statuses.len() > 1)
         && known.all(|known| statuses.iter().any(|status| status.node == known.node))
 }
 
+/// An empty `groups` means that the cluster has only one group.
 fn is_cut_off_in(finding: &Finding, groups: &BTreeSet<u64>) -> bool {
     finding.kind == Kind::CutOff && (groups.is_empty() || !finding.groups.is_disjoint(groups))
 }

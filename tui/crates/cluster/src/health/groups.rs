@@ -207,15 +207,19 @@ fn voters(log: &GroupStatus, expected: &Nodes) -> Voters {
 
 /// Returns the replicas whose votes do not count at present.
 fn resyncing(all: &[Replica<'_>], log: &GroupStatus, network: &Network) -> Nodes {
-    // Empty replicas can only elect a leader if all of them take part.
-    let awaits_bootstrap =
-        log.last == 0 && all.iter().all(|replica| replica.summary.leader == 0) && !network.down().is_empty();
+    // An empty replica needs either a replica that can give it the log, or the votes of all voters.
+    let has_log = |replica: &&Replica<'_>| replica.summary.last > 0 || replica.summary.leader != 0;
+    let awaits_bootstrap = |node: NodeId| {
+        let reaches_log = all.iter().filter(has_log).any(|replica| network.is_linked(node, replica.node));
+        let reaches_all = network.voters.all().into_iter().all(|voter| network.is_linked(node, voter));
+        !reaches_log && !reaches_all
+    };
     let mut resyncing = Nodes::new();
     for Replica { node, summary, .. } in all {
         // A new data directory stays empty until the group has removed its vote and readmitted it as a learner.
         let knows_no_members = summary.voters.is_empty() && summary.replicas.is_empty();
         let has_lost_log = summary.last == 0 && (log.commit > 0 || knows_no_members);
-        if awaits_bootstrap || summary.damaged || has_lost_log {
+        if (summary.last == 0 && awaits_bootstrap(*node)) || summary.damaged || has_lost_log {
             resyncing.insert(*node);
         }
     }

@@ -171,10 +171,13 @@ impl Network {
     /// Returns true if `from` can count on `to`: both are up and can vote, they have a link, and `to` stores entries. A
     /// node reaches itself under the same conditions.
     fn reaches(&self, from: NodeId, to: NodeId) -> bool {
-        let is_linked = from == to || !self.cuts.contains(&(from.min(to), from.max(to)));
-        [from, to].iter().all(|node| self.up.contains(node) && !self.resyncing.contains(node))
-            && !self.stalled.contains(&to)
-            && is_linked
+        let can_vote = |node| !self.resyncing.contains(&node);
+        self.is_linked(from, to) && can_vote(from) && can_vote(to) && !self.stalled.contains(&to)
+    }
+
+    /// Returns true if both nodes are up, and the link between them works.
+    pub(crate) fn is_linked(&self, a: NodeId, b: NodeId) -> bool {
+        self.up.contains(&a) && self.up.contains(&b) && (a == b || !self.cuts.contains(&(a.min(b), a.max(b))))
     }
 
     /// Counts the voters that a node can reach.

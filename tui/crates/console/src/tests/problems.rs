@@ -153,3 +153,27 @@ fn held_keys_lead_to_the_jobs_of_exactly_their_queue_and_key() {
     console.press(KeyCode::Enter);
     assert_eq!(console.model.filter().unwrap().text, r#"queue:default key:"a*, b""#);
 }
+
+#[test]
+fn a_frozen_node_is_dated_from_when_it_fell_silent() {
+    let timed_out = Problem { since_ms: UNIX_MS - 1_000, ..NO_ANSWER.problem(3, "no answer") };
+    let console = reporting(vec![problem(Kind::Silent, 3, "does not answer the leader"), timed_out]);
+    assert_eq!(outline(&console), ["n3 no_answer +0"]);
+    assert_eq!(console.model.live.problems()[0].since_ms, Some(UNIX_MS - 600_000));
+}
+
+#[test]
+fn empty_nodes_have_no_quorum_without_their_first_leader() {
+    let mut console = TestConsole::new(5);
+    for id in 1..=5 {
+        let last = u64::from(id == 2);
+        let first_term = wire::NodeStatus { term: 1, last, durable: last, commit: 0, applied: 0, ..status(id) };
+        let mut raw =
+            wire::NodeStatus { role: wire::Role::PreCandidate.into(), leader: 0, log_tail: Vec::new(), ..first_term };
+        for other in (1..=5).filter(|other| *other != id && (id == 2 || *other == 2)) {
+            set_link(&mut raw, other, LinkState::Down);
+        }
+        console.snapshot(raw);
+    }
+    assert_eq!(outline(&console), ["cluster no_quorum +0", "n2 awaits_founder +0"]);
+}
