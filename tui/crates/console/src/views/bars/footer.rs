@@ -39,8 +39,11 @@ pub(crate) fn toast(model: &Model, mut canvas: Canvas<'_>) {
     let text = if is_brief { fit(text.trim(), canvas.width().saturating_sub(4), false) } else { text };
     let rows = hard_wrap(text.trim(), canvas.width().saturating_sub(4));
     let first = canvas.height().saturating_sub(rows.len().min(TOAST_ROWS_MAX));
-    // A single row is only as wide as its text. Several rows are padded to the full width, to form a box.
-    let cells = if let [only] = &rows[..] { width(only.trim_end()) } else { canvas.width().saturating_sub(4) };
+    // Several rows are padded to the full width, to form a box. So is a single row that would run into other text.
+    let cells = match &rows[..] {
+        [only] if !canvas.has_text(width(only.trim_end()) + 3, first) => width(only.trim_end()),
+        _ => canvas.width().saturating_sub(4),
+    };
     for (index, row) in rows.into_iter().take(TOAST_ROWS_MAX).enumerate() {
         let text = model.skin.span(tone, format!(" {} ", fit(row.trim_end(), cells, false)));
         canvas.overlay(1, first + index, text.patch_style(model.skin.surface(Surface::Card)).into());

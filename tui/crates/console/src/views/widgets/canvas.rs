@@ -114,6 +114,12 @@ impl<'a> Canvas<'a> {
         self.region(area).line(row, line);
     }
 
+    /// Returns whether a row has any letter or digit from `column` on.
+    pub(in crate::views) fn has_text(&self, column: usize, row: usize) -> bool {
+        let Some(row) = self.area.rows().nth(row) else { return false };
+        row.positions().skip(column).any(|position| self.buf[position].symbol().chars().any(char::is_alphanumeric))
+    }
+
     /// Like [`Canvas::overlay`], but aligns the line to the right, `margin` columns from the edge.
     pub(in crate::views) fn overlay_right(&mut self, margin: usize, row: usize, line: Line<'_>) {
         self.overlay(self.width().saturating_sub(line.width() + margin), row, line);
