@@ -172,7 +172,7 @@ fn parse(text: &str, name: &str) -> Config {
                     | "timeout"
                     | "stage"
                     | "picture"
-                    | "raft"
+                    | "raft-tabs"
                     | "matrix"
                     | "message"
                     | "votes"

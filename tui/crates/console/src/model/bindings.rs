@@ -362,7 +362,8 @@ const TABLE: &[Binding] = &[
     row(LISTS, "previous-pane", &["shift-tab"], Action::PreviousPane, "previous list of this view"),
     row(LISTS, "zoom", &["z"], Action::Zoom, "enlarge this list, and back"),
     row(ANY, "cluster", &["1"], Action::Go(View::Cluster), "the overview: problems, nodes, queues, throughput, events"),
-    row(ANY, "raft", &["2"], Action::Raft, "the picture of the cluster; from there, the messages").footer("messages"),
+    row(ANY, "raft-tabs", &["2"], Action::Raft, "the picture of the cluster; from there, the messages")
+        .footer("messages"),
     row(ANY, "messages", &[], Action::Go(View::Messages), "messages between nodes, in causal order"),
     row(ANY, "election", &["3"], Action::Go(View::Election), "elections: who voted for whom, and why not"),
     row(ANY, "jobs", &["4"], Action::Go(View::Jobs), "jobs"),

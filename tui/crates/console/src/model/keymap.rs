@@ -194,6 +194,7 @@ impl Keymap {
 
     /// Restores the default keys of all bindings called `name`.
     pub(crate) fn reset(&mut self, name: &str) {
+        let name = canonical_name(name);
         for (row, default) in
             self.rows.iter_mut().zip(Keymap::default().rows).filter(|(row, _)| row.binding.name == name)
         {
@@ -257,6 +258,7 @@ mod tests {
     fn keys_and_names_are_unique() {
         let map = Keymap::default();
         for (at, row) in map.rows.iter().enumerate() {
+            assert_eq!(canonical_name(row.binding.name), row.binding.name, "an alias hides this binding");
             for other in &map.rows[at + 1..] {
                 let is_namesake = row.binding.name == other.binding.name;
                 assert!(!is_namesake || !row.binding.when.overlaps(other.binding.when), "{}", row.binding.name);
