@@ -36,6 +36,9 @@ pub struct Banner {
     pub summary: String,
 }
 
+/// In a terminal narrower than this, the summary abbreviates the term so that it is not cut off.
+const NARROW_COLUMNS: usize = 30;
+
 /// The environment variable that tells a node that it has the terminal to itself.
 pub const OWN_TERMINAL_VARIABLE: &str = "RAFTDECK_OWNS_TERMINAL";
 
@@ -57,7 +60,9 @@ impl Banner {
                 lines.push(format!("\x1b[{own_style}m{}\x1b[0;{term_style}m{right}", padded(left, left_columns)));
             }
         }
-        lines.push(format!("\x1b[{own_style}m{}", padded(&format!(" {}", self.summary), columns)));
+        let summary =
+            if columns < NARROW_COLUMNS { self.summary.replace("  term ", "  T") } else { self.summary.clone() };
+        lines.push(format!("\x1b[{own_style}m{}", padded(&format!(" {summary}"), columns)));
         // Disable wrapping, in case the terminal has just become narrower.
         format!("\x1b[?7l\x1b[H{}\x1b[0m\x1b[?7h", lines.join("\x1b[0m\r\n"))
     }
@@ -132,6 +137,13 @@ fn padded(text: &str, columns: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_small_pane_still_shows_the_term() {
+        let summary = "n1 follower  term 12  follows n2".into();
+        let banner = Banner { name: "n1".into(), role: "FOLLOWER", term: Some(12), mood: Mood::Follows, summary };
+        assert!(banner.draw((19, 4), Colours::None).contains("n1 follower  T12"));
+    }
 
     #[test]
     fn the_role_is_the_last_to_give_way_to_a_narrow_pane() {
