@@ -32,7 +32,9 @@ pub(crate) fn check(world: &mut impl World, programs: &Programs, expect: &Expect
     match expect {
         Expect::Client(client, state) => {
             let found = world.answer(*client).map_or(RequestState::Waiting, |answer| answer.state);
-            return ensure(found == *state, || format!("it is {}", format!("{found:?}").to_lowercase()));
+            return ensure(found == *state, || {
+                format!("the request's outcome is {}", format!("{found:?}").to_lowercase())
+            });
         }
         Expect::SameAnswer(client, other) => {
             let [one, two] = [client, other].map(|client| world.answer(*client));
