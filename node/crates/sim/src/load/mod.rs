@@ -250,13 +250,8 @@ impl Workload {
                 Op::Submit(Submit::of(vec![NewJob { handler: SESSION_HANDLER.into(), payload, ..NewJob::default() }]))
             }
         };
-        let sent_op = op.clone();
-        let ticket = match op {
-            // Some calls are resent while the first attempt is still waiting.
-            Op::Claim(_) => cluster.wait(node, op, call, call.map_or(0, |call| call.seq * 37 % 150))?,
-            op => cluster.call(node, op, call)?,
-        };
-        self.expiry.record_request(ticket, sent_op, cluster.now_us());
+        let ticket = cluster.call(node, op.clone(), call)?;
+        self.expiry.record_request(ticket, op, cluster.now_us());
         self.pending_calls.insert(ticket, (caller, call));
         self.maybe_leave(cluster, ticket, false);
         Ok(())
