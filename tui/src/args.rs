@@ -179,7 +179,7 @@ static LATER: &[Verb] = &[
     Verb::of::<share::List>("share list", "List each user's usage and limits"),
     Verb::change::<share::Free>(
         "share free",
-        "Forget the idempotency keys and unique periods of a user; a repeated submit then makes a second job",
+        "Forget the idempotency keys and --unique-for keys of a user; a repeated submit then makes a second job",
     ),
     Verb::change::<share::Remove>("share remove", "Remove a user's limits on memory and unfinished jobs"),
     Verb::change::<release::Release>(

@@ -31,7 +31,7 @@ impl Jobs {
         self.backpressure.begin_operation();
         // After the operation, we deliver signals to blocked jobs. If older signals are still pending, we only make a
         // few deliveries and leave the backlog to ticks.
-        let maximum = if self.blocked.signals.is_empty() { self.moves_left(0) } else { self.extra_moves() };
+        let maximum = if self.blocked.signals.is_empty() { self.moves_max() } else { self.extra_moves() };
         let reply = match user {
             Some(user) if op.new_jobs().next().is_some() => self.apply_for(user, op, at, events),
             _ => op.apply(self, at, events),

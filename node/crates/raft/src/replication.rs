@@ -73,20 +73,31 @@ impl Leader {
     }
 
     /// Handles a follower's acknowledgement that it has our log on disk up to `index`.
-    pub(crate) fn handle_appended(&mut self, node: &mut Node, peer: NodeId, message: u64, index: Index, damaged: bool) {
+    pub(crate) fn handle_appended(
+        &mut self,
+        node: &mut Node,
+        peer: NodeId,
+        message_id: u64,
+        index: Index,
+        damaged: bool,
+    ) {
         if index > node.log.last().0 {
             return; // We never sent this index, so the peer is faulty. That must not make us panic.
         }
         let progress = self.progress_of(peer);
         progress.set_damaged(damaged);
         if progress.acknowledged(index) {
-            node.observe(Observation::Sending { peer, how: Sending::Replicating, cause: Cause::Answer { message } });
+            node.observe(Observation::Sending {
+                peer,
+                how: Sending::Replicating,
+                cause: Cause::Answer { message: message_id },
+            });
         }
         self.advance_commit(node);
     }
 
     /// Handles a rejected append by probing further back, or by noting that the follower wants a snapshot.
-    pub(crate) fn handle_rejected(&mut self, node: &mut Node, peer: NodeId, message: u64, rejection: Rejection) {
+    pub(crate) fn handle_rejected(&mut self, node: &mut Node, peer: NodeId, message_id: u64, rejection: Rejection) {
         let (hint, hint_term) = rejection.hint;
         let (at, _) = node.log.last_possible_match(hint, hint_term);
         let progress = self.progress_of(peer);
@@ -96,7 +107,11 @@ impl Leader {
         }
         progress.set_damaged(rejection.damaged);
         if progress.rejected(rejection.prev, at) && before != Sending::Probing {
-            node.observe(Observation::Sending { peer, how: Sending::Probing, cause: Cause::Answer { message } });
+            node.observe(Observation::Sending {
+                peer,
+                how: Sending::Probing,
+                cause: Cause::Answer { message: message_id },
+            });
         }
     }
 
@@ -161,11 +176,11 @@ impl Node {
             if progress.in_flight() > 0 && progress.matched() < progress.last_archived {
                 return;
             }
-            // Extend the very first append to the first membership entry, which binds the initial members to their
-            // directories. A node with a new disk that had only the earlier entries would think it is an initial
-            // member.
-            let binding = if prev == Index(0) { self.log.first_membership_index() } else { None };
-            let entries_max = self.config.batch_entries_max.max(binding.map_or(0, |index| index.0 as usize));
+            // The first append must include the first membership entry, which binds each initial member to its data
+            // directory. Otherwise a node whose disk was replaced could receive only the earlier entries, and mistake
+            // itself for the original member.
+            let first_membership = if prev == Index(0) { self.log.first_membership_index() } else { None };
+            let entries_max = self.config.batch_entries_max.max(first_membership.map_or(0, |index| index.0 as usize));
             let entries = self.log.batch(progress.next(), entries_max, self.config.batch_bytes_max);
             let last = entries.last().map_or(prev, |entry| entry.index);
             progress.sent_commit(self.commit.min(last));
@@ -213,7 +228,7 @@ impl Node {
 /// The follower's side.
 impl Node {
     /// Handles an append from the leader, and acknowledges or rejects it.
-    pub(crate) fn handle_append(&mut self, leader: NodeId, message: u64, append: Append) {
+    pub(crate) fn handle_append(&mut self, leader: NodeId, message_id: u64, append: Append) {
         if self.is_installing() {
             return; // The snapshot may replace the whole log. The leader will resend the entries.
         }
@@ -236,7 +251,7 @@ impl Node {
         }
         // The logs match up to `last`. Any later entries of ours are unverified, so do not commit them.
         let last = Index(prev.0 + entries.len() as u64);
-        self.store_entries(entries, message);
+        self.store_entries(entries, message_id);
         self.matched_index = self.matched_index.max(last);
         self.commit_up_to(commit.min(last));
         self.check_damage();
@@ -245,7 +260,7 @@ impl Node {
     }
 
     /// Appends the entries that our log lacks, after truncating any conflicting entries.
-    fn store_entries(&mut self, mut entries: Vec<Entry>, message: u64) {
+    fn store_entries(&mut self, mut entries: Vec<Entry>, message_id: u64) {
         let is_new = |entry: &Entry| self.log.term_at(entry.index) != Some(entry.term);
         let Some(position) = entries.iter().position(is_new) else {
             return; // A late or duplicate append: we already have all of its entries.
@@ -255,10 +270,10 @@ impl Node {
             assert!(first > self.commit, "entry {first} is committed (up to {}) and would be truncated", self.commit);
             let before = self.log.membership_index();
             self.log.truncate(first);
-            self.observe(Observation::Truncated { from: first, message });
+            self.observe(Observation::Truncated { from: first, message: message_id });
             self.observe_membership_change(before);
         }
-        self.append(entries.drain(position..), Some(message));
+        self.append(entries.drain(position..), Some(message_id));
     }
 
     /// Handles a heartbeat from the leader. Its commit index may be beyond our log, because we may have lost a disk
@@ -287,14 +302,15 @@ impl Node {
 
 /// Shared by leaders and followers.
 impl Node {
-    /// Appends entries to the log. `message` is the append that carried them. Memberships take effect immediately.
-    fn append(&mut self, entries: impl Iterator<Item = Entry>, message: Option<u64>) {
+    /// Appends entries to the log. `message_id` identifies the append that carried them. Memberships take effect
+    /// immediately.
+    fn append(&mut self, entries: impl Iterator<Item = Entry>, message_id: Option<u64>) {
         let end = self.log.last().0;
         let membership_before = self.log.membership_index();
         self.log.append(entries);
         let last = self.log.last().0;
         if last > end {
-            self.observe(Observation::Appended { first: end.next(), last, message });
+            self.observe(Observation::Appended { first: end.next(), last, message: message_id });
             self.observe_membership_change(membership_before);
         }
     }

@@ -45,7 +45,7 @@ impl JobOp for Free {
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Freed {
-        let maximum = jobs.moves_left(0) as usize;
+        let maximum = jobs.moves_max() as usize;
         match &self.from {
             FreeCursor::IdempotencyKeys => {
                 self.forget_idle_handlers(jobs, at);

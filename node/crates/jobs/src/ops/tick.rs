@@ -1,7 +1,7 @@
 //! Tick: acts on the passing of time. Due jobs become available, leases and idempotency keys expire, and schedules
 //! submit their jobs.
 //!
-//! Each such change is a *move*. A tick makes a bounded number of moves, and leaves the rest to the next tick.
+//! Each kind of work is bounded, and the rest is left to the next tick. A *move* is one such change.
 
 use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::JobId;
@@ -15,7 +15,7 @@ use crate::{
 pub(crate) struct Tick;
 
 impl JobOp for Tick {
-    /// The number of due changes that the tick made.
+    /// The number of jobs that came due, schedules that fired, signals delivered and rate windows that expired.
     type Reply = u32;
 
     fn describe(&self) -> String {
@@ -23,12 +23,13 @@ impl JobOp for Tick {
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        // Drop expired keys and worker registrations, and continue applying any changed queue limits.
+        // Drop expired idempotency keys, unique keys and worker registrations, and continue applying any changed queue
+        // limits. Steady time is the log's time without the jumps of the leaders' clocks.
         let steady_ms = jobs.skipped.to_steady(at.now_ms);
-        jobs.keys.drop_expired(steady_ms, jobs.moves_left(0), &jobs.bounds, &mut jobs.ledger);
+        jobs.keys.drop_expired(steady_ms, jobs.moves_max(), &jobs.bounds, &mut jobs.ledger);
         if jobs.format.has(Feature::FairSteps) {
-            jobs.uniques.drop_ended(at.now_ms, jobs.moves_left(0), &mut jobs.ledger);
-            jobs.continue_sweeps();
+            jobs.uniques.drop_ended(at.now_ms, jobs.moves_max(), &mut jobs.ledger);
+            jobs.continue_limit_sweeps();
         }
         jobs.workers.drop_expired(steady_ms, &mut jobs.ledger, &mut jobs.statistics);
         // Move the due jobs, and then fire the due schedules.
@@ -63,7 +64,7 @@ impl Jobs {
     fn tick_round_robin(&mut self, at: At) -> u32 {
         let mut moved = 0;
         loop {
-            let budget = (self.moves_left(0) - moved) as usize;
+            let budget = (self.moves_max() - moved) as usize;
             let round = Vec::from_iter(self.due.round(self.skipped, at.now_ms).take(budget));
             if round.is_empty() {
                 return moved;
@@ -78,7 +79,7 @@ impl Jobs {
         }
     }
 
-    /// Fires the schedules that are due, up to the tick's remaining budget after `moved` other changes.
+    /// Fires due schedules, up to their budget. Before `FairSteps`, the `moved` earlier changes count against it.
     fn fire_due_schedules(&mut self, moved: u32, at: At, submitted: &mut Vec<JobId>) -> u32 {
         let budget = self.moves_left(moved);
         for fired in 0..budget {

@@ -48,6 +48,11 @@ impl Jobs {
         if self.format.has(Feature::FairSteps) { EXTRA_MOVES_MAX } else { self.bounds.tick_moves_max }
     }
 
+    /// Returns how many changes of one kind an operation may make if it makes no others.
+    pub(crate) fn moves_max(&self) -> u32 {
+        self.moves_left(0)
+    }
+
     /// Returns how many changes of one kind an operation may make, after it has made `moved` other changes.
     pub(crate) fn moves_left(&self, moved: u32) -> u32 {
         // With `FairSteps`, each kind of change has its own budget. Before that, all kinds share one.

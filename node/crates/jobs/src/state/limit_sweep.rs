@@ -52,13 +52,13 @@ impl Jobs {
         // Start from the first line. Lines that an earlier sweep has not reached keep their even older limits.
         let mut ranges = self.limited.sweeps.get(queue).cloned().unwrap_or_default();
         ranges.insert(0, (scoped(queue, ""), before));
-        let maximum = if self.format.has(Feature::FairSteps) { self.moves_left(0) as usize } else { usize::MAX };
+        let maximum = if self.format.has(Feature::FairSteps) { self.moves_max() as usize } else { usize::MAX };
         self.sweep(queue, ranges, maximum);
     }
 
     /// Advances the ongoing sweeps, dividing one step's budget among them.
-    pub(crate) fn continue_sweeps(&mut self) {
-        let maximum = self.moves_left(0) as usize;
+    pub(crate) fn continue_limit_sweeps(&mut self) {
+        let maximum = self.moves_max() as usize;
         let sweeps = self.limited.sweeps.iter().take(maximum);
         let sweeps = Vec::from_iter(sweeps.map(|(queue, ranges)| (queue.clone(), ranges.clone())));
         let lines_per_sweep = maximum / sweeps.len().max(1);

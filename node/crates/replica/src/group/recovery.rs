@@ -64,10 +64,10 @@ pub struct RecoveryRequest {
 }
 
 impl RecoveryRequest {
-    /// Checks that `replica` may carry out this order. `lineage` comes from this node's group 1.
+    /// Checks that `replica` may carry out this request. `lineage` comes from this node's group 1.
     ///
     /// # Errors
-    /// Returns the reason why the order is refused.
+    /// Returns the reason why the request is refused.
     pub fn check(&self, replica: &Replica, lineage: &Lineage) -> Result<(), Refused> {
         let raft = replica.raft();
         let Recovery { group, generation, .. } = self.recovery;

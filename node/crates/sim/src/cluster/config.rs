@@ -1,4 +1,4 @@
-//! Checks that a replica has the most recently committed settings and addresses, even after a restart or a snapshot.
+//! Checks that a replica's configuration reflects the last change that it applied, even after a restart or a snapshot.
 
 use std::collections::BTreeMap;
 

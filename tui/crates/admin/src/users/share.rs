@@ -212,7 +212,8 @@ impl Change for Free {
         let memory = size::format(usage.iter().map(|group| group.memory_bytes).sum());
         let jobs = count(usage.iter().map(|group| group.jobs as usize).sum(), "unfinished job");
         let job_effect = if self.jobs { "are terminated, and so are their dependents" } else { "stay" };
-        let after = format!("its idempotency keys and unique periods are forgotten; its unfinished jobs {job_effect}");
+        let after =
+            format!("its idempotency keys and --unique-for keys are forgotten; its unfinished jobs {job_effect}");
         let preview = Preview {
             note: "A repeated submit then makes a second job.".into(),
             hints,

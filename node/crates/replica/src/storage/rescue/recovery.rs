@@ -2,9 +2,6 @@
 //! [`crate::group::recovery`].
 //!
 //! The new database is installed like a snapshot, so a crash leaves either the old replica or the new one.
-//!
-//! If one replica has corrupt jobs and an equally recent one cannot be copied, we refuse, because the second replica
-//! may have those jobs intact. Naming the corrupt replica's node accepts the loss.
 
 use raftdeck_raft::{HardState, Index, Raft, Restart, StorageId, Term, Write, WriteSeq};
 use tokio_rusqlite::rusqlite::Connection;
@@ -29,8 +26,8 @@ use crate::{
     },
 };
 
-/// The finished copy of the replica being replaced. We only set it aside afterwards, because that may overwrite the
-/// recovery's source.
+/// The finished copy of the replica being replaced. We set it aside only once the new database is in place, because
+/// that may overwrite the recovery's source.
 const REPLACED: &str = "replaced.db";
 
 /// What storage needs to know about the replica being replaced.
@@ -123,7 +120,7 @@ pub(crate) fn finish_installation(files: &dyn Files) -> Result<(), StorageError>
     if exists(files, INSTALLING)? { remove(files, REPLACED) } else { set_aside_as(files, REPLACED, STATE) }
 }
 
-/// Salvages the order's source into the file [`INSTALLING`].
+/// Salvages the request's source into the file [`INSTALLING`].
 fn salvage(
     files: &GroupFiles<&dyn Files>,
     request: &RecoveryRequest,
@@ -147,7 +144,7 @@ fn salvage(
     salvage.run(Goal::Newest, files)
 }
 
-/// Builds the new generation's database in the file [`INSTALLING`]. The inner error is a refusal of the order.
+/// Builds the new generation's database in the file [`INSTALLING`]. The inner error is a refusal of the request.
 fn prepare(
     files: &GroupFiles<&dyn Files>,
     store: &StateStore,

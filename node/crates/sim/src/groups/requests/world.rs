@@ -24,6 +24,7 @@ pub(super) struct World {
     pub(super) has_faults: bool,
     /// The first violation that a task has found.
     pub(super) violation: Option<Violation>,
+    /// The names of the situations of interest that this run has reached.
     pub(super) reached: Vec<&'static str>,
     /// The node that currently has a fault, and until when.
     faulty: Option<(NodeId, u64)>,
@@ -39,7 +40,7 @@ pub(super) struct World {
 /// The inputs to one node's configuration. We only rebuild the configurations when these change.
 #[derive(PartialEq)]
 struct ConfigInputs {
-    starts: Vec<u64>,
+    run_numbers: Vec<u64>,
     agreed_version: Option<u64>,
     recorded_files: Option<RecordedFiles>,
     is_reachable: bool,
@@ -118,7 +119,8 @@ impl World {
         self.nodes.groups.iter_mut().for_each(Cluster::heal);
     }
 
-    /// Randomly starts a fault, or ends one that is due. Only one node has a fault at a time.
+    /// Randomly starts a fault, or ends one that is due. Only one node has a fault at a time. A node's other
+    /// replicas crash and start together with its replica of group 1 (see [`Nodes`]).
     pub(super) fn step_faults(&mut self) -> Result<(), Violation> {
         let now_ms = self.nodes.now_ms();
         if let Some((node, _)) = self.faulty.take_if(|(_, until_ms)| now_ms >= *until_ms || !self.has_faults) {
@@ -157,7 +159,7 @@ impl World {
     pub(super) fn update_configs(&mut self) {
         let placement = |node| Some(&self.nodes.first().replica(node)?.machine().service().placement);
         let inputs = Vec::from_iter(self.files.keys().map(|&node| ConfigInputs {
-            starts: self.nodes.groups.iter().map(|group| group.run_number(node)).collect(),
+            run_numbers: self.nodes.groups.iter().map(|group| group.run_number(node)).collect(),
             agreed_version: placement(node).map(|placement| placement.agreed().version),
             recorded_files: placement(node).and_then(|placement| placement.recorded_files().cloned()),
             is_reachable: self.is_reachable(node),
