@@ -7,7 +7,7 @@ use raftdeck_shared::wire::{self, LinkState, Problem, ProblemCause};
 use raftdeck_text::tone::Tone;
 
 use super::{
-    fixture::{TestConsole, UNIX_MS, set_link, status},
+    fixture::{TestConsole, UNIX_MS, role, seen, set_link, status},
     screens::{buffer, snapshot},
 };
 use crate::{lists::throttled, model::listing::FeedKind};
@@ -176,4 +176,8 @@ fn empty_nodes_have_no_quorum_without_their_first_leader() {
         console.snapshot(raw);
     }
     assert_eq!(outline(&console), ["cluster no_quorum +0", "n2 awaits_founder +0"]);
+    console.observe(seen(1, 1, UNIX_MS, 1, role(wire::Role::PreCandidate, None)));
+    console.keys("v");
+    let screen = console.draw(80, 24);
+    assert!(screen.contains("n1 has an empty log, so it needs the pre-votes of all 5 nodes."), "{screen}");
 }

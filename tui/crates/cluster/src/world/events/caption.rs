@@ -202,6 +202,11 @@ impl World {
                     format!("{node} wins {term} with a majority, {} of {all} votes{voter_list}.", cause.votes),
                 ));
             }
+            // A node that campaigns although its vote does not count can only be one with an empty log.
+            (Role::PreCandidate, _) if overview.network.resyncing.contains(&NodeId(o.node)) => {
+                let all = overview.network.voters.all().len();
+                format!("{node} has an empty log, so it needs the pre-votes of all {all} nodes.")
+            }
             (Role::PreCandidate, _) if !overview.network.can_lead(NodeId(o.node)) => {
                 let reached = overview.network.reachable_votes(NodeId(o.node)).have;
                 format!("{node} asks for pre-votes in vain: it needs {needed}, and can get only {reached}.")
