@@ -39,7 +39,8 @@ def test_no_false_alarm(stage):
     stay_calm(stage, SECONDS // 2)
     with subprocess.Popen(stage.command("restart", "--rolling")) as restart:
         while restart.poll() is None:
-            for line in problems(stage):
+            # The first line is the header, which only counts the problems.
+            for line in problems(stage)[1:]:
                 assert re.match(r"n\d .*(unreachable|down):", line), line
             time.sleep(PAUSE / 5)
     assert restart.returncode == 0

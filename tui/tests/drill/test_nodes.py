@@ -27,7 +27,7 @@ def test_lost_quorum(stage):
     began = time.time()
     for pid in [stage.pid("n2"), stage.pid("n3")]:
         os.kill(pid, signal.SIGKILL)
-    stage.names("cluster", r"\ds +no quorum")
+    stage.names("cluster", r"no quorum.* for \d+s")
     stage.press("!")
     stage.shows("(?s)n2 .*closed_port.*n3 .*closed_port")
     stage.up()
