@@ -161,7 +161,7 @@ impl Operator {
         // If all initial nodes remain, mark exactly those as initial members in the cluster file again.
         if self.initial_members.iter().all(|id| directory.file.by_id(*id).is_some()) {
             directory.change(|file| {
-                file.nodes.iter_mut().for_each(|node| node.joins = !self.initial_members.contains(&node.id))
+                file.nodes.iter_mut().for_each(|node| node.joins = !self.initial_members.contains(&node.id));
             })?;
         }
         self.reload()

@@ -150,7 +150,7 @@ impl<'a, H: Host> ActiveClaim<'a, H> {
             let host = self.host.clone();
             // Any read will do, and every release supports this one.
             self.host.spawn(async move {
-                drop(call_leader(&host, group, None, &ReadParents(Vec::new()), OTHER_GROUP_TIMEOUT).await)
+                drop(call_leader(&host, group, None, &ReadParents(Vec::new()), OTHER_GROUP_TIMEOUT).await);
             });
         }
     }

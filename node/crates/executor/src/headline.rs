@@ -107,7 +107,7 @@ impl Headline {
             }
             State::InMessage => {}
             State::Candidate(first) if begins_with_class(first) && !begins_with_class(line) => {
-                self.forget_exception_if_handled(line)
+                self.forget_exception_if_handled(line);
             }
             State::Candidate(_) | State::Other => {
                 self.state = State::Candidate(line.to_owned());

@@ -98,7 +98,7 @@ impl Call {
             match status_code(status.code()) {
                 StatusCode::SERVICE_UNAVAILABLE => {}
                 StatusCode::GATEWAY_TIMEOUT if idempotency == Idempotency::Idempotent => {
-                    unknown_outcome = Some(status.clone())
+                    unknown_outcome = Some(status.clone());
                 }
                 // If an earlier attempt may have succeeded, report the unknown outcome instead of this refusal. That
                 // attempt may have caused the refusal, for example by filling the queue.

@@ -126,7 +126,7 @@ impl<W: World> Player<W> {
                     Statement::Lead(node) => return self.lead(*node),
                     Statement::Spawn(programs) => return self.spawn(programs),
                     Statement::End { names, revoke } => {
-                        names.iter().try_for_each(|name| self.stop_program(name, *revoke))?
+                        names.iter().try_for_each(|name| self.stop_program(name, *revoke))?;
                     }
                     Statement::Ask(_, Request::Submit(count)) => self.clients += count,
                     Statement::Ask(..) => self.clients += 1,

@@ -232,7 +232,7 @@ impl Scheduler {
                 Body::SnapshotOffer(meta) => self.receiving.note_origin(meta.id(), envelope.origin),
                 // The follower can store a snapshot now, but the one we made for it is gone.
                 Body::SnapshotWanted { .. } if !self.sending.is_frozen() => {
-                    self.sending.follower_responded(envelope.from)
+                    self.sending.follower_responded(envelope.from);
                 }
                 _ => {}
             }

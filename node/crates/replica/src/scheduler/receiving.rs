@@ -153,7 +153,7 @@ impl Receiving {
         match transfer.requested_ms {
             None => transfer.request_next_chunk(cx),
             Some(requested_ms) if cx.now_ms - requested_ms >= STALLED_TIMEOUTS * cx.election_ms() => {
-                transfer.permit = None
+                transfer.permit = None;
             }
             Some(_) => {}
         }

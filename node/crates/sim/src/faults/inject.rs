@@ -78,13 +78,13 @@ pub(crate) fn inject_at(
         Kind::PauseLeader => cluster.pause(leader),
         Kind::HoldDisk => cluster.hold_disk(random_node),
         Kind::FailSync => {
-            with_drive(cluster, random_node, |drive| drive.fail_nth(Operation::Sync, rng.random_range(1..6)))
+            with_drive(cluster, random_node, |drive| drive.fail_nth(Operation::Sync, rng.random_range(1..6)));
         }
         Kind::FailWrite => {
-            with_drive(cluster, random_node, |drive| drive.fail_nth(Operation::Write, rng.random_range(1..12)))
+            with_drive(cluster, random_node, |drive| drive.fail_nth(Operation::Write, rng.random_range(1..12)));
         }
         Kind::FullDisk => {
-            with_drive(cluster, random_node, |drive| drive.limit(Some(rng.random_range(100_000..400_000))))
+            with_drive(cluster, random_node, |drive| drive.limit(Some(rng.random_range(100_000..400_000))));
         }
         Kind::CorruptDisk | Kind::CutFile | Kind::WipeDisk | Kind::LoseDisk => {
             if !may_damage(cluster, random_node) {

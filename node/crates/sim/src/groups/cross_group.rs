@@ -349,7 +349,7 @@ impl CrossGroupWorkload {
         arrival.lookups = lookups;
         match arrival.op() {
             (Some(op), again) => {
-                self.delay(groups, DelayedAction::Request(group_index, op, None, Purpose::Arrival(delivery, again)))
+                self.delay(groups, DelayedAction::Request(group_index, op, None, Purpose::Arrival(delivery, again)));
             }
             (None, _) => self.confirm(groups, delivery),
         }

@@ -86,7 +86,7 @@ impl RecoveryOperator {
                     order_recovery(nodes, group_index, recovery_state.generation + 1, rng)?;
                 if recovery_state.recovery_request.is_some() {
                     recovery_state.timer_start_ms = now_ms;
-                    recovery_state.generation = recovery_state.generation + 1;
+                    recovery_state.generation += 1;
                 }
             }
             let Some(recovery_request) = &mut recovery_state.recovery_request else { continue };

@@ -165,7 +165,7 @@ impl Features {
                 ScheduleChange::Pause { note: String::new() }
             }
             Some(_) => {
-                self.schedule = self.schedule + 1;
+                self.schedule += 1;
                 self.paused = None;
                 let from_ms = jobs.schedule_history(&name).last().map_or(0, |(time_ms, _)| time_ms);
                 match rng.random_range(0..3) {

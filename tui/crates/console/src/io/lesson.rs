@@ -207,7 +207,7 @@ impl Runner {
             }
             Statement::Let(..) | Statement::Expect(_) => {}
             command => {
-                self.send(RunnerReport::CommandStarted(line.text, command.action().unwrap_or(ActionKind::Request)))
+                self.send(RunnerReport::CommandStarted(line.text, command.action().unwrap_or(ActionKind::Request)));
             }
         }
         self.player.run(&command).map_err(|stop| stop.to_string())?;

@@ -93,7 +93,7 @@ impl Console {
                         return outcome.map(|last| output + &last);
                     }
                     Body::Output(CommandId(id), bytes) if id == command_id => {
-                        output += &String::from_utf8_lossy(&bytes)
+                        output += &String::from_utf8_lossy(&bytes);
                     }
                     _ => {}
                 }

@@ -204,7 +204,7 @@ impl Session {
                     open.extend(self.console.tell(Body::Table(list.name, part, request.query, Ok(table.into()))));
                 }
                 Effect::Bind { command_id, commands } => {
-                    open.extend(self.console.tell(Body::Bound(command_id, Ok(commands))))
+                    open.extend(self.console.tell(Body::Bound(command_id, Ok(commands))));
                 }
                 Effect::Run { ref command, .. } => {
                     assert_is_as_its_words(&self.console, command);

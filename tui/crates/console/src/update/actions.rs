@@ -118,7 +118,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::PreviousMatch => navigation::go_to_match(model, Direction::Back)?,
         Action::Hide(group) => navigation::toggle(&mut model.browse.hidden, group),
         Action::Mark if !When::Node.is_active_in(model.key_context()) => {
-            show_unavailable_hint(model, "mark", When::Node)
+            show_unavailable_hint(model, "mark", When::Node);
         }
         Action::Mark if model.cursor < model.live.nodes.len() => {
             navigation::toggle(&mut model.marked, Slot(model.cursor));
@@ -165,7 +165,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::Live => playback::go_to_end(model),
         Action::Step(direction) => playback::step(model, direction),
         Action::Event(direction) => {
-            playback::jump(model, direction, if model.shows_all_events { Stop::OBSERVATION } else { Stop::EVENT })
+            playback::jump(model, direction, if model.shows_all_events { Stop::OBSERVATION } else { Stop::EVENT });
         }
         Action::Jump(direction) => playback::jump(model, direction, Stop::TURN),
         Action::Slower => playback::change_speed(model, Direction::Back),

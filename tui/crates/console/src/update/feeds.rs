@@ -48,7 +48,7 @@ pub(crate) fn request(model: &mut Model) -> Vec<Effect> {
         match model.view {
             View::Page if list.read_details.is_some() => feeds.push((list, FeedKind::Details)),
             _ if model.filters.get(list.name).is_none_or(|filter| filter.is_empty()) => {
-                feeds.push((list, FeedKind::Rows))
+                feeds.push((list, FeedKind::Rows));
             }
             _ => feeds.extend([(list, FeedKind::Rows), (list, FeedKind::Count)]),
         }

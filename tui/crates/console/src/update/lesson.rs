@@ -68,7 +68,7 @@ fn follow_runner(model: &mut Model, report: &RunnerReport) {
             set_clock_mode(model, Mode::Running);
         }
         RunnerReport::Ready | RunnerReport::Ended | RunnerReport::Failed(_) if !lesson.is_exploring => {
-            set_clock_mode(model, Mode::Stopped)
+            set_clock_mode(model, Mode::Stopped);
         }
         _ => {}
     }

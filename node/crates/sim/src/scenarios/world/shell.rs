@@ -61,7 +61,7 @@ impl Simulated {
         match (line.verb(), &nodes[..]) {
             ("kill", [_, ..]) => nodes.iter().try_for_each(|node| self.kill(*node))?,
             ("timeout", [_, ..]) => {
-                nodes.iter().try_for_each(|node| self.apply_node_action(NodeAction::Timeout, *node))?
+                nodes.iter().try_for_each(|node| self.apply_node_action(NodeAction::Timeout, *node))?;
             }
             ("restart", &[node]) => {
                 self.kill(node)?;
@@ -98,7 +98,7 @@ impl Simulated {
                 started.push(TimedFault::Freeze(node));
             }
             ("disk", &[node]) if has("--full") || has("--fail-fsync") => {
-                self.apply_node_action(NodeAction::Fail, node)?
+                self.apply_node_action(NodeAction::Fail, node)?;
             }
             ("disk", &[node]) if has("--low") => {
                 self.cluster.set_low_disk(node, true);
