@@ -29,7 +29,7 @@ def test_lost_quorum(stage):
         os.kill(pid, signal.SIGKILL)
     stage.names("cluster", r"no quorum.* for \d+s")
     stage.press("!")
-    stage.shows("(?s)n2 .*closed_port.*n3 .*closed_port")
+    stage.shows("(?s)n2 .*connection refused.*n3 .*connection refused")
     stage.up()
     stage.remembers("cluster", "no_quorum", began)
 
