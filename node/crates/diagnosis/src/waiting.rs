@@ -145,7 +145,7 @@ impl Inspection<'_> {
                 let requirements =
                     Requirements { queue: &job.queue, handler: &job.handler, labels: &labels, priority: job.priority };
                 match self.obstacle(requirements, job.available_since_ms()) {
-                    Obstacle::BusyWorkers { .. } if self.is_idle() => "no worker has claimed it yet".to_owned(),
+                    Obstacle::BusyWorkers { .. } if self.is_idle() => "it is waiting for a worker".to_owned(),
                     // Don't name the other queue, because whoever reads this job may not have access to it.
                     Obstacle::BusyWorkers { .. } => Obstacle::BusyWorkers { with: None }.to_string(),
                     obstacle => obstacle.to_string(),

@@ -694,5 +694,5 @@ fn idle_workers_are_not_called_busy() {
     group.register(false);
     group.complete(1);
     group.submit(vec![NewJob { queue: "typo".into(), ..job() }]);
-    assert_eq!(group.reason(2).unwrap(), "no worker has claimed it yet");
+    assert_eq!(group.reason(2).unwrap(), "it is waiting for a worker");
 }
