@@ -105,6 +105,17 @@ fn check_drawn_messages(seeds: std::ops::RangeInclusive<u64>) {
 }
 
 #[test]
+fn a_card_names_a_one_way_cut_at_every_size() {
+    for (cut, words) in [("n1 -> n2 n3 n4 n5", "cannot send"), ("n2 n3 n4 n5 -> n1", "hears nobody")] {
+        let console = in_picture_layout(&format!("cluster 5 slow\ntimeout n1\nrun 4s\ncut {cut}\nrun 1s\n"), 1);
+        for (width, height) in [(80, 24), (100, 30), (120, 40)] {
+            let screen = text(&console.model, width, height);
+            assert!(screen.contains(words), "{screen}");
+        }
+    }
+}
+
+#[test]
 fn each_counted_vote_is_drawn() {
     let mut counted = 0;
     for seed in 1..=3 {

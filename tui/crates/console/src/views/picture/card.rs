@@ -87,7 +87,7 @@ impl Card<'_> {
                 canvas.overlay(indent, 1, self.skin().span(tone, role).into());
             }
             3.. => {
-                let term = self.term();
+                let term = self.term_beside_note(cells);
                 let note = self.note(cells.saturating_sub(term.width() + 1));
                 body.overlay(0, 1, term.into());
                 body.overlay_right(0, 1, note);
@@ -251,6 +251,13 @@ impl Card<'_> {
     fn short_term(&self) -> Span<'static> {
         let Some(status) = self.node.last_status() else { return Span::raw("") };
         self.skin().span(Tone::Term(status.term), format!("T{}", status.term))
+    }
+
+    /// Returns the term for a small card's row of `cells` cells. It is abbreviated if that makes room for a fault.
+    fn term_beside_note(&self, cells: usize) -> Span<'static> {
+        let fault_cells = self.fault().map_or(0, |text| 1 + width(&text));
+        let leaves_room = |term: &Span<'_>| term.width() + fault_cells <= cells;
+        [self.term(), self.short_term()].into_iter().find(leaves_room).unwrap_or_else(|| self.term())
     }
 
     fn commit(&self) -> Line<'static> {
