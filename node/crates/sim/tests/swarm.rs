@@ -67,6 +67,18 @@ fn a_follower_with_a_small_state_returns_after_a_purge() {
     assert!(outcome.counts.faults.contains_key("outgrown-disk"), "{:?}", outcome.counts);
 }
 
+/// The node with the half-full disk has set a corrupt state aside earlier in the run.
+#[test]
+#[ignore = "a long seed"]
+fn a_follower_with_a_half_full_disk_returns_after_a_corruption() {
+    let options = SwarmOptions { seconds: 1, nodes: None, groups: 1, only: None, transcript: false };
+    let outcome = run_seed(175_583_164, &options);
+    assert_eq!(outcome.violation, None, "raftdeck sim --seed 175583164 --seconds 1");
+    for fault in ["lasting-corrupt-disk", "half-full-disk"] {
+        assert!(outcome.counts.faults.contains_key(fault), "{:?}", outcome.counts);
+    }
+}
+
 /// The leader purges jobs, and returns all free pages for a follower whose disk is full.
 #[test]
 #[ignore = "a long seed"]

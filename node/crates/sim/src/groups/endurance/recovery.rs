@@ -73,6 +73,9 @@ impl EnduranceRun<'_> {
     /// has the recommended size. As soon as the node restarts, it is needed for a majority.
     fn half_full_disk(&mut self, node: NodeId) -> Result<(), Violation> {
         self.fall_behind(node, 700)?;
+        // Otherwise the node would delete these files itself. The snapshot might then fit beside the state after all,
+        // and take the disk below its limit during the transfer.
+        self.delete_set_aside_files(node);
         self.leave_free(node, FREE_BYTES_MIN as usize + self.state_bytes(node) / 2);
         self.start(node)?;
         self.serve_with_bare_majority(node)
@@ -253,6 +256,15 @@ impl EnduranceRun<'_> {
         self.nodes.drives(node).map(state_bytes).max().unwrap_or(0)
     }
 
+    /// Deletes the damaged files that a node has set aside, as an operator would.
+    fn delete_set_aside_files(&self, node: NodeId) {
+        for drive in self.nodes.drives(node) {
+            let mut files = drive.save();
+            files.retain(|name, _| !is_set_aside(name));
+            drive.restore(&files);
+        }
+    }
+
     /// Resizes a node's disk so that exactly `free_bytes` are free.
     fn leave_free(&mut self, node: NodeId, free_bytes: usize) {
         self.set_disk(node, self.nodes.drives(node).map(Drive::used_bytes).sum::<usize>() + free_bytes);
@@ -266,8 +278,8 @@ impl EnduranceRun<'_> {
     fn check_disk_use(&self) -> Result<(), Violation> {
         for node in self.nodes.first().ids() {
             for drive in self.nodes.drives(node) {
-                // Ignore damaged files that were set aside. Only an operator deletes those.
-                let files = drive.save().into_iter().filter(|(name, _)| !name.contains(".damaged"));
+                // Files that were set aside stay until an operator deletes them, or a snapshot needs their space.
+                let files = drive.save().into_iter().filter(|(name, _)| !is_set_aside(name));
                 let found = files.map(|(_, bytes)| bytes.len()).sum();
                 let limit = state_bytes(drive) * 3 / 2 + LOG_BYTES;
                 if found > limit {
@@ -277,6 +289,10 @@ impl EnduranceRun<'_> {
         }
         Ok(())
     }
+}
+
+fn is_set_aside(file_name: &str) -> bool {
+    file_name.contains(".damaged")
 }
 
 fn state_bytes(drive: &Drive) -> usize {
