@@ -2,6 +2,7 @@
 # Upgrades a cluster node by node, while jobs are submitted and run: none may be lost, no payload may change, and no call may fail.
 #   node/tests/upgrade.sh OLD NEW      # the `raftdeck-node` of both releases; `raftdeck` is beside the new one
 # With a third argument, --same-format, the old release reads all operations of the new one.
+# RAFT_GROUPS sets the number of Raft groups, and SECONDS_OF_LOAD how long the load lasts.
 set -euo pipefail
 old=$1 new=$2
 work=$(mktemp -d)
@@ -54,6 +55,7 @@ mkdir "$work/cluster" "$work/payloads"
 port=$((17000 + RANDOM % 14000))
 {
     echo "cluster_id = 'upgrade'"
+    if [ -n "${RAFT_GROUPS:-}" ]; then printf '[groups]\ncount = %d\n' "$RAFT_GROUPS"; fi
     for id in 1 2 3; do
         printf "[[nodes]]\nid = $id\napi = '127.0.0.1:%d'\npeer = '127.0.0.1:%d'\n" $((port + id)) $((port + 10 + id))
     done
