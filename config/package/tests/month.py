@@ -216,6 +216,9 @@ class Month(Administrator):
 
     def change_an_address(self) -> None:
         machine = self.nodes["n3"]
+        with self.task("certify the new host name"):
+            self.raftdeck("cert node n3 queue-9")
+            self.deliver("n3")
         with self.task("change an address", 3):
             self.raftdeck("config address n3 --api queue-9:7101 --peer queue-9:7201 --etcd queue-9:2379")
             self.edit(machine, INSTALLED, "queue-3", "queue-9")
@@ -225,10 +228,7 @@ class Month(Administrator):
         # The other nodes must find this leader, although their files have its old address.
         self.make_leader("n3")
         self.wait_until_all_run_jobs()
-        with self.task("certify the new host name"):
-            self.edit(self.desk, self.file, "queue-3", "queue-9")
-            self.raftdeck("cert node n3")
-            self.deliver("n3")
+        self.edit(self.desk, self.file, "queue-3", "queue-9")
         self.raftdeck("cert check")
 
     def replace_a_dead_machine(self) -> None:
