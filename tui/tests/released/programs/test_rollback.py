@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 from local_cluster import TIMEOUT, Cluster, until
-from releases import RECORDED, SELECTED, each_number_of_groups, programs, since
+from releases import RECORDED, SELECTED, each_number_of_groups, programs
 
 
 def contents(folder):
@@ -50,7 +50,8 @@ def wait_until_whole(cluster):
     until(is_whole)
 
 
-@pytest.mark.parametrize("release", since(RECORDED[-1]))
+@pytest.mark.skipif(RECORDED[-1] not in SELECTED, reason="does not apply: the last release is not selected")
+@pytest.mark.parametrize("release", RECORDED[-1:])
 @each_number_of_groups
 def test_upgraded_nodes_go_back_with_empty_directories(own_cluster, release, groups):
     new = own_cluster
