@@ -246,7 +246,9 @@ async fn a_moved_node_reports_that_its_certificate_lacks_the_new_host() {
     cluster.run("down");
     let file = cluster.path("cluster.toml");
     fs::write(&file, fs::read_to_string(&file).unwrap().replace(&old, &new)).unwrap();
+    cluster.reload();
     cluster.spawn(0); // `up` would renew the certificate.
+    cluster.wait_for_leader().await;
     cluster.until("problems", "it lacks the name 127.0.0.2").await;
     cluster.run("cert renew");
     wait_for("the problem to end", TIMEOUT, async || wanted(cluster.run("problems"), |text| !text.contains("lacks")))
