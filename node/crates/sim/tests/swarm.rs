@@ -47,6 +47,16 @@ fn a_seed_repeats_an_answer_during_a_change_of_members() {
     assert_eq!(run_seed(270_104_133, &options).violation, None, "raftdeck sim --seed 270104133 --seconds 20");
 }
 
+/// The operator cancels a job whose parent has completed, and then picks that job for a retry.
+#[test]
+#[ignore = "a long seed"]
+fn a_cancelled_child_is_not_retried_without_its_parents_result() {
+    let options = SwarmOptions { seconds: 12, nodes: None, groups: ANY_GROUPS, only: None, transcript: false };
+    for seed in [186_701_135, 186_701_331] {
+        assert_eq!(run_seed(seed, &options).violation, None, "raftdeck sim --groups any --seed {seed} --seconds 12");
+    }
+}
+
 /// The preferred leader for group 2 has the whole log, but needs 12 s to apply it.
 #[test]
 #[ignore = "a long seed"]

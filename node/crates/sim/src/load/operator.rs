@@ -18,7 +18,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{
-    Cancel, CatchUp, ClaimedJob, ClockChange, Cron, Delete, Fire, Job, JobId, JobState, NewJob, Op, Overlap,
+    Cancel, CatchUp, ClaimedJob, ClockChange, Cron, Delete, Fire, Job, JobId, JobOption, JobState, NewJob, Op, Overlap,
     PauseOutcome, PauseQueue, Purge, Reply, Requeue, Retry, RetryOutcome, Schedule, SetSchedule, Zone,
 };
 use raftdeck_raft::{Index, NodeId};
@@ -119,14 +119,19 @@ impl Operator {
     }
 
     /// Retries a failed job. The record may be stale: the job may have been retried, completed or deleted since.
+    ///
+    /// The retry has the form of release 0.2.0, which carries no results of parents. A leader only logs that form
+    /// before jobs get such results, so we leave out jobs that would lose one.
     fn requeue(&mut self, cluster: &mut Cluster, node: NodeId) -> Result<(), Violation> {
         // The read can fail if the node's disk is damaged.
         self.retry_candidates.extend(cluster.read_failed(node).unwrap_or_default().into_iter().choose(&mut self.rng));
         let surplus = self.retry_candidates.len().saturating_sub(RETRY_CANDIDATES_MAX);
         self.retry_candidates.drain(..surplus);
         match self.retry_candidates.iter().choose(&mut self.rng) {
-            Some(requeue) => cluster.request(node, Op::Retry(requeue.clone().into())).map(drop),
-            None => Ok(()),
+            Some(requeue) if !has_completed_parent(&requeue.job) => {
+                cluster.request(node, Op::Retry(requeue.clone().into())).map(drop)
+            }
+            _ => Ok(()),
         }
     }
 
@@ -271,6 +276,10 @@ pub(crate) fn each_second(name: &str) -> SetSchedule {
 
 fn has_paused(replica: &Replica) -> bool {
     replica.machine().service().jobs.paused_queues().next().is_some()
+}
+
+fn has_completed_parent(job: &Job) -> bool {
+    job.options.iter().any(|option| matches!(option, JobOption::Parent { state: Some(JobState::Completed), .. }))
 }
 
 #[cfg(test)]
