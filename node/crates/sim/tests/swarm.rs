@@ -57,6 +57,14 @@ fn a_cancelled_child_is_not_retried_without_its_parents_result() {
     }
 }
 
+/// The leader compacts its log beyond the learner's last entry, just after the learner has caught up.
+#[test]
+#[ignore = "a long seed"]
+fn a_learner_that_has_just_caught_up_may_be_promoted_after_a_compaction() {
+    let options = SwarmOptions { seconds: 20, nodes: None, groups: 1, only: None, transcript: false };
+    assert_eq!(run_seed(11_785_012, &options).violation, None, "raftdeck sim --seed 11785012 --seconds 20");
+}
+
 /// The preferred leader for group 2 has the whole log, but needs 12 s to apply it.
 #[test]
 #[ignore = "a long seed"]

@@ -369,13 +369,14 @@ impl Checks {
         let is_new = |n: &&NodeId| before.learners.contains_key(n) && !self.damaged.contains(n);
         for node in now.voters.iter().filter(is_new) {
             let start = log.start();
-            let entries = log.range(start.index.next(), index.prev()).iter().rev();
+            // The leader may have compacted the entry that added the learner, so we also search the committed entries.
+            let compacted = self.committed.iter().filter(|e| e.index <= start.index);
+            let entries = compacted.chain(log.range(start.index.next(), index.prev())).rev();
             let memberships = entries.filter_map(|e| match &e.kind {
                 EntryKind::Membership(membership) => Some((e.index, e.term, &**membership)),
                 EntryKind::Noop | EntryKind::Command(_) => None,
             });
-            // Compacted entries are gone, but we still know the membership at the start of the log.
-            let memberships = memberships.chain([(start.index, start.term, &start.membership)]);
+            let memberships = memberships.chain([(self.base.index, self.base.term, &self.base.membership)]);
             let since = memberships.take_while(|(.., m)| m.learners.contains_key(node)).last();
             if since.is_some_and(|(index, term, _)| !has(*node, index, term)) {
                 return Err(Violation::PromotedTooEarly { leader, node: *node, index });
