@@ -174,6 +174,8 @@ const WALK: &[(Part, &[Step])] = &[
     (
         Part::Faults,
         &[
+            // A fault of the previous part may still be active, and would end by itself during a comparison.
+            Prepare("heal"),
             Done("clock n1 --offset 10ms"),
             Prepare("heal"),
             Done("link n1 n2 --delay 1ms --for 10m"),
