@@ -4,7 +4,7 @@
 //! |---|---|
 //! | FAILED_PRECONDITION | not done: another node, or this one a moment later, may do it |
 //! | RESOURCE_EXHAUSTED | not done: there is no room now |
-//! | ABORTED | not done: its entry was replaced; clients send it again |
+//! | ABORTED | not done: the cluster cannot make this change |
 //! | OUT_OF_RANGE | not done: the state of a job or of the cluster does not allow it |
 //! | PERMISSION_DENIED | not done: this user may not do it |
 //! | UNIMPLEMENTED | not done: a member of the cluster must be upgraded first |
@@ -57,39 +57,52 @@ pub(crate) fn non_retryable(status: Status) -> Status {
     if status.code() == Code::Aborted { Status::invalid_argument(status.message()) } else { status }
 }
 
+fn code(error: &RequestError) -> Code {
+    match error {
+        RequestError::Refused(
+            Refused::NotLeader { .. }
+            | Refused::NoMajority
+            | Refused::Transferring { .. }
+            | Refused::Superseded
+            | Refused::AskAgain(_),
+        ) => Code::FailedPrecondition,
+        RequestError::Refused(Refused::NotNow(_) | Refused::LosesQuorum(_)) => Code::Aborted,
+        RequestError::Refused(Refused::ForeignLease { .. }) => Code::PermissionDenied,
+        RequestError::Refused(Refused::UnknownHandler(_)) => Code::InvalidArgument,
+        RequestError::Refused(Refused::OlderRelease(_)) => Code::Unimplemented,
+        RequestError::Refused(
+            Refused::LowDisks(_) | Refused::NoMemory(..) | Refused::Overloaded { .. } | Refused::Full(_),
+        )
+        | RequestError::QueueFull => Code::ResourceExhausted,
+        RequestError::Refused(Refused::Unknown) | RequestError::Stopping => Code::Unknown,
+    }
+}
+
 fn status(context: &GroupContext, error: &RequestError) -> Status {
     let book = &context.book;
-    match error {
+    let message = match error {
         RequestError::Refused(Refused::NotLeader { leader }) => {
-            not_leader(book, context.node, context.redirect(*leader))
+            return not_leader(book, context.node, context.redirect(*leader));
         }
-        RequestError::Refused(Refused::NoMajority | Refused::Transferring { .. } | Refused::AskAgain(_)) => {
-            Status::failed_precondition(error.to_string())
+        RequestError::Refused(Refused::UnknownHandler(why)) => {
+            return invalid_value(Subject::HandlerName.name(), why.clone());
         }
-        RequestError::Refused(Refused::Superseded | Refused::NotNow(_)) => Status::aborted(error.to_string()),
         RequestError::Refused(Refused::LosesQuorum(shortfall)) => {
             let voters = shortfall.describe(|node| book.name_of(node));
             // Older clients send the same request with and without `remove --force`, so they cannot force a removal.
-            Status::aborted(format!(
+            format!(
                 "the change would leave {voters}; a removal can be forced, but not by a client of release 0.5.0 or earlier"
-            ))
+            )
         }
-        RequestError::Refused(Refused::ForeignLease { .. }) => Status::permission_denied(error.to_string()),
-        RequestError::Refused(Refused::UnknownHandler(why)) => invalid_value(Subject::HandlerName.name(), why.clone()),
-        RequestError::Refused(Refused::OlderRelease(_)) => Status::unimplemented(error.to_string()),
-        RequestError::Refused(Refused::LowDisks(disks)) => {
-            Status::resource_exhausted(low_disks(disks, |node| book.name_of(*node)))
-        }
+        RequestError::Refused(Refused::LowDisks(disks)) => low_disks(disks, |node| book.name_of(*node)),
         RequestError::Refused(Refused::NoMemory(used, holder)) => {
             let group =
                 if context.handles.len() > 1 { format!("in group {}, ", context.group.0) } else { String::new() };
-            Status::resource_exhausted(group + &used.describe(book.name_of(used.node), holder.as_deref()))
+            group + &used.describe(book.name_of(used.node), holder.as_deref())
         }
-        RequestError::Refused(Refused::Overloaded { .. } | Refused::Full { .. }) | RequestError::QueueFull => {
-            Status::resource_exhausted(error.to_string())
-        }
-        RequestError::Refused(Refused::Unknown) | RequestError::Stopping => Status::unknown(error.to_string()),
-    }
+        RequestError::Refused(_) | RequestError::QueueFull | RequestError::Stopping => error.to_string(),
+    };
+    Status::new(code(error), message)
 }
 
 /// Returns a redirect. Its headers give the API addresses of all members, and of the leader if it is known.
@@ -133,4 +146,20 @@ pub(crate) fn session_refused(refusal: SessionRefusal) -> Status {
     let mut header = MetadataMap::new();
     header.insert(SESSION_HEADER, MetadataValue::from_static(reason));
     Status::with_metadata(Code::FailedPrecondition, refusal.to_string(), header)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Clients retry a change of members, placement, users or settings after `FAILED_PRECONDITION`, but not after
+    /// `ABORTED`.
+    #[test]
+    fn a_request_that_fails_because_the_leader_changes_may_be_retried() {
+        let target = NodeId(2);
+        for refusal in [Refused::NoMajority, Refused::Transferring { target }, Refused::Superseded] {
+            assert_eq!(code(&refusal.clone().into()), Code::FailedPrecondition, "{refusal}");
+        }
+        assert_eq!(code(&Refused::NotNow("n2 is no member".into()).into()), Code::Aborted);
+    }
 }
