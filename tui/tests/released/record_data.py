@@ -23,7 +23,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from local_cluster import Cluster
+from local_cluster import Cluster, until
 from raftdeck import Client
 
 Json = Any
@@ -78,6 +78,17 @@ def begin_celery_tasks(cluster: Cluster) -> None:
     subprocess.run(command, env={**os.environ, "CELERY_BROKER_URL": cluster.celery_url()}, check=True)
 
 
+def retry_by_running_a_schedule(cluster: Cluster) -> str:
+    """Runs a schedule by hand while its last job waits for a retry, and returns the id of that job."""
+    cluster.run(*"schedule add blocked fail x --cron @yearly --queue reports --max-attempts 2 --retry-delay 1h".split())
+    cluster.run("schedule", "pause", "blocked")
+    cluster.run("schedule", "run", "blocked")
+    [job] = until(lambda: cluster.json("jobs", "--handler", "fail", "--state", "retryable")["jobs"])
+    cluster.run("schedule", "run", "blocked")
+    until(lambda: cluster.json("job", str(job["id"]))["state"] == "discarded")
+    return str(job["id"])
+
+
 def fill(cluster: Cluster) -> list[str]:
     """Makes jobs of each state and option in several queues, and returns their ids."""
     payload = cluster.folder.with_name("payload")
@@ -110,7 +121,8 @@ def fill(cluster: Cluster) -> list[str]:
     for key, value in [("config/a", "1"), ("config/b", "2"), ("config/a", "3"), ("gone", "4")]:
         cluster.run("keys", "put", key, value)
     cluster.run("keys", "delete", "gone")
-    return ids
+    cluster.run("limit", "mail", "--running", "6", "--merge")  # The rate keeps its count of starts.
+    return [*ids, retry_by_running_a_schedule(cluster)]
 
 
 def apply_settings(cluster: Cluster) -> None:

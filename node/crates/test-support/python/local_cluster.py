@@ -61,7 +61,7 @@ class Cluster:
         for name in list(self.children):
             self.kill_child(name)
         if any(self.folder.glob("*/pid")):
-            Cluster(self.folder).run("down", "--now")
+            Cluster(self.folder, self.programs).run("down", "--now")
 
     def command(self, *words: Word) -> list[Word]:
         return [*self.wrapper, self.programs / "raftdeck", *self.target, *words]
