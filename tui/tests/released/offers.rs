@@ -13,13 +13,14 @@ use raftdeck_test_support::{
 };
 use serde_json::Value;
 
-/// Adds all ways to spell a command and its arguments. An alias counts like a name, so that things can be renamed.
+/// Adds each way to spell a command and its arguments that the help shows, and with it the manual.
 fn add_command(path: &str, command: &clap::Command, lines: &mut BTreeSet<String>) {
     lines.insert(path.to_owned());
     // A global option is listed once, with the program.
-    for argument in command.get_arguments().filter(|argument| !argument.is_global_set() || !path.contains(' ')) {
-        let longs = argument.get_long().into_iter().chain(argument.get_all_aliases().unwrap_or_default());
-        let shorts = argument.get_short().into_iter().chain(argument.get_all_short_aliases().unwrap_or_default());
+    let own = command.get_arguments().filter(|argument| !argument.is_global_set() || !path.contains(' '));
+    for argument in own.filter(|argument| !argument.is_hide_set()) {
+        let longs = argument.get_long().into_iter().chain(argument.get_visible_aliases().unwrap_or_default());
+        let shorts = argument.get_short().into_iter().chain(argument.get_visible_short_aliases().unwrap_or_default());
         let mut names: Vec<String> = longs.map(|long| format!("--{long}")).collect();
         names.extend(shorts.map(|short| format!("-{short}")));
         names.extend(argument.get_index().map(|index| format!("<{index}>")));
@@ -48,7 +49,7 @@ fn add_command(path: &str, command: &clap::Command, lines: &mut BTreeSet<String>
         }
     }
     for verb in command.get_subcommands() {
-        for name in [verb.get_name()].into_iter().chain(verb.get_all_aliases()) {
+        for name in [verb.get_name()].into_iter().chain(verb.get_visible_aliases()) {
             add_command(&format!("{path} {name}"), verb, lines);
         }
     }

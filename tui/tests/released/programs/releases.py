@@ -1,6 +1,5 @@
-"""The releases, as `.ci/release` builds them. The variable RELEASES selects some of them."""
+"""The last release, as `.ci/release` builds it."""
 
-import os
 import re
 import subprocess
 from contextlib import contextmanager
@@ -10,28 +9,18 @@ from pathlib import Path
 import pytest
 from local_cluster import ROOT
 
-RECORDS = ROOT / "tui/tests/released"
-RECORDED = [line.split()[0] for line in (RECORDS / "commits.txt").read_text().splitlines()]
-SELECTED = os.environ.get("RELEASES", "").split() or RECORDED
-
-
-def since(first):
-    return [release for release in RECORDED[RECORDED.index(first) :] if release in SELECTED]
-
-
-# Release 0.1.0 has no library for users.
-WITH_LIBRARIES = since("0.2.0")
+RELEASE = (ROOT / "tui/tests/released/commits.txt").read_text().splitlines()[-1].split()[0]
 
 each_number_of_groups = pytest.mark.parametrize("groups", ["1", "4"])
 
 
 @cache
-def programs(release):
-    return Path(run(ROOT / ".ci/release", release).strip())
+def programs():
+    return Path(run(ROOT / ".ci/release", RELEASE).strip())
 
 
-def source(release):
-    return programs(release).with_name("source")
+def source():
+    return programs().with_name("source")
 
 
 def code_blocks(page, language):

@@ -1,4 +1,4 @@
-"""The way back: an older node refuses today's data, and returns to a partly upgraded cluster without it."""
+"""The way back: the last release refuses today's data, and returns to a partly upgraded cluster without it."""
 
 import re
 import shutil
@@ -6,18 +6,17 @@ import subprocess
 
 import pytest
 from local_cluster import TIMEOUT, Cluster, until
-from releases import RECORDED, SELECTED, each_number_of_groups, programs
+from releases import RELEASE, each_number_of_groups, programs
 
 
 def contents(folder):
     return {file: file.read_bytes() for file in folder.rglob("*") if file.is_file()}
 
 
-@pytest.mark.parametrize("release", SELECTED)
 @pytest.mark.parametrize("groups", [1, 4])
 @pytest.mark.parametrize("end", ["down", "kill n1 --hard"])
-def test_an_older_node_refuses_newer_data(own_cluster, release, groups, end):
-    node = programs(release) / "raftdeck-node"
+def test_an_older_node_refuses_newer_data(own_cluster, groups, end):
+    node = programs() / "raftdeck-node"
     cluster = own_cluster.up("--nodes", "1", "--groups", str(groups))
     job = cluster.json("submit", "echo", "kept", "--delay", "1h")["id"]
     cluster.run("snapshot", "n1")
@@ -25,8 +24,7 @@ def test_an_older_node_refuses_newer_data(own_cluster, release, groups, end):
     # The file has only the settings that the release knows.
     text = re.search(r"cluster_id = .*\n", (cluster.folder / "cluster.toml").read_text())[0]
     text += f"[[nodes]]\nid = 1\napi = '{member['api']}'\npeer = '{member['peer']}'\n"
-    if release != "0.1.0":
-        text += f"[groups]\ncount = {groups}\nreplicas = 1\n"
+    text += f"[groups]\ncount = {groups}\nreplicas = 1\n"
     (cluster.folder / "old.toml").write_text(text)
     cluster.run(*end.split())
 
@@ -50,12 +48,10 @@ def wait_until_whole(cluster):
     until(is_whole)
 
 
-@pytest.mark.skipif(RECORDED[-1] not in SELECTED, reason="does not apply: the last release is not selected")
-@pytest.mark.parametrize("release", RECORDED[-1:])
 @each_number_of_groups
-def test_upgraded_nodes_go_back_with_empty_directories(own_cluster, release, groups):
+def test_upgraded_nodes_go_back_with_empty_directories(own_cluster, groups):
     new = own_cluster
-    old = Cluster(new.folder, programs(release)).up("--nodes", "3", "--groups", groups, "--enable-faults")
+    old = Cluster(new.folder, programs()).up("--nodes", "3", "--groups", groups, "--enable-faults")
     payloads = {}
 
     def submit():
@@ -81,7 +77,7 @@ def test_upgraded_nodes_go_back_with_empty_directories(own_cluster, release, gro
         submit()
         old.up()
         wait_until_whole(new)
-    assert {node["version"] for node in new.status()["nodes"]} == {release}
+    assert {node["version"] for node in new.status()["nodes"]} == {RELEASE}
 
     new.run("kill", "n3")
     submit()

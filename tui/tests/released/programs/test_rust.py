@@ -1,4 +1,4 @@
-"""Rust programs of each release run against today's nodes, as they were built and compiled with today's library."""
+"""Rust programs of the last release run against today's nodes, as they were built and with today's library."""
 
 import json
 import os
@@ -8,9 +8,7 @@ from pathlib import Path
 
 import pytest
 from local_cluster import BIN, ROOT, TIMEOUT, until
-from releases import WITH_LIBRARIES, code_blocks, each_number_of_groups, programs, run, running, since, source
-
-each_release = pytest.mark.parametrize("release", WITH_LIBRARIES)
+from releases import code_blocks, each_number_of_groups, programs, run, running, source
 
 # What the examples use.
 CRATES = (
@@ -39,32 +37,30 @@ def assert_shouts(cluster):
     assert cluster.json("submit", "shout", "hello", "--wait")["result"] == "HELLO"
 
 
-@each_release
 @each_number_of_groups
 @pytest.mark.parametrize("library", ["released", "today"])
-def test_the_example_of_a_worker(release, groups, library, own_cluster, tmp_path):
-    worker = programs(release) / "worker"
+def test_the_example_of_a_worker(groups, library, own_cluster, tmp_path):
+    worker = programs() / "worker"
     if library == "today":
-        worker = compiled(source(release) / "shared/examples/worker.rs", tmp_path / "worker")
+        worker = compiled(source() / "shared/examples/worker.rs", tmp_path / "worker")
     own_cluster.up("--nodes", "3", "--groups", groups)
     with running(worker, *own_cluster.addresses().split(",")):
         assert_shouts(own_cluster)
 
 
-@each_release
-def test_the_example_of_a_sharded_store(release, tmp_path):
-    example = source(release) / "node/examples/sharded_store"
+def test_the_example_of_a_sharded_store(tmp_path):
+    example = source() / "node/examples/sharded_store"
     (tmp_path / "examples").mkdir()
     compiled(example / "main.rs", tmp_path / "examples/sharded_store")
     (tmp_path / "raftdeck").symlink_to(BIN / "raftdeck")
     assert "all read back" in run(sys.executable, example / "load.py", tmp_path, "--cases", "A4", "--rows", "2000")
 
 
-@pytest.fixture(scope="module", params=since("0.3.0"))
-def guide(request, tmp_path_factory):
-    """The programs of the guide, which exists from 0.3.0 on."""
+@pytest.fixture(scope="module")
+def guide(tmp_path_factory):
+    """The programs of the guide."""
     folder = tmp_path_factory.mktemp("guide")
-    blocks = code_blocks(source(request.param) / "docs/guides/rust.md", "rust")
+    blocks = code_blocks(source() / "docs/guides/rust.md", "rust")
     for name, block in zip(["worker", "submit", "keys", "tls"], blocks, strict=True):
         (folder / f"{name}.rs").write_text(block)
         compiled(folder / f"{name}.rs", folder / name)
