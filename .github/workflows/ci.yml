@@ -45,3 +45,15 @@ jobs:
             /tmp/raftdeck-docs-*
             /tmp/pytest-of-root
             !**/reserve
+
+  # The two commands of the README. Without a terminal, the demo narrates a short script.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup update stable && rustup default stable
+      - run: cargo build --workspace && target/debug/raftdeck demo
+      - run: cargo test --workspace

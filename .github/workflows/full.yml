@@ -12,17 +12,16 @@ jobs:
   list:
     runs-on: ubuntu-24.04
     outputs:
-      parts: ${{ steps.list.outputs.parts }}
+      steps: ${{ steps.list.outputs.steps }}
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: ./.github/actions/tools
-      # `run` has its own workflow, and the next job is `install`.
+      # The next job is `install`.
       - id: list
         run: |
-          parts=$(.ci/full --list --all | jq --raw-input --null-input --compact-output '[inputs] - ["tools", "cache", "run", "install"]')
-          echo "parts=$parts" >>"$GITHUB_OUTPUT"
+          steps=$(.ci/run --list release search | jq --raw-input --null-input --compact-output '[inputs] - ["install"]')
+          echo "steps=$steps" >>"$GITHUB_OUTPUT"
 
   build:
     runs-on: ubuntu-24.04
@@ -32,46 +31,37 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/tools
-      - uses: actions/cache@v4
-        with:
-          path: ~/.cache/raftdeck/releases/*.*.*
-          key: releases-${{ hashFiles('tui/tests/released/commits.txt') }}
-      - run: .ci/full cache install && tar -cf binaries.tar -C "$(.ci/results)" bin
+      - run: .ci/run install && tar -cf binaries.tar -C target/ci bin
       - uses: actions/upload-artifact@v5
         with:
           name: binaries
           path: binaries.tar
 
-  # One job for each part, because together they take longer than a job may. All test the same binaries.
-  part:
+  # One job for each step, because together they take longer than a job may. All test the same binaries.
+  step:
     needs: [list, build]
     runs-on: ubuntu-24.04
-    # The parts need Debian and root, except those that use the Docker engine of the runner.
+    # The steps need Debian and root, except those that use the Docker engine of the runner.
     container:
-      image: ${{ !contains(fromJSON('["containers", "full-nodes", "teams"]'), matrix.part) && 'rust:bookworm' || '' }}
+      image: ${{ !contains(fromJSON('["containers", "full_nodes", "teams"]'), matrix.step) && 'rust:bookworm' || '' }}
       options: --privileged --init --shm-size 8g
     timeout-minutes: 360
     strategy:
       fail-fast: false
       matrix:
-        part: ${{ fromJSON(needs.list.outputs.parts) }}
+        step: ${{ fromJSON(needs.list.outputs.steps) }}
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # The upgrades build earlier releases.
+          fetch-depth: 0 # The upgrade builds the last release.
           persist-credentials: false
       - uses: ./.github/actions/tools
-      - uses: actions/cache/restore@v4
-        with:
-          path: ~/.cache/raftdeck/releases/*.*.*
-          key: releases-${{ hashFiles('tui/tests/released/commits.txt') }}
       - uses: actions/download-artifact@v5
         with:
           name: binaries
           path: target
-      - run: tar -xf target/binaries.tar -C target && RAFTDECK_BIN=target/bin .ci/full "$PART"
+      - run: tar -xf target/binaries.tar -C target && RAFTDECK_BIN=target/bin .ci/run "$STEP"
         env:
-          PART: ${{ matrix.part }}
+          STEP: ${{ matrix.step }}

@@ -21,7 +21,6 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # The release check builds the last release from its commit.
           persist-credentials: false
       - name: Compare the tag with the versions
         run: |
@@ -29,7 +28,7 @@ jobs:
             grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" "$file" || { echo "$file does not have the version of $GITHUB_REF_NAME"; exit 1; }
           done
       - uses: ./.github/actions/tools
-      - run: .ci/full packages
+      - run: .ci/run packages
       - uses: actions/upload-artifact@v5
         with:
           name: raftdeck-${{ github.ref_name }}

@@ -3,7 +3,7 @@
 import pytest
 from raftdeck import Client
 
-# These run only if they are named, as in .ci/full.
+# These run only if they are named, as in .ci/steps.
 collect_ignore = [
     "test_celery_extensions.py",
     "test_celery_faults.py",

@@ -1,4 +1,4 @@
-"""Tests popular extensions of Celery. `.ci/full celery` installs them."""
+"""Tests popular extensions of Celery. `.ci/run celery_suites` installs them."""
 
 import pytest
 from celery_progress.backend import Progress

@@ -20,7 +20,7 @@ from raftdeck.testing import TemporaryNode
 OUTCOMES = {Refused: "refused", NotDone: "not done", Unknown: "unknown"}
 SUBMIT = wire.SubmitRequest(job={"handler": "echo"})
 
-# `.ci/full layouts` sets it. A deadline of one second needs a machine that runs no other tests.
+# `.ci/run layouts` sets it. A deadline of one second needs a machine that runs no other tests.
 ALL_SITUATIONS = bool(os.environ.get("ALL_SITUATIONS"))
 
 

@@ -15,9 +15,9 @@ use rustix::{
 };
 
 /// The environment variables that are passed on. Any other might name a cluster, a token, a proxy or a terminal
-/// multiplexer. `.ci/full` uses `CI_PART` to find leftover nodes.
+/// multiplexer. `.ci/run` uses `CI_RUN` to find leftover nodes.
 const KEPT_VARIABLES: [&str; 7] =
-    ["CI_PART", "HOME", "LD_LIBRARY_PATH", "PATH", "RUST_BACKTRACE", "TMPDIR", "TMUX_TMPDIR"];
+    ["CI_RUN", "HOME", "LD_LIBRARY_PATH", "PATH", "RUST_BACKTRACE", "TMPDIR", "TMUX_TMPDIR"];
 
 /// Builds a command with a clean environment.
 pub fn command(binary: impl AsRef<OsStr>) -> Command {

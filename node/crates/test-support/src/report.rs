@@ -1,6 +1,6 @@
 //! Reports what cargo cannot: that a test was skipped, and how long it took.
 //!
-//! The scripts in `.ci` set `RAFTDECK_TEST_REPORT` to a directory, and print the files in it when they finish.
+//! `.ci/run` sets `RAFTDECK_TEST_REPORT` to a directory, and prints the files in it at its end.
 
 use std::{
     env,

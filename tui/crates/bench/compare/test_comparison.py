@@ -1,4 +1,4 @@
-"""The logic of compare.py. `.ci/full comparison` runs it with the load generator and the other systems."""
+"""The logic of compare.py. `.ci/run comparison` runs it with the load generator and the other systems."""
 
 import json
 import os
