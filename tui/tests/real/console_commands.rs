@@ -170,19 +170,6 @@ async fn the_editor_gets_the_keys_and_its_lines_become_the_payload() {
     assert!(cluster.run("keys get options").contains("-Xmx2g"));
 }
 
-#[test]
-fn the_demo_opens_with_a_hint_and_the_jobs_of_a_shop() {
-    let Some(terminal) = Terminal::open("demo", (120, 40)) else { return };
-    terminal.run(&format!("XDG_CONFIG_HOME=/nowhere {} demo --nodes 1; echo ended $?", env!("CARGO_BIN_EXE_raftdeck")));
-    terminal.until("the hint", |screen| screen.contains("Try this"));
-    terminal.keys(&["4"]);
-    terminal.until("a sent mail", |screen| {
-        screen.lines().any(|line| line.contains("send_mail") && line.contains("completed"))
-    });
-    terminal.keys(&["q"]);
-    terminal.until("the end", |screen| screen.contains("ended 0"));
-}
-
 /// If each submit opened a session, a leader without a majority would append only the session, and never the job.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn later_submits_append_only_their_job() {

@@ -120,9 +120,20 @@ fn without_tmpdir_the_demo_is_in_memory_and_a_second_terminal_finds_it() {
     let address = directory.file.nodes[0].api.to_string();
     assert!(text.contains(&address) || text.contains(directory.dir.to_str().unwrap()), "{text}");
 
+    terminal.keys(&["4"]);
+    terminal.until("a sent mail", |screen| {
+        screen.lines().any(|line| line.contains("send_mail") && line.contains("completed"))
+    });
     terminal.keys(&["q"]);
     terminal.until("the end", |screen| screen.contains("ended 0"));
     assert!(!directory.dir.exists());
+}
+
+#[test]
+fn without_a_terminal_the_demo_kills_its_leader_and_loses_no_job() {
+    admission::alone();
+    let output = Cluster::call_elsewhere(&["demo", "--seconds", "5", "--json"]);
+    assert!(output.code == 0 && output.out.contains("killing the leader"), "{output:?}");
 }
 
 #[test]

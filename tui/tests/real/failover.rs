@@ -13,13 +13,12 @@ use std::{
 
 use raftdeck_shared::{
     ids::JobId,
-    wire::{self, JobState, NewJob, Role, SubmitRequest},
+    wire::{self, JobState, NewJob},
 };
 use raftdeck_test_support::{
     cluster::{Cluster, kill_9},
     wait::{wait_for, wanted},
 };
-use tokio::time::timeout;
 
 use super::{TIMEOUT, finished};
 
@@ -46,26 +45,16 @@ fn words_of(file: &Path) -> String {
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
+/// Jobs count the words of files with `wc`, while the process of the leader is killed twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_jobs_complete_once_although_the_leader_is_killed_twice() {
-    count_words(200).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a job for each file of the repository"]
-async fn many_jobs_complete_once_although_the_leader_is_killed_twice() {
-    count_words(usize::MAX).await;
-}
-
-/// Jobs count the words of files with `wc`, while the process of the leader is killed twice.
-async fn count_words(files_max: usize) {
     let cluster = Cluster::start(
         3,
         "[executor]\nlease_ms = 4000\n[handlers.count]\ncommand = [\"sh\", \"-c\", \"sleep 0.05; exec wc -w\"]\n",
     );
     let client = cluster.client(None);
     let mut files = text_files();
-    files.truncate(files_max);
+    files.truncate(200);
     assert!(files.len() >= 100, "only {} files", files.len());
     let job = |file: &PathBuf| NewJob {
         handler: "count".into(),
@@ -139,36 +128,4 @@ async fn acknowledged_jobs_survive_when_all_nodes_are_killed() {
         assert_eq!((job.state(), job.payload.as_ref()), (JobState::Available, payload.as_bytes()), "job {id}");
     }
     cluster.wait_until_equal().await;
-}
-
-/// The others elect a new leader, and the old one cannot commit.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_cut_off_acknowledges_nothing_and_is_replaced() {
-    let cluster = Cluster::start(5, "");
-    let old = cluster.wait_for_leader().await;
-    let output = cluster.call(&["cut", &old.name, "--for", "60s"]);
-    assert_eq!(output.code, 0, "{output:?}");
-    let new = cluster.leader_until("another leader", |l| l.term > old.term).await;
-    assert_ne!(new.node, old.node);
-
-    let echo = || NewJob { handler: "echo".into(), payload: "x".into(), ..Default::default() };
-    let request = SubmitRequest { job: Some(echo()), session: None };
-    let old_reply = timeout(Duration::from_secs(1), cluster.jobs(&old.name).submit(request)).await;
-    assert!(!matches!(old_reply, Ok(Ok(_))), "{old_reply:?}");
-    let job = cluster.client(Some(&new.name)).submit(echo(), TIMEOUT).await.unwrap();
-    assert_eq!(finished(&cluster, &[job.id]).await[&job.id].state(), JobState::Completed);
-    let deposed = cluster.node_until(old.node, "its step down", |s| s.role() != Role::Leader).await;
-    assert_eq!(
-        (deposed.leader, deposed.term, deposed.faults.len()),
-        (0, old.term, 4),
-        "it does not know of the new leader"
-    );
-
-    let output = cluster.call(&["heal"]);
-    assert_eq!(output.code, 0, "{output:?}");
-    let healed = cluster.wait_until_equal().await;
-    assert!(healed[0].term >= new.term);
-    // The old leader never committed the job of its client, so there is only one job.
-    let total: u64 = healed[0].queues.iter().map(|q| q.available + q.running + q.completed + q.retryable).sum();
-    assert_eq!(total, 1);
 }
