@@ -81,12 +81,12 @@ fn an_entry_of_a_newer_release_stops_the_start_with_an_error() {
     assert!(error.contains("entry 1 of the log was written by a newer release"), "{error}");
 }
 
-/// Applies the rule by which all releases up to 0.6.0 refuse a directory.
+/// Applies the rule by which all releases up to 0.7.0 refuse a directory.
 fn is_refused_by_releases(home: &Home) -> bool {
     let log = tokio_rusqlite::rusqlite::Connection::open(home.data().join("log.db")).unwrap();
     let select = "select format, storage_id, crc from identity";
     let (format, id, crc): (i64, String, u32) = log.query_row(select, [], |row| row.try_into()).unwrap();
-    format > 5 && crc == crc32fast::hash(format!("{format} test n1 {id} false ").as_bytes())
+    format > 6 && crc == crc32fast::hash(format!("{format} test n1 {id} false ").as_bytes())
 }
 
 #[test]
