@@ -54,6 +54,7 @@ mod queries;
 mod released_data;
 mod released_input;
 mod revocation;
+mod rewind;
 mod routing;
 mod schedules;
 mod secrets;

@@ -1,7 +1,8 @@
 //! Tests clusters and backups written by past releases, against the answers those releases gave. They were recorded by
 //! `../released/record_data.py`.
 //!
-//! The nodes were killed, so some of the data is only in their logs. Console recordings are tested with their reader.
+//! In each stored cluster, one node replays the release's log, and must reach the state that the release has stored on
+//! the others. Console recordings are tested with their reader.
 
 use std::{
     collections::BTreeSet,
@@ -15,8 +16,9 @@ use std::{
 
 use raftdeck_shared::{
     client::Client,
+    groups::GROUP_HEADER,
     ids::JobId,
-    wire::{ListRequest, NodeStatus},
+    wire::{ListRequest, StatusRequest},
 };
 use raftdeck_test_support::{
     cluster::{Cluster, timing},
@@ -24,6 +26,11 @@ use raftdeck_test_support::{
     wait::{TIMEOUT, wait_for, wanted},
 };
 use serde_json::Value;
+
+use super::rewind::rewind;
+
+/// A replay of fewer entries would miss most of the operations that `record_data.py` makes.
+const REPLAYED_ENTRIES_MIN: u64 = 50;
 
 /// Unpacks a member of an archive into the folder of a cluster. Of a folder, that is its content.
 fn unpack(archive: &Path, member: &str, cluster: &Cluster) {
@@ -58,6 +65,36 @@ fn opened(archive: &Path) -> Cluster {
     unpack(archive, "cluster", &cluster);
     start(&mut cluster);
     cluster
+}
+
+/// Like [`opened`], but n3 must first replay its log. The others took snapshots, so n3 has the longest.
+async fn replayed(archive: &Path, groups: u32) -> Cluster {
+    let mut cluster = Cluster::empty();
+    unpack(archive, "cluster", &cluster);
+    let entries: u64 = (1..=groups).map(|group| rewind(&cluster.path("n3"), group)).sum();
+    assert!(entries >= REPLAYED_ENTRIES_MIN, "{}: only {entries} entries are replayed", archive.display());
+    start(&mut cluster);
+    for group in 1..=groups {
+        let hashes = state_hashes(&cluster, group).await;
+        assert_eq!(hashes, [hashes[0]; 3], "{}: the state hashes of group {group}", archive.display());
+    }
+    cluster
+}
+
+/// Waits until all nodes have applied their whole log, up to the same entry, and returns the hashes of their states.
+async fn state_hashes(cluster: &Cluster, group: u32) -> Vec<u64> {
+    let statuses = wait_for("all nodes at the same entry", TIMEOUT, async || {
+        let mut statuses = Vec::new();
+        for place in 0..cluster.file.nodes.len() {
+            let mut request = tonic::Request::new(StatusRequest::default());
+            request.metadata_mut().insert(GROUP_HEADER, group.into());
+            statuses.push(cluster.admin(place).status(request).await?.into_inner());
+        }
+        let positions = Vec::from_iter(statuses.iter().flat_map(|status| [status.applied, status.last]));
+        wanted(positions, |positions| positions.iter().all(|index| *index == positions[0]))?;
+        Ok(statuses)
+    });
+    statuses.await.iter().map(|status| status.state_hash).collect()
 }
 
 fn restored(archive: &Path, options: &str) -> Cluster {
@@ -149,19 +186,18 @@ async fn assert_whole(cluster: &Cluster, archive: &Path) {
 #[tokio::test]
 async fn a_stored_cluster_with_one_group_opens_whole() {
     for archive in files("one-group.tar.gz") {
-        let cluster = opened(&archive);
+        let cluster = replayed(&archive, 1).await;
         assert_whole(&cluster, &archive).await;
         assert_audit_is_whole(&cluster, &archive);
-        let is_equal =
-            |all: &[NodeStatus]| all.len() == 3 && all.iter().all(|node| node.state_hash == all[0].state_hash);
-        cluster.statuses_until("equal states", is_equal).await;
+        let hashes = state_hashes(&cluster, 1).await;
+        assert_eq!(hashes, [hashes[0]; 3], "{}: the state hashes after new work", archive.display());
     }
 }
 
 #[tokio::test]
 async fn a_stored_cluster_with_several_groups_and_users_opens_whole() {
     for archive in files("four-groups.tar.gz") {
-        let cluster = opened(&archive);
+        let cluster = replayed(&archive, 4).await;
         assert_whole(&cluster, &archive).await;
         assert_audit_is_whole(&cluster, &archive);
     }
