@@ -23,7 +23,7 @@ from blocks import Block, Step
 from programs import Failure, Programs, free_etcd_ports
 
 # Each page runs a cluster, and spends some of its time waiting.
-PAGES_AT_A_TIME = min(os.cpu_count() or 1, 7) + 1
+PAGES_AT_A_TIME = int(os.environ.get("RAFTDECK_TEST_CLUSTERS", min(os.cpu_count() or 1, 7) + 1))
 PAGE_WITHIN_S = 600
 
 # The pages have the usual ports of etcd, which may be in use.

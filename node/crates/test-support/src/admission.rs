@@ -6,6 +6,7 @@
 
 use std::{
     cell::OnceCell,
+    env,
     sync::{Condvar, Mutex},
     thread,
     time::Instant,
@@ -41,8 +42,11 @@ pub(crate) fn beside_others() {
     admit(1);
 }
 
-/// Returns how many clusters may run at the same time.
+/// Returns how many clusters may run at the same time. The default suits unoptimised nodes.
 pub(crate) fn all_slots() -> usize {
+    if let Ok(slots) = env::var("RAFTDECK_TEST_CLUSTERS") {
+        return slots.parse().expect("a number in RAFTDECK_TEST_CLUSTERS");
+    }
     let cores = thread::available_parallelism().map_or(1, usize::from);
     SLOTS_MAX.min(cores + 1)
 }
