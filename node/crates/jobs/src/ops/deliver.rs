@@ -106,8 +106,13 @@ mod tests {
             options::{IfFailed, JobOption},
         },
         ops::{Op, Submit, cancel::Cancel},
+        tests::{LogFormat, in_format},
     };
     use raftdeck_types::{JobId, JobState};
+
+    fn group(number: u64) -> Machine {
+        in_format(Machine::with_id_offset(number * JobId::PER_GROUP), LogFormat::NEWEST)
+    }
 
     fn apply(group: &mut Machine, op: Op) {
         group.apply(group.applied() + 1, &Command::of(1, op, None));
@@ -128,7 +133,7 @@ mod tests {
 
     #[test]
     fn a_restored_job_asks_for_its_parent_again() {
-        let [parents, children] = &mut [2, 3].map(|group| Machine::with_id_offset(group * JobId::PER_GROUP));
+        let [parents, children] = &mut [2, 3].map(group);
         let parent = submit(parents, None);
         let child = submit(children, Some((parent, IfFailed::Only)));
         // The group of the parent was copied before the watch arrived, and that of the child after it.
@@ -144,7 +149,7 @@ mod tests {
 
     #[test]
     fn late_and_repeated_commands_reach_only_the_jobs_that_they_are_for() {
-        let [parents, children] = &mut [2, 20].map(|group| Machine::with_id_offset(group * JobId::PER_GROUP));
+        let [parents, children] = &mut [2, 20].map(group);
         let state = |group: &Machine, id| group.service().job(id).unwrap().state;
         let parent = submit(parents, None);
         let first = submit(children, Some((parent, IfFailed::Only)));

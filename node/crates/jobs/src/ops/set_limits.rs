@@ -137,10 +137,14 @@ mod tests {
                 QueueLimits { running: Some(50), ..before },
                 QueueLimits { running_per_key: Some(8), ..before },
             ] {
-                assert_eq!(starts_after_change(TestLog::with_steps_of(100), before, unrelated), 0, "{unrelated:?}");
-                assert_eq!(starts_after_change(TestLog::new(), before, unrelated), 2, "older logs replay unchanged");
+                assert_eq!(starts_after_change(TestLog::new(), before, unrelated), 0, "{unrelated:?}");
+                assert_eq!(
+                    starts_after_change(TestLog::of_format(LogFormat(7)), before, unrelated),
+                    2,
+                    "older logs replay unchanged"
+                );
             }
-            assert_eq!(starts_after_change(TestLog::with_steps_of(100), before, raised), 3);
+            assert_eq!(starts_after_change(TestLog::new(), before, raised), 3);
         }
     }
 

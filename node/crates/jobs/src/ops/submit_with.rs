@@ -325,7 +325,7 @@ mod tests {
         };
         assert_eq!(signal_event(&mut log), Reply::EventSent { waiting: 0 });
         let (now, later, retried) = (submit(&mut log, 0), submit(&mut log, 50), submit(&mut log, 50));
-        assert_eq!(log.retry(retried), Ok(RetryOutcome::Available), "an operator need not wait");
+        assert_eq!(log.retry(retried), Ok(RetryOutcome::Overrode), "an operator need not wait");
         assert_eq!(signal_event(log.wait(10)), Reply::EventSent { waiting: 2 });
         assert_eq!((log.state(now), log.state(later)), (JobState::Available, JobState::Scheduled));
         let next = submit(&mut log, 0);

@@ -123,19 +123,22 @@ mod tests {
 
     #[test]
     fn ticks_wait_until_storage_has_written_the_cold_jobs_that_came_due() {
-        let mut log = TestLog::of_format_4();
-        for _ in 0..20 {
-            log.submit(NewJob { delay_ms: 5, payload: vec![7; 1 << 20].into(), ..job() });
+        // Format 4 has the same limit in bytes, but its queues do not take turns.
+        for format in [LogFormat(4), LogFormat::NEWEST] {
+            let mut log = TestLog::of_format(format);
+            for _ in 0..20 {
+                log.submit(NewJob { delay_ms: 5, payload: vec![7; 1 << 20].into(), ..job() });
+            }
+            let changes = log.machine.take_changes();
+            log.machine.persisted(&changes);
+            log.machine.evict(&changes, 0);
+            assert_eq!(log.wait(5).tick(), 16);
+            let changes = log.machine.take_changes();
+            assert_eq!(log.jobs().next_due_ms(), None);
+            log.machine.persisted(&changes);
+            assert!(log.jobs().next_due_ms().is_some());
+            assert_eq!(log.tick(), 4);
         }
-        let changes = log.machine.take_changes();
-        log.machine.persisted(&changes);
-        log.machine.evict(&changes, 0);
-        assert_eq!(log.wait(5).tick(), 16);
-        let changes = log.machine.take_changes();
-        assert_eq!(log.jobs().next_due_ms(), None);
-        log.machine.persisted(&changes);
-        assert!(log.jobs().next_due_ms().is_some());
-        assert_eq!(log.tick(), 4);
     }
 
     #[test]

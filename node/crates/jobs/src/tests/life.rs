@@ -5,7 +5,7 @@ use super::*;
 #[test]
 #[should_panic(expected = "entry 1 is next, not 2")]
 fn an_entry_out_of_order_panics() {
-    Machine::new().apply(2, &Command::of(0, Op::Tick, None));
+    TestLog::new().machine.apply(2, &Command::of(0, Op::Tick, None));
 }
 
 #[test]

@@ -75,7 +75,14 @@ impl Model {
         if limits != QueueLimits::default() {
             queues.insert(queue.clone(), limits);
         }
-        starts.retain(|scope, _| scope.split(' ').next() != Some(queue));
+        // A rate that stays the same keeps its starts. In older formats, any change of the limits forgets them.
+        let keeps_starts = self.format.has(Feature::NarrowChanges);
+        if !keeps_starts || known.rate != limits.rate {
+            starts.remove(queue.as_str());
+        }
+        if !keeps_starts || known.rate_per_key != limits.rate_per_key {
+            starts.retain(|scope, _| !scope.starts_with(&format!("{queue} ")));
+        }
         Ok(LimitsOutcome { changed: true })
     }
 

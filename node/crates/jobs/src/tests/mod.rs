@@ -33,12 +33,12 @@ pub(crate) use crate::{
 };
 pub(crate) use bytes::Bytes;
 pub(crate) use raftdeck_state_machine::{
-    Answer, Key, Service as _, SessionLimits, decode_record, digest, encode_record,
+    Answer, Feature, Key, LogFormat, Service as _, SessionLimits, Skipped, decode_record, digest, encode_record,
 };
 pub(crate) use serde::{Serialize, de::DeserializeOwned};
 pub(crate) use std::sync::Arc;
 
-/// A machine that applies one entry after the other.
+/// A machine that applies one entry after the other. The log has the newest format, unless a test names another one.
 pub(crate) struct TestLog {
     pub(crate) machine: Machine,
     pub(crate) stamp_ms: u64,
@@ -46,39 +46,27 @@ pub(crate) struct TestLog {
 
 impl TestLog {
     pub(crate) fn new() -> Self {
-        Self { machine: Machine::new(), stamp_ms: 1000 }
+        Self::of_format(LogFormat::NEWEST)
     }
 
-    /// Returns a log whose members all support format 4.
-    pub(crate) fn of_format_4() -> Self {
-        let mut log = Self::new();
-        log.upgrade();
-        log
-    }
-
-    /// Returns a log with the newest format, in which each step makes at most `moves` changes.
-    pub(crate) fn with_steps_of(moves: u32) -> Self {
-        let mut log = Self { machine: newest_machine(moves), stamp_ms: 1000 };
-        log.upgrade();
-        log
-    }
-
-    pub(crate) fn upgrade(&mut self) {
-        let command = Command { elapsed_ms: Some(u64::MAX), ..Command::of(self.stamp_ms, Op::Tick, None) };
-        self.machine.apply(self.machine.applied() + 1, &command);
+    /// Returns a log for testing the rules of an older format, with which stored logs still replay.
+    pub(crate) fn of_format(format: LogFormat) -> Self {
+        Self::start(Machine::new(), format)
     }
 
     pub(crate) fn with_bounds(change: impl FnOnce(&mut Bounds)) -> Self {
-        let mut bounds = Bounds::STANDARD;
-        change(&mut bounds);
-        let machine = Machine::with_limits(Jobs::with_bounds(bounds), SessionLimits::default());
-        Self { machine, stamp_ms: 1000 }
+        Self::start(machine_with_bounds(change), LogFormat::NEWEST)
     }
 
     pub(crate) fn with_session_limits(change: impl FnOnce(&mut SessionLimits)) -> Self {
         let mut limits = SessionLimits::default();
         change(&mut limits);
-        Self { machine: Machine::with_limits(Jobs::default(), limits), stamp_ms: 1000 }
+        Self::start(Machine::with_limits(Jobs::default(), limits), LogFormat::NEWEST)
+    }
+
+    /// Starts a log on a machine that has applied no entries.
+    pub(crate) fn start(machine: Machine, format: LogFormat) -> Self {
+        Self { machine: in_format(machine, format), stamp_ms: 1000 }
     }
 
     pub(crate) fn jobs(&self) -> &Jobs {
@@ -235,11 +223,42 @@ impl TestLog {
     }
 }
 
-/// Returns a machine with the newest log format. Only a replica can raise the format, so we load the row directly.
-pub(crate) fn newest_machine(moves: u32) -> Machine {
-    let mut machine = TestLog::with_bounds(|bounds| bounds.tick_moves_max = moves).machine;
-    let table = machine.tables().into_iter().find(|table| table.schema().table == "log_format").unwrap();
-    table.load(Key::Number(1), &encode_record(&raftdeck_state_machine::LogFormat::NEWEST)).unwrap();
+/// Returns an empty machine that has no format yet.
+pub(crate) fn machine_with_bounds(change: impl FnOnce(&mut Bounds)) -> Machine {
+    let mut bounds = Bounds::STANDARD;
+    change(&mut bounds);
+    Machine::with_limits(Jobs::with_bounds(bounds), SessionLimits::default())
+}
+
+/// Lets each step make at most ten changes of one kind.
+pub(crate) fn steps_of_ten(bounds: &mut Bounds) {
+    bounds.tick_moves_max = 10;
+}
+
+/// Returns the rows that record a log's format, each with the name of its table.
+fn format_rows(format: LogFormat) -> Vec<(&'static str, Key, Vec<u8>)> {
+    let mut rows = Vec::new();
+    if format.has(Feature::SteadyTime) {
+        rows.push(("skipped_time", Key::Number(1), encode_record(&Skipped(0))));
+    }
+    // The row of skipped time alone marks format 4.
+    if format > Feature::SteadyTime.since() {
+        rows.push(("log_format", Key::Number(1), encode_record(&format)));
+    }
+    rows
+}
+
+/// Raises a machine from format 0 to `format`. The operation that does this belongs to the replica, so we load the rows
+/// that it leaves behind, as a restart does.
+pub(crate) fn in_format(mut machine: Machine, format: LogFormat) -> Machine {
+    for (name, key, record) in format_rows(format) {
+        let table = machine.tables().into_iter().find(|table| table.schema().table == name).unwrap();
+        table.load(key, &record).unwrap();
+    }
+    let applied = machine.applied();
+    let meta = machine.service().meta(machine.now_ms(), machine.state_hash());
+    let machine = machine.restore_with(applied, &meta, |_| Ok(())).unwrap();
+    assert_eq!(machine.service().format, format);
     machine
 }
 

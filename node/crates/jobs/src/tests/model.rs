@@ -1,10 +1,14 @@
 //! The reference model: a second, simple implementation of the rules. Jobs, keys and calls are plain lists without
-//! indexes, counters or digests, and nothing is ever evicted from memory.
+//! indexes, counters or digests, and nothing is ever evicted from memory. All times are log times, so a clock jump
+//! moves each deadline.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{limits_model::LimitsModel, options_model::Options, schedule_model::Planned, *};
 use crate::{LeaseStatus, Name, job::backoff};
 
 pub(crate) struct Model {
+    pub(super) format: LogFormat,
     pub(super) bounds: Bounds,
     limits: SessionLimits,
     pub(super) now_ms: u64,
@@ -16,11 +20,21 @@ pub(crate) struct Model {
     keys: Vec<Key>,
     sessions: Vec<Session>,
     pub(crate) paused: Vec<Name>,
+    /// Each job that a round-robin claim has taken, as the claim's rotation and the job's queue.
+    served: Vec<(Rotation, Name)>,
     pub(crate) schedules: Vec<Planned>,
     pub(crate) options: Options,
     pub(crate) limits_set: LimitsModel,
     /// The last registration of each worker, whether it is quiet, and when it is forgotten.
     pub(super) workers: Vec<(Register, bool, u64)>,
+}
+
+/// Round-robin claims that agree in these fields continue where the last of them left off.
+#[derive(Clone, PartialEq)]
+struct Rotation {
+    queues: BTreeSet<Name>,
+    handlers: BTreeSet<Name>,
+    labels: BTreeMap<Name, u32>,
 }
 
 struct Session {
@@ -102,10 +116,11 @@ impl ModelJob {
 }
 
 impl Model {
-    pub(crate) fn new(bounds: Bounds, limits: SessionLimits) -> Self {
+    pub(crate) fn new(format: LogFormat, bounds: Bounds, limits: SessionLimits) -> Self {
         let (jobs, keys, sessions, paused, schedules) = (Vec::new(), Vec::new(), Vec::new(), Vec::new(), Vec::new());
         let options = Options::default();
         Self {
+            format,
             bounds,
             limits,
             now_ms: 0,
@@ -116,6 +131,7 @@ impl Model {
             keys,
             sessions,
             paused,
+            served: Vec::new(),
             schedules,
             options,
             limits_set: LimitsModel::default(),
@@ -124,6 +140,9 @@ impl Model {
     }
 
     pub(crate) fn apply(&mut self, index: u64, command: &Command) -> Vec<Answer<Reply>> {
+        if let Some(elapsed_ms) = command.elapsed_ms {
+            self.skip_time(command.stamp_ms.saturating_sub(self.now_ms + elapsed_ms));
+        }
         self.now_ms = self.now_ms.max(command.stamp_ms);
         self.index = index;
         let mut replies = Vec::new();
@@ -134,6 +153,27 @@ impl Model {
             });
         }
         replies
+    }
+
+    /// Extends leases, timeouts, registrations, idempotency keys and sessions by the length of a clock jump.
+    fn skip_time(&mut self, jump_ms: u64) {
+        // The first timestamp of a log is no jump.
+        if self.now_ms == 0 {
+            return;
+        }
+        for lease in self.jobs.iter_mut().filter_map(|row| row.lease.as_mut()) {
+            lease.deadline_ms += jump_ms;
+            lease.timeout_at_ms = lease.timeout_at_ms.map(|at_ms| at_ms + jump_ms);
+        }
+        for (.., until_ms) in &mut self.workers {
+            *until_ms += jump_ms;
+        }
+        for key in &mut self.keys {
+            key.at_ms += jump_ms;
+        }
+        for session in &mut self.sessions {
+            session.active_ms += jump_ms;
+        }
     }
 
     pub(crate) fn is_new(&self, call: SessionCall) -> bool {
@@ -180,10 +220,11 @@ impl Model {
     }
 
     /// Returns a claimed job as its worker would receive it now, if the lease is still valid.
-    fn renewed_claim(&mut self, job: ClaimedJob) -> Option<ClaimedJob> {
-        let row = self.row(job.id)?;
+    fn renewed_claim(&self, job: ClaimedJob) -> Option<ClaimedJob> {
+        let row = self.jobs.iter().find(|row| row.id == job.id)?;
         let lease = row.lease.as_ref().filter(|lease| lease.token == job.token)?;
-        Some(ClaimedJob { deadline_ms: lease.deadline_ms, steps: row.progress().steps, ..job })
+        let parents = self.options.parents_of(row);
+        Some(ClaimedJob { deadline_ms: lease.deadline_ms, steps: row.progress().steps, parents, ..job })
     }
 
     fn forget_sessions(&mut self) {
@@ -204,11 +245,18 @@ impl Model {
     }
 
     fn execute(&mut self, index: u64, op: &Op) -> Reply {
+        let has_backlog = !self.options.signals.is_empty();
+        let deliveries_max = if has_backlog { self.extra_moves() } else { self.bounds.tick_moves_max };
         let reply = self.run(index, op);
         if !matches!(op, Op::Tick | Op::OpenSession(_)) {
-            self.deliver_signals(self.bounds.tick_moves_max);
+            self.deliver_signals(deliveries_max);
         }
         reply
+    }
+
+    /// Returns how much work that earlier operations have left behind an operation may do.
+    pub(super) fn extra_moves(&self) -> u32 {
+        if self.format.has(Feature::FairSteps) { EXTRA_MOVES_MAX } else { self.bounds.tick_moves_max }
     }
 
     fn run(&mut self, index: u64, op: &Op) -> Reply {
@@ -264,7 +312,7 @@ impl Model {
                 Reply::Released(leases.iter().map(|&lease| self.release(lease, *delay_ms)).collect())
             }
             Op::SetSchedule(request) => Reply::Scheduled(self.set_schedule(request)),
-            Op::RunSchedule(request) => Reply::ScheduleRan(self.run_schedule(request)),
+            Op::RunSchedule(request) => self.run_schedule(request),
             Op::ChangeSchedule(request) => Reply::Scheduled(self.change_schedule(request)),
             Op::Retry(Retry { record: Some(requeue), .. }) => Reply::Retried(self.requeue(requeue)),
             Op::Delete(_) | Op::SetShare(_) | Op::Free(_) | Op::BulkStep(_) => {
@@ -294,19 +342,21 @@ impl Model {
         Ok(self.state_changed(job))
     }
 
-    fn retry(&mut self, job: JobId) -> Result<RetryOutcome, RetryRefusal> {
+    pub(super) fn retry(&mut self, job: JobId) -> Result<RetryOutcome, RetryRefusal> {
         let (now_ms, forgotten) = (self.now_ms, self.forgotten(job));
+        let reports_override = self.format.has(Feature::ParentResults);
         let Some(row) = self.row(job) else { return Err(RetryRefusal::UnknownJob { job }) };
         match row.state {
             JobState::Available => Ok(RetryOutcome::AlreadyAvailable),
             JobState::Running => Err(RetryRefusal::Running { job, token: row.lease.as_ref().unwrap().token }),
             JobState::Scheduled | JobState::Retryable | JobState::Blocked | JobState::Suspended => {
+                let overrides = reports_override && row.state == JobState::Blocked;
                 let was_held = matches!(row.state, JobState::Blocked | JobState::Suspended);
                 row.run_at_ms = if was_held { now_ms } else { row.run_at_ms.min(now_ms) };
                 row.state = JobState::Available;
                 row.options.retain(|option| !option.is_condition());
                 self.state_changed(job);
-                Ok(RetryOutcome::Available)
+                Ok(if overrides { RetryOutcome::Overrode } else { RetryOutcome::Available })
             }
             state @ (JobState::Completed | JobState::Cancelled | JobState::Discarded) => {
                 Err(RetryRefusal::Finished { job, state: Some(state).filter(|_| !forgotten) })
@@ -326,7 +376,8 @@ impl Model {
         }
         (row.state, row.run_at_ms, row.finish_seq) = (JobState::Available, now_ms, None);
         row.new.max_attempts = row.new.max_attempts.max(row.attempt + 1);
-        row.options.retain(|option| !option.is_condition() && !matches!(option, JobOption::Expires { .. }));
+        row.options.retain(|option| !option.is_condition());
+        row.options.retain(|option| !matches!(option, JobOption::Expires { .. } | JobOption::CancelledBy(_)));
         self.state_changed(job);
         Ok(RetryOutcome::Available)
     }
@@ -362,6 +413,9 @@ impl Model {
                 true => Ok(Submitted { duplicate: true, ..known.answer }),
                 false => Err(SubmitRefusal::KeyConflict { key: known.key.clone(), job: known.answer.id }),
             };
+        }
+        if !options.is_empty() {
+            self.drop_ended_periods(self.extra_moves());
         }
         let answer = match self.join_other(index, new, options)? {
             Some(other) => other,
@@ -412,31 +466,51 @@ impl Model {
         (id, self.state_changed(id))
     }
 
-    fn claim(
-        &mut self,
-        index: u64,
-        Claim { worker, queues, handlers, max_jobs, lease_ms, .. }: &Claim,
-    ) -> Vec<ClaimedJob> {
+    /// Returns the claim's rotation, if its queues take turns.
+    fn rotation(&self, claim: &Claim) -> Option<Rotation> {
+        let worker = self.workers.iter().find(|(known, ..)| known.worker == claim.worker);
+        claim.round_robin.then(|| Rotation {
+            queues: claim.queues.iter().cloned().collect(),
+            handlers: claim.handlers.iter().cloned().collect(),
+            labels: worker.map(|(known, ..)| known.labels.clone()).unwrap_or_default(),
+        })
+    }
+
+    fn next_to_claim(&self, claim: &Claim) -> Option<&ModelJob> {
+        let Claim { worker, queues, handlers, .. } = claim;
+        let fits = |row: &&ModelJob| {
+            row.is_claimable(queues, handlers, &self.paused) && self.may_start(row) && self.can_run(worker, row)
+        };
+        let fitting: Vec<&ModelJob> = self.jobs.iter().filter(fits).collect();
+        let first_of_queue = |of: &&ModelJob| {
+            let queue = fitting.iter().copied().filter(|row| row.new.queue == of.new.queue);
+            queue.min_by_key(|row| (row.new.priority, row.turn(), row.run_at_ms, row.id))
+        };
+        let firsts = fitting.iter().filter_map(first_of_queue);
+        let Some(rotation) = self.rotation(claim) else {
+            return firsts.min_by_key(|row| (row.new.priority, row.run_at_ms, row.id));
+        };
+        // The queues go in name order, and those up to the one that was served last go behind the others.
+        let last = self.served.iter().rfind(|(known, _)| *known == rotation);
+        let has_had_its_turn = |queue: &Name| last.is_some_and(|(_, last)| queue <= last);
+        firsts.min_by_key(|row| (has_had_its_turn(&row.new.queue), row.new.queue.clone()))
+    }
+
+    fn claim(&mut self, index: u64, claim: &Claim) -> Vec<ClaimedJob> {
+        let Claim { worker, max_jobs, lease_ms, .. } = claim;
+        let rotation = self.rotation(claim);
         let (mut claimed, mut bytes) = (Vec::new(), 0);
         while claimed.len() < *max_jobs as usize {
-            let fits = |row: &&ModelJob| {
-                row.is_claimable(queues, handlers, &self.paused) && self.may_start(row) && self.can_run(worker, row)
-            };
-            let fitting: Vec<&ModelJob> = self.jobs.iter().filter(fits).collect();
-            let first_of_queue = |of: &&ModelJob| {
-                let queue = fitting.iter().filter(|row| row.new.queue == of.new.queue);
-                queue.min_by_key(|row| (row.new.priority, row.turn(), row.run_at_ms, row.id))
-            };
-            let next =
-                fitting.iter().filter_map(first_of_queue).min_by_key(|row| (row.new.priority, row.run_at_ms, row.id));
-            let Some(next) = next.map(|row| row.id) else { break };
+            let Some(next) = self.next_to_claim(claim).map(|row| row.id) else { break };
             let row = self.jobs.iter_mut().find(|row| row.id == next).expect("found above");
             if row.expires_ms().is_some_and(|at_ms| at_ms <= self.now_ms) {
                 row.state = JobState::Discarded;
                 self.state_changed(next);
                 break;
             }
+            let parents = self.options.parents_of(row);
             bytes += row.new.payload.len() + row.progress().step_bytes();
+            bytes += parents.iter().flat_map(|parent| &parent.result).map(Bytes::len).sum::<usize>();
             if !claimed.is_empty() && bytes > self.bounds.claim_bytes_max {
                 break;
             }
@@ -461,9 +535,12 @@ impl Model {
                 steps: row.progress().steps,
                 needs: crate::JobOptions::new(row.options.clone()).needs().cloned().collect(),
                 backoff_ms: backoff::delay_ms(row.new.backoff, row.id, row.attempt),
-                scheduled: None,
-                parents: Vec::new(),
+                scheduled: row.scheduled(),
+                parents,
             });
+            if let Some(rotation) = &rotation {
+                self.served.push((rotation.clone(), row.new.queue.clone()));
+            }
             self.count_start(next);
             self.state_changed(next);
         }
@@ -503,10 +580,11 @@ impl Model {
         let Some(row) = self.row(job) else { return Err(LeaseRefusal::UnknownJob { job }) };
         if row.lease.as_ref().is_some_and(|live| live.token == token) {
             let state = match &report {
-                Ending::Ack(_) => {
+                Ending::Ack(result) => {
                     row.state = JobState::Completed;
                     row.lease = None;
                     row.cancel_requested = false;
+                    self.keep_result(job, result);
                     self.state_changed(job)
                 }
                 Ending::Fail(_, retry_after_ms, non_retryable) => {
@@ -542,36 +620,74 @@ impl Model {
     }
 
     fn tick(&mut self) -> u32 {
+        let is_fair = self.format.has(Feature::FairSteps);
+        let moves_max = self.bounds.tick_moves_max;
+        // With fair steps, each kind of change has its own budget. Otherwise all kinds share one.
+        let budget = |moved: u32| if is_fair { moves_max } else { moves_max - moved };
+        if is_fair {
+            self.drop_ended_periods(moves_max);
+        }
         self.workers.retain(|(.., until_ms)| *until_ms > self.now_ms);
+        let mut moved = self.move_due_jobs();
+        for _ in 0..budget(moved) {
+            if self.fire_due() {
+                moved += 1;
+            }
+        }
+        moved += self.deliver_signals(budget(moved));
+        for _ in 0..budget(moved) {
+            if self.expire_starts() {
+                moved += 1;
+            }
+        }
+        moved
+    }
+
+    fn move_due_jobs(&mut self) -> u32 {
         let mut moved = 0;
+        let mut round = VecDeque::new();
         while moved < self.bounds.tick_moves_max {
-            let due = self.jobs.iter_mut().filter_map(|row| Some((row.due_ms()?, row)));
-            let Some((due_ms, row)) = due.min_by_key(|(due_ms, row)| (*due_ms, row.id)) else { break };
-            if due_ms > self.now_ms {
-                break;
+            if round.is_empty() {
+                round = self.next_round();
             }
-            let id = row.id;
-            if row.state == JobState::Running {
-                let row = self.row(id).unwrap();
-                let lease = row.lease.as_ref().unwrap();
-                let is_lost = lease.timeout_at_ms.is_none_or(|at_ms| at_ms > lease.deadline_ms);
-                row.lost_attempts = if is_lost { row.lost_attempts + 1 } else { 0 };
-                self.end_attempt(id, None, false);
-            } else {
-                let has_expired = row.expires_ms().is_some_and(|at_ms| at_ms <= self.now_ms);
-                row.state = if has_expired { JobState::Discarded } else { JobState::Available };
-                self.state_changed(id);
-            }
-            moved += 1;
-        }
-        while moved < self.bounds.tick_moves_max && self.fire_due() {
-            moved += 1;
-        }
-        moved += self.deliver_signals(self.bounds.tick_moves_max - moved);
-        while moved < self.bounds.tick_moves_max && self.expire_starts() {
+            let Some(job) = round.pop_front() else { break };
+            self.come_due(job);
             moved += 1;
         }
         moved
+    }
+
+    /// Returns the due jobs that move next. With fair steps, these are one running job, and then one waiting job of each
+    /// queue. Otherwise it is the one job that is longest overdue.
+    fn next_round(&self) -> VecDeque<JobId> {
+        let is_due = |row: &&ModelJob| row.due_ms().is_some_and(|due_ms| due_ms <= self.now_ms);
+        let mut due: Vec<&ModelJob> = self.jobs.iter().filter(is_due).collect();
+        due.sort_by_key(|row| (row.due_ms(), row.id));
+        if !self.format.has(Feature::FairSteps) {
+            return due.iter().take(1).map(|row| row.id).collect();
+        }
+        let (running, waiting): (Vec<&ModelJob>, _) = due.into_iter().partition(|row| row.state == JobState::Running);
+        let mut round: VecDeque<JobId> = running.iter().take(1).map(|row| row.id).collect();
+        for (place, row) in waiting.iter().enumerate() {
+            if waiting[..place].iter().all(|earlier| earlier.new.queue != row.new.queue) {
+                round.push_back(row.id);
+            }
+        }
+        round
+    }
+
+    fn come_due(&mut self, job: JobId) {
+        let now_ms = self.now_ms;
+        let row = self.row(job).expect("it is due");
+        if let Some(lease) = &row.lease {
+            let is_lost = lease.timeout_at_ms.is_none_or(|at_ms| at_ms > lease.deadline_ms);
+            row.lost_attempts = if is_lost { row.lost_attempts + 1 } else { 0 };
+            self.end_attempt(job, None, false);
+        } else {
+            let has_expired = row.expires_ms().is_some_and(|at_ms| at_ms <= now_ms);
+            row.state = if has_expired { JobState::Discarded } else { JobState::Available };
+            self.state_changed(job);
+        }
     }
 
     fn end_attempt(&mut self, job: JobId, retry_after_ms: Option<u64>, non_retryable: bool) -> JobState {
@@ -594,6 +710,7 @@ impl Model {
     /// Applies the consequences of a job's new state, and returns that state.
     pub(super) fn state_changed(&mut self, job: JobId) -> JobState {
         self.update_turn(job);
+        self.drop_unused_results();
         let next = self.finished + 1;
         let row = self.row(job).expect("changed just now");
         let state = row.state;
@@ -629,5 +746,9 @@ impl Model {
 
 /// Returns the operation as the client requested it.
 fn request(op: &Op) -> Op {
-    if let Op::Retry(retry) = op { Op::Retry(Retry::of(retry.job)) } else { op.clone() }
+    match op {
+        Op::Retry(retry) => Op::Retry(Retry::of(retry.job)),
+        Op::Claim(claim) => Op::Claim(Claim { round_robin: false, ..claim.clone() }),
+        _ => op.clone(),
+    }
 }

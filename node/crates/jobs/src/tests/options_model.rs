@@ -6,15 +6,36 @@ use super::{
     model::{Model, ModelJob},
     *,
 };
+use crate::{Condition, FinishedParent};
+
+/// How long after the end of a unique key's period a tick is due to drop it.
+const DROP_DELAY_MS: u64 = 5_000;
 
 #[derive(Clone, Default)]
 pub(crate) struct Options {
-    /// Unique keys that are held for a fixed period. The last entry for a key wins.
-    periods: Vec<(Name, Name, u64, Submitted)>,
+    /// Unique keys that are held for a fixed period, by queue and key, each with its end and its first reply.
+    periods: BTreeMap<(Name, Name), (u64, Submitted)>,
+    /// The results of completed jobs that a live child can still receive.
+    pub(super) results: BTreeMap<JobId, Bytes>,
     /// Pending signals, each with the parent's final state and the id bound of the jobs that it applies to.
     pub(crate) signals: BTreeMap<String, (Option<JobState>, JobId)>,
     /// The number of jobs that existed before the current submit.
     pub(super) known_jobs: usize,
+}
+
+impl Options {
+    /// Returns the finished parents that a worker gets with this job.
+    pub(super) fn parents_of(&self, child: &ModelJob) -> Vec<FinishedParent> {
+        // The job of a schedule only waits for the previous run, which is none of its worker's business.
+        if child.scheduled().is_some() {
+            return Vec::new();
+        }
+        let parent = |option: &JobOption| {
+            let JobOption::Parent { job, state, .. } = option else { return None };
+            Some(FinishedParent { id: *job, state: *state, result: self.results.get(job).cloned() })
+        };
+        child.options.iter().filter_map(parent).collect()
+    }
 }
 
 fn unique(options: &[JobOption]) -> Option<&Unique> {
@@ -37,7 +58,33 @@ fn forbids(option: &JobOption, state: JobState) -> bool {
     *if_failed == if state == JobState::Completed { IfFailed::Only } else { IfFailed::Cancel }
 }
 
+/// Returns what a job keeps of a condition that is met. `state` is the parent's final state, if it is known.
+fn record_of_met(option: &JobOption, state: Option<JobState>) -> Option<JobOption> {
+    match option.clone() {
+        JobOption::After { job, if_failed } => Some(JobOption::Parent { job, if_failed, state }),
+        JobOption::AfterBatch { batch, if_failed } => Some(JobOption::BatchEnded { batch, if_failed }),
+        _ => None,
+    }
+}
+
+/// Returns what a job records when the outcome of this condition cancels it.
+fn record_of_cancellation(queue: &str, option: &JobOption) -> JobOption {
+    JobOption::CancelledBy(match option {
+        JobOption::After { job, .. } => Condition::Finished(*job),
+        JobOption::AfterBatch { batch, .. } => Condition::Batch(format!("{queue} {batch}").into()),
+        _ => unreachable!("only jobs and batches have an outcome"),
+    })
+}
+
 impl ModelJob {
+    /// Returns the jobs that this job waits for or has waited for.
+    pub(super) fn parents(&self) -> impl Iterator<Item = JobId> {
+        self.options.iter().filter_map(|option| match option {
+            JobOption::After { job, .. } | JobOption::Parent { job, .. } => Some(*job),
+            _ => None,
+        })
+    }
+
     fn waits_for_start(&self) -> bool {
         self.attempt == 0
             && matches!(self.state, JobState::Scheduled | JobState::Available | JobState::Blocked | JobState::Suspended)
@@ -68,9 +115,8 @@ impl Model {
     ) -> Result<Option<Submitted>, SubmitRefusal> {
         let now_ms = self.now_ms;
         let Some(unique) = unique(options) else { return Ok(None) };
-        let periods = self.options.periods.iter().rev();
-        let period = periods.into_iter().find(|(queue, key, ..)| (queue, key) == (&new.queue, &unique.key));
-        let period = period.filter(|(_, _, until_ms, _)| *until_ms > now_ms).map(|(.., first)| *first);
+        let period = self.options.periods.get(&(new.queue.clone(), unique.key.clone()));
+        let period = period.filter(|(until_ms, _)| *until_ms > now_ms).map(|(_, first)| *first);
         let held = self.jobs.iter().find(|row| row.has_key(&new.queue, &unique.key)).map(|row| row.id);
         let Some(job) = held.or_else(|| Some(period?.id)) else { return Ok(None) };
         let key = unique.key.clone();
@@ -112,7 +158,7 @@ impl Model {
         }
     }
 
-    /// Returns a new job's options, without the parents that have already finished.
+    /// Returns a new job's options. The job does not wait for parents that have already finished.
     pub(super) fn open_options(&self, queue: &Name, options: &[JobOption]) -> Result<Vec<JobOption>, SubmitRefusal> {
         let mut open = Vec::new();
         for option in options {
@@ -130,6 +176,9 @@ impl Model {
                     }
                 }
                 if state.is_final() {
+                    if self.format.has(Feature::ParentResults) {
+                        open.extend(record_of_met(option, Some(state).filter(|_| !self.forgotten(job))));
+                    }
                     continue;
                 }
             }
@@ -145,8 +194,36 @@ impl Model {
 
     pub(super) fn keep_unique(&mut self, queue: &Name, options: &[JobOption], first: Submitted) {
         if let Some(Unique { key, until: Until::Time { period_ms }, .. }) = unique(options) {
-            self.options.periods.push((queue.clone(), key.clone(), self.now_ms + period_ms, first));
+            self.options.periods.insert((queue.clone(), key.clone()), (self.now_ms + period_ms, first));
         }
+    }
+
+    pub(super) fn drop_ended_periods(&mut self, maximum: u32) {
+        let periods = self.options.periods.iter().map(|(key, (until_ms, _))| (*until_ms, key.clone()));
+        let mut ended: Vec<_> = periods.filter(|(until_ms, _)| *until_ms <= self.now_ms).collect();
+        ended.sort();
+        for (_, key) in ended.iter().take(maximum as usize) {
+            self.options.periods.remove(key);
+        }
+    }
+
+    /// Returns when a tick is due to drop a period. In older formats, only submits drop them.
+    pub(super) fn periods_due_ms(&self) -> Option<u64> {
+        let due_ms = self.options.periods.values().map(|(until_ms, _)| until_ms + DROP_DELAY_MS).min();
+        due_ms.filter(|_| self.format.has(Feature::FairSteps))
+    }
+
+    /// Keeps the result of a job that completes while a child waits for it.
+    pub(super) fn keep_result(&mut self, job: JobId, result: &Bytes) {
+        let is_awaited = self.jobs.iter().any(|row| row.waits_for(&format!("job {job}")));
+        if is_awaited && self.format.has(Feature::ParentResults) {
+            self.options.results.insert(job, result.clone());
+        }
+    }
+
+    pub(super) fn drop_unused_results(&mut self) {
+        let live = || self.jobs.iter().filter(|row| !row.state.is_final());
+        self.options.results.retain(|job, _| live().flat_map(ModelJob::parents).any(|parent| parent == *job));
     }
 
     pub(super) fn signal_event(&mut self, event: &Name) -> u64 {
@@ -187,30 +264,60 @@ impl Model {
         }
     }
 
+    /// With fair steps, the signals take turns. Otherwise each signal reaches all its jobs before the next one begins.
     pub(super) fn deliver_signals(&mut self, maximum: u32) -> u32 {
-        let (mut moved, now_ms) = (0, self.now_ms);
-        while moved < maximum
-            && let Some((what, (state, before))) = self.options.signals.first_key_value()
-        {
-            let (what, state, before) = (what.clone(), *state, *before);
-            let Some(row) = self.jobs.iter_mut().find(|row| row.id < before && row.waits_for(&what)) else {
+        let mut moved = 0;
+        let mut last = String::new();
+        while moved < maximum {
+            let signals = &self.options.signals;
+            let next = signals.iter().find(|(what, _)| **what > last).or(signals.first_key_value());
+            let Some((what, &(state, before))) = next else { break };
+            let what = what.clone();
+            let Some(job) = self.first_waiting(&what, before) else {
                 self.options.signals.remove(&what);
                 continue;
             };
-            let id = row.id;
-            let is_met = |option: &JobOption| condition(&row.new.queue, option).as_deref() == Some(&what);
-            if state.is_some_and(|state| row.options.iter().any(|option| is_met(option) && forbids(option, state))) {
-                row.state = JobState::Cancelled;
-            } else {
-                row.options.retain(|option| !is_met(option));
-                if !row.options.iter().any(JobOption::is_condition) {
-                    row.run_at_ms = row.run_at_ms.max(now_ms);
-                    row.state = if row.run_at_ms > now_ms { JobState::Scheduled } else { JobState::Available };
-                }
-            }
-            self.state_changed(id);
+            self.meet(job, &what, state);
             moved += 1;
+            if self.format.has(Feature::FairSteps) {
+                let is_replaced = self.options.signals[&what] != (state, before);
+                if !is_replaced && self.first_waiting(&what, before).is_none() {
+                    self.options.signals.remove(&what);
+                }
+                last = what;
+            }
         }
         moved
+    }
+
+    fn first_waiting(&self, what: &str, before: JobId) -> Option<JobId> {
+        self.jobs.iter().find(|row| row.id < before && row.waits_for(what)).map(|row| row.id)
+    }
+
+    /// Tells a blocked job that one of its conditions is met. `state` is the outcome of a job or a batch.
+    fn meet(&mut self, job: JobId, what: &str, state: Option<JobState>) {
+        let (now_ms, format) = (self.now_ms, self.format);
+        let row = self.row(job).expect("it waits");
+        let is_met = |option: &JobOption| condition(&row.new.queue, option).as_deref() == Some(what);
+        let cancels = |option: &&JobOption| is_met(option) && state.is_some_and(|state| forbids(option, state));
+        if let Some(cause) = row.options.iter().find(cancels) {
+            row.state = JobState::Cancelled;
+            if format.has(Feature::CancelCauses) {
+                row.options.push(record_of_cancellation(&row.new.queue, cause));
+            }
+        } else {
+            for option in std::mem::take(&mut row.options) {
+                if !is_met(&option) {
+                    row.options.push(option);
+                } else if format.has(Feature::ParentResults) {
+                    row.options.extend(record_of_met(&option, state));
+                }
+            }
+            if !row.options.iter().any(JobOption::is_condition) {
+                row.run_at_ms = row.run_at_ms.max(now_ms);
+                row.state = if row.run_at_ms > now_ms { JobState::Scheduled } else { JobState::Available };
+            }
+        }
+        self.state_changed(job);
     }
 }

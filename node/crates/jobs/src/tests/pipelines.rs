@@ -57,7 +57,7 @@ impl TestLog {
 
 #[test]
 fn a_retried_child_waits_for_its_parent_again_and_gets_its_result() {
-    let mut log = TestLog::of_format_4();
+    let mut log = TestLog::new();
     let (parent, child) = log.failed_pipeline(&[]);
     assert_eq!(log.job(child).cancelled_by(), Some(Condition::Finished(parent)));
     let refusal = RetryRefusal::ParentFailed { job: child, parent, state: Some(JobState::Discarded) };
@@ -71,8 +71,23 @@ fn a_retried_child_waits_for_its_parent_again_and_gets_its_result() {
 }
 
 #[test]
+fn before_format_6_the_cause_of_a_cancellation_is_read_from_the_history() {
+    let mut log = TestLog::of_format(LogFormat(5));
+    let (parent, child) = log.failed_pipeline(&[]);
+    assert_eq!(log.job(child).cancelled_by(), Some(Condition::Finished(parent)));
+    assert!(log.job(child).options.iter().eq(&[after(parent)]), "the record has no cause");
+
+    // The history cuts off a name of this length.
+    let batch = Name::from("b".repeat(NAME_BYTES_MAX));
+    let part = log.submit_with(job(), vec![JobOption::Batch(batch.clone())]).unwrap().id;
+    let total = log.submit_with(job(), vec![JobOption::AfterBatch { batch, if_failed: IfFailed::Cancel }]).unwrap().id;
+    log.cancel(part).unwrap();
+    assert!(matches!((log.job(total).cancelled_by(), log.job(part).cancelled_by()), (Some(Condition::Batch(_)), None)));
+}
+
+#[test]
 fn a_retry_says_when_it_overrides_a_dependency() {
-    let mut log = TestLog::of_format_4();
+    let mut log = TestLog::new();
     let (parent, child) = log.failed_pipeline(&[]);
     assert_eq!(log.resume(child, true), Ok(RetryOutcome::Overrode));
     log.resume(parent, false).unwrap();
@@ -81,8 +96,15 @@ fn a_retry_says_when_it_overrides_a_dependency() {
 }
 
 #[test]
+fn before_format_4_a_retry_overrides_a_dependency_without_saying_so() {
+    let mut log = TestLog::of_format(LogFormat(0));
+    let blocked = log.submit_with(job(), vec![JobOption::Event("approved".into())]).unwrap().id;
+    assert_eq!((log.retry(blocked), log.state(blocked)), (Ok(RetryOutcome::Available), JobState::Available));
+}
+
+#[test]
 fn a_retried_child_still_waits_for_its_event() {
-    let mut log = TestLog::of_format_4();
+    let mut log = TestLog::new();
     let (parent, child) = log.failed_pipeline(&[JobOption::Event("approved".into())]);
     log.resume(parent, false).unwrap();
     log.complete_next("");
@@ -92,7 +114,7 @@ fn a_retried_child_still_waits_for_its_event() {
 
 #[test]
 fn a_retried_job_waits_for_its_batch_again() {
-    let (mut log, batch) = (TestLog::of_format_4(), Name::from("b".repeat(NAME_BYTES_MAX)));
+    let (mut log, batch) = (TestLog::new(), Name::from("b".repeat(NAME_BYTES_MAX)));
     let part = log.submit_with(job(), vec![JobOption::Batch(batch.clone())]).unwrap().id;
     let total = log.submit_with(job(), vec![JobOption::AfterBatch { batch, if_failed: IfFailed::Cancel }]).unwrap().id;
     log.cancel(part).unwrap();
@@ -106,7 +128,7 @@ fn a_retried_job_waits_for_its_batch_again() {
 
 #[test]
 fn a_retry_respects_a_unique_key() {
-    let mut log = TestLog::of_format_4();
+    let mut log = TestLog::new();
     let unique =
         vec![JobOption::Unique(Unique { key: "k".into(), until: Until::Finished, if_exists: IfExists::default() })];
     let dead = log.submit_with(job(), unique.clone()).unwrap().id;
@@ -119,7 +141,7 @@ fn a_retry_respects_a_unique_key() {
 
 #[test]
 fn a_result_is_kept_until_the_last_child_has_finished_although_the_parent_is_deleted() {
-    let mut log = TestLog::of_format_4();
+    let mut log = TestLog::new();
     let parent = log.running(job());
     (0..2).for_each(|_| drop(log.submit_with(job(), vec![after(parent.job)])));
     log.ack(parent, "rows").unwrap();
@@ -136,7 +158,7 @@ fn a_result_is_kept_until_the_last_child_has_finished_although_the_parent_is_del
 
 #[test]
 fn a_parent_that_completes_after_it_was_read_is_read_again() {
-    let mut log = TestLog::of_format_4();
+    let mut log = TestLog::new();
     let parent = log.running(job());
     let early = log.read([parent.job]);
     log.ack(parent, "rows").unwrap();
@@ -147,7 +169,7 @@ fn a_parent_that_completes_after_it_was_read_is_read_again() {
 
 #[test]
 fn entries_of_an_earlier_format_leave_no_parents_in_a_record() {
-    let mut log = TestLog::new();
+    let mut log = TestLog::of_format(LogFormat(0));
     let parent = log.running(job());
     let child = log.submit_with(job(), vec![after(parent.job)]).unwrap().id;
     log.ack(parent, "rows").unwrap();
@@ -156,7 +178,7 @@ fn entries_of_an_earlier_format_leave_no_parents_in_a_record() {
 
 #[test]
 fn a_retry_of_dependents_leaves_a_blocked_job_waiting() {
-    let mut log = TestLog::of_format_4();
+    let mut log = TestLog::new();
     let parent = log.submit(job()).id;
     let child = log.submit_with(job(), vec![after(parent)]).unwrap().id;
     let Retry { record: Some(requeue), .. } = log.jobs().look_up(child, 0).retry_unless_blocked() else {
@@ -171,7 +193,7 @@ fn a_retry_of_dependents_leaves_a_blocked_job_waiting() {
 
 #[test]
 fn a_job_gets_no_result_that_its_sender_may_not_read() {
-    let mut log = TestLog::of_format_4();
+    let mut log = TestLog::new();
     let [open, secret] = [(); 2].map(|()| log.submit(job()).id);
     let mut submit = Submit::with_options(vec![(job(), vec![after(open), after(secret)])]);
     submit.withhold(&[secret].into());
@@ -184,9 +206,7 @@ fn a_job_gets_no_result_that_its_sender_may_not_read() {
 
 /// Returns group 2 with a running job, and a watch for that job from group 3.
 fn watched_parent() -> (TestLog, Lease, OutboxBatch) {
-    let mut log = TestLog::new();
-    log.machine = Machine::with_id_offset(2 * JobId::PER_GROUP);
-    log.upgrade();
+    let mut log = TestLog::start(Machine::with_id_offset(2 * JobId::PER_GROUP), LogFormat::NEWEST);
     let lease = log.running(job());
     let watch =
         Message { kind: MessageKind::Watch, parent: lease.job, child: JobId(3 * JobId::PER_GROUP + 1), state: None };

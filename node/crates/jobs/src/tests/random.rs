@@ -2,6 +2,8 @@
 //! machine never persists anything. The other periodically persists its changes and evicts finished jobs. It also
 //! sometimes crashes, and is then restored from its tables and replays the rest of the log.
 //!
+//! The logs run in the newest format, and in the oldest, with which stored logs still replay.
+//!
 //! A log has about 45 operations: `PROPTEST_CASES=30000 cargo test -p raftdeck-jobs agree` runs more than a million.
 
 use std::collections::BTreeMap;
@@ -36,6 +38,7 @@ const BOUNDS: Bounds = Bounds {
 
 const LIMITS: SessionLimits = SessionLimits { sessions_max: 3, ttl_ms: 10_000, bytes_max: 24 };
 
+/// Returns an empty machine that has no format yet.
 fn machine() -> Machine {
     Machine::with_limits(Jobs::with_bounds(BOUNDS), LIMITS)
 }
@@ -46,6 +49,8 @@ struct Step {
     passes_ms: u64,
     /// The entry's timestamp is this much earlier, as if a new leader had a slow clock.
     behind_ms: u64,
+    /// The clock also jumps ahead by this much. A log with steady time records that this time has not passed.
+    jumps_ms: u64,
     action: Action,
     /// Sends the call in a session: the session (counted back from the latest), and a choice of sequence number.
     call: Option<(usize, u64)>,
@@ -112,18 +117,43 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         1 => Just(After::Crash),
     ];
     let behind_ms = prop_oneof![9 => Just(0), 1 => 0..2000_u64];
+    let jumps_ms = prop_oneof![30 => Just(0), 1 => 1..30_000_u64];
     let call = || option::weighted(0.5, (0..4_usize, 0..4_u64));
     let beside = prop_oneof![2 => Just(Vec::new()), 1 => vec((action(), call()), 1..4)];
-    let step = (passes_ms, behind_ms, action(), call(), beside, after);
-    let step = step.prop_map(|(passes_ms, behind_ms, action, call, beside, after)| Step {
+    let step = (passes_ms, behind_ms, jumps_ms, action(), call(), beside, after);
+    let step = step.prop_map(|(passes_ms, behind_ms, jumps_ms, action, call, beside, after)| Step {
         passes_ms,
         behind_ms,
+        jumps_ms,
         action,
         call,
         beside,
         after,
     });
-    vec(step, 1..60)
+    let opening = prop_oneof![3 => Just(Vec::new()), 1 => Just(pipeline())];
+    (opening, vec(step, 1..60)).prop_map(|(opening, rest)| [opening, rest].concat())
+}
+
+/// Steps in which a parent completes while four children wait for it. Random steps alone rarely get that far.
+fn pipeline() -> Vec<Step> {
+    let new = NewJob { queue: "a".into(), handler: "f".into(), ..job() };
+    let after = JobOption::After { job: JobId(1), if_failed: IfFailed::Cancel };
+    let actions = [
+        Action::Submit(vec![new.clone()]),
+        Action::SubmitWith(vec![(new, vec![after]); 4]),
+        Action::Op(Op::Claim(claim_of(&[], &["f".into()]))),
+        Action::Ack(vec![(Pick { back: 0, forged: false }, false)]),
+    ];
+    let step = |action| Step {
+        passes_ms: 0,
+        behind_ms: 0,
+        jumps_ms: 0,
+        action,
+        call: None,
+        beside: Vec::new(),
+        after: After::Nothing,
+    };
+    actions.map(step).into()
 }
 
 fn action() -> impl Strategy<Value = Action> {
@@ -132,9 +162,9 @@ fn action() -> impl Strategy<Value = Action> {
     let picks = || (0..6_usize, prop::bool::weighted(0.1)).prop_map(|(back, forged)| Pick { back, forged });
     let worker = || select(vec!["w1", "w1", "w2"]).prop_map(Name::from);
     let handlers = prop_oneof![Just(vec!["f".into(), "g".into()]), words(&["f", "g", "none"])];
-    let claim = (worker(), words(&["a", "b", "none"]), handlers, 0..4_u32, lease_ms()).prop_map(
-        |(worker, queues, handlers, max_jobs, lease_ms)| {
-            Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms, round_robin: false })
+    let claim = (worker(), words(&["a", "b", "none"]), handlers, 0..4_u32, lease_ms(), any::<bool>()).prop_map(
+        |(worker, queues, handlers, max_jobs, lease_ms, round_robin)| {
+            Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms, round_robin })
         },
     );
     let register = (worker(), 0..3_u32, prop::bool::weighted(0.1)).prop_map(|(worker, gpus, stopping)| {
@@ -295,12 +325,12 @@ struct Bench {
 }
 
 impl Bench {
-    fn new() -> Self {
+    fn new(format: LogFormat) -> Self {
         let mut bench = Self {
-            model: Model::new(BOUNDS, LIMITS),
-            steady: machine(),
-            restarted: machine(),
-            tables: Tables::default(),
+            model: Model::new(format, BOUNDS, LIMITS),
+            steady: in_format(machine(), format),
+            restarted: in_format(machine(), format),
+            tables: Tables::of_format(format),
             taken: Vec::new(),
             stamp_ms: 0,
             log: Vec::new(),
@@ -315,7 +345,7 @@ impl Bench {
     }
 
     fn step(&mut self, step: Step) {
-        self.stamp_ms += step.passes_ms;
+        self.stamp_ms += step.passes_ms + step.jumps_ms;
         let index = self.log.len() as u64 + 1;
         match self.command(step.action, step.call, self.stamp_ms.saturating_sub(step.behind_ms)) {
             Some(mut command) => {
@@ -323,6 +353,9 @@ impl Bench {
                     let further = self.command(action, call, command.stamp_ms).map(|further| further.calls);
                     let joins = |call: &Call| command.can_append(&call.op);
                     command.calls.extend(further.filter(|calls| calls.iter().all(joins)).into_iter().flatten());
+                }
+                if step.jumps_ms > 0 && self.model.format.has(Feature::SteadyTime) {
+                    command.elapsed_ms = Some(step.passes_ms);
                 }
                 self.apply(index, command);
             }
@@ -365,6 +398,9 @@ impl Bench {
             Action::SubmitWith(jobs) => Op::Submit(Submit::with_options(jobs)),
             Action::SetLimits(queue, limits) => Op::SetLimits(SetLimits { queue: queue.into(), limits }),
             Action::SendEvent(event) => Op::SendEvent(SendEvent { event: event.into() }),
+            Action::Op(Op::Claim(claim)) if !self.model.format.has(Feature::RoundRobin) => {
+                Op::Claim(Claim { round_robin: false, ..claim })
+            }
             Action::Op(op) => op,
             Action::Snooze(pick, delay_ms) => Op::Release(Release { leases: vec![self.pick(pick)], delay_ms }),
             Action::Report(pick, name, value) => {
@@ -485,6 +521,7 @@ impl Bench {
         let schedules = &self.model.schedules;
         let due = rows.iter().filter_map(ModelJob::due_ms).chain(schedules.iter().filter_map(|known| known.next_ms));
         let due = due.chain(self.model.workers.iter().map(|(.., until_ms)| *until_ms));
+        let due = due.chain(self.model.periods_due_ms());
         let signals = (!self.model.options.signals.is_empty()).then_some(0);
         assert_eq!(steady.next_due_ms(), due.chain(signals).chain(self.model.limits_set.due_ms()).min());
         assert_eq!(steady.schedules_after("").count(), schedules.len());
@@ -492,6 +529,7 @@ impl Bench {
             let history = steady.schedule_history(&known.name);
             assert!(history.eq(known.fires.iter().map(|(time_ms, fire)| (*time_ms, *fire))), "schedule {}", known.name);
         }
+        assert!(steady.kept_results().eq(self.model.options.results.keys().copied()), "the same results are kept");
         let mut paused = self.model.paused.clone();
         let (queues, handlers) = ([Name::from("a")], [Name::from("f")]);
         let is_claimable = |row: &ModelJob| {
@@ -505,7 +543,8 @@ impl Bench {
         let mut counts: BTreeMap<&str, QueueCounts> = BTreeMap::new();
         for row in rows {
             *counts.entry(&row.new.queue).or_default().get_mut(row.state) += 1;
-            check_job(&steady.job(row.id).expect("the first machine keeps all jobs"), row);
+            let job = steady.job(row.id).expect("the first machine keeps all jobs");
+            check_job(&steady.with_log_times(&job), row, self.model.format);
         }
         assert!(steady.queues().eq(counts.iter().map(|(queue, counts)| (*queue, counts))), "the counts match the jobs");
         let live: Vec<_> = rows.iter().filter(|row| !row.state.is_final()).collect();
@@ -575,14 +614,18 @@ impl Bench {
     }
 }
 
-fn check_job(job: &Job, row: &ModelJob) {
+fn check_job(job: &Job, row: &ModelJob, format: LogFormat) {
     assert_eq!((job.state, job.attempt, job.run_at_ms), (row.state, row.attempt, row.run_at_ms), "job {}", job.id);
     assert_eq!((job.cancel_requested, job.end.finish_seq), (row.cancel_requested, row.finish_seq));
     let lease = job.lease.as_ref().map(|lease| (lease.token, lease.deadline_ms, lease.timeout_at_ms));
     assert_eq!(lease, row.lease.as_ref().map(|lease| (lease.token, lease.deadline_ms, lease.timeout_at_ms)));
     assert_eq!(job.lease.is_some(), job.state == JobState::Running, "exactly the running jobs have a lease");
     assert_eq!(job.payload, row.new.payload);
-    assert!(job.options.iter().eq(&row.options), "the options of job {}", job.id);
+    // The model evicts nothing, so it lacks the option that tracks evicted notes. The two machines compare that option.
+    let tracks_eviction =
+        |option: &JobOption| format.has(Feature::NotesOnDisk) && matches!(option, JobOption::Notes(_));
+    let options: Vec<JobOption> = job.options.iter().filter(|option| !tracks_eviction(option)).cloned().collect();
+    assert_eq!(options, row.options, "the options of job {}", job.id);
 }
 
 fn text(key: Key) -> Name {
@@ -593,7 +636,11 @@ fn text(key: Key) -> Name {
 fn sum<V: Serialize + DeserializeOwned>(tables: &Tables, table: &'static str) -> u64 {
     let mut sum = 0_u64;
     for (key, record) in tables.rows(table) {
-        sum = sum.wrapping_add(digest(&(text(key), decode_record::<V>(&record).unwrap())));
+        let value = decode_record::<V>(&record).unwrap();
+        sum = sum.wrapping_add(match key {
+            Key::Text(text) => digest(&(text, value)),
+            Key::Number(number) => digest(&(number, value)),
+        });
     }
     sum
 }
@@ -653,14 +700,17 @@ fn hash_from_scratch(tables: &Tables, meta: Meta) -> u64 {
         sum::<BTreeMap<u8, u64>>(tables, "turns"),
         sum::<Worker>(tables, "workers"),
         sum::<u64>(tables, "handlers"),
+        sum::<Skipped>(tables, "skipped_time"),
+        sum::<Bytes>(tables, "parent_results"),
+        sum::<Name>(tables, "rotations"),
     ];
     let tables_digest = sums.into_iter().fold(tables_digest, u64::wrapping_add);
     digest(&(jobs_digest, tables_digest, meta.next_id, meta.now_ms, meta.finish_seq))
 }
 
-fn check_logs(cases: u32) {
+fn check_logs(format: LogFormat, cases: u32) {
     proptest!(ProptestConfig::with_cases(cases), |(steps in steps())| {
-        let mut bench = Bench::new();
+        let mut bench = Bench::new(format);
         for step in steps {
             bench.step(step);
         }
@@ -671,13 +721,21 @@ fn check_logs(cases: u32) {
 
 #[test]
 fn machine_model_and_restarted_machine_agree() {
-    check_logs(100);
+    check_logs(LogFormat::NEWEST, 100);
 }
 
 #[test]
-#[ignore = "500 logs"]
+fn machine_model_and_restarted_machine_agree_in_the_oldest_format() {
+    check_logs(LogFormat(0), 100);
+}
+
+#[test]
+#[ignore = "500 logs in each format"]
 fn machine_model_and_restarted_machine_agree_on_many_logs() {
-    check_logs(500);
+    // Formats 1 to 3 only added operations, and have the rules of format 0.
+    for format in [0].into_iter().chain(4..=LogFormat::NEWEST.0) {
+        check_logs(LogFormat(format), 500);
+    }
 }
 
 proptest! {
@@ -687,7 +745,9 @@ proptest! {
     fn arbitrary_bytes_are_a_command_or_an_error(version in 1..3_u8, bytes in vec(any::<u8>(), 0..64)) {
         let versioned: Bytes = [version].into_iter().chain(bytes).collect();
         if let Ok(command) = Command::decode(&versioned) {
-            Machine::new().apply(1, &command);
+            for format in [LogFormat(0), LogFormat::NEWEST] {
+TestLog::of_format(format).machine.apply(1, &command);
+}
         }
     }
 }

@@ -3,7 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{model::Model, *};
+use super::{
+    model::{Model, ModelJob},
+    *,
+};
 
 pub(crate) struct Planned {
     pub(crate) name: Name,
@@ -11,7 +14,28 @@ pub(crate) struct Planned {
     paused: Option<String>,
     pub(crate) next_ms: Option<u64>,
     last_job: Option<JobId>,
+    /// Whether the schedule was replaced after it had submitted its last job.
+    is_last_job_outdated: bool,
     pub(crate) fires: BTreeMap<u64, Fire>,
+}
+
+/// What a run does about the schedule's last job.
+#[derive(Clone, Copy)]
+enum Plan {
+    Submit,
+    WaitFor(JobId),
+    Cancel(JobId),
+    SkipFor(JobId, JobState),
+}
+
+impl ModelJob {
+    /// Returns the schedule that submitted the job, and the time of the run.
+    pub(super) fn scheduled(&self) -> Option<(Name, u64)> {
+        self.options.iter().find_map(|option| match option {
+            JobOption::Scheduled { schedule, at_ms } => Some((schedule.clone(), *at_ms)),
+            _ => None,
+        })
+    }
 }
 
 impl Planned {
@@ -65,14 +89,31 @@ impl Model {
             None => {
                 let (name, schedule) = (name.clone(), (**schedule).clone());
                 let fires = BTreeMap::new();
-                self.schedules.push(Planned { name, schedule, paused: None, next_ms: None, last_job: None, fires });
+                self.schedules.push(Planned {
+                    name,
+                    schedule,
+                    paused: None,
+                    next_ms: None,
+                    last_job: None,
+                    is_last_job_outdated: false,
+                    fires,
+                });
                 self.schedules.len() - 1
             }
         };
         let known = &mut self.schedules[place];
         if changed {
+            let overdue_ms = known.next_ms.filter(|next_ms| *next_ms <= now_ms);
             known.schedule = (**schedule).clone();
             known.plan(now_ms);
+            // An overdue run stays due if the new definition also has that time.
+            if self.format.has(Feature::NarrowChanges)
+                && let Some(overdue_ms) = overdue_ms
+                && known.times(overdue_ms, overdue_ms) == [overdue_ms]
+            {
+                known.next_ms = Some(overdue_ms);
+            }
+            known.is_last_job_outdated = self.format.has(Feature::SupersededJobs) && known.last_job.is_some();
         }
         Ok(ScheduleOutcome { changed, next_ms: known.next_ms, submitted: 0 })
     }
@@ -97,7 +138,7 @@ impl Model {
                 if times.len() > BACKFILL_MAX {
                     return Err(ScheduleRefusal::TooManyTimes { limit: BACKFILL_MAX as u64 });
                 }
-                times.iter().for_each(|time_ms| self.fire(place, *time_ms, true));
+                times.iter().for_each(|time_ms| self.fire(place, *time_ms, Plan::Submit));
                 let (next_ms, submitted) = (self.schedules[place].next_ms, times.len() as u64);
                 return Ok(ScheduleOutcome { changed: submitted > 0, next_ms, submitted });
             }
@@ -110,19 +151,29 @@ impl Model {
         Ok(ScheduleOutcome { changed, next_ms: known.next_ms, submitted: 0 })
     }
 
-    pub(super) fn run_schedule(&mut self, RunSchedule { name }: &RunSchedule) -> Result<RunOutcome, RunRefusal> {
-        let place = self.schedules.iter().position(|known| known.name == *name);
-        let place = place.ok_or_else(|| RunRefusal::Unknown { name: name.clone() })?;
+    pub(super) fn run_schedule(&mut self, RunSchedule { name }: &RunSchedule) -> Reply {
+        let Some(place) = self.schedules.iter().position(|known| known.name == *name) else {
+            return Reply::ScheduleRan(Err(RunRefusal::Unknown { name: name.clone() }));
+        };
         let known = &self.schedules[place];
-        let last = self.jobs.iter().find(|row| Some(row.id) == known.last_job && !row.state.is_final());
-        if let Some(last) = last.filter(|_| known.schedule.overlap == Overlap::Skip) {
-            return Err(RunRefusal::Overlapped { job: last.id, state: last.state });
+        let next_ms = known.next_ms;
+        if self.format.has(Feature::RunRetries)
+            && known.schedule.overlap == Overlap::Skip
+            && !known.is_last_job_outdated
+            && let Some(last) = self.live_last_job(place).filter(|last| last.state == JobState::Retryable)
+        {
+            let job = last.id;
+            self.retry(job).expect("a job in its backoff can be retried");
+            return Reply::ScheduleRetried(RunOutcome { job, next_ms });
         }
         let is_free = |time_ms: &u64| !time_ms.is_multiple_of(1000) && !known.fires.contains_key(time_ms);
         let time_ms = (self.now_ms..u64::MAX).find(is_free).unwrap();
-        self.fire(place, time_ms, false);
-        let known = &self.schedules[place];
-        Ok(RunOutcome { job: known.last_job.unwrap(), next_ms: known.next_ms })
+        let plan = self.plan_run(place, time_ms);
+        if let Plan::SkipFor(job, state) = plan {
+            return Reply::ScheduleRan(Err(RunRefusal::Overlapped { job, state }));
+        }
+        self.fire(place, time_ms, plan);
+        Reply::ScheduleRan(Ok(RunOutcome { job: self.schedules[place].last_job.unwrap(), next_ms }))
     }
 
     /// Handles the next time that is due.
@@ -136,26 +187,59 @@ impl Model {
             self.record_fire(place, due_ms, Fire::Missed);
             self.schedules[place].plan(from_ms - 1);
         } else {
-            self.fire(place, due_ms, false);
+            self.fire(place, due_ms, self.plan_run(place, due_ms));
             self.schedules[place].plan(due_ms);
         }
         true
     }
 
-    fn fire(&mut self, place: usize, time_ms: u64, may_overlap: bool) {
-        let Planned { schedule, last_job, .. } = &self.schedules[place];
-        let (job, overlap) =
-            (NewJob { run_at_ms: Some(time_ms.min(self.now_ms)), ..schedule.job.clone() }, schedule.overlap);
-        let is_live = |id: &JobId| self.jobs.iter().any(|row| row.id == *id && !row.state.is_final());
-        if let Some(last) = last_job.filter(|last| !may_overlap && is_live(last)) {
-            match overlap {
-                Overlap::Skip => return self.record_fire(place, time_ms, Fire::Overlapped),
-                Overlap::Cancel => drop(self.cancel(last)),
-                Overlap::Allow => {}
+    fn live_last_job(&self, place: usize) -> Option<&ModelJob> {
+        self.jobs.iter().find(|row| Some(row.id) == self.schedules[place].last_job && !row.state.is_final())
+    }
+
+    fn plan_run(&self, place: usize, time_ms: u64) -> Plan {
+        let Planned { schedule, is_last_job_outdated, .. } = &self.schedules[place];
+        let Some(last) = self.live_last_job(place).filter(|_| schedule.overlap != Overlap::Allow) else {
+            return Plan::Submit;
+        };
+        let runs_every_time = schedule.catch_up == CatchUp::All;
+        // The run supersedes a job of an earlier definition that is stuck.
+        let is_stuck = match last.state {
+            JobState::Retryable => true,
+            JobState::Available => last.attempt > 0 || !runs_every_time,
+            _ => false,
+        };
+        if *is_last_job_outdated && is_stuck {
+            return Plan::Cancel(last.id);
+        }
+        // While the schedule catches up, each run waits for the one before it.
+        if runs_every_time && self.format.has(Feature::ScheduleTimes) {
+            let (_, last_ms) = last.scheduled().expect("the schedule has submitted it");
+            let is_late = time_ms + LATE_MS_MAX < self.now_ms || time_ms <= last.submitted_at_ms;
+            let last_was_late = last_ms + LATE_MS_MAX < last.submitted_at_ms;
+            if is_late || last_was_late || last.parents().next().is_some() {
+                return Plan::WaitFor(last.id);
             }
         }
-        let (id, _) = self.add(&job, Vec::new());
+        if schedule.overlap == Overlap::Skip { Plan::SkipFor(last.id, last.state) } else { Plan::Cancel(last.id) }
+    }
+
+    fn fire(&mut self, place: usize, time_ms: u64, plan: Plan) {
+        let mut options = Vec::new();
+        match plan {
+            Plan::Submit => {}
+            Plan::WaitFor(job) => options.push(JobOption::After { job, if_failed: IfFailed::Run }),
+            Plan::Cancel(job) => drop(self.cancel(job)),
+            Plan::SkipFor(..) => return self.record_fire(place, time_ms, Fire::Overlapped),
+        }
+        if self.format.has(Feature::ScheduleTimes) {
+            options.push(JobOption::Scheduled { schedule: self.schedules[place].name.clone(), at_ms: time_ms });
+            self.drop_ended_periods(self.extra_moves());
+        }
+        let job = NewJob { run_at_ms: Some(time_ms.min(self.now_ms)), ..self.schedules[place].schedule.job.clone() };
+        let (id, _) = self.add(&job, options);
         self.schedules[place].last_job = Some(id);
+        self.schedules[place].is_last_job_outdated = false;
         self.record_fire(place, time_ms, Fire::Submitted(id));
     }
 

@@ -1,7 +1,5 @@
 //! Running a schedule manually, and replacing a failing schedule.
 
-use raftdeck_state_machine::LogFormat;
-
 use super::*;
 use crate::{Extras, Logged};
 
@@ -38,10 +36,6 @@ fn failing(mut log: TestLog, schedule: &Schedule) -> TestLog {
     log
 }
 
-fn newest() -> TestLog {
-    TestLog::with_steps_of(100)
-}
-
 fn with_option(overlap: Overlap, option: JobOption) -> Schedule {
     Schedule { extras: Extras { options: vec![option], every_s: None }, ..every_5s(overlap) }
 }
@@ -60,8 +54,8 @@ fn a_new_payload_keeps_the_times_that_are_yet_to_be_made_up() {
         log.tick();
         log.jobs().live_count()
     };
-    assert_eq!(runs_after_edit(newest()), 12);
-    assert_eq!(runs_after_edit(TestLog::new()), 0, "older logs replay unchanged");
+    assert_eq!(runs_after_edit(TestLog::new()), 12);
+    assert_eq!(runs_after_edit(TestLog::of_format(LogFormat(7))), 0, "older logs replay unchanged");
 }
 
 #[test]
@@ -74,7 +68,7 @@ fn the_next_run_supersedes_a_failing_job_of_a_replaced_definition() {
         with_option(Overlap::Skip, JobOption::Key("k".into())),
     ] {
         for is_manual in [false, true] {
-            let mut log = failing(newest(), &schedule);
+            let mut log = failing(TestLog::new(), &schedule);
             set(&mut log, &schedule, "right");
             if is_manual {
                 assert_eq!(run(&mut log), Ok(JobId(2)));
@@ -88,7 +82,7 @@ fn the_next_run_supersedes_a_failing_job_of_a_replaced_definition() {
 
 #[test]
 fn an_old_job_keeps_its_attempts_if_its_successor_would_be_a_duplicate() {
-    let mut log = failing(newest(), &every_5s(Overlap::Skip));
+    let mut log = failing(TestLog::new(), &every_5s(Overlap::Skip));
     let corrected = with_option(Overlap::Skip, unique(Until::Finished));
     log.apply(Op::SetSchedule(SetSchedule {
         name: "other".into(),
@@ -103,7 +97,7 @@ fn an_old_job_keeps_its_attempts_if_its_successor_would_be_a_duplicate() {
 #[test]
 fn a_job_of_the_present_definition_still_prevents_overlap() {
     let schedule = every_5s(Overlap::Skip);
-    let mut log = failing(newest(), &schedule);
+    let mut log = failing(TestLog::new(), &schedule);
     set(&mut log, &schedule, "wrong");
     assert_eq!(next_time(&mut log), Fire::Overlapped);
     set(&mut log, &schedule, "wrong again");
@@ -120,7 +114,7 @@ fn a_manual_run_retries_the_job_that_blocks_it_in_its_backoff() {
         with_option(Overlap::Allow, unique(Until::Finished)),
         with_option(Overlap::Allow, JobOption::Key("k".into())),
     ] {
-        let mut log = failing(newest(), &schedule);
+        let mut log = failing(TestLog::new(), &schedule);
         let reply = log.apply(Op::RunSchedule(RunSchedule { name: "s".into() }));
         assert_eq!(reply.refusal(), None, "{schedule:?}");
         assert_eq!(log.history_of(JobId(1)).last(), Some(&"retried"));
@@ -132,24 +126,20 @@ fn a_manual_run_retries_the_job_that_blocks_it_in_its_backoff() {
 #[test]
 fn a_manual_run_retries_no_job_that_does_not_block_it() {
     for (overlap, state) in [(Overlap::Allow, JobState::Retryable), (Overlap::Cancel, JobState::Cancelled)] {
-        let mut log = failing(newest(), &every_5s(overlap));
+        let mut log = failing(TestLog::new(), &every_5s(overlap));
         assert_eq!((run(&mut log), log.state(JobId(1))), (Ok(JobId(2)), state));
     }
 }
 
 #[test]
 fn a_log_of_format_7_refuses_a_run_behind_a_job_in_its_backoff() {
-    let mut log = TestLog::new();
-    let table = log.machine.tables().into_iter().find(|table| table.schema().table == "log_format").unwrap();
-    table.load(Key::Number(1), &encode_record(&LogFormat(7))).unwrap();
-    log.upgrade();
-    let mut log = failing(log, &every_5s(Overlap::Skip));
+    let mut log = failing(TestLog::of_format(LogFormat(7)), &every_5s(Overlap::Skip));
     assert_eq!(run(&mut log), Err(RunRefusal::Overlapped { job: JobId(1), state: JobState::Retryable }));
 }
 
 #[test]
 fn a_job_that_runs_during_the_correction_blocks_until_it_fails() {
-    let mut log = newest();
+    let mut log = TestLog::new();
     set(&mut log, &every_5s(Overlap::Skip), "wrong");
     next_time(&mut log);
     let lease = log.claim();
@@ -162,18 +152,14 @@ fn a_job_that_runs_during_the_correction_blocks_until_it_fails() {
 
 #[test]
 fn an_old_job_that_blocks_nothing_keeps_its_attempts() {
-    let mut log = failing(newest(), &every_5s(Overlap::Allow));
+    let mut log = failing(TestLog::new(), &every_5s(Overlap::Allow));
     set(&mut log, &every_5s(Overlap::Allow), "right");
     assert_eq!((run(&mut log), log.state(JobId(1))), (Ok(JobId(2)), JobState::Retryable));
 }
 
 #[test]
 fn a_log_of_format_6_keeps_its_behaviour_and_its_rows() {
-    let mut log = TestLog::new();
-    let table = log.machine.tables().into_iter().find(|table| table.schema().table == "log_format").unwrap();
-    table.load(Key::Number(1), &encode_record(&LogFormat(6))).unwrap();
-    log.upgrade();
-    let mut log = failing(log, &every_5s(Overlap::Skip));
+    let mut log = failing(TestLog::of_format(LogFormat(6)), &every_5s(Overlap::Skip));
     set(&mut log, &every_5s(Overlap::Skip), "right");
     assert_eq!(next_time(&mut log), Fire::Overlapped);
 
@@ -189,7 +175,7 @@ fn a_log_of_format_6_keeps_its_behaviour_and_its_rows() {
 
 #[test]
 fn manual_runs_start_at_once_and_take_no_time_of_the_schedule() {
-    let mut log = newest();
+    let mut log = TestLog::new();
     let job = NewJob { delay_ms: HOUR_MS, ..job() };
     set(&mut log, &Schedule { job, jitter_ms: HOUR_MS, ..every_5s(Overlap::Allow) }, "");
     log.wait(4000);
@@ -204,7 +190,7 @@ fn manual_runs_start_at_once_and_take_no_time_of_the_schedule() {
 #[test]
 fn a_refused_run_changes_nothing() {
     let schedule = with_option(Overlap::Cancel, unique(Until::Time { period_ms: HOUR_MS }));
-    let mut log = failing(newest(), &schedule);
+    let mut log = failing(TestLog::new(), &schedule);
     assert_eq!(run(&mut log), Err(RunRefusal::Duplicate));
     assert_eq!((log.state(JobId(1)), log.jobs().schedule_history("s").count()), (JobState::Retryable, 1));
 }

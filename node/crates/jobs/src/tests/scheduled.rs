@@ -23,9 +23,9 @@ fn run_in_turn(log: &mut TestLog) -> Vec<u64> {
 #[test]
 fn all_missed_times_run_in_turn_also_in_a_schedule_of_an_earlier_release() {
     for overlap in [Overlap::Skip, Overlap::Cancel] {
-        let mut log = TestLog::new();
+        let mut log = TestLog::of_format(LogFormat(0));
         set(&mut log, Schedule { catch_up: CatchUp::All, ..every_5s(overlap) });
-        log.upgrade();
+        log.machine = in_format(log.machine, LogFormat::NEWEST);
         log.wait(30_000).tick();
         assert_eq!(run_in_turn(&mut log), [5_000, 10_000, 15_000, 20_000, 25_000, 30_000], "{overlap:?}");
     }
@@ -33,7 +33,7 @@ fn all_missed_times_run_in_turn_also_in_a_schedule_of_an_earlier_release() {
 
 #[test]
 fn a_time_that_was_not_missed_is_still_left_out_while_the_last_job_runs() {
-    let mut log = TestLog::of_format_4();
+    let mut log = TestLog::new();
     set(&mut log, Schedule { catch_up: CatchUp::All, ..every_5s(Overlap::Skip) });
     (0..3).for_each(|_| _ = log.wait(5_000).tick());
     assert_eq!(run_in_turn(&mut log), [5_000]);
@@ -45,7 +45,7 @@ fn an_interval_counts_from_its_start_or_from_1970() {
     for (start_ms, expected) in
         [(None, [5_400_000, 10_800_000]), (Some(7_000), [7_000, 5_407_000]), (Some(1_000), [5_401_000, 10_801_000])]
     {
-        let mut log = TestLog::of_format_4();
+        let mut log = TestLog::new();
         set(
             &mut log,
             Schedule { start_ms, extras: Extras { every_s, ..Extras::default() }, ..every_5s(Overlap::Skip) },
@@ -56,7 +56,7 @@ fn an_interval_counts_from_its_start_or_from_1970() {
 
 #[test]
 fn the_jobs_of_a_schedule_have_its_options_and_their_time_without_the_jitter() {
-    let mut log = TestLog::of_format_4();
+    let mut log = TestLog::new();
     let unique = JobOption::Unique(Unique { key: "k".into(), until: Until::Finished, if_exists: IfExists::Reject });
     let extras = Extras { options: vec![unique, JobOption::Needs("gpu".into())], every_s: None };
     set(&mut log, Schedule { extras, jitter_ms: 60_000, ..every_5s(Overlap::Allow) });
@@ -72,7 +72,7 @@ fn the_jobs_of_a_schedule_have_its_options_and_their_time_without_the_jitter() {
 #[test]
 fn the_times_that_come_while_it_catches_up_get_their_turn() {
     for overlap in [Overlap::Skip, Overlap::Cancel] {
-        let mut log = TestLog::of_format_4();
+        let mut log = TestLog::new();
         set(&mut log, Schedule { catch_up: CatchUp::All, ..every_5s(overlap) });
         log.wait(20_000).tick();
         (0..2).for_each(|_| _ = log.wait(5_000).tick());

@@ -192,7 +192,7 @@ fn sessions_are_restored() {
 
 #[test]
 fn the_state_hash_without_sessions_is_that_of_older_releases() {
-    let mut log = TestLog::new();
+    let mut log = TestLog::of_format(LogFormat(0));
     log.submit(keyed("k"));
     assert_eq!(log.machine.state_hash(), 0x4998_45cb_9588_f3db);
 }

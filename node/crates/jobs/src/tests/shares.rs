@@ -13,7 +13,7 @@ fn submit(user: &str, jobs: Vec<NewJob>) -> Call {
 }
 
 fn with_share(memory_bytes: Option<u64>, jobs: Option<u64>) -> TestLog {
-    let mut log = TestLog::with_steps_of(10);
+    let mut log = TestLog::with_bounds(steps_of_ten);
     log.apply(Op::SetShare(SetShare { user: "shop".into(), share: Share { memory_bytes, jobs } }));
     log
 }
@@ -72,7 +72,7 @@ fn a_user_at_its_share_can_run_its_jobs_but_not_lease_them_all() {
 
 #[test]
 fn the_keys_of_a_user_without_a_share_get_half_of_the_memory() {
-    let mut log = TestLog::with_steps_of(10);
+    let mut log = TestLog::with_bounds(steps_of_ten);
     log.apply(keys_and_periods("shop", 100));
     let is_refused =
         |user, job, limit| log.jobs().default_share_refusal(user, &submit(user, vec![job]).op, limit).is_some();
@@ -85,7 +85,7 @@ fn the_keys_of_a_user_without_a_share_get_half_of_the_memory() {
 
 #[test]
 fn periods_end_without_another_submit() {
-    let mut log = TestLog::with_steps_of(10);
+    let mut log = TestLog::with_bounds(steps_of_ten);
     log.apply(keys_and_periods("shop", 5));
     log.stamp_ms = log.jobs().next_due_ms().unwrap();
     log.tick();
@@ -94,7 +94,7 @@ fn periods_end_without_another_submit() {
 
 #[test]
 fn freeing_takes_short_steps_and_leaves_other_users_alone() {
-    let mut log = TestLog::with_steps_of(10);
+    let mut log = TestLog::with_bounds(steps_of_ten);
     for user in ["mail", "shop", "shop2"] {
         log.apply(keys_and_periods(user, 25));
     }
@@ -117,7 +117,7 @@ fn freeing_takes_short_steps_and_leaves_other_users_alone() {
 
 #[test]
 fn a_start_from_a_block_charges_each_user() {
-    let mut log = TestLog::with_steps_of(10);
+    let mut log = TestLog::with_bounds(steps_of_ten);
     log.apply(submit("shop", vec![job(); 30]));
     log.submit(job());
     log.apply(submit("mail", vec![job(); 32]));

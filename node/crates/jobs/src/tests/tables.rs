@@ -11,7 +11,7 @@ use crate::{
 type MachineError = raftdeck_state_machine::RestoreError<RestoreError>;
 
 /// The rows of the state database.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct Tables {
     pub(crate) applied: u64,
     pub(crate) meta: Option<Meta>,
@@ -21,7 +21,20 @@ pub(crate) struct Tables {
     tables: BTreeMap<&'static str, BTreeMap<Key, Vec<u8>>>,
 }
 
+impl Default for Tables {
+    fn default() -> Self {
+        Self::of_format(LogFormat::NEWEST)
+    }
+}
+
 impl Tables {
+    /// Returns the tables of an empty log.
+    pub(crate) fn of_format(format: LogFormat) -> Self {
+        let rows = format_rows(format).into_iter();
+        let tables = rows.map(|(table, key, record)| (table, BTreeMap::from([(key, record)]))).collect();
+        Self { applied: 0, meta: None, jobs: BTreeMap::new(), withdrawn_digest: 0, tables }
+    }
+
     pub(crate) fn write(&mut self, changes: &Changes) {
         self.applied = changes.applied;
         self.meta = Some(changes.meta);
@@ -85,6 +98,7 @@ impl Tables {
         self.restore_into(Machine::new(), self.live())
     }
 
+    /// Restores into an empty machine that has no format yet.
     pub(crate) fn restore_into(&self, mut machine: Machine, live: Vec<Job>) -> Result<Machine, MachineError> {
         for table in machine.tables() {
             for (key, record) in self.rows(table.schema().table) {
@@ -283,7 +297,7 @@ fn an_altered_payload_is_refused() {
 
 #[test]
 fn a_cold_backlog_takes_little_memory_whatever_its_payloads() {
-    let (mut log, mut tables) = (TestLog::of_format_4(), Tables::default());
+    let (mut log, mut tables) = (TestLog::new(), Tables::default());
     for n in 0..3_000_u32 {
         log.submit(NewJob { payload: n.to_le_bytes().repeat(500).into(), ..job() });
     }

@@ -14,7 +14,7 @@ fn claim_in_turn(log: &mut TestLog, queues: &[Name], max_jobs: u32) -> String {
 #[test]
 fn round_robin_continues_from_claim_to_claim_and_skips_closed_queues() {
     for named in [Vec::new(), ["d", "c", "b", "a"].map(Name::from).into()] {
-        let mut log = TestLog::with_steps_of(10);
+        let mut log = TestLog::with_bounds(steps_of_ten);
         for (queue, count) in [("b", 20), ("a", 3), ("c", 2), ("d", 5)] {
             log.try_submit(vec![in_queue(queue); count]).unwrap();
         }
@@ -34,7 +34,7 @@ fn round_robin_falls_back_to_the_default_order_while_a_member_is_older() {
 
 #[test]
 fn a_burst_of_due_jobs_delays_no_other_queue_and_no_schedule() {
-    let mut log = TestLog::with_steps_of(10);
+    let mut log = TestLog::with_bounds(steps_of_ten);
     log.try_submit(vec![NewJob { delay_ms: 1, ..in_queue("burst") }; 100]).unwrap();
     let other = log.submit(NewJob { delay_ms: 2, ..in_queue("mail") }).id;
     log.schedule(every_5s(Overlap::Allow)).unwrap();
@@ -44,7 +44,7 @@ fn a_burst_of_due_jobs_delays_no_other_queue_and_no_schedule() {
 
 #[test]
 fn an_event_for_many_jobs_delays_no_other_event() {
-    let mut log = TestLog::with_steps_of(10);
+    let mut log = TestLog::with_bounds(steps_of_ten);
     log.apply(Op::Submit(Submit::with_options(vec![(job(), vec![JobOption::Event("a".into())]); 100])));
     let other = log.submit_with(job(), vec![JobOption::Event("b".into())]).unwrap().id;
     for event in ["a", "b"] {
@@ -55,8 +55,8 @@ fn an_event_for_many_jobs_delays_no_other_event() {
 
 #[test]
 fn a_limit_per_key_reaches_all_keys_in_steps_and_in_an_older_format_at_once() {
-    let older = TestLog::with_bounds(|bounds| bounds.tick_moves_max = 10);
-    for (mut log, expected) in [(TestLog::with_steps_of(10), vec![35, 45, 50]), (older, vec![50])] {
+    for (format, expected) in [(LogFormat::NEWEST, vec![35, 45, 50]), (LogFormat(0), vec![50])] {
+        let mut log = TestLog::start(machine_with_bounds(steps_of_ten), format);
         for number in 0..50 {
             log.submit_with(job(), vec![JobOption::Key(format!("k{}", number % 25).into())]).unwrap();
         }
@@ -74,7 +74,7 @@ fn a_limit_per_key_reaches_all_keys_in_steps_and_in_an_older_format_at_once() {
 #[test]
 fn a_saturated_queue_costs_the_same_with_ten_times_the_handlers() {
     let work = |handlers: usize| {
-        let mut log = TestLog::with_steps_of(10);
+        let mut log = TestLog::with_bounds(steps_of_ten);
         log.try_submit(vec![job(); 3]).unwrap();
         for number in 0..handlers {
             log.submit(NewJob { handler: format!("other{number}").into(), ..job() });

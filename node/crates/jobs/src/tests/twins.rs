@@ -3,8 +3,11 @@
 
 use super::{shares::by, tables::Tables, *};
 
-const STEP: u32 = 2;
 const USERS: [&str; 2] = ["ann", "bob"];
+
+fn short_steps(bounds: &mut Bounds) {
+    bounds.tick_moves_max = 2;
+}
 
 fn draw(jobs: &Jobs, below: &mut impl FnMut(u64) -> u64) -> Op {
     let queue = Name::from(format!("q{}", below(2)));
@@ -51,7 +54,7 @@ fn eviction_and_restarts_change_no_reply_no_text_and_no_charge() {
             random = digest(&random);
             random % end
         };
-        let [mut warm, mut cold] = [STEP; 2].map(TestLog::with_steps_of);
+        let [mut warm, mut cold] = [short_steps; 2].map(TestLog::with_bounds);
         let mut tables = Tables::default();
         for _ in 0..400 {
             let op = by(USERS[below(2) as usize], draw(warm.jobs(), &mut below));
@@ -65,7 +68,7 @@ fn eviction_and_restarts_change_no_reply_no_text_and_no_charge() {
             cold.machine.evict(&changes, 0);
             evicted += cold.jobs().live().filter(|job| job.has_evicted_notes()).count();
             if below(4) == 0 {
-                cold.machine = tables.restore_into(newest_machine(STEP), tables.live()).unwrap();
+                cold.machine = tables.restore_into(machine_with_bounds(short_steps), tables.live()).unwrap();
             }
             tables.all_jobs().for_each(|job| assert_eq!(&job, warm.job(job.id), "seed {seed}"));
             let summary = |log: &TestLog| {
@@ -79,7 +82,7 @@ fn eviction_and_restarts_change_no_reply_no_text_and_no_charge() {
 
 #[test]
 fn a_job_that_keeps_failing_stays_small_and_keeps_its_history() {
-    let [mut warm, mut cold] = [STEP; 2].map(TestLog::with_steps_of);
+    let [mut warm, mut cold] = [short_steps; 2].map(TestLog::with_bounds);
     let mut tables = Tables::default();
     for log in [&mut warm, &mut cold] {
         log.submit(NewJob { max_attempts: 100, ..job() });
