@@ -1,7 +1,7 @@
 //! Values that are only in the state database.
 
 use proptest::{collection::vec, prelude::*};
-use raftdeck_state_machine::{LogFormat, digest, encode_record};
+use raftdeck_state_machine::{digest, encode_record};
 
 use super::{
     random::{Step, seeded, step},
@@ -11,12 +11,6 @@ use crate::{Compare, Delete, Done, LeaseId, Put, Relation, Target, Txn};
 
 fn put(key: &'static str, value: String) -> Op {
     Op::Do(Action::Put(Put { key: key.into(), value: value.into(), returns_previous: true, ..Put::default() }))
-}
-
-fn upgraded() -> Store {
-    let mut store = Store::default();
-    store.keys.set_format(LogFormat(4));
-    store
 }
 
 /// Returns the state hash as computed by a database check, which keeps no rows.
@@ -36,10 +30,10 @@ proptest! {
 
     #[test]
     fn replicas_agree_whichever_values_they_hold(steps in vec(step(), 1..60), upgrade_at in 0..40_usize) {
-        let (mut warm, mut cold) = (Store::default(), Store::default());
+        let (mut warm, mut cold) = (Store::of_format(LogFormat(0)), Store::of_format(LogFormat(0)));
         for (at, step) in steps.into_iter().enumerate() {
             if at == upgrade_at / 2 {
-                [&mut warm, &mut cold].into_iter().for_each(|store| store.keys.set_format(LogFormat(4)));
+                [&mut warm, &mut cold].into_iter().for_each(|store| store.keys.set_format(LogFormat::NEWEST));
             }
             let op = match step {
                 Step::Apply(op) if op.validate(128).is_ok() => Some(op),
@@ -68,7 +62,7 @@ proptest! {
 
 #[test]
 fn a_value_leaves_memory_only_when_storage_has_it() {
-    let mut store = upgraded();
+    let mut store = Store::default();
     store.apply(&put("a", "v".repeat(10_000)));
     store.keys.load_values(&[], 0);
     assert!(store.keys.memory_bytes() > 10_000);
@@ -82,7 +76,7 @@ fn a_value_leaves_memory_only_when_storage_has_it() {
 
 #[test]
 fn a_write_that_would_read_too_many_values_is_refused_before_it_is_proposed() {
-    let mut store = upgraded();
+    let mut store = Store::default();
     ["a", "b", "c"].into_iter().for_each(|key| drop(store.apply(&put(key, "v".repeat(100_000)))));
     let compare = Compare { span: Span::prefix(""), relation: Relation::Less, target: Target::Value("w".into()) };
     let action = Action::Txn(Txn { compares: vec![compare; 128], ..Txn::default() });
@@ -94,7 +88,7 @@ fn a_write_that_would_read_too_many_values_is_refused_before_it_is_proposed() {
 
 #[test]
 fn a_start_reads_no_long_value_and_a_check_misses_none() {
-    let mut store = upgraded();
+    let mut store = Store::default();
     store.apply(&put("a", "v".repeat(10_000)));
     store.restart();
     assert!(store.rows[&(CHANGE_TABLE, Key::Number(1))].len() < 30);
@@ -112,7 +106,7 @@ fn a_start_reads_no_long_value_and_a_check_misses_none() {
 
 #[test]
 fn before_format_4_rows_and_digests_are_those_of_earlier_releases() {
-    let (mut store, value) = (Store::default(), "v".repeat(10_000));
+    let (mut store, value) = (Store::of_format(LogFormat(0)), "v".repeat(10_000));
     store.apply(&put("a", value.clone()));
     store.write();
     let change = ("a", value, 2_i64, 2_i64, 1_i64, 0_i64);
@@ -122,7 +116,7 @@ fn before_format_4_rows_and_digests_are_those_of_earlier_releases() {
 
 #[test]
 fn the_holders_of_a_lock_with_long_names_pass_its_fence() {
-    let mut store = upgraded();
+    let mut store = Store::default();
     store.apply(&Op::Grant { lease: LeaseId(1), ttl_s: 60 });
     for key in ["lock/1", "lock/2", "lock/3"] {
         let value = crate::lock_value(&"c".repeat(600), 2).into();

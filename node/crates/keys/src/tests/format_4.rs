@@ -1,17 +1,9 @@
 //! Behaviour since log format 4: outages, large actions, tie-breaking in sorts, and the precedence of errors.
 
-use raftdeck_state_machine::LogFormat;
-
 use super::*;
 use crate::{Action, Delete, Done, LeaseId, Outline, Put, Refusal, Sender, SortBy, Txn};
 
 const LEASE: LeaseId = LeaseId(7);
-
-fn upgraded() -> Store {
-    let mut store = Store::default();
-    store.keys.set_format(LogFormat(4));
-    store
-}
 
 fn put(key: &'static str) -> Action {
     Action::Put(Put { key: key.into(), value: key.into(), returns_previous: true, ..Put::default() })
@@ -31,7 +23,6 @@ fn outage(store: &mut Store, ms: u64, leaders: usize) {
     store.now_ms += ms;
     (0..leaders).for_each(|_| store.keys.leader_changed());
     store.restart();
-    store.keys.set_format(LogFormat(4));
     store.apply(&Op::Outage { ms }.sent_by(&Sender::Node));
 }
 
@@ -43,7 +34,7 @@ fn assert_ends_in(store: &mut Store, ms: u64) {
 
 #[test]
 fn a_lease_lasts_its_time_with_a_leader_however_often_that_changes() {
-    let mut store = upgraded();
+    let mut store = Store::default();
     store.apply(&Op::Grant { lease: LEASE, ttl_s: 4 });
     for ms in [10, 60_000, 500] {
         store.wait(1_000);
@@ -54,7 +45,7 @@ fn a_lease_lasts_its_time_with_a_leader_however_often_that_changes() {
 
 #[test]
 fn after_an_outage_of_unknown_length_a_lease_has_its_whole_time_again() {
-    let mut store = upgraded();
+    let mut store = Store::default();
     store.apply(&Op::Grant { lease: LEASE, ttl_s: 4 });
     store.wait(3_000);
     store.now_ms += 60_000;
@@ -91,7 +82,7 @@ fn the_reply_to_a_large_action_is_that_of_a_small_one() {
     ];
     for action in [delete("b", "e"), txn(vec![delete("x", "y"), read]), txn(mixed)] {
         let [mut small, mut large] = [(); 2].map(|()| {
-            let mut store = upgraded();
+            let mut store = Store::default();
             ["a", "b", "c", "d", "e", "f"].into_iter().for_each(|key| drop(store.apply(&Op::Do(put(key)))));
             store
         });
@@ -106,7 +97,7 @@ fn the_reply_to_a_large_action_is_that_of_a_small_one() {
 
 #[test]
 fn ties_of_a_descending_sort_are_in_the_order_of_their_keys() {
-    let mut store = upgraded();
+    let mut store = Store::default();
     ["a", "b", "c", "d", "e", "d"].into_iter().for_each(|key| drop(store.apply(&Op::Do(put(key)))));
     let op = Op::Do(Action::Range(Range {
         sort_by: SortBy::Version,
@@ -124,9 +115,9 @@ fn ties_of_a_descending_sort_are_in_the_order_of_their_keys() {
 fn of_two_faults_in_a_transaction_that_of_a_put_is_named() {
     let future = Action::Range(Range { revision: 99, ..Range::of(Span::prefix("")) });
     let wrong = Action::Put(Put { key: "a".into(), lease: LEASE, keeps_value: true, ..Put::default() });
-    let (both, mut store) = (txn(vec![future, wrong.clone()]), upgraded());
+    let (both, mut store) = (txn(vec![future, wrong.clone()]), Store::default());
     assert_eq!(
-        Store::default().apply(&Op::Do(both.clone())).outcome,
+        Store::of_format(LogFormat(0)).apply(&Op::Do(both.clone())).outcome,
         Err(Refusal::FutureRevision),
         "as release 0.2.0 has it"
     );

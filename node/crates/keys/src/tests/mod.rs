@@ -13,12 +13,12 @@ mod scan;
 use std::{borrow::Cow, ops::ControlFlow};
 
 use bytes::Bytes;
-use raftdeck_state_machine::{At, Key, TableChanges, decode_record};
+use raftdeck_state_machine::{At, Key, LogFormat, TableChanges, decode_record};
 
 use crate::{Action, CHANGE_TABLE, KeyValue, Keys, Op, Outcome, Range, Reply, Scan, Span, VALUE_TABLE};
 
-/// A store, together with the rows that it has written to storage.
-#[derive(Default)]
+/// A store, together with the rows that it has written to storage. It has the newest log format, unless a test
+/// names another one.
 struct Store {
     keys: Keys,
     index: u64,
@@ -26,7 +26,20 @@ struct Store {
     rows: std::collections::BTreeMap<(&'static str, Key), Vec<u8>>,
 }
 
+impl Default for Store {
+    fn default() -> Self {
+        Self::of_format(LogFormat::NEWEST)
+    }
+}
+
 impl Store {
+    /// Returns a store for testing the rules of an older format, with which stored logs still replay.
+    fn of_format(format: LogFormat) -> Self {
+        let mut keys = Keys::default();
+        keys.set_format(format);
+        Self { keys, index: 0, now_ms: 0, rows: std::collections::BTreeMap::new() }
+    }
+
     fn at(&mut self) -> At {
         self.index += 1;
         At { index: self.index, now_ms: self.now_ms }

@@ -2,7 +2,9 @@
 //!
 //! It has no sequence numbers or garbage collection, and treats ranges as plain filters, so it shares no logic with the store.
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use raftdeck_state_machine::{Feature, LogFormat};
 
 use crate::{
     Action, Compare, Done, Found, KeyValue, LeaseId, Op, Outcome, Range, Refusal, Relation, Reply, SortBy, Span, Target,
@@ -11,6 +13,8 @@ use crate::{
 type Content = BTreeMap<Vec<u8>, KeyValue>;
 
 pub(super) struct Model {
+    /// Whether ties in a sort and the choice between two errors are as in etcd.
+    replies_like_etcd: bool,
     /// The content as of revision 1, 2, ..
     pub(super) contents: Vec<Content>,
     compacted: i64,
@@ -19,8 +23,9 @@ pub(super) struct Model {
 }
 
 impl Model {
-    pub(super) fn new() -> Model {
-        Model { contents: vec![Content::new()], compacted: -1, leases: BTreeMap::new() }
+    pub(super) fn new(format: LogFormat) -> Model {
+        let replies_like_etcd = format.has(Feature::EtcdReplies);
+        Model { replies_like_etcd, contents: vec![Content::new()], compacted: -1, leases: BTreeMap::new() }
     }
 
     pub(super) fn revision(&self) -> i64 {
@@ -86,24 +91,28 @@ impl Model {
 
     fn do_all(&mut self, action: &Action) -> Result<Outcome, Refusal> {
         let mut next = self.now().clone();
-        let done = self.act(action, &mut next)?;
+        let done = self.act(action, false, &mut next)?;
         self.commit(next);
         Ok(Outcome::Done(done))
     }
 
-    fn act(&self, action: &Action, next: &mut Content) -> Result<Done, Refusal> {
+    fn act(&self, action: &Action, is_in_txn: bool, next: &mut Content) -> Result<Done, Refusal> {
         let revision = self.revision() + 1;
         match action {
             Action::Range(range) if range.revision > self.revision() => Err(Refusal::FutureRevision),
             Action::Range(range) if range.revision != 0 && range.revision < self.compacted => Err(Refusal::Compacted),
-            Action::Range(range) if range.revision == 0 => Ok(Done::Range(read(range, next))),
-            Action::Range(range) => Ok(Done::Range(read(range, self.as_of(range.revision)))),
+            Action::Range(range) if range.revision == 0 => Ok(Done::Range(self.read(range, next))),
+            Action::Range(range) => Ok(Done::Range(self.read(range, self.as_of(range.revision)))),
             Action::Put(put) => {
+                let previous = next.get(&put.key[..]).cloned();
+                let lacks_key = (put.keeps_value || put.keeps_lease) && previous.is_none();
+                if lacks_key && is_in_txn && self.replies_like_etcd {
+                    return Err(Refusal::NoKey);
+                }
                 if put.lease != LeaseId::NONE && !self.leases.contains_key(&put.lease) {
                     return Err(Refusal::NoLease);
                 }
-                let previous = next.get(&put.key[..]).cloned();
-                if (put.keeps_value || put.keeps_lease) && previous.is_none() {
+                if lacks_key {
                     return Err(Refusal::NoKey);
                 }
                 let old = previous.clone().unwrap_or_default();
@@ -128,10 +137,54 @@ impl Model {
             Action::Txn(txn) => {
                 let succeeded = txn.compares.iter().all(|compare| holds(compare, self.now()));
                 let actions = if succeeded { &txn.success } else { &txn.failure };
-                let done = actions.iter().map(|action| self.act(action, next)).collect::<Result<_, _>>()?;
+                let mut results = Vec::new();
+                for action in actions {
+                    match self.act(action, true, next) {
+                        // The error of a put goes before that of an earlier read.
+                        Err(refusal @ (Refusal::NoKey | Refusal::NoLease)) if self.replies_like_etcd => {
+                            return Err(refusal);
+                        }
+                        result => results.push(result),
+                    }
+                }
+                let done = results.into_iter().collect::<Result<_, _>>()?;
                 Ok(Done::Txn { succeeded, done })
             }
         }
+    }
+
+    fn read(&self, range: &Range, content: &Content) -> Found {
+        let count = inside(&range.span, content).count().try_into().unwrap();
+        if range.count_only {
+            return Found { count, ..Found::default() };
+        }
+        let within = |revision: i64, bounds: crate::Bounds| {
+            revision >= bounds.min && revision <= if bounds.max == 0 { i64::MAX } else { bounds.max }
+        };
+        let keys = inside(&range.span, content);
+        let keys = keys.filter(|key| within(key.modified, range.modified) && within(key.created, range.created));
+        let mut keys: Vec<KeyValue> = keys.cloned().collect();
+        let rank = |key: &KeyValue| match range.sort_by {
+            SortBy::Key => (0, key.key.to_vec()),
+            SortBy::Version => (key.version, Vec::new()),
+            SortBy::Created => (key.created, Vec::new()),
+            SortBy::Modified => (key.modified, Vec::new()),
+            SortBy::Value => (0, key.value.to_vec()),
+        };
+        if !range.descending {
+            keys.sort_by_key(|key| (rank(key), key.key.clone()));
+        } else if self.replies_like_etcd {
+            keys.sort_by_key(|key| (Reverse(rank(key)), key.key.clone()));
+        } else {
+            keys.sort_by_key(|key| Reverse((rank(key), key.key.clone())));
+        }
+        let limit = if range.limit > 0 { usize::try_from(range.limit).unwrap() } else { usize::MAX };
+        let more = keys.len() > limit;
+        keys.truncate(limit);
+        if range.keys_only {
+            keys.iter_mut().for_each(|key| key.value.clear());
+        }
+        Found { keys, more, count }
     }
 }
 
@@ -141,36 +194,6 @@ fn inside<'a>(span: &'a Span, content: &'a Content) -> impl Iterator<Item = &'a 
         b"\0" => key.key >= span.key,
         _ => key.key >= span.key && key.key < span.end,
     })
-}
-
-fn read(range: &Range, content: &Content) -> Found {
-    let count = inside(&range.span, content).count().try_into().unwrap();
-    if range.count_only {
-        return Found { count, ..Found::default() };
-    }
-    let within = |revision: i64, bounds: crate::Bounds| {
-        revision >= bounds.min && revision <= if bounds.max == 0 { i64::MAX } else { bounds.max }
-    };
-    let keys = inside(&range.span, content);
-    let keys = keys.filter(|key| within(key.modified, range.modified) && within(key.created, range.created));
-    let mut keys: Vec<KeyValue> = keys.cloned().collect();
-    keys.sort_by_key(|key| match range.sort_by {
-        SortBy::Key => (0, Vec::new()),
-        SortBy::Version => (key.version, Vec::new()),
-        SortBy::Created => (key.created, Vec::new()),
-        SortBy::Modified => (key.modified, Vec::new()),
-        SortBy::Value => (0, key.value.to_vec()),
-    });
-    if range.descending {
-        keys.reverse();
-    }
-    let limit = if range.limit > 0 { usize::try_from(range.limit).unwrap() } else { usize::MAX };
-    let more = keys.len() > limit;
-    keys.truncate(limit);
-    if range.keys_only {
-        keys.iter_mut().for_each(|key| key.value.clear());
-    }
-    Found { keys, more, count }
 }
 
 fn holds(compare: &Compare, content: &Content) -> bool {

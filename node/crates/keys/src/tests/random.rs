@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
+use raftdeck_state_machine::LogFormat;
 
 use super::{Store, model::Model};
 use crate::{
@@ -21,8 +22,10 @@ pub(super) enum Step {
     Pieces(usize),
 }
 
+const KEYS: [&str; 6] = ["a", "a/1", "a/2", "a\u{7f}", "b", "\0"];
+
 fn key() -> impl Strategy<Value = Bytes> {
-    select(vec!["a", "a/1", "a/2", "a\u{7f}", "b", "\0"]).prop_map(Bytes::from)
+    select(KEYS.to_vec()).prop_map(Bytes::from)
 }
 
 /// Generates values that are never evicted, values that may be, and values that get a separate row.
@@ -105,6 +108,13 @@ pub(super) fn step() -> impl Strategy<Value = Step> {
     prop_oneof![12 => op.prop_map(Step::Apply), 2 => (0..3_000_u64).prop_map(Step::Wait), 1 => Just(Step::Restart), 3 => Just(Step::Cool), 1 => Just(Step::NewLeader), 1 => (1..12_usize).prop_map(Step::Pieces)]
 }
 
+/// Half of the runs begin by putting every key. Random steps alone rarely leave enough keys for a sort to have ties.
+fn steps() -> impl Strategy<Value = Vec<Step>> {
+    let put = |key: &'static str| Step::Apply(Op::Do(Action::Put(Put { key: key.into(), ..Put::default() })));
+    let opening = select(vec![Vec::new(), KEYS.map(put).to_vec()]);
+    (opening, vec(step(), 1..60)).prop_map(|(opening, rest)| [opening, rest].concat())
+}
+
 /// Returns the keys that the reference model says were put or deleted by a revision.
 fn changes(model: &Model, revision: i64) -> BTreeMap<Vec<u8>, Option<KeyValue>> {
     let at = usize::try_from(revision).unwrap() - 1;
@@ -121,67 +131,85 @@ pub(super) fn seeded(cases: u32) -> ProptestConfig {
     ProptestConfig { cases, rng_seed, ..config }
 }
 
+/// Runs the steps on a store and on the reference, and then watches a span. `limit` is the size of pieces and batches.
+fn compare_with_reference(
+    format: LogFormat,
+    steps: Vec<Step>,
+    watched: &Span,
+    limit: usize,
+) -> Result<(), TestCaseError> {
+    let (mut store, mut model) = (Store::of_format(format), Model::new(format));
+    for step in steps {
+        match step {
+            Step::Apply(op) if op.validate(128).is_err() => {}
+            Step::Apply(op) => {
+                let read = store.keys.absent_for(&op).is_empty().then(|| store.keys.read(&op));
+                let read = read.flatten().map(|reply| store.with_values(reply));
+                let scanned = op.only_reads().then(|| store.scan(&op, limit));
+                let reply = store.complete(&op);
+                prop_assert!(scanned.is_none_or(|scanned| scanned == reply), "read in pieces: {op:?}");
+                prop_assert_eq!(&reply, &model.apply(&op, store.now_ms), "{:?}", op);
+                prop_assert!(read.is_none_or(|read| read == reply), "read without the log: {op:?}");
+            }
+            Step::Wait(ms) => {
+                store.wait(ms);
+                model.pass(store.now_ms);
+            }
+            Step::Restart => store.restart(),
+            Step::Cool => store.evict_down_to(),
+            Step::Pieces(work) => drop(store.apply(&Op::Pieces { work })),
+            // The model does not extend leases for a new leader, so only change the leader when there are none.
+            Step::NewLeader if store.keys.leases().next().is_none() => store.keys.leader_changed(),
+            Step::NewLeader => {}
+        }
+        prop_assert_eq!(store.keys.revision(), model.revision());
+        prop_assert_eq!(store.keys.len(), model.contents.last().unwrap().len());
+    }
+    // Watch from every revision that has not been compacted, in batches of any size.
+    let compacted = store.keys.compacted();
+    prop_assert_eq!(store.keys.events(watched, compacted - 1, 1), Err(compacted));
+    let mut next = compacted.max(2);
+    let mut watches = Watches::new(0);
+    let id = watches.add(Interest { span: watched.clone(), with_previous: true, ..Interest::default() }, next, ());
+    while next <= model.revision() {
+        let mut parts = (0..100).map(|_| watches.take_from_history(id, &store.keys, limit).unwrap());
+        let part = parts.find(|part| part.next > next || !part.events.is_empty()).unwrap();
+        let mut events = part.events.into_iter().peekable();
+        for revision in next..part.next {
+            let mut wanted = changes(&model, revision);
+            wanted.retain(|key, _| watched.contains(key));
+            let mut found = BTreeMap::new();
+            while let Some(mut event) = events.next_if(|event| event.change.modified == revision) {
+                [&mut event.change].into_iter().chain(&mut event.previous).for_each(|key| store.add_value(key));
+                let before = &model.contents[usize::try_from(revision).unwrap() - 2];
+                if revision > compacted.max(1) {
+                    // A key that a transaction deletes and puts again is a new one, as in etcd.
+                    let previous = before.get(&event.change.key[..]).filter(|_| event.change.version != 1);
+                    prop_assert_eq!(event.previous.as_ref(), previous);
+                }
+                let key = event.change.key.to_vec();
+                found.insert(key, Some(event.change).filter(|change| !change.is_deleted()));
+            }
+            prop_assert_eq!(found, wanted, "revision {}", revision);
+        }
+        prop_assert_eq!(events.next(), None);
+        next = part.next;
+    }
+    Ok(())
+}
+
 proptest! {
     #![proptest_config(seeded(400))]
 
     #[test]
-    fn the_store_does_what_the_reference_does(steps in vec(step(), 1..60), watched in span(), limit in 1..5_usize) {
-        let (mut store, mut model) = (Store::default(), Model::new());
-        for step in steps {
-            match step {
-                Step::Apply(op) if op.validate(128).is_err() => {}
-                Step::Apply(op) => {
-                    let read = store.keys.absent_for(&op).is_empty().then(|| store.keys.read(&op));
-                    let read = read.flatten().map(|reply| store.with_values(reply));
-                    let scanned = op.only_reads().then(|| store.scan(&op, limit));
-                    let reply = store.complete(&op);
-                    prop_assert!(scanned.is_none_or(|scanned| scanned == reply), "read in pieces: {op:?}");
-                    prop_assert_eq!(&reply, &model.apply(&op, store.now_ms), "{:?}", op);
-                    prop_assert!(read.is_none_or(|read| read == reply), "read without the log: {op:?}");
-                }
-                Step::Wait(ms) => {
-                    store.wait(ms);
-                    model.pass(store.now_ms);
-                }
-                Step::Restart => store.restart(),
-                Step::Cool => store.evict_down_to(),
-                Step::Pieces(work) => drop(store.apply(&Op::Pieces { work })),
-                // The model does not extend leases for a new leader, so only change the leader when there are none.
-                Step::NewLeader if store.keys.leases().next().is_none() => store.keys.leader_changed(),
-                Step::NewLeader => {}
-            }
-            prop_assert_eq!(store.keys.revision(), model.revision());
-            prop_assert_eq!(store.keys.len(), model.contents.last().unwrap().len());
-        }
-        // Watch from every revision that has not been compacted, in batches of any size.
-        let compacted = store.keys.compacted();
-        prop_assert_eq!(store.keys.events(&watched, compacted - 1, 1), Err(compacted));
-        let mut next = compacted.max(2);
-        let mut watches = Watches::new(0);
-        let id = watches.add(Interest { span: watched.clone(), with_previous: true, ..Interest::default() }, next, ());
-        while next <= model.revision() {
-            let mut parts = (0..100).map(|_| watches.take_from_history(id, &store.keys, limit).unwrap());
-            let part = parts.find(|part| part.next > next || !part.events.is_empty()).unwrap();
-            let mut events = part.events.into_iter().peekable();
-            for revision in next..part.next {
-                let mut wanted = changes(&model, revision);
-                wanted.retain(|key, _| watched.contains(key));
-                let mut found = BTreeMap::new();
-                while let Some(mut event) = events.next_if(|event| event.change.modified == revision) {
-                    [&mut event.change].into_iter().chain(&mut event.previous).for_each(|key| store.add_value(key));
-                    let before = &model.contents[usize::try_from(revision).unwrap() - 2];
-                    if revision > compacted.max(1) {
-                        // A key that a transaction deletes and puts again is a new one, as in etcd.
-                        let previous = before.get(&event.change.key[..]).filter(|_| event.change.version != 1);
-                        prop_assert_eq!(event.previous.as_ref(), previous);
-                    }
-                    let key = event.change.key.to_vec();
-                    found.insert(key, Some(event.change).filter(|change| !change.is_deleted()));
-                }
-                prop_assert_eq!(found, wanted, "revision {}", revision);
-            }
-            prop_assert_eq!(events.next(), None);
-            next = part.next;
-        }
+    fn the_store_does_what_the_reference_does(steps in steps(), watched in span(), limit in 1..5_usize) {
+        compare_with_reference(LogFormat::NEWEST, steps, &watched, limit)?;
+    }
+
+    #[test]
+    fn the_store_does_what_the_reference_does_in_the_oldest_format(
+        steps in steps(), watched in span(), limit in 1..5_usize,
+    ) {
+        compare_with_reference(LogFormat(0), steps, &watched, limit)?;
     }
 }

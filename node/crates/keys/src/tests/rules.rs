@@ -1,5 +1,7 @@
 //! Rules that the reference model does not cover, or that deserve an example.
 
+use raftdeck_state_machine::LogFormat;
+
 use super::Store;
 use crate::{
     Action, Delete, LeaseId, Op, Outcome, Put, Refusal, Span, Txn,
@@ -117,7 +119,7 @@ fn wrong_requests_are_refused() {
 
 #[test]
 fn entries_without_pieces_do_what_they_did_in_release_0_2() {
-    let (mut store, mut seen) = (Store::default(), Vec::new());
+    let (mut store, mut seen) = (Store::of_format(LogFormat(0)), Vec::new());
     (1..=700).for_each(|lease| grant(&mut store, lease, if lease < 3 { 20 } else { 10 }));
     for number in 0..20_000 {
         let lease = if number < 1_000 { number % 700 + 1 } else { number % 3 };
