@@ -235,16 +235,20 @@ def test_credentials_may_have_a_byte_order_mark_and_wrong_ones_are_named(own_clu
     subprocess.run([sys.executable, "-c", FORKS, address, "open", ca, cert, key], check=True, capture_output=True)
     secure.run("user", "add", "app", "--role", "submitter")
     token.write_text(secure.run("token", "create", "app"), "utf-8-sig")
-    wide = [token.with_name(encoding) for encoding in ("utf-16-le", "utf-16-be")]
-    for file in wide:
-        file.write_text(token.read_text("utf-8"), file.name)
-    for given in ({"token": token.read_text("utf-8")}, *({"token_file": file} for file in (token, *wide))):
-        with Client(address, ca=ca, **given) as client:
-            assert client.get(client.submit("echo", "hi").id).payload == b"hi"
+    for encoding in ("utf-8", "utf-16-le", "utf-16-be"):
+        saved = {}
+        for name, file in {"ca": ca, "cert": cert, "key": key, "token_file": token}.items():
+            saved[name] = file.with_name(f"{file.name}.{encoding}")
+            saved[name].write_text(f"\ufeff{file.read_text('utf-8-sig')}\n\n", encoding, newline="\r\n")
+        for names in (["ca", "cert", "key"], ["ca", "token_file"]):
+            with Client(address, **{name: saved[name] for name in names}) as client:
+                assert client.get(client.submit("echo", "hi").id).payload == b"hi"
+    (blank := secure.folder / "blank").write_text("\r\n", "utf-16")
     for files, error in [
         ({"ca": f"{ca}.absent"}, "cannot read the ca file: No such file.*ca.crt.absent"),
         ({"ca": ca, "token_file": secure.folder}, "cannot read the token file: Is a directory"),
         ({"ca": ca, "token_file": ca}, "one word of ASCII in the token_file .*ca.crt"),
+        ({"ca": ca, "token_file": blank}, "one word of ASCII in the token_file .*blank"),
         ({"ca": key}, "certificate as PEM in the ca file .*admin.key"),
         ({"ca": ca, "cert": ca, "key": key}, "cannot use the cert file .*ca.crt with .*admin.key"),
     ]:

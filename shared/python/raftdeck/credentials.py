@@ -3,7 +3,7 @@
 Throughout, `files` maps `ca`, `cert` and `key` to their paths, where given, and `pems` maps them to their contents.
 """
 
-import codecs
+import json
 import os
 import re
 import ssl
@@ -69,7 +69,7 @@ class Token:
 
 
 def _token(given: str | None, file: str | Path | None) -> str:
-    text = (_read("token_file", file).decode(errors="replace") if file else given or "").lstrip("\ufeff").strip()
+    text = (_read("token_file", file) if file else given or "").strip()
     if not re.fullmatch(r"[!-~]+", text):
         raise ValueError(f"expected one word of ASCII in {f'the token_file {file}' if file else 'the token'}")
     return text
@@ -97,7 +97,8 @@ def as_files(pems: dict[str, str]) -> Iterator[dict[str, str]]:
 def _read_pems(files: dict[str, str]) -> dict[str, str]:
     pems = {}
     for name, file in files.items():
-        pems[name] = _read(name, file).decode("ascii", errors="ignore")
+        # `ssl` takes only ASCII, and the text around the blocks may have other characters.
+        pems[name] = _read(name, file).encode("ascii", errors="ignore").decode()
         kind = "PRIVATE KEY" if name == "key" else "CERTIFICATE"
         if f"{kind}-----" not in pems[name]:
             raise ValueError(f"expected a {kind.lower()} as PEM in the {name} file {file}")
@@ -120,12 +121,11 @@ def _context(files: dict[str, str], pems: dict[str, str]) -> ssl.SSLContext:
     return context
 
 
-def _read(name: str, file: str | Path) -> bytes:
+def _read(name: str, file: str | Path) -> str:
+    """Reads a text file, which may have a byte order mark or be UTF-16, as PowerShell saves it."""
     try:
         content = Path(file).read_bytes()
     except OSError as error:
         what = f"cannot read the {name.removesuffix('_file')} file: {error.strerror}"
         raise OSError(error.errno, what, str(file)) from None
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return content.decode("utf-16", errors="replace").encode()
-    return content.removeprefix(codecs.BOM_UTF8)
+    return content.decode(json.detect_encoding(content), errors="replace")
