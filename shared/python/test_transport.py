@@ -17,7 +17,7 @@ from unittest import mock
 
 import pytest
 from local_cluster import TIMEOUT, until
-from raftdeck import AsyncClient, Client, NotDone, Refused, Unknown, added_fields, sockets, transport, wire
+from raftdeck import AsyncClient, Client, NotDone, Unknown, sockets, transport, wire
 from raftdeck.plain_grpc import Channel, Rpc
 
 # One greenlet waits for a job that another one has yet to release.
@@ -192,15 +192,3 @@ def test_options_have_the_forms_that_people_try(raftdeck_client):
     for cron, zone in [("CRON_TZ=Europe/Berlin 0 6 * * *", "Europe/Berlin"), ("0 6 * * *", "UTC")]:
         client.set_schedule("morning", cron, "echo")
         assert client.schedule("morning").schedule.time_zone == zone
-
-
-def test_a_field_that_is_newer_than_its_node_is_not_sent(client):
-    client.set_limits("patient", max_wait=timedelta(seconds=1))
-    of_later_release = added_fields.AddedField("max_wait", (99, 0))
-    with (
-        mock.patch.object(added_fields, "AddedField", return_value=of_later_release),
-        pytest.raises(Refused, match="`max_wait` needs 99"),
-    ):
-        client.set_limits("patient", max_wait=timedelta(seconds=2))
-    assert [limits.max_wait_ms for limits in client.limits() if limits.queue == "patient"] == [1000]
-    client.set_limits("patient")

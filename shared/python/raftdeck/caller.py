@@ -21,7 +21,7 @@ from google.protobuf.message import Message
 from grpc import StatusCode as Code
 from typing_extensions import Self
 
-from . import added_fields, credentials, groups, keys_pb2, redirects
+from . import credentials, groups, keys_pb2, redirects
 from . import jobs_pb2 as wire
 from .errors import Error as Error
 from .errors import NotDone as NotDone
@@ -294,8 +294,6 @@ class Caller:
                 # A bulk action cannot be retried at another node, so first check that this node responds.
                 yield from attempt.guess.ask(pool, attempt, deadline, timeout)
                 attempt.record_reply()
-            if field := added_fields.of_request(request):
-                yield from field.check(pool, attempt, deadline, timeout)
             return (yield from attempt.send(pool, request, self._group, self._headers, deadline, timeout))
         except Failed as failed:
             self._nodes.learn(failed)

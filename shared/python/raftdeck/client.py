@@ -157,12 +157,6 @@ class Client(Caller):
             return reply
         revived: wire.BulkReply = yield self._ask(wire.RetryDependentsRequest(retry=request), BULK_TIMEOUT)
         reply = revived.retry
-        if not revived.HasField("retry"):  # The node runs release 0.4.0, and has done nothing.
-            reply = yield self._ask(request)
-            try:
-                revived = yield self._ask(wire.RetryDependentsRequest(parents=[job_id]), BULK_TIMEOUT)
-            except (NotDone, Refused) as error:
-                raise Unknown(f"job {job_id} may have been retried, but not its dependents: {error}") from error
         reasons = [reply.refused, *(reason for _, reason in sorted(revived.refusals.items()))]
         reply.refused = "\n".join(reason for reason in reasons if reason)
         return reply
@@ -260,7 +254,7 @@ class Client(Caller):
             summary.timing.not_due += timing.not_due
             summary.timing.last_due_in_ms = max(summary.timing.last_due_in_ms, timing.last_due_in_ms)
             for group in page.summary.groups:
-                known = groups.setdefault((group.state, group.handler, group.pattern or group.error), group)
+                known = groups.setdefault((group.state, group.handler, group.pattern), group)
                 if known is not group:
                     known.jobs += group.jobs
         summary.groups.extend(sorted(groups.values(), key=lambda group: -group.jobs))
@@ -270,8 +264,6 @@ class Client(Caller):
         pages = []
         while True:
             page = yield self._ask(request)
-            if request.query and not page.HasField("next_before_ms"):
-                raise Refused(Code.UNIMPLEMENTED, "a node runs a release without queries; upgrade the nodes first")
             pages.append(page)
             jobs_max -= len(page.jobs)
             if jobs_max <= 0 or not (page.more and page.next_before):

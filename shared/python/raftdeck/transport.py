@@ -10,7 +10,6 @@ from typing import Any, NamedTuple
 
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
-from google.protobuf.wrappers_pb2 import BoolValue
 from grpc import StatusCode as Code
 
 from . import jobs_pb2 as wire
@@ -50,9 +49,6 @@ METHODS = {
 }
 # The `Members` request has no fields, and we do not need those of its reply.
 METHODS[Empty.DESCRIPTOR.full_name] = Method("/raftdeck.v1.Admin/Members", Empty.FromString, is_stream=False)
-# The package does not include the `Admin` messages, so another empty message stands in for the `Status` request.
-STATUS = BoolValue()
-METHODS[STATUS.DESCRIPTOR.full_name] = Method("/raftdeck.v1.Admin/Status", Empty.FromString, is_stream=False)
 
 
 @dataclass
