@@ -14,7 +14,7 @@ from celery_workers import Application, children, other_app
 from kombu import Exchange, Queue
 from local_cluster import BIN, TIMEOUT, until
 from raftdeck import Client, Refused, Unknown, keys_pb2, wire
-from raftdeck.celery import broadcasts, framing, housekeeping, messages, repeats
+from raftdeck.celery import framing, housekeeping, messages, repeats
 from raftdeck.celery.publisher import Publisher
 from raftdeck.celery.settings import Settings
 from raftdeck.keys import Keys
@@ -317,15 +317,13 @@ def test_a_second_run_does_not_repeat_what_an_eager_call_has_sent(node, applicat
     assert node.client.count(query="unique:of-eager-call/*") == 1
 
 
-def test_a_prefixed_worker_obeys_release_0_3_and_no_other_application(raftdeck_node, cleanup, monkeypatch):
+def test_a_prefixed_worker_obeys_no_other_application(raftdeck_node, cleanup):
     own = cleanup.enter_context(Application(raftdeck_node.url, broker_transport_options={"global_keyprefix": "shop:"}))
     own.start()
     until(lambda: own.app.control.ping(["w0@test"]))
-    unnamed = other_app(raftdeck_node.url)
-    unnamed.control.revoke("foreign")
-    monkeypatch.setattr(broadcasts, "KEPT", None)  # as that release writes
-    unnamed.control.revoke("old")
-    assert unnamed.control.inspect(["w0@test"], timeout=TIMEOUT).revoked() == {"w0@test": ["old"]}
+    other_app(raftdeck_node.url).control.revoke("foreign")
+    own.app.control.revoke("own")
+    assert own.app.control.inspect(["w0@test"], timeout=TIMEOUT).revoked() == {"w0@test": ["own"]}
 
 
 @pytest.mark.parametrize("pool", ["prefork", "threads"])
@@ -407,7 +405,7 @@ def test_a_worker_serves_its_queues_as_on_redis(application, strategy, order):
     assert "".join(taken) == order
 
 
-def test_a_prefixed_worker_runs_what_the_last_release_has_sent_and_nothing_else(raftdeck_node, cleanup):
+def test_a_prefixed_worker_runs_the_stored_tasks_of_release_0_3_and_nothing_else(raftdeck_node, cleanup):
     client = raftdeck_node.client
     unnamed = other_app(raftdeck_node.url)
     foreign, old = (unnamed.send_task("celery_app.add", (n, n)) for n in (1, 2))
@@ -419,7 +417,6 @@ def test_a_prefixed_worker_runs_what_the_last_release_has_sent_and_nothing_else(
     own = cleanup.enter_context(Application(raftdeck_node.url, broker_transport_options={"global_keyprefix": "shop:"}))
     own.start()
     assert [own.app.AsyncResult(task_id).get(TIMEOUT) for task_id in ("stored", old.id)] == [7, 4]
-    assert old.get(TIMEOUT) == 4  # in the folder that its sender reads
     assert foreign.id not in own.runs()
 
 
@@ -454,12 +451,10 @@ def test_urls_and_broadcasts_are_read_or_refused_whatever_they_hold(monkeypatch)
             assert str(error).startswith("expected"), seed
         bodies = [draw.randbytes(draw.randrange(20)) for _ in range(draw.randint(1, 4))]
         encoded = [messages.encode({"body": body, "properties": {"delivery_info": {}}}) for body in bodies]
-        of_0_4 = b"\0" + b"".join(len(value).to_bytes(4, "big") + value for value in encoded)
         pieces = [piece for value in encoded for piece in framing.pieces(value) for _ in range(draw.randint(1, 2))]
-        for values in [of_0_4], pieces:
-            reader = framing.Reader()
-            assert [message["body"] for value in values for message in reader.read(value)] == bodies, seed
-            assert len(reader.read(values[0][: draw.randrange(len(values[0]))])) <= len(bodies), seed
+        reader = framing.Reader()
+        assert [message["body"] for piece in pieces for message in reader.read(piece)] == bodies, seed
+        assert len(reader.read(pieces[0][: draw.randrange(len(pieces[0]))])) <= len(bodies), seed
 
 
 def test_a_backlog_of_events_is_merged_into_lists_that_any_monitor_reads():

@@ -1,39 +1,36 @@
 """One table of what may happen to a worker while it runs the first task of a chain.
 
 By default a few rows run. With `ALL_SITUATIONS=1` all do, for each pool, with early and late acks. Each then
-also runs with the workers of two earlier releases, and on Redis, and today's package must do no more harm than any.
+also runs on Redis, and Raftdeck must do no more harm than Redis.
 """
 
 import itertools
 import os
 import signal
-import subprocess
 import time
 
 import pytest
 from celery_workers import Application, redis_socket
-from local_cluster import ROOT, TIMEOUT, until
+from local_cluster import TIMEOUT, until
 from raftdeck import wire
-from raftdeck.testing import TemporaryNode
 
 ALL = bool(os.environ.get("ALL_SITUATIONS"))
 POOLS = ["prefork", "threads", "gevent", "eventlet", "solo"]
 LEASE = 3  # seconds
 
-# Earlier releases and Redis give no sign that they have noticed a fault, or that nothing more will happen.
+# Redis gives no sign that it has noticed a fault, or that nothing more will happen.
 SETTLES_WITHIN = 3 * LEASE
 
 
 class Trial(Application):
     """`client` is `None` on Redis."""
 
-    def __init__(self, url, client, pool, is_late, package=None):
+    def __init__(self, url, client, pool, is_late):
         # Redis gives the tasks of a lost worker to others only after its visibility timeout.
         options = {} if client else {"visibility_timeout": LEASE}
         super().__init__(url, task_acks_late=is_late, broker_transport_options=options)
-        self.client, self.pool, self.is_todays = client, pool, bool(client) and not package
+        self.client, self.pool = client, pool
         self.log = self.file.with_suffix(".log")
-        self.environment = {"PYTHONPATH": str(package)} if package else {}
 
     def worker(self):
         return self.start("--pool", self.pool, "--without-mingle", "--without-gossip", "--logfile", self.log)
@@ -42,7 +39,7 @@ class Trial(Application):
         return self.client.get(self.client.jobs(query=f"unique:{self.result.id}/*")[0].id)
 
     def wait(self, condition, otherwise=SETTLES_WITHIN):
-        if self.is_todays:
+        if self.client:
             until(condition)
         else:
             time.sleep(otherwise)
@@ -65,7 +62,7 @@ class Trial(Application):
         self.wait(lambda: self.app.conf.task_acks_late or self.job().progress.steps, LEASE)
         situation(self, first)
         self.release()
-        if self.is_todays:
+        if self.client:
             until(lambda: not self.client.count("unfinished"), 2 * TIMEOUT)
         self.wait(self.result.ready)
         return self.runs().count("hold"), sorted(run for run in self.runs() if run != "hold")
@@ -96,7 +93,7 @@ def cancel(trial, _first, action="cancel"):
     elif jobs := trial.client.jobs("running"):
         getattr(trial.client, action)(jobs[0].id)
     trial.wait(lambda: "is cancelled" in trial.log.read_text())
-    if trial.pool == "prefork" and trial.is_todays:
+    if trial.pool == "prefork" and trial.client:
         until(lambda: not os.path.exists(f"/proc/{trial.detailed_runs()[0][1]}"))
 
 
@@ -146,31 +143,11 @@ def test_a_task_has_one_outcome_on_which_celery_and_its_job_agree(raftdeck_node,
         assert trial.job().state == STATES[state]
 
 
-def trial_of(reference, folder, cleanup, *worker):
-    if reference == "redis":
-        socket = cleanup.enter_context(redis_socket(folder))
-        return Trial(f"redis+socket://{socket}", None, *worker)
-    lines = (ROOT / "tui/tests/released/commits.txt").read_text().splitlines()
-    commit = next(line.split()[1] for line in lines if line.startswith(reference))
-    archive = subprocess.check_output(["git", "-C", ROOT, "archive", f"{commit}:shared/python"])
-    subprocess.run(["tar", "-xC", folder], input=archive, check=True)
-    node = cleanup.enter_context(TemporaryNode())
-    return Trial(f"{node.url}?lease={LEASE}", node.client, *worker, package=folder)
-
-
-# With eventlet, a worker of 0.3.0 starts no task.
-REFERENCE_ROWS = [
-    (situation, pool, is_late, reference)
-    for situation, pool, is_late in ROWS
-    for reference in ["0.3.0", "0.4.0", "redis"]
-    if (reference, pool) != ("0.3.0", "eventlet")
-]
-
 if ALL:
 
-    @pytest.mark.parametrize(("situation", "pool", "is_late", "reference"), REFERENCE_ROWS)
-    def test_no_reference_does_better(tmp_path, cleanup, reference, situation, pool, is_late):
-        with trial_of(reference, tmp_path, cleanup, pool, is_late) as trial:
+    @pytest.mark.parametrize(("situation", "pool", "is_late"), ROWS)
+    def test_redis_does_no_better(tmp_path, situation, pool, is_late):
+        with redis_socket(tmp_path) as socket, Trial(f"redis+socket://{socket}", None, pool, is_late) as trial:
             seen = trial.play(situation)
-        print(f"\noutcome: {situation.__name__}, {pool}, {'late' if is_late else 'early'}, {reference}: {seen}")
+        print(f"\noutcome: {situation.__name__}, {pool}, {'late' if is_late else 'early'}, redis: {seen}")
         assert harm(situation, is_late, *EXPECTED[situation][is_late][:2]) <= harm(situation, is_late, *seen)

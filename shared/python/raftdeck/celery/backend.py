@@ -119,11 +119,6 @@ class Backend(KeyValueStoreBackend):
     def _full(self, key: bytes | str) -> bytes:
         return self._store.key(key if isinstance(key, str) else key.decode())
 
-    def _key_for_sender(self, key: bytes, request: Any) -> bytes:
-        """Returns the full key under which the sender of the task's workflow will look for the value."""
-        receipt = messages.receipt(request) or messages.receipt(context.running_request())
-        return self._old_folder + key if self._old_folder and messages.BEGUN_BY_0_3 in receipt else self._full(key)
-
     def _read(self, wanted: list[bytes]) -> list[bytes | None]:
         if len(wanted) == 1:
             return [self._store.read(wanted[0])]
@@ -144,7 +139,7 @@ class Backend(KeyValueStoreBackend):
         meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
         if state == states.SUCCESS and (receipt := messages.receipt(request)):
             meta[messages.STORED_BY] = receipt["job"]
-        key = self._key_for_sender(self.get_key_for_task(task_id), request)
+        key = self._full(self.get_key_for_task(task_id))
         try:
             self._store_meta(key, task_id, meta, FINAL if state == states.SUCCESS else OPEN)
         except EncodeError as error:
@@ -275,7 +270,7 @@ class Backend(KeyValueStoreBackend):
     def on_chord_part_return(self, request: Any, state: str, result: Any, **_: Any) -> None:
         if not (request.id and request.group):
             return
-        chord = self._chord(request.group, request)
+        chord = self._chord(request.group)
         part = [getattr(request, "group_index", None), request.id, state, self.encode_result(result, state)]
         try:
             counts = _count_part(chord, request, state, _checked(self.encode(part)))
@@ -300,7 +295,7 @@ class Backend(KeyValueStoreBackend):
                 self._finish_chord(request.chord, parts, shape)
             chord.end()
 
-    def _chord(self, group_id: str, request: Any = None) -> Chord:
+    def _chord(self, group_id: str) -> Chord:
         expires = self.app.conf.get("result_chord_expires")
         expires = expires and self.prepare_expires(expires)
         key = self.get_key_for_chord(group_id)
@@ -308,7 +303,7 @@ class Backend(KeyValueStoreBackend):
             with suppress(Refused):
                 if self._store.read(self._old_folder + key + b"/size"):
                     return Chord(self._store, self._old_folder + key, expires)
-        return Chord(self._store, self._key_for_sender(key, request), expires)
+        return Chord(self._store, self._full(key), expires)
 
     def _finish_chord(self, body: Any, parts: list[list[Any]], shape: bytes | None) -> None:
         parts.sort(key=lambda part: math.inf if part[0] is None else part[0])
@@ -333,8 +328,7 @@ class Backend(KeyValueStoreBackend):
 
 
 def _count_part(chord: Chord, request: Any, state: str, value: bytes) -> Counts | None:
-    receipt = messages.receipt(request)
-    has_begun = bool(receipt) and messages.BEGUN_BY_0_3 not in receipt
+    has_begun = bool(messages.receipt(request))
     # If a failed part is retried in time, its success replaces the failure. The request then holds the value twice.
     replaces = state == states.SUCCESS and _is_redelivered(request) and 2 * len(value) < VALUE_BYTES_MAX
 
@@ -363,7 +357,7 @@ def _checked(value: bytes | str) -> bytes:
 
 
 def _folder_of_0_3(prefix: str) -> bytes:
-    """Returns the key prefix of release 0.3.0, which let Celery prepend `global_keyprefix` to all keys."""
+    """Returns where the results and chords that release 0.3.0 has stored are: `global_keyprefix` comes first."""
     separator = "_" if prefix and prefix[-1] not in ":_-." else ""
     return f"{prefix}{separator}celery/".encode()
 

@@ -60,7 +60,7 @@ class Chord:
     def count(self, counter: bytes, task_id: str, value: bytes, *, replaces: bool, has_begun: bool) -> Counts | None:
         """Counts a task, unless it was already counted. Returns `None` if the chord has ended.
 
-        `has_begun` says whether `begin` was called for the chord, which release 0.3.0 did not do.
+        `has_begun` says that `begin` is known to have been called, so a chord without a lease and a size has expired.
         """
         own = b"%s%s/%s" % (self._key, counter, str(task_id).encode())
         put = keys.put(own, value, self._lease)

@@ -1,4 +1,4 @@
-"""Encodes broadcasts as key values. A value is usually a single message, which all releases can read.
+"""Encodes broadcasts as key values. A value is usually a single message.
 
 A backlog of task events is sent in lists, with the routing key `task.multi`.
 """
@@ -17,10 +17,6 @@ VALUE_BYTES_MAX = 1_500_000
 PIECE = b"\1"
 PIECE_HEAD = struct.Struct(">c8sQQ")
 INCOMPLETE_MAX = 256  # the number of messages that can be reassembled concurrently
-
-# Release 0.4.0 starts a value that holds several events with this byte, and prefixes each event with its length.
-SEVERAL = b"\0"
-LENGTH_BYTES = 4
 
 # Only merge a backlog, because a monitor that filters by routing key does not receive merged events.
 MERGED_FROM = 20
@@ -80,11 +76,5 @@ class Reader:
                 yield bytes(self._incomplete.pop(name))
             elif len(self._incomplete) > INCOMPLETE_MAX:
                 del self._incomplete[next(iter(self._incomplete))]
-        elif value.startswith(SEVERAL):
-            end = len(SEVERAL)
-            while end < len(value):
-                start = end + LENGTH_BYTES
-                end = start + int.from_bytes(value[end:start], "big")
-                yield value[start:end]
         else:
             yield value

@@ -36,7 +36,6 @@ CLOCKS_DIFFER = 2
 # Message properties. On delivery RECEIVED replaces SENT, so that republishing the message creates a new job.
 SENT = "raftdeck_sent"
 RECEIVED = "raftdeck"
-BEGUN_BY_0_3 = "0.3"  # in both: a 0.3.0 sender started the workflow, and may be waiting for its results
 MAY_HAVE_RUN = "may_have_run"  # in RECEIVED
 
 # The field in a stored success that names its job, because several jobs may share a task id.
@@ -78,10 +77,8 @@ def of_job(job: wire.ClaimedJob | wire.Job) -> Message:
     properties = message["properties"]
     sent = properties.pop(SENT, None)
     properties[RECEIVED] = {"job": job.id}
-    if isinstance(sent, dict) and isinstance(sent.get("max_attempts"), int):  # Release 0.3.0 did not send this.
+    if isinstance(sent, dict) and isinstance(sent.get("max_attempts"), int):  # Stored tasks of 0.3.0 lack this.
         properties[RECEIVED]["max_attempts"] = sent["max_attempts"]
-    if not isinstance(sent, dict) or sent.get(BEGUN_BY_0_3):
-        properties[RECEIVED][BEGUN_BY_0_3] = True
     # A released job has not used up an attempt, but it has a step that records the release.
     if job.attempt > 1 or getattr(job, "steps", None):
         properties[RECEIVED][MAY_HAVE_RUN] = True
@@ -112,8 +109,6 @@ def new_job(queue: str, message: Message, settings: Settings, nonce: Callable[[s
     # kombu resends a message with the same properties, so the nonce stays the same.
     if SENT not in properties:
         properties[SENT] = {"nonce": nonce(task_id, message), "max_attempts": max_attempts}
-        if BEGUN_BY_0_3 in receipt(context.running_request()):
-            properties[SENT][BEGUN_BY_0_3] = True
     is_of_task = context.role() == context.Role.TASK
     period = settings.deduplicate if is_of_task else min(settings.deduplicate, CLIENT_REPEATS_WITHIN)
     # An expired task must still go to a worker, which marks it as revoked.

@@ -30,8 +30,9 @@ class Sender:
     """A run of a task, or the end of a chord. A second run derives the same nonce for the same message.
 
     `workflow` holds the ids of the tasks that follow this one. Each of them is sent only once, whatever result it gets
-    as its argument, and uses the same nonce as in release 0.4.0. `own_id` is the task's own id, under which it sends
-    its retry or replacement.
+    as its argument. `own_id` is the task's own id, under which it sends its retry or replacement.
+
+    Stored jobs have these nonces in their unique keys, so a change of the derivation would repeat their tasks.
     """
 
     def __init__(self, name: str, is_repeat: bool, workflow: Iterable[str] = (), own_id: str | None = None) -> None:

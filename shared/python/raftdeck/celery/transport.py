@@ -187,8 +187,7 @@ class Channel(virtual.Channel):
         is_event = exchange == self._transport.event_exchange
         is_control = exchange.endswith(".pidbox")
         if is_event or (is_control and exchange.startswith("reply.")):
-            to_0_3 = message["headers"].get("ticket") in broadcasts.tickets_of_0_3
-            broadcasts.outbox.get().add(self._store, exchange, is_event, to_0_3, messages.encode(message))
+            broadcasts.outbox.get().add(self._store, exchange, is_event, messages.encode(message))
         elif context.must_not_wait():
             context.deferred.get().add(partial(self._broadcast, exchange, message))
         else:
@@ -300,7 +299,7 @@ class Transport(virtual.Transport):
 
     def subscribe(self, queue: str, exchange: str) -> Subscription:
         known = self.subscriptions.get(queue, {}).get(exchange)
-        subscription = known or Subscription(self.store, exchange, self.settings.was_unnamed)
+        subscription = known or Subscription(self.store, exchange)
         return self.subscriptions.setdefault(queue, {}).setdefault(exchange, subscription)
 
     def cancel(self, queue: str) -> None:
