@@ -1,11 +1,16 @@
-"""Client and worker for Raftdeck, a replicated job queue. `wire` has the messages of `proto/jobs.proto`."""
+"""Client and worker for Raftdeck, a replicated job queue. `wire` has the messages of `proto/jobs.proto`.
+
+The names in `__all__` and in `raftdeck.testing` are public. All other modules are internal.
+"""
 
 from . import jobs_pb2 as wire
 from .async_client import AsyncClient
-from .client import Client, Error, NotDone, Refused, Unknown, quote
+from .client import Client, quote
+from .errors import Error, NotDone, Refused, Unknown
+from .job import Discard, Interrupted, Job, Parent, Snooze
 from .lock import Lock, LockLost
 from .options import JobOptions
-from .worker import Discard, Interrupted, Job, Parent, Snooze, Worker
+from .worker import Worker
 
 __all__ = [
     "AsyncClient", "Client", "Discard", "Error", "Interrupted", "Job", "JobOptions", "Lock", "LockLost", "NotDone",

@@ -19,7 +19,7 @@ import time
 from contextlib import suppress
 from typing import NoReturn
 
-from .client import Error
+from .errors import Error
 from .forks import on_signals
 from .worker import Worker, logger
 

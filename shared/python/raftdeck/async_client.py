@@ -9,12 +9,9 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 from google.protobuf.message import Message
 from typing_extensions import Self
 
-from . import jobs_pb2 as wire
-from .client import TIMEOUT, Client
-from .errors import NotDone
+from .caller import TIMEOUT
+from .client import Client
 from .steps import run_async, steps_of
-
-__all__ = ["AsyncClient", "Client", "NotDone", "wire"]
 
 P = ParamSpec("P")
 R = TypeVar("R")

@@ -23,10 +23,7 @@ from typing_extensions import Self
 
 from . import credentials, groups, keys_pb2, redirects
 from . import jobs_pb2 as wire
-from .errors import Error as Error
-from .errors import NotDone as NotDone
-from .errors import Refused as Refused
-from .errors import Unknown as Unknown
+from .errors import Error, NotDone, Refused, Unknown
 from .forks import PerProcess
 from .plain_grpc import Failed, NotSent
 from .pool import Pool

@@ -12,19 +12,13 @@ from grpc import StatusCode as Code
 from typing_extensions import Unpack
 
 from . import jobs_pb2 as wire
-from .caller import PAUSE as PAUSE
-from .caller import TIMEOUT as TIMEOUT
 from .caller import Caller
-from .caller import Error as Error
-from .caller import NotDone as NotDone
-from .caller import Refused as Refused
-from .caller import Unknown as Unknown
+from .errors import NotDone, Refused, Unknown
 from .forks import PerProcess
 from .lock import Lock
 from .options import JobOptions, new_job
 from .steps import Steps, blocking, sleep, time_left
 from .values import Value, duration_ms, job_state, time_ms
-from .values import to_bytes as to_bytes
 
 _logger = logging.getLogger("raftdeck")
 

@@ -19,7 +19,8 @@ from typing import NamedTuple
 
 from . import credentials, leases, sockets
 from . import jobs_pb2 as wire
-from .client import TIMEOUT, Client
+from .caller import TIMEOUT
+from .client import Client
 from .errors import Error
 from .leases import Lease, Phase
 

@@ -18,7 +18,8 @@ from typing_extensions import Self
 from . import jobs_pb2 as wire
 from . import keys
 from . import keys_pb2 as pb
-from .caller import PAUSE, Caller, Error, Refused
+from .caller import PAUSE, Caller
+from .errors import Error, Refused
 from .steps import Steps, run, run_async, sleep
 from .values import process_name
 

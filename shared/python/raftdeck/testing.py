@@ -26,6 +26,8 @@ from .job import Job
 from .values import Value, time_ms, to_bytes
 from .worker import Worker
 
+__all__ = ["TemporaryNode", "call_handler"]
+
 T = TypeVar("T")
 
 PROGRAM = "raftdeck-node"

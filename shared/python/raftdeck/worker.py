@@ -22,11 +22,7 @@ from .client import Client
 from .engine import STOP_TIMEOUT, Engine, Order, Profile
 from .errors import Error, Refused
 from .forks import on_signals
-from .job import Discard as Discard
-from .job import Interrupted as Interrupted
-from .job import Job as Job
-from .job import Parent as Parent
-from .job import Snooze as Snooze
+from .job import Interrupted, Job
 from .keeper import IfStuck
 from .leases import LEASES_MAX, RELEASED, End, Lease, Outcome
 from .values import Value, process_name
