@@ -7,10 +7,8 @@ import pages
 import repository
 
 CHANGELOG = "CHANGELOG.md"
-EXEMPT_PAGES = (CHANGELOG, "docs/operations/upgrades.md", "docs/operations/upgrades/")
+EXEMPT_PAGES = (CHANGELOG, "docs/operations/upgrades.md")
 EXEMPT_SECTION = ("docs/design/storage.md", "## Formats")
-# Any page may link to the upgrade page of a release.
-UPGRADE_LINK = re.compile(r"\[[^\]]*\]\([^)]*upgrades/[^)]*\)")
 
 
 def mention(changelog: str) -> re.Pattern[str]:
@@ -25,12 +23,12 @@ def mention(changelog: str) -> re.Pattern[str]:
 def check() -> Iterator[str]:
     pattern = mention(repository.read(CHANGELOG))
     for page in pages.all_pages():
-        if page.startswith(EXEMPT_PAGES):
+        if page in EXEMPT_PAGES:
             continue
         heading = ""
         for number, line in enumerate(repository.read(page).splitlines(), start=1):
             if line.startswith("## "):
                 heading = line
-            found = pattern.search(UPGRADE_LINK.sub("", line))
+            found = pattern.search(line)
             if found and (page, heading) != EXEMPT_SECTION:
                 yield f'{page}:{number}: "{found[0]}" belongs in {" or ".join(EXEMPT_PAGES)}'
