@@ -29,6 +29,7 @@ use webpki::{EndEntityCert, KeyUsage};
 use crate::{
     identity::{Identity, Owner},
     ids::NodeId,
+    text_file,
 };
 
 pub const AUTHORITIES: &str = "ca.crt";
@@ -196,8 +197,8 @@ pub fn verify(chain: &[CertificateDer<'_>], authorities: &RootCertStore, file: &
 /// The file is missing or invalid. The error names the file and the problem.
 pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
-    let text = read_pem(path).map_err(|why| failed(&why))?;
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
+    let text = text_file::read_lossy(path).map_err(|why| failed(&why))?;
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let certificates = certificates.map_err(|why| failed(&why))?;
     if certificates.is_empty() { Err(failed(&"there is no certificate in PEM")) } else { Ok(certificates) }
 }
@@ -219,16 +220,9 @@ pub fn read_authorities(path: &Path) -> Result<Arc<RootCertStore>, String> {
 /// # Errors
 /// The file is missing or invalid. The error names the file and the problem.
 pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    let text = read_pem(path).map_err(|why| format!("{}: {why}", path.display()))?;
-    let key = PrivateKeyDer::from_pem_slice(&text);
+    let text = text_file::read_lossy(path).map_err(|why| format!("{}: {why}", path.display()))?;
+    let key = PrivateKeyDer::from_pem_slice(text.as_bytes());
     key.map_err(|_| format!("{}: expected a private key in PEM, without a password", path.display()))
-}
-
-/// Reads a PEM file. Falls back to raw bytes, because the text around the blocks may have any encoding.
-fn read_pem(path: &Path) -> std::io::Result<Vec<u8>> {
-    crate::text_file::read(path)
-        .map(String::into_bytes)
-        .or_else(|_| crate::text_file::read_bytes(path, crate::text_file::TEXT_FILE_BYTES_MAX))
 }
 
 /// Returns when a certificate expires.

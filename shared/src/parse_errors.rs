@@ -14,7 +14,7 @@ pub fn of_toml(text: &str, error: &toml::de::Error) -> String {
 /// Explains the error if a JSON body starts with a comment or code fence, as happens when copying from a web page.
 #[must_use]
 pub fn text_before_json(body: &[u8]) -> Option<String> {
-    let start = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii_start();
+    let start = body.trim_ascii_start();
     let comment = "a comment";
     let fence = "a Markdown code fence";
     let markers = [("//", comment), ("/*", comment), ("#", comment), ("<!--", comment), ("```", fence), ("~~~", fence)];

@@ -1,6 +1,10 @@
-//! Reads text files in the encodings that common editors produce.
+//! Reads the text files that users write, in the encodings that common editors and shells produce.
+//!
+//! A text is UTF-8, or UTF-16 with a byte order mark. The mark is not part of the text. Errors never quote the text,
+//! because it may be a secret.
 
 use std::{
+    borrow::Cow,
     fs::File,
     io::{self, Read as _},
     path::Path,
@@ -9,12 +13,40 @@ use std::{
 /// Maximum size of a file with settings, certificates, a token or a scenario.
 pub const TEXT_FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// Reads UTF-8, or UTF-16 with a byte order mark, and removes that mark.
+/// Reads a text file.
 ///
 /// # Errors
-/// The file is unreadable, too large, or in another encoding. For invalid UTF-8, the error names the line.
+/// The file is unreadable, too large, or in another encoding. For another encoding, the error names the line.
 pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
-    decode(&read_bytes(path, TEXT_FILE_BYTES_MAX)?).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
+    let bytes = read_bytes(path, TEXT_FILE_BYTES_MAX)?;
+    Ok(decode(&bytes)?.into_owned())
+}
+
+/// Like [`read`], but replaces what it cannot decode. Meant for PEM, whose blocks may have any bytes around them.
+///
+/// # Errors
+/// The file is unreadable or too large.
+pub fn read_lossy(path: impl AsRef<Path>) -> io::Result<String> {
+    let bytes = read_bytes(path, TEXT_FILE_BYTES_MAX)?;
+    let (text, _had_errors) = decode_lossy(&bytes);
+    Ok(text.into_owned())
+}
+
+/// Reads a secret, without its final line break and the blank lines after it.
+///
+/// # Errors
+/// As for [`read`], or the file is blank.
+pub fn read_secret(path: impl AsRef<Path>) -> io::Result<String> {
+    let mut text = read(path)?;
+    let visible_end = text.trim_end().len();
+    if visible_end == 0 {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is empty, expected a secret"));
+    }
+    // Spaces at the end of the last line may belong to a password, so cut at the line break.
+    if let Some(spaces) = text[visible_end..].find(['\r', '\n']) {
+        text.truncate(visible_end + spaces);
+    }
+    Ok(text)
 }
 
 /// Like [`read`], but also converts lone carriage returns to line feeds. Meant for settings and scripts.
@@ -46,25 +78,24 @@ pub fn read_bytes(path: impl AsRef<Path>, bytes_max: u64) -> io::Result<Vec<u8>>
     Ok(bytes)
 }
 
-fn decode(bytes: &[u8]) -> Result<String, String> {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (units, odd) = rest.as_chunks::<2>();
-        let text = char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>().ok();
-        text.filter(|text| odd.is_empty() && !text.contains('\0'))
-            .ok_or("it is damaged UTF-16; save it as UTF-8".to_owned())
-    };
-    match bytes {
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => {
-            let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-            String::from_utf8(bytes.into()).map_err(|error| {
-                let offset = error.utf8_error().valid_up_to();
-                let line = bytes[..offset].split(|byte| *byte == b'\n').count();
-                format!("line {line} has the byte 0x{:02X}, which is not UTF-8; save the file as UTF-8", bytes[offset])
-            })
-        }
-    }
+/// Turns the bytes of a text into a string.
+///
+/// # Errors
+/// The bytes are in another encoding. The error names the line.
+pub fn decode(bytes: &[u8]) -> io::Result<Cow<'_, str>> {
+    let (text, had_errors) = decode_lossy(bytes);
+    // UTF-32, and UTF-16 without a mark, decode without errors, but to a text with zeros.
+    let wrong = if had_errors { char::REPLACEMENT_CHARACTER } else { '\0' };
+    let Some(offset) = text.find(wrong) else { return Ok(text) };
+    let line = text[..offset].split('\n').count();
+    Err(io::Error::new(io::ErrorKind::InvalidData, format!("line {line} is not valid text; save it as UTF-8")))
+}
+
+/// Returns the text, and whether any bytes were replaced by U+FFFD.
+fn decode_lossy(bytes: &[u8]) -> (Cow<'_, str>, bool) {
+    // A byte order mark overrides the encoding that we name here.
+    let (text, _encoding, had_errors) = encoding_rs::UTF_8.decode(bytes);
+    (text, had_errors)
 }
 
 #[cfg(test)]
@@ -94,14 +125,40 @@ mod tests {
         let marked = format!("\u{feff}{text}");
         let utf16 = |unit: fn(u16) -> [u8; 2]| Vec::from_iter(marked.encode_utf16().flat_map(unit));
         for bytes in [text.into(), marked.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
-            assert_eq!(decode(&bytes).as_deref(), Ok(text));
+            assert_eq!(decode(&bytes).unwrap(), text);
         }
     }
 
     #[test]
     fn another_encoding_is_refused_with_its_line() {
-        let error = decode(b"a = 1\nb = \"M\xFCller\"").unwrap_err();
-        assert_eq!(error, "line 2 has the byte 0xFC, which is not UTF-8; save the file as UTF-8");
-        assert!(decode(b"\xFF\xFEa").is_err());
+        let latin_1 = b"a = 1\nb = \"M\xFCller\"";
+        let cut_utf_16 = b"\xFF\xFEa\0\n\0\n\0b";
+        let unmarked_utf_16 = b"a\0b\0";
+        let utf_32 = b"\xFF\xFE\0\0a\0\0\0";
+        for (bytes, line) in [(&latin_1[..], 2), (cut_utf_16, 3), (unmarked_utf_16, 1), (utf_32, 1)] {
+            let error = decode(bytes).unwrap_err();
+            assert_eq!(error.to_string(), format!("line {line} is not valid text; save it as UTF-8"));
+        }
+        assert_eq!(decode("\u{fffd}".as_bytes()).unwrap(), "\u{fffd}");
+    }
+
+    #[test]
+    fn a_lossy_read_keeps_the_text_around_foreign_bytes() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, b"\xEF\xBB\xBFname: M\xFCller\n-----BEGIN").unwrap();
+        assert_eq!(read_lossy(&file).unwrap(), "name: M\u{fffd}ller\n-----BEGIN");
+    }
+
+    #[test]
+    fn a_secret_ends_with_its_last_line_that_is_not_blank() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (content, secret) in [("a", "a"), ("a\r\n \t\r\n\r\n", "a"), (" a \n", " a "), ("a\n\nb\n\n", "a\n\nb")] {
+            std::fs::write(&file, content).unwrap();
+            assert_eq!(read_secret(&file).unwrap(), secret);
+        }
+        for blank in ["", "\n", "\u{feff} \r\n"] {
+            std::fs::write(&file, blank).unwrap();
+            assert_eq!(read_secret(&file).unwrap_err().kind(), io::ErrorKind::InvalidData);
+        }
     }
 }

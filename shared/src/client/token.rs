@@ -20,9 +20,12 @@ pub struct Bearer {
 
 impl Bearer {
     pub(super) fn new(token: &str) -> Result<Bearer, String> {
-        let value = format!("Bearer {}", token.trim_start_matches('\u{feff}').trim()).parse();
-        let mut value: AsciiMetadataValue =
-            value.map_err(|_| "expected a token of printable characters in one line")?;
+        let token = token.trim();
+        let expected = "expected a token of printable ASCII characters in one line";
+        if !token.is_ascii() {
+            return Err(expected.into());
+        }
+        let mut value: AsciiMetadataValue = format!("Bearer {token}").parse().map_err(|_| expected)?;
         value.set_sensitive(true);
         Ok(Bearer { authorization: Some(value), cluster_id: None })
     }
@@ -37,5 +40,17 @@ impl Interceptor for Bearer {
             request.metadata_mut().insert(CLUSTER_HEADER, value.clone());
         }
         Ok(request)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_trimmed_and_must_be_one_line_of_ascii() {
+        assert_eq!(Bearer::new(" abc\r\n").unwrap().authorization.unwrap(), "Bearer abc");
+        assert!(Bearer::new("\u{feff}abc").is_err());
+        assert!(Bearer::new("abc\ndef").is_err());
     }
 }

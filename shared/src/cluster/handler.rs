@@ -61,17 +61,16 @@ pub enum Text {
 }
 
 impl Text {
-    /// Returns the value. A file is reread on every call, and its byte order mark and trailing newlines are removed.
+    /// Returns the value. A file is reread on every call, and blank lines at its end are not part of the value.
     ///
     /// # Errors
-    /// The file cannot be read.
+    /// The file cannot be read, or is empty.
     pub fn read(&self) -> Result<String, String> {
         match self {
             Text::Given(text) => Ok(text.clone()),
-            Text::InFile { file } => match crate::text_file::read(file) {
-                Ok(text) => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),
-                Err(error) => Err(format!("{}: {error}", file.display())),
-            },
+            Text::InFile { file } => {
+                crate::text_file::read_secret(file).map_err(|error| format!("{}: {error}", file.display()))
+            }
         }
     }
 }

@@ -18,7 +18,7 @@ use futures_util::future::BoxFuture;
 use raftdeck_shared::{
     parse_errors::{invisible_character, text_before_json, without_rust_types},
     plain::shown,
-    task,
+    task, text_file,
 };
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Serialize, de::DeserializeOwned};
@@ -162,8 +162,9 @@ pub(crate) fn has_body(method: &Method) -> bool {
 }
 
 fn from_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
-    // Skip a byte order mark.
-    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+    // A body is often a file that someone has saved, as with `curl --data @job.json`.
+    let text = text_file::decode(body).map_err(|error| Error::new(StatusCode::BAD_REQUEST, error.to_string()))?;
+    let body = text.as_bytes();
     // Require an object. serde would also accept a list, and treat it as the fields in order.
     if !body.trim_ascii_start().starts_with(b"{") {
         let why = text_before_json(body).unwrap_or_else(|| "expected a JSON object as the body".into());

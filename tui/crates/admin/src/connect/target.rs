@@ -229,9 +229,8 @@ impl Target {
         let token = match &cluster_args.token_file {
             Some(path) => {
                 target.flags.extend(["--token-file".to_owned(), absolute_text(path)]);
-                let text =
-                    raftdeck_shared::text_file::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
-                Some(text.trim().to_owned())
+                let token = raftdeck_shared::text_file::read_secret(path);
+                Some(token.map_err(|error| format!("{}: {error}", path.display()))?)
             }
             None if cluster_args.cert.is_some() => None,
             None => cluster_args.credential_var("RAFTDECK_TOKEN"),

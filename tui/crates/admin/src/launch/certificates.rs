@@ -73,13 +73,13 @@ impl CertificateAuthority {
         certificate.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         certificate.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let signed = certificate.self_signed(&key).map_err(|error| error.to_string())?;
-        if let Ok(old) = fs::read_to_string(&key_path) {
+        if key_path.exists() {
+            let old = read_pem(&key_path)?;
             let mut names = (1..).map(|number| directory.join(format!("ca.old-{number}.key")));
             write_private(&names.find(|name| !name.exists()).expect("the numbers do not end"), &old)?;
         }
         // The new CA goes first in the file, followed by the CAs that were already trusted.
-        let others =
-            if path.exists() { fs::read_to_string(&path).map_err(|e| path_error(&path, &e))? } else { String::new() };
+        let others = if path.exists() { read_pem(&path)? } else { String::new() };
         write_private(&key_path, &pem("PRIVATE KEY", key.serialized_der()))?;
         write_public(&path, &(pem("CERTIFICATE", signed.der()) + &others))?;
         CertificateAuthority::open(directory)
@@ -213,7 +213,7 @@ impl CertificateAuthority {
             return Ok(());
         }
         create_directory(&replaced)?;
-        write_public(&copy, &fs::read_to_string(path).map_err(|error| path_error(path, &error))?)
+        write_public(&copy, &read_pem(path)?)
     }
 
     /// Returns the CA's remaining lifetime. Fails if it has expired.
@@ -420,6 +420,10 @@ pub(super) fn create_directory(directory: &Path) -> Result<(), String> {
     write_public(&directory.join(".gitignore"), "*\n")
 }
 
+fn read_pem(path: &Path) -> Result<String, String> {
+    raftdeck_shared::text_file::read_lossy(path).map_err(|error| path_error(path, &error))
+}
+
 fn write_private(path: &Path, text: &str) -> Result<(), String> {
     write(path, text, 0o600)
 }
@@ -438,4 +442,26 @@ pub(super) fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
         Ok(temp_file.persist(path)?)
     });
     written.map(drop).map_err(|e| path_error(path, &e))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rotation_keeps_an_authority_that_was_saved_as_utf_16() {
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = temporary.path();
+        let (authorities, key) = (directory.join(AUTHORITIES), directory.join(AUTHORITY_KEY));
+        CertificateAuthority::create(directory, CA_LIFETIME).unwrap();
+        let old_certificates = read_certificates(&authorities).unwrap();
+        let old_key = read_key(&key).unwrap();
+        for path in [&authorities, &key] {
+            let text = format!("\u{feff}{}", fs::read_to_string(path).unwrap().replace('\n', "\r\n"));
+            fs::write(path, Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
+        }
+        CertificateAuthority::create(directory, CA_LIFETIME).unwrap();
+        assert_eq!(read_certificates(&authorities).unwrap()[1..], old_certificates);
+        assert_eq!(read_key(&directory.join("ca.old-1.key")).unwrap(), old_key);
+    }
 }

@@ -1,15 +1,10 @@
 //! Lets the operator edit a form field in their own editor (`$VISUAL` or `$EDITOR`).
 
-use std::{
-    env,
-    fs::{self, File},
-    io::Read as _,
-    os::unix::fs::PermissionsExt as _,
-    process::Command,
-};
+use std::{env, fs, os::unix::fs::PermissionsExt as _, process::Command};
 
 use anyhow::{Context as _, ensure};
 use raftdeck_admin::{command::verbs, terminal_input};
+use raftdeck_shared::text_file;
 
 use crate::model::text_field::BYTES_MAX;
 
@@ -31,11 +26,8 @@ fn edit_with(editor: &str, text: &str) -> anyhow::Result<String> {
     let status = Command::new(program).args(arguments).arg(&path).status();
     let status = status.with_context(|| format!("cannot run the editor {program} (set $EDITOR)"))?;
     ensure!(status.success(), "{program} failed ({status})");
-    let mut bytes = Vec::new();
-    // Read one byte more than the limit, to detect a text that is too long.
-    File::open(&path)?.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
-    ensure!(bytes.len() <= BYTES_MAX, "the text is longer than the limit of {BYTES_MAX} bytes");
-    let mut edited = String::from_utf8(bytes).context("the text is not UTF-8")?;
+    let mut edited = text_file::read(&path)?;
+    ensure!(edited.len() <= BYTES_MAX, "the text is longer than the limit of {BYTES_MAX} bytes");
     // Drop the final newline that most editors add.
     if edited.ends_with('\n') && !text.ends_with('\n') {
         edited.pop();
