@@ -56,7 +56,7 @@ fn accept(server: &TcpListener) -> (String, TcpStream) {
 #[tokio::test]
 async fn an_http_handler_posts_the_payload_and_maps_the_status_to_an_outcome() {
     let (server, secret) = (TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::NamedTempFile::new().unwrap());
-    fs::write(&secret, "secret\n").unwrap();
+    fs::write(&secret, "whsec_c2VjcmV0\n").unwrap();
     let (address, file) = (server.local_addr().unwrap(), secret.path().display());
     let cluster =
         Cluster::start(1, &format!("[handlers.hook]\nurl = 'http://{address}/a?b'\nsecret_file = '{file}'\n"));
@@ -236,7 +236,9 @@ fn check_notices_what_a_handler_lacks_on_this_machine() {
         "cluster_id = 'x'\n[[nodes]]\nid = 1\napi = '127.0.0.1:1'\npeer = '127.0.0.1:2'\n\
          [handlers.a]\ncommand = ['no-such-program']\n[handlers.b]\ncommand = ['./run']\n\
          [handlers.c]\ncommand = ['sh']\nworking_directory = '/no/such'\n\
-         [handlers.d]\nurl = 'http://h'\nsecret_file = '/no/such'\n[handlers.e]\ncommand = ['sh']\n"
+         [handlers.d]\nurl = 'http://h'\nsecret_file = '/no/such'\n[handlers.e]\ncommand = ['sh']\n\
+         [handlers.f]\nurl = 'http://h'\nsecret_file = '/dev/null'\n\
+         [handlers.g]\ncommand = ['sh']\nenv = { KEY = { file = '/dev/null' } }\n"
             .into()
     });
     let check = |more: &[&str]| {
@@ -256,9 +258,13 @@ fn check_notices_what_a_handler_lacks_on_this_machine() {
         &format!(":13: handler b: program {} does not exist", cluster.path("run").display()),
         ":15: handler c: working_directory /no/such is no directory",
         ":18: handler d: secret_file /no/such: No such file",
+        "handler f: secret_file /dev/null: the file is empty",
+        "/dev/null: the file is empty",
     ];
     assert!(
-        found.code == 1 && lines.len() == 4 && lines.iter().zip(wanted).all(|(line, part)| line.contains(part)),
+        found.code == 1
+            && lines.len() == wanted.len()
+            && lines.iter().zip(wanted).all(|(line, part)| line.contains(part)),
         "{found:?}"
     );
     let warned = check(&[]);
@@ -267,16 +273,14 @@ fn check_notices_what_a_handler_lacks_on_this_machine() {
 }
 
 #[tokio::test]
-async fn a_server_that_takes_the_text_of_a_secret_as_its_key_gets_a_second_request() {
+async fn a_signed_request_that_the_server_rejects_is_sent_once() {
     let secret = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&secret, "YSBrZXkgb2YgdHdlbnR5LWZvdXIgbGV0").unwrap();
+    fs::write(&secret, "whsec_YSBrZXkgb2YgdHdlbnR5LWZvdXIgbGV0").unwrap();
     let (server, cluster) = with_hook(&format!("url = 'http://ADDRESS/'\nsecret_file = '{}'", secret.path().display()));
     cluster.run("submit hook ping");
-    let signatures = ["401 No", "204 Yes"].map(|status| {
-        let (head, mut stream) = accept(&server);
-        write!(stream, "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n").unwrap();
-        head.lines().find(|line| line.starts_with("webhook-signature")).unwrap().to_owned()
-    });
-    assert_ne!(signatures[0], signatures[1]);
-    cluster.until("job 1", "attempt 1  completed").await;
+    let (_, mut stream) = accept(&server);
+    write!(stream, "HTTP/1.1 400 No\r\nconnection: close\r\ncontent-length: 0\r\n\r\n").unwrap();
+    assert!(cluster.until("job 1", "discarded: non_retryable").await.contains("HTTP 400"));
+    server.set_nonblocking(true).unwrap();
+    assert_eq!(server.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
 }

@@ -10,9 +10,6 @@
 //! note the incomplete body in the job's log.
 //!
 //! With a secret, requests are signed per <https://www.standardwebhooks.com>, so that its libraries can verify them.
-//!
-//! If a secret without `whsec_` looks like base64, we sign with the decoded bytes first. If the server answers 400, 401
-//! or 403, we send the request once more, signed with the text itself.
 
 use std::{
     path::Path,
@@ -58,14 +55,8 @@ pub(super) async fn run(
     let url: Uri = url.parse()?;
     let post = async {
         let client = client.get_or_try_init(|| HttpClient::new(&url, handler.proxy.as_deref())).await?;
-        let mut keys = handler.secret_file.as_deref().map(read_keys).transpose()?.unwrap_or_default().into_iter();
-        let response = client.send(request(handler, &url, keys.next(), job)?).await?;
-        // A secret can have two interpretations. If the server rejects the first, try the second.
-        let is_rejected = matches!(response.status().as_u16(), 400 | 401 | 403);
-        match keys.next() {
-            Some(second) if is_rejected => client.send(request(handler, &url, Some(second), job)?).await,
-            _ => Ok(response),
-        }
+        let key = handler.secret_file.as_deref().map(read_key).transpose()?;
+        client.send(request(handler, &url, key, job)?).await
     };
     let mut response = tokio::select! {
         response = post => response?,
@@ -175,27 +166,18 @@ fn retry_after(headers: &header::HeaderMap, now: SystemTime) -> Option<Duration>
     }
 }
 
-pub(super) fn read_keys(file: &Path) -> Result<Vec<Vec<u8>>, String> {
+/// Reads the signing key from a file that has `whsec_` and the key in base64.
+pub(super) fn read_key(file: &Path) -> Result<Vec<u8>, String> {
     let failed = |reason: &dyn std::fmt::Display| format!("secret_file {}: {reason}", file.display());
-    let keys =
-        candidate_keys(&text_file::read_bytes(file, text_file::TEXT_FILE_BYTES_MAX).map_err(|error| failed(&error))?);
-    if keys.is_empty() { Err(failed(&"the secret is empty, or is not base64 after whsec_")) } else { Ok(keys) }
-}
-
-/// Returns the keys that a secret could represent, most likely first. A secret with the `whsec_` prefix is base64.
-/// Without the prefix, Standard Webhooks libraries still decode it, while other servers use the raw text.
-fn candidate_keys(secret: &[u8]) -> Vec<Vec<u8>> {
-    let secret = secret.strip_prefix("\u{feff}".as_bytes()).unwrap_or(secret).trim_ascii();
-    // Only guess base64 if the secret has both letter cases and decodes to at least 16 bytes. Hexadecimal digits, for
-    // example, can also be valid base64.
-    let has_both_cases = secret.iter().any(u8::is_ascii_lowercase) && secret.iter().any(u8::is_ascii_uppercase);
-    let keys = match secret.strip_prefix(b"whsec_") {
-        Some(encoded) => [BASE64_STANDARD.decode(encoded).ok(), None],
-        None => {
-            [BASE64_STANDARD.decode(secret).ok().filter(|key| has_both_cases && key.len() >= 16), Some(secret.to_vec())]
-        }
+    let secret = text_file::read_secret(file).map_err(|error| failed(&error))?;
+    let Some(encoded) = secret.trim().strip_prefix("whsec_") else {
+        return Err(failed(&"expected whsec_ and the key in base64; add that prefix, and encode a raw key first"));
     };
-    keys.into_iter().flatten().filter(|key| !key.is_empty()).collect()
+    match BASE64_STANDARD.decode(encoded) {
+        Ok(key) if !key.is_empty() => Ok(key),
+        // The decoder's error would quote a part of the secret.
+        Ok(_) | Err(_) => Err(failed(&"expected a key in base64 after whsec_")),
+    }
 }
 
 /// Returns the value of the `webhook-signature` header.
@@ -208,21 +190,34 @@ fn sign(key: &[u8], id: &str, timestamp: u64, body: &[u8]) -> String {
 mod tests {
     use super::*;
 
+    fn key_of(content: &[u8]) -> Result<Vec<u8>, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, content).unwrap();
+        read_key(file.path()).map_err(|error| error.replace(file.path().to_str().unwrap(), "FILE"))
+    }
+
     /// The expected value was computed with Python's `hmac` module.
     #[test]
-    fn the_signature_covers_id_time_and_body() {
-        for secret in ["secret", "whsec_c2VjcmV0", "\u{feff}secret\r\n"] {
-            let signature = sign(&candidate_keys(secret.as_bytes())[0], "job-1", 1_700_000_000, b"ping");
+    fn the_signature_covers_id_time_and_body_however_the_secret_was_saved() {
+        let marked = "\u{feff}whsec_c2VjcmV0\r\n";
+        let of_powershell = Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes));
+        for content in [&b"whsec_c2VjcmV0"[..], b"whsec_c2VjcmV0\n\n \n", marked.as_bytes(), &of_powershell] {
+            let signature = sign(&key_of(content).unwrap(), "job-1", 1_700_000_000, b"ping");
             assert_eq!(signature, "v1,SuTKqnwe0Li4mf2sMTj0nEUS1KR7gS6bgfH6dzO7lfE=");
         }
     }
 
     #[test]
-    fn base64_is_decoded_without_its_prefix_and_hexadecimal_digits_are_not() {
-        let (encoded, digits) = (b"YSBrZXkgb2YgdHdlbnR5LWZvdXIgbGV0", b"00112233445566778899aabbccddeeff");
-        assert_eq!(candidate_keys(encoded), [&b"a key of twenty-four let"[..], encoded]);
-        assert_eq!(candidate_keys(digits), [digits]);
-        assert!(["\n", "whsec_", "whsec_?"].iter().all(|secret| candidate_keys(secret.as_bytes()).is_empty()));
+    fn a_wrong_secret_is_refused_with_its_file_and_without_its_content() {
+        for (content, cause) in [
+            (&b"\xFF\xFE\r\0\n\0"[..], "the file is empty, expected a secret"),
+            (b"c2VjcmV0", "expected whsec_ and the key in base64; add that prefix, and encode a raw key first"),
+            (b"whsec_", "expected a key in base64 after whsec_"),
+            (b"whsec_c2Vj?mV0", "expected a key in base64 after whsec_"),
+            (b"whsec_\xFC", "line 1 is not valid text; save it as UTF-8"),
+        ] {
+            assert_eq!(key_of(content), Err(format!("secret_file FILE: {cause}")));
+        }
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub fn missing_requirement(handler: &Handler) -> Option<String> {
 /// The subset of [`missing_requirement`] that is cheap enough to run before every job.
 pub(super) fn check_files(handler: &Handler) -> Result<(), String> {
     programs(handler)?;
-    handler.secret_file.as_deref().map(http::read_keys).transpose()?;
+    handler.secret_file.as_deref().map(http::read_key).transpose()?;
     http::extra_headers(handler)?;
     Ok(())
 }
