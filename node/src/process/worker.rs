@@ -126,7 +126,7 @@ fn labels(list: &str) -> Result<Labels, String> {
 
 /// Returns the host name plus `.worker`. The suffix avoids a clash with a node that is named after the host.
 fn default_name() -> String {
-    format!("{:.57}.worker", system::host_name().unwrap_or_default())
+    format!("{:.57}.worker", system::host_name())
 }
 
 /// Takes a lock on the worker's name. A second worker with the same name would delete our running jobs' directories.

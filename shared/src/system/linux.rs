@@ -151,12 +151,6 @@ pub fn kill_first_for_memory(pid: u32) {
     let _ = fs::write(format!("/proc/{pid}/oom_score_adj"), "1000");
 }
 
-/// Returns this machine's name.
-#[must_use]
-pub fn host_name() -> Option<String> {
-    fs::read_to_string("/proc/sys/kernel/hostname").ok().map(|name| name.trim().to_owned())
-}
-
 /// Returns lines for a bug report: kernel, system, cores, memory and load.
 #[must_use]
 pub fn describe() -> [String; 5] {

@@ -106,12 +106,6 @@ pub fn memory_limit_bytes() -> Option<u64> {
 /// Does nothing, because macOS has no OOM score.
 pub fn kill_first_for_memory(_pid: u32) {}
 
-/// Returns this machine's name.
-#[must_use]
-pub fn host_name() -> Option<String> {
-    System::host_name().ok()
-}
-
 /// Returns lines for a bug report: kernel, system, cores, memory and load.
 #[must_use]
 pub fn describe() -> [String; 5] {

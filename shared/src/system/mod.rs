@@ -22,6 +22,12 @@ pub use self::os::*;
 /// The environment variable that names a file locked by a temporary node's owner. The node exits when it is unlocked.
 pub const OWNER_LOCK_VARIABLE: &str = "RAFTDECK_OWNER_LOCK";
 
+/// Returns this machine's name.
+#[must_use]
+pub fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
 /// Calls a function on another thread as soon as no process holds an exclusive lock on a file, or the file is gone.
 pub fn when_unlocked(path: PathBuf, then: impl FnOnce() + Send + 'static) {
     thread::spawn(move || {

@@ -61,7 +61,7 @@ fn the_limit_of_open_files_is_raised_and_never_lowered() {
 #[test]
 fn the_machine_has_a_name_and_a_description() {
     let name = Command::new("uname").arg("-n").output().unwrap().stdout;
-    assert_eq!(host_name().unwrap(), String::from_utf8_lossy(&name).trim());
+    assert_eq!(host_name(), String::from_utf8_lossy(&name).trim());
     let [kernel, _, _, memory, load] = describe();
     assert!([kernel, memory, load].iter().all(|line| line.contains(|c: char| c.is_ascii_digit())));
     assert!(public_temp_dir().is_dir());

@@ -112,7 +112,7 @@ impl Change for Elect {
 
 /// Returns `HOST:PID`, which identifies this process to other contenders.
 fn own_name() -> String {
-    format!("{}:{}", raftdeck_shared::system::host_name().unwrap_or_default(), std::process::id())
+    format!("{}:{}", raftdeck_shared::system::host_name(), std::process::id())
 }
 
 /// Counts the clients that hold or wait for a lock or an election. Each of them has a key under `NAME/`.
