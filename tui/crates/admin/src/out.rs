@@ -5,6 +5,7 @@
 
 use std::io::{self, IsTerminal as _, Write as _};
 
+use raftdeck_look::terminal::Colours;
 use serde::Serialize;
 
 use crate::{caller::Caller, failure::Failure};
@@ -22,8 +23,7 @@ pub struct Out {
 
 impl Out {
     pub fn new(caller: Caller, json: bool) -> Out {
-        let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
-            || std::env::var_os("TERM").is_some_and(|terminal| terminal == "dumb");
+        let has_colours = Colours::detect() != Colours::None;
         let is_terminal = caller.is_command_line() && io::stdout().is_terminal();
         let columns = match &caller {
             Caller::Capturing(sink) => sink.columns(),
@@ -33,7 +33,7 @@ impl Out {
             }
             _ => None,
         };
-        Out { caller, json, color: !json && !no_color && is_terminal, columns }
+        Out { caller, json, color: !json && has_colours && is_terminal, columns }
     }
 
     /// Prints `value` as JSON if `--json` was given, and otherwise the result of `text`.
