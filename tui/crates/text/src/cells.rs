@@ -1,6 +1,7 @@
 //! Measures and fits text in terminal cells. A character takes zero, one or two cells.
 
 use raftdeck_shared::plain::plain;
+use unicode_truncate::UnicodeTruncateStr as _;
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
 pub fn width(text: &str) -> usize {
@@ -18,16 +19,11 @@ pub fn fit(text: &str, cells: usize, align_right: bool, mark: char) -> String {
     if let Some(padding) = cells.checked_sub(width(text)) {
         return if align_right { " ".repeat(padding) + text } else { text.to_owned() + &" ".repeat(padding) };
     }
-    let mut cut = String::new();
-    for c in text.chars() {
-        if width(&cut) + width_of(c) >= cells {
-            break;
-        }
-        cut.push(c);
+    if cells == 0 {
+        return String::new();
     }
-    if cells > 0 {
-        cut.push(mark);
-    }
+    let (kept, _) = text.unicode_truncate(cells - 1);
+    let cut = format!("{kept}{mark}");
     let padding = cells.saturating_sub(width(&cut));
     cut + &" ".repeat(padding)
 }
@@ -45,4 +41,18 @@ pub fn natural_sort_key(name: &str) -> impl Ord + use<> {
     // Among names with the same prefix, a shorter name has a smaller number.
     let head = name.trim_end_matches(|c: char| c.is_ascii_digit());
     (head.to_owned(), name.len(), name.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_text_is_cut_between_whole_characters() {
+        assert_eq!(fit("follower", 5, false, '~'), "foll~");
+        assert_eq!(fit("日本語", 4, false, '~'), "日~ ");
+        assert_eq!(fit("e\u{301}e\u{301}e\u{301}", 2, false, '~'), "e\u{301}~");
+        assert_eq!(fit("ab", 1, false, '~'), "~");
+        assert_eq!(fit("ab", 0, false, '~'), "");
+    }
 }
