@@ -1,7 +1,6 @@
 //! The integration tests of the client library, in one executable. To run a part:
 //! `cargo test --workspace --test shared client::`.
 
-mod added_fields;
 mod client;
 mod connection;
 mod describe;

@@ -8,7 +8,6 @@ use tonic::{Code, Request, Response, Status};
 
 use super::{
     API_MESSAGE_BYTES_MAX, Channel, Client, ClientError,
-    added_fields::{self, AddedField},
     call_stream::Content,
     groups::Router,
     requester::{Deadline, Repeat, Requester},
@@ -132,11 +131,6 @@ impl Client {
         is_not_done: fn(&Status) -> bool,
     ) -> Result<Result<Outcome, Status>, ClientError> {
         let attempt = |route: Route, _| async move {
-            match route.release.admit(AddedField::of_forwarded_call(request), self.requester.routes.group).await {
-                // Return this as an outcome. An error would redirect the caller to a leader that ignores the field.
-                Err(status) if added_fields::is_refusal(&status) => return Ok(Err(status)),
-                admitted => admitted?,
-            }
             let origin = Box::new(self.origin.as_deref().cloned().unwrap_or_default());
             match route.forwarded.send(self.requester.routes.group, Content::Forwarded(request.clone(), origin)).await?
             {

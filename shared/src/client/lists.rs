@@ -5,13 +5,7 @@ use std::{ops::ControlFlow, time::Duration};
 use prost::Message as _;
 use tonic::Code;
 
-use super::{
-    Client, ClientError,
-    added_fields::AddedField,
-    jobs,
-    requester::{Deadline, Repeat},
-    routes::Route,
-};
+use super::{Client, ClientError, requester::Deadline};
 use crate::{
     query::{Query, QueryError},
     states,
@@ -134,18 +128,7 @@ impl Client {
 
     /// Sends one list request to this client's group.
     pub(super) async fn list_group(&self, request: ListRequest, deadline: Deadline) -> Result<ListReply, ClientError> {
-        if self.origin.is_some() {
-            return Box::pin(self.forward(Method::List, &request, deadline.left(), Duration::ZERO)).await;
-        }
-        let field = AddedField::of_list(&request);
-        let attempt = |route: Route, limit| {
-            let request = self.request(request.clone(), limit);
-            async move {
-                route.release.admit(field, self.requester.routes.group).await?;
-                Ok(jobs(route.channel).list(request).await?.into_inner())
-            }
-        };
-        Ok(self.requester.attempt(deadline, self.base_timeout(), Repeat::Allowed, attempt).await?)
+        self.read_as(Method::List, request, deadline, |mut c, r| async move { c.list(r).await }).await
     }
 }
 

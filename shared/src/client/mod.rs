@@ -20,7 +20,6 @@ use futures_util::future::BoxFuture;
 use tonic::{Request, Response, Status};
 
 use self::{
-    added_fields::AddedField,
     groups::{NO_GROUP, Router},
     requester::{ATTEMPT_TIMEOUT, Deadline, Failed, PAUSE, Repeat, Requester},
     routes::{Purpose, Route, Routes},
@@ -33,7 +32,6 @@ use crate::{
     wire::{self, jobs_client::JobsClient},
 };
 
-mod added_fields;
 mod attempt;
 mod bulk;
 mod call_stream;
@@ -67,12 +65,6 @@ mod shares;
 mod token;
 
 pub(crate) use self::error::is_failure_of_connection;
-#[doc(hidden)]
-pub use self::{
-    added_fields::check_fields,
-    requester::{AttemptListener, error_of_attempt},
-    sessions::SessionPool,
-};
 pub use self::{
     bulk::{BulkAction, BulkError},
     cluster_credentials::ClusterCredentials,
@@ -90,6 +82,11 @@ pub use self::{
     not_connected::NotConnected,
     pipelines::Revived,
     token::Channel,
+};
+#[doc(hidden)]
+pub use self::{
+    requester::{AttemptListener, error_of_attempt},
+    sessions::SessionPool,
 };
 
 /// Maximum time that a claim waits for a job.
@@ -333,10 +330,7 @@ impl Client {
         session: wire::SessionCall,
     ) -> Result<O::Reply, Status> {
         *request.session() = Some(session);
-        let request = request.into_call();
-        let group = self.requester.routes.group;
-        route.release.admit(AddedField::of_call(&request), group).await?;
-        let outcome = route.calls.call(group, request).await?;
+        let outcome = route.calls.call(self.requester.routes.group, request.into_call()).await?;
         O::reply(outcome).ok_or_else(|| Status::unknown("the node replied to another operation"))
     }
 

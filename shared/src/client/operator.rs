@@ -8,9 +8,7 @@ use std::time::Duration;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Client, ClientError,
-    added_fields::{AddedField, NodeRelease},
-    admin,
+    Client, ClientError, admin,
     requester::{Deadline, Repeat},
     routes::Route,
     token::Channel,
@@ -166,11 +164,7 @@ impl Client {
         request: wire::ChangeUserRequest,
         timeout: Duration,
     ) -> Result<wire::ChangeUserReply, ClientError> {
-        let field = AddedField::of_user_change(&request);
-        let change = |channel: Channel, request| async move {
-            NodeRelease::new(channel.clone()).admit(field, self.requester.routes.group).await?;
-            AccessClient::new(channel).change_user(request).await
-        };
+        let change = |c, r| async move { AccessClient::new(c).change_user(r).await };
         self.call_leader(timeout, Repeat::Forbidden, request, change).await
     }
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{
-    NotConnected, added_fields,
+    NotConnected,
     attempt::Attempt,
     error::{
         ClientError, SESSION_EXPIRED, SESSION_HEADER, describe, is_failure_of_connection, is_from_other_cluster,
@@ -114,7 +114,7 @@ fn proxy_http_status(status: &Status) -> Option<u16> {
 }
 
 /// Returns true if a proxy refused to forward the request, and would refuse again.
-pub(super) fn is_refusal_of_proxy(status: &Status) -> bool {
+fn is_refusal_of_proxy(status: &Status) -> bool {
     matches!(proxy_http_status(status), Some(401 | 403 | 404 | 413))
 }
 
@@ -408,7 +408,6 @@ impl Attempts<'_> {
             Verdict::Refused
                 if self.maybe_done
                     && (matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
-                        || added_fields::is_refusal(status)
                         || is_refusal_of_proxy(status)) =>
             {
                 Err(Failed::Final(ClientError::Unknown(format!(

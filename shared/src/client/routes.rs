@@ -12,7 +12,6 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::{
-    added_fields::NodeRelease,
     call_stream::{CallStream, StreamKind},
     cluster_credentials::ClusterCredentials,
     credentials::Credentials,
@@ -38,7 +37,6 @@ pub(super) struct Route {
     pub(super) calls: CallStream,
     /// The stream for the calls that a node forwards.
     pub(super) forwarded: CallStream,
-    pub(super) release: NodeRelease,
 }
 
 /// The kind of client that uses the routes.
@@ -246,8 +244,7 @@ impl KnownNodes {
         let channel = self.credentials.channel(address)?;
         let [calls, forwarded] =
             [StreamKind::Own, StreamKind::Forwarded].map(|kind| CallStream::new(channel.clone(), kind));
-        let release = NodeRelease::new(channel.clone());
-        let route = Route { address: address.into(), channel, calls, forwarded, release };
+        let route = Route { address: address.into(), channel, calls, forwarded };
         self.open.insert(address.to_owned(), route.clone());
         Ok(route)
     }

@@ -112,17 +112,3 @@ a      send                -  12000.0       1  0ms       0ms       1.5s     0ms"
     );
     assert_eq!(call_at(&fake, &["queues", "--json"]).await, ok(json));
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_command_and_its_dry_run_refuse_a_field_that_an_older_leader_lacks() {
-    let fake = fake_leader(|script| script.status.version = "0.4.0".into());
-    for (command, need) in
-        [("limit mail --max-wait 1h", "`max_wait` needs 0.5.0"), ("schedule run daily", "`run` needs 0.6.0")]
-    {
-        let refusal = error(1, &format!("n1 runs an older release, 0.4.0, and {need}; upgrade the nodes first"));
-        let mut words = Vec::from_iter(command.split(' '));
-        assert_eq!(call_at(&fake, &words).await, refusal);
-        words.push("--dry-run");
-        assert_eq!(call_at(&fake, &words).await, refusal);
-    }
-}

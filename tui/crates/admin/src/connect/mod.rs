@@ -5,7 +5,6 @@ mod installed;
 pub mod one_node;
 pub mod poll;
 pub mod ready;
-pub mod releases;
 pub mod select;
 pub mod target;
 pub mod time;

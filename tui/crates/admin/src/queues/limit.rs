@@ -4,7 +4,7 @@ use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     client::Client,
-    wire::{QueueLimits, Rate, SetLimitsRequest, call},
+    wire::{QueueLimits, Rate, SetLimitsRequest},
 };
 use raftdeck_text::{duration, ms};
 use raftdeck_types::{Subject, queue_name};
@@ -22,7 +22,7 @@ use crate::{
         preview::Difference,
         words,
     },
-    connect::{CALL_TIMEOUT, releases},
+    connect::CALL_TIMEOUT,
     failure::Failure,
     jobs::names,
     list::Reader,
@@ -177,12 +177,7 @@ impl Change for Limit {
 
     async fn read(&self, context: &Context) -> Result<Facts, Failure> {
         // Validate the arguments first, so that they are rejected even if the cluster is down.
-        let given_limits = self.given_limits()?;
-        // Older releases don't support these two limits, so a preview checks the nodes' releases first.
-        if given_limits.max_wait_ms.is_some() || given_limits.max_discarded_ppm.is_some() {
-            let request = call::Request::SetLimits(SetLimitsRequest { limits: Some(given_limits), session: None });
-            context.for_preview(releases::check(&context.target()?, request)).await?;
-        }
+        self.given_limits()?;
         let reader = Reader::of(&context.target()?)?;
         let read =
             async { partition_limits(&reader.client, &self.queue, reader.snapshot().await?.group_count()).await };
@@ -223,7 +218,7 @@ impl Change for Limit {
         let reply = client.call(SetLimitsRequest { limits: Some(new.clone()), session: None }, CALL_TIMEOUT).await?;
         let report = LimitReport { queue, changed: reply.changed, index: reply.index };
         let text = match self.stored(&client).await {
-            Ok(stored) => describe_stored(&new, &stored, reply.changed)?,
+            Ok(stored) => describe_stored(&new, &stored, reply.changed),
             Err(why) => {
                 context.out.warn(&format!("the stored limits could not be read: {}", why.message()));
                 format!("the change to the limits of queue {queue} was accepted")
@@ -257,30 +252,20 @@ fn options_for(limits: &QueueLimits) -> Vec<String> {
     options.flatten().collect()
 }
 
-/// Describes the limits that the partitions stored after a change. Fails if an older node dropped a limit that it does
-/// not support.
-fn describe_stored(sent: &QueueLimits, stored: &[QueueLimits], has_changed: bool) -> Result<String, Failure> {
+/// Describes the limits that the partitions have stored after a change.
+fn describe_stored(sent: &QueueLimits, stored: &[QueueLimits], has_changed: bool) -> String {
     let queue = &sent.queue;
-    let Some(other) = stored.iter().find(|stored| *stored != sent) else {
-        let limits = describe_limits(sent);
-        return Ok(match (has_changed, has_any(sent)) {
-            (false, false) => format!("queue {queue} has no limits"),
-            (true, false) => format!("queue {queue} has no limits any more"),
-            (false, true) => format!("queue {queue} has these limits already\n{limits}"),
-            (true, true) => format!("queue {queue} has these limits now, and no others\n{limits}"),
-        });
-    };
-    let limits = describe_limits(other);
-    // Older releases drop only these two limits. Any other difference means that someone changed the limits after us.
-    let stored_by_0_5 = QueueLimits { max_discarded_ppm: None, ..sent.clone() };
-    let stored_by_0_4 = QueueLimits { max_wait_ms: None, ..stored_by_0_5.clone() };
-    for (option, without) in [("--max-discarded", stored_by_0_5), ("--max-wait", stored_by_0_4)] {
-        if *other == without {
-            let remedy = "a node runs a release without it; repeat this after the upgrade";
-            return Err(format!("{option} was not stored, and queue {queue} has {limits}: {remedy}").into());
-        }
+    if let Some(other) = stored.iter().find(|stored| *stored != sent) {
+        let limits = describe_limits(other);
+        return format!("the limits of queue {queue} were set, and someone has changed them since\n{limits}");
     }
-    Ok(format!("the limits of queue {queue} were set, and someone has changed them since\n{limits}"))
+    let limits = describe_limits(sent);
+    match (has_changed, has_any(sent)) {
+        (false, false) => format!("queue {queue} has no limits"),
+        (true, false) => format!("queue {queue} has no limits any more"),
+        (false, true) => format!("queue {queue} has these limits already\n{limits}"),
+        (true, true) => format!("queue {queue} has these limits now, and no others\n{limits}"),
+    }
 }
 
 #[cfg(test)]
@@ -299,13 +284,9 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_shows_the_stored_limits_and_fails_if_any_partition_has_dropped_one() {
+    fn a_reply_shows_the_stored_limits_if_any_partition_has_other_ones() {
         let sent = QueueLimits { queue: "q".into(), running: Some(2), max_wait_ms: Some(0), ..Default::default() };
-        let dropped = QueueLimits { max_wait_ms: None, ..sent.clone() };
-        let failure = describe_stored(&sent, &[sent.clone(), dropped], false).unwrap_err();
-        assert!(failure.message().starts_with("--max-wait was not stored, and queue q has running 2:"));
-
         let overwritten = QueueLimits { running: Some(3), ..sent.clone() };
-        assert!(describe_stored(&sent, &[overwritten], true).unwrap().ends_with("running 3, max-wait unlimited"));
+        assert!(describe_stored(&sent, &[sent.clone(), overwritten], true).ends_with("running 3, max-wait unlimited"));
     }
 }

@@ -19,7 +19,7 @@ use crate::{
         ActionKind, Change, Context, ForRows, Impact, Outcome, Preview, Risk, Roles, SelectedRows, Statuses, roles,
         words,
     },
-    connect::{CALL_TIMEOUT, releases},
+    connect::CALL_TIMEOUT,
     failure::Failure,
     jobs::{moment::Moment, text::count_jobs},
 };
@@ -169,9 +169,6 @@ impl Change for RunNow {
     type Plan = Option<Definition>;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        // Older releases don't support manual runs, so a preview checks the nodes' releases first.
-        let request = ChangeScheduleRequest { run: true, ..Default::default() };
-        context.for_preview(releases::check(&context.target()?, wire::call::Request::ChangeSchedule(request))).await?;
         context.for_preview(existing(context, &self.name)).await
     }
 
@@ -301,10 +298,6 @@ async fn send(
     let name = request.name.clone();
     let client = checked_client(context, &name, previewed).await?;
     match client.call(request, CALL_TIMEOUT).await {
-        // An older node ignores a kind of change that it does not know, and sees an empty request.
-        Err(error) if error.to_string().ends_with("the request has no change") => {
-            Err("the leader runs a release without this command; upgrade all nodes".into())
-        }
         Err(ClientError::Refused { code: Code::NotFound, .. }) => Err(no_such_schedule(context, &client, &name).await),
         reply => Ok(reply?),
     }
