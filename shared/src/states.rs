@@ -29,7 +29,7 @@ impl QueueStatus {
         }
     }
 
-    /// Returns the number of jobs in a state. Release 0.1 nodes send a separate field per state instead of the list.
+    /// Returns the number of jobs in a state. Recordings of release 0.1 have a field per state instead of the list.
     #[must_use]
     pub fn count(&self, state: JobState) -> u64 {
         let fields = [

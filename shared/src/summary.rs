@@ -6,20 +6,12 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use raftdeck_types::JobState;
 
-use crate::{
-    query::error_pattern,
-    wire::{JobGroup, JobSummary, JobTiming},
-};
+use crate::wire::{JobGroup, JobSummary, JobTiming};
 
 /// Maximum number of groups in a summary. Jobs in smaller groups only count towards the total.
 const GROUPS_MAX: usize = 1000;
 
 impl JobSummary {
-    /// Adds a group of jobs. If a matching group exists, it keeps its example.
-    pub fn add(&mut self, group: JobGroup) {
-        self.append(JobSummary { jobs: group.jobs, groups: vec![group], ..JobSummary::default() });
-    }
-
     /// Adds the next partial summary.
     pub fn append(&mut self, next: JobSummary) {
         let incomplete = self.incomplete || next.incomplete;
@@ -81,10 +73,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    pub fn add_group(&mut self, mut group: JobGroup) {
-        if group.pattern.is_empty() {
-            group.pattern = error_pattern(&group.error); // Nodes before release 0.4.0 send no pattern.
-        }
+    pub fn add_group(&mut self, group: JobGroup) {
         self.jobs += group.jobs;
         let key = (group.state, group.handler.clone(), group.pattern.clone());
         let index = *self.indexes.entry(key).or_insert(self.groups.len());
@@ -132,16 +121,27 @@ impl Tally {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::query::error_pattern;
 
     fn group(handler: &str, error: &str, jobs: u64) -> JobGroup {
-        JobGroup { handler: handler.into(), error: error.into(), jobs, ..JobGroup::default() }
+        JobGroup {
+            handler: handler.into(),
+            error: error.into(),
+            pattern: error_pattern(error),
+            jobs,
+            ..JobGroup::default()
+        }
+    }
+
+    fn summary_of(group: JobGroup) -> JobSummary {
+        JobSummary { jobs: group.jobs, groups: vec![group], ..JobSummary::default() }
     }
 
     #[test]
     fn jobs_are_grouped_by_handler_and_pattern() {
         let mut summary = JobSummary::default();
-        summary.add(group("mail", "port 81 is closed", 1));
-        summary.add(group("mail", "port 8080 is closed", 2));
+        summary.append(summary_of(group("mail", "port 81 is closed", 1)));
+        summary.append(summary_of(group("mail", "port 8080 is closed", 2)));
         let groups = vec![group("mail", "HTTP 503", 4), group("mail", "HTTP 401", 2), group("count", "HTTP 503", 1)];
         summary.append(JobSummary { jobs: 10, groups, ..JobSummary::default() });
         summary.sort();
@@ -152,8 +152,8 @@ mod tests {
     }
 
     #[test]
-    fn the_timing_shows_that_an_older_node_has_counted_a_part() {
-        let mut summary = JobSummary { jobs: 7, ..JobSummary::default() };
+    fn the_timings_of_several_summaries_are_added_up() {
+        let mut summary = JobSummary::default();
         for timing in [
             JobTiming::of_job(JobState::Discarded, 0, Some(50), 100),
             JobTiming::of_job(JobState::Cancelled, 900, None, 100),
@@ -162,7 +162,7 @@ mod tests {
         ] {
             summary.append(JobSummary { jobs: 1, timing: Some(timing), ..JobSummary::default() });
         }
-        assert_eq!(summary.jobs, 11);
+        assert_eq!(summary.jobs, 4);
         assert_eq!(summary.timing, Some(JobTiming { examined: 4, expired: 1, not_due: 2, last_due_in_ms: 800 }));
     }
 
@@ -170,7 +170,7 @@ mod tests {
     fn many_rare_errors_do_not_hide_a_common_older_one() {
         let groups = Vec::from_iter((0..1500).map(|n| group(&format!("h{n}"), "rare", 1)));
         let mut summary = JobSummary { jobs: 1500, groups, ..JobSummary::default() };
-        summary.add(group("mail", "common", 60));
+        summary.append(summary_of(group("mail", "common", 60)));
         assert_eq!((&*summary.groups[0].error, summary.groups.len(), summary.jobs_beyond(1000)), ("common", 1000, 501));
     }
 }

@@ -7,7 +7,6 @@ use tonic::{Code, Response, Status, Streaming};
 
 use super::{
     API_MESSAGE_BYTES_MAX, Channel, Client, ClientError, describe,
-    lists::older_node_error,
     requester::{Deadline, Repeat, is_outcome_unknown},
     routes::Route,
 };
@@ -180,11 +179,7 @@ impl Client {
             begin(BulkActionsClient::new(route.channel).max_decoding_message_size(API_MESSAGE_BYTES_MAX))
         };
         let deadline = Deadline::after(timeout);
-        let started = self.requester.attempt(deadline, timeout, Repeat::Forbidden, attempt).await;
-        let mut replies = match started.map_err(ClientError::from) {
-            Err(ClientError::Refused { code: Code::Unimplemented, .. }) => return Err(older_node_error()),
-            started => started?.into_inner(),
-        };
+        let mut replies = self.requester.attempt(deadline, timeout, Repeat::Forbidden, attempt).await?.into_inner();
         let mut done = 0;
         loop {
             let next = tokio::time::timeout(timeout, replies.message()).await;

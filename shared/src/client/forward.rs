@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use prost::{Message, bytes::Bytes};
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use super::{
     API_MESSAGE_BYTES_MAX, Channel, Client, ClientError,
@@ -101,14 +101,7 @@ impl Client {
             }
         };
         let deadline = Deadline::after(timeout).with_grace(grace);
-        match self.requester.attempt(deadline, timeout + grace, Repeat::Allowed, attempt).await.map_err(Into::into) {
-            // The leader may be too old to accept reads on the stream. Start with a fresh timeout, because the round
-            // trip to a distant leader may have used up the first.
-            Err(ClientError::Refused { code: Code::InvalidArgument, .. }) => {
-                Box::pin(self.forward_alone(request, timeout, grace)).await
-            }
-            reply => reply,
-        }
+        Ok(self.requester.attempt(deadline, timeout + grace, Repeat::Allowed, attempt).await?)
     }
 
     fn forward_request(&self, method: Method, message: &impl Message) -> ForwardRequest {

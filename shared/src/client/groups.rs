@@ -154,8 +154,7 @@ impl Client {
         // Whether we could split this request into one request per group, should the node refuse to do so.
         let can_split = groups.only().is_none() && !matches!(request, Request::ChangeSchedule(_));
         match client.call_with(request.clone(), deadline.left(), client.base_timeout()).await {
-            // Split the request ourselves. A 0.2.0 node does not forward, and no node accepts more leases in one
-            // request than a single group does.
+            // Split the request ourselves, because a node accepts no more leases in one request than a group does.
             Err(ClientError::Refused { code: Code::InvalidArgument, .. }) if can_split => {
                 let call = |group| {
                     self.group_client(group).call_with(

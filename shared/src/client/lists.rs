@@ -3,7 +3,6 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use prost::Message as _;
-use tonic::Code;
 
 use super::{Client, ClientError, requester::Deadline};
 use crate::{
@@ -118,23 +117,13 @@ impl Client {
     /// Requests one slice of a search: the jobs that the node finds before its time is up.
     async fn slice(&self, request: &ListRequest, deadline: Deadline) -> Result<ListReply, ClientError> {
         let reply = self.read_queue(&request.queue, |client| client.list_group(request.clone(), deadline)).await;
-        let reply = reply.map_err(ClientError::before_sending)?;
-        // A node that does not set `next_before_ms` is too old to know queries, and has ignored ours.
-        if reply.next_before_ms.is_none() && !request.query.is_empty() {
-            return Err(older_node_error());
-        }
-        Ok(reply)
+        reply.map_err(ClientError::before_sending)
     }
 
     /// Sends one list request to this client's group.
     pub(super) async fn list_group(&self, request: ListRequest, deadline: Deadline) -> Result<ListReply, ClientError> {
         self.read_as(Method::List, request, deadline, |mut c, r| async move { c.list(r).await }).await
     }
-}
-
-pub(super) fn older_node_error() -> ClientError {
-    let message = "a node runs a release without queries and bulk actions; upgrade the nodes first".into();
-    ClientError::Refused { code: Code::Unimplemented, message }
 }
 
 /// Adds the next slice to the reply so far.

@@ -123,11 +123,6 @@ pub struct Client {
     origin: Option<Arc<wire::Origin>>,
 }
 
-// Existing programs may use a client or a job inside `catch_unwind`. A panic is safe, because it ends a call in the
-// same way as dropping the call's future.
-impl std::panic::UnwindSafe for Client {}
-impl std::panic::RefUnwindSafe for Client {}
-
 impl Client {
     /// Creates a client without TLS, given the nodes' api addresses (`HOST:PORT`). Connects on first use.
     ///

@@ -125,8 +125,8 @@ impl Verdict {
             _ if is_failure_of_connection(status) => Verdict::Unknown,
             Code::FailedPrecondition if is_from_other_cluster(status) => Verdict::NotSent,
             Code::FailedPrecondition => Verdict::NotLeader,
-            // For a job operation, `Aborted` means a conflict with another change or, from an older node, that a new
-            // leader replaced its log entry, so we retry. For a cluster change, it is a refusal.
+            // For a job operation, `Aborted` means a conflict with another change, so we retry. For a cluster change,
+            // it is a refusal.
             Code::Aborted if repeat == Repeat::Allowed => Verdict::NotLeader,
             Code::ResourceExhausted => Verdict::Full,
             Code::Unavailable if never_sent(status) => Verdict::NotSent,

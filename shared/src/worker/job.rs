@@ -59,9 +59,6 @@ struct Shared {
     unsent: Mutex<Progress>,
 }
 
-// Existing handlers may use their job inside `catch_unwind`, so check that it stays unwind safe.
-const _: fn(&Job) -> &dyn std::panic::UnwindSafe = |job| job;
-
 impl Deref for Job {
     type Target = wire::ClaimedJob;
 

@@ -93,11 +93,6 @@ pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Out
                 is_replaced = true;
                 report = Report::Fail(wire::Failure { non_retryable: true, ..failure(message) });
             }
-            // The leader is too old to support releases, so fail the job with an immediate retry instead.
-            Err(ClientError::Refused { code: Code::Unimplemented, .. }) if matches!(report, Report::Release { .. }) => {
-                let stopping = failure("node is stopping".into());
-                report = Report::Fail(wire::Failure { retry_after_ms: Some(0), ..stopping });
-            }
             Err(error) => backoff.failed(&error).await,
         }
     }

@@ -53,8 +53,7 @@ enum NameField {
     Key,
     Unique,
     Schedule,
-    /// The exact name of the worker that holds the job's lease. This is separate from `worker` so that an older node,
-    /// which only has substring search, refuses the query instead of selecting too many jobs.
+    /// The exact name of the worker that holds the job's lease. The condition `worker` matches a part of a name.
     Holder,
     /// The [`error_pattern`] of the job's error.
     Cause,
@@ -159,7 +158,7 @@ impl Query {
         self.with_names(NameField::Key, [key])
     }
 
-    /// The job is held by the worker with exactly this name. Nodes up to release 0.5.0 refuse this condition.
+    /// The job is held by the worker with exactly this name.
     #[must_use]
     pub fn held_by(self, worker: &str) -> Query {
         self.with_names(NameField::Holder, [worker])
