@@ -213,10 +213,7 @@ async fn record_backup_time(target: &Target, snapshot: &Snapshot, out: &Out) {
     if replies.iter().any(Result::is_ok) {
         return;
     }
-    // Nodes running older releases have neither the RPC nor the metric.
-    if let Some(status) =
-        replies.into_iter().filter_map(Result::err).find(|status| status.code() != Code::Unimplemented)
-    {
+    if let Some(status) = replies.into_iter().find_map(Result::err) {
         out.warn(&format!(
             "the backup is complete, but no node has recorded its time: {}",
             one_node::describe_status(&status)
@@ -542,12 +539,9 @@ async fn copy_from(target: &Target, source: &Source, file: &mut File, space: &Sp
         Ok::<_, Status>((parts.message().await?, parts))
     };
     let (first, mut parts) = with_progress(&target.caller, &format!("{} copies its state", source.name), first).await?;
-    let Some(Part::Header(mut header)) = first.and_then(|first| first.part) else {
+    let Some(Part::Header(header)) = first.and_then(|first| first.part) else {
         anyhow::bail!("expected a header first");
     };
-    if source.request.with_log {
-        header.set_source(BackupSource::Replica); // Nodes of release 0.2.0 don't set this.
-    }
     space.check(file, header.bytes)?;
     let progress = ProgressLine::new(&target.caller);
     let mut done = 0;

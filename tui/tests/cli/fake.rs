@@ -33,6 +33,8 @@ pub(crate) struct Script {
     pub exits_when_killed: bool,
     pub observations: Vec<wire::Observation>,
     pub members: wire::MembersReply,
+    /// The voters that a change of members would leave, if they have no quorum.
+    pub no_quorum: Option<String>,
     /// There is no leader, so members cannot be read.
     pub election: bool,
     /// Requests to retry jobs, pause queues and change members.
@@ -168,6 +170,11 @@ impl Answers for Scripted {
         Ok(script.members.clone())
     }
 
+    async fn check_member_change(&self, _: wire::CheckMemberChangeRequest) -> Answer<wire::CheckMemberChangeReply> {
+        let no_quorum = self.script.lock().unwrap().no_quorum.clone();
+        Ok(wire::CheckMemberChangeReply { no_quorum, ..Default::default() })
+    }
+
     async fn add_member(&self, request: wire::AddMemberRequest) -> Answer<wire::ChangeReply> {
         self.script.lock().unwrap().requests.push(format!("{request:?}"));
         self.take_refusal()?;
@@ -254,7 +261,9 @@ impl Answers for Scripted {
             return Ok(page);
         }
         drop(script);
-        let jobs = if request.states.is_empty() { vec![self.job(17)] } else { Vec::new() };
-        Ok(wire::ListReply { jobs, applied: 50, more: request.states.is_empty(), ..wire::ListReply::default() })
+        if !request.states.is_empty() || request.before_id > 0 {
+            return Ok(wire::ListReply { applied: 50, ..wire::ListReply::default() });
+        }
+        Ok(wire::ListReply { jobs: vec![self.job(17)], applied: 50, more: true, next_before: 17, ..Default::default() })
     }
 }

@@ -124,9 +124,9 @@ async fn a_transfer_is_sent_once_and_its_outcome_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removal_that_loses_the_majority_requires_force_also_with_an_older_leader() {
+async fn a_removal_that_loses_the_majority_requires_force() {
     let fake = fake_leader(four_members);
-    // Only n1 can be reached, and n2 is damaged: without n3, one of two voters is up.
+    fake.script.lock().unwrap().no_quorum = Some("1 of 2 voters, and a quorum is 2 (unreachable or behind: n2)".into());
     let line = "removing n3 would leave 1 of 2 voters, and a quorum is 2 (unreachable or behind: n2); --force removes it anyway";
     assert_eq!(call_at(&fake, &["remove", "n3"]).await, error(1, line));
     assert_eq!(call_at(&fake, &["remove", "n3", "--dry-run"]).await, error(1, line));
@@ -134,7 +134,8 @@ async fn a_removal_that_loses_the_majority_requires_force_also_with_an_older_lea
     assert!(fake.script.lock().unwrap().requests.is_empty());
     let (code, stdout, _) = call_at(&fake, &["remove", "n3", "--force", "--json"]).await;
     assert!(code == 0 && stdout.starts_with(r#"{"node":"n3","id":3,"led":false,"took_ms":"#), "{stdout}");
-    // A learner does not count towards the majority. The first request had no effect, so it is sent again.
+    fake.script.lock().unwrap().no_quorum = None;
+    // The first request has no effect, so it is sent again.
     fake.script.lock().unwrap().unknown = true;
     assert_eq!(call_at(&fake, &["remove", "n4"]).await.0, 0);
     assert_eq!(fake.script.lock().unwrap().requests, ["remove 3", "remove 4", "remove 4"]);

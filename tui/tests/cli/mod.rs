@@ -329,7 +329,7 @@ async fn jobs_are_listed_shown_and_cancelled() {
         r#""max_attempts":25,"submitted_at_ms":0,"run_at_ms":0,"started_at_ms":null,"ended_at_ms":null,"finished_at_ms":null,"#,
         r#""error":null}],"applied":50,"more":true,"next_before":17}"#
     );
-    assert_eq!(call_at(&fake, &["jobs", "--json"]).await, ok(listed));
+    assert_eq!(call_at(&fake, &["jobs", "--limit", "1", "--json"]).await, ok(listed));
     let none = call_at(&fake, &["jobs", "--state", "running", "--state", "retryable"]).await;
     assert_eq!(none, ok("ID  STATE  QUEUE  HANDLER  ATTEMPT  SUBMITTED  RAN  DUE (UTC)  ERROR"));
     let (code, stdout, _) = call_at(&fake, &["job", "17"]).await;

@@ -30,7 +30,7 @@ async fn a_retry_makes_a_waiting_job_available_and_is_refused_for_other_states()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_list_goes_through_all_pages_and_an_older_node_gets_no_query() {
+async fn a_list_goes_through_all_pages_and_a_wrong_filter_is_refused() {
     let job = |id| Job { id, state: JobState::Discarded.into(), ..Job::default() };
     let page = |jobs: &[u64], next_before| ListReply {
         jobs: jobs.iter().map(|id| job(*id)).collect(),
@@ -46,9 +46,6 @@ async fn a_list_goes_through_all_pages_and_an_older_node_gets_no_query() {
         serde_json::from_str(&call_at(&fake, &["jobs", "--state", "failed", "--json"]).await.1).unwrap();
     assert_eq!(Vec::from_iter(listed["jobs"].as_array().unwrap().iter().map(|job| job["id"].clone())), [9, 8, 3]);
     assert_eq!(fake.script.lock().unwrap().requests, ["list [7] before 0", "list [7] before 8", "list [7] before 5"]);
-    let older = "a node runs a release without queries and bulk actions; upgrade the nodes first";
-    assert_eq!(call_at(&fake, &["jobs", "--payload", "x"]).await, error(1, older));
-    assert_eq!(call_at(&fake, &["retry", "--handler", "mail"]).await, error(1, older));
     let empty = "invalid value '' for '--error <TEXT>': it is empty, which would select all jobs; expected a text";
     assert_eq!(call_at(&fake, &["purge", "--error", ""]).await, error(2, empty));
     let wrong = "completed jobs cannot be retried, only discarded, cancelled, retryable, scheduled";

@@ -3,9 +3,13 @@
 use futures_util::future::join_all;
 use raftdeck_shared::{
     audit::{self, Page},
+    client::Channel,
     describe,
     ids::NodeId,
-    wire::{AuditReply, Observation, SearchAuditRequest, observation::What, operator_request::Request},
+    wire::{
+        AuditReply, Observation, SearchAuditRequest, admin_client::AdminClient, observation::What,
+        operator_request::Request,
+    },
 };
 use serde::Serialize;
 
@@ -32,8 +36,9 @@ pub async fn search(reader: &Reader, search: &SearchAuditRequest) -> Result<Part
     let snapshot = reader.snapshot().await?;
     let (reachable, unreachable): (Vec<_>, Vec<_>) = snapshot.present().partition(|node| node.answers());
     let mut missing = Vec::from_iter(unreachable.iter().map(|node| Missing::new(&node.name, "it does not answer")));
+    let search_audit = |mut admin: AdminClient<Channel>, request| async move { admin.search_audit(request).await };
     let calls = Vec::from_iter(
-        reachable.iter().map(|node| reader.admin_status((&node.api, None), search.clone(), one_node::search_audit)),
+        reachable.iter().map(|node| reader.admin_status((&node.api, None), search.clone(), search_audit)),
     );
     let replies = join_all(calls).await;
     let mut page = Page::new(search);

@@ -322,7 +322,7 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterD
     {
         return edit_file_error(&format!("uses ports from {port} on; to change them, edit"));
     }
-    // Clusters from older releases have only the slow timers, so accept those too.
+    // A stored cluster file may have only the slow timers, so accept those too.
     if args.slow && ![Timing::slow_motion(), Timing::slow()].contains(&file.timing) {
         return edit_file_error(
             "does not run in slow motion; start a second one with `--dir slow`, or edit [timing] in",

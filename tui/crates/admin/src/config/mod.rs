@@ -116,7 +116,7 @@ async fn compare_nodes(context: &Context) -> Result<Outcome, Failure> {
     for member in &config.members {
         let node = member.address.as_ref().map_or("", |address| address.name.as_str());
         let Some(file) = &member.file else {
-            context.out.warn(&plain(&format!("{node} is left out: it is down, or runs an older release")));
+            context.out.warn(&plain(&format!("{node} is left out: it is down")));
             continue;
         };
         for SettingDifference { setting, cluster, file, .. } in

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use raftdeck_cluster::snapshot;
 use raftdeck_shared::{
-    calls,
     client::{self, Channel, ClusterCredentials, Dial, NotConnected},
     groups::GROUP_HEADER,
     ids::GroupId,
@@ -52,12 +51,6 @@ pub async fn group_status(
     let status =
         call_admin(credentials, api, timeout, request, |mut admin, request| async move { admin.status(request).await })
             .await?;
-    // Nodes of older releases don't check the cluster id in the request, so check it here.
-    if let Some(expected) = credentials.cluster_id()
-        && expected != status.cluster_id
-    {
-        return Err(calls::other_cluster(&status.cluster_id, expected));
-    }
     Ok(status.into())
 }
 
@@ -108,21 +101,6 @@ pub async fn heal(credentials: &ClusterCredentials, api: &str, ids: Vec<u64>) ->
         admin.heal_faults(request).await
     })
     .await
-}
-
-/// Searches a node's audit log. Nodes of older releases can't search, so we fall back to fetching their most recent
-/// requests. The caller filters these when it merges the pages.
-pub async fn search_audit(
-    mut admin: AdminClient<Channel>,
-    search: Request<wire::SearchAuditRequest>,
-) -> Result<Response<wire::AuditReply>, Status> {
-    const REQUESTS_MAX: u32 = 1000;
-    match admin.search_audit(search).await {
-        Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
-            admin.audit(wire::AuditRequest { limit: REQUESTS_MAX }).await
-        }
-        reply => reply,
-    }
 }
 
 /// Makes a node read its cluster file and its certificates again.

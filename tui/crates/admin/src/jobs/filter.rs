@@ -100,8 +100,8 @@ impl JobFilter {
         }
     }
 
-    /// Builds the list request. Where possible, it uses the request's plain fields instead of a query, because older
-    /// nodes understand those.
+    /// Builds the list request. Where possible, it uses the request's plain fields instead of a query, because the
+    /// client routes by the queue, and a plain purge takes no query.
     pub fn request(&self) -> ListRequest {
         let mut query =
             self.query.clone().unwrap_or_default().with_payload(self.payload.as_deref().unwrap_or_default());

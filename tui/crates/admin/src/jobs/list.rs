@@ -64,9 +64,7 @@ impl Execute for ListArgs {
             wire::ListRequest { before_id: self.before.unwrap_or(0), limit: self.limit, ..self.filter.request() };
         let reply = filter::search(&client, request, &target.caller).await?;
         self.filter.warn_of_mistakes(reply.jobs.len() as u64, context).await;
-        // Older nodes do not return `next_before`, so fall back to the last job's id.
-        let last = reply.jobs.last().map_or(0, |job| job.id);
-        let next_before = reply.more.then_some(if reply.next_before > 0 { reply.next_before } else { last });
+        let next_before = reply.more.then_some(reply.next_before);
         let mut text = table(COLUMNS, context.out.columns, &Vec::from_iter(reply.jobs.iter().map(table_row)));
         if let Some(next) = next_before {
             text += &format!("\nmore: --before {next}");

@@ -92,11 +92,8 @@ impl Purge {
                 });
                 Ok(Outcome::new(&PurgedByFilter { filter, purged: reply.done }, text))
             }
-            // The node is too old for bulk requests, found a corrupt job record, or did not answer.
-            (
-                Err(ClientError::Refused { code: Code::Unimplemented | Code::DataLoss, .. } | ClientError::Unknown(_)),
-                Some(plain),
-            ) => {
+            // The node has found a corrupt job record, or did not answer.
+            (Err(ClientError::Refused { code: Code::DataLoss, .. } | ClientError::Unknown(_)), Some(plain)) => {
                 let reply = client.call(plain.clone(), CALL_TIMEOUT).await?;
                 let filter = PurgeFilter::of(&plain, reply.before_ms, reply.index);
                 Ok(Outcome::new(&filter, "purged all jobs that match".into()))
@@ -106,7 +103,7 @@ impl Purge {
     }
 
     /// Returns an equivalent single purge operation, if the filter is simple enough. It is our fallback: it reports no
-    /// count, but older nodes support it, and it works despite corrupt job records because it reads none.
+    /// count, but it works despite corrupt job records because it reads none.
     fn plain_purge(&self) -> Option<PurgeRequest> {
         let request = self.jobs.filter.request();
         let ListRequest { states, queue, older_than_ms, .. } = request.clone();

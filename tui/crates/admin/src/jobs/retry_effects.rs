@@ -11,13 +11,10 @@ use crate::command::Preview;
 
 /// Adds the number of expired jobs, and of jobs that are not due yet, to the preview.
 pub(crate) fn add_timing(jobs: &Jobs, preview: &mut Preview) {
-    let (timing, total) = match jobs {
+    let timing = match jobs {
         Jobs::Unread => return,
-        Jobs::ById { found, read_at_ms } => {
-            let timing = timing_of(found, *read_at_ms);
-            (timing, timing.examined)
-        }
-        Jobs::Counted { summary, .. } => (summary.timing.unwrap_or_default(), summary.jobs),
+        Jobs::ById { found, read_at_ms } => timing_of(found, *read_at_ms),
+        Jobs::Counted { summary, .. } => summary.timing.unwrap_or_default(),
     };
     if timing.expired > 0 {
         preview.warnings.push(format!("{} had expired, and will run all the same", count_jobs(timing.expired)));
@@ -33,10 +30,6 @@ pub(crate) fn add_timing(jobs: &Jobs, preview: &mut Preview) {
         } else {
             preview.warnings.push(line);
         }
-    }
-    if timing.examined < total {
-        let unexamined = count_jobs(total - timing.examined);
-        preview.hints.push(format!("{unexamined} may have expired or not be due yet: an older node cannot tell"));
     }
 }
 

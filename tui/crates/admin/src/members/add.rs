@@ -21,14 +21,15 @@ use raftdeck_shared::{
     ids::NodeId,
     plain::plain,
     wire::{
-        self, AddMemberRequest, MemberRole, MembersReply, Role, check_member_change_request::Change as MemberChange,
+        self, AddMemberRequest, CheckMemberChangeRequest, MemberRole, MembersReply, Role,
+        check_member_change_request::Change as MemberChange,
     },
 };
 use raftdeck_text::{count, duration, format_duration, ms};
 use serde::Serialize;
 
 use super::{
-    checks, drain,
+    drain,
     read::{begin, name, role, until},
 };
 use crate::{
@@ -147,9 +148,8 @@ impl Change for Add {
                 return Ok(Addition { id, newcomer, is_begun: true, has_groups });
             }
         }
-        if let Some(voters) =
-            checks::member_change(&client, &snapshot, &members, request.map(MemberChange::Add)).await?
-        {
+        let check = CheckMemberChangeRequest { change: request.map(MemberChange::Add) };
+        if let Some(voters) = client.check_member_change(check, CALL_TIMEOUT).await?.no_quorum {
             return Err(format!("{} cannot be added: the cluster has {voters}", self.node).into());
         }
         Ok(Addition { id, newcomer, is_begun: false, has_groups })

@@ -8,7 +8,6 @@ use raftdeck_shared::{ids::NodeId, wire::place_request::Change as PlacementChang
 use raftdeck_text::{count, duration, ms};
 use serde::Serialize;
 
-use super::checks;
 use crate::{
     command::{
         Adjustable, ForRows, SelectedRows,
@@ -17,7 +16,7 @@ use crate::{
         preview::Preview,
         words,
     },
-    connect::{Target, poll::PollResult},
+    connect::{CALL_TIMEOUT, Target, poll::PollResult},
     failure::Failure,
     groups::placing,
 };
@@ -67,7 +66,7 @@ impl Change for Drain {
         let snapshot = placing::multi_group_snapshot(target).await?;
         let (id, name) = placing::node(&snapshot, &self.node)?;
         let change = if self.undo { PlacementChange::Undrain(id.0) } else { PlacementChange::Drain(id.0) };
-        let reply = checks::placement_change(&target.interactive_client()?, &snapshot, change).await?;
+        let reply = target.interactive_client()?.check_place(change, CALL_TIMEOUT).await?;
         if let Some(why) = reply.no_spare {
             return Err(why.into());
         }

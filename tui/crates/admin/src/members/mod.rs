@@ -1,11 +1,9 @@
 //! Cluster membership: the list of members, and the commands that change members or move their replicas.
 
 pub mod add;
-mod checks;
 pub mod drain;
 pub mod list;
 pub mod move_replica;
-mod older_leader;
 pub mod read;
 pub mod remove;
 pub mod restart;

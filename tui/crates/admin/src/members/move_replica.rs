@@ -11,14 +11,13 @@ use raftdeck_shared::{
 use raftdeck_text::{duration, ms};
 use serde::Serialize;
 
-use super::checks;
 use crate::{
     command::{
         change::{Change, Statuses},
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
     },
-    connect::{poll::PollResult, select},
+    connect::{CALL_TIMEOUT, poll::PollResult, select},
     failure::Failure,
     groups::placing,
 };
@@ -69,7 +68,7 @@ impl Change for Move {
         let (old, from) = placing::node(&snapshot, &self.from)?;
         let (new, to) = placing::node(&snapshot, &self.to)?;
         let request = ReplicaMove { group: self.group, from: old.0, to: new.0 };
-        checks::placement_change(&target.interactive_client()?, &snapshot, PlacementChange::Replica(request)).await?;
+        target.interactive_client()?.check_place(PlacementChange::Replica(request), CALL_TIMEOUT).await?;
         Ok(CheckedMove { request, from, to })
     }
 

@@ -21,7 +21,7 @@ use raftdeck_shared::{
     cluster::NodeEntry,
     ids::NodeId,
     wire::{
-        MemberRole, MembersReply, check_member_change_request::Change as MemberChange,
+        CheckMemberChangeRequest, MemberRole, MembersReply, check_member_change_request::Change as MemberChange,
         place_request::Change as PlacementChange,
     },
 };
@@ -29,7 +29,7 @@ use raftdeck_text::{count, duration, format_duration, ms};
 use serde::Serialize;
 
 use super::{
-    checks, drain,
+    drain,
     read::{self, begin, find, name, until},
 };
 use crate::{
@@ -40,7 +40,7 @@ use crate::{
         preview::Preview,
         words,
     },
-    connect::{poll::PollResult, ready},
+    connect::{CALL_TIMEOUT, poll::PollResult, ready},
     failure::Failure,
     groups::placing,
     launch::{ClusterDirectory, Stopped},
@@ -127,7 +127,7 @@ impl Change for Remove {
             }
         };
         let id = NodeId(member.node);
-        let departure = departure(&client, &snapshot, &members, id).await?;
+        let departure = departure(&client, &snapshot, id).await?;
         Ok(Removal { id, name: name(member), leads: id.0 == members.leader, departure })
     }
 
@@ -219,20 +219,15 @@ impl ForRows for Remove {
 }
 
 /// Asks the leader how a member could leave. Fails if it cannot be removed even with `--force`.
-async fn departure(
-    client: &Client,
-    snapshot: &Snapshot,
-    members: &MembersReply,
-    node: NodeId,
-) -> Result<Departure, Failure> {
-    let no_quorum = checks::member_change(client, snapshot, members, Some(MemberChange::Remove(node.0))).await?;
-    if let Some(voters) = no_quorum {
+async fn departure(client: &Client, snapshot: &Snapshot, node: NodeId) -> Result<Departure, Failure> {
+    let check = CheckMemberChangeRequest { change: Some(MemberChange::Remove(node.0)) };
+    if let Some(voters) = client.check_member_change(check, CALL_TIMEOUT).await?.no_quorum {
         return Ok(Departure::LosesQuorum(voters));
     }
     if !snapshot.health.has_several_groups() {
         return Ok(Departure::KeepsQuorum);
     }
-    let reply = checks::placement_change(client, snapshot, PlacementChange::Drain(node.0)).await?;
+    let reply = client.check_place(PlacementChange::Drain(node.0), CALL_TIMEOUT).await?;
     match reply.no_spare {
         None => Ok(Departure::AfterDrain),
         Some(why) if reply.node_responds => Err(why.into()),

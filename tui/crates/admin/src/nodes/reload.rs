@@ -5,7 +5,6 @@ use futures_util::future::join_all;
 use raftdeck_cluster::snapshot::{Node, Snapshot};
 use raftdeck_shared::{plain::plain, wire::ReloadReply};
 use serde::Serialize;
-use tonic::Code;
 
 use crate::{
     command::{ActionKind, Change, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
@@ -81,9 +80,6 @@ impl Change for Reload {
                         needs_majority,
                         needs_apply,
                     });
-                }
-                Err(status) if status.code() == Code::Unimplemented => {
-                    errors.push(format!("{name}: its release cannot reload, so restart it"));
                 }
                 Err(status) => errors.push(format!("{name}: {}", plain(&one_node::describe_status(&status)))),
             }

@@ -77,8 +77,7 @@ impl Set {
         };
         match &roles[..] {
             [role] if grant.key_prefixes.is_empty() => grant.role.clone_from(role),
-            // Several roles, or any key prefixes, go with the newer `roles` field. We leave `role` empty so that an
-            // older leader refuses the grant. Otherwise that leader would accept it and silently ignore the prefixes.
+            // Several roles, or any key prefixes, need the field `roles`.
             _ => grant.roles = roles,
         }
         Ok(grant)

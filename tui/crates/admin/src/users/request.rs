@@ -9,7 +9,6 @@ use raftdeck_shared::{
 };
 use raftdeck_text::nearest::nearest;
 use serde::Serialize;
-use tonic::Code;
 
 use super::{
     access::{AccessList, Account},
@@ -112,8 +111,7 @@ impl Facts {
 /// Returns why the leader would refuse a request.
 async fn leader_refusal(context: &Context, request: &wire::ChangeUserRequest) -> Result<Option<String>, Failure> {
     match context.target()?.interactive_client()?.check_user_change(request.clone(), CALL_TIMEOUT).await {
-        // Older nodes lack this RPC, and only validate the request when it is really sent.
-        Ok(()) | Err(ClientError::Refused { code: Code::Unimplemented, .. }) => Ok(None),
+        Ok(()) => Ok(None),
         Err(refusal @ ClientError::Refused { .. }) => Ok(Some(refusal.to_string())),
         Err(error) => Err(error.into()),
     }

@@ -47,7 +47,7 @@ pub fn diagnose(snapshot: &Snapshot) -> Vec<Finding> {
                 merge(&mut findings, Finding::of(problem, name, HERE));
             }
             (None, Some(status)) => {
-                // Older nodes do not run these diagnosis rules, so we also run them here on the status.
+                // The statuses in older recordings lack these problems, so we also run the rules here.
                 let derived = NodeSample::of_status(status).problems();
                 // Leaders report `QuorumAtRisk` for alerting. Ignore that: `quorum::add` detects it sooner and in more
                 // detail from the combined statuses.

@@ -115,7 +115,7 @@ impl Replay {
     }
 
     /// Begins the next stop within `positions`, and returns the position of its last record. Consecutive messages of
-    /// one kind travel together. Older nodes report no messages, so if there are none we stop at each vote instead.
+    /// one kind travel together. Older recordings have no messages, so if there are none we stop at each vote instead.
     pub(super) fn begin_next_stop(
         &mut self,
         history: &History,

@@ -40,8 +40,8 @@ pub(super) async fn follow(channel: Channel, sender: EventSender, connected: Arc
                     }
                 }
             }
-            // Older releases have no journal. Retry on the next connection, since an upgrade opens a new stream.
-            Ok(Err(status)) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
+            // Retry on the next connection, since a change of our rights opens a new stream.
+            Ok(Err(status)) if status.code() == Code::PermissionDenied => {
                 connected.notified().await;
             }
             // Just retry. The observation stream already reports unreachable nodes.
