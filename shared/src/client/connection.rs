@@ -20,7 +20,6 @@ use super::{
 };
 use crate::{
     cluster::check_name,
-    ids::NodeId,
     task,
     wire::{ProblemCause, admin_client::AdminClient, jobs_client::JobsClient},
 };
@@ -50,14 +49,6 @@ impl Credentials {
     /// The address is malformed, or the certificate cannot be used.
     pub fn channel(&self, address: &str) -> Result<Channel, ClientError> {
         Ok(Connector::new(self, None, address, Dial::default())?.channel())
-    }
-
-    /// Like [`Credentials::channel`], but with TLS the other end must be the given node.
-    ///
-    /// # Errors
-    /// The address is malformed, or the certificate cannot be used.
-    pub fn channel_to_node(&self, address: &str, node: NodeId) -> Result<Channel, ClientError> {
-        Ok(Connector::new(self, None, address, Dial::default().to(node, true))?.channel())
     }
 
     /// Connects immediately. Returns the channel and, unless the node is on loopback, the round-trip time.

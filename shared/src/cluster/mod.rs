@@ -439,12 +439,6 @@ impl ClusterFile {
         self.by_id(id).map_or_else(|| id.to_string(), |n| n.name.clone())
     }
 
-    /// Returns true if jobs may use this handler.
-    #[must_use]
-    pub fn knows_handler(&self, name: &str) -> bool {
-        BUILT_IN_HANDLERS.contains(&name) || name == BENCH_HANDLER || self.handlers.contains_key(name)
-    }
-
     /// Returns true if the nodes may use non-loopback addresses.
     #[must_use]
     pub fn is_remote_allowed(&self) -> bool {
