@@ -9,7 +9,7 @@ use raftdeck_admin::{
         verbs::{Family, Verbs},
     },
     config,
-    connect::ClusterArgs,
+    connect::{ClusterArgs, InGroup},
     faults,
     groups::{self, placement},
     jobs::{self, submit},
@@ -54,12 +54,13 @@ pub fn verbs() -> Verbs {
 
 /// The commands that group subcommands, such as `schedule` in `schedule add`.
 const FAMILIES: &[Family] = &[
-    Family { name: "schedule", help: "Submit jobs on a cron schedule" },
-    Family { name: "config", help: "Show, compare and change the settings and addresses of a running cluster" },
-    Family { name: "cert", help: "Create and list TLS certificates" },
-    Family { name: "user", help: "Manage the users of a cluster with TLS: roles, queues, lockouts" },
-    Family { name: "token", help: "Create and revoke access tokens, an alternative to client certificates" },
-    Family { name: "share", help: "Limit, list and free each user's memory and unfinished jobs" },
+    Family::new("schedule", "Submit jobs on a cron schedule"),
+    Family::new("config", "Show, compare and change the settings and addresses of a running cluster"),
+    Family::new("cert", "Create and list TLS certificates"),
+    Family::new("user", "Manage the users of a cluster with TLS: roles, queues, lockouts"),
+    Family::new("token", "Create and revoke access tokens, an alternative to client certificates"),
+    Family::new("share", "Limit, list and free each user's memory and unfinished jobs"),
+    Family::new("keys", "Read, write and watch keys in the key-value store").with_options::<InGroup>(),
 ];
 
 static FIRST: &[Verb] = &[
@@ -216,11 +217,6 @@ static LATER: &[Verb] = &[
     Verb::change::<chaos::Chaos>("chaos", "Inject random faults while jobs run, check the result, and write a report"),
     Verb::change::<lock::Lock>("lock", "Run a command while holding a lock"),
     Verb::change::<lock::Elect>("elect", "Wait to be elected, then run a command as the leader"),
-    Verb::of::<WithConsole<console::BareKeys>>(
-        "keys",
-        "Read, write and watch keys in the key-value store\n\n\
-         Without a command, lists the key bindings of the console, as `bindings` does.",
-    ),
     Verb::of::<keys::Get>("keys get", "Print keys with their values"),
     Verb::change::<keys::put::Put>("keys put", "Set a key; with a command, the key exists only while the command runs"),
     Verb::on_rows::<keys::delete::Delete>("keys delete", "Delete keys"),

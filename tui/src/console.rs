@@ -148,24 +148,6 @@ pub(super) fn write_svg(picture: &Path, svg: &str) -> Result<Outcome, Failure> {
 }
 
 #[derive(Debug, Args)]
-pub struct BareKeys {
-    // The subcommands of `keys` also accept this option before their own name.
-    #[command(flatten)]
-    group: InGroup,
-}
-
-impl Execute for WithConsole<BareKeys> {
-    const ROLES: Roles = ANYBODY;
-    const IMPACT: Impact = Impact::ReadOnly;
-
-    async fn run(&self, _: &Context) -> Result<Outcome, Failure> {
-        let (page, _) = raftdeck_console::keys(&self.console_args).map_err(|mistakes| mistakes.join("; "))?;
-        // For `keys` without a subcommand, the JSON output is the whole help page as one string.
-        Ok(Outcome::new(&page, raftdeck_admin::legacy::keys_text(&page)))
-    }
-}
-
-#[derive(Debug, Args)]
 pub struct Bindings {}
 
 #[derive(Serialize)]

@@ -1,6 +1,9 @@
 //! Builds the top-level help, which lists the commands by topic and fits the width of the terminal.
 
-use clap::{CommandFactory as _, error::ContextKind};
+use clap::{
+    CommandFactory as _,
+    error::{ContextKind, ErrorKind},
+};
 use raftdeck_admin::failure::usage_line;
 
 use crate::args::Cli;
@@ -120,6 +123,10 @@ pub fn parser(mut words: impl Iterator<Item = String>) -> clap::Command {
 /// Turns a parse error into a one-line message.
 pub fn error_message(error: &clap::Error) -> String {
     let word = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string).unwrap_or_default();
+    // For a missing subcommand, `word` is the command that lacks it.
+    if error.kind() == ErrorKind::MissingSubcommand && word.ends_with(" keys") {
+        return format!("{}; `raftdeck bindings` lists the key bindings of the console", usage_line(error));
+    }
     match ADVICE.iter().find(|(words, _)| words.contains(&&*word)) {
         Some((_, advice)) => format!("there is no command {word}: {advice}"),
         None => usage_line(error),

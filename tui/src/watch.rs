@@ -193,9 +193,6 @@ impl Streams {
 
 #[derive(Clone, Debug, Args)]
 pub struct Watch {
-    /// Print plain lines. This is always the case; the option is accepted for existing scripts
-    #[arg(long, hide = true)]
-    plain: bool,
     #[command(flatten)]
     group: InGroup,
 }
@@ -216,7 +213,7 @@ impl Execute for Watch {
     }
 
     fn in_group(&self, group: GroupId) -> Option<Self> {
-        Some(Watch { group: self.group.default_to(group)?, ..self.clone() })
+        Some(Watch { group: self.group.default_to(group)? })
     }
 }
 

@@ -69,7 +69,7 @@ async fn each_fault_is_injected_on_the_affected_node() {
         ),
         ("disk n2 --full", Kind::DiskFull(DiskFullFault {}), "disk full"),
         ("disk n2 --low", Kind::LowDisk(LowDiskFault {}), "low disk space"),
-        ("pause-node n2", Kind::Pause(PauseFault {}), "frozen"),
+        ("freeze n2", Kind::Pause(PauseFault {}), "frozen"),
         ("clock n2 --offset -30s", Kind::Clock(ClockFault { offset_ms: -30_000 }), "clock 30 s behind"),
     ] {
         assert_eq!(call(words).await, ok(&format!("n2: {line} for 1m (`heal n2:1` ends it sooner)")));
@@ -80,13 +80,13 @@ async fn each_fault_is_injected_on_the_affected_node() {
     nodes[1].script.lock().unwrap().status.faults_enabled = false;
     let refused =
         error(1, "n2: fault injection is off; set enable_faults = true in cluster.toml and restart the nodes");
-    for words in ["link n1 n2 --delay 5ms", "cut n3 / n2 --one-way", "pause-node n2", "disk n2 --full"] {
+    for words in ["link n1 n2 --delay 5ms", "cut n3 / n2 --one-way", "freeze n2", "disk n2 --full"] {
         assert_eq!(call(words).await, refused, "{words}");
     }
     assert_eq!(call("link n1 n1 --loss 1%").await, error(2, "n1 has no link to itself"));
     let line = "a one-way cut is from one side to another, not between 3 sides";
     assert_eq!(call("cut n1 / n2 / n3 --one-way").await, error(2, line));
-    assert_eq!(call("pause-node n9").await, error(1, "no node \"n9\": the cluster has n1, n2, n3"));
+    assert_eq!(call("freeze n9").await, error(1, "no node \"n9\": the cluster has n1, n2, n3"));
     assert_eq!(injected(&nodes), [vec![], vec![], vec![]]);
 }
 

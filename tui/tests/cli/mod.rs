@@ -3,7 +3,6 @@
 mod backup;
 mod fake;
 mod faults;
-mod legacy;
 mod membership;
 mod placement;
 mod queues;
@@ -127,6 +126,11 @@ fn invalid_arguments_give_one_line_and_exit_code_2() {
             "'raftdeck schedule' requires a subcommand but one was not provided [subcommands: add, list, history, pause, \
              resume, remove, run, backfill, help]",
         ),
+        (
+            &["keys"],
+            "'raftdeck keys' requires a subcommand but one was not provided [subcommands: get, put, delete, revoke, \
+             watch, help]; `raftdeck bindings` lists the key bindings of the console",
+        ),
         (&["pause"], "the following required arguments were not provided: <QUEUE>"),
         (&["resume"], "the following required arguments were not provided: <QUEUE>"),
         (&["queues", "mail"], "unexpected argument 'mail' found"),
@@ -193,7 +197,7 @@ fn an_unreachable_cluster_is_reported_at_once_with_its_addresses() {
     for verb in [
         &["status"][..],
         &["heal"],
-        &["watch", "--plain"],
+        &["watch"],
         &["cut", "n1"],
         &["jobs"],
         &["job", "1"],
@@ -439,7 +443,7 @@ async fn watch_ends_without_an_error_when_its_reader_closes_the_pipe() {
         ..Observation::default()
     };
     let fake = fake_leader(|script| script.observations = (1..=20_000).map(observation).collect());
-    let mut command = raftdeck(&["watch", "--plain"]);
+    let mut command = raftdeck(&["watch"]);
     command.env("RAFTDECK_CONNECT", fake.api.to_string()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let watched = tokio::task::spawn_blocking(move || {
         let mut child = command.spawn().unwrap();

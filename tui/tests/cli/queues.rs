@@ -16,8 +16,7 @@ async fn a_retry_makes_a_waiting_job_available_and_is_refused_for_other_states()
     });
     let set_reply = |reply| fake.script.lock().unwrap().retried = reply;
     assert_eq!(call_at(&fake, &["retry", "7"]).await, ok("job 7 is available now"));
-    let json =
-        r#"{"id":7,"state":"available","index":60,"retry_of":null,"overrode":false,"dependents":[],"refusals":[]}"#;
+    let json = r#"{"id":7,"state":"available","index":60,"overrode":false,"dependents":[],"refusals":[]}"#;
     assert_eq!(call_at(&fake, &["retry", "7", "--json"]).await, ok(json));
     set_reply(retried(JobState::Available, false, ""));
     assert_eq!(call_at(&fake, &["retry", "7"]).await, ok("job 7 was available already"));

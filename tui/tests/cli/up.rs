@@ -391,3 +391,14 @@ fn a_new_cluster_says_when_too_few_replicas_are_fixed() {
         assert_eq!((code, stderr.contains("for good")), (0, warns), "{command}: {stderr}");
     }
 }
+
+#[test]
+fn wezterm_can_be_named() {
+    let dir = TestDirectory::for_programs();
+    std::os::unix::fs::symlink("/usr/bin/true", dir.path().join("wezterm")).unwrap();
+    let mut up = raftdeck(&["up", "--nodes", "1", "--dry-run", "--terminal", "wezterm"]);
+    up.current_dir(dir.path()).env("PATH", dir.path()).env("RAFTDECK_NODE_PROGRAM", binary(dir.path(), ""));
+    let (_, stdout, stderr) = result_of(&up.output().unwrap());
+    let plan = stdout + &stderr;
+    assert!(plan.contains("wezterm cli spawn -- "), "{plan}");
+}

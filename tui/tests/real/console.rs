@@ -20,7 +20,7 @@ async fn a_dumb_terminal_gets_one_line_instead_of_the_console() {
     let cluster = Cluster::start(1, "");
     let Some(terminal) = Terminal::open("dumb", (160, 30)) else { return };
     terminal.run(&console(&cluster, "").replace("clear; ", "TERM=dumb "));
-    terminal.until("the refusal", |screen| screen.contains("and TERM is dumb; use: raftdeck watch --plain"));
+    terminal.until("the refusal", |screen| screen.contains("and TERM is dumb; use: raftdeck watch"));
 }
 
 /// The console is quit, ended by a signal, suspended, resized, or panics.

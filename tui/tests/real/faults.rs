@@ -178,7 +178,7 @@ async fn a_frozen_leader_is_replaced_and_returns_as_a_follower() {
     load.some_more(20).await;
     let old = cluster.wait_for_leader().await;
     // The fault ends by itself.
-    assert_ok(&cluster.call(&["pause-node", &old.name, "--for", "5s"]));
+    assert_ok(&cluster.call(&["freeze", &old.name, "--for", "5s"]));
     let new = another_leader(&cluster, &old).await;
     let frozen = node(&cluster, old.node).await.expect("a frozen node still reports its status");
     assert_eq!(
@@ -206,7 +206,6 @@ async fn a_leader_whose_clock_is_wrong_hands_over_and_delays_keep_their_length()
     assert_ok(&cluster.call(&["clock", &leader.name, "--offset", "5m"]));
     cluster.leader_until("another leader", |new| new.name != leader.name).await;
     assert!(measured(&cluster, "clock", "readings") > 0);
-    assert!(measured(&cluster, "clock", "stamps") > 0, "the name of release 0.1.0");
     let soon = client.submit(after(500), TIMEOUT).await.unwrap();
     let state = async |id| client.get(JobId(id), 0, TIMEOUT).await.ok()?.job.map(|job| job.state());
     let ran = async || wanted(state(soon.id).await, |state| *state == Some(JobState::Completed));

@@ -28,7 +28,6 @@ pub mod groups;
 pub mod jobs;
 pub mod keys;
 pub mod launch;
-pub mod legacy;
 pub mod list;
 pub mod load;
 pub mod members;

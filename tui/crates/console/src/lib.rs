@@ -71,7 +71,7 @@ const STUCK_AFTER: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Runs the console until the operator quits, or SIGTERM, SIGHUP or SIGINT arrives. Restores the terminal before it returns.
 pub async fn run(target: &Target, console_args: &ConsoleArgs) -> anyhow::Result<()> {
-    need_terminal("raftdeck watch --plain")?;
+    need_terminal("raftdeck watch")?;
     let (sender, inbox) = sender();
     let mut rpc = Rpc::open(target, &sender)?;
     if let Some(ledger) = &console_args.ledger {

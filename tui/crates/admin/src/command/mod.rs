@@ -87,8 +87,7 @@ pub static VERBS: &[Verb] = &[
         "Add latency, loss, duplicates or reordering between two nodes, or let their link flap",
     ),
     Verb::change::<Timed<disk::Disk>>("disk", "Slow down or fail a node's disk"),
-    Verb::change::<Timed<freeze::Freeze>>("freeze", "Freeze a node (to pause a queue, use `pause`)")
-        .alias("pause-node"),
+    Verb::change::<Timed<freeze::Freeze>>("freeze", "Freeze a node (to pause a queue, use `pause`)"),
     Verb::change::<Timed<clock::Clock>>("clock", "Skew a node's clock"),
     Verb::on_rows::<timeout::Timeout>("timeout", "Expire a node's election timeout in group 1 now"),
     Verb::on_rows::<heal::Heal>("heal", "Remove faults: all of them, or by node or fault id"),
@@ -145,6 +144,6 @@ mod tests {
             Command::parse(["link", "n1", "n2", "--flap"]).unwrap().words(),
             ["link", "n1", "n2", "--flap", "2s"]
         );
-        assert_eq!(Command::parse(["pause-node", "n1"]).unwrap().words(), ["freeze", "n1"]);
+        assert_eq!(Command::parse(["partition", "n1"]).unwrap().words(), ["cut", "n1"]);
     }
 }

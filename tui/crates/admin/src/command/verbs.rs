@@ -2,16 +2,32 @@
 
 use std::sync::{Arc, OnceLock};
 
-use clap::ArgMatches;
+use clap::{ArgMatches, Args};
 
 use super::{Command, Runs, Verb, words::json_option};
 use crate::{command, failure::usage_line};
 
-/// The first word of several two-word verbs, such as `user`. Only needed if that word isn't a verb itself.
+/// The first word of several two-word verbs, such as `user`.
 #[derive(Debug)]
 pub struct Family {
-    pub name: &'static str,
-    pub help: &'static str,
+    name: &'static str,
+    help: &'static str,
+    add_options: fn(clap::Command) -> clap::Command,
+}
+
+impl Family {
+    pub const fn new(name: &'static str, help: &'static str) -> Family {
+        Family { name, help, add_options: std::convert::identity }
+    }
+
+    /// Accepts global options of the verbs before their second word too, as in `keys --group 2 get a`.
+    pub const fn with_options<A: Args>(self) -> Family {
+        Family { add_options: A::augment_args, ..self }
+    }
+
+    fn parser(&self) -> clap::Command {
+        (self.add_options)(clap::Command::new(self.name)).about(self.help).long_about(None).subcommand_required(true)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -47,8 +63,7 @@ impl Verbs {
             // the right name, and otherwise start a new parent command.
             let parent = parsers.pop_if(|last| last.get_name() == first).unwrap_or_else(|| {
                 let family = self.families.iter().find(|family| family.name == first);
-                let family = family.expect("a verb of two words has a family, or follows the verb of its first word");
-                clap::Command::new(first).about(family.help).subcommand_required(true)
+                family.expect("a verb of two words has a family").parser()
             });
             parsers.push(parent.subcommand(verb.parser()));
         }

@@ -15,7 +15,6 @@ use serde::Serialize;
 use crate::{
     command::{ANYBODY, Roles},
     failure::Failure,
-    legacy::Measured,
     list::{Columns, NameOf, ObjectId, Partial, Reader, Resource, Row, column, table},
 };
 
@@ -87,7 +86,7 @@ pub struct Listed {
     ended: Option<&'static str>,
     label: String,
     effect: String,
-    measured: Measured,
+    measured: FaultEffect,
     #[serde(skip)]
     pub object: ObjectId,
 }
@@ -105,7 +104,7 @@ impl Listed {
             ended: has_ended.then(|| fault_end(fault.end())),
             label: plain(&fault.label),
             effect: if has_ended && measured == FaultEffect::default() { "nothing".into() } else { effect(fault) },
-            measured: Measured::of(measured),
+            measured,
             object: ObjectId::Fault { node, number: fault.id },
         }
     }

@@ -95,8 +95,6 @@ impl ForRows for Retry {
 struct RetriedJob<'a> {
     #[serde(flatten)]
     job: by_id::JobReport,
-    /// Always null. The field remains because it is part of the released JSON.
-    retry_of: Option<u64>,
     overrode: bool,
     dependents: Vec<u64>,
     refusals: Vec<&'a String>,
@@ -166,7 +164,7 @@ impl Retry {
         let dependents = Vec::from_iter(revived.retried.iter().map(|id| id.0));
         let job = by_id::JobReport { id, state: job_state(state), index };
         let refusals = Vec::from_iter(revived.refused.values());
-        let report = RetriedJob { job, retry_of: None, overrode, dependents, refusals };
+        let report = RetriedJob { job, overrode, dependents, refusals };
         Ok(Outcome::new(&report, text))
     }
 

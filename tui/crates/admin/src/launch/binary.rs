@@ -6,23 +6,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::legacy;
-
 pub const NAME: &str = "raftdeck-node";
 
 pub const VARIABLE: &str = "RAFTDECK_NODE_PROGRAM";
 
-/// Tries, in order: `RAFTDECK_NODE_PROGRAM`, `RAFTDECK_NODE` if it is a path, this program's directory, the parent of
-/// that directory, and `PATH`.
+/// Tries, in order: `RAFTDECK_NODE_PROGRAM`, this program's directory, the parent of that directory, and `PATH`.
 pub fn find() -> Result<PathBuf, String> {
     let own =
         env::current_exe().and_then(|exe| exe.canonicalize()).ok().and_then(|exe| exe.parent().map(Path::to_owned));
-    let named = env::var_os(VARIABLE).filter(|named| !named.is_empty()).map(|named| (VARIABLE, named));
-    search(
-        named.or_else(|| legacy::node_binary(&|name| env::var_os(name))),
-        own.as_deref(),
-        env::var_os("PATH").as_deref(),
-    )
+    let named = env::var_os(VARIABLE).filter(|named| !named.is_empty());
+    search(named, own.as_deref(), env::var_os("PATH").as_deref())
 }
 
 /// Returns this program's path. After an upgrade Linux appends " (deleted)", which we strip to get the new binary.
@@ -36,16 +29,12 @@ pub(super) fn text(path: &Path) -> Result<String, String> {
     path.to_str().map(str::to_owned).ok_or_else(|| format!("{} is not UTF-8", path.display()))
 }
 
-fn search(
-    named: Option<(&str, OsString)>,
-    own_directory: Option<&Path>,
-    path: Option<&OsStr>,
-) -> Result<PathBuf, String> {
-    if let Some((variable, named)) = named {
+fn search(named: Option<OsString>, own_directory: Option<&Path>, path: Option<&OsStr>) -> Result<PathBuf, String> {
+    if let Some(named) = named {
         let named = PathBuf::from(named);
         return match std::path::absolute(&named) {
             Ok(absolute) if is_executable(&absolute) => Ok(absolute),
-            Ok(_) | Err(_) => Err(format!("{variable}={} is not an executable file", named.display())),
+            Ok(_) | Err(_) => Err(format!("{VARIABLE}={} is not an executable file", named.display())),
         };
     }
     let nearby = [own_directory, own_directory.and_then(Path::parent)].into_iter().flatten().map(Path::to_owned);
@@ -86,12 +75,12 @@ mod tests {
         let own = dir.path().join("target/deps");
         let bin = dir.path().join("bin");
         let path = Some(bin.as_os_str());
-        assert_eq!(search(Some((VARIABLE, named.clone().into())), Some(&own), path), Ok(named.clone()));
+        assert_eq!(search(Some(named.clone().into()), Some(&own), path), Ok(named.clone()));
         assert_eq!(search(None, Some(&own), path), Ok(nearby.clone()));
         place("target", 0o644);
         assert_eq!(search(None, Some(&own), path), Ok(installed));
         place("named", 0o644);
-        let error = search(Some((VARIABLE, named.clone().into())), None, None).unwrap_err();
+        let error = search(Some(named.clone().into()), None, None).unwrap_err();
         assert_eq!(error, format!("RAFTDECK_NODE_PROGRAM={} is not an executable file", named.display()));
         let error = search(None, Some(Path::new("/x/y")), None).unwrap_err();
         assert_eq!(

@@ -222,11 +222,9 @@ impl Keymap {
     }
 }
 
-/// Maps an alias to the action's current name. Config files may use a name from an earlier release, or a view's title.
+/// Maps the title of a section or a tab to the name of the action that opens it.
 fn canonical_name(name: &str) -> &str {
     match name {
-        "pause-node" => "freeze",
-        "waits" => "throttled",
         "overview" => "cluster",
         "raft" => "messages",
         "history" | "elections" => "election",

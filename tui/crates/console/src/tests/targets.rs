@@ -415,7 +415,8 @@ fn the_word_leader_means_the_node_that_led_when_it_was_typed() {
 #[test]
 fn each_list_of_the_cluster_is_a_command_of_the_same_name() {
     for list in lists::ALL.iter().filter(|list| list.name != "commands") {
-        assert!(super::fixture::VERBS.named(list.name).is_some_and(|verb| !verb.changes_cluster()), "{}", list.name);
+        let name = if list.name == "keys" { "keys get" } else { list.name };
+        assert!(super::fixture::VERBS.named(name).is_some_and(|verb| !verb.changes_cluster()), "{name}");
     }
 }
 

@@ -58,16 +58,13 @@ fn every_verb_runs_or_says_why_not() {
             assert!(is_asked && matches!(started[..], [] | [Effect::Bind { .. }]), "{name}: {}", toast(&console));
         }
     }
-    assert!(
-        verbs.iter().all(|verb| verb.name == "keys" || names.iter().any(|name| name == verb.name)),
-        "the table has a verb too many"
-    );
+    assert!(verbs.iter().all(|verb| names.iter().any(|name| name == verb.name)), "the table has a verb too many");
 }
 
 #[test]
 fn an_adjusted_command_is_the_one_that_its_words_mean() {
     let verbs = TestConsole::healthy().model.verbs;
-    for verb in verbs.iter().filter(|verb| !matches!(verb.runs, Runs::InShellOnly(_)) && verb.name != "keys") {
+    for verb in verbs.iter().filter(|verb| !matches!(verb.runs, Runs::InShellOnly(_))) {
         let line = EXAMPLES.split("; ").find(|line| line.starts_with(&format!("{} ", verb.name))).unwrap_or(verb.name);
         let mut command = verbs.parse(&Vec::from_iter(line.split(' '))).unwrap();
         for number in [2, 3] {
