@@ -64,7 +64,6 @@ pub struct Worker {
     labels: Vec<Label>,
     pub handlers: Vec<String>,
     seen_at_ms: u64,
-    /// A separate field, because existing scripts expect only three values in `state`.
     lost: bool,
     #[serde(skip)]
     is_quiet: bool,
@@ -73,26 +72,30 @@ pub struct Worker {
 impl Worker {
     pub fn of(worker: wire::Worker, now_ms: u64) -> Worker {
         let wire::Worker { name, handlers, labels, quiet, stopping, running, seen_at_ms } = worker;
-        let state = match (stopping, quiet) {
-            (true, _) => "stopping",
-            (false, true) => "quiet",
-            (false, false) => "active",
-        };
         let lost = !stopping && now_ms.saturating_sub(seen_at_ms) >= LOST_AFTER_MS;
+        let state = if stopping {
+            "stopping"
+        } else if lost {
+            "lost"
+        } else if quiet {
+            "quiet"
+        } else {
+            "active"
+        };
         Worker { name, state, running, labels, handlers, seen_at_ms, lost, is_quiet: quiet }
     }
 
     pub fn row(&self) -> Row {
-        let (state, tone) = match self.state {
-            _ if self.lost => ("lost", Tone::Bad),
-            "active" => (self.state, Tone::Good),
-            _ => (self.state, Tone::Warn),
+        let tone = match self.state {
+            "active" => Tone::Good,
+            "lost" => Tone::Bad,
+            _ => Tone::Warn,
         };
         let label =
             |Label { name, capacity }: &Label| if *capacity == 0 { name.clone() } else { format!("{name}={capacity}") };
         Row::new(&self.name)
             .name("worker", &self.name)
-            .toned("state", state, tone)
+            .toned("state", self.state, tone)
             .field("running", self.running)
             .field("seen", Value::Age(self.seen_at_ms))
             .field("labels", Vec::from_iter(self.labels.iter().map(label)).join(" "))
@@ -115,18 +118,18 @@ mod tests {
 
     #[test]
     fn the_table_and_json_agree_that_a_worker_is_lost() {
-        for (stopping, quiet, silent_ms, in_table, in_json) in [
-            (false, false, LOST_AFTER_MS - 1, "active", "active"),
-            (false, false, LOST_AFTER_MS, "lost", "active"),
-            (false, true, 0, "quiet", "quiet"),
-            (false, true, LOST_AFTER_MS, "lost", "quiet"),
-            (true, false, LOST_AFTER_MS, "stopping", "stopping"),
+        for (stopping, quiet, silent_ms, state) in [
+            (false, false, LOST_AFTER_MS - 1, "active"),
+            (false, false, LOST_AFTER_MS, "lost"),
+            (false, true, 0, "quiet"),
+            (false, true, LOST_AFTER_MS, "lost"),
+            (true, false, LOST_AFTER_MS, "stopping"),
         ] {
             let worker = Worker::of(wire::Worker { stopping, quiet, ..wire::Worker::default() }, silent_ms);
             let json = serde_json::to_value(&worker).unwrap();
-            assert_eq!(worker.row().cell("state"), in_table);
-            assert_eq!(json["state"], in_json);
-            assert_eq!(json["lost"], in_table == "lost");
+            assert_eq!(worker.row().cell("state"), state);
+            assert_eq!(json["state"], state);
+            assert_eq!(json["lost"], state == "lost");
         }
     }
 }
