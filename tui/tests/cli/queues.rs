@@ -46,7 +46,9 @@ async fn a_list_goes_through_all_pages_and_a_wrong_filter_is_refused() {
     assert_eq!(Vec::from_iter(listed["jobs"].as_array().unwrap().iter().map(|job| job["id"].clone())), [9, 8, 3]);
     assert_eq!(fake.script.lock().unwrap().requests, ["list [7] before 0", "list [7] before 8", "list [7] before 5"]);
     let empty = "invalid value '' for '--error <TEXT>': it is empty, which would select all jobs; expected a text";
-    assert_eq!(call_at(&fake, &["purge", "--error", ""]).await, error(2, empty));
+    for command in ["jobs", "errors", "purge"] {
+        assert_eq!(call_at(&fake, &[command, "--error", ""]).await, error(2, empty), "{command}");
+    }
     let wrong = "completed jobs cannot be retried, only discarded, cancelled, retryable, scheduled";
     assert_eq!(call_at(&fake, &["retry", "--state", "completed"]).await, error(2, wrong));
 }

@@ -109,6 +109,7 @@ fn an_error_has_its_status_and_names_the_field() {
         ("POST /v1/claims", r#"{"worker": "w", "handlers": ["h"], "lease_ms": 1}"#, 400, "lease_ms"),
         ("PUT /v1/schedules/s", r#"{"cron": "0 25 * * *", "job": {"handler": "echo"}}"#, 400, "cron"),
         ("GET /v1/jobs?state=done", "", 400, "state"),
+        ("GET /v1/jobs?error=", "", 400, "error"),
         ("GET /v1/jobs/1?wait=2m", "", 400, "wait"),
         ("GET /v1/jobs/one", "", 400, "id"),
         ("GET /v1/jobs/7", "", 404, ""),

@@ -89,9 +89,6 @@ fn mistakes_are_named_and_a_dry_run_fails_like_its_command() {
     assert!(!said(&cluster, "pause emial").contains("warning"), "it has limits by now");
     assert!(!said(&cluster, "retry --queue email --handler echo").contains("warning"));
 
-    for (list, shown) in [("jobs", "email"), ("jobs --summary", "2 jobs"), ("errors", "")] {
-        says(&cluster, &format!("{list} --error="), &["warning: --error is empty", shown]);
-    }
     for (line, code) in [
         ("purge --error=", 2),
         ("cancel 9", 1),

@@ -64,6 +64,9 @@ async fn list(call: Call, filter: Filter) -> Result<Page, Error> {
     if let Some(limit) = filter.limit.filter(|limit| !(1..=1000).contains(limit)) {
         return Err(Error::in_field("limit", format!("it is {limit}, the limits are 1 to 1000")));
     }
+    if filter.error.as_deref() == Some("") {
+        return Err(Error::in_field("error", "it is empty, which would select all jobs; expected a text"));
+    }
     let states = filter.state.iter().flat_map(|states| states.split(',')).map(states_named);
     let states = states.collect::<Result<Vec<_>, _>>().map_err(|why| Error::in_field("state", why))?;
     let query = parse(&filter.query.unwrap_or_default())?.with_payload(&filter.payload.unwrap_or_default());

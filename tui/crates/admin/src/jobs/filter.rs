@@ -31,8 +31,6 @@ use crate::{
 /// Maximum number of groups that a summary prints. `--json` includes all of them.
 const GROUPS_SHOWN: usize = 100;
 
-pub(crate) const EMPTY_VALUE: &str = "it is empty, which would select all jobs; expected a text";
-
 /// The states that one `--state` value, such as `failed`, expands to.
 type States = Vec<JobState>;
 
@@ -55,7 +53,7 @@ pub struct JobFilter {
     #[arg(long, value_name = "NAME", value_parser = not_empty)]
     pub batch: Option<String>,
     /// Only jobs whose error contains this text, ignoring case
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", value_parser = not_empty)]
     pub error: Option<String>,
     /// Only jobs whose payload contains this text, ignoring case
     #[arg(long, value_name = "TEXT", value_parser = not_empty)]
@@ -70,7 +68,7 @@ pub struct JobFilter {
 
 /// Rejects an empty value, which may come from an unset variable in a script.
 fn not_empty(text: &str) -> Result<String, &'static str> {
-    if text.is_empty() { Err(EMPTY_VALUE) } else { Ok(text.to_owned()) }
+    if text.is_empty() { Err("it is empty, which would select all jobs; expected a text") } else { Ok(text.to_owned()) }
 }
 
 fn query(text: &str) -> Result<Query, String> {
@@ -79,17 +77,8 @@ fn query(text: &str) -> Result<Query, String> {
 }
 
 impl JobFilter {
-    /// Returns true for an empty `--error`. Existing scripts pass that when they list jobs, so we only reject it in
-    /// commands that change jobs.
-    pub(crate) fn has_empty_error(&self) -> bool {
-        self.error.as_deref() == Some("")
-    }
-
     /// Warns about likely mistakes in the filter, such as a misspelt queue name.
     pub async fn warn_of_mistakes(&self, jobs_found: u64, context: &Context) {
-        if self.has_empty_error() {
-            context.out.warn("--error is empty, so it excludes no job");
-        }
         // Looking up names takes extra requests, so only do it if no job was found.
         if jobs_found == 0
             && let Ok(query) = self.request().conditions()

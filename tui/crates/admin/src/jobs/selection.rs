@@ -4,7 +4,7 @@ use clap::Args;
 use raftdeck_shared::{client::BulkAction, query::Query};
 use raftdeck_text::ms;
 
-use super::filter::{EMPTY_VALUE, JobFilter};
+use super::filter::JobFilter;
 use crate::{command::verb::DRY_RUN, failure::Failure, list::object::ObjectId};
 
 /// The clap ids of all filter options. A command needs either job ids or a filter, and cannot take both.
@@ -64,9 +64,6 @@ impl Selection {
 
     /// Returns the query for an action. Fails if the filter selects jobs that the action does not apply to.
     pub(crate) fn query(&self, action: BulkAction) -> Result<Query, Failure> {
-        if self.filter.has_empty_error() {
-            return Err(Failure::Usage(format!("invalid value '' for '--error <TEXT>': {EMPTY_VALUE}")));
-        }
         let mut query = self.filter.request().conditions().map_err(|error| Failure::Usage(error.to_string()))?;
         // Options such as `--older-than 0s` exclude no job and leave the query empty. Spell out "all jobs" in that
         // case.
