@@ -46,16 +46,6 @@ fn a_small_number_is_a_time_long_ago() {
 }
 
 #[test]
-fn a_question_mark_in_any_field_of_a_cron_expression_is_a_star() {
-    let cluster = Cluster::start(1, "");
-    assert_warns(&cluster.call(&["schedule", "add", "s", "echo", "--cron", "0 ? * * *"]), "`?` is read as `*`");
-    let filled = cluster.run("schedule backfill s --from 2024-01-01T00:00:00Z --to 2024-01-01T02:30:00Z");
-    assert!(filled.contains("submitted 3 jobs"), "{filled}");
-    let usual = cluster.call(&["schedule", "add", "t", "echo", "--cron", "0 0 6 ? * mon"]);
-    assert!(usual.code == 0 && !usual.err.contains("warning"), "{usual:?}");
-}
-
-#[test]
 fn hidden_files_of_a_directory_are_named_or_submitted() {
     let cluster = Cluster::start(1, "");
     let directory = cluster.path("in");

@@ -86,3 +86,14 @@ fn a_merge_changes_what_it_names_and_nothing_else() {
         assert!(add(&expected).contains("exists already"), "{new}");
     }
 }
+
+#[test]
+fn a_question_mark_is_only_for_days() {
+    let cluster = Cluster::start(1, "");
+    let for_hours = cluster.call(&["schedule", "add", "s", "echo", "--cron", "0 ? * * *"]);
+    assert!(for_hours.code == 1 && for_hours.err.ends_with("; write *\n"), "{for_hours:?}");
+    let for_days = cluster.call(&["schedule", "add", "s", "echo", "--cron", "0 0 6 ? * mon"]);
+    assert!(for_days.code == 0 && !for_days.err.contains("warning"), "{for_days:?}");
+    let filled = cluster.run("schedule backfill s --from 2024-01-01T00:00:00Z --to 2024-01-10T00:00:00Z");
+    assert!(filled.contains("submitted 2 jobs"), "{filled}");
+}

@@ -116,13 +116,6 @@ impl Cron {
         })
     }
 
-    /// Returns whether a valid expression has a `?` outside the day fields. Other programs read that differently.
-    pub fn has_unusual_question_mark(expression: &str) -> bool {
-        let fields: Vec<&str> = expression.split_whitespace().collect();
-        let [times @ .., _day, month, _weekday] = &fields[..] else { return false };
-        times.iter().chain([month]).any(|field| field.contains('?'))
-    }
-
     /// Returns whether the expression matches every hour. Such a schedule follows elapsed time across clock changes.
     pub(super) fn is_hourly(&self) -> bool {
         self.hours == ALL_HOURS
@@ -195,6 +188,10 @@ impl Field {
         let stride = step.map_or(Some(1), |step| step.parse().ok().filter(|step: &u32| *step > 0));
         let stride = stride.ok_or_else(|| self.invalid(item))?;
         let (first, last) = match range.split_once('-') {
+            // Other programs allow `?` only for the days, or take it for the time at which they started.
+            _ if range == "?" && self.what != DAY.what && self.what != WEEKDAY.what => {
+                return Err(self.refuse(item, "? is only for the day of the month or of the week; write *".into()));
+            }
             _ if range == "*" || range == "?" => (self.min, self.max),
             Some((first, last)) => match (self.number(first, item)?, self.number(last, item)?) {
                 // In a range such as `sat-sun`, Sunday is the end of the week.
@@ -294,10 +291,9 @@ mod tests {
     }
 
     #[test]
-    fn a_question_mark_is_a_star_unless_the_last_field_may_be_a_year() {
-        for typed in ["0 ? * * *", "?/5 * * ? *", "? * * * * *", "0 0 ? * * mon", "0 0 ? * * ?", "0 0 6 ? ? *"] {
+    fn a_question_mark_is_a_star_in_the_fields_for_days() {
+        for typed in ["0 6 ? * mon", "0 6 1 * ?", "0 0 6 ? * mon", "0 0 6 1 * ?"] {
             assert_eq!(Cron::parse(typed).unwrap(), Cron::parse(&typed.replace('?', "*")).unwrap(), "{typed}");
-            assert!(Cron::has_unusual_question_mark(typed), "{typed}");
         }
     }
 
@@ -311,6 +307,10 @@ mod tests {
             ("0 12 * * ? *", "cron expression is \"0 12 * * ? *\", of six fields the first"),
             ("0 12 ? * 2 *", "cron expression is \"0 12 ? * 2 *\", of six fields the first"),
             ("0 6 * * * /bin/backup", "cron expression is \"0 6 * * * /bin/backup\", expected only the times"),
+            ("0 ? * * *", "hour is \"?\", ? is only for the day of the month or of the week; write *"),
+            ("?/5 * * * *", "minute is \"?/5\", ? is only for"),
+            ("? * * * * *", "second is \"?\", ? is only for"),
+            ("0 0 6 ? ? *", "month is \"?\", ? is only for"),
             ("* * 0 * *", "day of the month is \"0\", expected 1 to 31"),
             ("* * * foo *", "month is \"foo\", expected 1 to 12"),
             ("* * * * 1,,2", "day of the week is \"\", expected 0 to 7"),

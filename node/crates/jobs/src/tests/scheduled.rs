@@ -40,6 +40,17 @@ fn a_time_that_was_not_missed_is_still_left_out_while_the_last_job_runs() {
 }
 
 #[test]
+fn a_stored_schedule_fires_although_its_expression_would_be_refused() {
+    let expression = "*/5 ? * * * *";
+    assert!(Timing::parse(expression).is_err());
+    let mut log = TestLog::new();
+    set(&mut log, Schedule { expression: expression.into(), ..every_5s(Overlap::Skip) });
+    log.upgrade();
+    log.wait(5_000).tick();
+    assert_eq!(run_in_turn(&mut log), [5_000]);
+}
+
+#[test]
 fn an_interval_counts_from_its_start_or_from_1970() {
     let every_s = Timing::parse("@every 90m").unwrap().every_s;
     for (start_ms, expected) in

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
-use raftdeck_jobs::{CatchUp, ClockChange, Cron, Overlap, ScheduleRefusal, Timing};
+use raftdeck_jobs::{CatchUp, ClockChange, Overlap, ScheduleRefusal, Timing};
 use raftdeck_shared::{
     client::Client,
     plain::shown,
@@ -215,16 +215,11 @@ impl Change for Add {
         let old = previewed.clone().flatten();
         let is_merged = self.merge.is_set && old.is_some();
         let schedule = self.applied_to(old, facts.payload.clone())?;
-        let timing = Timing::parse(&schedule.cron)?;
+        Timing::parse(&schedule.cron)?;
         let mut preview = match &facts.stored {
             Some(stored) => self.preview(stored, &schedule)?,
             None => Preview::default(),
         };
-        if Cron::has_unusual_question_mark(timing.expression) {
-            preview
-                .hints
-                .push("--cron: `?` is read as `*`; it is usual only for the day of the month or of the week".into());
-        }
         preview.hints.extend(self.start.and_then(|start| start.warning("--start")));
         preview.hints.extend(self.end.and_then(|end| end.warning("--end")));
         Ok((AddPlan { schedule, is_merged, previewed }, preview))
