@@ -1,4 +1,5 @@
-//! Invalid input to a real cluster: one line for an error, the right exit code, and no job is lost.
+//! Invalid and questionable input to a real cluster: one line for an error or a warning, the right exit code, and no
+//! job is lost.
 
 use std::fs;
 
@@ -12,6 +13,24 @@ fn assert_refused(output: &CallOutput, code: i32, line: &str) {
         (output.code, output.out.as_str(), output.err.as_str()),
         (code, "", format!("error: {line}\n").as_str())
     );
+}
+
+#[track_caller]
+fn assert_warns(output: &CallOutput, warning: &str) {
+    let is_warning = |line: &str| line.starts_with("warning: ") && line.contains(warning);
+    assert!(output.code == 0 && output.err.lines().any(is_warning), "{output:?}");
+}
+
+fn check(cluster: &Cluster, options: &[&str]) -> CallOutput {
+    let mut check = process::command(node_binary());
+    check.arg("check").arg(cluster.path("cluster.toml")).args(options);
+    CallOutput::of(&check.output().unwrap())
+}
+
+fn file_with(settings: &str) -> Cluster {
+    Cluster::of_file(|ports| {
+        format!("cluster_id = 'c'\n[[nodes]]\nid = 1\napi = '{}'\npeer = '{}'\n{settings}", ports.api(1), ports.peer(1))
+    })
 }
 
 fn node(cluster: &Cluster, arguments: &[&str]) -> CallOutput {
@@ -119,4 +138,61 @@ fn input_is_taken_as_typed_or_refused_with_its_cause() {
     assert!(added.out.ends_with(" 00:00:00 UTC\n"), "{added:?}");
     cluster.run("limit mail --rate 10/s");
     assert!(cluster.run("limits --json").contains(r#""jobs":10,"period_ms":1000"#));
+}
+
+#[test]
+fn a_small_number_is_a_time_long_ago() {
+    let cluster = Cluster::start(1, "");
+    let submitted = cluster.call(&["submit", "echo", "--at", "1", "--wait", "--json"]);
+    assert_warns(&submitted, "--at 1 is read as unix milliseconds: 1970-01-01T00:00:00Z");
+    assert_eq!(submitted.json()["state"], "completed");
+    assert_warns(&cluster.call(&["schedule", "add", "s", "echo", "--cron", "@yearly", "--start", "1"]), "--start 1");
+    let filled = cluster.call(&["schedule", "backfill", "s", "--from", "1", "--to", "1972-06-01T00:00:00Z"]);
+    assert_warns(&filled, "--from 1");
+    assert!(filled.out.contains("submitted 2 jobs") && !filled.err.contains("--to"), "{filled:?}");
+}
+
+#[test]
+fn hidden_files_of_a_directory_are_named_or_submitted() {
+    let cluster = Cluster::start(1, "");
+    let directory = cluster.path("in");
+    fs::create_dir_all(directory.join(".git")).unwrap();
+    fs::write(directory.join(".a"), "a").unwrap();
+    let bulk = ["submit", "echo", "--bulk", directory.to_str().unwrap()];
+    let nothing = cluster.call(&bulk);
+    assert!(nothing.code == 1 && nothing.err.contains("--hidden"), "{nothing:?}");
+
+    fs::write(directory.join("b"), "b").unwrap();
+    let visible = cluster.call(&bulk);
+    assert_warns(&visible, "skipped 1 hidden file");
+    assert_eq!(visible.out.lines().count(), 1);
+    let by_option = cluster.command(&bulk).arg("--hidden").output();
+    let by_variable = cluster.command(&bulk).env("RAFTDECK_BULK_HIDDEN", "1").output();
+    for all in [by_option, by_variable].map(|output| CallOutput::of(&output.unwrap())) {
+        assert!(all.out.lines().count() == 2 && !all.err.contains("warning"), "{all:?}");
+    }
+}
+
+#[test]
+fn a_cluster_file_passes_its_check_on_a_machine_without_certificates() {
+    let cluster = file_with("[tls]\ncertificates = 'certs'\n");
+    assert_warns(&check(&cluster, &[]), "ca.crt");
+    for strict in [&["--machine"][..], &["--node", "n1"]] {
+        assert_eq!(check(&cluster, strict).code, 1, "{strict:?}");
+    }
+}
+
+#[test]
+fn the_url_of_a_handler_may_have_an_empty_port_or_a_short_address() {
+    for (url, warning) in [("http://localhost:/a", "its port is empty"), ("http://127.1:81/", "its host \"127.1\"")] {
+        assert_warns(&check(&file_with(&format!("[handlers.hook]\nurl = '{url}'\n")), &["--machine"]), warning);
+    }
+}
+
+#[test]
+fn a_backup_is_restored_into_a_cluster_without_one_of_its_handlers() {
+    let old = Cluster::start(1, "[handlers.later]\nexternal = true\n");
+    let backup = old.path("backup").display().to_string();
+    old.run(&format!("backup {backup}"));
+    assert_warns(&file_with("").call(&["restore", &backup]), "no handler later");
 }

@@ -52,7 +52,6 @@ mod plans;
 mod previews;
 mod queries;
 mod released_data;
-mod released_input;
 mod revocation;
 mod rewind;
 mod routing;
