@@ -2,10 +2,10 @@
 
 use clap::Parser;
 use raftdeck_admin::{
-    audit, certificates,
+    audit, basic_verbs, certificates,
     cluster::{status, up},
     command::{
-        self, Verb,
+        Verb,
         verbs::{Family, Verbs},
     },
     config,
@@ -49,7 +49,7 @@ pub struct Cli {
 }
 
 pub fn verbs() -> Verbs {
-    Verbs::new(FIRST.iter().chain(command::VERBS).chain(LATER), FAMILIES)
+    Verbs::new(FIRST.iter().chain(basic_verbs::VERBS).chain(LATER), FAMILIES)
 }
 
 /// The commands that group subcommands, such as `schedule` in `schedule add`.
@@ -123,7 +123,7 @@ static FIRST: &[Verb] = &[
     Verb::of::<certificates::List>("certificates", "List certificates, as `cert list` does"),
 ];
 
-/// The commands that come after [`command::VERBS`] in the console's command palette and in completions.
+/// The commands that come after [`basic_verbs::VERBS`] in the console's command palette and in completions.
 static LATER: &[Verb] = &[
     Verb::of::<backup::Backup>("backup", "Back up a running cluster's jobs, keys and users to a file"),
     Verb::change::<restore::Restore>(

@@ -2,7 +2,7 @@
 //!
 //! Each kind of object has a module with its list and its commands: [`jobs`], [`queues`], [`schedules`], [`workers`],
 //! [`keys`], [`cluster`], [`nodes`], [`members`], [`groups`], [`faults`], [`problems`], [`config`], [`users`],
-//! [`certificates`] and [`audit`].
+//! [`certificates`] and [`audit`]. [`basic_verbs`] lists the commands that scenarios can run.
 //!
 //! They are built on these modules:
 //!
@@ -16,6 +16,7 @@
 //! [`scenario`] runs scenarios and lessons on a real cluster, and [`load`] submits jobs and checks that none is lost.
 
 pub mod audit;
+pub mod basic_verbs;
 pub mod caller;
 pub mod certificates;
 pub mod cluster;

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use clap::{ArgMatches, Args};
 
 use super::{Command, Runs, Verb, words::json_option};
-use crate::{command, failure::usage_line};
+use crate::failure::usage_line;
 
 /// The first word of several two-word verbs, such as `user`.
 #[derive(Debug)]
@@ -131,20 +131,6 @@ impl Verbs {
         let matches = second.map_or(matches, |(_, inner)| inner);
         let command = Command::new(verb.ok_or_else(unknown)?, matches).map_err(|error| usage_line(&error))?;
         Ok(if command.verb.runs == Runs::InChild { command.as_typed(words) } else { command })
-    }
-}
-
-impl Default for Verbs {
-    /// Returns the verbs in [`command::VERBS`].
-    fn default() -> Verbs {
-        Verbs::new(command::VERBS, &[])
-    }
-}
-
-impl Command {
-    /// Parses one of [`command::VERBS`]. Errors are a single line.
-    pub fn parse<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Command, String> {
-        Verbs::default().parse(&Vec::from_iter(words))
     }
 }
 
