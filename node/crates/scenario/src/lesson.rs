@@ -227,7 +227,7 @@ mod tests {
             (
                 "look cluster",
                 "look roof",
-                "line 13: expected a view (cluster, messages, election, jobs, queues, log, faults, keys, placement), got \"roof\"",
+                "line 13: expected a view (cluster, election, jobs, queues, log, faults, keys, placement), got \"roof\"",
             ),
         ] {
             assert!(LESSON.contains(from), "{from}");

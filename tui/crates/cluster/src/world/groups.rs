@@ -115,7 +115,7 @@ impl World {
     pub(super) fn select(&mut self, group: GroupId) {
         self.selected = Some(group);
         self.snapshot.take();
-        (self.leadership, self.losses) = Default::default();
+        self.leadership = Default::default();
         self.timeline.forget_group();
         // Reset the safety checks, but keep any violations that they have found.
         let broken = std::mem::take(&mut self.checks).broken;

@@ -24,7 +24,7 @@ pub mod submit_step;
 pub mod work;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::{Arc, OnceLock},
 };
 
@@ -53,7 +53,6 @@ use self::{
     leadership::{Change, Leadership},
     log::{captions::RecentLogChanges, entries::Entries, followed::Followed},
     messages::{
-        lost::{Losses, fault_between},
         trace::Trace,
         traffic::Traffic,
         votes::{self, Election},
@@ -96,7 +95,6 @@ pub struct World {
     pub entries: Entries,
     pub followed: Followed,
     recent_log_changes: RecentLogChanges,
-    pub losses: Losses,
     pub outages: Outages,
     pub journal: Arc<Journal>,
     pub figures: Figures,
@@ -237,7 +235,7 @@ impl World {
 
     /// Returns true if a displayed value changes quickly with time alone, such as the time without a leader.
     pub fn changes_quickly(&self) -> bool {
-        self.leadership.lost.is_some() || self.losses.has_pending()
+        self.leadership.lost.is_some()
     }
 
     /// Returns true if a displayed value changes every second with time alone, such as a countdown.
@@ -258,23 +256,6 @@ impl World {
         if self.nodes.iter().any(|node| matches!(node.conn, Conn::Silent { .. })) {
             self.snapshot.take();
         }
-        // Vote requests that have gone unanswered for too long count as lost.
-        while let Some(pending) = self.losses.pop_expired(self.cluster_ms()) {
-            for (to, fault) in pending.silent {
-                if let Some(why) = fault.or_else(|| self.no_reply_reason(to)) {
-                    self.losses.record_lost_request(Arc::clone(&pending.request), to, why);
-                }
-            }
-        }
-    }
-
-    /// Explains why a node did not reply to a candidate. Returns `None` if only this console cannot reach it, since it
-    /// may have replied.
-    fn no_reply_reason(&self, id: NodeId) -> Option<String> {
-        if self.by_id(id).is_some_and(Node::live) {
-            return Some("unknown reason".into());
-        }
-        (!self.health().is_up(id)).then(|| format!("{} is down", self.name(id)))
     }
 
     /// Updates the world with a fact that arrived at `at`.
@@ -472,7 +453,6 @@ impl World {
         self.clock.learn(status.clock.unwrap_or_default());
         self.record_entries(&status);
         let node = &mut self.nodes[slot.0];
-        self.losses.record_drops(node.last_status(), &status);
         // If the status has no sequence number, compare timestamps instead.
         let is_newer = |known: &&Status| match status.observation_seq {
             0 => node.seen_at_ms >= status.at_ms,
@@ -577,11 +557,10 @@ impl World {
                     if changed.cause.is_some_and(|cause| cause.reason() == Reason::Transfer) {
                         self.leadership.transfer_began(term, o.at_ms);
                     }
-                    self.expect_answers(o);
+                    self.record_campaign(o);
                 }
                 Role::Follower | Role::Unspecified => {}
             },
-            Some(What::VoteCast(vote)) => self.losses.record_reply(o, vote),
             Some(What::PeerDisconnected(link)) => self.leadership.link_lost(id, NodeId(link.peer), o.at_ms),
             Some(What::Appended(new)) if by_leader => self.outages.appended(o.at_ms, term, new.last),
             Some(What::Committed(new)) if by_leader => self.outages.committed(o.at_ms, term, new.index),
@@ -610,20 +589,13 @@ impl World {
         self.apply_to_status(slot, o);
     }
 
-    /// Starts waiting for replies to a candidate's request. Some voters' replies may be here already, if their streams
-    /// are faster.
-    fn expect_answers(&mut self, request: &Arc<Observation>) {
-        let voters = &self.overview().network.voters.all() - &self.trace().voted(request);
+    /// Records where a candidate's log ends when it asks for votes. A pre-candidate asks for the term after its own.
+    fn record_campaign(&mut self, request: &Observation) {
         let candidate = NodeId(request.node);
         let pre = request.new_role() == Some(Role::PreCandidate);
         if let Some(asking) = self.nodes.iter().find(|n| n.id == Some(candidate)).and_then(Node::last_status) {
             self.leadership.record_request(Term(request.term.saturating_add(pre.into())), asking);
         }
-        let status = |id| self.by_id(id).and_then(Node::last_status);
-        let silent = voters.into_iter().filter(|voter| *voter != candidate);
-        let silent =
-            silent.map(|voter| (voter, fault_between(status(candidate), status(voter)))).collect::<BTreeMap<_, _>>();
-        self.losses.record_request(request, silent, self.cluster_ms());
     }
 
     /// Applies an observation to its node's status, so that the tables and logs are as current as the events.

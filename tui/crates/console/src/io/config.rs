@@ -175,7 +175,6 @@ fn parse(text: &str, name: &str) -> Config {
                     | "raft-tabs"
                     | "matrix"
                     | "message"
-                    | "votes"
                     | "write-x"
                     | "read-x"
             );
@@ -283,6 +282,7 @@ mod tests {
     fn errors_name_the_config_file() {
         for (text, error) in [
             ("theme = \n", "c.toml:1: "),
+            ("[keys]\nmessages = [\"f9\"]\n", "c.toml:2: \"messages\" is not an action; `message` opens a message"),
             ("thme = \"dark\"\n", "c.toml:1: unknown field `thme`"),
             ("ascii\u{a0}= true\n", "c.toml:1: column 6 has a no-break space"),
             ("ascii = 1\n", "c.toml:1: invalid type"),

@@ -9,7 +9,6 @@
 use std::sync::LazyLock;
 
 use raftdeck_admin::command::{Verb, verbs::Verbs};
-use raftdeck_cluster::world::events::hidden::Hidden;
 
 use super::{
     form,
@@ -56,8 +55,6 @@ pub(crate) enum Action {
     Zoom,
     SwitchLayout,
     Picture,
-    /// Opens the picture or, if the picture is already open, the messages view.
-    Raft,
     Matrix,
     NextMessage,
     DropMessage,
@@ -72,7 +69,6 @@ pub(crate) enum Action {
     Group(isize),
     Sort,
     Reverse,
-    Hide(Hidden),
     Pause,
     Live,
     Step(Direction),
@@ -130,7 +126,7 @@ pub(crate) enum Direction {
 pub(crate) enum When {
     Always,
     In(View),
-    /// Everywhere except the cluster view, the messages view and the certificates list, which bind `v` themselves.
+    /// Everywhere except the cluster view and the certificates list, which bind `v` themselves.
     AwayFromPicture,
     Pane(Pane),
     /// When the cluster view's cursor is on a node. Running the action by name has the same restriction, because the
@@ -197,10 +193,7 @@ impl When {
     pub(crate) fn is_active_in(self, context: KeyContext) -> bool {
         match self {
             When::Always => true,
-            When::AwayFromPicture => {
-                !matches!(context.view, View::Cluster | View::Messages)
-                    && context.list != Some(&lists::certificates::LIST)
-            }
+            When::AwayFromPicture => context.view != View::Cluster && context.list != Some(&lists::certificates::LIST),
             When::In(view) => view == context.view,
             When::Pane(pane) => context.view == View::Cluster && pane == context.focus,
             // A zoomed events or groups pane hides the nodes, and with them the cursor.
@@ -252,7 +245,6 @@ const NODE: When = When::Node;
 const LISTS: When = When::Lists;
 const ANY: When = When::Always;
 const CLUSTER: When = When::In(View::Cluster);
-const MESSAGES: When = When::In(View::Messages);
 const EVENTS: When = When::Pane(Pane::Events);
 const LOG: When = When::In(View::Log);
 
@@ -291,7 +283,6 @@ const TABLE: &[Binding] = &[
     row(CLUSTER, "stage", &["v"], Action::SwitchLayout, "switch between the overview and the picture of the cluster")
         .footer("picture"),
     row(When::AwayFromPicture, "picture", &["v"], Action::Picture, "the picture of the cluster"),
-    row(MESSAGES, "picture", &["v", "tab"], Action::Picture, "the picture of the cluster").footer("picture"),
     row(NODE, "cut-one-way", &["X"], Action::Form(&form::CUT), "block messages from the marked nodes, but not to them"),
     row(NODE, "link", &["W"], Action::Form(&form::LINK), "link fault: delay, jitter, loss, duplicates, reordering"),
     row(NODE, "disk", &["D"], Action::Form(&form::DISK), "disk fault: slow, full, or a failing fsync"),
@@ -303,7 +294,7 @@ const TABLE: &[Binding] = &[
     row(NODE, "tab", &["f"], Action::ShowTab, "show the terminal tab of the node under the cursor"),
     row(NODE, "close-tab", &["F"], Action::CloseTab, "close the terminal tab of a stopped node"),
     row(ANY, "mark", &["space"], Action::Mark, "mark a row or a node for the next command").footer("mark"),
-    row(ANY, "open", &["enter"], Action::Open, "open the row, the node, or the cause of the message").footer("open"),
+    row(ANY, "open", &["enter"], Action::Open, "open the row or the node").footer("open"),
     row(LISTS, "mark-all", &["a"], Action::MarkAll, "mark all rows that match the filter, on every page"),
     row(LISTS, "details", &["i"], Action::Details, "all fields of the row under the cursor"),
     row(ANY, "back", &["esc"], Action::Back, "close, unmark or clear the filter; then go to the view before")
@@ -329,10 +320,6 @@ const TABLE: &[Binding] = &[
     row(ANY, "oldest", &["g", "home"], Action::Oldest, "go to the first or oldest"),
     row(ANY, "newest", &["G", "end"], Action::Newest, "go to the last or newest, and follow"),
     row(EVENTS, "every", &["e"], Action::AllEvents, "Events: only the important ones, or all").footer("every"),
-    row(MESSAGES, "appends", &["a"], Action::Hide(Hidden::Appends), "hide or show appends and commits")
-        .footer("appends"),
-    row(MESSAGES, "votes", &["V"], Action::Hide(Hidden::Votes), "hide or show votes").footer("votes"),
-    row(MESSAGES, "work", &["w"], Action::Hide(Hidden::Jobs), "hide or show job events").footer("work"),
     row(
         ANY,
         "filter",
@@ -362,9 +349,7 @@ const TABLE: &[Binding] = &[
     row(LISTS, "previous-pane", &["shift-tab"], Action::PreviousPane, "previous list of this view"),
     row(LISTS, "zoom", &["z"], Action::Zoom, "enlarge this list, and back"),
     row(ANY, "cluster", &["1"], Action::Go(View::Cluster), "the overview: problems, nodes, queues, throughput, events"),
-    row(ANY, "raft-tabs", &["2"], Action::Raft, "the picture of the cluster; from there, the messages")
-        .footer("messages"),
-    row(ANY, "messages", &[], Action::Go(View::Messages), "messages between nodes, in causal order"),
+    row(ANY, "raft-tabs", &["2"], Action::Picture, "the picture of the cluster"),
     row(ANY, "election", &["3"], Action::Go(View::Election), "elections: who voted for whom, and why not"),
     row(ANY, "jobs", &["4"], Action::Go(View::Jobs), "jobs"),
     row(ANY, "queues", &["5"], Action::Go(View::Queues), "queues with job counts"),

@@ -165,7 +165,13 @@ impl Keymap {
         let repeats =
             Vec::from_iter(conditions.extract_if(conditions.len().min(1).., |when| matches!(when, When::List(_))));
         if conditions.is_empty() {
-            return Err(format!("{name:?} is not an action; `raftdeck bindings` lists them"));
+            let advice = match name {
+                "messages" | "appends" | "votes" | "work" => {
+                    "`message` opens a message, and `election` shows the votes"
+                }
+                _ => "`raftdeck bindings` lists them",
+            };
+            return Err(format!("{name:?} is not an action; {advice}"));
         }
         // Returns the key, if any, that another binding shares with this action in a place where both are active.
         let clash = |row: &BoundKeys| {
@@ -226,7 +232,7 @@ impl Keymap {
 fn canonical_name(name: &str) -> &str {
     match name {
         "overview" => "cluster",
-        "raft" => "messages",
+        "raft" => "raft-tabs",
         "history" | "elections" => "election",
         name => name,
     }

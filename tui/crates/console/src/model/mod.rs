@@ -18,7 +18,6 @@ mod form_hints;
 pub(crate) mod keymap;
 pub(crate) mod lesson;
 pub(crate) mod listing;
-pub(crate) mod messages;
 pub mod msg;
 pub(crate) mod picture;
 pub mod placement;
@@ -49,7 +48,6 @@ use raftdeck_cluster::{
         events::{
             self, Stamp,
             filter::{FieldType, Filter},
-            hidden::Hidden,
         },
         fact::{Fact, Record, Slot, Time},
         log::entries::EntryId,
@@ -170,10 +168,6 @@ pub(crate) enum Dialog {
 pub(crate) struct Browse {
     /// The position in views that are not lists: the selected election, and the placement view's first visible line.
     pub(crate) rows: BTreeMap<View, usize>,
-    /// The last visible message, or `None` to follow new messages.
-    pub(crate) message: Option<Stamp>,
-    /// The kinds of message that the messages view hides.
-    pub(crate) hidden: BTreeSet<Hidden>,
     /// Keyed by list name.
     pub(crate) listings: BTreeMap<&'static str, Listing>,
     pub(crate) focused: BTreeMap<View, &'static List>,
@@ -396,7 +390,6 @@ impl Model {
     pub(crate) fn filter_target(&self) -> Option<(&'static str, Vec<(&'static str, FieldType)>)> {
         let fields = match self.view {
             View::Cluster => events::FIELDS,
-            View::Messages => messages::FIELDS,
             View::Log | View::Page => &[],
             _ => return self.list().map(|list| (list.name, list.filter_fields())),
         };

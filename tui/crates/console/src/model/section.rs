@@ -26,7 +26,7 @@ pub(crate) static SECTIONS: [Section; 5] = [
     Section {
         title: "Raft",
         binding: "raft-tabs",
-        tabs: &[Tab::Picture, Tab::View(View::Messages), Tab::View(View::Keys), Tab::View(View::Placement)],
+        tabs: &[Tab::Picture, Tab::View(View::Keys), Tab::View(View::Placement)],
     },
     Section { title: "History", binding: "election", tabs: &[Tab::View(View::Election), Tab::View(View::Faults)] },
     Section { title: "Jobs", binding: "jobs", tabs: &[Tab::View(View::Jobs)] },

@@ -7,7 +7,6 @@ use crate::lists::{self, declaration::List};
 pub(crate) enum View {
     #[default]
     Cluster,
-    Messages,
     Election,
     Jobs,
     Queues,
@@ -29,9 +28,8 @@ pub(crate) enum View {
 
 impl View {
     /// All views except `Page`, in the order of their keys.
-    pub(crate) const ALL: [View; 12] = [
+    pub(crate) const ALL: [View; 11] = [
         View::Cluster,
-        View::Messages,
         View::Election,
         View::Jobs,
         View::Queues,
@@ -47,7 +45,6 @@ impl View {
     pub(crate) fn name(self) -> &'static str {
         match self {
             View::Cluster => "cluster",
-            View::Messages => "messages",
             View::Election => "election",
             View::Jobs => "jobs",
             View::Queues => "queues",

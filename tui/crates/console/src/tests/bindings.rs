@@ -1,7 +1,7 @@
 //! What each key does to the model, and the effects that it starts.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use raftdeck_cluster::world::{fact::Slot, messages::trace::TraceStep};
+use raftdeck_cluster::world::fact::Slot;
 use raftdeck_shared::{ids::NodeId, wire};
 
 use super::{
@@ -335,17 +335,17 @@ fn esc_goes_back_through_the_views() {
     assert_eq!(console.model.view, View::Log);
     console.press(KeyCode::Esc);
     assert_eq!(console.model.view, View::Cluster);
-    console.keys("34224");
+    console.keys("34254");
     let mut views = Vec::new();
     for _ in 0..4 {
         console.press(KeyCode::Esc);
         views.push(console.model.view);
     }
-    assert_eq!(views, [View::Messages, View::Cluster, View::Election, View::Cluster]);
-    console.keys("122/n1");
+    assert_eq!(views, [View::Queues, View::Cluster, View::Election, View::Cluster]);
+    console.keys("16/n1");
     console.press(KeyCode::Enter);
     console.press(KeyCode::Esc);
-    assert_eq!((console.model.view, console.model.filter().is_none()), (View::Messages, true), "first the filter ends");
+    assert_eq!((console.model.view, console.model.filter().is_none()), (View::Log, true), "first the filter ends");
     console.keys("1p");
     assert!(console.model.playback.is_some());
     (0..3).for_each(|_| drop(console.press(KeyCode::Esc)));
@@ -424,27 +424,6 @@ fn marked_jobs_are_cancelled_together_after_a_confirmation() {
     assert_eq!(console.model.view, View::Page);
     console.press(KeyCode::Esc);
     assert_eq!(console.model.view, View::Jobs);
-}
-
-#[test]
-fn enter_on_a_message_selects_its_cause() {
-    let mut console = TestConsole::healthy();
-    election().into_iter().for_each(|o| console.observe(o));
-    console.keys("22aw");
-    let rows = crate::model::messages::rows(&console.model).len();
-    assert_eq!(rows, 5, "`a` hides appends and `w` hides jobs");
-    console.keys("k");
-    let TraceStep::Heard(vote) = crate::model::messages::rows(&console.model)[rows - 2] else {
-        panic!("the message was lost")
-    };
-    assert_eq!(vote.node, 4);
-    console.press(KeyCode::Enter);
-    let cause = console.model.browse.message.expect("a message is selected");
-    assert_eq!((cause.node, cause.at_ms), (2, UNIX_MS - 5_000 + 402), "n2 became a candidate");
-    console.press(KeyCode::Enter);
-    assert!(toast(&console).starts_with("no cause was observed"));
-    console.keys("G");
-    assert_eq!(console.model.browse.message, None);
 }
 
 #[test]

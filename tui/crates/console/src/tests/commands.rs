@@ -145,7 +145,7 @@ fn a_command_on_a_node_needs_a_visible_cursor() {
     }
     // A named node needs no cursor, and jobs have a cursor of their own.
     let mut console = TestConsole::healthy();
-    console.keys("22");
+    console.keys("3");
     console.enter("kill n3");
     assert_eq!(asked(&console).0, "raftdeck kill n3");
     for (name, wants) in [("cancel", "Press 4 for jobs"), ("heal-one", "Press 7 for faults")] {

@@ -14,16 +14,12 @@ use crate::{
     },
 };
 
-const VIEW_KEYS: &str = "1234567890U!";
+const VIEW_KEYS: &str = "134567890U!";
 
 #[test]
 fn each_view_keeps_its_key_and_is_a_tab_of_one_section() {
     for (key, view) in VIEW_KEYS.chars().zip(View::ALL) {
         let mut console = TestConsole::healthy();
-        if view == View::Messages {
-            console.press(KeyCode::Char(key));
-            assert_eq!(console.model.tab(), Tab::Picture, "Raft opens on the picture");
-        }
         console.press(KeyCode::Char(key));
         assert_eq!(console.model.tab(), Tab::View(view));
         assert_eq!(SECTIONS.iter().filter(|section| section.tabs.contains(&Tab::View(view))).count(), 1);
@@ -33,6 +29,8 @@ fn each_view_keeps_its_key_and_is_a_tab_of_one_section() {
         assert_eq!(console.model.tab(), Tab::Picture, "from {view:?}");
         console.keys("1");
         assert!(console.model.is_overview());
+        console.keys("2");
+        assert_eq!(console.model.tab(), Tab::Picture);
     }
 }
 

@@ -281,7 +281,7 @@ fn a_small_screen_keeps_the_leader_and_the_node_that_is_down() {
     }
     console.lose(13);
     console.enter("sort name");
-    for (keys, row) in [("", "{}  "), ("\t\t", "│ {}"), ("22", " {}")] {
+    for (keys, row) in [("", "{}  "), ("\t\t", "│ {}")] {
         for key in keys.chars() {
             console.press(if key == '\t' { KeyCode::Tab } else { KeyCode::Char(key) });
         }

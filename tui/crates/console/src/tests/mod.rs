@@ -16,7 +16,6 @@ mod lesson;
 mod lists;
 mod live;
 mod look;
-mod lost_messages;
 mod observations;
 mod overview;
 mod picture;

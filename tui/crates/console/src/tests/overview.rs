@@ -12,7 +12,7 @@ use ratatui::style::Color;
 use super::{
     fixture::{TestConsole, UNIX_MS, cut, election, log, seen, set_link, split, status},
     groups,
-    screens::buffer,
+    screens::{buffer, text},
 };
 use crate::{model::msg::Body, style::theme::Theme};
 
@@ -230,4 +230,41 @@ fn a_cut_is_one_event_although_both_sides_report_it() {
     }
     let events = Vec::from_iter(console.model.live.notable_events().into_iter().map(|line| line.text));
     assert_eq!(events, ["n4 cut off from n1 n2 n3 n5"]);
+}
+
+#[test]
+fn a_removed_node_is_shown_as_gone_and_not_as_down() {
+    let mut console = TestConsole::healthy();
+    let members = |voters: std::ops::RangeInclusive<u64>| {
+        Some(wire::Membership { voters: voters.collect(), ..Default::default() })
+    };
+    for id in 1..=4 {
+        console.status(wire::NodeStatus { membership: members(1..=4), voters: (1..=4).collect(), ..status(id) });
+    }
+    console.lose(5);
+    let events = console.model.live.filtered_events(false, None).into_iter().map(|l| l.text).collect::<Vec<_>>();
+    assert_eq!(events, ["console: n5 has left the cluster"]);
+    console.run_ms = 60_000;
+    console.tell(Body::Tick);
+    let screen = text(&console.model, 120, 40);
+    let row = screen.lines().find(|l| l.contains(" n5 ")).unwrap_or_default();
+    assert!(row.contains("gone") && row.contains("left the cluster") && !row.contains("down"), "{screen}");
+    assert!(screen.lines().next().is_some_and(|l| l.contains("● LIVE as of")), "all members are live: {screen}");
+    assert!(console.model.tick_interval().is_none(), "the console waits for no node");
+    assert_eq!(console.model.live.outages.newest().count(), 0, "a removal is no outage");
+    // A member that cannot be reached is down.
+    console.lose(4);
+    let events = console.model.live.filtered_events(false, None).into_iter().map(|l| l.text).collect::<Vec<_>>();
+    assert_eq!(events[1], "console: lost n4: connection refused");
+}
+
+/// The node has links to several peers, so the fault must name its own.
+#[test]
+fn a_fault_on_one_link_names_the_peer() {
+    let fault = wire::fault_spec::Fault::Link(wire::LinkFault { peer: 4, delay_ms: 50, ..Default::default() });
+    let spec = Some(wire::FaultSpec { fault: Some(fault) });
+    let mut console = TestConsole::healthy();
+    console.status(wire::NodeStatus { faults: vec![wire::Fault { id: 1, spec, ..Default::default() }], ..status(1) });
+    let screen = text(&console.model, 120, 40);
+    assert!(screen.contains("n4: delay"), "{screen}");
 }

@@ -18,7 +18,7 @@ use ratatui::{
     style::{Color, Modifier},
 };
 
-use super::fixture::{TestConsole, UNIX_MS, election, job, jobs, log, seen, set_link, split, status, vote};
+use super::fixture::{TestConsole, UNIX_MS, election, job, jobs, log, seen, set_link, split, status};
 use crate::{
     io::screenshot,
     lists::{self, row::Table},
@@ -184,15 +184,14 @@ fn dialogs() {
     all_sizes("dialogs", &states);
 }
 
+/// The views that have a snapshot for each state of the cluster, with their keys.
+const VIEWS: [(&str, View); 5] =
+    [("3", View::Election), ("4", View::Jobs), ("5", View::Queues), ("6", View::Log), ("7", View::Faults)];
+
 /// Opens a view and answers its requests.
-fn with_view(mut console: TestConsole, keys: &str) -> TestConsole {
-    let view = View::ALL[keys[..1].parse::<usize>().expect("a digit") - 1];
-    // The messages are behind the picture.
-    if view == View::Messages {
-        console.keys("v");
-    }
-    console.keys(keys);
-    assert_eq!(console.model.view, view);
+fn with_view(mut console: TestConsole, key: &str) -> TestConsole {
+    console.keys(key);
+    assert!(VIEWS.contains(&(key, console.model.view)), "{key} opens {:?}", console.model.view);
     console.list_jobs(jobs());
     let lines = (1..=60).map(|n| format!("2026-11-21T14:32:{n:02}Z  INFO link to n{} open", n % 5 + 1));
     let lines = lines.chain(["2026-11-21T14:33:01Z  WARN killed by a fault: console".to_owned()]);
@@ -231,11 +230,11 @@ pub(super) fn answer_flow(console: &mut TestConsole) {
 #[test]
 fn views() {
     let mut consoles: Vec<(String, TestConsole)> = Vec::new();
-    for view in ["2", "3", "4", "5", "6", "7"] {
-        let name = View::ALL[view.parse::<usize>().expect("a digit") - 1].name();
+    for (key, view) in VIEWS {
+        let name = view.name();
         consoles.push((format!("{name}, nothing known"), {
             let mut console = TestConsole::new(5);
-            console.keys(if view == "2" { "22" } else { view });
+            console.keys(key);
             console
         }));
         for (state, console) in [
@@ -245,11 +244,9 @@ fn views() {
             ("split, with a stale leader", with_election(split())),
             ("fifty nodes", fifty()),
         ] {
-            consoles.push((format!("{name}, {state}"), with_view(console, view)));
+            consoles.push((format!("{name}, {state}"), with_view(console, key)));
         }
     }
-    consoles.push(("messages, one selected, without appends".into(), with_view(with_election(split()), "2akkk")));
-    consoles.push(("messages, playback".into(), with_view(with_election(playback()), "2")));
     consoles.push(("jobs, filtered, ordered, marked".into(), {
         let mut console = with_view(with_election(TestConsole::healthy()), "4");
         console.keys("o/!completed");
@@ -261,11 +258,6 @@ fn views() {
         console
     }));
     consoles.push(("election of fifty".into(), with_view(with_election(fifty()), "3")));
-    consoles.push(("messages of fifty nodes, from n44".into(), {
-        let mut console = with_election(fifty());
-        console.observe(seen(9, 44, UNIX_MS - 4_000, 7, vote(2, 7, wire::VoteRefusal::None)));
-        with_view(console, "2")
-    }));
     consoles.push(("job with payload and history".into(), {
         let mut console = with_view(TestConsole::healthy(), "4");
         console.press(KeyCode::Enter);
@@ -368,7 +360,7 @@ fn cells_have_the_style_of_their_role() {
 fn the_ascii_skin_draws_only_ascii_characters() {
     let mut console = with_election(split());
     console.model.skin.glyphs = ASCII;
-    for keys in ["", "K", "W", "?", ":", "2", "2", "3", "4", "5", "6", "7", "8", "9", "U"] {
+    for keys in ["", "K", "W", "?", ":", "2", "3", "4", "5", "6", "7", "8", "9", "U"] {
         console.model.dialog = None;
         console.keys(keys);
         let screen = text(&console.model, 120, 40);

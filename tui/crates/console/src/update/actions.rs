@@ -11,7 +11,6 @@ use crate::{
         bindings::{Action, Binding, Direction, When},
         form,
         msg::Effect,
-        section::Tab,
         text_field::Field,
         view::View,
     },
@@ -107,8 +106,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
             model.dialog = Some(Dialog::Filter(Field::new(&text)));
         }
         Action::Go(View::Cluster) => picture::open_overview(model),
-        Action::Raft if model.tab() == Tab::Picture => navigation::open_view(model, View::Messages),
-        Action::Picture | Action::Raft => picture::open(model),
+        Action::Picture => picture::open(model),
         Action::Go(view) => navigation::open_view(model, view),
         Action::List(list) => rows::show(model, list),
         Action::Open => return navigation::open(model),
@@ -116,7 +114,6 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::Group(by) => groups::step(model, by)?,
         Action::NextMatch => navigation::go_to_match(model, Direction::Forward)?,
         Action::PreviousMatch => navigation::go_to_match(model, Direction::Back)?,
-        Action::Hide(group) => navigation::toggle(&mut model.browse.hidden, group),
         Action::Mark if !When::Node.is_active_in(model.key_context()) => {
             show_unavailable_hint(model, "mark", When::Node);
         }

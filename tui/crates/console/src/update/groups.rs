@@ -36,7 +36,6 @@ pub(crate) fn select(model: &mut Model, group: GroupId) -> Result<(), String> {
         model.add_fact(Fact::Group(group));
         model.logs_pane_end = None;
         model.events_pane_end = None;
-        model.browse.message = None;
         // The same id means something else in another group, so reset the cursors and marks.
         for list in lists::ALL.iter().filter(|list| list.scope != Scope::Cluster) {
             rows::rewind(model, list);

@@ -140,14 +140,9 @@ fn replay(model: &mut Model) {
     replay_to(model, until_ms);
 }
 
-/// Returns what a replay stops at: every observation in the messages view, and only notable events elsewhere.
-fn replay_stop(model: &Model) -> Stop {
-    if model.view == View::Messages { Stop::OBSERVATION } else { Stop::EVENT }
-}
-
 /// Continues the replay until `until_ms`, or ends it if no event is left before then.
 fn replay_to(model: &mut Model, until_ms: u64) {
-    let has_next_event = playback::has_stop_before(model, replay_stop(model), until_ms);
+    let has_next_event = playback::has_stop_before(model, Stop::EVENT, until_ms);
     if let Some(lesson) = &mut model.lesson {
         lesson.replay_until_ms = has_next_event.then_some(until_ms);
     }
@@ -157,7 +152,7 @@ fn replay_to(model: &mut Model, until_ms: u64) {
 pub(crate) fn advance(model: &mut Model) -> Vec<Effect> {
     let Some(lesson) = model.lesson.as_mut() else { return Vec::new() };
     if let Some(until_ms) = lesson.replay_until_ms {
-        playback::jump(model, Direction::Forward, replay_stop(model));
+        playback::jump(model, Direction::Forward, Stop::EVENT);
         replay_to(model, until_ms);
         return Vec::new();
     }

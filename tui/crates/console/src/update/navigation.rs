@@ -6,12 +6,8 @@
 use std::collections::BTreeSet;
 
 use raftdeck_cluster::world::{
-    events::{Stamp, filter::Filter, scrolled},
+    events::{filter::Filter, scrolled},
     fact::Slot,
-    messages::{
-        lost::{Loss, Lost},
-        trace::TraceStep,
-    },
 };
 use raftdeck_shared::ids::Index;
 use raftdeck_text::tone::Tone;
@@ -23,7 +19,6 @@ use crate::{
     model::{
         Model, Source,
         bindings::Direction,
-        messages,
         msg::Effect,
         view::{Pane, View},
     },
@@ -65,11 +60,6 @@ pub(crate) fn move_vertically(model: &mut Model, by: isize) {
         }
         View::Cluster if model.is_picture_layout() && matches!(by, -1 | 1) => return move_among_cards(model, 0, by),
         View::Cluster => return move_among_nodes(model, by),
-        View::Messages => {
-            let selected = scrolled(&messages::rows(model), model.browse.message, by, |row| row.stamp());
-            model.browse.message = selected;
-            return;
-        }
         View::Log => {
             let log = &mut model.browse.log;
             let last = log.lines.len().saturating_sub(1);
@@ -196,28 +186,9 @@ pub(crate) fn open(model: &mut Model) -> Result<Vec<Effect>, String> {
             rows::show(model, list);
         }
         (View::Cluster, _) => open_view(model, View::Log),
-        (View::Messages, _) => go_to_cause(model)?,
         _ => {}
     }
     Ok(Vec::new())
-}
-
-fn go_to_cause(model: &mut Model) -> Result<(), String> {
-    let rows = messages::rows(model);
-    let chosen = match model.browse.message {
-        Some(selected) => rows.iter().rev().find(|row| row.stamp() <= selected),
-        None => rows.last(),
-    };
-    let cause = chosen.and_then(|row| match row {
-        TraceStep::Heard(o) | TraceStep::Acks(o) => model.shown().trace().cause(o),
-        TraceStep::Lost(Lost { what: Loss::Request(request), .. }) => Some(request),
-        TraceStep::Lost(_) => None,
-    });
-    let cause = cause.map(|cause| Stamp::of(cause)).ok_or("no cause was observed for this message")?;
-    // Show all kinds of message, since the cause may be of a hidden kind.
-    model.browse.hidden.clear();
-    model.browse.message = Some(cause);
-    Ok(())
 }
 
 /// Opens a view, and remembers the current one so that [`back`] can return to it.
@@ -255,7 +226,6 @@ pub(crate) fn back(model: &mut Model) {
             let was_scrolled = model.events_pane_end.take().is_some() | model.logs_pane_end.take().is_some();
             model.unmark() | std::mem::take(&mut model.zoom) | was_scrolled
         }
-        (View::Messages, _) => model.browse.message.take().is_some(),
         (View::Log, _) => model.browse.log.selected_line.take().is_some(),
         _ => false,
     };

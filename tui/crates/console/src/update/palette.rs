@@ -19,7 +19,7 @@ const HISTORY_MAX: usize = 200;
 const PAGE_ROWS: usize = 10;
 
 /// Extra search words for actions whose name and help text lack them.
-const SYNONYMS: [(&str, &str); 22] = [
+const SYNONYMS: [(&str, &str); 21] = [
     ("cut", "partition isolate disconnect network split brain"),
     ("cut-one-way", "partition asymmetric network"),
     ("heal", "partition reconnect repair undo fix"),
@@ -31,7 +31,6 @@ const SYNONYMS: [(&str, &str); 22] = [
     ("transfer", "promote step down failover"),
     ("filter", "search find grep"),
     ("cluster", "overview dashboard home"),
-    ("messages", "raft"),
     ("election", "history elections"),
     ("log", "logs"),
     ("schedules", "cron periodic"),

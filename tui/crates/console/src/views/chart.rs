@@ -1,9 +1,8 @@
-//! Draws messages as a sequence chart. Each node has a *lane* (a vertical line), and the clients may share one more.
-//! Each event has a row. Rows are ordered by hybrid logical time, so a cause is always above its effect.
+//! Draws the messages of an election as a sequence chart. Each node has a *lane* (a vertical line), and each event has
+//! a row. Rows are ordered by hybrid logical time, so a cause is always above its effect.
 //!
-//! An arrow runs from sender to receiver, in the row where the message was received. A lost message ends in a cross, in
-//! the row where it was sent. An arrow to the clients is a reply. Acknowledgements share one row, above the commit that
-//! they enable. For an election, we show the voters' replies rather than the requests they received.
+//! An arrow runs from sender to receiver, in the row where the message was received. For a vote, we show the voter's
+//! reply rather than the request that it received. Acknowledgements share one row, above the commit that they enable.
 
 use std::collections::BTreeSet;
 
@@ -11,22 +10,16 @@ use raftdeck_cluster::{
     health::quorum::Voters,
     world::{
         fact::Slot,
-        messages::trace::{ReplyRecipient, TraceStep, acks},
+        messages::trace::{TraceStep, acks},
         node::Node,
         overview::Overview,
     },
 };
 use raftdeck_shared::{
-    describe::{fault_end, kind},
-    faults,
     ids::{NodeId, Term},
-    job_events,
     wire::{self, Role, VoteRefusal, observation::What},
 };
-use raftdeck_text::{
-    cells::{clean, width},
-    tone::Tone,
-};
+use raftdeck_text::{cells::width, tone::Tone};
 
 use super::{
     node_state::mark,
@@ -39,9 +32,7 @@ const TIMESTAMP_CELLS: usize = 13;
 const LANE_MIN: usize = 8;
 
 pub(super) struct Chart<'a> {
-    pub(super) nodes: Vec<&'a Node>,
-    /// The number of lanes before the nodes' lanes: 1 if clients have a lane, otherwise 0.
-    clients: usize,
+    nodes: Vec<&'a Node>,
     lane_width: usize,
     voters: &'a Voters,
 }
@@ -49,23 +40,13 @@ pub(super) struct Chart<'a> {
 impl<'a> Chart<'a> {
     /// Gives each node a lane. If not all fit, prefers the leader, then nodes that are down, then nodes that the rows
     /// mention.
-    pub(super) fn new(
-        model: &'a Model,
-        overview: &'a Overview,
-        rows: &[TraceStep<'_>],
-        has_clients: bool,
-        width: usize,
-    ) -> Self {
-        let clients = usize::from(has_clients);
+    pub(super) fn new(model: &'a Model, overview: &'a Overview, rows: &[TraceStep<'_>], width: usize) -> Self {
         let lanes_width = width.saturating_sub(TIMESTAMP_CELLS + 2);
         let world = model.shown();
-        let ends = |row: &TraceStep<'_>| match row {
-            TraceStep::Heard(o) | TraceStep::Acks(o) => [Some(NodeId(o.node)), world.trace().sender(o)],
-            TraceStep::Lost(lost) => [Some(lost.from), Some(lost.to)],
-        };
+        let ends =
+            |row: &TraceStep<'_>| [Some(NodeId(row.observation().node)), world.trace().sender(row.observation())];
         let mut nodes: Vec<(usize, &Node)> = world.nodes.iter().enumerate().collect();
-        // The number of lanes available to nodes, which is at least one.
-        let lanes = (lanes_width / LANE_MIN).max(1 + clients) - clients;
+        let lanes = (lanes_width / LANE_MIN).max(1);
         if nodes.len() > lanes {
             let mentioned: BTreeSet<NodeId> = rows.iter().flat_map(ends).flatten().collect();
             nodes.sort_by_key(|(index, n)| {
@@ -80,28 +61,15 @@ impl<'a> Chart<'a> {
             nodes.sort_by_key(|(index, _)| *index);
         }
         let nodes: Vec<&Node> = nodes.into_iter().map(|(_, node)| node).collect();
-        Chart {
-            lane_width: lanes_width / (nodes.len() + clients).max(1),
-            nodes,
-            clients,
-            voters: &overview.network.voters,
-        }
-    }
-
-    fn lanes(&self) -> usize {
-        self.clients + self.nodes.len()
+        Chart { lane_width: lanes_width / nodes.len().max(1), nodes, voters: &overview.network.voters }
     }
 
     fn lane_column(&self, lane: usize) -> usize {
         TIMESTAMP_CELLS + lane * self.lane_width + self.lane_width / 2
     }
 
-    fn find_lane(&self, matches: impl Fn(&Node) -> bool) -> Option<usize> {
-        self.nodes.iter().position(|node| matches(node)).map(|index| self.clients + index)
-    }
-
     fn lane_of(&self, id: NodeId) -> Option<usize> {
-        self.find_lane(|node| node.id == Some(id))
+        self.nodes.iter().position(|node| node.id == Some(id))
     }
 
     /// Returns the header row, with each node's name and term centred above its lane.
@@ -122,36 +90,16 @@ impl<'a> Chart<'a> {
                 )),
             )
         });
-        let clients = if self.clients > 0 { centred("clients") } else { String::new() };
-        Line::from_iter(std::iter::once(skin.span(Tone::Dim, " ".repeat(TIMESTAMP_CELLS) + &clients)).chain(nodes))
+        Line::from_iter(std::iter::once(skin.span(Tone::Dim, " ".repeat(TIMESTAMP_CELLS))).chain(nodes))
     }
 
-    /// Returns a row's text and tone, and the lanes where its arrow starts and ends. Without an end lane, there is
-    /// nothing to draw.
-    fn arrow(&self, model: &Model, row: TraceStep<'_>) -> (String, Tone, Option<usize>, Option<usize>) {
-        let trace = model.shown().trace();
-        let o = match row {
-            TraceStep::Lost(lost) => return (lost.word(), Tone::Bad, self.lane_of(lost.from), self.lane_of(lost.to)),
-            TraceStep::Heard(o) | TraceStep::Acks(o) => o,
-        };
-        let (text, tone) = self.label(o);
-        let Some(node_lane) = self.lane_of(NodeId(o.node)) else { return (text, tone, None, None) };
-        let clients = (self.clients > 0).then_some(0);
-        match trace.answered(o) {
-            None => {
-                let sender = trace.sender(o).and_then(|id| self.lane_of(id));
-                // Without a client lane (the election view), draw a vote as the reply from voter to candidate.
-                match o.what {
-                    Some(What::VoteCast(_)) if clients.is_none() => (text, tone, Some(node_lane), sender),
-                    _ => (text, tone, sender, Some(node_lane)),
-                }
-            }
-            Some(ReplyRecipient::Client) => (text, tone, Some(node_lane), clients),
-            Some(ReplyRecipient::Worker(name, ids)) => match self.find_lane(|node| node.name == name) {
-                Some(lane) => (format!("{} claimed", job_events::jobs(&ids)), tone, Some(node_lane), Some(lane)),
-                // A worker that does not run inside a node counts as a client.
-                None => (text, tone, Some(node_lane), clients),
-            },
+    /// Returns the lanes where a row's arrow starts and ends. Without an end lane, there is nothing to draw.
+    fn arrow(&self, model: &Model, o: &wire::Observation) -> (Option<usize>, Option<usize>) {
+        let Some(observer) = self.lane_of(NodeId(o.node)) else { return (None, None) };
+        let sender = model.shown().trace().sender(o).and_then(|id| self.lane_of(id));
+        match o.what {
+            Some(What::VoteCast(_)) => (Some(observer), sender),
+            _ => (sender, Some(observer)),
         }
     }
 
@@ -162,18 +110,13 @@ impl<'a> Chart<'a> {
         match what {
             What::VoteCast(vote) => {
                 let kind = if vote.pre { "pre-vote" } else { "vote" };
-                // With a client lane, the arrow is the vote request, so the label reads as a question and its answer.
-                let mark = if self.clients > 0 { '?' } else { ':' };
                 match vote.refusal() {
-                    VoteRefusal::None => (format!("{kind}{mark} yes"), Tone::Good),
-                    _ => (format!("{kind}{mark} no"), Tone::Warn),
+                    VoteRefusal::None => (format!("{kind}: yes"), Tone::Good),
+                    _ => (format!("{kind}: no"), Tone::Warn),
                 }
             }
-            What::VoteReceived(vote) if vote.refusal() == VoteRefusal::None => (format!("yes {term}"), Tone::Good),
-            What::VoteReceived(_) => (format!("no {term}"), Tone::Warn),
             What::Appended(new) if new.last > new.first => (format!("{}..{}", new.first, new.last), Tone::Plain),
             What::Appended(new) => (format!("append {}", new.first), Tone::Plain),
-            What::Discarded(old) => (format!("discard {}..", old.from), Tone::Warn),
             What::Committed(committed) => match acks(o) {
                 [] => (format!("commit {}", committed.index), Tone::Plain),
                 on_disk => {
@@ -181,7 +124,6 @@ impl<'a> Chart<'a> {
                     (format!("commit {}: {} of {}", committed.index, disks.have, disks.of), Tone::Good)
                 }
             },
-            What::LeaderFound(_) => (format!("leads {term}"), Tone::Plain),
             What::RoleChanged(new) => match (new.role(), new.cause.as_ref().map_or(0, |cause| cause.votes)) {
                 (Role::Leader, 0) => (format!("LEADER {term}"), Tone::Good),
                 (Role::Leader, votes) => (format!("LEADER {term}: {votes} votes"), Tone::Good),
@@ -189,32 +131,26 @@ impl<'a> Chart<'a> {
                 (Role::PreCandidate, _) => ("pre-vote?".into(), Tone::Warn),
                 (Role::Follower | Role::Unspecified, _) => (format!("follower {term}"), Tone::Plain),
             },
-            What::FaultStarted(fault) => {
-                let fault = fault.spec.as_ref().and_then(|spec| spec.fault.as_ref());
-                (format!("fault: {}", fault.map(faults::words).unwrap_or_default()), Tone::Bad)
-            }
-            What::FaultEnded(fault) => (format!("fault ended: {}", fault_end(fault.end())), Tone::Good),
-            What::Job(event) => (clean(&job_events::describe(event).unwrap_or_default()), Tone::Dim),
-            What::DiskDamaged(damage) if damage.record.is_some() => ("corrupt record".into(), Tone::Bad),
-            What::DiskRepaired(repair) if repair.record.is_some() => ("record repaired".into(), Tone::Good),
-            What::DiskDamaged(_) => ("corrupt".into(), Tone::Bad),
-            _ => (kind(what).0.into(), Tone::Dim),
+            // No other observation has a row in an election.
+            _ => (String::new(), Tone::Plain),
         }
     }
 
     /// Draws one event into the first row of the canvas.
     pub(super) fn row(&self, model: &Model, shown: TraceStep<'_>, canvas: &mut Canvas<'_>) {
         let glyphs = &model.skin.glyphs;
-        canvas.text(0, Tone::Dim, &model.skin.zone.stamp(shown.stamp().at_ms));
-        let (text, tone, from, to) = self.arrow(model, shown);
+        let o = shown.observation();
+        canvas.text(0, Tone::Dim, &model.skin.zone.stamp(o.at_ms));
+        let (text, tone) = self.label(o);
+        let (from, to) = self.arrow(model, o);
         let Some(to) = to.map(|lane| self.lane_column(lane)) else {
             canvas.text_at(TIMESTAMP_CELLS, 0, Tone::Dim, " of a node that has no lane here");
             return;
         };
-        for lane in 0..self.lanes() {
+        for lane in 0..self.nodes.len() {
             canvas.text_at(self.lane_column(lane), 0, Tone::Dim, glyphs.bar);
         }
-        if let TraceStep::Acks(o) = shown {
+        if let TraceStep::Acks(_) = shown {
             self.acks(model, acks(o), to, canvas);
             return;
         }
@@ -222,7 +158,7 @@ impl<'a> Chart<'a> {
         // fits, and otherwise to the left.
         let Some(from) = from.map(|lane| self.lane_column(lane)).filter(|from| *from != to) else {
             canvas.text_at(to, 0, tone, glyphs.marked);
-            let end = TIMESTAMP_CELLS + self.lane_width * self.lanes();
+            let end = TIMESTAMP_CELLS + self.lane_width * self.nodes.len();
             if to + 2 + width(&text) <= end {
                 canvas.text_at(to + 2, 0, tone, &text);
             } else {
@@ -236,12 +172,10 @@ impl<'a> Chart<'a> {
         canvas.text_at(left, 0, Tone::Dim, &glyphs.shaft.repeat(shaft_width));
         canvas.text_at(from, 0, Tone::Plain, glyphs.live);
         let head = if to > from { glyphs.right } else { glyphs.left };
-        let is_lost = matches!(shown, TraceStep::Lost(_));
-        canvas.text_at(to, 0, tone, if is_lost { glyphs.cut } else { head });
-        // In a narrow lane, keep the end of `vote: yes` or `append 7`. For a lost message, keep the beginning.
+        canvas.text_at(to, 0, tone, head);
+        // In a narrow lane, keep the end of `vote: yes` or `append 7`.
         let is_too_long = width(&text) + 1 > shaft_width;
-        let text = match [": ", "? ", "append "].iter().find_map(|separator| text.split_once(separator)) {
-            Some((start, _)) if is_too_long && is_lost => start,
+        let text = match [": ", "append "].iter().find_map(|separator| text.split_once(separator)) {
             Some((_, end)) if is_too_long => end,
             _ => &text,
         };

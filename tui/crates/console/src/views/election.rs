@@ -2,7 +2,7 @@
 //! a chart shows the messages from the first pre-vote to the new leader's first commit.
 
 use raftdeck_cluster::world::{
-    messages::{lost::Loss, trace::TraceStep, votes::Election},
+    messages::{trace::TraceStep, votes::Election},
     node::Node,
     overview::Overview,
 };
@@ -151,31 +151,18 @@ fn messages(model: &Model, overview: &Overview, election: &Election, mut canvas:
     let world = model.shown();
     let max_rows = canvas.height() - 1;
     let mut rows = world.trace().election(election);
-    // Add the lost vote requests that belong to this election. A pre-candidate asks for the term after its own.
-    let belongs_to_election = |request: &raftdeck_shared::wire::Observation| {
-        let is_pre = request.new_role() == Some(Role::PreCandidate);
-        let term = request.term.saturating_add(is_pre.into());
-        term == election.term.0 && (is_pre || !election.pre)
-    };
-    let lost = world.losses.lost.iter().filter(|lost| lost.stamp >= election.begun());
-    rows.extend(
-        lost.filter(|lost| matches!(&lost.what, Loss::Request(request) if belongs_to_election(request)))
-            .map(TraceStep::Lost),
-    );
-    rows.sort_by_key(|row| row.stamp());
     if rows.len() > max_rows && !election.pre {
         let is_pre_vote = |row: &TraceStep<'_>| match row {
             TraceStep::Heard(o) => match &o.what {
                 Some(What::VoteCast(vote)) => vote.pre,
                 _ => o.new_role() == Some(Role::PreCandidate),
             },
-            TraceStep::Lost(lost) => matches!(&lost.what, Loss::Request(o) if o.new_role() == Some(Role::PreCandidate)),
             TraceStep::Acks(_) => false,
         };
         rows.retain(|row| !is_pre_vote(row));
     }
     let rows = &rows[rows.len().saturating_sub(max_rows)..];
-    let chart = Chart::new(model, overview, rows, false, canvas.width());
+    let chart = Chart::new(model, overview, rows, canvas.width());
     canvas.line(0, chart.head(model, overview));
     for (index, row) in rows.iter().enumerate() {
         chart.row(model, *row, &mut canvas.below(1 + index));

@@ -8,7 +8,6 @@ use crate::{
         Model, Source,
         bindings::{Action, Direction, KeyContext, When},
         keymap::BoundKeys,
-        section::Tab,
         view::{Pane, View},
     },
 };
@@ -103,7 +102,7 @@ fn has_effect(model: &Model, action: Action, context: KeyContext) -> bool {
         Action::Mark => {
             When::Node.is_active_in(context) || context.list.is_some_and(|list| is_list && !list.actions.is_empty())
         }
-        Action::Open => is_list || matches!(context.view, View::Cluster | View::Messages),
+        Action::Open => is_list || context.view == View::Cluster,
         Action::Filter if model.is_overview() => model.focus == Pane::Events,
         Action::Filter => model.filter_target().is_some(),
         Action::NextPane => context.view.lists().count() != 1,
@@ -119,7 +118,6 @@ fn has_effect(model: &Model, action: Action, context: KeyContext) -> bool {
         Action::Event(Direction::Forward) | Action::Slower | Action::Faster | Action::NextMessage => has_clock(model),
         Action::OnNodes(operation) if operation == TIMEOUT => model.is_picture_layout(),
         Action::WriteRegister | Action::ReadRegister => model.register.is_some(),
-        Action::Raft => model.tab() == Tab::Picture,
         Action::Back | Action::Copy => context.view == View::Page,
         _ => true,
     }

@@ -21,7 +21,6 @@ mod list;
 mod log_file;
 mod logs;
 mod main_keys;
-mod messages;
 mod node_state;
 mod overview;
 mod page;
@@ -160,7 +159,6 @@ fn draw_too_small(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
 
 fn draw_other_view(view: View, model: &Model, overview: &Overview, canvas: Canvas<'_>) {
     match view {
-        View::Messages => messages::draw(model, overview, canvas),
         View::Election => election::draw(model, overview, canvas),
         View::Jobs | View::Queues | View::Faults | View::Flow | View::Keys | View::Admin | View::Problems => {
             list::draw(model, canvas);

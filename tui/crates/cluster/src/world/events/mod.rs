@@ -12,7 +12,6 @@
 pub mod caption;
 pub mod event_text;
 pub mod filter;
-pub mod hidden;
 pub mod timeline;
 
 use std::{collections::VecDeque, sync::Arc};
@@ -128,11 +127,6 @@ impl Events {
         self.insert(stamp, Event::own(tone, text));
     }
 
-    /// Returns all events, oldest first.
-    fn all(&self) -> impl Iterator<Item = &(Stamp, Event)> {
-        merge_sorted(self.rare.iter(), self.frequent.iter())
-    }
-
     /// Returns the nodes' observations at or after `from`, oldest first.
     pub fn since(&self, from: Stamp) -> impl Iterator<Item = &Arc<Observation>> {
         let later = |buffer: &VecDeque<(Stamp, Event)>| buffer.partition_point(|(at, _)| *at < from)..;
@@ -143,11 +137,6 @@ impl Events {
     /// The observations that are not about entries and jobs, oldest first.
     pub fn rare(&self) -> impl DoubleEndedIterator<Item = &Arc<Observation>> {
         self.rare.iter().filter_map(|(_, event)| event.observation())
-    }
-
-    /// All observations of nodes, oldest first.
-    pub fn observations(&self) -> impl Iterator<Item = &Arc<Observation>> {
-        self.all().filter_map(|(_, event)| event.observation())
     }
 
     /// All lines, oldest first: one for each event if `show_all` is set, otherwise the short form.

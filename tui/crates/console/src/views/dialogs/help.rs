@@ -108,9 +108,8 @@ fn legend(model: &Model) -> Vec<(String, &'static str)> {
             ("next".into(), "the index of the entry that the leader sends next"),
             stale,
         ],
-        Tab::View(View::Messages | View::Election) => vec![
+        Tab::View(View::Election) => vec![
             ([glyphs.live, glyphs.shaft, glyphs.right].concat(), "a message, in the row in which it arrived"),
-            (glyphs.cut.into(), "a message that was lost"),
             leader_and_down,
             term,
         ],
