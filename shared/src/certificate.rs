@@ -32,10 +32,13 @@ use crate::{
     text_file,
 };
 
+#[doc(hidden)]
 pub const AUTHORITIES: &str = "ca.crt";
+#[doc(hidden)]
 pub const AUTHORITY_KEY: &str = "ca.key";
 
 /// The supported kinds of key, for error messages.
+#[doc(hidden)]
 pub const KEY_KINDS: &str = "RSA with 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519";
 
 /// The paths of a certificate, its key and the trusted authorities.
@@ -57,12 +60,14 @@ impl Files {
         }
     }
 
+    #[doc(hidden)]
     #[must_use]
     pub fn of_node(directory: &Path, name: &str) -> Files {
         Files::beside(&directory.join(format!("node.{name}.crt")))
     }
 
     /// Like [`Files::of_node`], but falls back to the file names that Kubernetes and cert-manager use.
+    #[doc(hidden)]
     #[must_use]
     pub fn of_running_node(directory: &Path, name: &str) -> Files {
         let named = Files::of_node(directory, name);
@@ -77,6 +82,7 @@ impl Files {
 }
 
 /// A currently valid certificate, with its private key and the trusted authorities.
+#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Certificate {
     pub identity: Identity,
@@ -87,6 +93,7 @@ pub struct Certificate {
 
 /// Returns the crypto provider for all connections. The ring provider is marked as deprecated because it has no
 /// post-quantum key exchange, but the alternative takes minutes to compile and needs more than a C compiler.
+#[doc(hidden)]
 #[must_use]
 #[expect(deprecated)]
 pub fn provider() -> Arc<CryptoProvider> {
@@ -163,6 +170,7 @@ impl Certificate {
 ///
 /// # Errors
 /// The certificate is not valid. The error says why.
+#[doc(hidden)]
 pub fn verify(chain: &[CertificateDer<'_>], authorities: &RootCertStore, file: &Path) -> Result<(), String> {
     let (leaf, intermediates) = chain.split_first().ok_or("there is no certificate")?;
     let is_node = matches!(Identity::of(leaf)?.owner, Owner::Node(_));
@@ -195,6 +203,7 @@ pub fn verify(chain: &[CertificateDer<'_>], authorities: &RootCertStore, file: &
 ///
 /// # Errors
 /// The file is missing or invalid. The error names the file and the problem.
+#[doc(hidden)]
 pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
     let text = text_file::read_lossy(path).map_err(|why| failed(&why))?;
@@ -207,6 +216,7 @@ pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, St
 ///
 /// # Errors
 /// The file is missing or invalid. The error names the file and the problem.
+#[doc(hidden)]
 pub fn read_authorities(path: &Path) -> Result<Arc<RootCertStore>, String> {
     let mut authorities = RootCertStore::empty();
     for ca in read_certificates(path)? {
@@ -219,6 +229,7 @@ pub fn read_authorities(path: &Path) -> Result<Arc<RootCertStore>, String> {
 ///
 /// # Errors
 /// The file is missing or invalid. The error names the file and the problem.
+#[doc(hidden)]
 pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     let text = text_file::read_lossy(path).map_err(|why| format!("{}: {why}", path.display()))?;
     let key = PrivateKeyDer::from_pem_slice(text.as_bytes());
@@ -229,6 +240,7 @@ pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
 ///
 /// # Errors
 /// The certificate cannot be parsed.
+#[doc(hidden)]
 pub fn expires(certificate: &CertificateDer<'_>) -> Result<SystemTime, String> {
     let certificate = EndEntityCert::try_from(certificate).map_err(|why| why.to_string())?;
     // webpki reveals the expiry time only in the error `CertExpired`, so verify at a time far in the future.
@@ -245,6 +257,7 @@ pub fn expires(certificate: &CertificateDer<'_>) -> Result<SystemTime, String> {
 ///
 /// # Errors
 /// The certificate cannot be parsed.
+#[doc(hidden)]
 pub fn chain_expires(chain: &[CertificateDer<'_>]) -> Result<SystemTime, String> {
     let (leaf, intermediates) = chain.split_first().ok_or("there is no certificate")?;
     let ends = intermediates.iter().filter_map(|ca| expires(ca).ok());

@@ -9,9 +9,11 @@ use std::sync::LazyLock;
 include!("generated/raftdeck.v1.rs");
 
 /// The heartbeat interval of an observation stream. If there is nothing else to send, the node sends `still_here`.
+#[doc(hidden)]
 pub const STILL_HERE_EVERY: std::time::Duration = std::time::Duration::from_millis(400);
 
 /// The number of bytes in a megabyte, as used in settings and messages.
+#[doc(hidden)]
 pub const MB: u64 = 1_000_000;
 
 impl NewJob {
@@ -137,6 +139,7 @@ by_name!(
 );
 
 /// The encoded descriptor set of `proto/`, for gRPC reflection.
+#[doc(hidden)]
 pub static DESCRIPTORS: LazyLock<Vec<u8>> = LazyLock::new(|| {
     // The descriptors are checked in as one string per message, so that changes to different messages merge cleanly.
     let files: &[&[&[u8]]] = &include!("generated/descriptors.rs");

@@ -54,6 +54,7 @@ impl BulkAction {
     ///
     /// # Errors
     /// The query is empty, or names a state to which the action does not apply.
+    #[doc(hidden)]
     pub fn selection(self, query: Query) -> Result<Query, BulkError> {
         if query.is_empty() {
             return Err(BulkError::EmptyQuery);
@@ -90,6 +91,7 @@ impl BulkAction {
     }
 
     /// Returns the action's past participle, such as `cancelled`.
+    #[doc(hidden)]
     #[must_use]
     pub fn participle(self) -> &'static str {
         match self {

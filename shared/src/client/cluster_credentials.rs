@@ -35,11 +35,13 @@ impl ClusterCredentials {
     }
 
     /// Returns the credentials without the cluster id.
+    #[doc(hidden)]
     #[must_use]
     pub fn unbound(&self) -> &Credentials {
         &self.credentials
     }
 
+    #[doc(hidden)]
     #[must_use]
     pub fn has_tls(&self) -> bool {
         !matches!(self.credentials, Credentials::None)
@@ -65,6 +67,7 @@ impl ClusterCredentials {
     ///
     /// # Errors
     /// The address or the id is malformed, or the certificate cannot be used.
+    #[doc(hidden)]
     pub fn channel(&self, address: &str) -> Result<Channel, ClientError> {
         Ok(Connector::new(&self.credentials, self.cluster_id(), address, Dial::default())?.channel())
     }
@@ -73,6 +76,7 @@ impl ClusterCredentials {
     ///
     /// # Errors
     /// The connection failed. The error gives the probable cause.
+    #[doc(hidden)]
     pub async fn connect(&self, address: &str, dial: Dial) -> Result<(Channel, Option<Duration>), NotConnected> {
         self.credentials.connect_to_cluster(self.cluster_id(), address, dial).await
     }

@@ -47,6 +47,7 @@ impl Credentials {
     ///
     /// # Errors
     /// The address is malformed, or the certificate cannot be used.
+    #[doc(hidden)]
     pub fn channel(&self, address: &str) -> Result<Channel, ClientError> {
         Ok(Connector::new(self, None, address, Dial::default())?.channel())
     }
@@ -55,6 +56,7 @@ impl Credentials {
     ///
     /// # Errors
     /// The connection failed. The error gives the probable cause.
+    #[doc(hidden)]
     pub async fn connect(&self, address: &str, dial: Dial) -> Result<(Channel, Option<Duration>), NotConnected> {
         self.connect_to_cluster(None, address, dial).await
     }

@@ -56,6 +56,7 @@ impl Credentials {
     }
 
     /// Authenticates with a certificate, and accepts only nodes of that certificate's cluster.
+    #[doc(hidden)]
     #[must_use]
     pub fn new(certificate: &Certificate) -> Credentials {
         Credentials::tls(config_for(certificate), Bearer::default())
@@ -85,6 +86,7 @@ impl Credentials {
     /// Sets a fallback host. If a node's name does not resolve on this machine, the client tries the same port at each
     /// address of `host`, and accepts only the node with that name in its certificate. Has no effect without TLS or if
     /// `host` is empty.
+    #[doc(hidden)]
     #[must_use]
     pub fn forwarded_by(self, host: &str) -> Credentials {
         match self {
@@ -96,11 +98,13 @@ impl Credentials {
     }
 
     /// Uses another certificate for future connections.
+    #[doc(hidden)]
     pub fn replace(&self, certificate: &Certificate) {
         self.replace_tls(&Credentials::new(certificate));
     }
 
     /// Uses the authorities and certificate of `other` for future connections. The token, if any, is kept.
+    #[doc(hidden)]
     pub fn replace_tls(&self, other: &Credentials) {
         if let (Credentials::Tls { current, .. }, Credentials::Tls { current: new, .. }) = (self, other) {
             let new = Arc::clone(&new.read().expect("no holder panics"));

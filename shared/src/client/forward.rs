@@ -22,6 +22,7 @@ use crate::wire::{
 /// Maximum size of a forwarded message: a client's message plus the caller's identity.
 pub const FORWARD_BYTES_MAX: usize = API_MESSAGE_BYTES_MAX + (1 << 20);
 
+#[doc(hidden)]
 impl Client {
     /// Returns a client with its own connections, for use by a node. `groups` is the number of groups in the cluster.
     #[must_use]
@@ -62,7 +63,6 @@ impl Client {
     }
 
     /// Like [`Client::forward`], but takes a ready-made request and returns the encoded reply.
-    #[doc(hidden)]
     pub async fn forward_alone(
         &self,
         request: &ForwardRequest,
@@ -85,7 +85,6 @@ impl Client {
     }
 
     /// Like [`Client::forward_alone`], but uses the shared stream. Only for reads with a small request and reply.
-    #[doc(hidden)]
     pub async fn forward_read(
         &self,
         request: &ForwardRequest,

@@ -188,6 +188,7 @@ impl Keys {
 
     /// Makes requests fail fast: each gets one attempt, and a node without a leader refuses it. By default a request is
     /// retried for 10 seconds.
+    #[doc(hidden)]
     #[must_use]
     pub fn without_waiting(self) -> Keys {
         Keys { headers: Headers { needs_leader: true, ..self.headers }, retry_for: Duration::ZERO, ..self }
@@ -219,6 +220,7 @@ impl Keys {
     /// Performs `put` if the key in `created` has the given creation revision, where 0 means that the key does not
     /// exist. Pass a lock's key and fencing token to write only while you hold the lock. Returns the new revision, or
     /// `None` if the condition failed.
+    #[doc(hidden)]
     pub async fn put_if(&self, created: Option<(Bytes, i64)>, put: pb::PutRequest) -> Result<Option<i64>, ClientError> {
         let compare = created.map(|(key, revision)| pb::Compare {
             key,

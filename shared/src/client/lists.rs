@@ -22,6 +22,7 @@ impl ListRequest {
     ///
     /// # Errors
     /// The request has an unknown state or a malformed query.
+    #[doc(hidden)]
     pub fn conditions(&self) -> Result<Query, QueryError> {
         let known =
             |number: &i32| states::from_number(*number).ok_or_else(|| QueryError::UnknownState(number.to_string()));

@@ -51,6 +51,7 @@ mod lock;
 mod names;
 mod not_connected;
 mod operator;
+#[doc(hidden)]
 pub mod parts;
 mod pipelines;
 #[cfg(feature = "_test-pipes")]
@@ -68,28 +69,31 @@ pub(crate) use self::error::is_failure_of_connection;
 pub use self::{
     bulk::{BulkAction, BulkError},
     cluster_credentials::ClusterCredentials,
-    connection::{API_MESSAGE_BYTES_MAX, admin, channel, jobs},
-    credentials::{ALPN, Credentials},
-    dial::Dial,
-    error::{
-        ClientError, LEADER_HEADER, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER, describe, is_from_other_cluster,
-        never_sent, refusal,
-    },
-    forward::FORWARD_BYTES_MAX,
+    credentials::Credentials,
+    error::ClientError,
     keys::{KeyRange, Keys},
-    lists::PAGE_BYTES,
     lock::{Lock, LockError, Lost},
-    not_connected::NotConnected,
     pipelines::Revived,
-    token::Channel,
 };
 #[doc(hidden)]
 pub use self::{
+    connection::{API_MESSAGE_BYTES_MAX, admin, channel, jobs},
+    credentials::ALPN,
+    dial::Dial,
+    error::{
+        LEADER_HEADER, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER, describe, is_from_other_cluster, never_sent,
+        refusal,
+    },
+    forward::FORWARD_BYTES_MAX,
+    lists::PAGE_BYTES,
+    not_connected::NotConnected,
     requester::{AttemptListener, error_of_attempt},
     sessions::SessionPool,
+    token::Channel,
 };
 
 /// Maximum time that a claim waits for a job.
+#[doc(hidden)]
 pub const CLAIM_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Submits, claims and manages jobs, and changes the cluster. Share it behind an `Arc`: calls run concurrently.
@@ -157,6 +161,7 @@ impl Client {
     /// Configures the client for interactive use. A call then fails immediately if every node refuses the connection,
     /// instead of waiting for the cluster to come back. If a call is delayed for another reason, such as an election,
     /// `on_wait` is called once with a message.
+    #[doc(hidden)]
     #[must_use]
     pub fn interactive(self, on_wait: fn(&str)) -> Client {
         Client { requester: Requester { on_wait: Some(on_wait), ..self.requester }, ..self }

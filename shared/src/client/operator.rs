@@ -56,6 +56,7 @@ impl Client {
     ///
     /// # Errors
     /// The errors that the change itself would return.
+    #[doc(hidden)]
     pub async fn check_member_change(
         &self,
         request: wire::CheckMemberChangeRequest,
@@ -82,6 +83,7 @@ impl Client {
     }
 
     /// Changes the placement table of a cluster with several groups.
+    #[doc(hidden)]
     pub async fn place(
         &self,
         change: wire::place_request::Change,
@@ -96,6 +98,7 @@ impl Client {
     ///
     /// # Errors
     /// The errors that [`Client::place`] would return.
+    #[doc(hidden)]
     pub async fn check_place(
         &self,
         change: wire::place_request::Change,
@@ -107,6 +110,7 @@ impl Client {
     }
 
     /// Performs the first step in recovering a group that has lost its quorum.
+    #[doc(hidden)]
     pub async fn announce_recovery(
         &self,
         request: wire::RecoverRequest,
@@ -117,6 +121,7 @@ impl Client {
     }
 
     /// Lets this client's group start working, if it was restored with a hold.
+    #[doc(hidden)]
     pub async fn end_hold(
         &self,
         request: wire::EndHoldRequest,

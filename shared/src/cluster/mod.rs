@@ -82,27 +82,36 @@ mod settings;
 mod units;
 
 pub use self::{
-    address::{Address, check_address},
-    cluster_settings::{ClusterSettings, SettingDifference},
-    given::{Given, SETTINGS, SWITCH},
-    handler::{Handler, JOB_VARIABLES, Text},
-    location::line_of_setting,
+    address::Address,
+    handler::{Handler, Text},
     settings::{
         CpuSettings, DiskSettings, ExecutorSettings, GroupSettings, HandlerLimits, JobSettings, KeySettings,
         LogSettings, MemorySettings, QueueSettings, RetentionScope, Timing, TlsSettings,
     },
 };
+#[doc(hidden)]
+pub use self::{
+    address::check_address,
+    cluster_settings::{ClusterSettings, SettingDifference},
+    given::{Given, SETTINGS, SWITCH},
+    handler::JOB_VARIABLES,
+    location::line_of_setting,
+};
 
 /// The handlers that every node provides without any configuration.
+#[doc(hidden)]
 pub const BUILT_IN_HANDLERS: [&str; 3] = ["echo", "fail", "sleep"];
 
 /// The handler for `raftdeck bench` jobs. Every cluster accepts these jobs, but only the benchmark's workers run them.
+#[doc(hidden)]
 pub const BENCH_HANDLER: &str = "bench";
 
 /// Maximum number of members in a cluster. More would only slow down every write.
+#[doc(hidden)]
 pub const NODES_MAX: usize = 63;
 
 /// The hint in error messages that explains how to allow a non-loopback address.
+#[doc(hidden)]
 pub const ALLOWS_REMOTE: &str = "that needs [tls], or both allow_remote = true and allow_plaintext = true";
 
 /// A parsed and checked cluster file.
@@ -462,6 +471,7 @@ fn parse<T: serde::de::DeserializeOwned>(path: &Path, text: &str) -> Result<T, C
 ///
 /// # Errors
 /// The name is empty, too long, or has invalid characters. The error refers to it as `what`.
+#[doc(hidden)]
 pub fn check_name(what: &str, name: &str) -> Result<(), String> {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     if name.is_empty() || name.len() > 64 || !name.chars().all(plain) {

@@ -173,6 +173,7 @@ impl Worker {
     }
 
     /// Scales the time allowed for returning jobs at shutdown to the cluster's timing.
+    #[doc(hidden)]
     #[must_use]
     pub fn for_timing(self, timing: &Timing) -> Worker {
         Worker { settle_at_stop_max: timing.stretch(SETTLE_AT_STOP_MAX), ..self }
