@@ -6,5 +6,6 @@ mod api;
 mod full_disk;
 mod members;
 mod names;
+mod old_peer;
 mod process;
 mod resync;

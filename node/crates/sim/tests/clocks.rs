@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use raftdeck_jobs::{Claim, JobId, JobState, NewJob, Op, Register, SessionCall, SessionId, Submit};
 use raftdeck_keys::LeaseId;
 use raftdeck_raft::NodeId;
-use raftdeck_replica::group::{Machine, Refused};
+use raftdeck_replica::group::{self, Machine, Refused};
 use raftdeck_sim::{Cluster, ClusterEvent, Control, Options};
+use raftdeck_state_machine::LogFormat;
 
 const DAYS_MS: i64 = 2 * 86_400_000;
 const LASTS_MS: u64 = 10_000;
@@ -157,18 +158,25 @@ fn nothing_enters_the_log_that_a_member_cannot_read() {
     cluster.run_for(1_000_000).unwrap();
     let leader = cluster.leader().unwrap();
     let older = NodeId(leader.0 % 3 + 1);
+    let next_format = LogFormat(LogFormat::NEWEST.0 + 1);
+    for node in (1..=3).map(NodeId) {
+        cluster.set_format(node, if node == older { LogFormat::FLOOR.0 } else { next_format.0 });
+    }
     let register =
         Register { worker: "w".into(), handlers: vec!["h".into()], labels: BTreeMap::new(), stopping: false };
-    for (format, refusal, skips) in [(1, Some(Refused::OlderRelease(older)), false), (3, None, false), (4, None, true)]
-    {
-        cluster.set_format(older, format);
-        cluster.request(leader, Op::Register(register.clone())).unwrap();
+    let cases =
+        [(group::Op::Upgrade(next_format), Some(Refused::OlderRelease(older))), (Op::Register(register).into(), None)];
+    for (op, refusal) in cases {
+        let last_index = |cluster: &Cluster| cluster.replica(leader).unwrap().raft().log().last().0;
+        let before = last_index(&cluster);
+        cluster.request(leader, op).unwrap();
         cluster.run_for(100_000).unwrap();
         let answer = cluster.take_events().into_iter().find_map(|(_, event)| match event {
             ClusterEvent::Answered(_, answer) => answer,
             _ => None,
         });
         assert_eq!(answer.unwrap().err(), refusal);
-        assert_eq!(cluster.replica(older).unwrap().machine().skipped().is_some(), skips, "format {format}");
+        assert_eq!(last_index(&cluster) == before, refusal.is_some());
     }
+    assert_eq!(cluster.replica(older).unwrap().machine().format(), LogFormat::FLOOR);
 }

@@ -1,8 +1,9 @@
 //! Log format versions, and the features that each one introduces.
 //!
-//! A log starts in the oldest format. Once every member has reported that it supports a newer one, the leader raises
-//! the format by appending an entry. All replicas therefore switch at the same entry, and earlier entries replay
-//! exactly as they did in the release that wrote them.
+//! A log starts in the oldest format, and the leader raises the format with an operation in the log. All replicas
+//! therefore switch at the same point, and earlier entries replay exactly as they did in the release that wrote them.
+//! The leader raises a log to [`LogFormat::FLOOR`] without asking anyone. For a newer format, it waits until every
+//! member has reported that it reads that format.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +16,9 @@ pub struct LogFormat(pub u32);
 impl LogFormat {
     /// The newest format that this release reads.
     pub const NEWEST: LogFormat = LogFormat(8);
+
+    /// The format that every node of a cluster reads. A node refuses a peer that does not.
+    pub const FLOOR: LogFormat = LogFormat(8);
 
     #[must_use]
     pub fn has(self, feature: Feature) -> bool {

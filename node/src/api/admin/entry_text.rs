@@ -46,11 +46,13 @@ pub(super) fn summary(kind: &EntryKind) -> String {
         Err(error) => error.to_string(),
         Ok(Command { calls, .. }) if calls.is_empty() => "no calls".into(),
         Ok(Command { calls, .. }) => {
-            // Leave out the calls that the leader has added by itself, unless such a call is the entry's first.
-            let mut calls =
-                calls.iter().enumerate().filter(|(index, call)| *index == 0 || !call.op.is_added_by_leader());
-            let named = Vec::from_iter(calls.by_ref().take(NAMED_MAX).map(|(_, call)| call.op.to_string())).join("; ");
-            match calls.count() {
+            // Leave out the calls that the leader has added by itself. If there are no others, name the first.
+            let mut shown = Vec::from_iter(calls.iter().filter(|call| !call.op.is_added_by_leader()));
+            if shown.is_empty() {
+                shown.push(&calls[0]);
+            }
+            let named = Vec::from_iter(shown.iter().take(NAMED_MAX).map(|call| call.op.to_string())).join("; ");
+            match shown.len().saturating_sub(NAMED_MAX) {
                 0 => named,
                 more => format!("{named}; and {more} more"),
             }

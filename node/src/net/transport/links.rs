@@ -47,6 +47,17 @@ const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 const WARN_INTERVAL: Duration = Duration::from_secs(300);
 const NEW_CAUSE_WARN_INTERVAL: Duration = Duration::from_secs(10);
 
+/// For how long a refused hello counts. A peer that still runs sends the next one much sooner.
+const REFUSAL_LASTS: Duration = Duration::from_secs(5);
+
+/// A peer that we refuse because it cannot read the log format that every node must read.
+#[derive(Debug)]
+struct Refusal {
+    last_at: Instant,
+    warned_at: Instant,
+    problem: Problem,
+}
+
 #[derive(Debug, Default)]
 struct Link {
     up: bool,
@@ -59,6 +70,13 @@ struct Link {
     round_trips: Latency,
     /// The number of failed connection attempts.
     failures: u64,
+    refusal: Option<Refusal>,
+}
+
+impl Link {
+    fn recent_refusal(&self) -> Option<&Refusal> {
+        self.refusal.as_ref().filter(|refusal| refusal.last_at.elapsed() < REFUSAL_LASTS)
+    }
 }
 
 #[derive(Debug)]
@@ -176,9 +194,42 @@ impl Links {
         u64::try_from((cluster_time::now() - self.started).as_micros()).unwrap_or(u64::MAX)
     }
 
-    /// Returns the link's current problem, if any: the peer is unreachable, or its round trip is too long.
+    /// Returns the link's current problem, if any: the peer is too old or unreachable, or its round trip is too long.
     pub(crate) fn problem(&self, peer: NodeId) -> Option<Problem> {
-        self.links.lock().expect("no holder panics").get(&peer)?.problem.clone()
+        let links = self.links.lock().expect("no holder panics");
+        let link = links.get(&peer)?;
+        match link.recent_refusal() {
+            Some(refusal) => Some(refusal.problem.clone()),
+            None => link.problem.clone(),
+        }
+    }
+
+    /// Records that we have refused a peer's hello because its release is too old. The peer tries several times a
+    /// second, so we only warn now and then.
+    pub(super) fn refuse_as_too_old(&self, peer: NodeId, why: &str) {
+        let mut links = self.links.lock().expect("no holder panics");
+        let link = links.entry(peer).or_default();
+        let now = Instant::now();
+        let since_ms = link.recent_refusal().map_or_else(wall_ms, |refusal| refusal.problem.since_ms);
+        let warned_at = match &link.refusal {
+            Some(refusal) if now - refusal.warned_at < WARN_INTERVAL => refusal.warned_at,
+            _ => {
+                warn!(peer = peer.0, "refused a peer: {why}");
+                now
+            }
+        };
+        let problem = Problem { since_ms, ..Kind::OlderRelease.problem(peer.0, why) };
+        link.refusal = Some(Refusal { last_at: now, warned_at, problem });
+    }
+
+    /// Records that we have accepted a peer's hello.
+    pub(super) fn accept(&self, peer: NodeId) {
+        self.links.lock().expect("no holder panics").entry(peer).or_default().refusal = None;
+    }
+
+    /// Returns whether we have just refused the peer as too old. We send nothing to such a peer.
+    pub(super) fn is_too_old(&self, peer: NodeId) -> bool {
+        self.links.lock().expect("no holder panics").get(&peer).is_some_and(|link| link.recent_refusal().is_some())
     }
 
     /// Records a failed connection attempt, and reports a problem if the peer has been unreachable for a while.

@@ -23,6 +23,7 @@ use raftdeck_shared::{
         peer_server::{Peer, PeerServer},
     },
 };
+use raftdeck_state_machine::LogFormat;
 use tokio::{
     net::TcpListener,
     sync::{oneshot, watch},
@@ -119,6 +120,7 @@ impl Peer for Receiver {
             return Err(Status::invalid_argument("expected a hello in the first frame"));
         };
         let from = self.check(&hello, &caller)?;
+        self.links.accept(from);
         cluster_time::follow_peer(hello.clock);
         let config = self.me.config.clone();
         config.send_modify(|config| config.record_report(from, hello.config.clone()));
@@ -154,8 +156,6 @@ impl Receiver {
             format!("expected protocol {PROTOCOL}, got {}", hello.protocol)
         } else if hello.cluster_id != self.me.cluster_id {
             format!("this is cluster {}, not {}", self.me.cluster_id, hello.cluster_id)
-        } else if hello.groups.max(1) != self.me.groups {
-            format!("this cluster has {} groups, not {}", self.me.groups, hello.groups.max(1))
         } else if NodeId(hello.to) != self.me.node {
             format!("this is {}, not {}", self.me.node, NodeId(hello.to))
         } else if from == NodeId(0) || from == self.me.node {
@@ -164,6 +164,10 @@ impl Receiver {
             && node != from
         {
             format!("{node} says that it is {from}")
+        } else if LogFormat(hello.log_format) < LogFormat::FLOOR {
+            return Err(self.refuse_as_too_old(from, hello.log_format));
+        } else if hello.groups != self.me.groups {
+            format!("this cluster has {} groups, not {}", self.me.groups, hello.groups)
         } else if self.me.restored_from.conflicts_with(RestoredFrom(hello.restored_from)) {
             "the nodes were restored from different backups, or only one with --hold; restore the wrong one again"
                 .to_owned()
@@ -177,6 +181,19 @@ impl Receiver {
         let address = caller.address.map_or_else(String::new, |address| format!(" of {address}"));
         warn!("refused a stream{address}: {error}");
         Err(Status::failed_precondition(error))
+    }
+
+    /// Reports a peer that only reads log formats below the floor. Returns the refusal, which the peer logs too.
+    fn refuse_as_too_old(&self, peer: NodeId, format: u32) -> Status {
+        let why = format!(
+            "{} reads log formats up to {format}, but {} needs {}; upgrade all older nodes to 0.7.0 first, or stop all \
+             nodes and start them with the new release",
+            self.book.name_of(peer),
+            self.book.name_of(self.me.node),
+            LogFormat::FLOOR.0
+        );
+        self.links.refuse_as_too_old(peer, &why);
+        Status::failed_precondition(why)
     }
 }
 
@@ -210,8 +227,6 @@ async fn read(
         }
         links.record_contact(from, &batch.messages);
         links.observer.merge(Moment { at_ms: batch.at_ms, logical: batch.logical });
-        // Release 0.1 sends only its hybrid clock.
-        let clock_ms = if batch.clock_ms == 0 { batch.at_ms } else { batch.clock_ms };
         if low_disk != batch.low_disk {
             low_disk = batch.low_disk;
             for handle in handles {
@@ -223,7 +238,7 @@ async fn read(
                 Ok((group, envelope))
                     if (envelope.from, envelope.to) == (from, me) && group.position() < handles.len() =>
                 {
-                    handles[group.position()].deliver(envelope, clock_ms).await;
+                    handles[group.position()].deliver(envelope, batch.clock_ms).await;
                 }
                 Ok(_) => links.refused(from, "it is for another group or node, or from another node"),
                 Err(why) => links.refused(from, why),

@@ -54,6 +54,11 @@ pub(super) async fn run(
 ) {
     let mut retry = RETRY_MIN;
     loop {
+        while links.is_too_old(peer) {
+            if !discard_for(&links, &mut queued, RETRY_MAX).await {
+                return;
+            }
+        }
         let why = match connect(&me, peer, &book).await {
             Ok((frames, responses, round_trip)) => {
                 retry = RETRY_MIN;
@@ -122,8 +127,7 @@ async fn connect(me: &Me, peer: NodeId, book: &AddressBook) -> Result<OpenStream
     Err(failure.unwrap_or_else(|| NotConnected::new(ProblemCause::Unspecified, "its address is unknown")))
 }
 
-/// Produces a stream's frames: the queued ones, plus a new hello whenever our reported configuration changes. Peers on
-/// older releases close the stream on a second hello, and we then reconnect.
+/// Produces a stream's frames: the queued ones, plus a new hello whenever our reported configuration changes.
 struct Outgoing {
     queue: mpsc::Receiver<wire::PeerFrame>,
     config: watch::Receiver<ConfigSources>,
@@ -249,6 +253,9 @@ async fn send_until_broken(
         };
         if messages.is_empty() {
             continue;
+        }
+        if links.is_too_old(peer) {
+            break "its release is too old".to_owned();
         }
         tokio::select! {
             sent = send(peer, links, messages, &frames) => if let Err(why) = sent { break why },

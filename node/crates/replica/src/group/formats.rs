@@ -11,7 +11,7 @@ use raftdeck_state_machine::LogFormat;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Support {
     All,
-    /// This node has not confirmed the format. It may be down, and could be running any release.
+    /// This node has not confirmed the format. It may be down, and could be running an older release.
     Unconfirmed(NodeId),
     /// This member has reported that it cannot read the format.
     Older(NodeId),
@@ -45,6 +45,10 @@ impl Formats {
 
     /// Returns whether all nodes can read the format `wanted`. `current` is the log's current format.
     pub(super) fn support(&self, raft: &Raft, current: LogFormat, wanted: LogFormat) -> Support {
+        // A node that cannot read the floor gets no connection, so it is as good as down until it is upgraded.
+        if wanted <= LogFormat::FLOOR {
+            return Support::All;
+        }
         let membership = raft.membership();
         for (&peer, &format) in &self.peer_formats {
             if format < wanted && membership.contains(peer) {

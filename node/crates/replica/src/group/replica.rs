@@ -244,13 +244,8 @@ impl Replica {
         self.support_of_format(feature.since())
     }
 
-    fn support_of_format(&self, format: LogFormat) -> Support {
-        let mut current = self.machine.format();
-        // No entry announces format 4, but a recorded origin proves it.
-        if self.raft.origin().is_recorded() {
-            current = current.max(Feature::Origin.since());
-        }
-        self.formats.support(&self.raft, current, format)
+    pub(super) fn support_of_format(&self, format: LogFormat) -> Support {
+        self.formats.support(&self.raft, self.machine.format(), format)
     }
 
     /// Takes the replaced state for the caller to drop. Freeing a large state would make a step take too long.

@@ -8,9 +8,11 @@ use raftdeck_raft::{
     StorageId, Term, WriteSeq,
 };
 use raftdeck_shared::wire::DiskSpace;
-use raftdeck_state_machine::{Feature, LogFormat, SessionCall};
+use raftdeck_state_machine::{LogFormat, SessionCall};
 
-use super::{Call, Effects, Input, LogCompaction, LogHold, Machine, Prediction, Refused, Replica, Support, Ticket};
+use super::{
+    Call, Command, Effects, Input, LogCompaction, LogHold, Machine, Prediction, Refused, Replica, Support, Ticket,
+};
 
 fn submit(handler: &str) -> Call {
     Call::of(Op::Submit(Submit::of(vec![NewJob { handler: handler.into(), ..NewJob::default() }])))
@@ -385,19 +387,60 @@ fn the_less_disk_space_is_free_the_more_operations_are_refused() {
 }
 
 #[test]
-fn a_feature_is_supported_once_every_member_has_said_so() {
+fn a_format_above_the_floor_is_supported_once_every_member_has_said_so() {
     let mut nodes = Nodes::default();
     nodes.start(&[], 0);
     let replica = &mut nodes.up[0];
-    assert_eq!(replica.support(Feature::MaxWait), Support::Unconfirmed(NodeId(2)));
-    replica.peer_reads(NodeId(3), Feature::Audit.since());
-    assert_eq!(replica.support(Feature::MaxWait), Support::Older(NodeId(3)));
-    replica.peer_reads(NodeId(2), LogFormat::NEWEST);
-    assert_eq!(replica.support(Feature::Audit), Support::All);
-    replica.peer_reads(NodeId(3), LogFormat::NEWEST);
+    assert_eq!(replica.support_of_format(LogFormat::FLOOR), Support::All);
+    let next = LogFormat(LogFormat::FLOOR.0 + 1);
+    assert_eq!(replica.support_of_format(next), Support::Unconfirmed(NodeId(2)));
+    replica.peer_reads(NodeId(3), LogFormat::FLOOR);
+    assert_eq!(replica.support_of_format(next), Support::Older(NodeId(3)));
+    replica.peer_reads(NodeId(2), next);
+    replica.peer_reads(NodeId(3), next);
     let no_member = NodeId(9);
-    replica.peer_reads(no_member, LogFormat::default());
-    assert_eq!(replica.support(Feature::MaxWait), Support::All);
+    replica.peer_reads(no_member, LogFormat::FLOOR);
+    assert_eq!(replica.support_of_format(next), Support::All);
+}
+
+#[test]
+fn an_old_log_reaches_the_floor_without_a_client_while_a_member_is_down() {
+    let put = raftdeck_keys::Put { key: "k".into(), ..Default::default() };
+    let put = raftdeck_keys::Op::Do(raftdeck_keys::Action::Put(put));
+    for op in [submit("echo").op, put.into()] {
+        let kind = EntryKind::Command(Command::of(1, op, None).encode());
+        let entries = vec![Entry { index: Index(1), term: Term(1), kind }];
+        let mut nodes = Nodes::default();
+        for id in [1, 2] {
+            let voters = Membership::from_voters([1, 2, 3].map(NodeId));
+            let config = Config::new(NodeId(id), StorageId(id.into()), voters, id);
+            let hard = HardState { term: Term(1), voted_for: None, damage: None };
+            let found = Restart { hard, entries: entries.clone(), ..Restart::default() };
+            nodes.up.push(Replica::new(GroupId::FIRST, config, found, Machine::new(), LogCompaction::default()));
+        }
+        assert_eq!(nodes.wrong(500, 0), None);
+        let formats = Vec::from_iter(nodes.up.iter().map(|replica| replica.machine().format()));
+        assert_eq!(formats, [LogFormat::FLOOR; 2]);
+    }
+}
+
+#[test]
+fn the_first_call_of_a_log_follows_the_upgrade_and_shares_its_answer_with_a_retry() {
+    let mut group = Group::new();
+    let Ok(Reply::SessionOpened { session }) = group.ask(1, Call::of(Op::OPEN_SESSION)) else { panic!("no session") };
+    assert!(group.0.machine().format() < LogFormat::FLOOR);
+    let call = submit("echo").in_session(Some(SessionCall { session, seq: 1 }));
+    let requests = [2, 3].map(|ticket| Input::Request(Ticket(ticket), call.clone()));
+    let write = group.0.handle(0, requests).write.unwrap();
+
+    let last = group.0.raft().log().last().0;
+    let EntryKind::Command(bytes) = &group.0.raft().log().range(last, last)[0].kind else { panic!("no command") };
+    let calls = Command::decode(bytes).unwrap().calls;
+    assert_eq!(calls[..2], [Call::of(super::Op::Upgrade(LogFormat::NEWEST)), call]);
+
+    let replies = group.handle(Input::Persisted(write.seq)).replies;
+    let replies = Vec::from_iter(replies.into_iter().map(|(_, reply)| reply.unwrap().of_jobs().reply));
+    assert!(matches!(&replies[..], [first @ Reply::Submitted(Ok(_)), again] if first == again), "{replies:?}");
 }
 
 #[test]

@@ -50,8 +50,8 @@ impl Cluster {
     }
 
     /// Sends an operation to a node.
-    pub fn request(&mut self, node: NodeId, op: Op) -> Result<Ticket, Violation> {
-        self.call(node, op, None)
+    pub fn request(&mut self, node: NodeId, op: impl Into<group::Op>) -> Result<Ticket, Violation> {
+        self.send_op(node, op.into(), None, None, None)
     }
 
     /// Like [`Cluster::request`], but optionally as part of a session.

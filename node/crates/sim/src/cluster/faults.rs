@@ -109,7 +109,7 @@ impl Cluster {
         }
     }
 
-    /// Makes a node announce that it only reads log entries up to this format, as an older release would.
+    /// Makes a node announce that it reads log entries up to this format, as another release would.
     pub fn set_format(&mut self, id: NodeId, format: u32) {
         self.formats.insert(id, format);
         self.exchange_formats(id);

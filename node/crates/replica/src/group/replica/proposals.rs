@@ -45,6 +45,15 @@ impl Proposal {
         self.tickets.originals.push(ticket);
     }
 
+    /// Puts one of the leader's own operations ahead of all calls.
+    fn add_first(&mut self, op: Op) {
+        self.command.calls.insert(0, Call::of(op));
+        self.tickets.originals.insert(0, None);
+        for (position, _) in &mut self.tickets.retries {
+            *position += 1;
+        }
+    }
+
     /// Returns whether `op` may join this entry: the entry is not full, and `op` may follow the calls already in it.
     fn accepts(&self, op: &Op) -> bool {
         let is_full = self.command.calls.len() >= COMMAND_CALLS_MAX || self.weight_bytes >= COMMAND_FULL_BYTES;
@@ -143,18 +152,27 @@ impl Replica {
         self.agreement = ops.into_iter().map(Op::from).collect();
     }
 
-    /// Returns the operation that raises the log format, once all nodes have confirmed that they can read it.
+    /// Returns the operation that raises the log to the newest format that all nodes can read, unless the log has it.
     fn upgrade(&self) -> Option<Op> {
-        let is_due = self.machine.format() < LogFormat::NEWEST && self.support_of_format(LogFormat::NEWEST).is_all();
-        is_due.then_some(Op::Upgrade(LogFormat::NEWEST))
+        let all_read_newest = self.support_of_format(LogFormat::NEWEST).is_all();
+        let format = if all_read_newest { LogFormat::NEWEST } else { LogFormat::FLOOR };
+        (self.machine.format() < format).then_some(Op::Upgrade(format))
     }
 
-    /// Adds any pending format upgrade and agreed settings to the proposals. Operations that fit in no proposal wait
-    /// for a later round.
-    fn add_format_and_settings(&mut self, proposals: &mut [Proposal]) {
+    /// Puts a pending upgrade ahead of the calls, so that none of them is applied by the rules of an older format. Only
+    /// a tick or the opening of a session can precede the upgrade, because they share no entry. Every format has both.
+    fn add_upgrade(&self, proposals: &mut [Proposal]) {
+        if let Some(upgrade) = self.upgrade()
+            && let Some(proposal) = proposals.iter_mut().find(|proposal| proposal.command.can_append(&upgrade))
+        {
+            proposal.add_first(upgrade);
+        }
+    }
+
+    /// Adds the agreed settings to the proposals. Operations that fit in no proposal wait for a later round.
+    fn add_settings(&mut self, proposals: &mut [Proposal]) {
         let fits = |op: &mut Op| proposals.iter().any(|proposal| proposal.command.can_append(op));
-        let agreement = Vec::from_iter(self.agreement.extract_if(.., fits));
-        for op in self.upgrade().into_iter().chain(agreement) {
+        for op in Vec::from_iter(self.agreement.extract_if(.., fits)) {
             add_leader_op(proposals, op);
         }
     }
@@ -169,7 +187,9 @@ impl Replica {
         let state = self.machine.service();
         let was_used = self.machine.format().has(Feature::StoredConfig)
             || state.jobs.total_counts().total() > 0
-            || state.placement.table().is_some();
+            || state.keys.change_count() > 0
+            || state.placement.table().is_some()
+            || state.placement.followed().is_some();
         if was_used {
             proposals.push(Proposal::new(self.stamp_ms(now_ms)));
         }
@@ -202,8 +222,9 @@ impl Replica {
     pub(super) fn propose(&mut self, mut proposals: Vec<Proposal>, now_ms: u64, effects: &mut Effects) {
         self.add_outage(&mut proposals, now_ms);
         let Some(stamp_ms) = proposals.last().map(|last| last.command.stamp_ms) else { return };
+        self.add_upgrade(&mut proposals);
         self.add_origin(&mut proposals);
-        self.add_format_and_settings(&mut proposals);
+        self.add_settings(&mut proposals);
         if self.support(Feature::SteadyTime).is_all() {
             // If no command in the log has an elapsed time yet, pass no term, so that this one gets it.
             let term = self.machine.format().has(Feature::SteadyTime).then(|| self.raft.term());
