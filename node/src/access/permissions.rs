@@ -41,7 +41,6 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         "/raftdeck.v1.Admin/Status" | "/raftdeck.v1.Admin/Members" => &Role::ALL,
         "/raftdeck.v1.Admin/Observe"
         | "/raftdeck.v1.Journal/ReadJournal"
-        | "/raftdeck.v1.Admin/Audit"
         | "/raftdeck.v1.Admin/SearchAudit"
         | "/raftdeck.v1.Admin/LogRange"
         | "/raftdeck.v1.Admin/ProcessLog"
@@ -72,7 +71,6 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         "/raftdeck.v1.Peer/Exchange"
         | "/raftdeck.v1.Jobs/Keys"
         | "/raftdeck.v1.Admin/ReadTail"
-        | "/raftdeck.v1.Groups/Deliver"
         | "/raftdeck.v1.Groups/Forward"
         | "/raftdeck.v1.Groups/ForwardCalls" => return Some(Callers::Nodes),
 

@@ -14,7 +14,7 @@ use raftdeck_shared::{
     wire::{ReadTailReply, ReadTailRequest},
 };
 use tokio::time::timeout;
-use tonic::{Code, Request, Status};
+use tonic::{Request, Status};
 
 use crate::context::NodeContext;
 
@@ -33,7 +33,7 @@ pub(super) fn page(raft: &Raft, after: Index) -> ReadTailReply {
     }
 }
 
-/// Fetches `node`'s log entries beyond our persisted state. Returns `None` if there is no node or it is too old.
+/// Fetches `node`'s log entries beyond our persisted state. Returns `None` if there is no node.
 pub(super) async fn fetch(context: &NodeContext, group: GroupId, node: Option<u64>) -> Result<Option<Tail>, Status> {
     let Some(node) = node.map(NodeId) else { return Ok(None) };
     let failed = |why: &str| Status::aborted(format!("cannot read the log of {}: {why}", context.book.name_of(node)));
@@ -47,11 +47,8 @@ pub(super) async fn fetch(context: &NodeContext, group: GroupId, node: Option<u6
     loop {
         let mut request = Request::new(ReadTailRequest { after });
         request.metadata_mut().insert(GROUP_HEADER, group.0.into());
-        let page = match timeout(PAGE_TIMEOUT, admin.read_tail(request)).await.map_err(|_| failed("no answer"))? {
-            Ok(page) => page.into_inner(),
-            Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => return Ok(None),
-            Err(status) => return Err(failed(status.message())),
-        };
+        let reply = timeout(PAGE_TIMEOUT, admin.read_tail(request)).await.map_err(|_| failed("no answer"))?;
+        let page = reply.map_err(|status| failed(status.message()))?.into_inner();
         let prev = LogStart { index: Index(page.prev_index), term: Term(page.prev_term), ..LogStart::default() };
         // Each page must continue the previous one. If it does not, the node's log has changed while we were reading.
         match tail.entries.last() {

@@ -17,13 +17,12 @@ use tonic::Code;
 
 use super::{
     Client, ClientError, parts,
-    requester::{ATTEMPT_TIMEOUT, Deadline, Repeat},
-    routes::Route,
+    requester::{ATTEMPT_TIMEOUT, Deadline},
 };
 use crate::{
     groups::{GROUPS_MAX, GroupSet, Scope},
     ids::GroupId,
-    wire::{DeliverRequest, answer::Outcome, call::Request, groups_client::GroupsClient},
+    wire::{answer::Outcome, call::Request},
 };
 
 /// The placeholder for a call that names no group.
@@ -60,15 +59,6 @@ impl Client {
             Ok(1)
         };
         self.one_or_several(one, |count| async move { Ok(count) }).await
-    }
-
-    /// Delivers commands from another group to this client's group. Only nodes may call this.
-    pub async fn deliver(&self, request: DeliverRequest, timeout: Duration) -> Result<(), ClientError> {
-        let attempt = |route: Route, limit| {
-            let request = self.request(request.clone(), limit);
-            async move { GroupsClient::new(route.channel).deliver(request).await.map(drop) }
-        };
-        Ok(self.requester.attempt(Deadline::after(timeout), ATTEMPT_TIMEOUT, Repeat::Allowed, attempt).await?)
     }
 
     /// Returns true if this client is bound to one group, or the cluster is known to have only one.

@@ -205,7 +205,7 @@ impl Answers for Scripted {
         Ok(wire::KeysSummary::default())
     }
 
-    async fn audit(&self, _: wire::AuditRequest) -> Answer<wire::AuditReply> {
+    async fn search_audit(&self, _: wire::SearchAuditRequest) -> Answer<wire::AuditReply> {
         Ok(wire::AuditReply::default())
     }
 

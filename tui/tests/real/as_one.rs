@@ -310,7 +310,8 @@ async fn a_forwarded_call_keeps_its_user_role_and_queues() {
             alice.cancel(wire::CancelRequest { id: hidden, session: None }).await.unwrap_err().code(),
             Code::NotFound
         );
-        assert_eq!(alice.list(wire::ListRequest::default()).await.unwrap_err().code(), Code::PermissionDenied);
+        let listed = alice.list(wire::ListRequest::default()).await.unwrap().into_inner().jobs;
+        assert!(!listed.is_empty() && listed.iter().all(|job| job.id != hidden), "{listed:?}");
     }
     let forward =
         wire::groups_client::GroupsClient::new(connect(&bob, 0)).forward(wire::ForwardRequest::default()).await;

@@ -42,7 +42,6 @@ const OF_ONE_NODE: &[&str] = &[
     "Admin.Snapshot",
     "Groups.Recover",
     "Journal.ReadJournal",
-    "Admin.Audit",
     "Admin.SearchAudit",
     "Admin.Backup",
     "Admin.RecordBackup",

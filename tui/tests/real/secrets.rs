@@ -76,7 +76,6 @@ fn widest_request(path: &str, job: u64) -> Vec<u8> {
     match path.rsplit_once('.').unwrap().1 {
         "Admin/LogRange" => wire::LogRangeRequest { from: 1, limit: 1000, with_payload: true }.encode_to_vec(),
         "Admin/Observe" => wire::ObserveRequest { from_seq: Some(1), ..Default::default() }.encode_to_vec(),
-        "Admin/Audit" => wire::AuditRequest { limit: 1000 }.encode_to_vec(),
         "Admin/SearchAudit" => {
             wire::SearchAuditRequest { limit: 1000, with_applications: true, ..Default::default() }.encode_to_vec()
         }

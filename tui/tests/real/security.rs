@@ -113,7 +113,7 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
                 if service == "Peer" {
                     continue; // On another port.
                 }
-                if ["Deliver", "Forward", "ForwardCalls", "ReadTail"].contains(&method) {
+                if ["Forward", "ForwardCalls", "ReadTail"].contains(&method) {
                     for (role, channel) in &clients {
                         let code = call(channel, &format!("/raftdeck.v1.{service}/{method}")).await;
                         assert_eq!(code, Code::PermissionDenied, "only nodes may call {method}, not a {role}");

@@ -177,11 +177,6 @@ impl<'a, H: Host> ActiveClaim<'a, H> {
             let claim = Some(ClaimRequest { wait_ms: self.time_left().as_millis() as u64, ..self.claim.clone() });
             match self.host.await_jobs(group, self.caller, AwaitJobsRequest { claim, after_index }).await {
                 Ok(true) => break,
-                // The leader is too old for this request, so just let the caller try a claim.
-                Err(PeerError { cause: Cause::OlderPeer, .. }) => {
-                    self.host.sleep(SILENT_GROUP_TIMEOUT).await;
-                    break;
-                }
                 Err(error) if error.is_refused() => return Err(error),
                 Ok(false) | Err(_) => self.host.sleep(POLL_DELAY).await,
             }

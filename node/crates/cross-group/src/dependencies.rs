@@ -9,7 +9,6 @@ use futures_util::future::{join, join_all};
 use raftdeck_jobs::{Condition, Job, JobId, JobState, Jobs, Name};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::wire;
-use raftdeck_state_machine::LogFormat;
 use serde::{Deserialize, Serialize};
 
 use crate::{Caller, Host, Kind, LocalGroup as _, PeerError, PeerRequest, call_leader};
@@ -43,7 +42,6 @@ pub struct ReadTree {
 
 impl PeerRequest for ReadTree {
     const KIND: Kind = Kind::Tree;
-    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = Vec<Branch>;
 
@@ -65,7 +63,6 @@ pub struct ReadChildren(JobId);
 
 impl PeerRequest for ReadChildren {
     const KIND: Kind = Kind::Children;
-    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = Vec<u64>;
 

@@ -14,7 +14,6 @@ use raftdeck_shared::{
     groups::GroupSet,
     wire::{self, BulkReply},
 };
-use raftdeck_state_machine::LogFormat;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -37,7 +36,6 @@ pub struct AwaitedAs(Vec<JobId>);
 
 impl PeerRequest for AwaitedAs {
     const KIND: Kind = Kind::AwaitedAs;
-    const SINCE: LogFormat = LogFormat(6);
 
     type Reply = Vec<Condition>;
 
@@ -71,7 +69,6 @@ pub struct Dependents {
 
 impl PeerRequest for FindDependents {
     const KIND: Kind = Kind::Dependents;
-    const SINCE: LogFormat = LogFormat(6);
 
     type Reply = Dependents;
 
@@ -93,10 +90,10 @@ impl PeerRequest for FindDependents {
         let wanted = conditions.clone();
         let stored =
             group.read_state_db(move |conn, _| dependents::find(conn, &wanted, after, PAGE_MAX as u32)).await?;
-        ids.extend(
-            stored
-                .ok_or_else(|| PeerError::new(Cause::OlderPeer, "the group has no index of its cancelled jobs yet"))?,
-        );
+        // The index of old data is built in steps after the upgrade. The sender of this request repeats it meanwhile.
+        let not_indexed =
+            || PeerError::new(Cause::LimitReached, "the cancelled jobs are still being indexed; try again");
+        ids.extend(stored.ok_or_else(not_indexed)?);
 
         // Keep the lowest IDs from both sources. If they fill the page, there may be another.
         let ids = Vec::from_iter(ids.into_iter().take(PAGE_MAX));
@@ -144,19 +141,11 @@ pub async fn retry<H: Host>(host: H, caller: H::Caller, parents: &[JobId]) -> Re
 pub(crate) async fn retry_in<H: Host>(action: &mut Action<H>, parents: &[JobId]) -> Result<BulkReply, PeerError> {
     let mut walk = Walk { action, revived: Revived::default(), visited: BTreeSet::new(), next_level: BTreeSet::new() };
     let outcome = walk.run(parents).await;
-    let Revived { mut retried, mut refused } = walk.revived;
-    let partial_failure =
-        |error: PeerError| PeerError::unknown(format!("not all dependents were retried: {}", error.message));
+    let Revived { retried, refused } = walk.revived;
     match outcome {
         Ok(()) => {}
-        // A group has no index of dependents, so fall back to listing all cancelled jobs.
-        Err(PeerError { cause: Cause::OlderPeer, .. }) => {
-            let rest = action.host.retry_unindexed(&action.caller, parents).await.map_err(partial_failure)?;
-            retried.extend(rest.retried);
-            refused = rest.refused;
-        }
         Err(error) if error.is_refused() && retried.is_empty() => return Err(error),
-        Err(error) => return Err(partial_failure(error)),
+        Err(error) => return Err(PeerError::unknown(format!("not all dependents were retried: {}", error.message))),
     }
     Ok(BulkReply {
         finished: true,

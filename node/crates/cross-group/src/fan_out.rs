@@ -29,22 +29,17 @@ use crate::{
 /// The timeout for each step of sending an event. A group that misses it gets the event later, through an outbox.
 const EVENT_STEP_TIMEOUT: Duration = Duration::from_millis(600);
 
-/// Opens a session in every group that responds. Fails if any leader's release does not support shared sessions.
+/// Opens a session in every group that holds queues and responds.
 pub async fn open_session<H: Host>(host: &H, caller: &H::Caller, session: SessionId) -> Result<(), PeerError> {
-    // Include group 1: all nodes are members of it, so it knows whether any runs an older release.
     let request = JoinSession(session);
-    let joins = GroupId::all(host.group_count())
-        .map(|group| call_leader(host, group, Some(caller), &request, OTHER_GROUP_TIMEOUT));
+    let groups = GroupSet::all(host.group_count());
+    let joins = groups.iter().map(|group| call_leader(host, group, Some(caller), &request, OTHER_GROUP_TIMEOUT));
     let joined = join_all(Vec::from_iter(joins)).await;
-    let mut errors = joined.iter().filter_map(|joined| joined.as_ref().err());
-    if let Some(error) = errors.find(|error| error.cause == Cause::OlderPeer) {
-        return Err(error.clone());
-    }
     if joined.iter().any(|joined| matches!(joined, Ok(false))) {
         return Err(PeerError::new(Cause::NotDone(NotDone::Superseded), "the id of the session is in use"));
     }
-    // Succeed if any group with queues has joined. Group 1 has none, so we skip it.
-    joined.into_iter().skip(1).reduce(Result::or).expect("a group has queues").map(drop)
+    // Succeed if any group has joined.
+    joined.into_iter().reduce(Result::or).expect("a group has queues").map(drop)
 }
 
 /// Executes a validated operation in the groups that it affects. `turn` is a round-robin position that selects a

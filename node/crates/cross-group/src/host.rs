@@ -3,11 +3,10 @@
 use std::{collections::BTreeSet, pin::pin, time::Duration};
 
 use futures_util::future::{BoxFuture, Either, select};
-use raftdeck_jobs::{JobId, Name};
+use raftdeck_jobs::Name;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Prediction;
-use raftdeck_shared::{client::Revived, query::Query, wire};
-use raftdeck_state_machine::LogFormat;
+use raftdeck_shared::{query::Query, wire};
 use raftdeck_users::audit::Outcome;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -83,9 +82,6 @@ pub trait Host: Clone + Send + Sync + 'static {
         request: wire::AwaitJobsRequest,
     ) -> impl PeerFuture<bool>;
 
-    /// Retries these jobs' dependents by listing all cancelled jobs. A fallback for groups without a dependents index.
-    fn retry_unindexed(&self, caller: &Self::Caller, parents: &[JobId]) -> impl PeerFuture<Revived>;
-
     /// Adds an entry to a group's audit log, falling back to the node-local audit log.
     fn audit(
         &self,
@@ -116,8 +112,6 @@ pub trait Caller: Clone + Send + Sync + 'static {
 /// must never change.
 pub trait PeerRequest: Clone + Serialize + DeserializeOwned + Send + Sync + 'static {
     const KIND: Kind;
-    /// The log format of the first release that supports this request.
-    const SINCE: LogFormat;
 
     type Reply: Serialize + DeserializeOwned + Send + 'static;
 
@@ -133,7 +127,7 @@ pub enum Kind {
     ScheduleName,
     Tree,
     Children,
-    /// Used by releases up to 0.4.0 for [`Host::predict`].
+    /// Asks for [`Host::predict`]. Release 0.7.0 sends this while its replica of group 1 is below log format 6.
     WrappedPrediction,
     FinishedJobs,
     Trim,

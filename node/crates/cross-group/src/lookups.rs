@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use futures_util::future::try_join_all;
 use raftdeck_jobs::{JobId, LockReading, Lookup, Name, Parents, Readings, Resume, Retry, Submit};
 use raftdeck_raft::GroupId;
-use raftdeck_state_machine::LogFormat;
 use serde::{Deserialize, Serialize};
 
 use crate::{Cause, Host, Kind, LocalGroup, OTHER_GROUP_TIMEOUT, PeerError, PeerRequest, call_leader};
@@ -19,7 +18,6 @@ pub struct ReadParents(pub Vec<JobId>);
 
 impl PeerRequest for ReadParents {
     const KIND: Kind = Kind::Parents;
-    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = Parents;
 
@@ -38,7 +36,6 @@ pub struct ReadLock {
 
 impl PeerRequest for ReadLock {
     const KIND: Kind = Kind::Lock;
-    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = Option<i64>;
 
@@ -101,7 +98,7 @@ async fn read_local_parents(group: &impl LocalGroup, ids: &[JobId]) -> Result<Pa
 }
 
 /// If a submit is fenced (it requires that a token holds a lock), reads that lock from group 1. Returns `None` if the
-/// token holds the lock in this group, or does not hold it in group 1, or if group 1 is too old to ask.
+/// token holds the lock in this group, or does not hold it in group 1.
 async fn read_lock<H: Host>(host: &H, group: &H::Group, submit: &Submit) -> Result<Option<LockReading>, PeerError> {
     let Some((lock, token)) = submit.fences().pop_first() else { return Ok(None) };
     if host.group_count() == 1 {
@@ -114,8 +111,7 @@ async fn read_lock<H: Host>(host: &H, group: &H::Group, submit: &Submit) -> Resu
     if is_held_here {
         return Ok(None);
     }
-    match call_leader(host, GroupId::FIRST, None, &ReadLock { lock: lock.clone(), token }, OTHER_GROUP_TIMEOUT).await {
-        Err(PeerError { cause: Cause::OlderPeer, .. }) => Ok(None),
-        oldest => Ok(oldest?.map(|oldest| LockReading { oldest, index })),
-    }
+    let request = ReadLock { lock: lock.clone(), token };
+    let oldest = call_leader(host, GroupId::FIRST, None, &request, OTHER_GROUP_TIMEOUT).await?;
+    Ok(oldest.map(|oldest| LockReading { oldest, index }))
 }

@@ -2,7 +2,6 @@
 
 use raftdeck_jobs::{MESSAGES_MAX, Name, Op, OutboxBatch, Relay, Reply, SessionId};
 use raftdeck_replica::group;
-use raftdeck_state_machine::LogFormat;
 use raftdeck_users::audit::{Note, Outcome};
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +13,6 @@ pub struct JoinSession(pub SessionId);
 
 impl PeerRequest for JoinSession {
     const KIND: Kind = Kind::JoinSession;
-    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = bool;
 
@@ -34,7 +32,6 @@ pub struct KeepEvent {
 
 impl PeerRequest for KeepEvent {
     const KIND: Kind = Kind::KeepEvent;
-    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = ();
 
@@ -49,7 +46,6 @@ pub struct Receive(pub OutboxBatch);
 
 impl PeerRequest for Receive {
     const KIND: Kind = Kind::Receive;
-    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = ();
 
@@ -61,7 +57,7 @@ impl PeerRequest for Receive {
     ) -> Result<Self::Reply, PeerError> {
         let Receive(batch) = self;
         if batch.to(host.group_count() as u64) != Some(group.id().0) {
-            return Err(misaddressed());
+            return Err(PeerError::invalid(format!("expected at most {MESSAGES_MAX} commands for one group")));
         }
         group.read_barrier(0).await?;
         // One operation may not cover the whole batch, so keep proposing until nothing is left.
@@ -79,18 +75,12 @@ impl PeerRequest for Receive {
     }
 }
 
-/// Returns the error for a batch that is too large, or is not addressed to this group alone.
-pub fn misaddressed() -> PeerError {
-    PeerError::invalid(format!("expected at most {MESSAGES_MAX} commands for one group"))
-}
-
 /// Adds the start or the end of a bulk action to the audit log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AddToAudit(pub Note, pub Outcome);
 
 impl PeerRequest for AddToAudit {
     const KIND: Kind = Kind::Audit;
-    const SINCE: LogFormat = LogFormat(5);
 
     type Reply = ();
 

@@ -10,7 +10,7 @@ use raftdeck_shared::{
     cluster::{JobSettings, RetentionScope},
     groups::GroupSet,
 };
-use raftdeck_state_machine::{Feature, LogFormat};
+use raftdeck_state_machine::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::{Host, Kind, LocalGroup, OTHER_GROUP_TIMEOUT, PeerError, PeerRequest, call_leader};
@@ -23,7 +23,6 @@ pub struct CountFinished {
 
 impl PeerRequest for CountFinished {
     const KIND: Kind = Kind::FinishedJobs;
-    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = RetentionSample;
 
@@ -46,7 +45,6 @@ pub struct TrimOldest {
 
 impl PeerRequest for TrimOldest {
     const KIND: Kind = Kind::Trim;
-    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = ();
 

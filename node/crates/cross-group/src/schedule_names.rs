@@ -11,7 +11,6 @@ use raftdeck_jobs::Name;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::{group::Applied, scheduler::Proposal};
 use raftdeck_shared::groups::GroupSet;
-use raftdeck_state_machine::LogFormat;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
@@ -33,7 +32,6 @@ pub struct UseOfName(Name);
 
 impl PeerRequest for UseOfName {
     const KIND: Kind = Kind::ScheduleName;
-    const SINCE: LogFormat = LogFormat(4);
 
     type Reply = NameUse;
 
@@ -130,8 +128,7 @@ async fn first_rival(host: &impl Host, own_group: GroupId, request: &UseOfName) 
                 ));
             }
             Ok(NameUse::Marked) => rival = rival.or(Some(group)),
-            // Older releases leave this check to the client.
-            Ok(NameUse::Free) | Err(PeerError { cause: Cause::OlderPeer, .. }) => {}
+            Ok(NameUse::Free) => {}
             Err(error) => return Err(error),
         }
     }

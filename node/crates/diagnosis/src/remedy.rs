@@ -38,7 +38,7 @@ impl Command {
             (Fix::RaiseWaiting, _) => Command::SetWaiting { queue, jobs },
             (Fix::RaiseRate, _) => Command::SetRate { queue, jobs, period_ms },
             (_, Kind::Paused) => Command::Resume { queue },
-            // A leader on release 0.5.0 sets `last_ms` if the job has finished or may not be the culprit.
+            // In a journal of release 0.5.0, `last_ms` marks a job that has finished or may not be the culprit.
             (_, Kind::PoisonJob) if job > 0 && problem.last_ms == 0 => Command::Terminate { job },
             (_, Kind::TokenExpires) => Command::CreateToken { user },
             (_, Kind::ReloadFailed | Kind::HandlerUnavailable | Kind::HandlersDiffer | Kind::SettingsDiffer) => {

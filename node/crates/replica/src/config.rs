@@ -158,7 +158,7 @@ impl ConfigSources {
         };
     }
 
-    /// Records a peer's report. Peers that run an older release send none.
+    /// Records a peer's report.
     pub fn record_report(&mut self, node: NodeId, report: Option<NodeConfig>) {
         self.peers.remove(&node);
         if let Some(report) = report {

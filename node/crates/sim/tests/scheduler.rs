@@ -13,7 +13,6 @@ use raftdeck_replica::{
     },
 };
 use raftdeck_shared::wire::DiskSpace;
-use raftdeck_state_machine::LogFormat;
 
 use crate::host::{DISK, Host, settings};
 
@@ -22,7 +21,6 @@ fn an_unfit_follower_says_so_without_showing_a_term_that_is_not_on_its_disk() {
     let settings = settings(Membership::from_voters([1, 2, 3].map(NodeId)), LogCompaction::default());
     let full = DiskSpace { free_bytes: 0, limit_bytes: 1 << 20 };
     let mut scheduler = Scheduler::new(settings, Restart::default(), new_machine(GroupId::FIRST), full);
-    scheduler.hello(NodeId(2), LogFormat::NEWEST, 0);
     scheduler.input(Input::Message(Envelope {
         id: 1,
         from: NodeId(2),

@@ -260,7 +260,7 @@ macro_rules! services_with {
                 log_range(LogRangeRequest) -> LogRangeReply;
                 inject_fault(InjectFaultRequest) -> Fault;
                 heal_faults(HealFaultsRequest) -> HealFaultsReply;
-                audit(AuditRequest) -> AuditReply;
+                search_audit(SearchAuditRequest) -> AuditReply;
                 summarize_keys(SummarizeKeysRequest) -> KeysSummary;
                 find_keys(FindKeysRequest) -> KeysSummary;
                 process_log(ProcessLogRequest) -> ProcessLogReply;

@@ -26,10 +26,8 @@ pub enum Denial {
 #[derive(Clone, Debug)]
 pub struct Forwarded {
     pub user: String,
-    /// `None` if the forwarding node runs release 0.4.0 or earlier.
-    pub proof: Option<Proof>,
-    /// The grant that the forwarding node found. We compare it with ours to detect an outdated table of users. We only
-    /// trust it if the request has no proof and our table has no such user.
+    pub proof: Proof,
+    /// The grant that the forwarding node found. We compare it with ours to detect an outdated table of users.
     pub grant: Grant,
     /// The index in group 1 at which the forwarding node looked up the grant.
     pub users_index: u64,
@@ -57,11 +55,7 @@ impl Users {
 
     /// Authenticates a forwarded caller on the leader. `own_index` is the index that our table of users reflects.
     pub fn review(&self, caller: &Forwarded, own_index: u64, now_ms: u64) -> Result<Grant, Denial> {
-        let found = match caller.proof {
-            Some(proof) => self.authenticate(&caller.user, proof, now_ms),
-            None if self.is_disabled(&caller.user) => Err(Denial::Disabled),
-            None => Ok(self.grant(&caller.user).unwrap_or_else(|| caller.grant.clone())),
-        };
+        let found = self.authenticate(&caller.user, caller.proof, now_ms);
         // If we disagree with the forwarding node and its table is newer, our result may be outdated. Ask for a retry.
         if found.as_ref() != Ok(&caller.grant) && own_index < caller.users_index { Err(Denial::Behind) } else { found }
     }

@@ -53,7 +53,7 @@ impl Caller {
                 let reviewed = users.review(&forwarded, caller.users_index, wall_ms());
                 let grant = caller.log_if_refused(reviewed.map_err(|denial| denied(&origin.user, denial)))?;
                 caller.is_outdated = grant != forwarded.grant;
-                caller.proof = forwarded.proof;
+                caller.proof = Some(forwarded.proof);
                 caller.principal = Principal::Client { name: forwarded.user.into(), grant: grant.into() };
             }
         }
@@ -95,5 +95,6 @@ fn parse_origin(origin: &Origin) -> Result<Forwarded, Status> {
     };
     let token = origin.token_hash[..].try_into().ok().map(Proof::Token);
     let proof = token.or_else(|| origin.certified_role.parse().ok().map(Proof::Certificate));
+    let proof = proof.ok_or_else(|| Status::unauthenticated("expected a token or a role with the forwarded user"))?;
     Ok(Forwarded { user: origin.user.clone(), proof, grant, users_index: origin.users_index })
 }

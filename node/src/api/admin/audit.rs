@@ -29,17 +29,8 @@ const AUDIT_ROWS_MAX: u32 = 1000;
 /// Maximum number of entries to read in one step.
 const STEP_ENTRIES_MAX: usize = 256;
 
-/// Which nodes' requests to include in a search.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum NodeFilter {
-    AnyNode,
-    /// Only requests made to this node, for clients that merge all nodes' replies without deduplicating them.
-    ThisNode,
-}
-
 struct Search {
     context: Arc<GroupContext>,
-    nodes: NodeFilter,
     /// The groups in which the caller may read all keys.
     readable: BTreeSet<u64>,
     page: Page,
@@ -51,13 +42,12 @@ pub(super) async fn search(
     stores: &[Store],
     caller: &Caller,
     request: &SearchAuditRequest,
-    nodes: NodeFilter,
 ) -> Result<AuditReply, Status> {
     check(request).map_err(Status::invalid_argument)?;
     let readable =
         stores.iter().zip(1..).filter(|(keys, _)| keys.may_read(caller, |rights| rights.check_root().is_ok()));
     let readable = readable.map(|(_, group)| group).collect::<BTreeSet<_>>();
-    let mut search = Search { context: Arc::clone(context), nodes, readable, page: Page::new(request) };
+    let mut search = Search { context: Arc::clone(context), readable, page: Page::new(request) };
     context.audit.flush().await;
     for trail in Trail::ALL {
         if trail == Trail::Applications && !request.with_applications {
@@ -117,9 +107,7 @@ impl Search {
         {
             audit::hide_keys(request);
         }
-        if self.nodes == NodeFilter::AnyNode || entry.node == self.context.node.0 {
-            self.page.add(entry, &|node| self.context.book.name_of(node));
-        }
+        self.page.add(entry, &|node| self.context.book.name_of(node));
     }
 }
 

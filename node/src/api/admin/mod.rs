@@ -194,33 +194,13 @@ impl Admin for AdminService {
         Ok(Response::new(wire::DropMessageReply {}))
     }
 
-    async fn audit(&self, request: Request<wire::AuditRequest>) -> Result<Response<wire::AuditReply>, Status> {
-        let search =
-            wire::SearchAuditRequest { limit: request.get_ref().limit, with_applications: true, ..Default::default() };
-        audit::search(
-            &self.context,
-            &self.stores,
-            &Caller::from_request(&request),
-            &search,
-            audit::NodeFilter::ThisNode,
-        )
-        .await
-        .map(Response::new)
-    }
-
     async fn search_audit(
         &self,
         request: Request<wire::SearchAuditRequest>,
     ) -> Result<Response<wire::AuditReply>, Status> {
-        audit::search(
-            &self.context,
-            &self.stores,
-            &Caller::from_request(&request),
-            request.get_ref(),
-            audit::NodeFilter::AnyNode,
-        )
-        .await
-        .map(Response::new)
+        audit::search(&self.context, &self.stores, &Caller::from_request(&request), request.get_ref())
+            .await
+            .map(Response::new)
     }
 
     type BackupStream = Parts;

@@ -89,10 +89,7 @@ fn status(context: &GroupContext, error: &RequestError) -> Status {
         }
         RequestError::Refused(Refused::LosesQuorum(shortfall)) => {
             let voters = shortfall.describe(|node| book.name_of(node));
-            // Older clients send the same request with and without `remove --force`, so they cannot force a removal.
-            format!(
-                "the change would leave {voters}; a removal can be forced, but not by a client of release 0.5.0 or earlier"
-            )
+            format!("the change would leave {voters}; a removal can be forced")
         }
         RequestError::Refused(Refused::LowDisks(disks)) => low_disks(disks, |node| book.name_of(*node)),
         RequestError::Refused(Refused::NoMemory(used, holder)) => {

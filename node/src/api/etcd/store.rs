@@ -556,7 +556,7 @@ impl Store {
         if self.leads() && self.handle().control(Control::Read).await.is_ok() {
             return Ok(());
         }
-        // Any read gives us the leader's applied index, even a refused one. Older leaders only send the revision.
+        // Any read gives us the leader's applied index, even a refused one.
         let (reply, applied) = self.forward(&Op::Lease { lease: LeaseId::NONE }, None, None).await?;
         self.handle()
             .replica_state()

@@ -12,7 +12,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::{
     call::{self, refusal::non_retryable},
     jobs::{
-        self, Forwarder,
+        Forwarder,
         stream::{self, Answers},
     },
 };
@@ -43,10 +43,6 @@ impl Groups for GroupsService {
             calls.into_inner(),
             Some(self.stop.clone()),
         )))
-    }
-
-    async fn deliver(&self, request: Request<wire::DeliverRequest>) -> Result<Response<wire::DeliverReply>, Status> {
-        jobs::receive(&self.forwarder, request.get_ref()).await.map(|()| Response::new(wire::DeliverReply {}))
     }
 
     async fn forward(&self, request: Request<wire::ForwardRequest>) -> Result<Response<wire::ForwardReply>, Status> {

@@ -4,17 +4,14 @@ use std::sync::Arc;
 
 use raftdeck_http::{Answer, Node, QueueDepth, WantedQueues, browser};
 use raftdeck_raft::GroupId;
-use raftdeck_shared::{
-    query::Query,
-    wire::{self, answer::Outcome, call::Request},
-};
+use raftdeck_shared::wire::{self, answer::Outcome, call::Request};
 use tokio::{net::TcpListener, sync::watch};
 use tonic::Status;
 
 use super::{across::forward::Forwarder, bulk};
 use crate::{
     access::{Caller, Gate, Wait},
-    api::call::{peer_error::to_status, scope},
+    api::call::peer_error::to_status,
     net::listener::{self, Services},
 };
 
@@ -47,14 +44,7 @@ impl Node for ForCaller {
     }
 
     fn list<'a>(&'a self, request: &'a wire::ListRequest) -> Answer<'a, wire::ListReply> {
-        Box::pin(async move {
-            // Name the caller's queues. A list without any condition is refused for the sake of older gRPC clients.
-            let mut request = request.clone();
-            if request.query.is_empty() && request.queue.is_empty() {
-                request.query = scope::confine_query(Query::default(), &self.caller.principal)?.to_string();
-            }
-            self.forwarder.list(&request, &self.caller).await
-        })
+        Box::pin(self.forwarder.list(request, &self.caller))
     }
 
     fn schedules<'a>(&'a self, name: &'a str) -> Answer<'a, wire::SchedulesReply> {

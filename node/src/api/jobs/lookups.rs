@@ -6,15 +6,16 @@ use std::collections::BTreeSet;
 
 use futures_util::future::{BoxFuture, join_all};
 use raftdeck_cross_group::{
-    LocalGroup as _, OTHER_GROUP_TIMEOUT, PeerError,
+    LocalGroup as _, OTHER_GROUP_TIMEOUT, PeerError, call_leader,
     lookups::{self, LOOKUPS_MAX},
+    requests::Receive,
     schedule_names,
 };
 use raftdeck_jobs::{JobId, Op, OutboxBatch, Parent, Reply, Submit};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Applied;
 
-use super::{across::outbox, leader::Leader, operations::Details};
+use super::{leader::Leader, operations::Details};
 use crate::{access::Caller, handle::Proposal};
 
 impl Leader {
@@ -118,13 +119,8 @@ impl Leader {
         let watches = watches.unwrap_or_default();
         let batches = watches.chunk_by(|a, b| a.to() == b.to()).flat_map(|same| same.chunks(LOOKUPS_MAX));
         let send = async |watches: &[raftdeck_jobs::Message]| {
-            outbox::send_batch(
-                &self.forwarder,
-                GroupId(watches[0].to()),
-                &OutboxBatch::Reminders(watches.to_vec()),
-                OTHER_GROUP_TIMEOUT / 2,
-            )
-            .await
+            let request = Receive(OutboxBatch::Reminders(watches.to_vec()));
+            call_leader(&self.forwarder, GroupId(watches[0].to()), None, &request, OTHER_GROUP_TIMEOUT / 2).await
         };
         join_all(Vec::from_iter(batches.map(send))).await;
     }

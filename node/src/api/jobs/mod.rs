@@ -41,12 +41,7 @@ use std::sync::Arc;
 use raftdeck_shared::{client::Client, task};
 use tokio::sync::watch;
 
-pub(super) use self::{
-    across::{forward::Forwarder, older_peers::receive},
-    bulk::BulkService,
-    rpc::JobsService,
-    shares::SharesService,
-};
+pub(super) use self::{across::forward::Forwarder, bulk::BulkService, rpc::JobsService, shares::SharesService};
 use self::{
     across::{outbox::Outbox, trim},
     group::Group,

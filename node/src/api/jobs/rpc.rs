@@ -8,7 +8,7 @@ use raftdeck_shared::{
     groups::GroupSet,
     wire::{self, jobs_server::Jobs},
 };
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     across::forward::Forwarder,
@@ -59,15 +59,6 @@ impl JobsService {
     }
 }
 
-/// Converts the result of a forwarded read. Returns `None` if the leader runs 0.2.0, which cannot serve forwarded
-/// reads. We then fall back to the local replica, which redirects the caller.
-fn unless_older<T>(read: Result<T, Status>) -> Option<Answer<T>> {
-    match read {
-        Err(status) if status.code() == Code::Unimplemented => None,
-        read => Some(read.map(Response::new)),
-    }
-}
-
 #[tonic::async_trait]
 impl Jobs for JobsService {
     type CallsStream = Answers;
@@ -108,10 +99,8 @@ impl Jobs for JobsService {
 
     async fn get(&self, request: Request<wire::GetRequest>) -> Answer<wire::GetReply> {
         let caller = Caller::from_request(&request);
-        if self.router.must_forward(&request)
-            && let Some(answer) = unless_older(self.forwarder.get(*request.get_ref(), &caller).await)
-        {
-            return answer;
+        if self.router.must_forward(&request) {
+            return self.forwarder.get(*request.get_ref(), &caller).await.map(Response::new);
         }
         let group = self.router.for_groups(&request, GroupSet::of_job(request.get_ref().id, self.router.count()))?;
         self.forwarder.local_leader(group.id())?.read_job(request.into_inner(), &caller).await.map(Response::new)
@@ -123,44 +112,31 @@ impl Jobs for JobsService {
         // Report an invalid query before any redirect.
         search::query_of(list_request, &caller.principal)?;
         if self.router.must_forward(&request) {
-            let merged = self.forwarder.list(list_request, &caller).await;
-            // Never redirect a query to an older leader, which would ignore it.
-            if !list_request.query.is_empty() {
-                return merged.map(Response::new);
-            }
-            if let Some(answer) = unless_older(merged) {
-                return answer;
-            }
+            return self.forwarder.list(list_request, &caller).await.map(Response::new);
         }
         page::list(self.router.for_read(&request, &list_request.queue)?, list_request, &caller).await.map(Response::new)
     }
 
     async fn limits(&self, request: Request<wire::LimitsRequest>) -> Answer<wire::LimitsReply> {
         let caller = Caller::from_request(&request);
-        if self.router.must_forward(&request)
-            && let Some(answer) = unless_older(self.forwarder.limits(&caller).await)
-        {
-            return answer;
+        if self.router.must_forward(&request) {
+            return self.forwarder.limits(&caller).await.map(Response::new);
         }
         self.router.for_read(&request, "")?.read_limits(request.into_inner(), &caller).await.map(Response::new)
     }
 
     async fn workers(&self, request: Request<wire::WorkersRequest>) -> Answer<wire::WorkersReply> {
         let caller = Caller::from_request(&request);
-        if self.router.must_forward(&request)
-            && let Some(answer) = unless_older(self.forwarder.workers(&caller).await)
-        {
-            return answer;
+        if self.router.must_forward(&request) {
+            return self.forwarder.workers(&caller).await.map(Response::new);
         }
         self.router.for_read(&request, "")?.read_workers(request.into_inner()).await.map(Response::new)
     }
 
     async fn schedules(&self, request: Request<wire::SchedulesRequest>) -> Answer<wire::SchedulesReply> {
         let caller = Caller::from_request(&request);
-        if self.router.must_forward(&request)
-            && let Some(answer) = unless_older(self.forwarder.schedules(&request.get_ref().name, &caller).await)
-        {
-            return answer;
+        if self.router.must_forward(&request) {
+            return self.forwarder.schedules(&request.get_ref().name, &caller).await.map(Response::new);
         }
         self.router.for_read(&request, "")?.read_schedules(request.into_inner()).await.map(Response::new)
     }

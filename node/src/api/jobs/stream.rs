@@ -20,7 +20,6 @@ use futures_util::{
     stream::FuturesUnordered,
 };
 use prost::Message as _;
-use raftdeck_jobs::SessionId;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::{self, Applied, audited::outcome_of_jobs};
 use raftdeck_shared::{
@@ -330,15 +329,12 @@ impl CallStream {
         Ok(())
     }
 
-    /// If a call names no group, takes its request out so that we can fan it out to all the groups it affects. Clients
-    /// from 0.2.0 name group 1 in such calls, so we recognise theirs by the shared session.
+    /// If a call names no group, takes its request out so that we can fan it out to all the groups it affects.
     fn take_for_fan_out(&self, call: &mut wire::Call) -> Option<call::Request> {
-        let names_no_group = |request: &mut call::Request| match call.group {
-            _ if matches!(request, call::Request::Keys(_)) => false,
-            0 => true,
-            group => group == GroupId::FIRST.0 && request.session().is_some_and(|call| SessionId(call.id).is_shared()),
-        };
-        if self.named.is_some() { None } else { call.request.take_if(names_no_group) }
+        if self.named.is_some() || call.group != 0 {
+            return None;
+        }
+        call.request.take_if(|request| !matches!(request, call::Request::Keys(_)))
     }
 
     /// Starts calls that all belong to one group. Simple calls are handed to the replica in a single batch.

@@ -67,7 +67,7 @@ mod tests {
         });
         follower.read(&heartbeats[0], 9_000_000);
         let mut reply = Body::HeartbeatReply(HeartbeatReply::default());
-        assert_eq!(leader.read(&reply, 102_000), None, "an older release has no timestamps");
+        assert_eq!(leader.read(&reply, 102_000), None, "this reply has no timestamp");
         follower.stamp(&mut reply, 9_007_000);
         assert_eq!(leader.read(&reply, 208_000), Some(Duration::from_millis(200)));
     }

@@ -9,7 +9,7 @@ use raftdeck_jobs::{
 };
 use raftdeck_replica::{group::Replica, scheduler::Proposal};
 use raftdeck_shared::client::BulkAction;
-use raftdeck_state_machine::{Feature, LogFormat};
+use raftdeck_state_machine::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -39,7 +39,6 @@ pub struct Begin;
 
 impl PeerRequest for Begin {
     const KIND: Kind = Kind::BulkStart;
-    const SINCE: LogFormat = LogFormat(5);
 
     type Reply = Start;
 
@@ -134,7 +133,6 @@ impl Collector for Selector {
 /// Selects the next jobs. Waits while the state database has a write backlog, which applies backpressure to the action.
 impl PeerRequest for Select {
     const KIND: Kind = Kind::Select;
-    const SINCE: LogFormat = LogFormat(5);
 
     type Reply = Selected;
 
@@ -182,7 +180,6 @@ impl PeerRequest for Select {
 /// Changes or deletes the selected jobs. Returns `None` if the selection is outdated.
 impl PeerRequest for BulkStep {
     const KIND: Kind = Kind::BulkStep;
-    const SINCE: LogFormat = LogFormat(5);
 
     type Reply = Option<Stepped>;
 
@@ -244,7 +241,6 @@ pub struct RetrySelected {
 
 impl PeerRequest for RetrySelected {
     const KIND: Kind = Kind::RetrySelected;
-    const SINCE: LogFormat = LogFormat(5);
 
     type Reply = Retried;
 

@@ -54,8 +54,7 @@ pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
             let hint_term = hint_term.0;
             let wanted = wants_snapshot.unwrap_or_default().0;
             let rejection = wire::AppendRejection { prev_index, hint_index, hint_term, wants_snapshot: wanted };
-            // A leader of release 0.4.0 or earlier only falls back to a snapshot if the follower claims to be damaged.
-            append_reply(Outcome::Rejected(rejection), damaged || wanted > 0)
+            append_reply(Outcome::Rejected(rejection), damaged)
         }
         Body::Heartbeat { commit, read, state } => {
             let state = state.map(state_to_wire);

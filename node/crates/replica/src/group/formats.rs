@@ -39,10 +39,6 @@ impl Formats {
         self.peer_formats.insert(peer, format);
     }
 
-    pub(super) fn peer_format(&self, peer: NodeId) -> Option<LogFormat> {
-        self.peer_formats.get(&peer).copied()
-    }
-
     /// Returns whether all nodes can read the format `wanted`. `current` is the log's current format.
     pub(super) fn support(&self, raft: &Raft, current: LogFormat, wanted: LogFormat) -> Support {
         // A node that cannot read the floor gets no connection, so it is as good as down until it is upgraded.
@@ -60,7 +56,7 @@ impl Formats {
             return Support::All;
         }
         for node in membership.members().into_iter().chain(self.nodes.iter().copied()) {
-            if node != raft.id() && self.peer_format(node).is_none_or(|format| format < wanted) {
+            if node != raft.id() && self.peer_formats.get(&node).is_none_or(|format| *format < wanted) {
                 return Support::Unconfirmed(node);
             }
         }

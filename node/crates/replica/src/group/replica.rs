@@ -185,12 +185,6 @@ impl Replica {
         self.replaced = Some(Box::new(std::mem::take(&mut old.machine)));
     }
 
-    /// Returns the newest format that a peer can read. Until the peer connects, we assume the oldest format.
-    #[must_use]
-    pub fn format_of(&self, peer: NodeId) -> LogFormat {
-        self.formats.peer_format(peer).unwrap_or_default()
-    }
-
     #[must_use]
     pub fn progress(&self) -> &StallDetector {
         &self.progress

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use raftdeck_raft::{Body, Envelope, Index, NodeId, PeerView, Raft, Restart, RoleKind, Term};
 use raftdeck_shared::{cluster::JobSettings, wire::DiskSpace};
-use raftdeck_state_machine::Feature;
 
 use super::{message::Message, request::Response, settings::Settings};
 use crate::{
@@ -130,11 +129,8 @@ impl Context {
         }
     }
 
-    /// Sends a message, unless the peer runs a release that does not know it.
+    /// Sends a message to a peer's scheduler.
     pub(super) fn send(&mut self, to: NodeId, message: &Message) {
-        if !self.replica.format_of(to).has(Feature::Repair) {
-            return;
-        }
         let raft = self.replica.raft();
         // These messages are sent without waiting for the disk, and only a leader's term is sure to be durable.
         let term = if self.leads() { raft.term() } else { Term(0) };

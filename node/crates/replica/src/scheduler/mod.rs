@@ -61,7 +61,7 @@ use bytes::Bytes;
 use raftdeck_placement::{Reconciler, Table};
 use raftdeck_raft::{Body, Envelope, GroupId, Index, NodeId, Rejection, Restart, Write};
 use raftdeck_shared::{cluster::JobSettings, wire::DiskSpace};
-use raftdeck_state_machine::{Feature, LogFormat};
+use raftdeck_state_machine::LogFormat;
 
 use self::{
     admission::Admission,
@@ -222,9 +222,6 @@ impl Scheduler {
         if let Input::Message(envelope) = &input {
             match &envelope.body {
                 Body::Repair(bytes) => return self.message_received(envelope, bytes),
-                Body::Append(append) if append.prev.0 == Index(0) && self.gets_no_snapshot_from(envelope.from) => {
-                    self.to_replace.get_or_insert(Reason::OlderLeader);
-                }
                 Body::Append(append) if self.space_guard.drops_append(&mut self.cx, append) => return,
                 Body::Appended { .. } | Body::Rejected(Rejection { wants_snapshot: None, .. }) => {
                     self.sending.follower_responded(envelope.from);
@@ -342,15 +339,6 @@ impl Scheduler {
     /// Caches key values that were read for a client, evicting older values.
     pub fn keep_values(&mut self, values: &[(u64, Bytes)]) {
         self.cx.replica.keep_values(values);
-    }
-
-    /// Returns whether `peer` is a leader of release 0.4.0 or earlier and we need a snapshot from it. Such a leader
-    /// answers a snapshot request with its first log entry, if it still has that entry.
-    fn gets_no_snapshot_from(&self, peer: NodeId) -> bool {
-        let raft = self.cx.raft();
-        raft.lacks_state()
-            && raft.leader() == Some(peer)
-            && !self.cx.replica.format_of(peer).has(Feature::LoggedRetention)
     }
 
     /// Records a node's memory for jobs and keys, and passes this group's share of it to the replica.

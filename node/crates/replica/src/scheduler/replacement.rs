@@ -34,8 +34,6 @@ pub(super) enum Reason {
     Rewritten,
     /// The state is outdated and occupies the space that the snapshot needs.
     NoRoom,
-    /// The replica has lost its state, and its leader runs an older release that can only resync an empty log.
-    OlderLeader,
     /// An operator is recovering the group from this node.
     Recover(Ticket, Box<(RecoveryRequest, Lineage)>),
 }
@@ -99,7 +97,6 @@ impl Replacement {
                 plan.steps.extend([move_aside(cx.spare_disk_bytes()), clear]);
                 plan.next = Some(without_state(cx));
             }
-            Reason::OlderLeader => plan.steps.extend([delete_log, clear]),
             Reason::NoRoom => {
                 warn!("this outdated state is deleted to make room for the snapshot that replaces it");
                 plan.steps.push_back(clear);

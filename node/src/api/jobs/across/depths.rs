@@ -9,7 +9,6 @@ use raftdeck_cross_group::{
 use raftdeck_http::{QueueDepth, WantedQueues};
 use raftdeck_jobs::{JobState, Jobs, Name};
 use raftdeck_shared::groups::GroupSet;
-use raftdeck_state_machine::LogFormat;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
@@ -24,7 +23,6 @@ pub(super) struct ReadDepths(WantedQueues);
 
 impl PeerRequest for ReadDepths {
     const KIND: Kind = Kind::Depths;
-    const SINCE: LogFormat = LogFormat(5);
 
     type Reply = Vec<QueueDepth>;
 

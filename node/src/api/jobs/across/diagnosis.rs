@@ -12,7 +12,6 @@ use raftdeck_cross_group::{Kind, LEADER_TIMEOUT, LocalGroup as _, PeerError};
 use raftdeck_diagnosis::waiting::{BusyWorkers, busy_workers};
 use raftdeck_platform::cluster_time;
 use raftdeck_shared::wire::{Problem, forward_request::Method};
-use raftdeck_state_machine::LogFormat;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -21,9 +20,6 @@ use super::{
     forward::Forwarder,
 };
 use crate::{api::jobs::group::Group, status::problems::has_replica};
-
-/// The log format of the first release that answers [`Kind::Diagnosis`].
-const SINCE: LogFormat = LogFormat(6);
 
 const INTERVAL: Duration = Duration::from_secs(3);
 
@@ -65,7 +61,7 @@ pub(crate) async fn follow_leader(forwarder: Forwarder, group: Arc<Group>) {
         let leader = replica_state.borrow().leader;
         let reply = match ask(&forwarder, &group, Request { wants_workers }).await {
             Ok(reply) => reply,
-            // If there is no answer (e.g. from an older release), keep what we already know.
+            // If there is no answer, keep what we already know.
             Err(error) => {
                 // If Raft still hears from the same leader but our call did not get through, then its API port is
                 // unreachable from here. Report that.
@@ -96,5 +92,5 @@ async fn ask(forwarder: &Forwarder, group: &Group, request: Request) -> Result<R
         return answer(group, request).await;
     }
     let request = forwarder.request(group.id(), None, Method::Inquiry, &pack(&(Kind::Diagnosis, request)));
-    encoding::reply(forwarder.transmit_packed(SINCE, request, LEADER_TIMEOUT).await?)
+    encoding::reply(forwarder.transmit_packed(request, LEADER_TIMEOUT).await?)
 }

@@ -1,7 +1,7 @@
 //! Validates operations from callers that do not name a group, and hands them to [`raftdeck_cross_group::fan_out`].
 
 use futures_util::future::BoxFuture;
-use raftdeck_cross_group::{Cause, fan_out};
+use raftdeck_cross_group::fan_out;
 use raftdeck_jobs::{Op, SessionId};
 use raftdeck_shared::{
     groups::GROUPS_HEADER,
@@ -25,11 +25,8 @@ impl Forwarder {
     pub(crate) async fn open_shared_session(&self, caller: &Caller) -> Result<u64, Status> {
         let owner = caller.principal.user().map_or(SessionOwner::NONE, |user| SessionOwner::named(user));
         let session = SessionId::shared(owner, uuid::Uuid::new_v4().as_u64_pair().1);
-        match fan_out::open_session(self, caller, session).await {
-            Ok(()) => Ok(session.0),
-            Err(error) if error.cause == Cause::OlderPeer => Err(self.router.session_without_group()),
-            Err(error) => Err(without_group_count(to_status(error))),
-        }
+        fan_out::open_session(self, caller, session).await.map_err(|error| without_group_count(to_status(error)))?;
+        Ok(session.0)
     }
 
     /// Executes an operation in all the groups that it affects.
@@ -62,8 +59,8 @@ impl Forwarder {
     }
 }
 
-/// Removes the group count from an error. A 0.2.0 client with a session assumes that there is only one group, and must
-/// not learn otherwise partway through.
+/// Removes the group count from an error. With the count, a client would take one group's error for a redirect, and
+/// send the whole call to that group.
 fn without_group_count(mut status: Status) -> Status {
     status.metadata_mut().remove(GROUPS_HEADER);
     status

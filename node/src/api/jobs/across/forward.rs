@@ -14,7 +14,7 @@ use raftdeck_shared::{
     operations::OperationRequest as _,
     wire::{self, answer::Outcome, call, forward_request::Method},
 };
-use tonic::{Code, Status};
+use tonic::Status;
 
 use crate::{
     access::Caller,
@@ -43,15 +43,6 @@ impl Forwarder {
     /// Returns a [`Leader`] for the local replica of a group. It does not check that this node is actually the leader.
     pub(crate) fn local_leader(&self, group: GroupId) -> Result<Leader, Status> {
         Ok(Leader { group: Arc::clone(self.router.group(group)?), forwarder: self.clone() })
-    }
-
-    /// Returns a client that reads from all groups on behalf of `caller`.
-    pub(crate) fn client_for(&self, caller: &Caller) -> Client {
-        // Clients share their guesses of the leaders, and creating a group's client updates that guess.
-        for group in GroupId::all(self.router.count()) {
-            drop(self.client_of(group, None));
-        }
-        self.peers.client.on_behalf_of(self.origin_of(caller))
     }
 
     /// Returns a client for one group, which tries the presumed leader first.
@@ -118,10 +109,6 @@ impl Forwarder {
             };
             match outcome {
                 Ok(outcome) => outcome,
-                // The leader is too old for forwarded calls. Running the call locally gives the caller a redirect.
-                Err(ClientError::Refused { code: Code::Unimplemented, .. }) => {
-                    Box::pin(leader.call(request, caller)).await
-                }
                 Err(ClientError::Unknown(reason)) => Err(Status::unknown(format!("group {}: {reason}", group.0))),
                 Err(error) => Err(not_done(error)),
             }

@@ -7,23 +7,20 @@ use futures_util::{TryFutureExt as _, future::BoxFuture};
 use raftdeck_cross_group::{
     Host, LocalGroup as _, PeerError, PeerRequest, VolatileState, at_leader, call_leader, requests::AddToAudit,
 };
-use raftdeck_jobs::{JobId, Name};
+use raftdeck_jobs::Name;
 use raftdeck_platform::cluster_time;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Prediction;
 use raftdeck_shared::{
-    client::Revived,
     query::Query,
     task,
     wire::{self, call::Request, forward_request::Method},
 };
-use raftdeck_state_machine::LogFormat;
 use raftdeck_users::audit::Outcome;
 
 use super::{
     encoding::{self, pack},
     forward::{Forwarder, not_done_in},
-    older_peers,
 };
 use crate::{
     access::Caller,
@@ -80,7 +77,7 @@ impl Host for Forwarder {
         timeout: Duration,
     ) -> Result<R::Reply, PeerError> {
         let request = self.request(group, caller, Method::Inquiry, &pack(&(R::KIND, request)));
-        encoding::reply(self.transmit_packed(R::SINCE, request, timeout).await?)
+        encoding::reply(self.transmit_packed(request, timeout).await?)
     }
 
     async fn send(&self, group: GroupId, caller: &Caller, call: Request) -> Result<wire::answer::Outcome, PeerError> {
@@ -99,7 +96,8 @@ impl Host for Forwarder {
             async { Box::pin(self.local_leader(group)?.predict(call.clone(), caller)).await }.map_err(from_status);
         let remote = |remaining| async move {
             let call = wire::Call { number: 0, group: group.0, request: Some(call.clone()) };
-            let request = older_peers::prediction(self, group, caller, &call);
+            let request =
+                wire::ForwardRequest { predict: true, ..self.request(group, Some(caller), Method::Call, &call) };
             encoding::reply(self.read(&request, remaining, Duration::ZERO).await?)
         };
         at_leader(self, group, timeout, local, remote).await
@@ -122,10 +120,6 @@ impl Host for Forwarder {
         Ok(encoding::message::<wire::AwaitJobsReply>(reply).map_err(from_status)?.available)
     }
 
-    async fn retry_unindexed(&self, caller: &Caller, parents: &[JobId]) -> Result<Revived, PeerError> {
-        Box::pin(older_peers::retry_dependents(self, caller, parents)).await.map_err(from_status)
-    }
-
     async fn audit(&self, group: GroupId, caller: &Caller, details: wire::OperatorRequest, outcome: Outcome) {
         let context = &self.router.first().context;
         let record = AuditRecord::new(context, caller, details);
@@ -146,14 +140,13 @@ impl Forwarder {
     /// Sends an encoded peer request. Each gets its own RPC, because the reply may be large.
     pub(super) fn transmit_packed(
         &self,
-        since: LogFormat,
         request: wire::ForwardRequest,
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
         Box::pin(async move {
             let group = GroupId(request.group);
             let reply = self.client_of(group, None).forward_alone(&request, timeout, Duration::ZERO).await;
-            reply.map_err(|error| older_peers::classify(self, group, since, not_done_in(group, error)))
+            reply.map_err(|error| from_status(not_done_in(group, error)))
         })
     }
 }

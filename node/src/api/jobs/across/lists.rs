@@ -9,16 +9,13 @@ use futures_util::future::join_all;
 use raftdeck_cross_group::{AsOf, Host as _, LEADER_TIMEOUT, search::SLICE};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
-    groups::{GroupSet, group_of_job, job_id_offset},
+    groups::{GroupSet, job_id_offset},
     wire::{self, ListReply, ListRequest, forward_request::Method},
 };
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{
-    forward::{Forwarder, not_done_in},
-    older_peers::older_leader,
-};
+use super::forward::{Forwarder, not_done_in};
 use crate::{
     access::Caller,
     api::{
@@ -55,7 +52,7 @@ impl Forwarder {
     async fn page(&self, mut groups: GroupSet, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
         let limit = page::limit_of(request)?;
         let has_one_group = groups.only().is_some();
-        // Older callers resume after the last job of a page, and may mistake a short page for the final one.
+        // A caller that sends no `before_ms` resumes after the last job of a page.
         let knows_positions = request.before_ms.is_some();
         let until = Instant::now() + LEADER_TIMEOUT / 2;
         let mut next = self.start_of(request, has_one_group, caller).await?;
@@ -82,7 +79,7 @@ impl Forwarder {
                 next = Some(position(last));
                 break;
             }
-            // Older callers need a non-empty page, so keep searching for them until it is full or time runs out.
+            // Without positions, the caller needs a job to resume from. Search until the page is full or time runs out.
             if next.is_none() || knows_positions {
                 break;
             }
@@ -135,32 +132,14 @@ impl Forwarder {
         start: Option<Position>,
         caller: &Caller,
     ) -> Result<GroupPage, Status> {
-        let mut request = ListRequest {
+        let request = ListRequest {
             before_id: start.map_or(0, |start| start.id),
             before_ms: Some(start.map_or(0, |start| start.submitted_at_ms)),
             ..request.clone()
         };
         let reply = self.list_in(group, &request, caller).await?;
-        if let Some(submitted_at_ms) = reply.next_before_ms {
-            return Ok(GroupPage {
-                end: reply.more.then_some(Position { submitted_at_ms, id: reply.next_before }),
-                reply,
-            });
-        }
-        // A 0.3.0 leader does not support positions. It starts from its newest job, so we skip the newer ones here.
-        let foreign_start = start.filter(|start| start.submitted_at_ms > 0 && group_of_job(start.id) != group);
-        if foreign_start.is_some() {
-            request.before_id = 0;
-        }
-        loop {
-            let mut reply = self.list_in(group, &request, caller).await?;
-            reply.jobs.retain(|job| foreign_start.is_none_or(|start| position(job) < start));
-            match reply.jobs.last() {
-                _ if !reply.more => return Ok(GroupPage { reply, end: None }),
-                Some(last) => return Ok(GroupPage { end: Some(position(last)), reply }),
-                None => request.before_id = reply.next_before,
-            }
-        }
+        let end = reply.more.then(|| Position { submitted_at_ms: reply.next_before_ms(), id: reply.next_before });
+        Ok(GroupPage { reply, end })
     }
 
     /// Counts matching jobs. Order does not matter for a count, so we go through the groups by descending job ID.
@@ -215,10 +194,7 @@ impl Forwarder {
         let reply = client.forward::<ListReply>(Method::List, &request, timeout, self.scaled(LEADER_TIMEOUT)).await;
         let reply = reply.map_err(|error| not_done_in(group, error));
         self.volatile_state().set_silent(group, reply.as_ref().is_err_and(is_not_done), self.now());
-        match reply? {
-            reply if reply.next_before_ms.is_none() && !request.query.is_empty() => Err(older_leader(group)),
-            reply => Ok(reply),
-        }
+        reply
     }
 }
 

@@ -7,7 +7,6 @@ pub(super) mod fan_out;
 pub(super) mod forward;
 mod host;
 mod lists;
-pub(super) mod older_peers;
 pub(super) mod outbox;
 mod reads;
 mod serve;

@@ -4,13 +4,13 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use raftdeck_cross_group::{Cause, LocalGroup as _, PeerError, call_leader, requests::Receive};
+use raftdeck_cross_group::{LocalGroup as _, call_leader, requests::Receive};
 use raftdeck_jobs::{OutboxBatch, OutboxSender, REMIND_EVERY_MS};
 use raftdeck_raft::GroupId;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
-use super::{forward::Forwarder, older_peers};
+use super::forward::Forwarder;
 use crate::api::{call::WRITE_TIMEOUT, jobs::group::Group};
 
 /// Delay between a change in the group and the next check of its outbox.
@@ -61,7 +61,7 @@ impl Outbox {
     /// Sends a batch, then commits its receipt in our own group, if it needs one. Returns the receiving group's number.
     async fn deliver(&self, to: GroupId, batch: OutboxBatch) -> u64 {
         let delivery = async {
-            send_batch(&self.forwarder, to, &batch, WRITE_TIMEOUT).await?;
+            call_leader(&self.forwarder, to, None, &Receive(batch.clone()), WRITE_TIMEOUT).await?;
             match batch.receipt() {
                 Some(receipt) => self.group.propose_own(receipt).await.map(drop),
                 None => Ok(()),
@@ -72,20 +72,5 @@ impl Outbox {
             sleep(RETRY_DELAY).await;
         }
         to.0
-    }
-}
-
-/// Sends a batch and waits until the receiving group has committed it. `timeout` is scaled to the cluster's timing.
-pub(crate) async fn send_batch(
-    forwarder: &Forwarder,
-    to: GroupId,
-    batch: &OutboxBatch,
-    timeout: Duration,
-) -> Result<(), PeerError> {
-    match call_leader(forwarder, to, None, &Receive(batch.clone()), timeout).await {
-        Err(refusal) if refusal.cause == Cause::OlderPeer => {
-            older_peers::deliver(forwarder, to, batch, refusal, timeout).await
-        }
-        received => received,
     }
 }

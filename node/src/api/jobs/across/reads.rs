@@ -29,12 +29,7 @@ impl Forwarder {
     }
 
     pub(crate) async fn limits(&self, caller: &Caller) -> Result<wire::LimitsReply, Status> {
-        let mut reply =
-            self.read_all(Method::Limits, &wire::LimitsRequest::default(), caller, wire::LimitsReply::append).await?;
-        // Older leaders do not filter by the caller's queues.
-        reply.queues.retain(|limits| caller.principal.may_use(&limits.queue));
-        reply.waits.retain(|wait| caller.principal.may_use(&wait.queue));
-        Ok(reply)
+        self.read_all(Method::Limits, &wire::LimitsRequest::default(), caller, wire::LimitsReply::append).await
     }
 
     pub(crate) async fn workers(&self, caller: &Caller) -> Result<wire::WorkersReply, Status> {

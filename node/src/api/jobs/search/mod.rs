@@ -13,9 +13,5 @@ use crate::{access::Principal, api::call::scope};
 pub(super) fn query_of(request: &wire::ListRequest, principal: &Principal) -> Result<Query, Status> {
     request.states.iter().try_for_each(|state| known_state(*state).map(drop))?;
     let query = request.conditions().map_err(|error| Status::invalid_argument(error.to_string()))?;
-    // Older clients must name a permitted queue, or they would mistake the filtered list for all jobs.
-    if request.before_ms.is_none() && request.query.is_empty() {
-        scope::check_queue(&request.queue, principal)?;
-    }
     scope::confine_query(query, principal)
 }

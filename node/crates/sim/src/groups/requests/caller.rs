@@ -54,7 +54,7 @@ impl KnownUsers {
     /// Rechecks a caller that another node has forwarded.
     pub(super) fn review(&self, Caller { name, grant, users_index, .. }: Caller) -> Result<Caller, PeerError> {
         let (users, index) = &*self.lock();
-        let forwarded = Forwarded { user: name.into(), proof: Some(Proof::Token(token_of(name))), grant, users_index };
+        let forwarded = Forwarded { user: name.into(), proof: Proof::Token(token_of(name)), grant, users_index };
         let grant = users.review(&forwarded, *index, NOW_MS).map_err(denied)?;
         Ok(Caller { known: self.clone(), name, is_outdated: grant != forwarded.grant, grant, users_index: *index })
     }

@@ -259,10 +259,6 @@ impl Host for Process {
         Ok(self.forward(group, OTHER_GROUP_TIMEOUT, work).await? == Prediction::Ready)
     }
 
-    async fn retry_unindexed(&self, _: &Caller, _: &[JobId]) -> Result<Revived, PeerError> {
-        unreachable!("all groups have the newest format")
-    }
-
     /// Does nothing: these runs do not audit requests.
     async fn audit(&self, _: GroupId, _: &Caller, _: wire::OperatorRequest, _: Outcome) {}
 }
