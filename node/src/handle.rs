@@ -122,10 +122,6 @@ pub struct ReplicaState {
     /// The log index that started a large key-value operation, while that operation is still being applied in pieces.
     pub keys_in_flight: Option<u64>,
     pub format: LogFormat,
-    /// See [`Replica::replicates_audit`].
-    pub replicates_audit: bool,
-    /// All nodes can read certificate records. With a brand-new log, this becomes true before `format` reflects it.
-    pub records_certificates: bool,
     pub health: Health,
 }
 

@@ -37,8 +37,8 @@ pub(super) async fn report_presented(context: Arc<GroupContext>, tls: Arc<Tls>, 
     let mut state = context.handle.replica_state();
     loop {
         tls.presented.until_pending().await;
-        // During an outage or a rolling upgrade, the certificates stay pending.
-        if state.wait_for(|state| state.in_touch && state.records_certificates).await.is_err() {
+        // During an outage, the certificates stay pending.
+        if state.wait_for(|state| state.in_touch).await.is_err() {
             return;
         }
         match report_batch(&context, &tls, &client).await {
@@ -122,9 +122,7 @@ pub(super) fn list(context: &GroupContext, tls: &Tls) -> Vec<wire::ClientCertifi
 
 /// Returns whether a certificate that is presented now would be recorded.
 pub(super) fn recording(context: &GroupContext) -> wire::CertificateRecording {
-    if !context.handle.replica_state().borrow().records_certificates {
-        wire::CertificateRecording::AwaitsUpgrade
-    } else if context.handle.users().certificates().is_full(wall_ms()) {
+    if context.handle.users().certificates().is_full(wall_ms()) {
         wire::CertificateRecording::Full
     } else {
         wire::CertificateRecording::Active

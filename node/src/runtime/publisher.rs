@@ -98,8 +98,6 @@ impl Publisher {
             is_wiped,
             keys_in_flight: replica.machine().service().keys.in_flight(),
             format: replica.machine().format(),
-            replicates_audit: replica.replicates_audit(),
-            records_certificates: replica.support(raftdeck_state_machine::Feature::CertificateRecords).is_all(),
             health: scheduler.health(),
         };
         inbox.replica_state.send_if_modified(|published| {

@@ -40,12 +40,6 @@ fn error_of(file: &[u8]) -> String {
 }
 
 #[test]
-fn only_a_backup_that_older_releases_can_run_has_their_format() {
-    let format_for = |log_format| backup::preface(&BackupHeader { log_format, ..BackupHeader::default() })[15];
-    assert_eq!([0, 7, 8].map(format_for), [2, 2, 3]);
-}
-
-#[test]
 fn a_backup_that_is_foreign_truncated_or_corrupt_is_refused() {
     let (home, mut opened) = with_entries(0);
     finish_jobs(&mut opened, 3);
@@ -53,9 +47,11 @@ fn a_backup_that_is_foreign_truncated_or_corrupt_is_refused() {
     assert_eq!((header.index, header.jobs, header.voters), (1, 3, 3));
     assert_eq!(backup::read(&file[..], |_, _, _| Ok(())).unwrap(), std::slice::from_ref(&header));
 
-    let mut of_format_1 = file.clone();
-    of_format_1[15] = 1;
-    assert_eq!(backup::read(&of_format_1[..], |_, _, _| Ok(())).unwrap(), std::slice::from_ref(&header));
+    for format in [1, 2] {
+        let mut older = file.clone();
+        older[15] = format;
+        assert_eq!(backup::read(&older[..], |_, _, _| Ok(())).unwrap(), std::slice::from_ref(&header));
+    }
 
     assert_eq!(error_of(b""), "it is not a backup of Raftdeck, nor a snapshot of etcd");
     assert_eq!(
@@ -75,7 +71,7 @@ fn a_backup_that_is_foreign_truncated_or_corrupt_is_refused() {
         match at {
             15 => assert_eq!(
                 error,
-                "it has format 6, this program reads formats up to 3; restore it with a newer release"
+                "it has format 7, this program reads formats up to 3; restore it with a newer release"
             ),
             _ => assert!(error.starts_with("it is "), "byte {at}: {error}"),
         }

@@ -134,7 +134,6 @@ fn recover(files: &dyn Files, opened: &mut Opened, entries: Vec<Entry>) -> Resul
         unchecked_user: None,
         file_settings: None,
         row: None,
-        has_epochs: true,
         other_log: None,
     };
     let files = GroupFiles { files, group };

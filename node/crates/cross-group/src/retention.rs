@@ -10,7 +10,6 @@ use raftdeck_shared::{
     cluster::{JobSettings, RetentionScope},
     groups::GroupSet,
 };
-use raftdeck_state_machine::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::{Host, Kind, LocalGroup, OTHER_GROUP_TIMEOUT, PeerError, PeerRequest, call_leader};
@@ -51,11 +50,8 @@ impl PeerRequest for TrimOldest {
     async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         let TrimOldest { before_ms } = self;
         let Some(rules) = cluster_retention(group) else { return Ok(()) };
-        let trim = if group.read_machine(|machine| machine.format().has(Feature::LoggedRetention)).await? {
-            Trim { before_ms: 0, expiries: vec![Expiry { queues: general_queues(&rules), through_seq: 0, before_ms }] }
-        } else {
-            Trim::before(before_ms)
-        };
+        let expiry = Expiry { queues: general_queues(&rules), through_seq: 0, before_ms };
+        let trim = Trim { before_ms: 0, expiries: vec![expiry] };
         group.propose_own(Op::Trim(trim)).await.map(drop)
     }
 }

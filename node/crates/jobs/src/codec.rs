@@ -1,8 +1,8 @@
 //! The encoding of operations in the log. No other file depends on it.
 //!
 //! The encoding is positional, so a released variant must never change. `codec/released.txt` pins the bytes. We write
-//! each operation in the oldest form that can represent it, so that older members can read it. When an operation gains
-//! a field, its variant stays unchanged and the value is appended as a [`Field`].
+//! each operation in the oldest form that can represent it, because sessions store digests of these forms. When an
+//! operation gains a field, its variant stays unchanged and the value is appended as a [`Field`].
 
 #[cfg(test)]
 mod tests;
@@ -12,8 +12,8 @@ use std::{
     sync::Arc,
 };
 
-use raftdeck_state_machine::{Call, Feature, LogFormat, SessionId, SessionOwner};
-use raftdeck_types::{JobId, JobState};
+use raftdeck_state_machine::{Call, SessionId, SessionOwner};
+use raftdeck_types::JobId;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{
@@ -125,19 +125,6 @@ impl<'a> Field<'a> {
         }
         Ok(())
     }
-
-    /// Returns the feature that a node needs in order to read this field.
-    fn feature(&self) -> Feature {
-        match self {
-            Field::TrimExpiries(all) if all.iter().any(|expiry| matches!(expiry.queues, Queues::CompletedIn(_))) => {
-                Feature::RetentionBytes
-            }
-            Field::TrimExpiries(_) => Feature::LoggedRetention,
-            Field::MaxWait(_) => Feature::MaxWait,
-            Field::MaxDiscarded(_) => Feature::MaxDiscarded,
-            Field::CompressedPayload(..) => Feature::CompressedPayloads,
-        }
-    }
 }
 
 impl<'a> Logged<'a> {
@@ -162,8 +149,7 @@ impl<'a> Logged<'a> {
         logged.without_retry_links().with_new_fields(op)
     }
 
-    /// Removes `RetryOf` options. The leader drops them while a member runs an older release, and a call that is
-    /// repeated after the upgrade must still be recognised.
+    /// Removes `RetryOf` options. They are no part of the digests that sessions have stored.
     fn without_retry_links(self) -> Logged<'a> {
         let is_link = |option: &JobOption| matches!(option, JobOption::RetryOf(_));
         match self {
@@ -306,67 +292,6 @@ impl<'a> Logged<'a> {
             Logged::Free(request) => Op::Free(request.into_owned()),
         };
         Ok(Call::of(op))
-    }
-
-    /// Returns the oldest log format that supports this variant and everything in it.
-    pub fn format(&self) -> LogFormat {
-        use Logged::*;
-        let with_options =
-            |base: u32, options: &[JobOption]| options.iter().map(JobOption::format).fold(base, u32::max);
-        let with_jobs =
-            |base, jobs: &NewJobs<'_>| jobs.iter().fold(base, |base, (_, options)| with_options(base, options));
-        LogFormat(match self {
-            Claim(claim) if claim.takes_any_handler() => 4,
-            Submit(_) | Claim(_) | Heartbeat(_) | Ack(_) | Fail(_) | Cancel(_) | Tick | OpenSession | Retry(_)
-            | PauseQueue(_) => 0,
-            Purge(_) | Release(_) | SetSchedule(_) | ChangeSchedule(_) | Requeue(_) | Delete(_) | SendEvent(_)
-            | SetLimits(_) | OpenSessionFor(_) => 1,
-            SubmitWith(jobs) => with_jobs(1, jobs),
-            ChangeJob(_) | Snooze(..) | Report(_) | Register(_) | Quiet(_) => 2,
-            Deliver(_) | Delivered(_) => 3,
-            JoinSession(_) | Relay(_) | Trim(_) | Resume(..) | DeliverResults(_) => 4,
-            SubmitChecked(jobs, _) => with_jobs(4, jobs),
-            SetScheduleWith(_, extras) => with_options(4, &extras.options),
-            BulkStep(_) | ClaimInTurn(_) | SetShare(_) | Free(_) => 5,
-            RunSchedule(_) => 7,
-            Owned(_, logged) => logged.format().0.max(5),
-            Extended(logged, fields) => {
-                fields.iter().map(|field| field.feature().since()).fold(logged.format(), Ord::max).0
-            }
-        })
-    }
-}
-
-impl Op {
-    /// Removes the parts that an older member cannot read. We only do this where the operation then behaves as it did
-    /// in that member's release.
-    pub fn downgrade(&mut self, is_usable: impl Fn(Feature) -> bool) {
-        if let Op::Submit(submit) = self {
-            for (job, options) in &mut submit.jobs {
-                if job.payload.is_compressed() && !is_usable(Feature::CompressedPayloads) {
-                    job.payload = job.payload.to_bytes().into();
-                }
-                options.retain(|option| !matches!(option, JobOption::RetryOf(_)) || is_usable(Feature::RetryOf));
-            }
-        }
-        match self {
-            Op::Claim(claim) => claim.round_robin = claim.round_robin && is_usable(Feature::RoundRobin),
-            Op::Submit(Submit { jobs, read: read @ Some(Readings { lock: None, .. }) })
-                if !is_usable(Feature::ParentResults) =>
-            {
-                *read = None;
-                for (_, options) in jobs {
-                    options.retain(|option| !matches!(option, JobOption::WithoutResult(_)));
-                }
-            }
-            Op::Retry(Retry { record: Some(record), resume, .. }) if !is_usable(Feature::ParentResults) => {
-                // Older members can only retry a job by dropping its conditions. If the job might then run ahead of its
-                // parents, we keep `resume` instead of downgrading, unless the retry is forced.
-                let would_overtake = record.job.cancelled_by().is_some() || record.job.state == JobState::Blocked;
-                resume.take_if(|resume| resume.force || !would_overtake);
-            }
-            _ => {}
-        }
     }
 }
 

@@ -263,21 +263,6 @@ impl Op {
         if let Self::From { sender, op } = self { (sender, op) } else { (&Sender::Anonymous, self) }
     }
 
-    /// Returns the log format that a node must support to apply this operation.
-    pub fn format(&self) -> u32 {
-        match self {
-            Self::Pieces { .. }
-            | Self::LeaseTime { .. }
-            | Self::Large(_)
-            | Self::RenewAll { .. }
-            | Self::Outage { .. } => 4,
-            Self::From { sender: Sender::Within { .. }, .. } => raftdeck_state_machine::Feature::Grants.since().0,
-            Self::From { op, .. } => op.format().max(3),
-            Self::Auth(_) | Self::Alarm { .. } => 3,
-            _ => 1,
-        }
-    }
-
     /// Returns whether the operation may have to run in pieces.
     pub fn may_be_large(&self) -> bool {
         match self.split().1 {

@@ -45,16 +45,6 @@ pub enum Target {
 }
 
 impl Txn {
-    /// Returns the negative revisions of the transaction's reads, including those in nested transactions.
-    pub fn revisions_below_0(&mut self) -> Vec<&mut i64> {
-        let actions = self.success.iter_mut().chain(&mut self.failure);
-        Vec::from_iter(actions.flat_map(|action| match action {
-            Action::Range(range) if range.revision < 0 => vec![&mut range.revision],
-            Action::Txn(txn) => txn.revisions_below_0(),
-            _ => Vec::new(),
-        }))
-    }
-
     /// Returns whether all comparisons hold at `revision`. Even nested transactions see the keys before any change.
     pub(crate) fn succeeds(&self, history: &History, revision: i64) -> bool {
         self.compares.iter().all(|compare| compare.holds(history, revision))

@@ -53,20 +53,6 @@ pub enum Op {
     Hold(bool),
 }
 
-impl Op {
-    /// Returns the log format that a node must support to apply this operation.
-    pub fn format(&self) -> u32 {
-        match self {
-            Op::Configure(_) => Feature::StoredConfig.since().0,
-            Op::Agree(_) => Feature::LoggedRetention.since().0,
-            Op::RecordFiles(_) => Feature::RecordedFiles.since().0,
-            Op::Hold(_) => Feature::Hold.since().0,
-            Op::Found(_) | Op::CreateFor(..) | Op::Recover(_) | Op::Resume(_) => 4,
-            _ => 3,
-        }
-    }
-}
-
 /// A group's placement state. Every group stores its origin and the row that it follows. Group 1 also stores the
 /// placement table, the lineage and the configuration.
 #[derive(Clone, Debug, Default)]

@@ -251,7 +251,7 @@ impl ConfigSources {
     }
 
     /// Returns the retention rules for a group whose log has this format. While this node is unsure that it has the
-    /// newest settings, the rules keep all jobs. Only a group with older members uses the file directly.
+    /// newest settings, the rules keep all jobs. Only a log that awaits its upgrade uses the file directly.
     #[must_use]
     pub fn retention(&self, format: LogFormat) -> JobSettings {
         let mut jobs = self.settings().jobs;

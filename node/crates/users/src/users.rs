@@ -75,19 +75,6 @@ impl Change {
             Change::Grant(grant)
         }
     }
-
-    /// Returns the log format that a node must support to apply this change.
-    pub fn format(&self) -> LogFormat {
-        match self {
-            Change::RecordCertificate(_) => Feature::CertificateRecords.since(),
-            Change::Grant(_) => Feature::Grants.since(),
-            Change::Set { .. }
-            | Change::Disable
-            | Change::Remove
-            | Change::AddToken(_)
-            | Change::RevokeToken { .. } => LogFormat(1),
-        }
-    }
 }
 
 pub type Reply = Result<(), Refusal>;

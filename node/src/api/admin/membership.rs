@@ -41,9 +41,9 @@ pub(super) async fn members(context: &GroupContext) -> Result<wire::MembersReply
 pub(super) async fn add(
     context: &GroupContext,
     request: wire::AddMemberRequest,
-    note: Option<Box<Note>>,
+    note: Box<Note>,
 ) -> Result<wire::ChangeReply, Status> {
-    let addition = addition(context, request)?.with_note(note);
+    let addition = addition(context, request)?.with_note(Some(note));
     change(context, Control::GuardedChange(addition, ChangeMode::Apply)).await
 }
 
@@ -78,7 +78,7 @@ fn addition(context: &GroupContext, request: wire::AddMemberRequest) -> Result<C
 pub(super) async fn remove(
     context: &GroupContext,
     request: wire::RemoveMemberRequest,
-    note: Option<Box<Note>>,
+    note: Box<Note>,
 ) -> Result<wire::ChangeReply, Status> {
     let node = NodeId(request.node);
     if context.handles.len() > 1 && context.group == GroupId::FIRST {
@@ -92,7 +92,7 @@ pub(super) async fn remove(
             .await?;
         check_may_leave(context, node)?; // A replica may have started moving to the node meanwhile. No more can.
     }
-    let removal = Change::Remove { node }.with_note(note);
+    let removal = Change::Remove { node }.with_note(Some(note));
     let control =
         if request.force { Control::Change(removal) } else { Control::GuardedChange(removal, ChangeMode::Apply) };
     change(context, control).await

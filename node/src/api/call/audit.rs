@@ -63,15 +63,10 @@ impl AuditRecord {
         AuditRecord { trail: Trail::Administration, ..self }
     }
 
-    /// Returns the note to attach to the operation, which replicates the entry. Returns `None` if a member is too old
-    /// for that, in which case the entry is stored locally.
-    pub(crate) fn replicate(&mut self, context: &GroupContext) -> Option<Box<Note>> {
-        self.is_replicated = context.handle.replica_state().borrow().replicates_audit;
-        self.is_replicated.then(|| Box::new(self.note(context)))
-    }
-
-    pub(crate) fn is_replicated(&self) -> bool {
-        self.is_replicated
+    /// Returns the note to attach to the operation, which replicates the entry.
+    pub(crate) fn replicate(&mut self, context: &GroupContext) -> Box<Note> {
+        self.is_replicated = true;
+        Box::new(self.note(context))
     }
 
     /// Returns the entry in the form in which it is replicated.
@@ -83,7 +78,7 @@ impl AuditRecord {
     }
 
     /// Writes the entry locally, unless it is replicated. Call this before executing the request.
-    pub(crate) async fn begin(&self, context: &GroupContext) {
+    async fn begin(&self, context: &GroupContext) {
         if !self.is_replicated {
             self.write(context, Some(Outcome::Unknown));
             context.audit.flush().await;

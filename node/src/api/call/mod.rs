@@ -68,11 +68,6 @@ impl Call {
         Call { timeout: self.timeout + wait.unwrap_or_default(), ..self }
     }
 
-    /// Returns whether the audit entry must be written locally before proposing. Only [`Call::run`] does that.
-    pub(super) fn is_audited_locally(&self) -> bool {
-        self.audit.as_ref().is_some_and(|record| !record.is_replicated())
-    }
-
     /// Waits for the outcome or the timeout, then ends the call.
     pub(super) async fn run<R>(
         self,
@@ -80,9 +75,6 @@ impl Call {
         applied: impl Future<Output = Result<Applied<R>, Status>>,
         outcome: fn(&R) -> Option<Outcome>,
     ) -> Result<Applied<R>, Status> {
-        if let Some(record) = &self.audit {
-            Box::pin(record.begin(context)).await;
-        }
         let applied = timeout(self.timeout, pin!(applied)).await.unwrap_or_else(|| Err(unconfirmed(self.timeout)));
         self.end(context, applied, outcome)
     }
@@ -119,7 +111,7 @@ pub(super) async fn propose_recorded(
     op: Op,
     mut record: AuditRecord,
 ) -> Result<Applied<Reply>, Status> {
-    let proposal = Proposal { audit: record.replicate(context), ..Proposal::of(op) };
+    let proposal = Proposal { audit: Some(record.replicate(context)), ..Proposal::of(op) };
     let call = Call::begin(context, caller, proposal.op.weight_bytes(), Some(record))?;
     let applied = async { context.handle.request(proposal).await.map_err(|error| refused(context, &error)) };
     call.run(context, applied, audited::outcome).await

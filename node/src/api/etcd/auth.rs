@@ -71,11 +71,7 @@ impl auth_server::Auth for Store {
         self.enter_as_root(&request).await?; // Check permissions first, since hashing is expensive.
         let pb::AuthUserAddRequest { password, options, .. } = request.get_ref();
         let has_password = !password.is_empty() && !options.is_some_and(|options| options.no_password);
-        let password = if has_password {
-            Some(self.logins.hash(password.clone(), self.is_upgraded().await?).await?)
-        } else {
-            None
-        };
+        let password = if has_password { Some(self.logins.hash(password.clone()).await?) } else { None };
         self.change(request, |add| AuthChange::AddUser { user: add.name, password }).await
     }
 
@@ -100,7 +96,7 @@ impl auth_server::Auth for Store {
         if request.get_ref().password.is_empty() {
             return Err(Status::invalid_argument("expected a password, got an empty one"));
         }
-        let password = self.logins.hash(request.get_ref().password.clone(), self.is_upgraded().await?).await?;
+        let password = self.logins.hash(request.get_ref().password.clone()).await?;
         self.change(request, |user| AuthChange::SetPassword { user: user.name, password }).await
     }
 

@@ -6,7 +6,6 @@ use std::{collections::VecDeque, time::Duration};
 use raftdeck_keys::{Keys, Op, Sender};
 use raftdeck_replica::group::MemoryUse;
 use raftdeck_shared::cluster::KeySettings;
-use raftdeck_state_machine::Feature;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tracing::{info, warn};
 
@@ -17,13 +16,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to check whether pieces are needed, while the store is changing and they are still disabled.
 const GROWTH_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Returns a handle for operations that the node itself proposes. If authentication is enabled, they name the node as
-/// their sender. Otherwise they are anonymous, because old releases reject an operation that names a sender.
-fn as_node(store: &Store) -> Store {
-    store.for_sender(if store.handle().key_auth().is_enabled { Sender::Node } else { Sender::Anonymous })
-}
-
-/// Enables pieces once the store needs them and all members support them. Returns when done, or when the node stops.
+/// Enables pieces once the store needs them. Returns when done, or when the node stops.
 pub(super) async fn enable_pieces(store: Store) {
     let mut revisions = store.handle().revision();
     loop {
@@ -33,10 +26,8 @@ pub(super) async fn enable_pieces(store: Store) {
             continue;
         }
         let query = store.handle().query(|replica, _| {
-            // A member that is down may run an older release. The log format only advances once we know that none does.
-            let all_can_read = replica.machine().format().has(Feature::KeyPieces);
             let keys = &replica.machine().service().keys;
-            (keys.has_pieces(), if all_can_read { keys.wanted_pieces() } else { None })
+            (keys.has_pieces(), keys.wanted_pieces())
         });
         let Ok((is_enabled, wanted)) = query.await else { return };
         if is_enabled {
@@ -70,7 +61,7 @@ pub(super) async fn run(store: Store) {
         });
         let Ok(revision) = query.await else { return };
         if let Some(revision) = revision
-            && as_node(&store).run(Op::Compact { revision }).await.is_ok()
+            && store.for_sender(Sender::Node).run(Op::Compact { revision }).await.is_ok()
         {
             info!("the history of the keys begins at revision {revision} now");
         }

@@ -25,11 +25,7 @@ impl Store {
         }
         // Try the action as an ordinary operation. If the store refuses it for its size, retry it as a large one.
         match self.run(Op::Do(action.clone())).await {
-            Err(costly) if is_too_costly(&costly) => {
-                let large = Box::pin(self.execute_large(action)).await;
-                // If a member is too old for large operations, return the original error.
-                large.map_err(|status| if status.code() == Code::Unimplemented { costly } else { status })
-            }
+            Err(status) if is_too_costly(&status) => Box::pin(self.execute_large(action)).await,
             reply => self.respond(reply?).await,
         }
     }
@@ -169,12 +165,7 @@ impl Kv for Store {
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
         let store = self.enter(&request).await?;
         let is_local = is_serializable(request.get_ref());
-        let mut txn = txn(request.into_inner())?;
-        // Older members would apply a read at a negative revision differently, so read the current revision instead.
-        if !txn.revisions_below_0().is_empty() && !store.is_upgraded().await? {
-            txn.revisions_below_0().into_iter().for_each(|revision| *revision = 0);
-        }
-        let action = Action::Txn(txn);
+        let action = Action::Txn(txn(request.into_inner())?);
         let reply = if is_local {
             store.respond(store.read_locally(Op::Do(action)).await?).await?
         } else {

@@ -30,9 +30,9 @@ impl Logins {
         Logins { ttl_ms: u64::from(settings.token_ttl_s) * 1000, used_ms: Mutex::default(), passwords }
     }
 
-    /// Hashes a new password. `is_upgraded` means that no member runs release 0.2.0.
-    pub(crate) async fn hash(&self, password: String, is_upgraded: bool) -> Result<Password, Status> {
-        self.passwords.hash(password, is_upgraded).await
+    /// Hashes a new password.
+    pub(crate) async fn hash(&self, password: String) -> Result<Password, Status> {
+        self.passwords.hash(password).await
     }
 
     /// Returns a new token if `password` matches the stored one. `now_ms` reads the clock.
@@ -59,7 +59,7 @@ impl Logins {
     ) -> Option<Sender> {
         match (token, certified) {
             (Some(token), _) => self.verify(token, auth, now_ms()),
-            // Only name the sender if users exist. Older releases cannot read a sender, but cannot have users either.
+            // Without users, the name decides nothing, so we keep it out of the log.
             (None, Some(name)) if !auth.users.is_empty() => Some(Sender::Certified { name: name.to_owned() }),
             (None, _) => Some(Sender::Anonymous),
         }

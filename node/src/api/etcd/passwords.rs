@@ -1,6 +1,8 @@
 //! Hashes and verifies passwords on blocking threads.
 //!
-//! New passwords use bcrypt, like etcd, so that users can be migrated in either direction. Release 0.2.0 used PBKDF2.
+//! New passwords use bcrypt, like etcd, so that users can be migrated in either direction. PBKDF2 serves passwords
+//! that are too long for bcrypt, and those that release 0.2.0 has stored.
+//!
 //! Verified passwords are cached in memory, hashed with a per-process key, which makes later logins cheap.
 
 use std::{
@@ -72,9 +74,9 @@ impl Passwords {
         Passwords { bcrypt_cost, hashing, waiting: Semaphore::new(WAITING_BYTES_MAX), key, verified: Mutex::default() }
     }
 
-    /// Hashes a new password. `may_use_bcrypt` must be false while any member might not support bcrypt.
-    pub(crate) async fn hash(&self, password: String, may_use_bcrypt: bool) -> Result<Password, Status> {
-        let cost = (may_use_bcrypt && password.len() <= BCRYPT_BYTES_MAX).then_some(self.bcrypt_cost);
+    /// Hashes a new password.
+    pub(crate) async fn hash(&self, password: String) -> Result<Password, Status> {
+        let cost = (password.len() <= BCRYPT_BYTES_MAX).then_some(self.bcrypt_cost);
         // The blocking task owns the permit, so the permit stays taken even if the caller is cancelled.
         let permit = Arc::clone(&self.hashing).acquire_owned().await;
         let hashing = task::spawn_blocking(move || {
@@ -125,7 +127,7 @@ mod tests {
     #[tokio::test]
     async fn only_the_right_password_is_taken_also_when_it_is_remembered() {
         let passwords = Passwords::new(4);
-        let stored = passwords.hash("secret".into(), true).await.unwrap();
+        let stored = passwords.hash("secret".into()).await.unwrap();
         assert_eq!(stored.bcrypt().map(|(cost, _)| cost), Some(4));
         for (given, user, is_correct) in [
             ("secre", Some(stored), false),

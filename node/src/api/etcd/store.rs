@@ -328,8 +328,7 @@ impl Store {
                 return self.propose(op, None).await.and_then(accepted);
             };
             let note = record.replicate(&self.context);
-            record.begin(&self.context).await;
-            let reply = self.propose(op, note).await;
+            let reply = self.propose(op, Some(note)).await;
             let outcome = match &reply {
                 Ok(reply) => outcome_of_keys(reply),
                 Err(status) if is_no_leader(status) => None,
@@ -419,14 +418,6 @@ impl Store {
     pub(super) fn too_many_keys(&self) -> Status {
         let limit = self.reply_keys_max();
         Status::resource_exhausted(format!("the reply has more than {limit} keys, the limit by the memory budget"))
-    }
-
-    /// Returns whether all members have upgraded past release 0.2.0.
-    pub(super) async fn is_upgraded(&self) -> Result<bool, Status> {
-        self.handle()
-            .query(|replica, _| replica.machine().format().has(Feature::EtcdReplies))
-            .await
-            .map_err(|_| stopped())
     }
 
     /// Runs `query` on the local key-value store, without checking permissions.

@@ -11,7 +11,6 @@ use raftdeck_replica::{
     storage::rescue::recovery::RecoveryOutcome,
 };
 use raftdeck_shared::wire::{RecoverReply, RecoverRequest, RecoverySource};
-use raftdeck_state_machine::Feature;
 use tonic::Status;
 
 use super::GroupsService;
@@ -58,8 +57,6 @@ impl GroupsService {
         let has_users = self.context.handles[0].replica_state().borrow().applied > 0;
         let unchecked_user = if has_users { None } else { caller.principal.user().map(ToString::to_string) };
         let file_settings = Some(self.context.config.borrow().file_settings());
-        let has_epochs = self.context.handle.query(|first, _| first.machine().format().has(Feature::Epochs)).await;
-        let has_epochs = has_epochs.map_err(|error| refused(&self.context, &error))?;
         let other_log = tails::fetch(&self.context, recovery.group, request.log_node).await?;
         let recovery_request = RecoveryRequest {
             recovery,
@@ -69,7 +66,6 @@ impl GroupsService {
             unchecked_user,
             file_settings,
             row,
-            has_epochs,
             other_log,
         };
         let kept = handle.recover(recovery_request, lineage).await;

@@ -116,7 +116,7 @@ pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) 
     let op = request.into_op()?;
     op.validate().map_err(invalid)?;
     options::check_parents(&op, group.group_count())?;
-    let note = audit.as_mut().and_then(|record| record.replicate(&group.context));
+    let note = audit.as_mut().map(|record| record.replicate(&group.context));
     let mut proposal = Proposal { op, session, wait: details.wait, user: None, audit: note };
     caller.log_if_refused(scope::confine(&mut proposal, &caller.principal).and(in_scope))?;
     let call = Call::begin(&group.context, caller, proposal.op.weight_bytes(), audit)?.waiting(details.wait);

@@ -111,7 +111,7 @@ fn propose_audited<'a>(
         let context = &group.context;
         let mut record =
             AuditRecord::new(context, caller, wire::OperatorRequest { share: Some(change), ..Default::default() });
-        let proposal = Proposal { audit: record.replicate(context), ..Proposal::of(op) };
+        let proposal = Proposal { audit: Some(record.replicate(context)), ..Proposal::of(op) };
         Call::begin(context, caller, 0, Some(record))?
             .run(context, group.propose(proposal).map_err(to_status), outcome_of_jobs)
             .await

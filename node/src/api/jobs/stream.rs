@@ -357,11 +357,9 @@ impl CallStream {
                     let outcome = execute(Arc::clone(leader), prepared, convert, Arc::clone(&caller));
                     self.begin_cancellable(number, async move { caller.while_unchanged(outcome).await }.boxed());
                 }
-                // The leader must read or write something before proposing, so the call needs its own future.
+                // The leader must read something before proposing, so the call needs its own future.
                 Ok((prepared, convert))
-                    if leader.needs_lookup(&prepared.proposal.op)
-                        || (is_limited && names_jobs(&prepared))
-                        || prepared.call.is_audited_locally() =>
+                    if leader.needs_lookup(&prepared.proposal.op) || (is_limited && names_jobs(&prepared)) =>
                 {
                     let outcome = execute(Arc::clone(leader), prepared, convert, caller);
                     self.futures.push(Box::pin(async move { (number, outcome.await) }));

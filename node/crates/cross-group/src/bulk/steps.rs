@@ -3,13 +3,9 @@
 use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
 
 use futures_util::future::try_join_all;
-use raftdeck_jobs::{
-    BulkChange, BulkStep, Cancel, CancelOutcome, ChangeJob, Delete, HistoryKind, Job, JobId, JobState, Op, Reply,
-    RetryRefusal, Selection,
-};
+use raftdeck_jobs::{BulkStep, HistoryKind, Job, JobId, JobState, Op, Reply, RetryRefusal, Selection};
 use raftdeck_replica::{group::Replica, scheduler::Proposal};
 use raftdeck_shared::client::BulkAction;
-use raftdeck_state_machine::Feature;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -184,44 +180,12 @@ impl PeerRequest for BulkStep {
     type Reply = Option<Stepped>;
 
     async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
-        if !group.read_machine(|machine| machine.format().has(Feature::BulkSteps)).await? {
-            return change_by_id(group, self).await.map(Some);
-        }
         let applied = group.propose_own(Op::BulkStep(self)).await?;
         match applied.reply {
             Reply::BulkStepped(done) => Ok(done.ok().map(|done| Stepped { done, index: applied.index.0 })),
             other => Err(unexpected(&other)),
         }
     }
-}
-
-/// Applies a step using the per-job operations that older members understand. These do not detect whether a job has
-/// changed since it was selected.
-async fn change_by_id(group: &impl LocalGroup, BulkStep { change, selection }: BulkStep) -> Result<Stepped, PeerError> {
-    const CONCURRENT_OPS_MAX: usize = 64;
-    let ops = match change {
-        BulkChange::Cancel => selection.jobs.iter().map(|&job| Op::Cancel(Cancel { job })).collect(),
-        BulkChange::Other(change) => {
-            selection.jobs.iter().map(|&job| Op::ChangeJob(ChangeJob { job, change })).collect()
-        }
-        BulkChange::Delete => vec![Op::Delete(Delete { jobs: selection.jobs.clone() })],
-    };
-    let mut stepped = Stepped { done: 0, index: 0 };
-    for ops in ops.chunks(CONCURRENT_OPS_MAX) {
-        for applied in try_join_all(Vec::from_iter(ops.iter().map(|op| group.propose_own(op.clone())))).await? {
-            stepped.index = applied.index.0;
-            stepped.done += match applied.reply {
-                Reply::Deleted { unfinished } => (selection.jobs.len() - unfinished.len()) as u64,
-                Reply::Cancelled(Ok(CancelOutcome::AlreadyFinished { state })) => {
-                    u64::from(state == Some(JobState::Cancelled))
-                }
-                Reply::Cancelled(outcome) => u64::from(outcome.is_ok()),
-                Reply::JobChanged(outcome) => u64::from(outcome.is_ok()),
-                other => return Err(unexpected(&other)),
-            };
-        }
-    }
-    Ok(stepped)
 }
 
 /// The outcome of retrying one job.

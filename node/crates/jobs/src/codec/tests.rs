@@ -21,32 +21,20 @@ fn released_forms_keep_their_bytes_and_digests() {
 }
 
 #[test]
-fn a_new_field_needs_the_new_format_only_when_it_is_set() {
+fn an_added_field_is_only_written_when_it_is_set() {
     assert_eq!(encode_record(&Logged::of(&Op::Trim(Trim::before(7)), None)), [30, 7]);
     let expiries = vec![Expiry { queues: Queues::Only("mail".into()), through_seq: 3, before_ms: 0 }];
     let op = Op::Trim(Trim { before_ms: 7, expiries });
     let logged = Logged::of(&op, None);
     assert_eq!(read(&encode_record(&logged)).op, op);
-    assert_eq!(logged.format(), LogFormat(6));
     assert!(Logged::Extended(Box::new(Logged::Tick), Field::added_to(&op)).into_call().is_err());
 }
 
 #[test]
-fn a_user_does_not_hide_the_format_of_an_option() {
-    let option = JobOption::CancelledBy(crate::Condition::Finished(JobId(1)));
-    let op = Op::Submit(Submit::with_options(vec![(job(), vec![option])]));
-    assert_eq!(Logged::of(&op, Some("shop")).format(), LogFormat(6));
-}
-
-#[test]
-fn the_link_of_a_retry_is_left_out_for_older_members_and_the_call_stays_the_same() {
+fn the_link_of_a_retry_is_no_part_of_the_digest() {
+    let digest = |options| Op::Submit(Submit::with_options(vec![(job(), options)])).request_digest();
     for others in [vec![], vec![JobOption::Suspended]] {
-        let options = [others, vec![JobOption::RetryOf(JobId(1))]].concat();
-        let op = Op::Submit(Submit::with_options(vec![(job(), options)]));
-        assert_eq!(Logged::of(&op, None).format(), LogFormat(7));
-        let mut older = op.clone();
-        older.downgrade(|feature| LogFormat(6).has(feature));
-        assert!(Logged::of(&older, None).format() < LogFormat(7));
-        assert_eq!(older.request_digest(), op.request_digest());
+        let with_link = [others.clone(), vec![JobOption::RetryOf(JobId(1))]].concat();
+        assert_eq!(digest(with_link), digest(others));
     }
 }

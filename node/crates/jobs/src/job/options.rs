@@ -161,30 +161,6 @@ impl JobOption {
         matches!(self, Self::After { .. } | Self::AfterBatch { .. } | Self::Event(_))
     }
 
-    /// Returns the oldest log format that supports this option.
-    pub(crate) fn format(&self) -> u32 {
-        match self {
-            Self::After { if_failed: IfFailed::Only, .. } => 2,
-            Self::Unique(_) | Self::After { .. } | Self::Event(_) | Self::Key(_) => 1,
-            Self::Expires { .. }
-            | Self::Needs(_)
-            | Self::Weight { .. }
-            | Self::Batch(_)
-            | Self::AfterBatch { .. }
-            | Self::Suspended
-            | Self::Fence { .. }
-            | Self::Progress(_) => 2,
-            Self::UnknownHandler
-            | Self::WithoutResult(_)
-            | Self::Parent { .. }
-            | Self::BatchEnded { .. }
-            | Self::Scheduled { .. } => 4,
-            Self::Owner(_) | Self::Notes(_) => 5,
-            Self::CancelledBy(_) => 6,
-            Self::RetryOf(_) => 7,
-        }
-    }
-
     /// Estimates the option's size in a request.
     pub(crate) fn weight_bytes(&self) -> usize {
         match self {

@@ -254,7 +254,7 @@ impl Op {
         for_request!(self, request => request.validate())
     }
 
-    /// Compresses the payloads of a submit. [`Op::downgrade`] undoes this if a member runs an older release.
+    /// Compresses the payloads of a submit.
     pub fn compress_payloads(&mut self) {
         if let Op::Submit(submit) = self {
             for (job, _) in &mut submit.jobs {

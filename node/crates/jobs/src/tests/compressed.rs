@@ -68,15 +68,6 @@ fn limits_count_the_submitted_bytes() {
 }
 
 #[test]
-fn older_members_get_the_entry_that_they_know() {
-    let plain = submit(vec![vec![b'x'; 5_000]], &[]);
-    let mut op = compressed(&plain);
-    assert_eq!(Logged::of(&op, None).format(), LogFormat(7));
-    op.downgrade(|feature| LogFormat(6).has(feature));
-    assert_eq!(entry(&op), entry(&plain));
-}
-
-#[test]
 fn an_entry_with_an_altered_block_is_refused() {
     let op = compressed(&submit(vec![b"0123456789".repeat(500)], &[]));
     let entry = entry(&op);

@@ -1,7 +1,7 @@
 //! Running a schedule manually, and replacing a failing schedule.
 
 use super::*;
-use crate::{Extras, Logged};
+use crate::Extras;
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -170,7 +170,6 @@ fn a_log_of_format_6_keeps_its_behaviour_and_its_rows() {
         let state = crate::ScheduleState { is_last_job_outdated, ..state.clone() };
         assert_eq!(decode_record(&encode_record(&state)), Ok(state));
     }
-    assert_eq!(Logged::of(&Op::RunSchedule(RunSchedule { name: "s".into() }), None).format(), LogFormat(7));
 }
 
 #[test]

@@ -25,14 +25,6 @@ fn round_robin_continues_from_claim_to_claim_and_skips_closed_queues() {
 }
 
 #[test]
-fn round_robin_falls_back_to_the_default_order_while_a_member_is_older() {
-    let claim = claim_of(&[], &["h".into()]);
-    let mut op = Op::Claim(Claim { round_robin: true, ..claim.clone() });
-    op.downgrade(|_| false);
-    assert_eq!(op, Op::Claim(claim));
-}
-
-#[test]
 fn a_burst_of_due_jobs_delays_no_other_queue_and_no_schedule() {
     let mut log = TestLog::with_bounds(steps_of_ten);
     log.try_submit(vec![NewJob { delay_ms: 1, ..in_queue("burst") }; 100]).unwrap();

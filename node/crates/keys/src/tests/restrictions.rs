@@ -206,11 +206,3 @@ fn imported_users_beyond_the_limit_can_be_deleted_and_get_new_passwords() {
     auth.changed(&SetPassword { user: "1".into(), password: PASSWORD }).unwrap();
     assert_eq!(auth.changed(&AddRole { role: "more".into() }).err(), Some(Refusal::AuthTooLarge));
 }
-
-#[test]
-fn revisions_below_0_are_found_at_any_depth() {
-    let Op::Do(Action::Txn(mut txn)) = nested(Action::Range(Range { revision: -1, ..Range::default() })) else {
-        panic!()
-    };
-    assert_eq!(txn.revisions_below_0(), [&mut -1]);
-}

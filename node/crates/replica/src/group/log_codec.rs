@@ -4,7 +4,7 @@
 use std::fmt;
 
 use raftdeck_jobs::Logged;
-use raftdeck_state_machine::{Call, Feature, LogFormat, Operation as _};
+use raftdeck_state_machine::{Call, LogFormat, Operation as _};
 use raftdeck_users::audit::Note;
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
@@ -29,17 +29,12 @@ const UPGRADE: u8 = 124;
 const AUDITED: u8 = 123;
 const RECORD: u8 = 122;
 
-/// Returns the log format that a node must support to apply a call.
+/// Returns the log format that all nodes must read before a call enters the log.
 pub(super) fn format(call: &Call<Op>) -> LogFormat {
-    let op_format = match &call.op {
-        Op::Jobs(op) => Logged::of(op, call.user.as_deref()).format(),
-        Op::Keys(op) => LogFormat(op.format()),
-        Op::Users(op) => op.change.format(),
-        Op::Placement(op) => LogFormat(op.format()),
+    match &call.op {
         Op::Upgrade(format) => *format,
-        Op::Record(_) => Feature::Audit.since(),
-    };
-    if call.audit.is_some() { op_format.max(Feature::Audit.since()) } else { op_format }
+        Op::Jobs(_) | Op::Keys(_) | Op::Users(_) | Op::Placement(_) | Op::Record(_) => LogFormat::FLOOR,
+    }
 }
 
 /// Serialises a call. A call with an audit log entry (a note) is wrapped in the `AUDITED` variant.

@@ -13,7 +13,7 @@ use raftdeck_shared::{cluster::ClusterSettings, identity::Role};
 use raftdeck_state_machine::{Call, Feature};
 use raftdeck_users::Users;
 
-use super::{Command, Machine, Refused, Replica, Support};
+use super::{Command, Machine, Refused, Replica};
 use crate::storage::Tail;
 
 /// How many terms a recovery skips, because the lost replicas may have held elections without this one.
@@ -57,8 +57,6 @@ pub struct RecoveryRequest {
     /// The group's row in this node's table, which the new generation starts with. A restart can roll the table back to
     /// before the recovery, and the reconciler would otherwise complete a move that the recovery cancelled.
     pub row: Option<Group>,
-    /// True if group 1's format shows that all nodes support epochs. A group that starts empty has no format yet.
-    pub has_epochs: bool,
     /// The longer log of a replica that has lost its state.
     pub other_log: Option<Tail>,
 }
@@ -73,9 +71,6 @@ impl RecoveryRequest {
         let Recovery { group, generation, .. } = self.recovery;
         let refuse = |why: &str| Err(Refused::NotNow(format!("group {} {why}", group.0)));
         self.recovery.check_after(raft.origin().generation).map_err(|why| Refused::NotNow(why.to_string()))?;
-        if let Support::Older(node) = replica.support(Feature::Origin) {
-            return Err(Refused::OlderRelease(node));
-        }
         // Allow a stuck leader: a corrupt record may stop it from making the snapshot that its majority needs, and it
         // has every committed entry.
         let is_stuck_leader = raft.leader() == Some(raft.id())
@@ -137,12 +132,7 @@ impl RecoveryRequest {
         apply(machine, ops);
         // Skip past any index or id that the lost replicas may have handed out.
         let steps = u64::from(generation - before);
-        let skipped = steps * PER_GENERATION;
-        if self.has_epochs || machine.format().has(Feature::Epochs) {
-            machine.await_epoch(skipped);
-        } else {
-            machine.skip(skipped);
-        }
+        machine.await_epoch(steps * PER_GENERATION);
 
         // This node becomes the only voter.
         let mut membership = Membership { storages: [(node, storage)].into(), ..Membership::from_voters([node]) };
@@ -254,7 +244,6 @@ mod tests {
             unchecked_user: None,
             file_settings: None,
             row: None,
-            has_epochs: true,
             other_log: None,
         }
     }

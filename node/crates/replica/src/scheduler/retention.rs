@@ -51,7 +51,6 @@ struct RuleInputs {
     format: LogFormat,
     is_held: bool,
     may_agree: bool,
-    may_record_files: bool,
     membership: Index,
 }
 
@@ -97,10 +96,7 @@ impl Retention {
         let rule_inputs = RuleInputs {
             format: cx.replica.machine().format(),
             is_held: cx.replica.machine().service().placement.is_held(),
-            may_agree: cx.settings.group == GroupId::FIRST
-                && cx.leads_with_all_entries()
-                && cx.replica.support(Feature::LoggedRetention).is_all(),
-            may_record_files: cx.replica.support(Feature::RecordedFiles).is_all(),
+            may_agree: cx.settings.group == GroupId::FIRST && cx.leads_with_all_entries(),
             membership: cx.raft().log().membership_index(),
         };
         let is_repeat_due = self.agree_again_ms.is_some_and(|at_ms| cx.now_ms >= at_ms);
@@ -112,9 +108,7 @@ impl Retention {
         if rule_inputs.may_agree {
             let agreement = config.agreement(cx.raft().id(), cx.raft().membership());
             ops.extend(agreement.settings.map(|settings| raftdeck_placement::Op::Agree(settings.to_toml())));
-            if rule_inputs.may_record_files {
-                ops.extend(agreement.files.map(raftdeck_placement::Op::RecordFiles));
-            }
+            ops.extend(agreement.files.map(raftdeck_placement::Op::RecordFiles));
         }
         self.agree_again_ms = (!ops.is_empty()).then_some(cx.now_ms + REPEAT_AFTER_MS);
         cx.replica.set_agreement(ops);

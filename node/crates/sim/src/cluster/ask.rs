@@ -89,7 +89,7 @@ impl Cluster {
             return Ok(ticket);
         };
         up.tickets.insert(ticket);
-        let audit = super::audit::note(&op, up.scheduler.replica());
+        let audit = super::audit::note(&op);
         let wait = wait_ticks.map(|ticks| Duration::from_micros(ticks * self.tick_us));
         self.enqueue(
             node,

@@ -8,9 +8,8 @@ use raftdeck_users::audit::{Note, Trail};
 
 use crate::Violation;
 
-/// Returns the audit note to attach to an operation. Returns `None` if we do not audit this kind of operation, or if
-/// the replica does not replicate the audit log.
-pub(super) fn note(op: &Op, replica: &Replica) -> Option<Box<Note>> {
+/// Returns the audit note to attach to an operation. Returns `None` if we do not audit this kind of operation.
+pub(super) fn note(op: &Op) -> Option<Box<Note>> {
     use raftdeck_jobs::Op::{Cancel, ChangeJob, Delete, PauseQueue, Purge, SendEvent, SetLimits};
     let trail = match op {
         Op::Jobs(PauseQueue(_) | Purge(_) | SetLimits(_)) => Trail::Administration,
@@ -18,7 +17,7 @@ pub(super) fn note(op: &Op, replica: &Replica) -> Option<Box<Note>> {
         Op::Jobs(SendEvent(_)) => Trail::Applications,
         _ => return None,
     };
-    replica.replicates_audit().then(|| Box::new(Note { trail, request: op.to_string().into(), records_refusal: true }))
+    Some(Box::new(Note { trail, request: op.to_string().into(), records_refusal: true }))
 }
 
 /// The indexes of the committed operations that must be in the audit log.

@@ -220,7 +220,6 @@ mod tests {
 
         let recovery = Recovery { group: cluster.group, node, generation: 1, silent: [].into() };
         let recovery_request = RecoveryRequest {
-            has_epochs: true,
             other_log: None,
             recovery,
             source: Source::Replica,

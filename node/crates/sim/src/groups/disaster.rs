@@ -162,7 +162,6 @@ fn order_recovery(
         unchecked_user: None,
         file_settings: None,
         row: None,
-        has_epochs: true,
         other_log: None,
     }))
 }

@@ -1,7 +1,7 @@
 //! Decides whether a request enters the log. Requests from every protocol go through this check, as do predictions.
 
 use raftdeck_raft::{Entry, Index, NodeId, RoleKind};
-use raftdeck_state_machine::{At, Feature, LogFormat, Operation as _, SESSION_TTL_MS, SessionCall};
+use raftdeck_state_machine::{At, Operation as _, SESSION_TTL_MS, SessionCall};
 use serde::{Deserialize, Serialize};
 
 use super::{Replica, proposals::Proposal, sharing::can_share};
@@ -26,21 +26,6 @@ pub enum Prediction {
     Idle,
 }
 
-/// Returns the format that all nodes must have confirmed before a call of `format` enters the log.
-///
-/// A node that is down may run an older release, and would then be unable to catch up. However, some calls of formats
-/// up to 5 were released without this check, and must keep working while a node is down.
-fn format_to_confirm(call: &Call, format: LogFormat) -> Option<LogFormat> {
-    if call.audit.is_some() {
-        return Some(format);
-    }
-    match (&call.op, format.0) {
-        (_, 6..) | (Op::Users(_) | Op::Placement(_) | Op::Record(_), 5) => Some(format),
-        (Op::Jobs(_), 4 | 5) => Some(LogFormat(4)),
-        _ => None,
-    }
-}
-
 impl Replica {
     pub fn set_guard(&mut self, guard: Guard) {
         self.guard = guard;
@@ -50,7 +35,7 @@ impl Replica {
     pub(super) fn request(
         &mut self,
         ticket: Ticket,
-        mut call: Call,
+        call: Call,
         wait_ticks: u64,
         proposals: &mut Vec<Proposal>,
         now_ms: u64,
@@ -60,7 +45,7 @@ impl Replica {
             return;
         }
         let until_tick = self.ticks + wait_ticks;
-        match self.admit(&mut call, proposals) {
+        match self.admit(&call, proposals) {
             Err(refused) => effects.replies.push((ticket, Err(refused))),
             Ok(Admitted::NoJobs) if wait_ticks > 0 => self.long_polls.wait(ticket, call, until_tick),
             Ok(Admitted::NoJobs) => {
@@ -79,7 +64,7 @@ impl Replica {
 
     /// Predicts what would happen to a call if it were requested now. `unix_ms` is the wall clock.
     #[must_use]
-    pub fn predict(&self, mut call: Call, unix_ms: u64) -> Prediction {
+    pub fn predict(&self, call: Call, unix_ms: u64) -> Prediction {
         let machine = &self.machine;
         if let Some(session) = call.session {
             if machine.has_run(session) || self.long_polls.in_flight().any(|poll| poll.session == call.session) {
@@ -89,7 +74,7 @@ impl Replica {
                 return Prediction::Refused;
             }
         }
-        let admitted = self.admit(&mut call, &[]);
+        let admitted = self.admit(&call, &[]);
         if call.op.as_claim().is_some() {
             return if admitted == Ok(Admitted::ToLog) { Prediction::Ready } else { Prediction::Idle };
         }
@@ -116,8 +101,8 @@ impl Replica {
         state.jobs.conflict(submit, at).or_else(|| state.fenced(op, at)).is_some()
     }
 
-    /// Checks a call and converts it to a form that all members can read. `proposals` will enter the log ahead of it.
-    fn admit(&self, call: &mut Call, proposals: &[Proposal]) -> Result<Admitted, Refused> {
+    /// Checks whether a call may enter the log. `proposals` will enter the log ahead of it.
+    fn admit(&self, call: &Call, proposals: &[Proposal]) -> Result<Admitted, Refused> {
         if self.raft.role() != RoleKind::Leader {
             return Err(Refused::NotLeader { leader: self.raft.leader() });
         }
@@ -126,7 +111,7 @@ impl Replica {
             return Err(Refused::NoMajority);
         }
         self.check_leases(call)?;
-        self.downgrade_for_members(call)?;
+        self.check_format(call)?;
         // A retried call just gets its original answer, so it needs neither room nor a handler.
         if call.session.is_some_and(|session| !self.machine.is_new_call(session)) {
             return Ok(Admitted::ToLog);
@@ -161,24 +146,12 @@ impl Replica {
         Ok(())
     }
 
-    /// Removes from the call what an older member cannot read. Refuses the call if that would change its meaning.
-    fn downgrade_for_members(&self, call: &mut Call) -> Result<(), Refused> {
-        if let Op::Jobs(op) = &mut call.op {
-            op.downgrade(|feature| self.support(feature).is_all());
+    /// Refuses a call that a member may be unable to read.
+    fn check_format(&self, call: &Call) -> Result<(), Refused> {
+        match self.support_of_format(log_codec::format(call)) {
+            Support::All => Ok(()),
+            Support::Older(node) | Support::Unconfirmed(node) => Err(Refused::OlderRelease(node)),
         }
-        if call.user.is_some() && !self.support(Feature::Shares).is_all() {
-            call.user = None;
-        }
-        let format = log_codec::format(call);
-        if let Support::Older(node) = self.support_of_format(format) {
-            return Err(Refused::OlderRelease(node));
-        }
-        if let Some(required) = format_to_confirm(call, format)
-            && let Support::Unconfirmed(node) = self.support_of_format(required)
-        {
-            return Err(Refused::OlderRelease(node));
-        }
-        Ok(())
     }
 
     /// Refuses a job operation that names an unknown handler. A new leader may not have applied all registrations yet,

@@ -121,23 +121,15 @@ impl Replica {
         }
     }
 
-    /// Returns whether operations can carry audit log entries. Until the log has that format, only a leader can tell.
-    #[must_use]
-    pub fn replicates_audit(&self) -> bool {
-        self.machine.format().has(Feature::Audit)
-            || (self.raft.role() == RoleKind::Leader && self.support(Feature::Audit).is_all())
-    }
-
     /// Sets the nodes of the cluster. All of them must be able to read a log format before we use it.
     pub(in crate::group) fn set_cluster(&mut self, nodes: impl Iterator<Item = NodeId>) {
         self.formats.nodes = nodes.collect();
     }
 
-    /// Records the log's *origin*, a unique id of its bootstrap, along with the first client operation. Waits until all
-    /// members can read that operation.
+    /// Records the log's *origin*, a unique id of its bootstrap, along with the first client operation.
     fn add_origin(&self, proposals: &mut [Proposal]) {
         let origin = self.raft.origin();
-        if origin.is_recorded() || !self.support(Feature::Origin).is_all() {
+        if origin.is_recorded() {
             return;
         }
         let stamp_ms = proposals[0].command.stamp_ms;
@@ -207,7 +199,6 @@ impl Replica {
         self.outage.record_leading(term, now_ms, election_ms);
         if let Some(first) = proposals.first()
             && let Some(ms) = self.outage.end(term, now_ms, election_ms)
-            && self.support(Feature::SteadyTime).is_all()
             && self.machine.service().keys.lease_count() > 0
         {
             let op = raftdeck_keys::Op::Outage { ms }.sent_by(&raftdeck_keys::Sender::Node);
@@ -225,11 +216,9 @@ impl Replica {
         self.add_upgrade(&mut proposals);
         self.add_origin(&mut proposals);
         self.add_settings(&mut proposals);
-        if self.support(Feature::SteadyTime).is_all() {
-            // If no command in the log has an elapsed time yet, pass no term, so that this one gets it.
-            let term = self.machine.format().has(Feature::SteadyTime).then(|| self.raft.term());
-            self.log_time.add_elapsed(proposals.iter_mut().map(|p| &mut p.command), term, now_ms);
-        }
+        // If no command in the log has an elapsed time yet, pass no term, so that this one gets it.
+        let term = self.machine.format().has(Feature::SteadyTime).then(|| self.raft.term());
+        self.log_time.add_elapsed(proposals.iter_mut().map(|p| &mut p.command), term, now_ms);
         let refused = match self.raft.propose(proposals.iter().map(|p| p.command.encode()).collect()) {
             Ok((term, first)) => {
                 self.log_time.proposed(term, stamp_ms, now_ms);

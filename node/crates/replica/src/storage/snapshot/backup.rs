@@ -49,9 +49,6 @@ const MAGIC: &[u8; 15] = b"raftdeck backup";
 /// The newest format that this release reads and writes.
 const FORMAT: u8 = 3;
 
-/// The last log format that we store as a backup of format 2, so that 0.6.0 can restore a backup made mid-upgrade.
-const LOG_FORMAT_OF_FORMAT_2: u32 = 7;
-
 /// Maximum size of a header.
 const HEADER_BYTES_MAX: usize = 8 << 20;
 
@@ -231,11 +228,10 @@ pub fn describe(sealed: &Sealed) -> BackupHeader {
 /// Encodes the part of a backup file that precedes the database.
 #[must_use]
 pub fn preface(header: &BackupHeader) -> Vec<u8> {
-    let format = if header.log_format > LOG_FORMAT_OF_FORMAT_2 { FORMAT } else { 2 };
     let header = header.encode_to_vec();
     let length = u32::try_from(header.len()).expect("a header is short");
     let checksum = crc32fast::hash(&header);
-    [&MAGIC[..], &[format], &length.to_le_bytes(), &checksum.to_le_bytes(), &header].concat()
+    [&MAGIC[..], &[FORMAT], &length.to_le_bytes(), &checksum.to_le_bytes(), &header].concat()
 }
 
 /// Reads a backup and passes each group's database to `take` in parts, with their offsets. A checksum is only verified

@@ -80,7 +80,6 @@ impl RemovalRun<'_> {
             unchecked_user: None,
             file_settings: None,
             row: None,
-            has_epochs: true,
             other_log: None,
         };
         self.until(|run| {
