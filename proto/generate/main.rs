@@ -14,31 +14,6 @@ use prost::Message as _;
 use prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet};
 use tonic_prost_build::Builder;
 
-/// Replaces the fields that [`without_legacy_fields`] removes.
-const LEGACY_FIELD: &str = r#"    /// The fields of release 0.1.0, unless the reader has set `typed_only`.
-    #[prost(oneof = "crate::legacy::Legacy", tags = "8, 9, 11, 12, 13, 14, 15, 16, 17, 18, 19")]
-    #[serde(skip)]
-    pub legacy: ::core::option::Option<crate::legacy::Legacy>,
-"#;
-
-/// The calls that were added to a service after its release. They get default methods, so that existing implementations
-/// of the trait still compile.
-const ADDED_CALLS: &[&str] = &[
-    "record_backup",
-    "end_hold",
-    "read_tail",
-    "search_audit",
-    "reload",
-    "find_keys",
-    "process_log",
-    "set_clock",
-    "drop_message",
-    "record_certificates",
-    "check_user_change",
-    "check_member_change",
-    "check_place",
-];
-
 const PROTO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 fn main() -> ExitCode {
@@ -52,14 +27,9 @@ fn main() -> ExitCode {
         .btree_map(".raftdeck.v1.BulkReply")
         .emit_rerun_if_changed(false)
         .out_dir(&out);
-    recorded(builder.codec_path("crate::codec::Codec"), &set)
-        .compile_fds(without_legacy_fields(set.clone()))
-        .expect("code generation");
+    recorded(builder.codec_path("crate::codec::Codec"), &set).compile_fds(set.clone()).expect("code generation");
     let packages = ["raftdeck.v1.rs", "etcdserverpb.rs", "v3lockpb.rs", "v3electionpb.rs"];
     let code = packages.map(|name| (name, fs::read_to_string(out.path().join(name)).expect("generated code")));
-    let observation = "pub struct Observation {\n";
-    let code = code.map(|(name, code)| (name, code.replace(observation, &format!("{observation}{LEGACY_FIELD}"))));
-    let code = code.map(|(name, code)| (name, with_default_methods(code)));
     let code = code.map(|(name, code)| (name, unary::with_shared_calls(&code)));
 
     for (name, wanted) in code.into_iter().chain([("descriptors.rs", descriptors(&set))]) {
@@ -76,27 +46,6 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Adds default bodies for [`ADDED_CALLS`]. Tonic's own option for this would also change the stream types.
-fn with_default_methods(mut code: String) -> String {
-    for method in ADDED_CALLS {
-        let Some(start) = code.find(&format!("async fn {method}(\n            &self,")) else { continue };
-        let end = start + code[start..].find(';').expect("a method without a body ends with a semicolon");
-        let body = " {
-            Err(tonic::Status::unimplemented(\"this server does not have the call\"))
-        }";
-        code.replace_range(end..=end, body);
-    }
-    code
-}
-
-/// Removes the release 0.1.0 fields from `Observation`, since they would increase its size by half.
-fn without_legacy_fields(mut set: FileDescriptorSet) -> FileDescriptorSet {
-    let mut messages = set.file.iter_mut().flat_map(|file| &mut file.message_type);
-    let observation = messages.find(|message| message.name() == "Observation").expect("the message");
-    observation.field.retain(|field| !matches!(field.number(), 8 | 9 | 11..=19));
-    set
-}
-
 /// Derives serde for the observations, statuses and jobs that recordings store as JSON. Also boxes large, rare
 /// variants, because thousands of observations are kept in memory.
 fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
@@ -104,9 +53,8 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
         builder = builder.boxed(format!(".raftdeck.v1.Observation.what.{large}"));
     }
     builder = builder.boxed(".raftdeck.v1.NewJob.fence").boxed(".raftdeck.v1.Job.progress");
-    // A frame is only moved once, so boxing would gain nothing, and it would change a released type.
+    // A frame is only moved once, so boxing would gain nothing.
     builder = builder.enum_attribute(".raftdeck.v1.PeerFrame.frame", "#[allow(clippy::large_enum_variant)]");
-    builder = builder.field_attribute(".raftdeck.v1.Fault.ended", "#[serde(skip)]");
     for (field, is_unset) in [
         ("MemberAddress.etcd", "String::is_empty"),
         ("MemberAddress.http", "String::is_empty"),

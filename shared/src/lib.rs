@@ -37,7 +37,6 @@ pub mod ids;
 pub mod issuer;
 #[doc(hidden)]
 pub mod job_events;
-pub mod legacy;
 #[doc(hidden)]
 pub mod moment;
 #[doc(hidden)]

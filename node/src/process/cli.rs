@@ -6,7 +6,7 @@
 use std::{env, io, os::unix::process::CommandExt as _, path::PathBuf, process::Command, sync::Arc};
 
 use clap::{Arg, ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use raftdeck_platform::{legacy, resources::free_space};
+use raftdeck_platform::resources::free_space;
 use raftdeck_replica::storage::StorageError;
 use raftdeck_shared::{
     cluster::{ClusterFile, Given, NodeEntry, SETTINGS, SWITCH},
@@ -76,7 +76,7 @@ struct NodeSelector {
     #[arg(long, env = "RAFTDECK_CLUSTER")]
     cluster: PathBuf,
     /// Name or id of the node
-    #[arg(long, env = legacy::name_variable(env::var_os("RAFTDECK_NODE").as_deref()))]
+    #[arg(long, env = "RAFTDECK_NODE")]
     node: String,
 }
 

@@ -213,26 +213,6 @@ async fn jobs_of_the_benchmark_need_no_handler_in_the_cluster_file() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_observer_gets_the_fields_and_the_filter_of_the_first_release_unless_it_declines_them() {
-    let node = Node::start(4).await;
-    node.client().submit(job("echo", "seen"), TIMEOUT).await.unwrap();
-    let kind = wire::ObservationKind::Job.into();
-    for typed_only in [false, true] {
-        let request = wire::ObserveRequest { from_seq: Some(0), kinds: vec![kind], typed_only, ..Default::default() };
-        let mut events = node.admin().observe(request).await.unwrap().into_inner();
-        assert!(matches!(next(&mut events).await, Event::Snapshot(_)));
-        let mut seen = Vec::new();
-        while seen.is_empty() {
-            seen = next_observations(&mut events).await;
-        }
-        assert!(matches!(seen[0].what, Some(wire::observation::What::Job(_))), "{seen:?}");
-        let fields = seen[0].legacy.as_ref().map(|legacy| (legacy.0.kind, legacy.0.cause.contains("submitted")));
-        assert_eq!(fields, (!typed_only).then_some((kind, true)), "{seen:?}");
-    }
-    node.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn observations_have_no_gap_and_can_be_resumed() {
     let node = Node::start(4).await;
     let client = node.client();

@@ -1,7 +1,7 @@
 //! A node's clocks, addresses, telemetry, faults and resources. Each module only imports those listed before it:
 //!
 //! - [`clock`] and [`cluster_time`] tell the time, and [`address_book`] has the other nodes' addresses.
-//! - [`telemetry`] records what the node does, and [`legacy`] formats it for programs written for release 0.1.0.
+//! - [`telemetry`] records what the node does.
 //! - [`faults`] injects faults on request.
 //! - [`resources`] tracks memory and disk space.
 
@@ -9,6 +9,5 @@ pub mod address_book;
 pub mod clock;
 pub mod cluster_time;
 pub mod faults;
-pub mod legacy;
 pub mod resources;
 pub mod telemetry;

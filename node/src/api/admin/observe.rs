@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_platform::{clock::wall_ms, legacy, telemetry::observer::Page};
+use raftdeck_platform::{clock::wall_ms, telemetry::observer::Page};
 use raftdeck_replica::codec::summary;
 use raftdeck_shared::{
     describe::kind,
@@ -294,8 +294,7 @@ impl Reader {
                 [0, self.context.group.0].contains(&o.group)
                     && (topics.is_empty() || o.what.as_ref().is_some_and(|what| topics.contains(&kind(what).1.into())))
             };
-            let wanted = observations.into_iter().filter(is_wanted);
-            let list: Vec<_> = wanted.filter_map(|o| legacy::for_reader(o, &self.request)).collect();
+            let list: Vec<_> = observations.into_iter().filter(is_wanted).collect();
             if !list.is_empty() && !self.send(Event::Observations(wire::Observations { list, sent: Vec::new() })).await
             {
                 return false;

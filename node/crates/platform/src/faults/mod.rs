@@ -32,7 +32,7 @@ use tokio::{sync::watch, time::Instant};
 use tracing::warn;
 
 use self::link::Random;
-use crate::{address_book::AddressBook, clock::wall_ms, cluster_time, legacy, telemetry::observer::Observer};
+use crate::{address_book::AddressBook, clock::wall_ms, cluster_time, telemetry::observer::Observer};
 
 pub use self::{effects::Direction, link::Delivery};
 
@@ -106,7 +106,6 @@ impl Active {
             left_ms: millis(self.until.saturating_duration_since(now)),
             label: self.label.clone(),
             effect: Some(self.effect(now)),
-            ended: String::new(),
             end: FaultEnd::Unspecified.into(),
         }
     }
@@ -301,7 +300,7 @@ impl State {
         let ended: Vec<wire::Fault> = ended
             .map(|(id, mut active)| {
                 active.end_stall(now);
-                wire::Fault { end: how.into(), ended: legacy::fault_end(how).into(), ..active.to_wire(id, now) }
+                wire::Fault { end: how.into(), ..active.to_wire(id, now) }
             })
             .collect();
         self.ended.extend(ended.iter().cloned());

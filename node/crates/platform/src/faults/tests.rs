@@ -92,7 +92,6 @@ async fn a_fault_expires_and_is_still_listed() {
     assert_eq!(faults.active().iter().map(|f| f.id).collect::<Vec<_>>(), [long]);
     let ended = faults.ended();
     assert_eq!((ended[0].id, ended[0].end(), ended[0].effect.unwrap().dropped), (short.id, FaultEnd::Expired, 3));
-    assert_eq!((short.ended.as_str(), ended[0].ended.as_str()), ("", "ran out"));
     let (active, expired) = (FaultEnd::Unspecified, FaultEnd::Expired);
     assert_eq!(observed(&faults), [(long, Some(3), active), (short.id, Some(2), active), (short.id, Some(2), expired)]);
     // The last fault expires too. A fault injected after that must still expire by itself.

@@ -9,7 +9,7 @@ use raftdeck_cross_group::{
     search::{Collector, SLICE, Search, Step},
 };
 use raftdeck_jobs::{Job, JobId};
-use raftdeck_platform::{cluster_time, legacy};
+use raftdeck_platform::cluster_time;
 use raftdeck_shared::{
     client::PAGE_BYTES,
     groups::group_of_job,
@@ -66,9 +66,7 @@ pub(crate) fn list<'a>(
             count(&search, before, as_of).await.map_err(to_status)?
         } else {
             let step = |before, rows| search.step(before, rows);
-            page(step, before, limit, Instant::now() + SLICE, legacy::accepts_empty_page(request))
-                .await
-                .map_err(to_status)?
+            page(step, before, limit, Instant::now() + SLICE, accepts_empty_page(request)).await.map_err(to_status)?
         };
         reply.next_before_ms = Some(0);
         // With several groups, the next page's position also needs a submit time, since job IDs only order jobs within
@@ -88,6 +86,19 @@ pub(crate) fn list<'a>(
             .map_err(to_status)?;
         Ok(reply)
     })
+}
+
+/// Returns whether the caller can handle an empty page. That requires resuming from `next_before`, and not after a
+/// page's last job. A search or a summary implies that the caller does so.
+fn accepts_empty_page(request: &wire::ListRequest) -> bool {
+    let wire::ListRequest { allow_empty, summary, words, error, older_than_ms, newer_than_ms, batch, .. } = request;
+    *allow_empty
+        || *summary
+        || !words.is_empty()
+        || !batch.is_empty()
+        || !error.is_empty()
+        || *older_than_ms > 0
+        || *newer_than_ms > 0
 }
 
 /// Returns the requested page size, where 0 means the default.

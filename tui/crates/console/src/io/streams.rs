@@ -250,7 +250,6 @@ impl Watch {
         let request = self.sender.request(wire::ObserveRequest {
             from_seq,
             boot_id: self.boot_id.clone(),
-            typed_only: true,
             with_messages: true,
             ..Default::default()
         });

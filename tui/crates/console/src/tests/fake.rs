@@ -44,7 +44,6 @@ impl Answers for Script {
     }
 
     fn observe(&self, request: wire::ObserveRequest) -> Result<BoxStream<'static, Event>, Status> {
-        assert!(request.typed_only);
         let updates = BroadcastStream::new(self.events.subscribe()).filter_map(async |event| event.ok());
         let _ = self.report.send(Received::Observe { from_seq: request.from_seq, boot_id: request.boot_id });
         Ok(stream::iter([Event::Snapshot(self.snapshot.clone())]).chain(updates).boxed())
