@@ -26,7 +26,7 @@ use self::{
     sessions::Sessions,
 };
 use crate::{
-    groups::{FORWARD_HEADER, GROUP_HEADER, ROUTES_HEADER},
+    groups::{GROUP_HEADER, ROUTES_HEADER},
     ids::{GroupId, JobId, LeaseToken},
     operations::OperationRequest,
     wire::{self, jobs_client::JobsClient},
@@ -388,7 +388,7 @@ impl Client {
         request.set_timeout(limit);
         let (name, value) = match (&self.router, self.requester.routes.group) {
             (Some(_), _) => (ROUTES_HEADER, 1),
-            (None, NO_GROUP) => (FORWARD_HEADER, 1),
+            (None, NO_GROUP) => return request,
             (None, group) => (GROUP_HEADER, group.0),
         };
         request.metadata_mut().insert(name, value.into());

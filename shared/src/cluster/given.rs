@@ -13,7 +13,7 @@ use toml::{Table, Value};
 use super::ClusterFile;
 
 /// The option name, value placeholder and help text of each setting. A switch needs no value.
-pub const SETTINGS: [(&str, &str, &str); 31] = [
+pub const SETTINGS: [(&str, &str, &str); 30] = [
     ("listen-api", "IP:PORT", "Bind the API port to this address instead of the advertised one"),
     ("listen-peer", "IP:PORT", "Bind the peer port to this address instead of the advertised one"),
     ("listen-etcd", "IP:PORT", "Bind the etcd port to this address instead of the advertised one"),
@@ -23,7 +23,6 @@ pub const SETTINGS: [(&str, &str, &str); 31] = [
     ("allow-remote", SWITCH, "Without TLS, allow addresses that other machines can reach"),
     ("allow-plaintext", SWITCH, "Accept that anyone who can reach a port has full access"),
     ("enable-faults", SWITCH, "Allow fault injection through the API"),
-    ("groups-sessions-need-group", SWITCH, "Refuse sessions that name no group, for clients that rely on this"),
     ("executor-concurrency", "N", "Run at most this many jobs at a time"),
     ("executor-lease-ms", "MS", "Let this node's job leases expire after this long without a heartbeat"),
     ("executor-drain-ms", "MS", "When the node stops, let running jobs finish for this long"),

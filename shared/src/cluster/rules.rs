@@ -203,7 +203,7 @@ impl ClusterFile {
                 );
             }
         }
-        let GroupSettings { count, replicas, replace_after_s, sessions_need_group: _ } = self.groups;
+        let GroupSettings { count, replicas, replace_after_s, sessions_need_group: () } = self.groups;
         for (name, value, maximum) in [
             ("count", count, GROUPS_MAX),
             ("replicas", replicas, 9),

@@ -222,14 +222,19 @@ pub struct GroupSettings {
     /// How long a node may be silent before its replicas are moved to other nodes.
     #[serde(deserialize_with = "super::units::seconds")]
     pub replace_after_s: u32,
-    /// Refuses sessions that name no group. The 0.2.0 client libraries rely on that refusal to learn the group count.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub sessions_need_group: bool,
+    /// Has no effect. Stored cluster files and backups may contain this key, and an unknown key is an error.
+    #[doc(hidden)]
+    #[serde(skip_serializing, deserialize_with = "ignore_switch")]
+    pub sessions_need_group: (),
+}
+
+fn ignore_switch<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<(), D::Error> {
+    bool::deserialize(deserializer).map(drop)
 }
 
 impl Default for GroupSettings {
     fn default() -> Self {
-        GroupSettings { count: 1, replicas: 3, replace_after_s: 300, sessions_need_group: false }
+        GroupSettings { count: 1, replicas: 3, replace_after_s: 300, sessions_need_group: () }
     }
 }
 

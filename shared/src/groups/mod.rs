@@ -16,9 +16,6 @@ pub const GROUP_HEADER: &str = "raftdeck-group";
 /// forwarding them.
 pub const ROUTES_HEADER: &str = "raftdeck-routes";
 
-/// The header by which a client asks for a session that spans all groups, even if `groups.sessions_need_group` is set.
-pub const FORWARD_HEADER: &str = "raftdeck-forward";
-
 /// The header in which a refusal or redirect reports the number of groups, if there are several.
 pub const GROUPS_HEADER: &str = "raftdeck-groups";
 

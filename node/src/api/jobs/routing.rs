@@ -3,20 +3,19 @@
 //! Routing errors depend only on the request, so every attempt gets the same error from every node.
 
 use std::sync::{
-    Arc, Once,
+    Arc,
     atomic::{AtomicUsize, Ordering},
 };
 
 use raftdeck_cross_group::LocalGroup as _;
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
-    groups::{FORWARD_HEADER, GROUP_HEADER, GROUPS_HEADER, GroupSet, ROUTES_HEADER, Scope},
+    groups::{GROUP_HEADER, GROUPS_HEADER, GroupSet, ROUTES_HEADER, Scope},
     operations::OperationRequest as _,
     wire::{self, call},
 };
 use raftdeck_state_machine::{SessionCall, SessionId, SessionOwner, digest};
 use tonic::{Request, Status};
-use tracing::warn;
 
 use super::group::Group;
 use crate::net::listener::no_group;
@@ -58,30 +57,6 @@ impl Router {
     /// Returns whether we must forward a request to its groups, because the caller does not route requests itself.
     pub(super) fn must_forward<T>(&self, request: &Request<T>) -> bool {
         self.named_group(request).is_none() && !request.metadata().contains_key(ROUTES_HEADER)
-    }
-
-    /// Checks that a caller that names no group may open a session across all groups.
-    ///
-    /// Client libraries from 0.2.0 send this request expecting a refusal that tells them the number of groups. If they
-    /// get a session, they assume that there is only one group. Clients written for 0.3.0 send the same request but
-    /// need the session. We cannot tell the two apart, so a setting decides.
-    pub(super) fn check_shared_session<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        static WARNED: Once = Once::new();
-        if request.metadata().contains_key(FORWARD_HEADER) {
-            return Ok(());
-        }
-        if self.first().context.cluster.groups.sessions_need_group {
-            return Err(self.misrouted(format!(
-                "groups.sessions_need_group is set; expected the header {GROUP_HEADER}, or {FORWARD_HEADER}: 1"
-            )));
-        }
-        WARNED.call_once(|| {
-            warn!(
-                "a client has opened a session without a group; if it uses a library of release 0.2.0, its group_count() is 1 \
-                 and its loops over the groups do nothing: update it, or set sessions_need_group = true under [groups]"
-            );
-        });
-        Ok(())
     }
 
     /// Returns a number for choosing among partitions. All attempts of the same session call get the same number.

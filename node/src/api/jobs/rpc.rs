@@ -72,7 +72,6 @@ impl Jobs for JobsService {
     async fn open_session(&self, request: Request<wire::OpenSessionRequest>) -> Answer<wire::OpenSessionReply> {
         let caller = Caller::from_request(&request);
         let session = if self.router.must_forward(&request) {
-            self.router.check_shared_session(&request)?;
             self.forwarder.open_shared_session(&caller).await?
         } else {
             let group = self.router.named_group(&request).ok_or_else(|| self.router.session_without_group())?;

@@ -40,7 +40,6 @@ pub(super) fn copy_settings(old: &ClusterFile, new: &mut ClusterFile, with_handl
     new.log = old.log;
     new.disk = old.disk;
     new.executor = old.executor;
-    new.groups.sessions_need_group = old.groups.sessions_need_group;
     let keeps_zones = new.nodes.len() == old.nodes.len() && new.nodes.iter().all(|node| node.zone.is_empty());
     for (node, before) in new.nodes.iter_mut().zip(&old.nodes) {
         node.labels.clone_from(&before.labels);
