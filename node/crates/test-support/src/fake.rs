@@ -270,6 +270,12 @@ macro_rules! services_with {
                 check_member_change(CheckMemberChangeRequest) -> CheckMemberChangeReply;
                 transfer_leadership(TransferLeadershipRequest) -> TransferLeadershipReply;
                 snapshot(SnapshotRequest) -> SnapshotReply;
+                set_clock(ClusterClock) -> SetClockReply;
+                drop_message(SentMessage) -> DropMessageReply;
+                record_backup(RecordBackupRequest) -> RecordBackupReply;
+                reload(ReloadRequest) -> ReloadReply;
+                end_hold(EndHoldRequest) -> EndHoldReply;
+                read_tail(ReadTailRequest) -> ReadTailReply;
             }
         }
     };

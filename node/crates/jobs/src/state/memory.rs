@@ -50,7 +50,7 @@ impl Jobs {
         if self.format.has(Feature::LargeBacklog) {
             return bytes;
         }
-        // Members on an older release keep all jobs warm, so estimate the memory that they need.
+        // Until the upgrade, all jobs count as warm.
         bytes - self.live.heap_bytes() + self.live.payload_bytes() + self.live.len() as u64 * JOB_BYTES
     }
 

@@ -178,7 +178,7 @@ impl CrossGroupWorkload {
                 let before_ms = now_ms.saturating_sub(self.rng.random_range(0..3_000));
                 self.record_trim(group_index, before_ms);
                 let expiry = Expiry { queues: Queues::AllBut(BTreeSet::new()), through_seq: 0, before_ms };
-                // Also test the older form of `Trim`, which is logged while the group has members of older releases.
+                // Also test the older form of `Trim`, which stored logs contain.
                 let trim = match before_ms % 3 {
                     0 => Trim::before(before_ms),
                     _ => Trim { before_ms: 0, expiries: vec![expiry] },

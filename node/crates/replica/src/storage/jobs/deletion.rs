@@ -6,7 +6,7 @@
 //! then, reads filter out its jobs.
 //!
 //! The leader finds the [`expired`] jobs using the rules in `retention`, and every replica deletes them when the log
-//! says so. Nodes only delete on their own while the group has members of older releases. In such a group, a [`Trim`]
+//! says so. Nodes only delete on their own until an old log has been upgraded. In such a log, a [`Trim`]
 //! is stored as a purge with an empty queue name.
 
 use std::sync::Arc;
