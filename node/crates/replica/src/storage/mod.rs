@@ -27,12 +27,16 @@
 //! [`rescue::repair`] rewrites corrupt ones.
 
 mod checksum;
+mod damaged_files;
 mod directory;
 mod error;
+mod files;
 mod group_files;
 pub mod jobs;
 mod log;
+pub mod read_errors;
 pub mod rescue;
+mod scratch;
 pub mod snapshot;
 mod sqlite;
 mod startup;
@@ -45,8 +49,9 @@ use std::fmt;
 use raftdeck_raft::NodeId;
 
 pub use self::{
-    directory::{Directory, Files},
+    directory::Directory,
     error::StorageError,
+    files::Files,
     group_files::GroupFiles,
     jobs::{expiries::Expired, retention::general_queues},
     log::{
@@ -57,12 +62,14 @@ pub use self::{
     rescue::forecast::RestoreForecast,
     sqlite::{DatabaseSize, SQLITE_BUILD, STATE_CACHE_BYTES_MAX},
     startup::{
-        Opened, OpenedGroup, OpenedNode, generation::advance_generation, give_up, new_machine, open, open_groups,
-        open_with_budget, restored_from::RestoredFrom,
+        generation::advance_generation,
+        give_up, open, open_groups, open_with_budget,
+        opened::{Opened, OpenedGroup, OpenedNode},
+        restored_from::RestoredFrom,
     },
     state::{
         record::{Record, RowKey},
-        store::StateStore,
+        store::{StateStore, new_machine},
     },
 };
 
@@ -92,6 +99,8 @@ impl fmt::Display for Identity {
     }
 }
 
+/// A copy of the state database that is about to be set aside.
+const ASIDE: &str = "aside.db";
 /// While this file exists, a restore owns the directory, and no node may start on it.
 const RESTORING: &str = "restoring";
 /// See [`RestoredFrom`].

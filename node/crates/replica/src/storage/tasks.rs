@@ -16,8 +16,8 @@ use tracing::warn;
 
 use super::{
     DatabaseSize, Expired, Files, GroupFiles, Record, STATE, StateStore, StorageError, Tail, give_up,
+    read_errors::unreadable_blocks,
     rescue::{
-        read_errors::unreadable_blocks,
         recovery::{self, OldReplica, Recovered},
         repair::{self, Verdict},
         set_aside,

@@ -7,7 +7,6 @@ use raftdeck_shared::cluster::JobSettings;
 use raftdeck_state_machine::Feature;
 use tokio_rusqlite::rusqlite::{self, Connection};
 
-use super::restore::Start;
 use crate::{
     group::Machine,
     storage::{
@@ -32,22 +31,25 @@ pub struct RestoreForecast {
 }
 
 impl RestoreForecast {
-    pub(crate) fn of(conn: &Connection, machine: &Machine, start: &Start) -> Result<RestoreForecast, StorageError> {
+    pub(crate) fn of(
+        conn: &Connection,
+        machine: &Machine,
+        keep: &JobSettings,
+        finished_bytes_max: Option<u64>,
+        now_ms: u64,
+    ) -> Result<RestoreForecast, StorageError> {
         let jobs = &machine.service().jobs;
-        let now_ms = start.now_ms;
         let error = StorageError::sqlite(STATE);
         // The size limit applies if the operator has set one, or if the group has had a default limit from the
         // beginning.
-        let is_bounded = start.keep.keep_finished_mb.is_some() || machine.began_with(Feature::RetentionBytes);
-        let over_size_limit = match start.finished_bytes_max {
-            Some(bytes_max) if is_bounded => {
-                finished_bytes::count_over_limit(conn, &start.keep, bytes_max).map_err(&error)?
-            }
+        let is_bounded = keep.keep_finished_mb.is_some() || machine.began_with(Feature::RetentionBytes);
+        let over_size_limit = match finished_bytes_max {
+            Some(bytes_max) if is_bounded => finished_bytes::count_over_limit(conn, keep, bytes_max).map_err(&error)?,
             _ => 0,
         };
         let mut forecast = RestoreForecast {
             schedules: jobs.schedules_after("").filter(|(_, _, state)| state.next_ms.is_some()).count() as u64,
-            deleted_jobs: count_over_retention(conn, &start.keep, now_ms).map_err(&error)?.max(over_size_limit),
+            deleted_jobs: count_over_retention(conn, keep, now_ms).map_err(&error)?.max(over_size_limit),
             ..RestoreForecast::default()
         };
         jobs::store::read_live(conn, |live| {

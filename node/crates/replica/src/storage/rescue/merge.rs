@@ -7,14 +7,15 @@
 
 use raftdeck_raft::{GroupId, Index};
 
-use super::{
-    damaged_files::{copy, remove},
-    read_errors::zero_unreadable_blocks,
-    salvage::{Goal, Losses, Salvage, Salvaged, Scope},
-};
+use super::salvage::{Goal, Losses, Salvage, Salvaged, Scope};
 use crate::storage::{
-    GroupFiles, INSTALLING, Identity, OpenedGroup, STATE, Tail, directory::Files, error::StorageError, open_groups,
-    sqlite::close, state::offline_copy::StateCopy,
+    GroupFiles, INSTALLING, Identity, OpenedGroup, STATE, Tail,
+    damaged_files::{copy, remove, zero_unreadable_blocks},
+    error::StorageError,
+    files::Files,
+    open_groups,
+    sqlite::close,
+    state::offline_copy::StateCopy,
 };
 
 /// The inputs of a merge.

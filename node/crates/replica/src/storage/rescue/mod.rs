@@ -1,9 +1,7 @@
 //! Ways to get data back: repairing a record, salvaging corrupt files, recovering a group, and restoring a backup.
 
-pub(super) mod damaged_files;
 pub(super) mod forecast;
 pub mod merge;
-pub mod read_errors;
 pub mod recovery;
 pub mod repair;
 pub mod restore;

@@ -8,9 +8,8 @@ use tokio_rusqlite::rusqlite::Connection;
 use tracing::warn;
 
 use super::{
-    damaged_files::{exists, remove, set_aside_as},
     salvage::{Goal, Losses, Salvage, Salvaged, Scope},
-    set_aside::{self, ASIDE},
+    set_aside,
 };
 use crate::{
     group::{
@@ -18,9 +17,10 @@ use crate::{
         recovery::{RecoveryRequest, Source},
     },
     storage::{
-        GroupFiles, INSTALLING, STATE, Tail,
-        directory::Files,
+        ASIDE, GroupFiles, INSTALLING, STATE, Tail,
+        damaged_files::{exists, remove, set_aside_as},
         error::StorageError,
+        files::Files,
         snapshot,
         state::{offline_copy::StateCopy, store::StateStore},
     },

@@ -21,8 +21,6 @@ use raftdeck_shared::{
 };
 
 use super::{
-    damaged_files::{copy, remove},
-    read_errors::zero_unreadable_blocks,
     salvage::{Goal, Losses, Salvage, Salvaged, Scope},
     set_aside,
 };
@@ -31,8 +29,10 @@ use crate::{
     group::{bootstrap, recovery},
     storage::{
         GroupFiles, INSTALLING, Identity, LOG, RESTORING, RestoreForecast, RestoredFrom, STATE, Tail,
-        directory::{Directory, Files},
+        damaged_files::{copy, remove, zero_unreadable_blocks},
+        directory::Directory,
         error::StorageError,
+        files::Files,
         log::{
             mark::{DurableWatermark, MarkContent},
             read::{move_to_cluster, read_any_log},
@@ -41,7 +41,11 @@ use crate::{
             self,
             backup::{self, BackupError},
         },
-        startup::{OpenedGroup, OpenedNode, open_for_restore, open_groups, read::open_log},
+        startup::{
+            open_for_restore, open_groups,
+            opened::{OpenedGroup, OpenedNode},
+            read::open_log,
+        },
         state::{
             self,
             offline_copy::{KEEP_ALL, StateCopy},
@@ -149,7 +153,10 @@ fn restore_groups(
         let Some(members) = members(group) else { continue };
         restore_group(&GroupFiles { files, group }, &mut opened, (group, &indexes), members.clone(), start.is_held)?;
         let own = &opened.groups[group.position()];
-        forecasts.insert(group, RestoreForecast::of(&own.state, &own.machine, start)?);
+        forecasts.insert(
+            group,
+            RestoreForecast::of(&own.state, &own.machine, &start.keep, start.finished_bytes_max, start.now_ms)?,
+        );
     }
     Ok(forecasts)
 }

@@ -10,17 +10,14 @@ use raftdeck_raft::{GroupId, Index, Origin};
 use tokio_rusqlite::rusqlite::Connection;
 use tracing::warn;
 
-use super::damaged_files::{copy, damaged, exists, remove, set_aside_as};
 use crate::storage::{
-    GroupFiles, LOG, STATE, Tail,
-    directory::Files,
+    ASIDE, GroupFiles, LOG, STATE, Tail,
+    damaged_files::{copy, damaged, exists, remove, set_aside_as},
     error::StorageError,
+    files::Files,
     snapshot,
     state::{self, offline_copy::StateCopy, store::StateStore},
 };
-
-/// A copy that is about to be set aside.
-pub(crate) const ASIDE: &str = "aside.db";
 
 /// Sets aside a copy of a replica that is about to be replaced. Runs on the state database's thread. `files` are the
 /// group's files.

@@ -34,13 +34,16 @@ use crate::{
     group::{Machine, State, recovery},
     storage::{
         BACKUP, STATE, Tail,
-        directory::Files,
         error::StorageError,
+        files::Files,
         rescue::salvage::{Goal, Losses, Salvage, Salvaged, Scope},
         snapshot,
         sqlite::{checkpoint, close},
-        startup::new_machine,
-        state::{self, offline_copy::StateCopy, store::StateStore},
+        state::{
+            self,
+            offline_copy::StateCopy,
+            store::{StateStore, new_machine},
+        },
     },
 };
 

@@ -22,10 +22,10 @@ use tokio_rusqlite::rusqlite::{Connection, config::DbConfig};
 use tracing::warn;
 
 use super::{
-    BACKUP, INSTALLING, STATE,
-    directory::Files,
+    ASIDE, BACKUP, INSTALLING, STATE, damaged_files,
     error::StorageError,
-    rescue::{damaged_files, salvage},
+    files::Files,
+    scratch,
     sqlite::{checkpoint, close, prepare},
     state::{self, copy::copy_rows, store::StateStore},
 };
@@ -71,12 +71,12 @@ fn io(source: std::io::Error) -> StorageError {
 
 /// Removes the copies that an earlier run was sending or installing. A partly received snapshot is kept.
 pub(super) fn sweep(files: &dyn Files) -> Result<(), StorageError> {
-    for name in [INSTALLING, REWRITTEN, BACKUP, super::rescue::set_aside::ASIDE].into_iter().chain(OLD_COPIES) {
+    for name in [INSTALLING, REWRITTEN, BACKUP, ASIDE].into_iter().chain(OLD_COPIES) {
         for suffix in ["", "-journal", "-wal"] {
             files.remove(&format!("{name}{suffix}")).map_err(io)?;
         }
     }
-    [INSTALLING, BACKUP].into_iter().try_for_each(|output| salvage::sweep(files, output))
+    [INSTALLING, BACKUP].into_iter().try_for_each(|output| scratch::sweep(files, output))
 }
 
 /// Copies the state database. Runs on the database's thread, so there are no concurrent writes. Calls `serve_reads`

@@ -21,8 +21,8 @@ use tokio_rusqlite::rusqlite::Connection;
 
 use crate::storage::{
     STATE,
-    directory::Files,
     error::StorageError,
+    files::Files,
     sqlite::{checkpoint, drop_cache, set_checkpoints},
     state::{self, store::Checked},
     transaction::Database as _,

@@ -21,7 +21,7 @@ use raftdeck_raft::{Index, Term};
 
 use crate::storage::{
     GENERATION, MARK,
-    directory::Files,
+    files::Files,
     log::mark::{DurableWatermark, LogEnd, MarkContent, MarkFile},
 };
 

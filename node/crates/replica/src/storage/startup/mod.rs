@@ -10,7 +10,7 @@
 //! | the log is shorter than the mark says, corrupt or missing | with the entries before the first bad one that the state database lacks; damaged if acknowledged entries are missing |
 //! | the state database is corrupt, and the log begins at the first entry | with the log, from which it rebuilds the state database |
 //! | the state database is corrupt or too old, and the log was compacted | with its log and its vote, until a snapshot replaces the state; the only voter starts empty and damaged |
-//! | the state database is missing, because an earlier run found it corrupt ([`StateStore::move_aside`]) | as with a corrupt one |
+//! | the state database is missing, because an earlier run found it corrupt ([`move_aside`](super::StateStore::move_aside)) | as with a corrupt one |
 //! | the last entry of the state database is not in the log | with a log that begins after the state database; damaged, unless the mark ends there too or a snapshot had just been installed |
 //! | the mark is missing or unreadable, the directory was emptied or is an old copy, or the state of the only group differed from that of a majority | as a new member: with a new storage id, in term 0, in no group |
 //! | the files belong to another node or cluster or to a newer release, are in use, were never here, or are an old copy of the only voter | not at all: this is an error |
@@ -34,80 +34,39 @@
 //! (ATC 2020) found this bug in five databases, and our simulator found it here.
 
 pub(super) mod generation;
+pub(super) mod opened;
 mod plan;
 pub(super) mod read;
 pub(super) mod restored_from;
 mod write;
 
 use raftdeck_raft::{GroupId, Index};
-use raftdeck_shared::groups::job_id_offset;
-use tokio_rusqlite::rusqlite::Connection;
 use tracing::warn;
 
 use self::{
     generation::Generations,
+    opened::{Opened, OpenedGroup, OpenedNode},
     plan::plan_group,
     read::{State, is_new, open_log, open_state, replaced_names},
-    write::{apply_log_plans, apply_state_plan, start_as_new_member, write_again, write_id_file},
+    write::{ID_FILE, apply_log_plans, apply_state_plan, new_id, start_as_new_member, write_again, write_id_file},
 };
 use super::{
     GENERATION, Identity, LOG, MARK, RESTORING, STATE,
-    directory::Files,
+    damaged_files::{damaged, exists, set_file_aside},
     error::StorageError,
+    files::Files,
     group_files::GroupFiles,
     log::{
         mark::{DurableWatermark, LogEnd, MarkContent},
         read::{LogRead, Owner, upgrade},
-        store::{LoadedLog, LogStore},
     },
-    rescue::{
-        damaged_files::{damaged, exists, set_file_aside},
-        read_errors::await_readable,
-        recovery,
-    },
+    read_errors::await_readable,
+    rescue::recovery,
     snapshot,
-    state::store::StateStore,
 };
-use crate::group::Machine;
-
-/// How errors refer to the id file. See [`Files::storage_id`].
-const ID_FILE: &str = "the id file beside the data directory";
 
 /// How an operator makes a node accept an old copy, or a directory that was never here.
 const KEEP_OLD_COPY: &str = "delete the files *.id and *.generation beside it";
-
-/// The open files of a node.
-#[derive(Debug)]
-pub struct OpenedNode {
-    /// The connection to `log.db`.
-    pub log: Connection,
-    pub log_store: LogStore,
-    pub groups: Vec<OpenedGroup>,
-}
-
-/// The open state of one group. See [`Opened`] for the fields.
-#[derive(Debug)]
-pub struct OpenedGroup {
-    pub state: Connection,
-    pub state_store: StateStore,
-    pub found: LoadedLog,
-    pub machine: Machine,
-}
-
-/// The open files of a node with one group.
-#[derive(Debug)]
-pub struct Opened {
-    /// The connection to `log.db`.
-    pub log: Connection,
-    pub log_store: LogStore,
-    /// The connection to `state.db`.
-    pub state: Connection,
-    pub state_store: StateStore,
-    /// The content of `log.db`.
-    pub found: LoadedLog,
-    /// The state machine, restored from `state.db`.
-    pub machine: Machine,
-}
 
 /// Opens a node's files.
 ///
@@ -288,16 +247,6 @@ fn accept_directory(
         )));
     }
     write_id_file(files, log_id)
-}
-
-/// Returns the state machine of a group before its first entry.
-#[must_use]
-pub fn new_machine(group: GroupId) -> Machine {
-    Machine::with_id_offset(job_id_offset(group))
-}
-
-fn new_id() -> String {
-    uuid::Uuid::new_v4().simple().to_string()
 }
 
 /// Makes the node start as a new member next time, because its state at `index` is wrong. Returns the error with which

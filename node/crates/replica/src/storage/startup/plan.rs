@@ -9,8 +9,8 @@ use super::{
     read::{State, connect_to_damaged_log},
 };
 use crate::storage::{
-    directory::Files,
     error::StorageError,
+    files::Files,
     log::{
         mark::LogEnd,
         read::{ChainedStart, LogRead, read_after},

@@ -6,14 +6,13 @@ use tokio_rusqlite::rusqlite::{Connection, config::DbConfig};
 
 use crate::storage::{
     Identity, LOG, MARK, RESTORING, STATE,
-    directory::{Directory, Files},
+    damaged_files::{damaged, exists},
+    directory::Directory,
     error::StorageError,
+    files::Files,
     group_files::name_in,
     log::read::{LogRead, read_logs},
-    rescue::{
-        damaged_files::{damaged, exists},
-        read_errors::await_readable,
-    },
+    read_errors::await_readable,
     sqlite::prepare,
     state::{self, store::StateRead},
 };

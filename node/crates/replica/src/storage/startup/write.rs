@@ -7,23 +7,32 @@ use raftdeck_raft::{GroupId, Index, Write, WriteSeq};
 use tokio_rusqlite::rusqlite::{Connection, config::DbConfig};
 use tracing::warn;
 
-use super::{ID_FILE, OpenedGroup, OpenedNode, generation, new_id, new_machine, plan::Plan, read::State};
+use super::{
+    generation,
+    opened::{OpenedGroup, OpenedNode},
+    plan::Plan,
+    read::State,
+};
 use crate::storage::{
     GENERATION, Identity, LOG, MARK, STATE,
-    directory::Files,
+    damaged_files::{damaged, exists, set_aside_unless_empty, set_file_aside},
     error::StorageError,
+    files::Files,
     group_files::GroupFiles,
     log::{
         mark::DurableWatermark,
         read::{ChainedStart, LogRead, Owner, read_logs},
         store::{LoadedLog, LogStore},
     },
-    rescue::{
-        damaged_files::{damaged, exists, set_aside_unless_empty, set_file_aside},
-        read_errors::{BLOCK_BYTES, databases, read_at_start},
+    read_errors::{BLOCK_BYTES, databases, read_at_start},
+    state::{
+        self,
+        store::{StateStore, new_machine},
     },
-    state::{self, store::StateStore},
 };
+
+/// How errors refer to the id file. See [`Files::storage_id`].
+pub(super) const ID_FILE: &str = "the id file beside the data directory";
 
 /// A database file up to this size may be new: it has only a few pages, and has never been checkpointed.
 const NEW_DATABASE_BYTES_MAX: u64 = 256 << 10;
@@ -195,4 +204,8 @@ pub(super) fn write_id_file(files: &dyn Files, id: &str) -> Result<(), StorageEr
         None => {}
     }
     files.set_storage_id(id).map_err(error)
+}
+
+pub(super) fn new_id() -> String {
+    uuid::Uuid::new_v4().simple().to_string()
 }

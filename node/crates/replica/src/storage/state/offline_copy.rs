@@ -6,10 +6,10 @@ use raftdeck_raft::{Entry, EntryKind, GroupId, Index, LogStart};
 use raftdeck_shared::cluster::JobSettings;
 use tokio_rusqlite::rusqlite::Connection;
 
-use super::store::{self, StateStore};
+use super::store::{self, StateStore, new_machine};
 use crate::{
     group::{Command, Machine},
-    storage::{STATE, directory::Files, error::StorageError, log::tail::Tail, sqlite::close, startup::new_machine},
+    storage::{STATE, error::StorageError, files::Files, log::tail::Tail, sqlite::close},
 };
 
 /// Retention settings that delete nothing. The new cluster applies its own settings once it runs.

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use raftdeck_jobs::{Job, JobId, LiveSummary, Meta, Stored};
 use raftdeck_keys::{CHANGE_TABLE, KeyValue, VALUE_TABLE};
 use raftdeck_placement::Placement;
-use raftdeck_raft::{Index, LogStart, Membership, Origin, Term};
-use raftdeck_shared::cluster::JobSettings;
+use raftdeck_raft::{GroupId, Index, LogStart, Membership, Origin, Term};
+use raftdeck_shared::{cluster::JobSettings, groups::job_id_offset};
 use raftdeck_state_machine::{DecodeError, Key, KeyKind, LogFormat, Persisted, Schema, TableChanges};
 use raftdeck_users::audit::{self, Trail};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -30,10 +30,10 @@ use crate::{
     group::{Changes, LogCompaction, Machine},
     storage::{
         Expired, Record, RowKey, STATE,
-        directory::Files,
+        damaged_files::set_file_aside,
         error::StorageError,
+        files::Files,
         jobs::{self, deletion, finished_bytes},
-        rescue::damaged_files::set_file_aside,
         sqlite::{STATE_CACHE_BYTES_MAX, blob, checkpoint, is_frozen, prepare, read_rows, set_cache},
         transaction::{Database, Transaction},
     },
@@ -586,4 +586,10 @@ pub(crate) fn checked(packed: &[u8]) -> Result<&[u8], StorageError> {
 /// Verifies and decodes a record that [`pack`] has written.
 pub(crate) fn unpack<T: DeserializeOwned>(packed: &[u8]) -> Result<T, StorageError> {
     raftdeck_state_machine::decode_record(checked(packed)?).map_err(|e| StorageError::Corrupt(format!("{STATE}: {e}")))
+}
+
+/// Returns the state machine of a group before its first entry.
+#[must_use]
+pub fn new_machine(group: GroupId) -> Machine {
+    Machine::with_id_offset(job_id_offset(group))
 }

@@ -7,7 +7,7 @@ use std::{
     sync::{Mutex, MutexGuard},
 };
 
-use raftdeck_replica::storage::rescue::read_errors::UNREADABLE;
+use raftdeck_replica::storage::read_errors::UNREADABLE;
 use rand::RngExt as _;
 
 use super::{

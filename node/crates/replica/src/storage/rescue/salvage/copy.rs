@@ -15,11 +15,11 @@ use tokio_rusqlite::{
 use super::pages::{Found, Pages, SCHEMA_ROOT};
 use crate::storage::{
     Files, STATE, StorageError,
+    damaged_files::remove,
     jobs::{
         self, expiries,
         payloads::{self, PIECES},
     },
-    rescue::damaged_files::remove,
     sqlite::close,
     state::{
         self,

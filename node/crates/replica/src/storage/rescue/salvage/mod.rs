@@ -33,10 +33,11 @@ use self::{
     pages::Pages,
     rebuild::{Rebuild, drop_jobs_without_payload},
 };
-use super::damaged_files::{copy, damaged, exists, remove};
 use crate::storage::{
     Files, GroupFiles, LOG, STATE, StorageError, Tail,
+    damaged_files::{copy, damaged, exists, remove},
     log::read::{LogRead, read_after, read_any_log},
+    scratch::{copy_name, draft_of, sweep},
     state::{self, offline_copy::StateCopy},
 };
 
@@ -84,27 +85,6 @@ struct Candidate<'a> {
     /// `None` for the empty state.
     base: Option<&'a SalvagedCopy>,
     tail: Tail,
-}
-
-/// Removes the scratch files of a salvage, including one that a crash interrupted.
-pub(crate) fn sweep(scratch: &dyn Files, output: &str) -> Result<(), StorageError> {
-    let mut names = vec![draft_of(output)];
-    for name in (0..).map(|number| copy_name(output, number)) {
-        if !exists(scratch, &name)? {
-            break;
-        }
-        names.push(name);
-    }
-    names.iter().rev().try_for_each(|name| remove(scratch, name))
-}
-
-/// Returns the name of the *draft*: the scratch file in which we build a candidate or read a log.
-fn draft_of(output: &str) -> String {
-    format!("{output}.draft")
-}
-
-fn copy_name(output: &str, number: usize) -> String {
-    format!("{output}.{number}")
 }
 
 /// Returns whether two origins may belong to the same history. Ids and indexes are only comparable within one origin. A

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio_rusqlite::rusqlite::types::Value;
 
-use crate::storage::{Files, STATE, StorageError, rescue::read_errors::read_or_zeros};
+use crate::storage::{Files, STATE, StorageError, read_errors::read_or_zeros};
 
 /// Every release has written state databases with this page size.
 const PAGE_BYTES: usize = 4096;

@@ -1,10 +1,16 @@
-//! Keeps a discarded file as `NAME.damaged`, replacing any earlier one. [`super::salvage`] reads these files.
+//! Keeps a discarded file as `NAME.damaged`, replacing any earlier one. A salvage reads these files.
 
-use super::read_errors::read_or_zeros;
-use crate::storage::{directory::Files, error::StorageError};
+use super::{
+    error::StorageError,
+    files::Files,
+    read_errors::{databases, read_or_zeros, unreadable_blocks},
+};
 
 /// Bytes that are copied at a time.
 const COPIED_BYTES: usize = 1 << 20;
+
+/// A file is copied to this name before the copy replaces it.
+const READABLE_COPY: &str = "readable.tmp";
 
 pub(crate) fn damaged(name: &str) -> String {
     format!("{name}.damaged")
@@ -57,6 +63,21 @@ pub(crate) fn copy_file(from: &dyn Files, name: &str, (to, copy): (&dyn Files, &
         read_or_zeros(from, name, at, COPIED_BYTES).and_then(|bytes| to.write_at(copy, at, &bytes)).map_err(&io)?;
     }
     if bytes > 0 { to.sync(copy).map_err(io) } else { Ok(()) }
+}
+
+/// Replaces each database or write-ahead log that has unreadable blocks with a copy in which they are zeros. Only call
+/// this if the operator has accepted the loss.
+pub(crate) fn zero_unreadable_blocks(files: &dyn Files, groups: usize) -> Result<(), StorageError> {
+    let io = StorageError::io("data directory");
+    let _lock = files.mark()?;
+    for name in databases(groups).flat_map(|database| [format!("{database}-wal"), database]) {
+        if !unreadable_blocks(files, &name)?.is_empty() {
+            files.remove(READABLE_COPY).map_err(&io)?;
+            copy_file(files, &name, (files, READABLE_COPY))?;
+            files.rename(READABLE_COPY, &name).map_err(&io)?;
+        }
+    }
+    Ok(())
 }
 
 /// Removes a database with its journals.

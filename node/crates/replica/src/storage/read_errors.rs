@@ -7,8 +7,7 @@ use std::io;
 
 use raftdeck_raft::GroupId;
 
-use super::damaged_files::copy_file;
-use crate::storage::{LOG, STATE, directory::Files, error::StorageError, group_files::name_in};
+use super::{LOG, STATE, error::StorageError, files::Files, group_files::name_in};
 
 /// File systems and disks fail in units of this size.
 pub(crate) const BLOCK_BYTES: u64 = 4096;
@@ -18,9 +17,6 @@ const SCANNED_BYTES: usize = 1 << 20;
 
 /// How often a starting node tries an unreadable block again, with a [pause](Files::pause) before each attempt.
 const ATTEMPTS_AT_START: usize = 10;
-
-/// A file is copied to this name before the copy replaces it.
-const READABLE_COPY: &str = "readable.tmp";
 
 /// `EIO`, which has this number on all systems.
 pub const UNREADABLE: i32 = 5;
@@ -117,19 +113,4 @@ pub(crate) fn read_at_start(files: &dyn Files, name: &str, offset: u64, bytes_ma
 /// The names of all databases of a node.
 pub(crate) fn databases(groups: usize) -> impl Iterator<Item = String> {
     [LOG.to_owned()].into_iter().chain(GroupId::all(groups).map(|group| name_in(group, STATE)))
-}
-
-/// Replaces each database or write-ahead log that has unreadable blocks with a copy in which they are zeros. Only call
-/// this if the operator has accepted the loss.
-pub(crate) fn zero_unreadable_blocks(files: &dyn Files, groups: usize) -> Result<(), StorageError> {
-    let io = StorageError::io("data directory");
-    let _lock = files.mark()?;
-    for name in databases(groups).flat_map(|database| [format!("{database}-wal"), database]) {
-        if !unreadable_blocks(files, &name)?.is_empty() {
-            files.remove(READABLE_COPY).map_err(&io)?;
-            copy_file(files, &name, (files, READABLE_COPY))?;
-            files.rename(READABLE_COPY, &name).map_err(&io)?;
-        }
-    }
-    Ok(())
 }
