@@ -26,12 +26,11 @@ use tokio::time::timeout;
 
 use crate::{
     access::audit_log::Audit,
-    handle::{Handle, SharedTable},
+    handle::{Handle, SharedConfig, SharedTable},
     journal::Journal,
+    last_backup::LastBackup,
     net::transport::Links,
     reload::Reloader,
-    runtime::config::SharedConfig,
-    status::last_backup::LastBackup,
 };
 
 /// Timeout for fetching another node's status.

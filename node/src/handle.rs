@@ -19,6 +19,7 @@ use raftdeck_placement::{Lineage, Table};
 use raftdeck_raft::{Envelope, Index, NodeId};
 pub use raftdeck_replica::scheduler::{Control, Proposal};
 use raftdeck_replica::{
+    config::ConfigSources,
     group::{self, Applied, Outcome, Refused, Replica, Reply, recovery::RecoveryRequest},
     scheduler::{Answer, Health, Request, Response},
     storage::{StorageError, rescue::recovery::RecoveryOutcome, snapshot::sealed::Sealed},
@@ -30,7 +31,7 @@ use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_rusqlite::rusqlite::Connection;
 
-use crate::runtime::state_thread::StateThread;
+use crate::state_thread::StateThread;
 
 /// Maximum number of requests queued for the replica. Further requests are refused.
 const REQUESTS_MAX: usize = 4096;
@@ -45,6 +46,9 @@ type UntypedQuery = Box<dyn FnOnce(&Replica, Index) -> Box<dyn Any + Send> + Sen
 
 /// This node's view of the placement table, published by group 1's driver. `None` if there is only one group.
 pub type SharedTable = watch::Sender<Option<Table>>;
+
+/// Updated by group 1's driver (settings in the log), by reloads (the file) and by the transport (peers' reports).
+pub type SharedConfig = watch::Sender<ConfigSources>;
 
 /// A request to the task that owns the replica.
 pub(crate) enum CallerMessage {

@@ -8,6 +8,7 @@
 
 pub mod audit_log;
 mod caller;
+mod etcd_certificates;
 mod gate;
 mod permissions;
 mod presented;

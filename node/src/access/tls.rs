@@ -32,8 +32,11 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tracing::{error, info, warn};
 use x509_parser::parse_x509_certificate;
 
-use super::{presented::Presented, principal::Principal};
-use crate::api::etcd::certificates::{ClientCertificates, common_name};
+use super::{
+    etcd_certificates::{ClientCertificates, common_name},
+    presented::Presented,
+    principal::Principal,
+};
 
 /// How often to check the files for changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use raftdeck_replica::storage::{Files, StateStore};
 
-use crate::runtime::state_thread::StateThread;
+use crate::state_thread::StateThread;
 
 #[derive(Clone, Debug)]
 pub struct StateDb {

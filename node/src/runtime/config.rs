@@ -1,17 +1,14 @@
-//! Keeps this node's [`ConfigSources`] up to date, and shares them between tasks.
+//! Tells this node's [`SharedConfig`](crate::handle::SharedConfig) which peers are present.
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_replica::config::{ConfigSources, Presence};
+use raftdeck_replica::config::Presence;
 use raftdeck_shared::wire::LinkState;
-use tokio::{sync::watch, time::sleep};
+use tokio::time::sleep;
 
 use crate::context::GroupContext;
 
 const PRESENCE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Updated by group 1's driver (settings in the log), by reloads (the file) and by the transport (peers' reports).
-pub type SharedConfig = watch::Sender<ConfigSources>;
 
 /// Periodically records which peers are members and whether they are connected. Runs until the node stops.
 pub(crate) async fn follow(context: Arc<GroupContext>) {

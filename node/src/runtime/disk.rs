@@ -13,7 +13,8 @@ use raftdeck_replica::storage::{
 };
 use raftdeck_shared::task;
 
-use super::{log_writer::LogWriter, state_thread::StateThread};
+use super::log_writer::LogWriter;
+use crate::state_thread::StateThread;
 
 /// A group's storage: the log, which all groups share, and the group's own state database.
 #[derive(Clone, Debug)]

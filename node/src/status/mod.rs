@@ -3,7 +3,6 @@
 mod capacities;
 mod file_differences;
 pub mod health;
-pub mod last_backup;
 pub mod metrics;
 pub mod problems;
 

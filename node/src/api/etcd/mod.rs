@@ -6,7 +6,6 @@
 mod audit;
 mod auth;
 mod bulky;
-pub(crate) mod certificates;
 mod cluster;
 mod compaction;
 mod convert;

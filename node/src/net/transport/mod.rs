@@ -22,7 +22,7 @@ use raftdeck_raft::NodeId;
 use raftdeck_replica::storage::RestoredFrom;
 use raftdeck_shared::{client::Credentials, wire};
 
-use crate::runtime::config::SharedConfig;
+use crate::handle::SharedConfig;
 
 pub use self::{
     links::Links,

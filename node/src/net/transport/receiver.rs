@@ -36,9 +36,8 @@ use tracing::{debug, warn};
 use super::{FRAME_BYTES_MAX, Me, PROTOCOL, links::Links};
 use crate::{
     access::{Caller, Gate, Principal, Tls},
-    handle::Handle,
+    handle::{Handle, SharedConfig},
     net::listener::{self, Services},
-    runtime::config::SharedConfig,
 };
 
 /// Maximum number of streams that have not sent a hello yet. A new stream evicts the oldest, so silent streams cannot

@@ -21,10 +21,8 @@ use crate::{
     handle::Inbox,
     journal::gaps::Gaps,
     net::transport::Outbox,
-    runtime::{
-        disk::Disk, driver::Driver, log_writer::LogWriter, publisher::Publisher, setup::Setup,
-        state_thread::StateThread,
-    },
+    runtime::{disk::Disk, driver::Driver, log_writer::LogWriter, publisher::Publisher, setup::Setup},
+    state_thread::StateThread,
 };
 
 pub(super) struct Drivers {

@@ -26,13 +26,13 @@ use crate::{
     context::NodeContext,
     handle::{self, Handle, Inbox, SharedTable},
     journal::{Journal, listener::EventListener},
+    last_backup::LastBackup,
     net::{
         ports::Ports,
         transport::{self, Links, Me},
     },
     process::retention_scope,
     reload::Reloader,
-    status::last_backup::LastBackup,
 };
 
 /// The node's context, plus the values that are only needed for startup and shutdown.

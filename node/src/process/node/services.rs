@@ -22,9 +22,8 @@ use crate::{
         transport::{self, Receiver, UnknownStreams},
     },
     process::{reload_socket, removal, service_manager, tab},
-    runtime::{config, controller, sampler},
+    runtime::{config, controller, peer_backups, sampler},
     status::{
-        last_backup,
         metrics::{self, Source},
         problems,
     },
@@ -99,7 +98,7 @@ fn start_background_tasks(node: &Node, source: &Source) {
         task::spawn(controller::run(Arc::clone(&groups[0])));
     }
     task::spawn(config::follow(Arc::clone(&groups[0])));
-    task::spawn(last_backup::follow_peers(Arc::clone(context)));
+    task::spawn(peer_backups::follow(Arc::clone(context)));
     task::spawn(sampler::run(groups.to_vec()));
     task::spawn(problems::watch(source.clone(), node.data.clone()));
     if let Some(tls) = node.tls.clone() {

@@ -12,21 +12,11 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicU64, Ordering},
     },
-    time::Duration,
 };
 
-use futures_util::future::join_all;
-use raftdeck_platform::clock::wall_ms;
-use raftdeck_raft::NodeId;
 use raftdeck_shared::task;
-use tokio::time::sleep;
-use tracing::warn;
-
-use crate::context::NodeContext;
 
 const FILE: &str = "last-backup";
-
-const POLL_INTERVAL: Duration = Duration::from_secs(120);
 
 #[derive(Debug)]
 pub struct LastBackup {
@@ -63,28 +53,5 @@ impl LastBackup {
         writeln!(file, "{}", self.at_ms.load(Ordering::Relaxed))?;
         file.sync_all()?;
         fs::rename(next, &*path)
-    }
-}
-
-/// Polls the peers for backups that this node missed. Runs until the node stops.
-pub(crate) async fn follow_peers(context: Arc<NodeContext>) {
-    // A node with an outdated time could raise a false alarm, so it polls immediately. A node with no time can wait.
-    if context.last_backup.at_ms().is_none() {
-        sleep(POLL_INTERVAL).await;
-    }
-    loop {
-        let mut peers: Vec<NodeId> = context.book.members().iter().map(|member| NodeId(member.node)).collect();
-        peers.retain(|peer| *peer != context.node);
-        let statuses = join_all(peers.into_iter().map(|peer| context.status_of(peer))).await;
-        // Ignore times in the future. A fast clock could otherwise hide that backups have stopped.
-        let newest =
-            statuses.iter().flatten().map(|status| status.last_backup_ms).filter(|at_ms| *at_ms <= wall_ms()).max();
-        if let Some(at_ms) = newest
-            && at_ms > context.last_backup.at_ms().unwrap_or(0)
-            && let Err(error) = context.last_backup.record(at_ms).await
-        {
-            warn!("cannot store the time of the last backup: {error}");
-        }
-        sleep(POLL_INTERVAL).await;
     }
 }
