@@ -16,7 +16,7 @@ use super::{
     convert::job_to_wire,
     group::{Group, no_job},
     operations::{self, Details, Prepared},
-    payloads, stream,
+    payloads,
 };
 use crate::{
     access::Caller,
@@ -39,14 +39,14 @@ impl Leader {
     /// Validates and executes any operation.
     pub(super) async fn call(&self, mut request: call::Request, caller: &Caller) -> Result<Outcome, Status> {
         self.forwarder.router.group_for(Some(self.group.id()), &mut request)?;
-        let (prepared, convert) = stream::prepare(&self.group, request, caller)?;
+        let (prepared, convert) = operations::prepare_call(&self.group, request, caller)?;
         convert(prepared.details.clone(), self.execute(prepared, caller).await?)
     }
 
     /// Predicts an operation's outcome without executing it.
     pub(super) async fn predict(&self, request: call::Request, caller: &Caller) -> Result<Prediction, Status> {
         self.group.must_lead().map_err(to_status)?;
-        let mut proposal = stream::prepare(&self.group, request, caller)?.0.proposal;
+        let mut proposal = operations::prepare_call(&self.group, request, caller)?.0.proposal;
         self.group.read_barrier(0).await.map_err(to_status)?;
         if let Op::Submit(submit) = &mut proposal.op
             && submit.needs_check()

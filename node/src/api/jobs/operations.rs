@@ -16,7 +16,7 @@ use raftdeck_replica::group::Applied;
 use raftdeck_shared::{
     client::CLAIM_WAIT_MAX,
     operations::{Declared, Queues},
-    wire,
+    wire::{self, answer::Outcome, call},
 };
 use raftdeck_state_machine::Operation as _;
 use tonic::Status;
@@ -122,6 +122,33 @@ pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) 
     let call = Call::begin(&group.context, caller, proposal.op.weight_bytes(), audit)?.waiting(details.wait);
     proposal.op.compress_payloads();
     Ok(Prepared { details, proposal, call })
+}
+
+/// Converts a call's outcome for the wire. Each operation has its own function.
+pub(super) type Convert = fn(Details, Applied) -> Result<Outcome, Status>;
+
+macro_rules! prepare_call {
+    ($($method:ident: $variant:ident($request:ident) -> $reply:ident;)*) => {
+        /// Validates and converts a call for any operation.
+        pub(super) fn prepare_call(
+            group: &Group,
+            request: call::Request,
+            caller: &Caller,
+        ) -> Result<(Prepared, Convert), Status> {
+            match request {
+                $(call::Request::$variant(request) => prepare_as(group, request, caller),)*
+                call::Request::Keys(_) => Err(Status::invalid_argument("expected an operation on jobs, got one on keys")),
+            }
+        }
+    };
+}
+
+raftdeck_shared::operations!(prepare_call);
+
+fn prepare_as<O: Serve>(group: &Group, request: O, caller: &Caller) -> Result<(Prepared, Convert), Status> {
+    caller.check(O::PATH)?;
+    let prepared = prepare(group, request, caller)?;
+    Ok((prepared, |details, applied| answer::<O>(details, applied).map(O::into_outcome)))
 }
 
 /// Converts the outcome of a request.

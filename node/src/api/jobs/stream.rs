@@ -24,7 +24,6 @@ use raftdeck_raft::GroupId;
 use raftdeck_replica::group::{self, Applied, audited::outcome_of_jobs};
 use raftdeck_shared::{
     calls::{CALLS_MAX, FRAME_ANSWERS_MAX, FRAMES_WAITING_MAX, failure},
-    operations::OperationRequest as _,
     task,
     wire::{self, answer::Outcome, call},
 };
@@ -39,7 +38,7 @@ use super::{
     across::forward::Forwarder,
     group::Group,
     leader::Leader,
-    operations::{self, Details, Prepared, Serve},
+    operations::{self, Convert, Details, Prepared},
     payloads,
 };
 use crate::{
@@ -63,9 +62,6 @@ const LARGE_FRAME_CALLS: usize = 256;
 const FRAME_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) type Answers = ReceiverStream<Result<wire::AnswerFrame, Status>>;
-
-/// Converts a call's outcome for the wire. Each operation has its own function.
-pub(super) type Convert = fn(Details, Applied) -> Result<Outcome, Status>;
 
 /// A call that has been proposed but not answered yet.
 struct Pending {
@@ -435,7 +431,7 @@ impl CallStream {
         if self.pending.contains_key(&number) {
             return Err(Status::invalid_argument(format!("call {number} is already pending")));
         }
-        prepare(group, request, caller)
+        operations::prepare_call(group, request, caller)
     }
 
     /// Answers a call with the replica's outcome, unless it has already timed out.
@@ -495,30 +491,6 @@ async fn execute(
     caller: Arc<Caller>,
 ) -> Result<Outcome, Status> {
     convert(prepared.details.clone(), leader.execute(prepared, &caller).await?)
-}
-
-macro_rules! prepare {
-    ($($method:ident: $variant:ident($request:ident) -> $reply:ident;)*) => {
-        /// Validates and converts a call for any operation.
-        pub(super) fn prepare(
-            group: &Group,
-            request: call::Request,
-            caller: &Caller,
-        ) -> Result<(Prepared, Convert), Status> {
-            match request {
-                $(call::Request::$variant(request) => prepare_as(group, request, caller),)*
-                call::Request::Keys(_) => Err(Status::invalid_argument("expected an operation on jobs, got one on keys")),
-            }
-        }
-    };
-}
-
-raftdeck_shared::operations!(prepare);
-
-fn prepare_as<O: Serve>(group: &Group, request: O, caller: &Caller) -> Result<(Prepared, Convert), Status> {
-    caller.check(O::PATH)?;
-    let prepared = operations::prepare(group, request, caller)?;
-    Ok((prepared, |details, applied| operations::answer::<O>(details, applied).map(O::into_outcome)))
 }
 
 #[cfg(test)]

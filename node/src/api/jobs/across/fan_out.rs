@@ -16,7 +16,7 @@ use crate::{
     access::Caller,
     api::{
         call::{Call, peer_error::to_status},
-        jobs::stream,
+        jobs::operations,
     },
 };
 
@@ -51,7 +51,7 @@ impl Forwarder {
 
     /// Validates the whole request before any group executes a part. Also restricts a claim to the caller's queues.
     fn check(&self, request: &mut Request, caller: &Caller) -> Result<Call, Status> {
-        let (prepared, _) = stream::prepare(self.router.first(), request.clone(), caller)?;
+        let (prepared, _) = operations::prepare_call(self.router.first(), request.clone(), caller)?;
         if let (Request::Claim(claim), Op::Claim(confined)) = (request, prepared.proposal.op) {
             claim.queues = confined.queues.iter().map(ToString::to_string).collect();
         }
