@@ -181,7 +181,7 @@ impl Handle {
     ///
     /// # Errors
     /// See [`RequestError`].
-    pub async fn request(&self, proposal: Proposal<impl Into<group::Op>>) -> Result<Applied<Reply>, RequestError> {
+    pub async fn request(&self, proposal: Proposal<impl Into<group::GroupOp>>) -> Result<Applied<Reply>, RequestError> {
         self.ask(proposal.into()).await.map(applied)
     }
 

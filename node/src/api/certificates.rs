@@ -99,7 +99,7 @@ pub(super) async fn record(context: &GroupContext, reported: &[wire::ClientCerti
 
 /// Proposes a certificate record. It is not audited, because it changes no permissions.
 async fn propose(context: &GroupContext, op: Op) -> Result<u64, Status> {
-    let proposal = Proposal::of(group::Op::Users(Box::new(op)));
+    let proposal = Proposal::of(group::GroupOp::Users(Box::new(op)));
     index_of(call::with_timeout(context, call::WRITE_TIMEOUT, context.handle.request(proposal)).await?)
 }
 

@@ -78,7 +78,7 @@ impl Access for AccessService {
         let caller = Caller::from_request(&request);
         let request = request.into_inner();
         let mut reply = wire::ChangeUserReply::default();
-        let op = group::Op::Users(Box::new(operation(&caller, &request, &mut reply)?));
+        let op = group::GroupOp::Users(Box::new(operation(&caller, &request, &mut reply)?));
         let index =
             call::propose(&self.context, &caller, (op, operator_request::Request::ChangeUser(request)), index_of)
                 .await?;

@@ -19,7 +19,7 @@ use raftdeck_test_support::noise;
 
 use super::home::{Home, start, with_entries};
 
-fn apply(node: &mut Opened, op: impl Into<group::Op>) {
+fn apply(node: &mut Opened, op: impl Into<group::GroupOp>) {
     let index = node.machine.applied() + 1;
     node.machine.apply(index, &Command::of(index, op, None));
     let changes = node.machine.take_changes();
@@ -31,7 +31,7 @@ fn apply(node: &mut Opened, op: impl Into<group::Op>) {
 /// Stores a short and a long live job, finished job and value. `more` adds bytes, to produce different records.
 fn filled(format: LogFormat, more: usize) -> (Home, Opened) {
     let (home, mut node) = with_entries(0);
-    apply(&mut node, group::Op::Upgrade(format));
+    apply(&mut node, group::GroupOp::Upgrade(format));
     let jobs =
         [100, 11_000, 100, 11_000].map(|bytes| NewJob { payload: noise(bytes + more).into(), ..NewJob::default() });
     apply(&mut node, Op::Submit(Submit::of(jobs.into())));
@@ -130,7 +130,7 @@ fn a_job_whose_evicted_error_is_corrupt_gets_it_back_from_a_peer() {
     let job = JobId(1);
     let error = "timeout ".repeat(50);
     for node in [&mut node, &mut peer] {
-        apply(node, group::Op::Upgrade(LogFormat::NEWEST));
+        apply(node, group::GroupOp::Upgrade(LogFormat::NEWEST));
         apply(node, Op::Submit(Submit::of(vec![NewJob { handler: "h".into(), ..NewJob::default() }])));
         let handlers = vec!["h".into()];
         apply(

@@ -29,7 +29,7 @@ const JOBS: u64 = 60;
 type Jobs = BTreeMap<JobId, Vec<u8>>;
 
 /// Applies an entry and compacts the log, so that only the state has it.
-fn apply(node: &mut Opened, op: impl Into<group::Op>) {
+fn apply(node: &mut Opened, op: impl Into<group::GroupOp>) {
     let index = node.machine.applied() + 1;
     let command = Command::of(index, op, None);
     let entry = Entry { index: Index(index), term: Term(3), kind: EntryKind::Command(command.encode()) };
@@ -49,7 +49,7 @@ fn random_bytes(rng: &mut StdRng, count: usize) -> Vec<u8> {
 fn filled(rng: &mut StdRng) -> Home {
     let home = Home::in_memory();
     let mut node = home.open();
-    apply(&mut node, group::Op::Upgrade(LogFormat::NEWEST));
+    apply(&mut node, group::GroupOp::Upgrade(LogFormat::NEWEST));
     for job in 1..=JOBS {
         let bytes = if job % 20 == 0 { 11_000 } else { rng.random_range(0..700) };
         let new = NewJob { payload: random_bytes(rng, bytes).into(), ..NewJob::default() };

@@ -46,7 +46,7 @@ pub trait LocalGroup: Send + Sync {
     fn propose(&self, proposal: Proposal) -> impl PeerFuture<Applied>;
 
     /// Proposes an operation on the node's own behalf, with the standard timeout.
-    fn commit(&self, op: group::Op) -> impl PeerFuture<Applied<group::Reply>>;
+    fn commit(&self, op: group::GroupOp) -> impl PeerFuture<Applied<group::Reply>>;
 
     fn leads(&self) -> bool {
         self.led_term().is_some()

@@ -85,6 +85,6 @@ impl PeerRequest for AddToAudit {
     type Reply = ();
 
     async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
-        group.commit(group::Op::Record(Box::new((self.0, self.1)))).await.map(drop)
+        group.commit(group::GroupOp::Record(Box::new((self.0, self.1)))).await.map(drop)
     }
 }

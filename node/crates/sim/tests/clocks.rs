@@ -164,8 +164,10 @@ fn nothing_enters_the_log_that_a_member_cannot_read() {
     }
     let register =
         Register { worker: "w".into(), handlers: vec!["h".into()], labels: BTreeMap::new(), stopping: false };
-    let cases =
-        [(group::Op::Upgrade(next_format), Some(Refused::OlderRelease(older))), (Op::Register(register).into(), None)];
+    let cases = [
+        (group::GroupOp::Upgrade(next_format), Some(Refused::OlderRelease(older))),
+        (Op::Register(register).into(), None),
+    ];
     for (op, refusal) in cases {
         let last_index = |cluster: &Cluster| cluster.replica(leader).unwrap().raft().log().last().0;
         let before = last_index(&cluster);

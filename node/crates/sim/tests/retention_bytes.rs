@@ -157,7 +157,7 @@ fn a_held_group_claims_schedules_and_deletes_nothing() {
 
 #[test]
 fn only_a_new_log_has_a_bound_by_default() {
-    let upgrade = |format| group::Op::Upgrade(LogFormat(format));
+    let upgrade = |format| group::GroupOp::Upgrade(LogFormat(format));
     let submit = || Op::Submit(Submit::of(vec![NewJob::default()])).into();
     let cancel = Op::Cancel(Cancel { job: JobId(1) }).into();
     for (before, is_new) in [(vec![submit()], true), (vec![upgrade(6)], false), (vec![submit(), cancel], false)] {

@@ -2,7 +2,7 @@
 
 use raftdeck_jobs::NewJob;
 use raftdeck_raft::EntryKind;
-use raftdeck_replica::group::{Command, Op};
+use raftdeck_replica::group::{Command, GroupOp};
 
 /// Maximum number of calls named in an entry's summary.
 const NAMED_MAX: usize = 3;
@@ -25,9 +25,9 @@ pub(super) fn visibility(kind: &EntryKind, may_see: impl Fn(&raftdeck_keys::Op) 
     let EntryKind::Command(bytes) = kind else { return Visibility::All };
     let calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
     let per_call = calls.map(|call| match &call.op {
-        Op::Keys(op) if !may_see(op) => Visibility::Hidden,
-        Op::Keys(op) if op.split().0.name().is_some() => Visibility::DescriptionOnly,
-        Op::Users(_) => Visibility::DescriptionOnly,
+        GroupOp::Keys(op) if !may_see(op) => Visibility::Hidden,
+        GroupOp::Keys(op) if op.split().0.name().is_some() => Visibility::DescriptionOnly,
+        GroupOp::Users(_) => Visibility::DescriptionOnly,
         _ => Visibility::All,
     });
     per_call.min().unwrap_or(Visibility::All)
@@ -85,20 +85,20 @@ pub(super) fn details(kind: &EntryKind) -> Vec<String> {
 }
 
 /// Returns an indented line for each job in an operation.
-fn jobs(op: &Op) -> Vec<String> {
+fn jobs(op: &GroupOp) -> Vec<String> {
     use raftdeck_jobs::Op::{Ack, Fail, Heartbeat};
     let new = |NewJob { handler, queue, priority, payload, .. }: &NewJob| {
         format!("  handler {handler}, queue {queue}, priority {priority}, payload of {} bytes", payload.len())
     };
     match op {
-        Op::Jobs(Ack(all)) => {
+        GroupOp::Jobs(Ack(all)) => {
             all.acks.iter().map(|ack| format!("  job {}, result of {} bytes", ack.job.0, ack.result.len())).collect()
         }
-        Op::Jobs(Fail(all)) => {
+        GroupOp::Jobs(Fail(all)) => {
             all.failures.iter().map(|one| format!("  job {}: {:.200}", one.job.0, one.error)).collect()
         }
-        Op::Jobs(Heartbeat(all)) => all.leases.iter().map(|lease| format!("  job {}", lease.job.0)).collect(),
-        Op::Jobs(op) => op.new_jobs().map(new).collect(),
+        GroupOp::Jobs(Heartbeat(all)) => all.leases.iter().map(|lease| format!("  job {}", lease.job.0)).collect(),
+        GroupOp::Jobs(op) => op.new_jobs().map(new).collect(),
         _ => Vec::new(),
     }
 }

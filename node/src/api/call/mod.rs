@@ -19,7 +19,7 @@ use std::{pin::pin, time::Duration};
 
 use futures_util::future::BoxFuture;
 use raftdeck_platform::cluster_time::timeout;
-use raftdeck_replica::group::{Applied, Op, Reply, audited};
+use raftdeck_replica::group::{Applied, GroupOp, Reply, audited};
 use raftdeck_shared::wire::operator_request::Request as Audit;
 use raftdeck_state_machine::Operation as _;
 use raftdeck_users::audit::Outcome;
@@ -98,7 +98,7 @@ impl Call {
 pub(super) async fn propose<T>(
     context: &GroupContext,
     caller: &Caller,
-    (op, audit): (Op, Audit),
+    (op, audit): (GroupOp, Audit),
     answer: impl FnOnce(Applied<Reply>) -> Result<T, Status>,
 ) -> Result<T, Status> {
     answer(propose_recorded(context, caller, op, AuditRecord::for_request(context, caller, audit, Vec::new())).await?)
@@ -108,7 +108,7 @@ pub(super) async fn propose<T>(
 pub(super) async fn propose_recorded(
     context: &GroupContext,
     caller: &Caller,
-    op: Op,
+    op: GroupOp,
     mut record: AuditRecord,
 ) -> Result<Applied<Reply>, Status> {
     let proposal = Proposal { audit: Some(record.replicate(context)), ..Proposal::of(op) };

@@ -124,7 +124,7 @@ impl LocalGroup for Group {
         self.handle().request(proposal).await.map(Applied::of_jobs).map_err(|error| from_status(self.status(&error)))
     }
 
-    async fn commit(&self, op: group::Op) -> Result<Applied<group::Reply>, PeerError> {
+    async fn commit(&self, op: group::GroupOp) -> Result<Applied<group::Reply>, PeerError> {
         with_timeout(&self.context, WRITE_TIMEOUT, self.handle().request(Proposal::of(op))).await.map_err(from_status)
     }
 }

@@ -5,7 +5,7 @@ use raftdeck_shared::wire::{
     EntryPurpose, EntrySummary, MessageKind, RaftMessage, SentMessage, append_reply::Outcome, raft_message::Body,
 };
 
-use crate::group::{Command, Op};
+use crate::group::{Command, GroupOp};
 
 /// How many entries from the end of the log we summarise.
 const ENTRIES_MAX: u64 = 12;
@@ -70,19 +70,19 @@ fn purpose(kind: &EntryKind) -> Option<EntryPurpose> {
     }
 }
 
-fn purpose_of_op(op: &Op) -> EntryPurpose {
+fn purpose_of_op(op: &GroupOp) -> EntryPurpose {
     use raftdeck_jobs::Op as Jobs;
     match op {
-        Op::Jobs(op) if op.new_jobs().next().is_some() => EntryPurpose::Submit,
-        Op::Jobs(Jobs::Ack(_)) => EntryPurpose::Complete,
-        Op::Jobs(Jobs::Fail(_)) => EntryPurpose::Fail,
-        Op::Jobs(Jobs::Claim(_)) => EntryPurpose::Claim,
-        Op::Jobs(Jobs::Heartbeat(_)) => EntryPurpose::Renew,
-        Op::Jobs(Jobs::OpenSession(_) | Jobs::JoinSession(_)) => EntryPurpose::Session,
-        Op::Jobs(Jobs::Register(_)) => EntryPurpose::Worker,
-        Op::Jobs(Jobs::Tick) => EntryPurpose::Time,
-        Op::Keys(_) => EntryPurpose::Keys,
-        Op::Record(_) => EntryPurpose::Audit,
+        GroupOp::Jobs(op) if op.new_jobs().next().is_some() => EntryPurpose::Submit,
+        GroupOp::Jobs(Jobs::Ack(_)) => EntryPurpose::Complete,
+        GroupOp::Jobs(Jobs::Fail(_)) => EntryPurpose::Fail,
+        GroupOp::Jobs(Jobs::Claim(_)) => EntryPurpose::Claim,
+        GroupOp::Jobs(Jobs::Heartbeat(_)) => EntryPurpose::Renew,
+        GroupOp::Jobs(Jobs::OpenSession(_) | Jobs::JoinSession(_)) => EntryPurpose::Session,
+        GroupOp::Jobs(Jobs::Register(_)) => EntryPurpose::Worker,
+        GroupOp::Jobs(Jobs::Tick) => EntryPurpose::Time,
+        GroupOp::Keys(_) => EntryPurpose::Keys,
+        GroupOp::Record(_) => EntryPurpose::Audit,
         _ => EntryPurpose::Other,
     }
 }

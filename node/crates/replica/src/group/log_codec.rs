@@ -13,7 +13,7 @@ use serde::{
     },
 };
 
-use super::Op;
+use super::GroupOp;
 
 /// The tag of key operations. It is also the first byte of their replies in a session, whereas replies to job
 /// operations start with their format version.
@@ -30,15 +30,17 @@ const AUDITED: u8 = 123;
 const RECORD: u8 = 122;
 
 /// Returns the log format that all nodes must read before a call enters the log.
-pub(super) fn format(call: &Call<Op>) -> LogFormat {
+pub(super) fn format(call: &Call<GroupOp>) -> LogFormat {
     match &call.op {
-        Op::Upgrade(format) => *format,
-        Op::Jobs(_) | Op::Keys(_) | Op::Users(_) | Op::Placement(_) | Op::Record(_) => LogFormat::FLOOR,
+        GroupOp::Upgrade(format) => *format,
+        GroupOp::Jobs(_) | GroupOp::Keys(_) | GroupOp::Users(_) | GroupOp::Placement(_) | GroupOp::Record(_) => {
+            LogFormat::FLOOR
+        }
     }
 }
 
 /// Serialises a call. A call with an audit log entry (a note) is wrapped in the `AUDITED` variant.
-pub(super) fn write<S: Serializer>(call: &Call<Op>, serializer: S) -> Result<S::Ok, S::Error> {
+pub(super) fn write<S: Serializer>(call: &Call<GroupOp>, serializer: S) -> Result<S::Ok, S::Error> {
     match &call.audit {
         Some(note) => serializer.serialize_newtype_variant("Op", AUDITED.into(), "Audited", &(note, WithoutNote(call))),
         None => WithoutNote(call).serialize(serializer),
@@ -46,53 +48,53 @@ pub(super) fn write<S: Serializer>(call: &Call<Op>, serializer: S) -> Result<S::
 }
 
 /// Serialises a call's operation without its audit log entry.
-struct WithoutNote<'a>(&'a Call<Op>);
+struct WithoutNote<'a>(&'a Call<GroupOp>);
 
 impl Serialize for WithoutNote<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match &self.0.op {
-            Op::Jobs(op) => Logged::of(op, self.0.user.as_deref()).serialize(serializer),
-            Op::Keys(op) => serializer.serialize_newtype_variant("Op", KEYS.into(), "Keys", op),
-            Op::Users(op) => serializer.serialize_newtype_variant("Op", USERS.into(), "Users", op),
-            Op::Placement(op) => serializer.serialize_newtype_variant("Op", PLACEMENT.into(), "Placement", op),
-            Op::Upgrade(format) => serializer.serialize_newtype_variant("Op", UPGRADE.into(), "Upgrade", format),
-            Op::Record(record) => serializer.serialize_newtype_variant("Op", RECORD.into(), "Record", record),
+            GroupOp::Jobs(op) => Logged::of(op, self.0.user.as_deref()).serialize(serializer),
+            GroupOp::Keys(op) => serializer.serialize_newtype_variant("Op", KEYS.into(), "Keys", op),
+            GroupOp::Users(op) => serializer.serialize_newtype_variant("Op", USERS.into(), "Users", op),
+            GroupOp::Placement(op) => serializer.serialize_newtype_variant("Op", PLACEMENT.into(), "Placement", op),
+            GroupOp::Upgrade(format) => serializer.serialize_newtype_variant("Op", UPGRADE.into(), "Upgrade", format),
+            GroupOp::Record(record) => serializer.serialize_newtype_variant("Op", RECORD.into(), "Record", record),
         }
     }
 }
 
 /// Deserialises a call that [`write()`] has serialised.
-pub(super) fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Call<Op>, D::Error> {
+pub(super) fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Call<GroupOp>, D::Error> {
     deserializer.deserialize_enum("Op", &[], AnyCall)
 }
 
 /// The content of the `AUDITED` variant: the audit log entry, followed by the call.
 #[derive(Deserialize)]
-struct Audited(Box<Note>, #[serde(deserialize_with = "read")] Call<Op>);
+struct Audited(Box<Note>, #[serde(deserialize_with = "read")] Call<GroupOp>);
 
 /// A serde visitor that decodes a call according to its tag.
 struct AnyCall;
 
 impl<'de> Visitor<'de> for AnyCall {
-    type Value = Call<Op>;
+    type Value = Call<GroupOp>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an operation")
     }
 
-    fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<Call<Op>, A::Error> {
+    fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<Call<GroupOp>, A::Error> {
         let (tag, content): (u32, _) = data.variant()?;
         Ok(match u8::try_from(tag) {
-            Ok(KEYS) => Call::of(Op::Keys(content.newtype_variant()?)),
-            Ok(USERS) => Call::of(Op::Users(content.newtype_variant()?)),
-            Ok(PLACEMENT) => Call::of(Op::Placement(content.newtype_variant()?)),
-            Ok(RECORD) => Call::of(Op::Record(content.newtype_variant()?)),
+            Ok(KEYS) => Call::of(GroupOp::Keys(content.newtype_variant()?)),
+            Ok(USERS) => Call::of(GroupOp::Users(content.newtype_variant()?)),
+            Ok(PLACEMENT) => Call::of(GroupOp::Placement(content.newtype_variant()?)),
+            Ok(RECORD) => Call::of(GroupOp::Record(content.newtype_variant()?)),
             Ok(UPGRADE) => {
                 let format: LogFormat = content.newtype_variant()?;
                 if format > LogFormat::NEWEST {
                     return Err(serde::de::Error::custom("a log format of a newer release"));
                 }
-                Call::of(Op::Upgrade(format))
+                Call::of(GroupOp::Upgrade(format))
             }
             Ok(AUDITED) => {
                 let Audited(note, call) = content.newtype_variant()?;

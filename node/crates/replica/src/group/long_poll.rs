@@ -16,7 +16,7 @@ use raftdeck_raft::{Index, Raft, RoleKind};
 use raftdeck_state_machine::SessionCall;
 
 use super::{
-    Call, Op, Reply, State,
+    Call, GroupOp, Reply, State,
     effects::{Applied, Outcome, Refused},
     input::Ticket,
 };
@@ -63,7 +63,7 @@ impl LongPolls {
             self.by_call.insert(session, ticket);
         }
         self.by_deadline.insert((until_tick, ticket));
-        if let Op::Jobs(op) = &call.op {
+        if let GroupOp::Jobs(op) = &call.op {
             self.by_claim.insert(ticket.0, op, call.session.is_some());
         }
         self.waiting.insert(ticket, LongPoll { call, until_tick });
@@ -157,7 +157,7 @@ impl LongPolls {
     pub(super) fn wake<'a>(
         &mut self,
         service: &State,
-        ahead: &(impl Iterator<Item = &'a Op> + Clone),
+        ahead: &(impl Iterator<Item = &'a GroupOp> + Clone),
         is_gone: &mut impl FnMut(Ticket) -> bool,
     ) -> Vec<(Ticket, Call)> {
         let mut examined = 0;

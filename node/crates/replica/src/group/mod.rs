@@ -30,12 +30,12 @@ mod tests;
 /// The state machine that applies the log.
 pub type Machine = raftdeck_state_machine::Machine<State>;
 /// The contents of one log entry.
-pub type Command = raftdeck_state_machine::Command<Op>;
+pub type Command = raftdeck_state_machine::Command<GroupOp>;
 /// The changes to write to the state database.
 pub type Changes = raftdeck_state_machine::Changes<State>;
 
 /// A request in the log.
-pub type Call = raftdeck_state_machine::Call<Op>;
+pub type Call = raftdeck_state_machine::Call<GroupOp>;
 /// The reply to an operation, by default to one on jobs.
 pub type Applied<R = raftdeck_jobs::Reply> = effects::Applied<R>;
 pub type Outcome<R = raftdeck_jobs::Reply> = effects::Outcome<R>;
@@ -48,6 +48,6 @@ pub use self::{
     input::{Change, ChangeMode, Input, Ticket},
     memory::MemoryUse,
     replica::{Prediction, Replica},
-    state::{Op, Reply, State},
+    state::{GroupOp, Reply, State},
 };
 pub(crate) use replica::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};

@@ -102,7 +102,7 @@ fn newest_row(replica: &Replica) -> (Option<Group>, Index) {
     for entry in log.range(Index(machine.applied()).next(), log.last().0) {
         let EntryKind::Command(bytes) = &entry.kind else { continue };
         for call in Command::decode(bytes).into_iter().flat_map(|command| command.calls) {
-            if let super::Op::Placement(op) = call.op
+            if let super::GroupOp::Placement(op) = call.op
                 && let Op::Follow(row) = *op
                 && newest.as_ref().is_none_or(|newest| newest.epoch <= row.epoch)
             {

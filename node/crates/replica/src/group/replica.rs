@@ -34,7 +34,7 @@ use raftdeck_state_machine::{Feature, LogFormat, SessionCall};
 pub use self::admission::Prediction;
 pub(crate) use self::proposals::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};
 use super::{
-    Guard, Machine, Op,
+    GroupOp, Guard, Machine,
     compaction::{LogCompaction, LogHold},
     comparison::Comparison,
     disk_space::DiskSpaces,
@@ -119,7 +119,7 @@ pub struct Replica {
     memory_limits: MemoryLimits,
     guard: Guard,
     /// Settings that the cluster files agree on, waiting to be added to the next entry.
-    agreement: Vec<Op>,
+    agreement: Vec<GroupOp>,
     /// See [`Replica::let_commits_of_jobs_wait`].
     commits_of_jobs_wait: bool,
 }

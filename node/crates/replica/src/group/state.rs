@@ -41,7 +41,7 @@ pub struct State {
 
 /// An operation. The other variants are boxed so that they don't make job operations larger.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Op {
+pub enum GroupOp {
     Jobs(raftdeck_jobs::Op),
     Keys(Box<raftdeck_keys::Op>),
     Users(Box<raftdeck_users::Op>),
@@ -63,7 +63,7 @@ pub enum Reply {
     Recorded,
 }
 
-impl Op {
+impl GroupOp {
     /// Returns whether this is an operation that the leader attaches to a client's operation on its own initiative.
     pub fn is_added_by_leader(&self) -> bool {
         match self {
@@ -87,25 +87,25 @@ impl Op {
     }
 }
 
-impl From<raftdeck_jobs::Op> for Op {
+impl From<raftdeck_jobs::Op> for GroupOp {
     fn from(op: raftdeck_jobs::Op) -> Self {
         Self::Jobs(op)
     }
 }
 
-impl From<raftdeck_keys::Op> for Op {
+impl From<raftdeck_keys::Op> for GroupOp {
     fn from(op: raftdeck_keys::Op) -> Self {
         Self::Keys(Box::new(op))
     }
 }
 
-impl From<raftdeck_placement::Op> for Op {
+impl From<raftdeck_placement::Op> for GroupOp {
     fn from(op: raftdeck_placement::Op) -> Self {
         Self::Placement(Box::new(op))
     }
 }
 
-impl fmt::Display for Op {
+impl fmt::Display for GroupOp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Jobs(op) => op.fmt(f),
@@ -118,7 +118,7 @@ impl fmt::Display for Op {
     }
 }
 
-impl Operation for Op {
+impl Operation for GroupOp {
     type Note = Note;
 
     const TICK: Self = Self::Jobs(raftdeck_jobs::Op::TICK);
@@ -208,18 +208,18 @@ impl Applied<Reply> {
 
 impl State {
     /// Runs a call on the service that it belongs to.
-    fn execute(&mut self, call: &Call<Op>, at: At, events: &mut Vec<JobEvent>) -> Reply {
+    fn execute(&mut self, call: &Call<GroupOp>, at: At, events: &mut Vec<JobEvent>) -> Reply {
         match &call.op {
             // While a restored cluster is on hold, no job moves and no claim gets a job. A tick only continues a large
             // key operation that has already begun.
-            Op::Jobs(raftdeck_jobs::Op::Tick) if self.placement.is_held() => {
+            GroupOp::Jobs(raftdeck_jobs::Op::Tick) if self.placement.is_held() => {
                 if self.keys.in_flight().is_some() {
                     self.keys.tick(at);
                 }
                 Reply::Jobs(raftdeck_jobs::Reply::Ticked { moved: 0 })
             }
-            Op::Jobs(raftdeck_jobs::Op::Claim(_)) if self.placement.is_held() => Reply::NO_JOBS,
-            Op::Jobs(op) => {
+            GroupOp::Jobs(raftdeck_jobs::Op::Claim(_)) if self.placement.is_held() => Reply::NO_JOBS,
+            GroupOp::Jobs(op) => {
                 if matches!(op, raftdeck_jobs::Op::Tick) {
                     self.keys.tick(at);
                 }
@@ -233,11 +233,11 @@ impl State {
                     None => self.jobs.execute(op, call.user.as_deref(), at, events),
                 })
             }
-            Op::Keys(op) => Reply::Keys(Box::new(self.keys.apply(op, at))),
-            Op::Users(op) => Reply::Users(Box::new(self.users.apply(op, at))),
-            Op::Placement(op) => Reply::Placement(Box::new(self.placement.apply(op))),
-            Op::Upgrade(_) => Reply::Upgraded,
-            Op::Record(record) => {
+            GroupOp::Keys(op) => Reply::Keys(Box::new(self.keys.apply(op, at))),
+            GroupOp::Users(op) => Reply::Users(Box::new(self.users.apply(op, at))),
+            GroupOp::Placement(op) => Reply::Placement(Box::new(self.placement.apply(op))),
+            GroupOp::Upgrade(_) => Reply::Upgraded,
+            GroupOp::Record(record) => {
                 let (note, outcome) = &**record;
                 self.audit.add(note, outcome.clone(), at);
                 Reply::Recorded
@@ -260,7 +260,7 @@ impl State {
     }
 
     /// Returns how much of [`State::memory_bytes`] counts against `limit` for `op`. `None` if it adds no lasting data.
-    pub fn memory_before(&self, op: &Op, limit: u64) -> Option<u64> {
+    pub fn memory_before(&self, op: &GroupOp, limit: u64) -> Option<u64> {
         let jobs = || self.jobs.live_bytes();
         let keys = self.keys.memory_bytes();
         let reserve = limit / RESERVE_SHARE;
@@ -268,14 +268,14 @@ impl State {
         let counted_bytes = |own: u64, other: u64| own + other.min(limit - reserve);
         match op {
             // The jobs of a full cluster must still be able to finish.
-            Op::Jobs(raftdeck_jobs::Op::Report(report)) if !report.progress.steps.is_empty() => {
+            GroupOp::Jobs(raftdeck_jobs::Op::Report(report)) if !report.progress.steps.is_empty() => {
                 Some(counted_bytes(jobs(), keys).saturating_sub(reserve))
             }
-            Op::Jobs(op) if self.jobs.held_by_workers(op).is_some_and(|held| held > reserve) => {
+            GroupOp::Jobs(op) if self.jobs.held_by_workers(op).is_some_and(|held| held > reserve) => {
                 Some(counted_bytes(jobs(), keys).saturating_sub(reserve))
             }
-            Op::Jobs(op) if op.adds_data() => Some(counted_bytes(jobs(), keys)),
-            Op::Keys(op) if op.adds() && !self.keys.awaits_next_revision() => {
+            GroupOp::Jobs(op) if op.adds_data() => Some(counted_bytes(jobs(), keys)),
+            GroupOp::Keys(op) if op.adds() && !self.keys.awaits_next_revision() => {
                 // Celery's results must not use up the reserve of locks.
                 let results = if op.adds_to_celery() { 0 } else { self.keys.celery_use().memory_bytes.min(keys) };
                 Some(counted_bytes(keys - results, jobs() + results))
@@ -306,14 +306,14 @@ impl State {
 }
 
 impl Service for State {
-    type Op = Op;
+    type Op = GroupOp;
     type Reply = Reply;
     type Event = JobEvent;
     type Meta = Meta;
     type Records = JobRecords;
     type RestoreError = RestoreError;
 
-    fn apply(&mut self, call: &Call<Op>, at: At, events: &mut Vec<JobEvent>) -> Reply {
+    fn apply(&mut self, call: &Call<GroupOp>, at: At, events: &mut Vec<JobEvent>) -> Reply {
         let reply = self.execute(call, at, events);
         if let Some(note) = &call.audit
             && let Some(outcome) = audited::outcome(&reply)
@@ -384,8 +384,8 @@ impl Service for State {
         self.jobs.evict(records, warm_bytes);
     }
 
-    fn absent(&self, op: &Op) -> Vec<u64> {
-        if let Op::Keys(op) = op { self.keys.absent_for(op) } else { Vec::new() }
+    fn absent(&self, op: &GroupOp) -> Vec<u64> {
+        if let GroupOp::Keys(op) = op { self.keys.absent_for(op) } else { Vec::new() }
     }
 
     fn load_values(&mut self, values: &[(u64, Bytes)], warm_bytes: u64) {
@@ -452,7 +452,7 @@ mod tests {
     use super::*;
     use crate::group::{Command, Machine};
 
-    fn put(key: &'static str) -> Op {
+    fn put(key: &'static str) -> GroupOp {
         let put = Put { key: key.into(), value: "v".into(), returns_previous: true, ..Put::default() };
         raftdeck_keys::Op::Do(Action::Put(put)).into()
     }
@@ -465,7 +465,7 @@ mod tests {
             assert_eq!(command.encode(), raftdeck_jobs::Command::of(7, op, None).encode());
             assert_eq!(Command::decode(&command.encode()), Ok(command));
         }
-        assert_eq!(size_of::<Op>(), size_of::<raftdeck_jobs::Op>(), "operations on jobs are not larger");
+        assert_eq!(size_of::<GroupOp>(), size_of::<raftdeck_jobs::Op>(), "operations on jobs are not larger");
         let calls = [submit().into(), put("a"), submit().into()].map(Call::of);
         let mixed = Command { stamp_ms: 7, elapsed_ms: None, calls: calls.to_vec() };
         assert_eq!(Command::decode(&mixed.encode()), Ok(mixed));
@@ -474,8 +474,8 @@ mod tests {
     #[test]
     fn the_format_only_rises_and_only_to_one_that_this_release_reads() {
         let mut machine = Machine::new();
-        let upgrade = |format| Command::of(1, Op::Upgrade(LogFormat(format)), None);
-        let steady = Command { elapsed_ms: Some(1), ..Command::of(1, Op::TICK, None) };
+        let upgrade = |format| Command::of(1, GroupOp::Upgrade(LogFormat(format)), None);
+        let steady = Command { elapsed_ms: Some(1), ..Command::of(1, GroupOp::TICK, None) };
         for (command, format) in
             [(Command::of(1, put("a"), None), 0), (steady.clone(), 4), (upgrade(5), 5), (upgrade(4), 5), (steady, 5)]
         {

@@ -436,7 +436,7 @@ fn the_first_call_of_a_log_follows_the_upgrade_and_shares_its_answer_with_a_retr
     let last = group.0.raft().log().last().0;
     let EntryKind::Command(bytes) = &group.0.raft().log().range(last, last)[0].kind else { panic!("no command") };
     let calls = Command::decode(bytes).unwrap().calls;
-    assert_eq!(calls[..2], [Call::of(super::Op::Upgrade(LogFormat::NEWEST)), call]);
+    assert_eq!(calls[..2], [Call::of(super::GroupOp::Upgrade(LogFormat::NEWEST)), call]);
 
     let replies = group.handle(Input::Persisted(write.seq)).replies;
     let replies = Vec::from_iter(replies.into_iter().map(|(_, reply)| reply.unwrap().of_jobs().reply));

@@ -14,7 +14,7 @@ use super::{
     context::Context,
     request::{Control, Proposal},
 };
-use crate::group::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES, Input, Op, Refused, Ticket};
+use crate::group::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES, GroupOp, Input, Refused, Ticket};
 
 /// Maximum number of new requests in the queue. The same limit applies separately to parked requests.
 const WAITING_MAX: usize = 4096;
@@ -26,10 +26,10 @@ const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 #[derive(Debug, Default)]
 pub(super) struct Admission {
     /// The operations for the next entry.
-    batch: Vec<(Ticket, Proposal<Op>)>,
+    batch: Vec<(Ticket, Proposal<GroupOp>)>,
     batch_bytes: usize,
     /// Operations blocked by a closed gate. They are retried when the gates change.
-    parked: Vec<(Ticket, Proposal<Op>)>,
+    parked: Vec<(Ticket, Proposal<GroupOp>)>,
     parked_bytes: usize,
     /// The gates as of the last run.
     gates: Gates,
@@ -49,7 +49,7 @@ struct Gates {
 }
 
 impl Admission {
-    pub(super) fn add_operation(&mut self, ticket: Ticket, proposal: Proposal<Op>) -> Result<(), Refused> {
+    pub(super) fn add_operation(&mut self, ticket: Ticket, proposal: Proposal<GroupOp>) -> Result<(), Refused> {
         self.check_capacity()?;
         self.batch_bytes += proposal.op.weight_bytes();
         self.batch.push((ticket, proposal));
@@ -126,10 +126,10 @@ impl Admission {
     }
 
     /// Returns whether `op` must wait at a gate. If too much is parked already, `op` passes, provided the log has room.
-    fn must_park(&self, cx: &Context, op: &Op) -> bool {
+    fn must_park(&self, cx: &Context, op: &GroupOp) -> bool {
         let bytes_max = cx.settings.budget.held_bytes();
         let is_held = self.gates.delays_new_data && op.adds_data() && self.parked_bytes < bytes_max;
-        let awaits_leader = self.gates.awaits_leader && matches!(op, Op::Jobs(_));
+        let awaits_leader = self.gates.awaits_leader && matches!(op, GroupOp::Jobs(_));
         (is_held || awaits_leader) && self.parked.len() < WAITING_MAX
     }
 
@@ -183,7 +183,7 @@ fn new_data_bytes_max(cx: &Context) -> usize {
 }
 
 /// Queues an operation for the replica. `precedes_tick` means that it is ordered before a tick that has already passed.
-fn propose(cx: &mut Context, ticket: Ticket, proposal: Proposal<Op>, precedes_tick: bool) {
+fn propose(cx: &mut Context, ticket: Ticket, proposal: Proposal<GroupOp>, precedes_tick: bool) {
     cx.inputs.push(match proposal.wait {
         None => Input::Request(ticket, proposal.into_call()),
         Some(wait) => {

@@ -8,14 +8,14 @@ use raftdeck_state_machine::SessionCall;
 use raftdeck_users::audit::Note;
 
 use crate::{
-    group::{Applied, Call, Change, ChangeMode, Op, Refused, Reply, recovery::RecoveryRequest},
+    group::{Applied, Call, Change, ChangeMode, GroupOp, Refused, Reply, recovery::RecoveryRequest},
     storage::{Record, rescue::recovery::RecoveryOutcome, snapshot::sealed::Sealed},
 };
 
 /// A request to the scheduler. Each variant is answered by the [`Answer`] variant in the same position.
 #[derive(Debug)]
 pub enum Request {
-    Op(Proposal<Op>),
+    Op(Proposal<GroupOp>),
     Control(Control),
     /// Recover the group from this node. The lineage comes from this node's replica of group 1.
     Recover(Box<(RecoveryRequest, Lineage)>),
@@ -53,7 +53,7 @@ pub struct Proposal<O = raftdeck_jobs::Op> {
     pub audit: Option<Box<Note>>,
 }
 
-impl<O: Into<Op>> Proposal<O> {
+impl<O: Into<GroupOp>> Proposal<O> {
     /// An operation without a session or a user.
     pub fn of(op: O) -> Proposal<O> {
         Proposal { op, session: None, wait: None, user: None, audit: None }
@@ -65,7 +65,7 @@ impl<O: Into<Op>> Proposal<O> {
     }
 }
 
-impl<O: Into<Op>> From<Proposal<O>> for Request {
+impl<O: Into<GroupOp>> From<Proposal<O>> for Request {
     fn from(Proposal { op, session, wait, user, audit }: Proposal<O>) -> Request {
         Request::Op(Proposal { op: op.into(), session, wait, user, audit })
     }

@@ -305,10 +305,11 @@ fn users(log: &mut Log, size: usize) {
         log.call(group::Call::of(Op::Submit(Submit::of(vec![job()]))).by(&user));
         let kind = CertificateKind::Client { role: Role::Worker, issuer: 1 };
         let change = raftdeck_users::Change::RecordCertificate(Certificate { kind, expires_ms: u64::MAX });
-        log.call(group::Call::of(group::Op::Users(Box::new(raftdeck_users::Op { user: user.clone(), change }))));
+        log.call(group::Call::of(group::GroupOp::Users(Box::new(raftdeck_users::Op { user: user.clone(), change }))));
         let grant =
             Grant { queues: [user.clone()].into(), key_prefixes: [user.to_string()].into(), ..Grant::of(Role::Worker) };
-        let op = group::Op::Users(Box::new(raftdeck_users::Op { user, change: raftdeck_users::Change::Grant(grant) }));
+        let op =
+            group::GroupOp::Users(Box::new(raftdeck_users::Op { user, change: raftdeck_users::Change::Grant(grant) }));
         for trail in Trail::ALL {
             let note = Note { trail, request: vec![7; 200], records_refusal: true };
             log.call(group::Call { audit: Some(note.into()), ..group::Call::of(op.clone()) });

@@ -44,10 +44,10 @@ pub(crate) fn claim(max_jobs: usize) -> Claim {
 
 impl Log {
     pub(crate) fn upgrade(&mut self) {
-        self.apply(group::Op::Upgrade(LogFormat::NEWEST));
+        self.apply(group::GroupOp::Upgrade(LogFormat::NEWEST));
     }
 
-    pub(crate) fn apply(&mut self, op: impl Into<group::Op>) -> group::Reply {
+    pub(crate) fn apply(&mut self, op: impl Into<group::GroupOp>) -> group::Reply {
         self.call(group::Call::of(op))
     }
 

@@ -50,7 +50,7 @@ impl Cluster {
     }
 
     /// Sends an operation to a node.
-    pub fn request(&mut self, node: NodeId, op: impl Into<group::Op>) -> Result<Ticket, Violation> {
+    pub fn request(&mut self, node: NodeId, op: impl Into<group::GroupOp>) -> Result<Ticket, Violation> {
         self.send_op(node, op.into(), None, None, None)
     }
 
@@ -78,7 +78,7 @@ impl Cluster {
     fn send_op(
         &mut self,
         node: NodeId,
-        op: group::Op,
+        op: group::GroupOp,
         user: Option<&str>,
         call: Option<SessionCall>,
         wait_ticks: Option<u64>,
@@ -114,14 +114,14 @@ impl Cluster {
 
     /// Sends an operation on behalf of simulated code that polls for its own reply with `take_outcome`. The reply does
     /// not appear in [`Cluster::take_events`].
-    pub(super) fn request_for_program(&mut self, node: NodeId, op: group::Op) -> Result<Ticket, Violation> {
+    pub(super) fn request_for_program(&mut self, node: NodeId, op: group::GroupOp) -> Result<Ticket, Violation> {
         self.propose_for_program(node, Proposal::of(op))
     }
 
     pub(crate) fn propose_for_program(
         &mut self,
         node: NodeId,
-        proposal: Proposal<group::Op>,
+        proposal: Proposal<group::GroupOp>,
     ) -> Result<Ticket, Violation> {
         let ticket = self.with_internal_tickets(Cluster::next_ticket);
         self.program_replies.insert(ticket, None);

@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 
 use raftdeck_raft::{Entry, EntryKind, NodeId};
-use raftdeck_replica::group::{Command, Op, Replica};
+use raftdeck_replica::group::{Command, GroupOp, Replica};
 use raftdeck_users::audit::{Note, Trail};
 
 use crate::Violation;
 
 /// Returns the audit note to attach to an operation. Returns `None` if we do not audit this kind of operation.
-pub(super) fn note(op: &Op) -> Option<Box<Note>> {
+pub(super) fn note(op: &GroupOp) -> Option<Box<Note>> {
     use raftdeck_jobs::Op::{Cancel, ChangeJob, Delete, PauseQueue, Purge, SendEvent, SetLimits};
     let trail = match op {
-        Op::Jobs(PauseQueue(_) | Purge(_) | SetLimits(_)) => Trail::Administration,
-        Op::Jobs(Cancel(_) | ChangeJob(_) | Delete(_)) => Trail::Routine,
-        Op::Jobs(SendEvent(_)) => Trail::Applications,
+        GroupOp::Jobs(PauseQueue(_) | Purge(_) | SetLimits(_)) => Trail::Administration,
+        GroupOp::Jobs(Cancel(_) | ChangeJob(_) | Delete(_)) => Trail::Routine,
+        GroupOp::Jobs(SendEvent(_)) => Trail::Applications,
         _ => return None,
     };
     Some(Box::new(Note { trail, request: op.to_string().into(), records_refusal: true }))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use raftdeck_placement::ConfigChange;
 use raftdeck_raft::{Entry, EntryKind, NodeId};
-use raftdeck_replica::group::{Command, Op, Replica};
+use raftdeck_replica::group::{Command, GroupOp, Replica};
 
 use crate::Violation;
 
@@ -17,7 +17,7 @@ impl Expected {
     pub(super) fn committed(&mut self, entry: &Entry) {
         let EntryKind::Command(bytes) = &entry.kind else { return };
         for call in Command::decode(bytes).into_iter().flat_map(|command| command.calls) {
-            if let Op::Placement(op) = &call.op
+            if let GroupOp::Placement(op) = &call.op
                 && let raftdeck_placement::Op::Configure(change) = &**op
             {
                 self.0.insert(entry.index.0, change.clone());

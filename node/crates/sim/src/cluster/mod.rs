@@ -37,7 +37,7 @@ use raftdeck_placement::{Placement, Table};
 use raftdeck_raft::{EntryKind, Envelope, GroupId, Index, NodeId, RoleKind, StorageId, Write};
 pub use raftdeck_replica::scheduler::Control;
 use raftdeck_replica::{
-    group::{Command, Input, LogCompaction, Op, Outcome, Replica, Reply, Ticket},
+    group::{Command, GroupOp, Input, LogCompaction, Outcome, Replica, Reply, Ticket},
     scheduler::{Pacing, Scheduler, SnapshotGate},
     storage::tasks::{LogTask, Task},
 };
@@ -553,7 +553,7 @@ impl Cluster {
         let calls = Vec::from_iter(commands.flat_map(|command| command.calls));
         let mut kinds = HashSet::new();
         let names = calls.iter().filter_map(|call| {
-            let Op::Jobs(op) = &call.op else { return None };
+            let GroupOp::Jobs(op) = &call.op else { return None };
             let form = Logged::of(op, call.user.as_deref());
             // A variant's name is the start of its debug output. Format each variant only once.
             if kinds.insert(discriminant(&form)) {

@@ -49,7 +49,7 @@ fn random_payloads(sizes: impl IntoIterator<Item = usize>) -> Vec<Bytes> {
     sizes.into_iter().map(payload).collect()
 }
 
-fn apply(host: &mut Host, op: impl Into<group::Op>) {
+fn apply(host: &mut Host, op: impl Into<group::GroupOp>) {
     let ticket = host.ask(Proposal::of(op.into()).into());
     host.end_state_tasks();
     host.responses.remove(&ticket).unwrap().unwrap();
@@ -64,7 +64,7 @@ fn pass_time(host: &mut Host, ms: u64) {
 
 fn node() -> Host {
     let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
-    apply(&mut host, group::Op::Upgrade(LogFormat::NEWEST));
+    apply(&mut host, group::GroupOp::Upgrade(LogFormat::NEWEST));
     pass_time(&mut host, 1_000);
     host
 }

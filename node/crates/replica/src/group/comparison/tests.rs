@@ -10,10 +10,10 @@ use raftdeck_placement::{Op as PlacementOp, Table, Zone};
 use raftdeck_state_machine::{Call, LogFormat, digest};
 
 use super::*;
-use crate::group::{Command, Machine, Op};
+use crate::group::{Command, GroupOp, Machine};
 
 /// Operations that put a row into every table, one a second. The first job is claimed by entry 3.
-fn operations() -> Vec<Op> {
+fn operations() -> Vec<GroupOp> {
     let job =
         |queue: &str| NewJob { queue: queue.into(), handler: "h".into(), payload: "p".into(), ..NewJob::default() };
     let keyed = NewJob { idempotency_key: Some("i".into()), ..job("a") };
@@ -75,8 +75,8 @@ fn operations() -> Vec<Op> {
     let change = raftdeck_users::Change::Set { role: raftdeck_users::Role::Worker, queues: ["a".into()].into() };
     let table = Table::new(&[1, 2, 3].map(|id| (NodeId(id), Zone(id))).into(), 2, 3).unwrap();
     let others =
-        [Op::Users(Box::new(raftdeck_users::Op { user: "u".into(), change })), PlacementOp::Create(table).into()];
-    jobs.into_iter().map(Op::from).chain(keys.map(Op::from)).chain(others).collect()
+        [GroupOp::Users(Box::new(raftdeck_users::Op { user: "u".into(), change })), PlacementOp::Create(table).into()];
+    jobs.into_iter().map(GroupOp::from).chain(keys.map(GroupOp::from)).chain(others).collect()
 }
 
 /// Operations for the tables of shares, charges, rotations and sweeps.
@@ -125,12 +125,12 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     for op in [
         JobOp::Submit(Submit { read: Some(Readings { parents: Default::default(), lock }), ..submit }).into(),
         JobOp::Relay(Relay::Keep { event: "e".into(), groups: vec![2] }).into(),
-        Op::from(PlacementOp::Found(raftdeck_raft::Origin::new(0, 1, NodeId(1)))),
+        GroupOp::from(PlacementOp::Found(raftdeck_raft::Origin::new(0, 1, NodeId(1)))),
     ] {
         machine.apply(machine.applied() + 1, &Command::of(0, op, None));
     }
     let delete = Action::Delete(Delete { span: Span::prefix(""), returns_previous: true });
-    for op in [KeyOp::Pieces { work: 1 }.into(), KeyOp::Do(delete).into(), Op::from(JobOp::Tick)] {
+    for op in [KeyOp::Pieces { work: 1 }.into(), KeyOp::Do(delete).into(), GroupOp::from(JobOp::Tick)] {
         machine.apply(machine.applied() + 1, &Command::of(0, op, None));
     }
     machine.apply(machine.applied() + 1, &Command { elapsed_ms: Some(7), ..Command::of(99_000, JobOp::Tick, None) });
@@ -147,13 +147,13 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     for op in [no_alarm, KeyOp::Do(Action::Put(long))] {
         machine.apply(machine.applied() + 1, &Command::of(0, op, None));
     }
-    machine.apply(machine.applied() + 1, &Command::of(0, Op::Upgrade(LogFormat::NEWEST), None));
+    machine.apply(machine.applied() + 1, &Command::of(0, GroupOp::Upgrade(LogFormat::NEWEST), None));
     let change = raftdeck_users::Change::Grant(raftdeck_users::Grant::of(raftdeck_users::Role::Worker));
-    let grant = Op::Users(Box::new(raftdeck_users::Op { user: "u".into(), change }));
+    let grant = GroupOp::Users(Box::new(raftdeck_users::Op { user: "u".into(), change }));
     let certificate = raftdeck_users::Certificate { kind: raftdeck_users::CertificateKind::Etcd, expires_ms: u64::MAX };
     let record =
         raftdeck_users::Op { user: "u".into(), change: raftdeck_users::Change::RecordCertificate(certificate) };
-    machine.apply(machine.applied() + 1, &Command::of(0, Op::Users(Box::new(record)), None));
+    machine.apply(machine.applied() + 1, &Command::of(0, GroupOp::Users(Box::new(record)), None));
     for trail in raftdeck_users::audit::Trail::ALL {
         let note = raftdeck_users::audit::Note { trail, request: Vec::new(), records_refusal: true };
         let audited = Call { audit: Some(note.into()), ..Call::of(grant.clone()) };

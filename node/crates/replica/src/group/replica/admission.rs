@@ -5,7 +5,9 @@ use raftdeck_state_machine::{At, Operation as _, SESSION_TTL_MS, SessionCall};
 use serde::{Deserialize, Serialize};
 
 use super::{Replica, proposals::Proposal, sharing::can_share};
-use crate::group::{Applied, Call, Effects, Full, Guard, MemoryUse, Op, Refused, Reply, Support, Ticket, log_codec};
+use crate::group::{
+    Applied, Call, Effects, Full, GroupOp, Guard, MemoryUse, Refused, Reply, Support, Ticket, log_codec,
+};
 
 /// What to do with a call that has passed all checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,8 +96,8 @@ impl Replica {
     }
 
     /// Whether the state machine would refuse a submit.
-    fn has_conflict(&self, op: &Op) -> bool {
-        let Op::Jobs(op @ raftdeck_jobs::Op::Submit(submit)) = op else { return false };
+    fn has_conflict(&self, op: &GroupOp) -> bool {
+        let GroupOp::Jobs(op @ raftdeck_jobs::Op::Submit(submit)) = op else { return false };
         let state = self.machine.service();
         let at = At { index: self.machine.applied(), now_ms: self.machine.now_ms() };
         state.jobs.conflict(submit, at).or_else(|| state.fenced(op, at)).is_some()
@@ -156,8 +158,8 @@ impl Replica {
 
     /// Refuses a job operation that names an unknown handler. A new leader may not have applied all registrations yet,
     /// so it asks the caller to retry instead.
-    fn check_handlers(&self, op: &Op) -> Result<(), Refused> {
-        let Op::Jobs(op) = op else { return Ok(()) };
+    fn check_handlers(&self, op: &GroupOp) -> Result<(), Refused> {
+        let GroupOp::Jobs(op) = op else { return Ok(()) };
         match self.guard.check_handlers(&self.machine.service().jobs, op) {
             Err(_) if !self.has_applied_own_term() => {
                 Err(Refused::AskAgain("the new leader does not know all handlers yet".into()))
@@ -184,16 +186,16 @@ impl Replica {
         }
         let (memory_bytes, _) = self.memory_limits.smallest(&self.raft);
         let full = match &call.op {
-            Op::Jobs(op) => state.jobs.limit_reached(op, call.user.as_deref(), memory_bytes).map(Full::Jobs),
-            Op::Keys(op) => self.guard.limit_reached(&state.keys, op, memory_bytes),
-            Op::Users(_) | Op::Placement(_) | Op::Upgrade(_) | Op::Record(_) => None,
+            GroupOp::Jobs(op) => state.jobs.limit_reached(op, call.user.as_deref(), memory_bytes).map(Full::Jobs),
+            GroupOp::Keys(op) => self.guard.limit_reached(&state.keys, op, memory_bytes),
+            GroupOp::Users(_) | GroupOp::Placement(_) | GroupOp::Upgrade(_) | GroupOp::Record(_) => None,
         };
         full.map_or(Ok(()), |full| Err(Refused::Full(full)))
     }
 
     /// Returns the memory use if there is no memory left for `op`. `proposed` returns the bytes about to enter the log.
     #[must_use]
-    pub fn lacks_memory(&self, op: &Op, proposed: impl FnOnce() -> u64) -> Option<MemoryUse> {
+    pub fn lacks_memory(&self, op: &GroupOp, proposed: impl FnOnce() -> u64) -> Option<MemoryUse> {
         let (limit, node) = self.memory_limits.smallest(&self.raft);
         let overhead = self.overhead_bytes(limit);
         let state = overhead + self.machine.service().memory_before(op, limit - overhead)?;

@@ -9,7 +9,7 @@ use super::{
     repeats::{Original, Tickets, retryable_session},
 };
 use crate::group::{
-    Call, Command, Op,
+    Call, Command, GroupOp,
     effects::{Effects, Refused},
     input::Ticket,
 };
@@ -46,7 +46,7 @@ impl Proposal {
     }
 
     /// Puts one of the leader's own operations ahead of all calls.
-    fn add_first(&mut self, op: Op) {
+    fn add_first(&mut self, op: GroupOp) {
         self.command.calls.insert(0, Call::of(op));
         self.tickets.originals.insert(0, None);
         for (position, _) in &mut self.tickets.retries {
@@ -55,19 +55,19 @@ impl Proposal {
     }
 
     /// Returns whether `op` may join this entry: the entry is not full, and `op` may follow the calls already in it.
-    fn accepts(&self, op: &Op) -> bool {
+    fn accepts(&self, op: &GroupOp) -> bool {
         let is_full = self.command.calls.len() >= COMMAND_CALLS_MAX || self.weight_bytes >= COMMAND_FULL_BYTES;
         !is_full && self.command.can_append(op)
     }
 
     fn is_tick(&self) -> bool {
         // A tick is alone in its entry.
-        self.command.calls.first().is_some_and(|call| call.op == Op::TICK)
+        self.command.calls.first().is_some_and(|call| call.op == GroupOp::TICK)
     }
 }
 
 /// Adds one of the leader's own operations to the first proposal that can take it. If none can, the next round retries.
-fn add_leader_op(proposals: &mut [Proposal], op: Op) {
+fn add_leader_op(proposals: &mut [Proposal], op: GroupOp) {
     if let Some(proposal) = proposals.iter_mut().find(|proposal| proposal.command.can_append(&op)) {
         proposal.add(Call::of(op), None);
     }
@@ -116,7 +116,7 @@ impl Replica {
     /// Proposes the audit log entry for a membership change that was appended in this round.
     pub(super) fn propose_change_audit(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
         if let Some(note) = self.changes.take_audit_note() {
-            let record = Op::Record(Box::new((*note, audit::Outcome::Done(String::new()))));
+            let record = GroupOp::Record(Box::new((*note, audit::Outcome::Done(String::new()))));
             self.add_to_proposals(proposals, now_ms, None, Call::of(record));
         }
     }
@@ -141,14 +141,14 @@ impl Replica {
 
     /// Sets the operations, derived from the cluster files, that the next entry should carry.
     pub(crate) fn set_agreement(&mut self, ops: Vec<raftdeck_placement::Op>) {
-        self.agreement = ops.into_iter().map(Op::from).collect();
+        self.agreement = ops.into_iter().map(GroupOp::from).collect();
     }
 
     /// Returns the operation that raises the log to the newest format that all nodes can read, unless the log has it.
-    fn upgrade(&self) -> Option<Op> {
+    fn upgrade(&self) -> Option<GroupOp> {
         let all_read_newest = self.support_of_format(LogFormat::NEWEST).is_all();
         let format = if all_read_newest { LogFormat::NEWEST } else { LogFormat::FLOOR };
-        (self.machine.format() < format).then_some(Op::Upgrade(format))
+        (self.machine.format() < format).then_some(GroupOp::Upgrade(format))
     }
 
     /// Puts a pending upgrade ahead of the calls, so that none of them is applied by the rules of an older format. Only
@@ -163,7 +163,7 @@ impl Replica {
 
     /// Adds the agreed settings to the proposals. Operations that fit in no proposal wait for a later round.
     fn add_settings(&mut self, proposals: &mut [Proposal]) {
-        let fits = |op: &mut Op| proposals.iter().any(|proposal| proposal.command.can_append(op));
+        let fits = |op: &mut GroupOp| proposals.iter().any(|proposal| proposal.command.can_append(op));
         for op in Vec::from_iter(self.agreement.extract_if(.., fits)) {
             add_leader_op(proposals, op);
         }

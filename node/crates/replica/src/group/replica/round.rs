@@ -6,7 +6,7 @@ use raftdeck_state_machine::Operation as _;
 
 use super::Replica;
 use crate::group::{
-    Call, Command, Op, bootstrap,
+    Call, Command, GroupOp, bootstrap,
     effects::{Effects, Refused},
     input::{Input, Ticket, Waiting},
 };
@@ -56,7 +56,7 @@ impl Replica {
                     self.long_polls.sweep(1, &mut is_gone);
                     self.long_polls.expire(&self.raft, applied, self.ticks, &mut effects.replies);
                     if self.needs_tick_entry(now_ms, &proposals) {
-                        self.add_to_proposals(&mut proposals, now_ms, None, Call::of(Op::TICK));
+                        self.add_to_proposals(&mut proposals, now_ms, None, Call::of(GroupOp::TICK));
                     }
                     self.propose_if_idle(&mut proposals, now_ms);
                 }

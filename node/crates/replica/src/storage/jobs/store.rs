@@ -292,7 +292,7 @@ mod tests {
         let mut payload = vec![0; 10_000];
         blake3::Hasher::new().finalize_xof().fill(&mut payload);
         Transaction::run(&conn, make_tables).unwrap();
-        let upgrade = crate::group::Op::Upgrade(Feature::PayloadStoredOnce.since());
+        let upgrade = crate::group::GroupOp::Upgrade(Feature::PayloadStoredOnce.since());
         let submit = Op::Submit(Submit::of(vec![NewJob { payload: payload.clone().into(), ..NewJob::default() }]));
         for (index, op) in (1..).zip([upgrade, submit.into(), Op::Cancel(Cancel { job: JobId(1) }).into()]) {
             machine.apply(index, &crate::group::Command::of(index, op, None));

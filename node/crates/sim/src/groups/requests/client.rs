@@ -110,7 +110,7 @@ impl Client {
     }
 
     /// Commits an operation, and returns the index of its entry.
-    pub(super) async fn commit(&self, group: GroupId, op: impl Into<group::Op>) -> u64 {
+    pub(super) async fn commit(&self, group: GroupId, op: impl Into<group::GroupOp>) -> u64 {
         let op = op.into();
         self.at_leader(group, move |host| async move { host.group(group)?.commit(op).await }).await.index.0
     }
@@ -118,7 +118,7 @@ impl Client {
     /// Changes a user, and waits until every node except `behind` has applied the change.
     pub(super) async fn change_user(&self, user: &str, change: Change, behind: Option<NodeId>) {
         let index = self
-            .commit(GroupId::FIRST, group::Op::Users(Box::new(raftdeck_users::Op { user: user.into(), change })))
+            .commit(GroupId::FIRST, group::GroupOp::Users(Box::new(raftdeck_users::Op { user: user.into(), change })))
             .await;
         let is_known = move |world: &mut World| {
             let first = world.nodes.first();

@@ -44,7 +44,7 @@ impl Group {
         *self.published() = Published { led_term, retention: scheduler.retention_rules().clone() };
     }
 
-    async fn request(&self, proposal: Proposal<group::Op>) -> Result<Applied<group::Reply>, PeerError> {
+    async fn request(&self, proposal: Proposal<group::GroupOp>) -> Result<Applied<group::Reply>, PeerError> {
         let Group { node, id, .. } = *self;
         let sent = self.runtime.with_world(move |world| {
             let ticket = world.group(id).propose_for_program(node, proposal);
@@ -109,7 +109,7 @@ impl LocalGroup for Group {
         Ok(self.request(Proposal { op: op.into(), session, wait, user, audit }).await?.of_jobs())
     }
 
-    async fn commit(&self, op: group::Op) -> Result<Applied<group::Reply>, PeerError> {
+    async fn commit(&self, op: group::GroupOp) -> Result<Applied<group::Reply>, PeerError> {
         self.request(Proposal::of(op)).await
     }
 }

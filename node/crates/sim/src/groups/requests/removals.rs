@@ -157,7 +157,9 @@ impl<'a> RemovalRun<'a> {
             EntryKind::Noop | EntryKind::Membership(_) => None,
         });
         let calls = commands.flat_map(|command| command.calls);
-        calls.filter(|call| matches!(&call.op, group::Op::Record(record) if record.0 == note_of_removal(node))).count()
+        calls
+            .filter(|call| matches!(&call.op, group::GroupOp::Record(record) if record.0 == note_of_removal(node)))
+            .count()
     }
 
     /// Brings all voters back, and randomly restarts some of them.

@@ -74,7 +74,7 @@ impl Model {
             let command = Command::decode(bytes).expect("a leader wrote it");
             let answers = self.machine.apply(index, &command).answers;
             for (call, answer) in command.calls.into_iter().zip(answers) {
-                if let (group::Op::Keys(op), group::Reply::Keys(reply)) = (call.op, answer.reply) {
+                if let (group::GroupOp::Keys(op), group::Reply::Keys(reply)) = (call.op, answer.reply) {
                     names(&op).into_iter().for_each(|name| self.record_situation(name));
                     self.apply(op.split().1, &reply)?;
                 }

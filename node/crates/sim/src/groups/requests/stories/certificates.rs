@@ -36,7 +36,9 @@ pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     let commit_all = async {
         let mut index = 0;
         for change in changes {
-            index = client.commit(GroupId::FIRST, group::Op::Users(Box::new(Op { user: HOLDER.into(), change }))).await;
+            index = client
+                .commit(GroupId::FIRST, group::GroupOp::Users(Box::new(Op { user: HOLDER.into(), change })))
+                .await;
         }
         index
     };
