@@ -64,14 +64,14 @@ pub(crate) enum Idempotency {
 }
 
 /// The context of a request: everything except its body or query.
-pub(crate) struct Call {
+pub(crate) struct HttpCall {
     pub(crate) node: Arc<dyn Node>,
     /// The id or name in the request's path.
     pub(crate) path_parameter: String,
     pub(crate) idempotency_key: Option<String>,
 }
 
-impl Call {
+impl HttpCall {
     /// Parses the placeholder in the request's path as a job id.
     pub(crate) fn id(&self) -> Result<u64, Error> {
         self.path_parameter.parse().map_err(|_| Error::in_field("id", "expected the number of a job"))

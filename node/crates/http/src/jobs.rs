@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    call::{self, Call, Idempotency},
+    call::{self, HttpCall, Idempotency},
     error::Error,
     new_job::NewJob,
     progress::Progress,
@@ -72,7 +72,7 @@ fn idempotency(jobs: &[wire::NewJob]) -> Idempotency {
     }
 }
 
-async fn submit(call: Call, job: NewJob) -> Result<Submitted, Error> {
+async fn submit(call: HttpCall, job: NewJob) -> Result<Submitted, Error> {
     let job = job.into_wire(call.idempotency_key.clone())?;
     let idempotency = idempotency(std::slice::from_ref(&job));
     Ok(call
@@ -98,7 +98,7 @@ struct SubmittedBulk {
 
 impl Output for SubmittedBulk {}
 
-async fn submit_bulk(call: Call, Bulk { jobs }: Bulk) -> Result<SubmittedBulk, Error> {
+async fn submit_bulk(call: HttpCall, Bulk { jobs }: Bulk) -> Result<SubmittedBulk, Error> {
     // Derive each job's key from the header and the job's position. An empty header stays empty, and is refused below.
     let key = |index| {
         call.idempotency_key.as_ref().map(|key| if key.is_empty() { String::new() } else { format!("{key}/{index}") })
@@ -196,7 +196,7 @@ struct Wait {
     wait: Option<String>,
 }
 
-async fn get(call: Call, Wait { wait }: Wait) -> Result<Job, Error> {
+async fn get(call: HttpCall, Wait { wait }: Wait) -> Result<Job, Error> {
     let wait = wait.map_or(Some(Duration::ZERO), |wait| duration::parse(&wait)).filter(|wait| *wait <= WAIT_MAX);
     let wait =
         wait.ok_or_else(|| Error::in_field("wait", format!("expected a duration such as 10s, at most {WAIT_MAX:?}")))?;
@@ -236,7 +236,7 @@ pub(crate) struct Changed {
 
 impl Output for Changed {}
 
-async fn cancel(call: Call, _: Nothing) -> Result<Changed, Error> {
+async fn cancel(call: HttpCall, _: Nothing) -> Result<Changed, Error> {
     let id = call.id()?;
     let reply = call.execute(wire::CancelRequest { id, session: None }, Idempotency::Idempotent).await?;
     match states::from_number(reply.state) {
@@ -271,7 +271,7 @@ struct Retried {
 
 impl Output for Retried {}
 
-async fn retry(call: Call, Retry { dependents, force }: Retry) -> Result<Retried, Error> {
+async fn retry(call: HttpCall, Retry { dependents, force }: Retry) -> Result<Retried, Error> {
     let id = call.id()?;
     let request = wire::RetryRequest { id, force: force == Some(true), ..Default::default() };
     let mut dependents_reply = wire::BulkReply::default();
@@ -307,7 +307,7 @@ struct Happened {
 
 impl Output for Happened {}
 
-async fn event(call: Call, _: Nothing) -> Result<Happened, Error> {
+async fn event(call: HttpCall, _: Nothing) -> Result<Happened, Error> {
     let request = wire::EventRequest { name: call.path_parameter.clone(), session: None };
     Ok(Happened { waiting: call.execute(request, Idempotency::NotIdempotent).await?.waiting })
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tonic::Code;
 
 use crate::{
-    call::{Call, Idempotency},
+    call::{HttpCall, Idempotency},
     error::Error,
     jobs::Changed,
     route::Route,
@@ -72,7 +72,7 @@ struct FinishedStep {
     value_base64: Option<String>,
 }
 
-async fn report(call: Call, Report { token, done, total, step, log }: Report) -> Result<Changed, Error> {
+async fn report(call: HttpCall, Report { token, done, total, step, log }: Report) -> Result<Changed, Error> {
     let id = call.id()?;
     if done.is_some() && total.is_none() {
         return Err(Error::in_field("total", "it is required with done"));

@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    call::{self, Call},
+    call::{self, HttpCall},
     error::Error,
     jobs::Listed,
     route::{Output, Route},
@@ -60,7 +60,7 @@ struct Page {
 
 impl Output for Page {}
 
-async fn list(call: Call, filter: Filter) -> Result<Page, Error> {
+async fn list(call: HttpCall, filter: Filter) -> Result<Page, Error> {
     if let Some(limit) = filter.limit.filter(|limit| !(1..=1000).contains(limit)) {
         return Err(Error::in_field("limit", format!("it is {limit}, the limits are 1 to 1000")));
     }
@@ -120,7 +120,7 @@ struct Group {
 
 impl Output for Summary {}
 
-async fn summary(call: Call, Counted { query }: Counted) -> Result<Summary, Error> {
+async fn summary(call: HttpCall, Counted { query }: Counted) -> Result<Summary, Error> {
     let query = parse(&query.unwrap_or_default())?.to_string();
     let mut request = wire::ListRequest { query, summary: true, before_ms: Some(0), ..Default::default() };
     let mut summary = wire::JobSummary::default();
@@ -201,21 +201,21 @@ fn request(action: BulkAction, Matching { query, as_of }: Matching) -> Result<wi
     Ok(wire::BulkRequest { as_of: as_of.unwrap_or_default(), ..action.on(&query) })
 }
 
-async fn act(call: Call, request: wire::BulkRequest) -> Result<Acted, Error> {
+async fn act(call: HttpCall, request: wire::BulkRequest) -> Result<Acted, Error> {
     let wire::BulkReply { done, skipped, dependents, refusals, .. } = call.node.act(request).await?;
     Ok(Acted { done, skipped, dependents, refused: refusals.into_values().collect() })
 }
 
-async fn cancel(call: Call, matching: Matching) -> Result<Acted, Error> {
+async fn cancel(call: HttpCall, matching: Matching) -> Result<Acted, Error> {
     act(call, request(BulkAction::Cancel, matching)?).await
 }
 
-async fn purge(call: Call, matching: Matching) -> Result<Acted, Error> {
+async fn purge(call: HttpCall, matching: Matching) -> Result<Acted, Error> {
     act(call, request(BulkAction::Purge, matching)?).await
 }
 
 async fn retry(
-    call: Call,
+    call: HttpCall,
     RetryMatching { query, as_of, rate, dependents, force }: RetryMatching,
 ) -> Result<Acted, Error> {
     let request = wire::BulkRequest {

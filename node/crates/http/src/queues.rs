@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    call::{self, Call},
+    call::{self, HttpCall},
     error::Error,
     route::{Output, Route},
     values::Nothing,
@@ -66,7 +66,7 @@ struct Queues {
 
 impl Output for Queues {}
 
-async fn list(call: Call, Position { after }: Position) -> Result<Queues, Error> {
+async fn list(call: HttpCall, Position { after }: Position) -> Result<Queues, Error> {
     let wanted = WantedQueues::Page { after: after.unwrap_or_default(), limit: PAGE_QUEUES };
     let mut queues = call::read(|| call.node.queues(&wanted)).await?;
     queues.truncate(PAGE_QUEUES);
@@ -74,7 +74,7 @@ async fn list(call: Call, Position { after }: Position) -> Result<Queues, Error>
     Ok(Queues { next_after: queues.get(PAGE_QUEUES - 1).map(|last| last.name.clone()), queues })
 }
 
-async fn get(call: Call, _: Nothing) -> Result<QueueDepth, Error> {
+async fn get(call: HttpCall, _: Nothing) -> Result<QueueDepth, Error> {
     check_queue_name(&call.path_parameter).map_err(|why| Error::in_field("name", why))?;
     let wanted = WantedQueues::Named(call.path_parameter.clone());
     Ok(call::read(|| call.node.queues(&wanted)).await?.pop().unwrap_or_default())

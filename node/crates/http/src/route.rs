@@ -26,7 +26,7 @@ use tokio::time::timeout;
 
 use crate::{
     browser::content_type,
-    call::{Call, Node},
+    call::{HttpCall, Node},
     error::Error,
     integers, lists,
 };
@@ -54,7 +54,7 @@ pub(crate) trait Output: Serialize + JsonSchema {
 }
 
 /// Parses a route's input (its body or query string), runs the route, and encodes the reply.
-type Handler = Arc<dyn Fn(Call, Bytes) -> BoxFuture<'static, Result<Response, Error>> + Send + Sync>;
+type Handler = Arc<dyn Fn(HttpCall, Bytes) -> BoxFuture<'static, Result<Response, Error>> + Send + Sync>;
 
 pub(crate) struct Route {
     pub(crate) method: Method,
@@ -76,7 +76,7 @@ impl Route {
         line: &'static str,
         rpc: &'static str,
         summary: &'static str,
-        run: fn(Call, In) -> Reply,
+        run: fn(HttpCall, In) -> Reply,
     ) -> Route
     where
         In: DeserializeOwned + JsonSchema + Send + 'static,
@@ -127,7 +127,7 @@ impl Route {
             head.headers.get("idempotency-key").map(|key| key.to_str().map(|key| key.trim_matches('"').to_owned()));
         let idempotency_key =
             key.transpose().map_err(|_| Error::in_field("Idempotency-Key", "expected printable ASCII"))?;
-        let call = Call { node, path_parameter, idempotency_key };
+        let call = HttpCall { node, path_parameter, idempotency_key };
         let query = head.uri.query().unwrap_or_default();
         if !has_body(&self.method) {
             return (self.handler)(call, Bytes::copy_from_slice(query.as_bytes())).await;

@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    call::{self, Call, Idempotency},
+    call::{self, HttpCall, Idempotency},
     error::Error,
     new_job::NewJob,
     route::{Output, Route},
@@ -104,12 +104,12 @@ struct Schedules {
 
 impl Output for Schedules {}
 
-async fn list(call: Call, _: Nothing) -> Result<Schedules, Error> {
+async fn list(call: HttpCall, _: Nothing) -> Result<Schedules, Error> {
     let reply = call::read(|| call.node.schedules("")).await?;
     Ok(Schedules { schedules: reply.schedules.into_iter().map(Into::into).collect() })
 }
 
-async fn get(call: Call, _: Nothing) -> Result<Schedule, Error> {
+async fn get(call: HttpCall, _: Nothing) -> Result<Schedule, Error> {
     let reply = call::read(|| call.node.schedules(&call.path_parameter)).await?;
     Ok(reply.schedules.into_iter().next().unwrap_or_default().into())
 }
@@ -158,7 +158,7 @@ impl From<wire::ScheduleReply> for ScheduleChanged {
     }
 }
 
-async fn set(call: Call, new: NewSchedule) -> Result<ScheduleChanged, Error> {
+async fn set(call: HttpCall, new: NewSchedule) -> Result<ScheduleChanged, Error> {
     let schedule = wire::Schedule {
         name: call.path_parameter.clone(),
         cron: new.cron,
@@ -177,7 +177,7 @@ async fn set(call: Call, new: NewSchedule) -> Result<ScheduleChanged, Error> {
 }
 
 /// Applies a change to the schedule in the request's path. Only a pause or a resume is safe to resend.
-async fn change(call: &Call, change: Change) -> Result<ScheduleChanged, Error> {
+async fn change(call: &HttpCall, change: Change) -> Result<ScheduleChanged, Error> {
     let idempotency = if matches!(change, Change::Pause(_) | Change::Resume(_)) {
         Idempotency::Idempotent
     } else {
@@ -188,7 +188,7 @@ async fn change(call: &Call, change: Change) -> Result<ScheduleChanged, Error> {
     Ok(call.execute(request, idempotency).await?.into())
 }
 
-async fn remove(call: Call, _: Nothing) -> Result<ScheduleChanged, Error> {
+async fn remove(call: HttpCall, _: Nothing) -> Result<ScheduleChanged, Error> {
     change(&call, Change::Remove(true)).await
 }
 
@@ -199,11 +199,11 @@ struct Pause {
     note: Option<String>,
 }
 
-async fn pause(call: Call, Pause { note }: Pause) -> Result<ScheduleChanged, Error> {
+async fn pause(call: HttpCall, Pause { note }: Pause) -> Result<ScheduleChanged, Error> {
     change(&call, Change::Pause(note.unwrap_or_default())).await
 }
 
-async fn resume(call: Call, _: Nothing) -> Result<ScheduleChanged, Error> {
+async fn resume(call: HttpCall, _: Nothing) -> Result<ScheduleChanged, Error> {
     change(&call, Change::Resume(true)).await
 }
 
@@ -215,7 +215,7 @@ struct Backfill {
     to: Option<Moment>,
 }
 
-async fn backfill(call: Call, Backfill { from, to }: Backfill) -> Result<ScheduleChanged, Error> {
+async fn backfill(call: HttpCall, Backfill { from, to }: Backfill) -> Result<ScheduleChanged, Error> {
     let from_ms = moment_ms("from", Some(from))?.unwrap_or(0);
     let until_ms = moment_ms("to", to)?.unwrap_or(u64::MAX);
     change(&call, Change::Backfill(wire::TimeRange { from_ms, until_ms })).await

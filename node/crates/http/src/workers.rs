@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    call::{Call, Idempotency},
+    call::{HttpCall, Idempotency},
     error::Error,
     jobs::Changed,
     progress::Step,
@@ -52,7 +52,7 @@ struct Registered {
 
 impl Output for Registered {}
 
-async fn register(call: Call, Worker { handlers, labels, stopping }: Worker) -> Result<Registered, Error> {
+async fn register(call: HttpCall, Worker { handlers, labels, stopping }: Worker) -> Result<Registered, Error> {
     let labels = labels.into_iter().flatten().map(|(name, capacity)| wire::Label { name, capacity }).collect();
     let request = wire::RegisterRequest {
         worker: call.path_parameter.clone(),
@@ -154,7 +154,7 @@ impl From<wire::ClaimedJob> for ClaimedJob {
     }
 }
 
-async fn claim(call: Call, claim: Claim) -> Result<Claimed, Error> {
+async fn claim(call: HttpCall, claim: Claim) -> Result<Claimed, Error> {
     let request = wire::ClaimRequest {
         worker: claim.worker,
         queues: claim.queues.unwrap_or_default(),
@@ -189,7 +189,7 @@ struct Renewed {
 
 impl Output for Renewed {}
 
-async fn heartbeat(call: Call, Heartbeat { token, lease_ms }: Heartbeat) -> Result<Renewed, Error> {
+async fn heartbeat(call: HttpCall, Heartbeat { token, lease_ms }: Heartbeat) -> Result<Renewed, Error> {
     let leases = vec![wire::LeaseRef { job: call.id()?, token }];
     let reply =
         call.execute(wire::HeartbeatLeasesRequest { leases, lease_ms, session: None }, Idempotency::Idempotent).await?;
@@ -217,7 +217,7 @@ struct Ack {
     result_base64: Option<String>,
 }
 
-async fn ack(call: Call, Ack { token, result, result_base64 }: Ack) -> Result<Changed, Error> {
+async fn ack(call: HttpCall, Ack { token, result, result_base64 }: Ack) -> Result<Changed, Error> {
     let job = call.id()?;
     let result = bytes("result", result, result_base64)?;
     let acks = vec![wire::Ack { lease: Some(wire::LeaseRef { job, token }), result }];
@@ -237,7 +237,7 @@ struct Fail {
 }
 
 async fn fail(
-    call: Call,
+    call: HttpCall,
     Fail { token, error: Message(error), retry_after_ms, non_retryable }: Fail,
 ) -> Result<Changed, Error> {
     let job = call.id()?;
@@ -255,7 +255,7 @@ struct Release {
     delay_ms: Option<u64>,
 }
 
-async fn release(call: Call, Release { token, delay_ms }: Release) -> Result<Changed, Error> {
+async fn release(call: HttpCall, Release { token, delay_ms }: Release) -> Result<Changed, Error> {
     let job = call.id()?;
     let request = wire::ReleaseRequest {
         leases: vec![wire::LeaseRef { job, token }],

@@ -3,9 +3,9 @@
 //! 1. Identity and role: [`Caller::enter`] checks each request, and [`Caller::check`] each call on a stream.
 //! 2. Routing: the listener picks the group named in the header. Job calls can also be routed by their contents.
 //! 3. Scope: [`scope`] restricts a user to its own queues and sessions.
-//! 4. Quota and deadline: [`Call::begin`].
+//! 4. Quota and deadline: [`PendingWrite::begin`].
 //! 5. Execution: the replica accepts or refuses the call, and [`refusal`] maps each refusal to a gRPC status.
-//! 6. Audit: the operation carries its [`AuditRecord`], and [`Call::end`] announces the outcome.
+//! 6. Audit: the operation carries its [`AuditRecord`], and [`PendingWrite::end`] announces the outcome.
 //!
 //! Key-value calls follow etcd's rules for permissions and audit entries. Calls on the node itself, such as faults and
 //! backups, only need step 1 and an audit entry.
@@ -42,21 +42,21 @@ pub(super) const READ_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// An admitted write whose outcome is not known yet.
 #[derive(Debug)]
-pub(super) struct Call {
+pub(super) struct PendingWrite {
     pub(super) timeout: Duration,
     audit: Option<Box<AuditRecord>>,
     _quota: Option<Permit>,
 }
 
-impl Call {
+impl PendingWrite {
     /// Starts a call, charging the request's size in `bytes` to the caller's quota.
     pub(super) fn begin(
         context: &NodeContext,
         caller: &Caller,
         bytes: usize,
         audit: Option<AuditRecord>,
-    ) -> Result<Call, Status> {
-        Ok(Call {
+    ) -> Result<PendingWrite, Status> {
+        Ok(PendingWrite {
             timeout: context.scaled(WRITE_TIMEOUT),
             audit: audit.map(Box::new),
             _quota: caller.take(Resource::RequestBytes, bytes)?,
@@ -64,8 +64,8 @@ impl Call {
     }
 
     /// Extends the timeout for a call that may wait, such as a claim.
-    pub(super) fn waiting(self, wait: Option<Duration>) -> Call {
-        Call { timeout: self.timeout + wait.unwrap_or_default(), ..self }
+    pub(super) fn waiting(self, wait: Option<Duration>) -> PendingWrite {
+        PendingWrite { timeout: self.timeout + wait.unwrap_or_default(), ..self }
     }
 
     /// Waits for the outcome or the timeout, then ends the call.
@@ -112,9 +112,9 @@ pub(super) async fn propose_recorded(
     mut record: AuditRecord,
 ) -> Result<Applied<Reply>, Status> {
     let proposal = Proposal { audit: Some(record.replicate(context)), ..Proposal::of(op) };
-    let call = Call::begin(context, caller, proposal.op.weight_bytes(), Some(record))?;
+    let write = PendingWrite::begin(context, caller, proposal.op.weight_bytes(), Some(record))?;
     let applied = async { context.handle.request(proposal).await.map_err(|error| refused(context, &error)) };
-    call.run(context, applied, audited::outcome).await
+    write.run(context, applied, audited::outcome).await
 }
 
 /// Waits for the replica's answer with a timeout, and converts any error to a gRPC status.

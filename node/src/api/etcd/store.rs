@@ -47,7 +47,7 @@ use super::{
 };
 use crate::{
     access::{Caller, Refusals},
-    api::call::{Call, WRITE_TIMEOUT, audit::outcome_of_error},
+    api::call::{PendingWrite, WRITE_TIMEOUT, audit::outcome_of_error},
     context::GroupContext,
     handle::{Control, Handle, ReplicaState, RequestError},
 };
@@ -321,8 +321,9 @@ impl Store {
                     .check_share(self.handle(), &caller.principal, &self.context.observer.counts.refusals)
                     .await?;
             }
-            let call = self.caller.as_ref().map(|caller| Call::begin(&self.context, caller, op.weight_bytes(), None));
-            let _call = call.transpose().map_err(|_| too_many())?;
+            let write =
+                self.caller.as_ref().map(|caller| PendingWrite::begin(&self.context, caller, op.weight_bytes(), None));
+            let _write = write.transpose().map_err(|_| too_many())?;
             // Propose the write, wrapped in an audit entry if it needs one.
             let Some(mut record) = self.record_of(&op).map(Box::new) else {
                 return self.propose(op, None).await.and_then(accepted);

@@ -66,7 +66,7 @@ impl Leader {
         caller: &'a Caller,
     ) -> BoxFuture<'a, Result<Applied, Status>> {
         Box::pin(async move {
-            let Prepared { details, proposal, call } = prepared;
+            let Prepared { details, proposal, write } = prepared;
             if let Some(job) = details.job
                 && caller.principal.queues().is_some()
             {
@@ -84,7 +84,7 @@ impl Leader {
                     self.group.propose(proposal).await
                 }
             };
-            let applied = call.run(&self.group.context, decided.map_err(to_status), outcome_of_jobs).await?;
+            let applied = write.run(&self.group.context, decided.map_err(to_status), outcome_of_jobs).await?;
             self.complete(&details, applied).await
         })
     }

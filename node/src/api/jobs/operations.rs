@@ -29,7 +29,7 @@ use super::{
 use crate::{
     access::Caller,
     api::call::{
-        AuditRecord, Call,
+        AuditRecord, PendingWrite,
         peer_error::unexpected,
         refusal::{invalid, session_refused},
         scope,
@@ -96,10 +96,10 @@ impl Details {
 pub(super) struct Prepared {
     pub(super) details: Details,
     pub(super) proposal: Proposal,
-    pub(super) call: Call,
+    pub(super) write: PendingWrite,
 }
 
-/// Validates and converts a request, and starts its [`Call`].
+/// Validates and converts a request, and starts its [`PendingWrite`].
 ///
 /// # Errors
 /// Fails if the request exceeds a limit, or uses something that the caller may not.
@@ -119,9 +119,9 @@ pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) 
     let note = audit.as_mut().map(|record| record.replicate(&group.context));
     let mut proposal = Proposal { op, session, wait: details.wait, user: None, audit: note };
     caller.log_if_refused(scope::confine(&mut proposal, &caller.principal).and(in_scope))?;
-    let call = Call::begin(&group.context, caller, proposal.op.weight_bytes(), audit)?.waiting(details.wait);
+    let write = PendingWrite::begin(&group.context, caller, proposal.op.weight_bytes(), audit)?.waiting(details.wait);
     proposal.op.compress_payloads();
-    Ok(Prepared { details, proposal, call })
+    Ok(Prepared { details, proposal, write })
 }
 
 /// Converts a call's outcome for the wire. Each operation has its own function.

@@ -20,7 +20,7 @@ use super::{Forwarder, group::Group};
 use crate::{
     access::Caller,
     api::call::{
-        self, AuditRecord, Call,
+        self, AuditRecord, PendingWrite,
         peer_error::{to_status, unexpected},
         refusal::stopping,
     },
@@ -112,7 +112,7 @@ fn propose_audited<'a>(
         let mut record =
             AuditRecord::new(context, caller, wire::OperatorRequest { share: Some(change), ..Default::default() });
         let proposal = Proposal { audit: Some(record.replicate(context)), ..Proposal::of(op) };
-        Call::begin(context, caller, 0, Some(record))?
+        PendingWrite::begin(context, caller, 0, Some(record))?
             .run(context, group.propose(proposal).map_err(to_status), outcome_of_jobs)
             .await
     })

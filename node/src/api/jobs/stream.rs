@@ -44,7 +44,7 @@ use super::{
 use crate::{
     access::{Caller, Wait},
     api::{
-        call::{Call, refusal::unconfirmed},
+        call::{PendingWrite, refusal::unconfirmed},
         etcd,
     },
 };
@@ -69,7 +69,7 @@ struct Pending {
     details: Details,
     convert: Convert,
     deadline: Instant,
-    call: Call,
+    write: PendingWrite,
 }
 
 /// A frame of calls from a client or from another node. Only nodes can name a call's original caller, or cancel calls.
@@ -360,10 +360,10 @@ impl CallStream {
                     let outcome = execute(Arc::clone(leader), prepared, convert, caller);
                     self.futures.push(Box::pin(async move { (number, outcome.await) }));
                 }
-                Ok((Prepared { details, proposal, call }, convert)) => {
+                Ok((Prepared { details, proposal, write }, convert)) => {
                     let leader = Arc::clone(leader);
-                    let deadline = now + call.timeout;
-                    self.pending.insert(number, Pending { leader, details, convert, deadline, call });
+                    let deadline = now + write.timeout;
+                    self.pending.insert(number, Pending { leader, details, convert, deadline, write });
                     proposals.push((number, proposal));
                 }
             }
@@ -436,11 +436,11 @@ impl CallStream {
 
     /// Answers a call with the replica's outcome, unless it has already timed out.
     fn handle_outcome(&mut self, number: u64, outcome: group::Outcome) {
-        let Some(Pending { leader, details, convert, call, .. }) = self.pending.remove(&number) else {
+        let Some(Pending { leader, details, convert, write, .. }) = self.pending.remove(&number) else {
             return;
         };
         let outcome = outcome.map_err(|refused| leader.group.status(&refused.into()));
-        let mut applied = match call.end(&leader.group.context, outcome, outcome_of_jobs) {
+        let mut applied = match write.end(&leader.group.context, outcome, outcome_of_jobs) {
             Ok(applied) => applied,
             Err(status) => return self.answer(number, Err(status)),
         };
@@ -472,8 +472,8 @@ impl CallStream {
         let now = Instant::now();
         let late: Vec<_> = self.pending.extract_if(.., |_, pending| pending.deadline <= now).collect();
         for (number, pending) in late {
-            let outcome = Err(unconfirmed(pending.call.timeout));
-            let outcome = pending.call.end(&pending.leader.group.context, outcome, outcome_of_jobs);
+            let outcome = Err(unconfirmed(pending.write.timeout));
+            let outcome = pending.write.end(&pending.leader.group.context, outcome, outcome_of_jobs);
             self.answer(number, outcome.and_then(|applied| (pending.convert)(pending.details, applied)));
         }
     }

@@ -16,7 +16,7 @@ use tonic::{
     codegen::{Bytes, http::HeaderMap},
 };
 
-use super::slots::Call;
+use super::slots::CountedCall;
 use crate::access::{AdmittedCall, Caller};
 
 #[derive(Debug)]
@@ -40,7 +40,7 @@ impl HttpBody for RequestBody {
 pub(super) struct ReplyBody {
     pub(super) body: Body,
     /// Keeps the call counted as open until the response is dropped. `None` skips the response's permission check.
-    pub(super) call: Option<(Call, AdmittedCall)>,
+    pub(super) call: Option<(CountedCall, AdmittedCall)>,
 }
 
 impl HttpBody for ReplyBody {

@@ -111,7 +111,7 @@ impl Slot {
     ///
     /// # Errors
     /// If too many connections are busy and the call is not reserved, returns the number of busy connections.
-    pub(super) fn begin_call(self: &Arc<Slot>, is_reserved: bool) -> Result<Call, usize> {
+    pub(super) fn begin_call(self: &Arc<Slot>, is_reserved: bool) -> Result<CountedCall, usize> {
         let mut connections = self.slots.lock();
         let Connections { by_id, busy, .. } = &mut *connections;
         let connection = by_id.get_mut(&self.id).expect("it stays until this is dropped");
@@ -122,7 +122,7 @@ impl Slot {
             *busy += 1;
         }
         connection.calls += 1;
-        Ok(Call(Arc::clone(self)))
+        Ok(CountedCall(Arc::clone(self)))
     }
 }
 
@@ -134,9 +134,9 @@ impl Drop for Slot {
 
 /// A call in flight. Dropping it ends the call.
 #[derive(Debug)]
-pub(super) struct Call(Arc<Slot>);
+pub(super) struct CountedCall(Arc<Slot>);
 
-impl Drop for Call {
+impl Drop for CountedCall {
     fn drop(&mut self) {
         let mut connections = self.0.slots.lock();
         let Connections { by_id, busy, .. } = &mut *connections;

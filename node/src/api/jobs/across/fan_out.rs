@@ -15,7 +15,7 @@ use super::forward::Forwarder;
 use crate::{
     access::Caller,
     api::{
-        call::{Call, peer_error::to_status},
+        call::{PendingWrite, peer_error::to_status},
         jobs::operations,
     },
 };
@@ -50,12 +50,12 @@ impl Forwarder {
     }
 
     /// Validates the whole request before any group executes a part. Also restricts a claim to the caller's queues.
-    fn check(&self, request: &mut Request, caller: &Caller) -> Result<Call, Status> {
+    fn check(&self, request: &mut Request, caller: &Caller) -> Result<PendingWrite, Status> {
         let (prepared, _) = operations::prepare_call(self.router.first(), request.clone(), caller)?;
         if let (Request::Claim(claim), Op::Claim(confined)) = (request, prepared.proposal.op) {
             claim.queues = confined.queues.iter().map(ToString::to_string).collect();
         }
-        Ok(prepared.call)
+        Ok(prepared.write)
     }
 }
 

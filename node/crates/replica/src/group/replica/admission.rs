@@ -4,7 +4,7 @@ use raftdeck_raft::{Entry, Index, NodeId, RoleKind};
 use raftdeck_state_machine::{At, Operation as _, SESSION_TTL_MS, SessionCall};
 use serde::{Deserialize, Serialize};
 
-use super::{Replica, proposals::Proposal, sharing::can_share};
+use super::{Replica, proposals::ProposedEntry, sharing::can_share};
 use crate::group::{
     Applied, Call, Effects, Full, GroupOp, Guard, MemoryUse, Refused, Reply, Support, Ticket, log_codec,
 };
@@ -39,7 +39,7 @@ impl Replica {
         ticket: Ticket,
         call: Call,
         wait_ticks: u64,
-        proposals: &mut Vec<Proposal>,
+        proposals: &mut Vec<ProposedEntry>,
         now_ms: u64,
         effects: &mut Effects,
     ) {
@@ -104,7 +104,7 @@ impl Replica {
     }
 
     /// Checks whether a call may enter the log. `proposals` will enter the log ahead of it.
-    fn admit(&self, call: &Call, proposals: &[Proposal]) -> Result<Admitted, Refused> {
+    fn admit(&self, call: &Call, proposals: &[ProposedEntry]) -> Result<Admitted, Refused> {
         if self.raft.role() != RoleKind::Leader {
             return Err(Refused::NotLeader { leader: self.raft.leader() });
         }
@@ -176,7 +176,7 @@ impl Replica {
     }
 
     /// Refuses a call if disk space, memory, or a limit of the job queue or key-value store leaves no room for it.
-    fn check_capacity(&self, call: &Call, proposals: &[Proposal]) -> Result<(), Refused> {
+    fn check_capacity(&self, call: &Call, proposals: &[ProposedEntry]) -> Result<(), Refused> {
         let state = self.machine.service();
         if let Some(refused) = self.disk_spaces.refusal(&self.raft, call.op.free_space_percent()) {
             return Err(refused);

@@ -21,7 +21,7 @@ pub(crate) const COMMAND_FULL_BYTES: usize = 64 << 10;
 
 /// An entry that is about to be proposed.
 #[derive(Clone, Debug)]
-pub(super) struct Proposal {
+pub(super) struct ProposedEntry {
     pub(super) command: Command,
     pub(super) weight_bytes: usize,
     pub(super) tickets: Tickets,
@@ -29,13 +29,13 @@ pub(super) struct Proposal {
     pub(super) polls: Vec<Call>,
 }
 
-impl Proposal {
+impl ProposedEntry {
     fn new(stamp_ms: u64) -> Self {
         let command = Command { stamp_ms, elapsed_ms: None, calls: Vec::new() };
         Self { command, weight_bytes: 0, tickets: Tickets::default(), polls: Vec::new() }
     }
 
-    /// Adds a call, for which [`Proposal::accepts`] must hold.
+    /// Adds a call, for which [`ProposedEntry::accepts`] must hold.
     fn add(&mut self, call: Call, ticket: Option<Ticket>) {
         self.weight_bytes += call.op.weight_bytes() + call.audit.as_ref().map_or(0, |note| note.request.len());
         if call.op.as_claim().is_some() {
@@ -67,7 +67,7 @@ impl Proposal {
 }
 
 /// Adds one of the leader's own operations to the first proposal that can take it. If none can, the next round retries.
-fn add_leader_op(proposals: &mut [Proposal], op: GroupOp) {
+fn add_leader_op(proposals: &mut [ProposedEntry], op: GroupOp) {
     if let Some(proposal) = proposals.iter_mut().find(|proposal| proposal.command.can_append(&op)) {
         proposal.add(Call::of(op), None);
     }
@@ -76,10 +76,10 @@ fn add_leader_op(proposals: &mut [Proposal], op: GroupOp) {
 impl Replica {
     /// Returns whether to propose a tick entry: none is in flight, and a tick would change the state or a state
     /// comparison needs more entries.
-    pub(super) fn needs_tick_entry(&mut self, now_ms: u64, proposals: &[Proposal]) -> bool {
+    pub(super) fn needs_tick_entry(&mut self, now_ms: u64, proposals: &[ProposedEntry]) -> bool {
         self.raft.role() == RoleKind::Leader
             && self.tick_in_flight.is_none()
-            && !proposals.iter().any(Proposal::is_tick)
+            && !proposals.iter().any(ProposedEntry::is_tick)
             && self.tick_due_ms().is_some_and(|due_ms| due_ms <= self.stamp_ms(now_ms))
     }
 
@@ -99,13 +99,13 @@ impl Replica {
     /// Adds a call to the last proposal, or to a new proposal if the last one is full or cannot take this call.
     pub(super) fn add_to_proposals(
         &mut self,
-        proposals: &mut Vec<Proposal>,
+        proposals: &mut Vec<ProposedEntry>,
         now_ms: u64,
         ticket: Option<Ticket>,
         call: Call,
     ) {
         if proposals.last().is_none_or(|last| !last.accepts(&call.op)) {
-            proposals.push(Proposal::new(self.stamp_ms(now_ms)));
+            proposals.push(ProposedEntry::new(self.stamp_ms(now_ms)));
         }
         if let Some(session) = retryable_session(&call) {
             self.originals.insert(session, Original::Proposed);
@@ -114,7 +114,7 @@ impl Replica {
     }
 
     /// Proposes the audit log entry for a membership change that was appended in this round.
-    pub(super) fn propose_change_audit(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
+    pub(super) fn propose_change_audit(&mut self, proposals: &mut Vec<ProposedEntry>, now_ms: u64) {
         if let Some(note) = self.changes.take_audit_note() {
             let record = GroupOp::Record(Box::new((*note, audit::Outcome::Done(String::new()))));
             self.add_to_proposals(proposals, now_ms, None, Call::of(record));
@@ -127,7 +127,7 @@ impl Replica {
     }
 
     /// Records the log's *origin*, a unique id of its bootstrap, along with the first client operation.
-    fn add_origin(&self, proposals: &mut [Proposal]) {
+    fn add_origin(&self, proposals: &mut [ProposedEntry]) {
         let origin = self.raft.origin();
         if origin.is_recorded() {
             return;
@@ -153,7 +153,7 @@ impl Replica {
 
     /// Puts a pending upgrade ahead of the calls, so that none of them is applied by the rules of an older format. Only
     /// a tick or the opening of a session can precede the upgrade, because they share no entry. Every format has both.
-    fn add_upgrade(&self, proposals: &mut [Proposal]) {
+    fn add_upgrade(&self, proposals: &mut [ProposedEntry]) {
         if let Some(upgrade) = self.upgrade()
             && let Some(proposal) = proposals.iter_mut().find(|proposal| proposal.command.can_append(&upgrade))
         {
@@ -162,7 +162,7 @@ impl Replica {
     }
 
     /// Adds the agreed settings to the proposals. Operations that fit in no proposal wait for a later round.
-    fn add_settings(&mut self, proposals: &mut [Proposal]) {
+    fn add_settings(&mut self, proposals: &mut [ProposedEntry]) {
         let fits = |op: &mut GroupOp| proposals.iter().any(|proposal| proposal.command.can_append(op));
         for op in Vec::from_iter(self.agreement.extract_if(.., fits)) {
             add_leader_op(proposals, op);
@@ -171,7 +171,7 @@ impl Replica {
 
     /// Starts an entry for a new format or new settings if no client request provides one. A log that has never been
     /// used waits for its first client instead.
-    pub(super) fn propose_if_idle(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
+    pub(super) fn propose_if_idle(&mut self, proposals: &mut Vec<ProposedEntry>, now_ms: u64) {
         let is_idle = proposals.is_empty() && self.raft.log().last().0 == Index(self.machine.applied());
         if self.raft.role() != RoleKind::Leader || !is_idle || (self.agreement.is_empty() && self.upgrade().is_none()) {
             return;
@@ -183,12 +183,12 @@ impl Replica {
             || state.placement.table().is_some()
             || state.placement.followed().is_some();
         if was_used {
-            proposals.push(Proposal::new(self.stamp_ms(now_ms)));
+            proposals.push(ProposedEntry::new(self.stamp_ms(now_ms)));
         }
     }
 
     /// Puts the length of the leaderless period before the first proposals of a term, to extend key leases.
-    fn add_outage(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
+    fn add_outage(&mut self, proposals: &mut Vec<ProposedEntry>, now_ms: u64) {
         if self.raft.role() != RoleKind::Leader {
             return;
         }
@@ -202,7 +202,7 @@ impl Replica {
             && self.machine.service().keys.lease_count() > 0
         {
             let op = raftdeck_keys::Op::Outage { ms }.sent_by(&raftdeck_keys::Sender::Node);
-            let mut proposal = Proposal::new(first.command.stamp_ms);
+            let mut proposal = ProposedEntry::new(first.command.stamp_ms);
             proposal.add(Call::of(op), None);
             proposals.insert(0, proposal);
         }
@@ -210,7 +210,7 @@ impl Replica {
 
     /// Adds the leader's own operations to the proposals, and appends them to the log. If the core refuses them,
     /// refuses all their requests.
-    pub(super) fn propose(&mut self, mut proposals: Vec<Proposal>, now_ms: u64, effects: &mut Effects) {
+    pub(super) fn propose(&mut self, mut proposals: Vec<ProposedEntry>, now_ms: u64, effects: &mut Effects) {
         self.add_outage(&mut proposals, now_ms);
         let Some(stamp_ms) = proposals.last().map(|last| last.command.stamp_ms) else { return };
         self.add_upgrade(&mut proposals);
@@ -227,7 +227,7 @@ impl Replica {
                     if proposal.is_tick() {
                         self.tick_in_flight = Some(index);
                     }
-                    let Proposal { command, tickets, polls, .. } = proposal;
+                    let ProposedEntry { command, tickets, polls, .. } = proposal;
                     for session in command.calls.iter().filter_map(retryable_session) {
                         self.originals.insert(session, Original::Logged(index));
                     }

@@ -7,7 +7,7 @@
 use raftdeck_raft::{EntryKind, Index, RoleKind};
 use raftdeck_state_machine::{Answer, Operation as _, SESSION_TTL_MS, SessionCall};
 
-use super::{Replica, proposals::Proposal};
+use super::{Replica, proposals::ProposedEntry};
 use crate::group::{Applied, Call, Command, Effects, Ticket};
 
 /// The location of a call that this leader has admitted but not yet applied.
@@ -52,7 +52,7 @@ impl Replica {
         &mut self,
         ticket: Ticket,
         call: &Call,
-        proposals: &mut [Proposal],
+        proposals: &mut [ProposedEntry],
         now_ms: u64,
         effects: &mut Effects,
     ) -> bool {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use raftdeck_jobs::{Claim, Name};
 
-use super::{Replica, proposals::Proposal};
+use super::{Replica, proposals::ProposedEntry};
 use crate::group::{Call, Ticket};
 
 /// The fields by which claims count as identical.
@@ -47,7 +47,7 @@ impl Arrivals {
 
 impl Replica {
     /// Proposes each new claim with its share of the jobs. If no job is left for a claim, it waits as a long poll.
-    pub(super) fn share_jobs(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
+    pub(super) fn share_jobs(&mut self, proposals: &mut Vec<ProposedEntry>, now_ms: u64) {
         for (key, arrivals) in std::mem::take(&mut self.arrivals.0) {
             // `jobs_left` counts the jobs in all queues, not only those that the claims ask for. A claim may therefore
             // get more than its fair share, but no job is left unclaimed.
