@@ -26,13 +26,12 @@ impl LogFormat {
     }
 }
 
-/// A behaviour that all replicas of a group must switch on together. Formats before 4 only added operations.
+/// A behaviour that all replicas of a group must switch on together. A new operation needs no variant,
+/// because no older entry contains it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
     /// Commands record how much time is known to have passed, and leases expire by that time.
     SteadyTime,
-    /// The log records which bootstrap it descends from, so a group can be recovered.
-    Origin,
     /// Payloads do not count towards the size of the backlog, and a tick changes a bounded number of bytes.
     LargeBacklog,
     /// Long payloads of live jobs have rows of their own, and waiting jobs are also stored in blocks.
@@ -47,24 +46,10 @@ pub enum Feature {
     ValueRows,
     /// Sorts break ties by key. If a request has two errors, we report the same one as etcd.
     EtcdReplies,
-    /// A large operation on keys is applied in several steps (pieces).
-    KeyPieces,
     /// A long payload keeps its row when the job finishes.
     PayloadStoredOnce,
-    /// An operation carries its own audit log entry.
-    Audit,
-    /// A user can have several roles, and can be limited to key prefixes.
-    Grants,
     /// Group 1 stores the cluster's settings and changes of address.
     StoredConfig,
-    /// Replicas repair corrupt records by fetching them from each other.
-    Repair,
-    /// A step of a bulk action is one operation.
-    BulkSteps,
-    /// Data is charged to the user who added it, and a user can be limited to a quota (share).
-    Shares,
-    /// A claim can take jobs from its queues round-robin.
-    RoundRobin,
     /// A job's long notes are excluded from its digest, so that they can be evicted from memory.
     NotesOnDisk,
     /// Ticks are short, and serve the queues in turn. New limits on ordering keys take effect incrementally.
@@ -73,30 +58,12 @@ pub enum Feature {
     LoggedRetention,
     /// A job records which of its conditions cancelled it, and the state database can look such jobs up by condition.
     CancelCauses,
-    /// A node can ask another to predict a call's outcome by setting a flag, instead of wrapping the call.
-    Predictions,
-    /// A queue can specify how long its jobs may wait.
-    MaxWait,
     /// The end of a payload may be stored in pieces, which fill the pages of the state database.
     PayloadPieces,
     /// A schedule records that its last job has an outdated definition, and the next run supersedes that job.
     SupersededJobs,
-    /// Group 1 records the client certificates that were issued or presented.
-    CertificateRecords,
-    /// On a membership change, group 1 records the cluster files that differ, so that the change alters no setting.
-    RecordedFiles,
-    /// A queue can specify what fraction of its jobs may be discarded.
-    MaxDiscarded,
-    /// A job records which job it is a retry of.
-    RetryOf,
-    /// After a recovery, ids, tokens and revisions continue from a number derived from the time.
-    Epochs,
     /// Retention has a limit in bytes, and can be restricted to completed jobs.
     RetentionBytes,
-    /// A restored group can be held until an operator releases it.
-    Hold,
-    /// The payloads of a submit may be compressed in the log.
-    CompressedPayloads,
     /// Replacing a setting keeps the state of its unchanged fields: a rate's usage, and a schedule's missed runs.
     NarrowChanges,
     /// If a job in backoff blocks a schedule, running the schedule by hand retries that job.
@@ -108,33 +75,19 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> LogFormat {
         match self {
-            Feature::Audit | Feature::Grants | Feature::StoredConfig => LogFormat(5),
             Feature::SteadyTime
-            | Feature::Origin
             | Feature::LargeBacklog
             | Feature::PayloadRows
             | Feature::ParentResults
             | Feature::ScheduleTimes
             | Feature::ClusterRetention
             | Feature::ValueRows
-            | Feature::EtcdReplies
-            | Feature::KeyPieces => LogFormat(4),
-            Feature::Shares | Feature::RoundRobin | Feature::NotesOnDisk | Feature::FairSteps => LogFormat(5),
-            Feature::PayloadStoredOnce | Feature::Repair | Feature::BulkSteps => LogFormat(5),
-            Feature::LoggedRetention
-            | Feature::CancelCauses
-            | Feature::Predictions
-            | Feature::MaxWait
-            | Feature::PayloadPieces => LogFormat(6),
-            Feature::SupersededJobs
-            | Feature::CertificateRecords
-            | Feature::RecordedFiles
-            | Feature::MaxDiscarded
-            | Feature::RetryOf
-            | Feature::Epochs
-            | Feature::RetentionBytes
-            | Feature::Hold
-            | Feature::CompressedPayloads => LogFormat(7),
+            | Feature::EtcdReplies => LogFormat(4),
+            Feature::PayloadStoredOnce | Feature::StoredConfig | Feature::NotesOnDisk | Feature::FairSteps => {
+                LogFormat(5)
+            }
+            Feature::LoggedRetention | Feature::CancelCauses | Feature::PayloadPieces => LogFormat(6),
+            Feature::SupersededJobs | Feature::RetentionBytes => LogFormat(7),
             Feature::NarrowChanges | Feature::RunRetries => LogFormat(8),
         }
     }

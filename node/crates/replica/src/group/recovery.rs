@@ -132,7 +132,8 @@ impl RecoveryRequest {
         apply(machine, ops);
         // Skip past any index or id that the lost replicas may have handed out.
         let steps = u64::from(generation - before);
-        machine.await_epoch(steps * PER_GENERATION);
+        let skipped = steps * PER_GENERATION;
+        machine.await_epoch(skipped);
 
         // This node becomes the only voter.
         let mut membership = Membership { storages: [(node, storage)].into(), ..Membership::from_voters([node]) };
