@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, VecDeque};
 use raftdeck_raft::{Index, NodeId, Raft, RoleKind, StateHash, StorageId};
 use raftdeck_state_machine::{Machine, Service};
 
-/// Raise this when a release hashes the same entries differently. Release 0.2.0 sends a digest of `"0.1.0"` instead.
+/// Raise this when a release hashes the same entries differently.
 const HASH_FORMAT: u64 = 1;
 
 /// Ticks between two comparisons.

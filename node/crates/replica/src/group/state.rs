@@ -2,8 +2,7 @@
 //! snapshots.
 //!
 //! Job operations are encoded exactly as they were before keys existed, and a cluster that uses no keys has the same
-//! state hash as before. We can therefore read older data, and an older release can read what a cluster without keys
-//! writes.
+//! state hash as before. We can therefore read older data.
 
 use std::fmt;
 

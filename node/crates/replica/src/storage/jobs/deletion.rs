@@ -202,7 +202,7 @@ fn continue_expiries(tx: &Transaction<'_>, budget: Budget) -> rusqlite::Result<b
     Ok(is_complete)
 }
 
-/// Applies the retention rules locally, for groups with older members. Returns false if a rule ran out of budget.
+/// Applies the retention rules locally, for a log that awaits its upgrade. Returns false if a rule ran out of budget.
 fn delete_by_own_rules(
     tx: &Transaction<'_>,
     keep: &JobSettings,
