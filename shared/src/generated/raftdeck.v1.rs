@@ -9,8 +9,7 @@ pub struct Grant {
     /// empty: all
     #[prost(string, repeated, tag = "2")]
     pub queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Replaces `role`. In a reply, `role` holds the last of these. Leave `role` empty when you send `roles` or
-    /// `key_prefixes`, so that a leader before release 0.4.0 refuses the request instead of ignoring them.
+    /// Replaces `role`. In a reply, `role` holds the last of these. In a request, `role` must be empty or the highest.
     #[prost(string, repeated, tag = "70")]
     pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// empty: all keys, or none if there are `queues`
@@ -317,9 +316,7 @@ pub mod access_server {
         ) -> std::result::Result<
             tonic::Response<super::CheckUserChangeReply>,
             tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("this server does not have the call"))
-        }
+        >;
         /// Adds certificates to the list that `Users` returns. This is idempotent and changes no permissions. Nodes call it
         /// for the certificates that clients present.
         async fn record_certificates(
@@ -328,9 +325,7 @@ pub mod access_server {
         ) -> std::result::Result<
             tonic::Response<super::RecordCertificatesReply>,
             tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("this server does not have the call"))
-        }
+        >;
     }
     #[derive(Debug)]
     pub struct AccessServer<T> {
@@ -613,10 +608,6 @@ pub struct Fault {
     pub label: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "5")]
     pub effect: ::core::option::Option<FaultEffect>,
-    /// `end` in release 0.1.0's form: "healed", "ran out" or "replaced"; empty while active
-    #[prost(string, tag = "6")]
-    #[serde(skip)]
-    pub ended: ::prost::alloc::string::String,
     #[prost(enumeration = "FaultEnd", tag = "7")]
     #[serde(with = "end")]
     pub end: i32,
@@ -750,7 +741,7 @@ pub struct BulkReply {
     /// the reference time for the ages in the query
     #[prost(uint64, tag = "8")]
     pub started_at_ms: u64,
-    /// the reply to `RetryDependentsRequest.retry`; a 0.4.0 node ignores that field
+    /// the reply to `RetryDependentsRequest.retry`
     #[prost(message, optional, tag = "70")]
     pub retry: ::core::option::Option<RetryReply>,
 }
@@ -1186,7 +1177,7 @@ pub struct ClaimedJob {
     /// the job's labels; each group counts only its own jobs against their capacities
     #[prost(string, repeated, tag = "12")]
     pub needs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// the wait if this attempt fails without `retry_after_ms`; 0 from releases before 0.3.0
+    /// the wait if this attempt fails without `retry_after_ms`
     #[prost(uint64, tag = "13")]
     pub backoff_ms: u64,
     /// the schedule that submitted the job, if any
@@ -1828,7 +1819,7 @@ pub struct GetRequest {
     #[prost(uint64, tag = "2")]
     pub min_index: u64,
     /// Waits up to this long (at most 30 s) for the job to finish. A node answers immediately if it has too many such
-    /// calls, or runs a release before 0.4.0.
+    /// calls.
     #[prost(uint64, tag = "3")]
     pub wait_ms: u64,
 }
@@ -1917,8 +1908,7 @@ pub struct ListReply {
     /// covers this part only; `more` says whether there are further parts
     #[prost(message, optional, tag = "6")]
     pub summary: ::core::option::Option<JobSummary>,
-    /// No job on the next page was submitted after this time. Absent from releases before 0.4.0, which ignore the
-    /// request's fields from `query` onwards.
+    /// No job on the next page was submitted after this time. Always set.
     #[prost(uint64, optional, tag = "7")]
     pub next_before_ms: ::core::option::Option<u64>,
     /// the number of jobs examined for this page
@@ -1945,7 +1935,7 @@ pub struct JobSummary {
     pub as_of: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "5")]
     pub timing: ::core::option::Option<JobTiming>,
-    /// the jobs' approximate disk space before compression; 0 before release 0.7.0
+    /// the jobs' approximate disk space before compression
     #[prost(uint64, tag = "6")]
     pub bytes: u64,
 }
@@ -1954,7 +1944,7 @@ pub struct JobSummary {
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JobTiming {
-    /// less than the summary's total if a node up to release 0.5.0 counted some jobs
+    /// equal to the summary's total
     #[prost(uint64, tag = "1")]
     pub examined: u64,
     /// did not start before their expiry
@@ -3455,7 +3445,7 @@ pub struct ForwardFrame {
     #[prost(message, repeated, tag = "70")]
     pub refused: ::prost::alloc::vec::Vec<Answer>,
     /// Each read belongs to a call without a request. That call can be cancelled, and its answer has the `ForwardReply`'s
-    /// message in `keys.reply`. A node that does not know this field answers INVALID_ARGUMENT.
+    /// message in `keys.reply`.
     #[prost(message, repeated, tag = "71")]
     pub reads: ::prost::alloc::vec::Vec<ForwardRequest>,
 }
@@ -3552,7 +3542,8 @@ pub struct ForwardReply {
     pub message: ::prost::bytes::Bytes,
 }
 /// The original caller of a forwarded request. The leader looks up the caller's permissions from the user and the proof.
-/// The roles, queues and prefixes are what the forwarding node found, and only leaders up to release 0.4.0 rely on them.
+/// The roles, queues and prefixes are what the forwarding node found. The leader compares them with its own result, to
+/// notice that one of the two nodes has outdated users.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3587,18 +3578,6 @@ pub struct Origin {
     #[prost(uint64, tag = "76")]
     pub node: u64,
 }
-#[derive(serde::Serialize, serde::Deserialize)]
-#[serde(default)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeliverRequest {
-    /// encoded as in the log
-    #[prost(bytes = "bytes", tag = "1")]
-    pub messages: ::prost::bytes::Bytes,
-}
-#[derive(serde::Serialize, serde::Deserialize)]
-#[serde(default)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeliverReply {}
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3940,13 +3919,6 @@ pub mod groups_client {
         ) -> std::result::Result<tonic::Response<super::RecoverReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Groups/Recover", request.into_request()).await
         }
-        /// Only between nodes. Executes commands from another group's outbox, and replies once they are committed.
-        pub async fn deliver(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeliverRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeliverReply>, tonic::Status> {
-            crate::unary::call(&mut self.inner, "/raftdeck.v1.Groups/Deliver", request.into_request()).await
-        }
         /// Only between nodes. Sends a request to a group's leader, on behalf of another group or of a caller that named no
         /// group.
         pub async fn forward(
@@ -4008,9 +3980,7 @@ pub mod groups_server {
         async fn check_place(
             &self,
             request: tonic::Request<super::PlaceRequest>,
-        ) -> std::result::Result<tonic::Response<super::CheckPlaceReply>, tonic::Status> {
-            Err(tonic::Status::unimplemented("this server does not have the call"))
-        }
+        ) -> std::result::Result<tonic::Response<super::CheckPlaceReply>, tonic::Status>;
         /// The first step in recovering a group, other than group 1, that has lost its quorum. Stops the replicas of earlier
         /// generations and gives the group a new placement. Group 1's leader answers.
         async fn announce_recovery(
@@ -4023,11 +3993,6 @@ pub mod groups_server {
             &self,
             request: tonic::Request<super::RecoverRequest>,
         ) -> std::result::Result<tonic::Response<super::RecoverReply>, tonic::Status>;
-        /// Only between nodes. Executes commands from another group's outbox, and replies once they are committed.
-        async fn deliver(
-            &self,
-            request: tonic::Request<super::DeliverRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeliverReply>, tonic::Status>;
         /// Only between nodes. Sends a request to a group's leader, on behalf of another group or of a caller that named no
         /// group.
         async fn forward(
@@ -4144,10 +4109,6 @@ pub mod groups_server {
                 }
                 "/raftdeck.v1.Groups/Recover" => {
                     crate::unary::Handler::new(&self.inner, |service, request| T::recover(service, request))
-                        .serve(unary, req)
-                }
-                "/raftdeck.v1.Groups/Deliver" => {
-                    crate::unary::Handler::new(&self.inner, |service, request| T::deliver(service, request))
                         .serve(unary, req)
                 }
                 "/raftdeck.v1.Groups/Forward" => {
@@ -4275,13 +4236,13 @@ pub struct Hello {
     /// the sender's addresses, so that the receiver can reply to a new node
     #[prost(message, optional, tag = "6")]
     pub sender: ::core::option::Option<MemberAddress>,
-    /// the number of groups, according to the sender; 0 means 1
+    /// the number of groups, according to the sender
     #[prost(uint32, tag = "11")]
     pub groups: u32,
-    /// the newest log entry format that the sender can read; release 0.1 reads format 0
+    /// the newest log entry format that the sender can read; below 8, the sender is refused
     #[prost(uint32, tag = "10")]
     pub log_format: u32,
-    /// memory that the sender has for jobs and keys; 0 from releases before 0.3.0
+    /// memory that the sender has for jobs and keys
     #[prost(uint64, tag = "12")]
     pub state_bytes_max: u64,
     /// tells a newly started node that the cluster clock is paused
@@ -4587,7 +4548,7 @@ pub struct HeartbeatRequest {
     pub read: u64,
     #[prost(message, optional, tag = "3")]
     pub state: ::core::option::Option<StateHash>,
-    /// the sender's monotonic clock; 0 from releases before 0.5.0
+    /// the sender's monotonic clock
     #[prost(uint64, tag = "4")]
     pub sent_us: u64,
 }
@@ -4613,7 +4574,7 @@ pub struct StateHash {
     pub index: u64,
     #[prost(fixed64, tag = "2")]
     pub hash: u64,
-    /// the format of the hash; release 0.2.0 sends a digest of "0.1.0"
+    /// the format of the hash
     #[prost(fixed64, tag = "3")]
     pub release: u64,
     /// a majority of the voters have this hash, so a node with a different hash starts over
@@ -5048,10 +5009,6 @@ pub mod peer_server {
 #[serde(default)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Observation {
-    /// The fields of release 0.1.0, unless the reader has set `typed_only`.
-    #[prost(oneof = "crate::legacy::Legacy", tags = "8, 9, 11, 12, 13, 14, 15, 16, 17, 18, 19")]
-    #[serde(skip)]
-    pub legacy: ::core::option::Option<crate::legacy::Legacy>,
     /// without gaps within one boot
     #[prost(uint64, tag = "1")]
     pub seq: u64,
@@ -5627,99 +5584,6 @@ pub struct EntrySummary {
     #[prost(enumeration = "EntryPurpose", tag = "3")]
     pub purpose: i32,
 }
-/// The observation kinds of release 0.1.0. Each comment lists the `Observation` fields that the kind uses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum ObservationKind {
-    /// release 0.1.0 has no kind for it; `cause` describes it
-    Unspecified = 0,
-    /// role; peer caused it
-    Role = 1,
-    /// peer caused it
-    Term = 2,
-    /// peer leads
-    Leader = 3,
-    /// to peer: granted, pre
-    VoteCast = 4,
-    /// from peer: granted, pre
-    VoteReceived = 5,
-    /// index to last_index
-    Appended = 6,
-    /// index and all later entries
-    Truncated = 7,
-    /// up to index
-    Committed = 8,
-    /// of peer; granted: streaming
-    Progress = 9,
-    /// to peer; granted: connected
-    Link = 10,
-    /// by entry index; `cause` names the jobs
-    Job = 11,
-    /// fault, towards peer; effect if it has ended
-    Fault = 12,
-    /// `cause` is "started" or "stopping"
-    Node = 13,
-    /// of entry index
-    Membership = 14,
-    /// to peer; granted: done
-    Transfer = 15,
-    /// up to index; granted: installed, else compacted
-    Snapshot = 16,
-    /// up to index; granted: repaired
-    Damage = 17,
-}
-impl ObservationKind {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "OBSERVATION_KIND_UNSPECIFIED",
-            Self::Role => "OBSERVATION_KIND_ROLE",
-            Self::Term => "OBSERVATION_KIND_TERM",
-            Self::Leader => "OBSERVATION_KIND_LEADER",
-            Self::VoteCast => "OBSERVATION_KIND_VOTE_CAST",
-            Self::VoteReceived => "OBSERVATION_KIND_VOTE_RECEIVED",
-            Self::Appended => "OBSERVATION_KIND_APPENDED",
-            Self::Truncated => "OBSERVATION_KIND_TRUNCATED",
-            Self::Committed => "OBSERVATION_KIND_COMMITTED",
-            Self::Progress => "OBSERVATION_KIND_PROGRESS",
-            Self::Link => "OBSERVATION_KIND_LINK",
-            Self::Job => "OBSERVATION_KIND_JOB",
-            Self::Fault => "OBSERVATION_KIND_FAULT",
-            Self::Node => "OBSERVATION_KIND_NODE",
-            Self::Membership => "OBSERVATION_KIND_MEMBERSHIP",
-            Self::Transfer => "OBSERVATION_KIND_TRANSFER",
-            Self::Snapshot => "OBSERVATION_KIND_SNAPSHOT",
-            Self::Damage => "OBSERVATION_KIND_DAMAGE",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "OBSERVATION_KIND_UNSPECIFIED" => Some(Self::Unspecified),
-            "OBSERVATION_KIND_ROLE" => Some(Self::Role),
-            "OBSERVATION_KIND_TERM" => Some(Self::Term),
-            "OBSERVATION_KIND_LEADER" => Some(Self::Leader),
-            "OBSERVATION_KIND_VOTE_CAST" => Some(Self::VoteCast),
-            "OBSERVATION_KIND_VOTE_RECEIVED" => Some(Self::VoteReceived),
-            "OBSERVATION_KIND_APPENDED" => Some(Self::Appended),
-            "OBSERVATION_KIND_TRUNCATED" => Some(Self::Truncated),
-            "OBSERVATION_KIND_COMMITTED" => Some(Self::Committed),
-            "OBSERVATION_KIND_PROGRESS" => Some(Self::Progress),
-            "OBSERVATION_KIND_LINK" => Some(Self::Link),
-            "OBSERVATION_KIND_JOB" => Some(Self::Job),
-            "OBSERVATION_KIND_FAULT" => Some(Self::Fault),
-            "OBSERVATION_KIND_NODE" => Some(Self::Node),
-            "OBSERVATION_KIND_MEMBERSHIP" => Some(Self::Membership),
-            "OBSERVATION_KIND_TRANSFER" => Some(Self::Transfer),
-            "OBSERVATION_KIND_SNAPSHOT" => Some(Self::Snapshot),
-            "OBSERVATION_KIND_DAMAGE" => Some(Self::Damage),
-            _ => None,
-        }
-    }
-}
 /// Topics by which a reader selects observations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -6235,12 +6099,6 @@ pub struct ProcessLogReply {
     #[prost(string, repeated, tag = "1")]
     pub lines: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AuditRequest {
-    /// 1 to 1000
-    #[prost(uint32, tag = "1")]
-    pub limit: u32,
-}
 /// An empty field matches every entry.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SearchAuditRequest {
@@ -6659,7 +6517,7 @@ pub struct LogCell {
 pub struct QueueStatus {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// These per-state fields are for release 0.1 consoles. States added since then appear only in `counts`.
+    /// Old recordings have only these per-state fields. All other states appear only in `counts`.
     #[prost(uint64, tag = "2")]
     pub scheduled: u64,
     #[prost(uint64, tag = "3")]
@@ -6722,15 +6580,9 @@ pub struct ObserveRequest {
     /// if the node has restarted since, it sends all observations of its current boot
     #[prost(string, tag = "2")]
     pub boot_id: ::prost::alloc::string::String,
-    /// the filter of release 0.1.0; empty: all
-    #[prost(enumeration = "ObservationKind", repeated, tag = "3")]
-    pub kinds: ::prost::alloc::vec::Vec<i32>,
     /// empty: all
     #[prost(enumeration = "Topic", repeated, tag = "4")]
     pub topics: ::prost::alloc::vec::Vec<i32>,
-    /// omit the `Observation` fields that duplicate `what` for release 0.1.0
-    #[prost(bool, tag = "5")]
-    pub typed_only: bool,
     /// Also report the Raft messages that the node sends from now on: all election messages, and a sample of the rest.
     #[prost(bool, tag = "6")]
     pub with_messages: bool,
@@ -7440,15 +7292,8 @@ pub mod admin_client {
         > {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/DropMessage", request.into_request()).await
         }
-        /// Returns the most recent operator requests that this node executed, oldest first. They survive restarts.
-        pub async fn audit(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AuditRequest>,
-        ) -> std::result::Result<tonic::Response<super::AuditReply>, tonic::Status> {
-            crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/Audit", request.into_request()).await
-        }
         /// Returns the most recent matching audit entries from this node and its replicas, oldest first. Merge the replies of
-        /// all nodes by `OperatorRequest.id`. Releases before 0.4.0 answer UNIMPLEMENTED.
+        /// all nodes by `OperatorRequest.id`.
         pub async fn search_audit(
             &mut self,
             request: impl tonic::IntoRequest<super::SearchAuditRequest>,
@@ -7641,9 +7486,7 @@ pub mod admin_server {
         async fn set_clock(
             &self,
             request: tonic::Request<super::ClusterClock>,
-        ) -> std::result::Result<tonic::Response<super::SetClockReply>, tonic::Status> {
-            Err(tonic::Status::unimplemented("this server does not have the call"))
-        }
+        ) -> std::result::Result<tonic::Response<super::SetClockReply>, tonic::Status>;
         /// Drops a message that this node reported as sent, and reports it again as lost. Fails with NOT_FOUND if the message
         /// is not in flight.
         async fn drop_message(
@@ -7652,22 +7495,13 @@ pub mod admin_server {
         ) -> std::result::Result<
             tonic::Response<super::DropMessageReply>,
             tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("this server does not have the call"))
-        }
-        /// Returns the most recent operator requests that this node executed, oldest first. They survive restarts.
-        async fn audit(
-            &self,
-            request: tonic::Request<super::AuditRequest>,
-        ) -> std::result::Result<tonic::Response<super::AuditReply>, tonic::Status>;
+        >;
         /// Returns the most recent matching audit entries from this node and its replicas, oldest first. Merge the replies of
-        /// all nodes by `OperatorRequest.id`. Releases before 0.4.0 answer UNIMPLEMENTED.
+        /// all nodes by `OperatorRequest.id`.
         async fn search_audit(
             &self,
             request: tonic::Request<super::SearchAuditRequest>,
-        ) -> std::result::Result<tonic::Response<super::AuditReply>, tonic::Status> {
-            Err(tonic::Status::unimplemented("this server does not have the call"))
-        }
+        ) -> std::result::Result<tonic::Response<super::AuditReply>, tonic::Status>;
         /// Server streaming response type for the Backup method.
         type BackupStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::BackupPart, tonic::Status>,
@@ -7688,9 +7522,7 @@ pub mod admin_server {
         ) -> std::result::Result<
             tonic::Response<super::RecordBackupReply>,
             tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("this server does not have the call"))
-        }
+        >;
         /// Summarizes the keys as applied on this node, and this node's watches.
         async fn summarize_keys(
             &self,
@@ -7700,24 +7532,18 @@ pub mod admin_server {
         async fn find_keys(
             &self,
             request: tonic::Request<super::FindKeysRequest>,
-        ) -> std::result::Result<tonic::Response<super::KeysSummary>, tonic::Status> {
-            Err(tonic::Status::unimplemented("this server does not have the call"))
-        }
+        ) -> std::result::Result<tonic::Response<super::KeysSummary>, tonic::Status>;
         /// Returns the last lines of this process's own log: at most 2000 lines of at most 2000 bytes each.
         async fn process_log(
             &self,
             request: tonic::Request<super::ProcessLogRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProcessLogReply>, tonic::Status> {
-            Err(tonic::Status::unimplemented("this server does not have the call"))
-        }
+        ) -> std::result::Result<tonic::Response<super::ProcessLogReply>, tonic::Status>;
         /// Makes this node reread its cluster file and certificates. If a file is invalid, fails with ABORTED and changes
         /// nothing.
         async fn reload(
             &self,
             request: tonic::Request<super::ReloadRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReloadReply>, tonic::Status> {
-            Err(tonic::Status::unimplemented("this server does not have the call"))
-        }
+        ) -> std::result::Result<tonic::Response<super::ReloadReply>, tonic::Status>;
         /// Only the leader answers the requests below. As in the job service, other nodes refuse them with FAILED_PRECONDITION
         /// and the header `raftdeck-leader`. The codes mean:
         /// - FAILED_PRECONDITION: not executed. Try another node, or this node a moment later.
@@ -7745,9 +7571,7 @@ pub mod admin_server {
         ) -> std::result::Result<
             tonic::Response<super::CheckMemberChangeReply>,
             tonic::Status,
-        > {
-            Err(tonic::Status::unimplemented("this server does not have the call"))
-        }
+        >;
         /// Replies once the target is the leader, or the transfer has failed.
         async fn transfer_leadership(
             &self,
@@ -7765,16 +7589,12 @@ pub mod admin_server {
         async fn end_hold(
             &self,
             request: tonic::Request<super::EndHoldRequest>,
-        ) -> std::result::Result<tonic::Response<super::EndHoldReply>, tonic::Status> {
-            Err(tonic::Status::unimplemented("this server does not have the call"))
-        }
+        ) -> std::result::Result<tonic::Response<super::EndHoldReply>, tonic::Status>;
         /// Only between nodes. Returns entries from this node's log, committed or not, to a node that is salvaging the group.
         async fn read_tail(
             &self,
             request: tonic::Request<super::ReadTailRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReadTailReply>, tonic::Status> {
-            Err(tonic::Status::unimplemented("this server does not have the call"))
-        }
+        ) -> std::result::Result<tonic::Response<super::ReadTailReply>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct AdminServer<T> {
@@ -7923,10 +7743,6 @@ pub mod admin_server {
                 }
                 "/raftdeck.v1.Admin/DropMessage" => {
                     crate::unary::Handler::new(&self.inner, |service, request| T::drop_message(service, request))
-                        .serve(unary, req)
-                }
-                "/raftdeck.v1.Admin/Audit" => {
-                    crate::unary::Handler::new(&self.inner, |service, request| T::audit(service, request))
                         .serve(unary, req)
                 }
                 "/raftdeck.v1.Admin/SearchAudit" => {
@@ -8086,7 +7902,7 @@ pub struct GetConfigReply {
     /// Each node's space for completed jobs while `jobs.keep_finished_mb` is not set, or 0 for no limit.
     #[prost(uint64, tag = "4")]
     pub default_finished_bytes: u64,
-    /// How many groups on a node share the space for finished jobs; 0 from releases before 0.7.0.
+    /// How many groups on a node share the space for finished jobs.
     #[prost(uint64, tag = "5")]
     pub finished_parts: u64,
 }
@@ -8094,7 +7910,7 @@ pub struct GetConfigReply {
 pub struct MemberConfig {
     #[prost(message, optional, tag = "1")]
     pub address: ::core::option::Option<MemberAddress>,
-    /// absent if the member has not connected, or runs an older release
+    /// absent if the member has not connected
     #[prost(message, optional, tag = "2")]
     pub file: ::core::option::Option<NodeConfig>,
 }
@@ -8596,8 +8412,7 @@ pub mod journal_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Returns the next records, across all groups. A reader may receive a record more than once. Releases before 0.4.0
-        /// answer UNIMPLEMENTED or, with TLS, PERMISSION_DENIED.
+        /// Returns the next records, across all groups. A reader may receive a record more than once.
         pub async fn read_journal(
             &mut self,
             request: impl tonic::IntoRequest<super::JournalRequest>,
@@ -8619,8 +8434,7 @@ pub mod journal_server {
     /// Generated trait containing gRPC methods that should be implemented for use with JournalServer.
     #[async_trait]
     pub trait Journal: std::marker::Send + std::marker::Sync + 'static {
-        /// Returns the next records, across all groups. A reader may receive a record more than once. Releases before 0.4.0
-        /// answer UNIMPLEMENTED or, with TLS, PERMISSION_DENIED.
+        /// Returns the next records, across all groups. A reader may receive a record more than once.
         async fn read_journal(
             &self,
             request: tonic::Request<super::JournalRequest>,
