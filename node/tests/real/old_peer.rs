@@ -11,8 +11,8 @@ use raftdeck_test_support::{
 };
 use tonic::{Code, Status};
 
-const REFUSAL: &str = "n2 reads log formats up to 7, but n1 needs 8; upgrade all older nodes to 0.7.0 first, or stop all \
-                       nodes and start them with the new release";
+const REFUSAL: &str = "n2 reads log formats up to 7, but n1 needs 8; upgrade all older nodes to 0.7.0 first, or stop \
+                       all nodes and start them with the new release";
 
 /// Greets n1 in the name of n2, which reads formats up to `log_format`.
 async fn greet(cluster: &Cluster, storage_id: &str, log_format: u32) -> Result<(), Status> {

@@ -7,7 +7,7 @@ use raftdeck_jobs::{JobId, LockReading, Lookup, Name, Parents, Readings, Resume,
 use raftdeck_raft::GroupId;
 use serde::{Deserialize, Serialize};
 
-use crate::{Cause, Host, Kind, LocalGroup, OTHER_GROUP_TIMEOUT, PeerError, PeerRequest, call_leader};
+use crate::{Host, Kind, LocalGroup, OTHER_GROUP_TIMEOUT, PeerError, PeerRequest, call_leader};
 
 /// Maximum number of parents to look up at once, since a lookup blocks the replica.
 pub const LOOKUPS_MAX: usize = 256;

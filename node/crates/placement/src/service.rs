@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use raftdeck_raft::{GroupId, Membership, NodeId, Origin, StorageId};
-use raftdeck_state_machine::{Feature, Persisted, Tracked};
+use raftdeck_state_machine::{Persisted, Tracked};
 use serde::{Deserialize, Serialize};
 
 use crate::{

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fmt};
 
 use compact_str::CompactString;
-use raftdeck_state_machine::{At, Feature, Footprint as _, LogFormat, Persisted, Table, Tracked, tree_bytes};
+use raftdeck_state_machine::{At, Footprint as _, Persisted, Table, Tracked, tree_bytes};
 use raftdeck_types::Role;
 use serde::{Deserialize, Serialize};
 

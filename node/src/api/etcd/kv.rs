@@ -7,7 +7,7 @@ use raftdeck_shared::{
     task,
 };
 use tokio::time::timeout;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use super::{
     bulky::{INLINE_KEYS_MAX, respond, weight},

@@ -27,7 +27,7 @@ use raftdeck_shared::{
     etcd::etcdserverpb::ResponseHeader,
     wire,
 };
-use raftdeck_state_machine::{Feature, decode, digest, encode};
+use raftdeck_state_machine::{decode, digest, encode};
 use raftdeck_users::audit::Note;
 use tokio::{
     sync::{Mutex, Semaphore},

@@ -54,7 +54,7 @@ impl Leader {
             submit.read = Some(Box::pin(readings_for(&self.forwarder, &self.group, submit)).await.map_err(to_status)?);
         }
         self.group
-            .query(|replica| replica.predict(proposal.into_call(), cluster_time::unix_ms()))
+            .query(|replica| replica.predict(&proposal.into_call(), cluster_time::unix_ms()))
             .await
             .map_err(to_status)
     }

@@ -137,7 +137,9 @@ macro_rules! prepare_call {
         ) -> Result<(Prepared, Convert), Status> {
             match request {
                 $(call::Request::$variant(request) => prepare_as(group, request, caller),)*
-                call::Request::Keys(_) => Err(Status::invalid_argument("expected an operation on jobs, got one on keys")),
+                call::Request::Keys(_) => {
+                    Err(Status::invalid_argument("expected an operation on jobs, got one on keys"))
+                }
             }
         }
     };

@@ -21,7 +21,7 @@ use futures_util::{
 };
 use prost::Message as _;
 use raftdeck_raft::GroupId;
-use raftdeck_replica::group::{self, Applied, audited::outcome_of_jobs};
+use raftdeck_replica::group::{self, audited::outcome_of_jobs};
 use raftdeck_shared::{
     calls::{CALLS_MAX, FRAME_ANSWERS_MAX, FRAMES_WAITING_MAX, failure},
     task,

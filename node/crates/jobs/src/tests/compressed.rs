@@ -1,10 +1,10 @@
 //! A compressed payload is small in the log and in memory, but otherwise behaves like a plain one.
 
 use proptest::prelude::*;
-use raftdeck_state_machine::{LogFormat, Operation as _};
+use raftdeck_state_machine::Operation as _;
 
 use super::*;
-use crate::{Logged, Payload};
+use crate::Payload;
 
 fn submit(payloads: Vec<Vec<u8>>, options: &[JobOption]) -> Op {
     let new = |(place, payload): (usize, Vec<u8>)| {

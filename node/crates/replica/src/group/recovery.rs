@@ -10,7 +10,7 @@
 use raftdeck_placement::{ConfigChange, Group, Lineage, Op, PER_GENERATION, Recovery, StoredConfig};
 use raftdeck_raft::{Damage, GroupId, Index, Learner, LogStart, Membership, Origin, Raft, StorageId, Term, Write};
 use raftdeck_shared::{cluster::ClusterSettings, identity::Role};
-use raftdeck_state_machine::{Call, Feature};
+use raftdeck_state_machine::Call;
 use raftdeck_users::Users;
 
 use super::{Command, Machine, Refused, Replica};

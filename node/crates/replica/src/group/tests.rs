@@ -331,20 +331,20 @@ fn a_prediction_knows_every_reason_for_which_a_request_is_refused() {
     let mut group = Group::new();
     let Ok(Reply::SessionOpened { session }) = group.ask(1, Call::of(Op::OPEN_SESSION)) else { panic!("no session") };
     let call = |seq| submit("echo").in_session(Some(SessionCall { session, seq }));
-    assert_eq!(group.0.predict(claim("echo"), 0), Prediction::Idle);
-    assert_eq!(group.0.predict(submit("mistyped"), 0), Prediction::Refused);
-    assert_eq!(group.0.predict(call(1), 0), Prediction::Ready);
+    assert_eq!(group.0.predict(&claim("echo"), 0), Prediction::Idle);
+    assert_eq!(group.0.predict(&submit("mistyped"), 0), Prediction::Refused);
+    assert_eq!(group.0.predict(&call(1), 0), Prediction::Ready);
     let first = group.ask(2, call(1));
-    assert_eq!(group.0.predict(claim("echo"), 0), Prediction::Ready);
+    assert_eq!(group.0.predict(&claim("echo"), 0), Prediction::Ready);
 
     group.0.set_memory_limit(NodeId(1), 1);
-    assert_eq!(group.0.predict(call(2), 0), Prediction::Refused);
+    assert_eq!(group.0.predict(&call(2), 0), Prediction::Refused);
     assert!(matches!(group.ask(3, call(2)), Err(Refused::NoMemory(..))));
-    assert_eq!((group.0.predict(call(1), 0), group.ask(4, call(1))), (Prediction::Done, first));
+    assert_eq!((group.0.predict(&call(1), 0), group.ask(4, call(1))), (Prediction::Done, first));
 
     group.0.set_memory_limit(NodeId(1), 1 << 30);
     let _ = group.handle(Input::DiskSpace(NodeId(1), Some(DiskSpace { free_bytes: 1, limit_bytes: 100 })));
-    assert_eq!(group.0.predict(call(2), 0), Prediction::Refused);
+    assert_eq!(group.0.predict(&call(2), 0), Prediction::Refused);
 }
 
 #[test]

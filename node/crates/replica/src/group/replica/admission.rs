@@ -66,7 +66,7 @@ impl Replica {
 
     /// Predicts what would happen to a call if it were requested now. `unix_ms` is the wall clock.
     #[must_use]
-    pub fn predict(&self, call: Call, unix_ms: u64) -> Prediction {
+    pub fn predict(&self, call: &Call, unix_ms: u64) -> Prediction {
         let machine = &self.machine;
         if let Some(session) = call.session {
             if machine.has_run(session) || self.long_polls.in_flight().any(|poll| poll.session == call.session) {
@@ -76,7 +76,7 @@ impl Replica {
                 return Prediction::Refused;
             }
         }
-        let admitted = self.admit(&call, &[]);
+        let admitted = self.admit(call, &[]);
         if call.op.as_claim().is_some() {
             return if admitted == Ok(Admitted::ToLog) { Prediction::Ready } else { Prediction::Idle };
         }

@@ -10,13 +10,10 @@ use raftdeck_cross_group::{
     Cause, Host, LocalGroup as _, OTHER_GROUP_TIMEOUT, PeerError, PeerFuture, PeerRequest, Refusal, Unknown,
     VolatileState, at_leader, serve, timeout, unexpected,
 };
-use raftdeck_jobs::{Claim, JobId, NewJob, Op, Reply, SessionCall, SessionId, Submit};
+use raftdeck_jobs::{Claim, NewJob, Op, Reply, SessionCall, SessionId, Submit};
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::{group::Prediction, scheduler::Proposal};
-use raftdeck_shared::{
-    client::Revived,
-    wire::{self, answer, call::Request},
-};
+use raftdeck_shared::wire::{self, answer, call::Request};
 use raftdeck_users::audit::Outcome;
 
 use super::{
@@ -126,7 +123,7 @@ impl Process {
         self.users.review(caller)?;
         group.read_barrier(0).await?;
         let unix_ms = self.unix_ms();
-        group.query(move |replica| replica.predict(call.into_call(), unix_ms)).await
+        group.query(move |replica| replica.predict(&call.into_call(), unix_ms)).await
     }
 
     /// Proposes a forwarded call on the leader, and converts the reply to its wire form.
