@@ -125,7 +125,7 @@ class Caller:
         """
         if group not in self._in_group:
             client = copy.copy(self)
-            client._headers = [("raftdeck-group", str(group)) if group else ("raftdeck-forward", "1")]
+            client._headers = [("raftdeck-group", str(group))] if group else []
             client._sessions, client._count, client._group = PerProcess(dict), 1, group
             client._is_of_group = True
             self._in_group.setdefault(group, client)
