@@ -398,7 +398,8 @@ impl Bench {
             Action::SubmitWith(jobs) => Op::Submit(Submit::with_options(jobs)),
             Action::SetLimits(queue, limits) => Op::SetLimits(SetLimits { queue: queue.into(), limits }),
             Action::SendEvent(event) => Op::SendEvent(SendEvent { event: event.into() }),
-            Action::Op(Op::Claim(claim)) if !self.model.format.has(Feature::RoundRobin) => {
+            // Logs before format 5 have no round-robin claims.
+            Action::Op(Op::Claim(claim)) if self.model.format < LogFormat(5) => {
                 Op::Claim(Claim { round_robin: false, ..claim })
             }
             Action::Op(op) => op,

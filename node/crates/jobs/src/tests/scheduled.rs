@@ -45,7 +45,6 @@ fn a_stored_schedule_fires_although_its_expression_would_be_refused() {
     assert!(Timing::parse(expression).is_err());
     let mut log = TestLog::new();
     set(&mut log, Schedule { expression: expression.into(), ..every_5s(Overlap::Skip) });
-    log.upgrade();
     log.wait(5_000).tick();
     assert_eq!(run_in_turn(&mut log), [5_000]);
 }
