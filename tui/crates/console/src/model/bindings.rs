@@ -416,7 +416,7 @@ const TABLE: &[Binding] = &[
     row(ANY, "copy", &["y"], Action::Copy, "copy what is under the cursor, the content of a page, or the last command")
         .footer("copy"),
     row(ANY, "mouse", &["M"], Action::Mouse, "mouse on or off (while on, shift selects text)"),
-    row(ANY, "theme", &["t"], Action::Theme, "next theme: dark, light, colour-blind safe, mono, the terminal's own"),
+    row(ANY, "theme", &["t"], Action::Theme, "next theme: dark, light, colour-blind, mono, the terminal's own"),
     row(ANY, "repaint", &["ctrl-l"], Action::Repaint, "redraw the screen"),
     row(ANY, "suspend", &["ctrl-z"], Action::Suspend, "suspend; fg returns"),
     row(ANY, "palette", &[":"], Action::Palette, "run a command, or open a list: `:workers`, `:users`, `:job 17`")

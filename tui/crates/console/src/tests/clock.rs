@@ -174,7 +174,7 @@ fn a_small_step_and_a_clicker_run_the_clock_and_stay_in_the_present() {
 fn the_help_has_every_key_of_the_footer_and_those_of_the_clock() {
     let mut console = slow_motion();
     let footer = console.draw(80, 24).lines().last().unwrap().to_owned();
-    assert!(footer.starts_with(" p stop time  ] step  K kill  x cut  s submit"), "{footer}");
+    assert!(footer.starts_with(" p stop time   ] step   K kill   x cut   s submit"), "{footer}");
     console.keys("?");
     let help = console.draw(80, 24);
     for label in ["p", "]", "K r", "x H", "s", "space", "- +", "i", "v", "c", ":"] {

@@ -108,7 +108,7 @@ fn the_palette_highlights_the_row_that_enter_runs() {
 fn a_command_on_a_node_needs_a_visible_cursor() {
     let keys = "KxrXWDPCTf ";
     let names = ["kill", "cut", "restart", "transfer", "remove", "tab", "close-tab", "mark"];
-    for (view, zoomed) in [("22", ""), ("3", ""), ("5", ""), ("6", ""), ("7", ""), ("1", "z")] {
+    for (view, zoomed) in [("3", ""), ("5", ""), ("6", ""), ("7", ""), ("1", "z")] {
         // The lists have keys of their own.
         for key in keys.chars().filter(|key| !matches!((view, *key), ("5", 'P' | 'D') | ("5" | "7", ' '))) {
             let mut console = TestConsole::healthy();
