@@ -6,10 +6,10 @@ use std::{sync::atomic::Ordering, time::Duration};
 use futures_util::future::join_all;
 use raftdeck_raft::{NodeId, RoleKind};
 use raftdeck_replica::group::Replica;
-use raftdeck_shared::wire::LinkState;
+use raftdeck_shared::wire::{LinkState, NodeStatus};
 use tokio::{
     sync::watch,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tracing::{info, warn};
 
@@ -27,6 +27,9 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often to poll other nodes that are also shutting down.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Nodes that are stopped together notice their signals up to this far apart.
+const SIGNAL_SKEW_MAX: Duration = Duration::from_millis(500);
 
 /// Timeout for the leadership transfer, which cannot succeed if the leader has lost its quorum.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -48,6 +51,11 @@ pub(crate) async fn finish_jobs(context: &NodeContext, executor: impl Future, mu
     }
     context.is_stopping.store(true, Ordering::Relaxed);
     context.is_draining_jobs.store(true, Ordering::Relaxed);
+    let signalled_at = Instant::now();
+    // A node that runs jobs may be about to notice a signal of its own.
+    let may_need_us = |status: &NodeStatus| {
+        status.finishing_jobs || (status.executing > 0 && signalled_at.elapsed() < SIGNAL_SKEW_MAX)
+    };
     let all_finished = async {
         executor.await;
         context.is_draining_jobs.store(false, Ordering::Relaxed);
@@ -55,7 +63,7 @@ pub(crate) async fn finish_jobs(context: &NodeContext, executor: impl Future, mu
         others.retain(|node| context.links.state(*node) == LinkState::Up);
         loop {
             let statuses = join_all(others.iter().map(|node| context.status_of(*node))).await.into_iter().flatten();
-            others = statuses.filter(|status| status.finishing_jobs).map(|status| NodeId(status.node)).collect();
+            others = statuses.filter(may_need_us).map(|status| NodeId(status.node)).collect();
             if others.is_empty() {
                 return;
             }
