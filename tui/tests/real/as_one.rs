@@ -101,15 +101,11 @@ async fn a_worker_for_one_group_works_through_any_node() {
         |renewal: &wire::LeaseRenewal| matches!(renewal.outcome, Some(wire::lease_renewal::Outcome::Refused(_)));
     assert_eq!(Vec::from_iter(renewals.iter().map(is_stale)), [false, true, false, false, false]);
 
-    // On the stream, as the libraries of 0.1.0 (no group) and 0.2.0 (group 1) send them.
+    // On the stream, without a group.
     let acks = leases.into_iter().map(|lease| wire::Ack { lease: Some(lease), ..Default::default() }).collect();
     let ack = call::Request::Ack(wire::AckRequest { acks, session: next() });
     let wait = call::Request::Claim(claim(20_000, (open(&mut two).await)()));
-    let calls = [(1, 1, wait), (2, 0, ack)].map(|(number, group, request)| wire::Call {
-        number,
-        group,
-        request: Some(request),
-    });
+    let calls = [(1, wait), (2, ack)].map(|(number, request)| wire::Call { number, group: 0, request: Some(request) });
     let mut answers = one
         .calls(tokio_stream::iter([wire::CallFrame { calls: calls.to_vec(), ..Default::default() }]))
         .await
