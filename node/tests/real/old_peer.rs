@@ -50,7 +50,7 @@ async fn a_peer_of_format_7_is_refused_with_both_ways_forward_and_one_warning() 
 
     for _ in 0..20 {
         let refusal = greet(&cluster, &storage_id, 7).await.unwrap_err();
-        assert_eq!((refusal.code(), refusal.message()), (Code::FailedPrecondition, REFUSAL));
+        assert_eq!((refusal.code(), refusal.message()), (Code::Unavailable, REFUSAL));
     }
     wait_for("the problem", TIMEOUT, async || {
         greet(&cluster, &storage_id, 7).await.unwrap_err();

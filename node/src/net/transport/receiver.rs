@@ -192,7 +192,8 @@ impl Receiver {
             LogFormat::FLOOR.0
         );
         self.links.refuse_as_too_old(peer, &why);
-        Status::failed_precondition(why)
+        // The peer would take `FailedPrecondition` to mean that we belong to another cluster.
+        Status::unavailable(why)
     }
 }
 
