@@ -18,9 +18,9 @@ use raftdeck_platform::{
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::{group::bootstrap::BootstrapState, scheduler::Budget, status::BusiestQueues};
 use raftdeck_shared::{
-    client::{ClusterCredentials, Dial, admin},
+    client::{ClientError, Forwarded},
     cluster::{ClusterFile, JobSettings},
-    wire,
+    wire::{self, answer::Outcome},
 };
 use tokio::time::timeout;
 
@@ -29,7 +29,7 @@ use crate::{
     handle::{Handle, SharedConfig, SharedTable},
     journal::Journal,
     last_backup::LastBackup,
-    net::transport::Links,
+    net::transport::{Door, Links, Timeouts},
     reload::Reloader,
 };
 
@@ -63,8 +63,8 @@ pub struct NodeContext {
     pub problems: Arc<Problems>,
     /// The busiest queues of the groups that this node leads, if there are several groups.
     pub led_queues: Arc<Mutex<Vec<wire::QueueStatus>>>,
-    /// Credentials for connecting to other nodes.
-    pub credentials: ClusterCredentials,
+    /// The only way to call another node.
+    pub door: Door,
     /// The number of jobs that this node's executor is currently running.
     pub executing: Arc<AtomicU64>,
     pub unavailable_handlers: tokio::sync::watch::Sender<raftdeck_executor::Unavailable>,
@@ -83,10 +83,10 @@ pub struct NodeContext {
 }
 
 impl NodeContext {
-    /// Returns whether our link to `peer` is down. A peer may only be removed together with its replicas if it is
-    /// disconnected, because a peer that merely hangs may still be using them.
+    /// Returns whether our link to `peer` is down or cut. A peer may only be removed together with its replicas if it
+    /// is disconnected, because a peer that merely hangs may still be using them.
     pub(crate) fn is_disconnected_from(&self, peer: NodeId) -> bool {
-        peer != self.node && self.links.state(peer) == wire::LinkState::Down
+        peer != self.node && self.links.state(peer) != wire::LinkState::Up
     }
 
     /// Scales a timeout to the cluster's timing settings. `default` is the timeout under the default timing.
@@ -101,11 +101,8 @@ impl NodeContext {
 
     /// Fetches another node's status. Returns `None` if there is no response, or if the wrong node responds.
     pub(crate) async fn status_of(&self, node: NodeId) -> Option<wire::NodeStatus> {
-        let dial = Dial::within(self.scaled(STATUS_TIMEOUT)).to(node, self.book.is_remote_allowed());
-        let (channel, round_trip) = self.credentials.connect(&self.book.find(node)?.api, dial).await.ok()?;
-        let limit = dial.limit(round_trip.unwrap_or_default());
-        let status =
-            timeout(limit, admin(channel).status(wire::StatusRequest::default())).await.ok()?.ok()?.into_inner();
+        let (mut admin, limit) = self.door.admin(node, self.scaled(STATUS_TIMEOUT)).await?;
+        let status = timeout(limit, admin.status(wire::StatusRequest::default())).await.ok()?.ok()?.into_inner();
         (status.node == node.0 && status.cluster_id == self.cluster.cluster_id).then_some(status)
     }
 }
@@ -132,6 +129,12 @@ impl GroupContext {
     pub(crate) fn retention(&self) -> JobSettings {
         let format = self.handle.replica_state().borrow().format;
         self.config.borrow().retention(format)
+    }
+
+    /// Forwards a request to this group's leader.
+    pub(crate) async fn forward(&self, forwarded: Forwarded<'_>, timeouts: Timeouts) -> Result<Outcome, ClientError> {
+        let leader = self.handle.replica_state().borrow().leader;
+        self.door.forward(self.group, self.redirect(leader), forwarded, timeouts).await
     }
 
     /// Returns the node to redirect a client to. `leader` is the leader according to the local replica.

@@ -27,6 +27,9 @@ pub const MEMBERS_HEADER: &str = "raftdeck-members";
 /// returns its own id in this header.
 pub const CLUSTER_HEADER: &str = "raftdeck-cluster";
 
+/// The header in which a node gives its id when it calls another node.
+pub const NODE_HEADER: &str = "raftdeck-node";
+
 /// The header in which a node says why a call is not valid for its session.
 pub const SESSION_HEADER: &str = "raftdeck-session";
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_platform::{address_book::AddressBook, telemetry::refusals::RecentRefusals};
+use raftdeck_platform::{address_book::AddressBook, faults::Faults, telemetry::refusals::RecentRefusals};
 use raftdeck_shared::calls::{CLUSTER_HEADER, other_cluster};
 use tokio::{io, net::TcpStream, sync::watch};
 use tonic::{Status, codegen::http::HeaderMap};
@@ -29,6 +29,8 @@ pub(crate) struct Gate {
     is_closed: watch::Sender<bool>,
     /// Records the calls that the listener refuses because a limit was reached.
     pub(crate) refusals: Arc<RecentRefusals>,
+    /// The faults to apply to each connection. `None` if faults are not enabled, and for the peer listener.
+    pub(crate) faults: Option<Arc<Faults>>,
 }
 
 impl Gate {
@@ -55,6 +57,11 @@ impl Gate {
     /// Returns a gate that refuses calls meant for any other cluster.
     pub(crate) fn for_cluster(self, cluster_id: &str) -> Gate {
         Gate { cluster_id: Some(cluster_id.into()), ..self }
+    }
+
+    /// Returns a gate whose connections are subject to this node's faults.
+    pub(crate) fn with_faults(self, faults: &Arc<Faults>) -> Gate {
+        Gate { faults: faults.enabled().then(|| Arc::clone(faults)), ..self }
     }
 
     /// Refuses a call whose header names another cluster. Calls without the header are allowed.

@@ -63,7 +63,7 @@ pub(crate) async fn serve(
     let (health_reporter, health) = tonic_health::server::health_reporter();
     task::spawn(report_health(health_reporter, Arc::clone(&groups[0].context)));
     let first = &groups[0].context;
-    let forwarder = jobs::start(&groups, &client, &stop);
+    let forwarder = jobs::start(&groups, &stop);
     if let Some(tls) = &tls {
         task::spawn(certificates::report_presented(Arc::clone(first), Arc::clone(tls), client.in_group(first.group)));
     }

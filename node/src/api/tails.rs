@@ -9,7 +9,6 @@ use raftdeck_replica::{
     storage::Tail,
 };
 use raftdeck_shared::{
-    client::{Dial, admin},
     groups::GROUP_HEADER,
     wire::{ReadTailReply, ReadTailRequest},
 };
@@ -37,10 +36,7 @@ pub(super) fn page(raft: &Raft, after: Index) -> ReadTailReply {
 pub(super) async fn fetch(context: &NodeContext, group: GroupId, node: Option<u64>) -> Result<Option<Tail>, Status> {
     let Some(node) = node.map(NodeId) else { return Ok(None) };
     let failed = |why: &str| Status::aborted(format!("cannot read the log of {}: {why}", context.book.name_of(node)));
-    let api = context.book.find(node).ok_or_else(|| failed("it is no member"))?.api;
-    let dial = Dial::within(PAGE_TIMEOUT).to(node, context.book.is_remote_allowed());
-    let (channel, _) = context.credentials.connect(&api, dial).await.map_err(|_| failed("no connection"))?;
-    let mut admin = admin(channel);
+    let (mut admin, _) = context.door.admin(node, PAGE_TIMEOUT).await.ok_or_else(|| failed("no connection"))?;
 
     let mut after = context.handles[group.position()].replica_state().borrow().persisted;
     let mut tail = Tail::default();

@@ -1,4 +1,4 @@
-//! Networking: the listeners, and the transport for Raft messages between nodes.
+//! Networking: the listeners, and the transport for everything that nodes send each other.
 
 pub(crate) mod listener;
 pub mod ports;

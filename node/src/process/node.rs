@@ -105,10 +105,10 @@ async fn start_and_run(options: Options, mut stop: watch::Receiver<bool>) -> Res
     let budget = memory::budget(&options.cluster);
     let storage = storage::open(&options, &budget).await?;
     // Start the replicas, then the services that depend on them.
-    let (node, inboxes) = Node::new(options, tls, &storage, budget, started)?;
-    let client = node.client(&ports)?;
+    let (node, inboxes) = Node::new(options, &ports, tls, &storage, budget, started)?;
+    let client = node.context.door.client();
     let (mut drivers, groups) = groups::start(&node, storage, inboxes, &client)?;
-    let mut services = services::start(&node, groups, ports, client, &stop)?;
+    let mut services = services::start(&node, groups, ports, client, &stop);
 
     // Run until we are asked to stop or a service ends. Storage failures skip the graceful shutdown.
     tokio::select! {

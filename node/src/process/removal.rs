@@ -71,10 +71,7 @@ async fn ask_leader(context: &GroupContext) -> Option<MemberStatus> {
     let statuses = join_all(others.iter().map(|other| context.status_of(NodeId(other.node)))).await;
     let addresses: Vec<String> =
         others.into_iter().zip(statuses).filter(|(_, status)| status.is_some()).map(|(other, _)| other.api).collect();
-    if addresses.is_empty() {
-        return None;
-    }
-    let client = context.credentials.client(addresses).ok()?;
+    let client = context.door.client_of(addresses)?;
     let reply = client.members(context.scaled(ASK_TIMEOUT)).await.ok()?;
     if reply.members.iter().any(|member| member.node == context.node.0) {
         return Some(MemberStatus::Member);

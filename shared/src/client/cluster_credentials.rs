@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Channel, Client, ClientError, Credentials, Dial, Keys, NotConnected, connection::Connector};
+use super::{Channel, Client, ClientError, Credentials, Dial, Keys, NotConnected, Passage, connection::Connector};
 
 /// Credentials together with the cluster's id, if known.
 ///
@@ -11,20 +11,21 @@ use super::{Channel, Client, ClientError, Credentials, Dial, Keys, NotConnected,
 pub struct ClusterCredentials {
     pub(super) credentials: Credentials,
     cluster_id: Option<Arc<str>>,
+    pub(super) passage: Option<Arc<dyn Passage>>,
 }
 
 impl Credentials {
     /// Restricts these credentials to the cluster with this `cluster_id` in its cluster file.
     #[must_use]
     pub fn for_cluster(self, cluster_id: &str) -> ClusterCredentials {
-        ClusterCredentials { credentials: self, cluster_id: Some(cluster_id.into()) }
+        ClusterCredentials { credentials: self, cluster_id: Some(cluster_id.into()), passage: None }
     }
 }
 
 /// Without a cluster id, the credentials accept whichever cluster answers.
 impl From<Credentials> for ClusterCredentials {
     fn from(credentials: Credentials) -> ClusterCredentials {
-        ClusterCredentials { credentials, cluster_id: None }
+        ClusterCredentials { credentials, cluster_id: None, passage: None }
     }
 }
 
@@ -32,6 +33,13 @@ impl ClusterCredentials {
     #[must_use]
     pub fn cluster_id(&self) -> Option<&str> {
         self.cluster_id.as_deref()
+    }
+
+    /// Makes all connections lead through a node's passage.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn through(self, passage: Arc<dyn Passage>) -> ClusterCredentials {
+        ClusterCredentials { passage: Some(passage), ..self }
     }
 
     /// Returns the credentials without the cluster id.
@@ -69,7 +77,7 @@ impl ClusterCredentials {
     /// The address or the id is malformed, or the certificate cannot be used.
     #[doc(hidden)]
     pub fn channel(&self, address: &str) -> Result<Channel, ClientError> {
-        Ok(Connector::new(&self.credentials, self.cluster_id(), address, Dial::default())?.channel())
+        Ok(Connector::new(self, address, Dial::default())?.channel())
     }
 
     /// Connects immediately. See [`Credentials::connect`].
@@ -78,6 +86,6 @@ impl ClusterCredentials {
     /// The connection failed. The error gives the probable cause.
     #[doc(hidden)]
     pub async fn connect(&self, address: &str, dial: Dial) -> Result<(Channel, Option<Duration>), NotConnected> {
-        self.credentials.connect_to_cluster(self.cluster_id(), address, dial).await
+        Connector::connect_now(self, address, dial).await
     }
 }

@@ -1,12 +1,15 @@
 //! Connections to nodes. All clients and tools connect through [`Credentials::channel`] or [`Credentials::connect`].
 
 use std::{
+    fmt::Debug,
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 use hyper_util::rt::TokioIo;
+use tokio::time::timeout;
 use tonic::{
     Code,
     codegen::{Service, http::Uri},
@@ -14,12 +17,13 @@ use tonic::{
 };
 
 use super::{
-    ClientError, Credentials, NotConnected,
+    ClientError, ClusterCredentials, Credentials, NotConnected,
     dial::{Connection, Dial, Dialer, Io},
     token::{Bearer, Channel},
 };
 use crate::{
     cluster::check_name,
+    ids::NodeId,
     task,
     wire::{ProblemCause, admin_client::AdminClient, jobs_client::JobsClient},
 };
@@ -49,7 +53,7 @@ impl Credentials {
     /// The address is malformed, or the certificate cannot be used.
     #[doc(hidden)]
     pub fn channel(&self, address: &str) -> Result<Channel, ClientError> {
-        Ok(Connector::new(self, None, address, Dial::default())?.channel())
+        ClusterCredentials::from(self.clone()).channel(address)
     }
 
     /// Connects immediately. Returns the channel and, unless the node is on loopback, the round-trip time.
@@ -58,32 +62,27 @@ impl Credentials {
     /// The connection failed. The error gives the probable cause.
     #[doc(hidden)]
     pub async fn connect(&self, address: &str, dial: Dial) -> Result<(Channel, Option<Duration>), NotConnected> {
-        self.connect_to_cluster(None, address, dial).await
+        ClusterCredentials::from(self.clone()).connect(address, dial).await
     }
+}
 
-    pub(super) async fn connect_to_cluster(
-        &self,
-        cluster_id: Option<&str>,
-        address: &str,
-        dial: Dial,
-    ) -> Result<(Channel, Option<Duration>), NotConnected> {
-        let mut connector = Connector::new(self, cluster_id, address, dial).map_err(|error| {
-            let is_unusable = matches!(self, Credentials::Unusable(_));
-            NotConnected::new(
-                if is_unusable { ProblemCause::Certificate } else { ProblemCause::UnknownName },
-                error.to_string(),
-            )
-        })?;
-        // Boxed, so that the futures of callers stay small.
-        let Connection { stream, round_trip } = Box::pin(connector.dialer().connect()).await?;
-        connector.first = Some(stream);
-        Ok((connector.channel(), round_trip))
-    }
+/// What lies between a node and the nodes that it calls. This lets a node apply its injected faults.
+pub trait Passage: Debug + Send + Sync {
+    /// Returns the node that makes the calls.
+    fn caller(&self) -> NodeId;
+
+    /// Waits until a connection to `address` can be opened.
+    fn until_open<'a>(&'a self, address: &str) -> BoxFuture<'a, ()>;
+
+    /// Returns the stream to use in place of a new connection to `address`.
+    fn wrap(&self, address: &str, stream: Box<dyn Io>) -> Box<dyn Io>;
 }
 
 /// Opens the connections for a channel.
 pub(super) struct Connector {
     credentials: Credentials,
+    passage: Option<Arc<dyn Passage>>,
+    address: Arc<str>,
     headers: Bearer,
     endpoint: Endpoint,
     dial: Dial,
@@ -92,12 +91,8 @@ pub(super) struct Connector {
 }
 
 impl Connector {
-    pub(super) fn new(
-        credentials: &Credentials,
-        cluster_id: Option<&str>,
-        address: &str,
-        dial: Dial,
-    ) -> Result<Connector, ClientError> {
+    pub(super) fn new(cluster: &ClusterCredentials, address: &str, dial: Dial) -> Result<Connector, ClientError> {
+        let credentials = &cluster.credentials;
         let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|e| ClientError::Refused {
             code: Code::InvalidArgument,
             message: format!("address {address:?}: {e}"),
@@ -107,21 +102,56 @@ impl Connector {
         }
         let mut headers =
             if let Credentials::Tls { token, .. } = credentials { token.clone() } else { Bearer::default() };
-        if let Some(id) = cluster_id {
+        if let Some(id) = cluster.cluster_id() {
             check_name("cluster_id", id)
                 .map_err(|message| ClientError::Refused { code: Code::InvalidArgument, message })?;
             headers.cluster_id = Some(id.parse().expect("a name is ASCII"));
         }
+        headers.node = cluster.passage.as_ref().map(|passage| passage.caller().0.into());
         let endpoint = endpoint
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .http2_keep_alive_interval(dial.silent_max)
             .keep_alive_timeout(dial.silent_max);
         Ok(Connector {
             credentials: credentials.clone(),
+            passage: cluster.passage.clone(),
+            address: address.into(),
             headers,
             endpoint: endpoint.keep_alive_while_idle(true),
             dial,
             first: None,
+        })
+    }
+
+    /// Connects immediately. See [`Credentials::connect`].
+    pub(super) async fn connect_now(
+        cluster: &ClusterCredentials,
+        address: &str,
+        dial: Dial,
+    ) -> Result<(Channel, Option<Duration>), NotConnected> {
+        let mut connector = Connector::new(cluster, address, dial).map_err(|error| {
+            let is_unusable = matches!(cluster.credentials, Credentials::Unusable(_));
+            NotConnected::new(
+                if is_unusable { ProblemCause::Certificate } else { ProblemCause::UnknownName },
+                error.to_string(),
+            )
+        })?;
+        let Connection { stream, round_trip } = connector.open().await?;
+        connector.first = Some(stream);
+        Ok((connector.channel(), round_trip))
+    }
+
+    /// Opens a connection, through the passage if there is one.
+    fn open(&self) -> BoxFuture<'static, Result<Connection, NotConnected>> {
+        let dialer = self.dialer();
+        let passage = self.passage.clone();
+        let address = Arc::clone(&self.address);
+        Box::pin(async move {
+            let Some(passage) = passage else { return dialer.connect().await };
+            let limit = dialer.dial.within;
+            timeout(limit, passage.until_open(&address)).await.map_err(|_| NotConnected::silent(limit))?;
+            let Connection { stream, round_trip } = dialer.connect().await?;
+            Ok(Connection { stream: passage.wrap(&address, stream), round_trip })
         })
     }
 
@@ -158,8 +188,7 @@ impl Service<Uri> for Connector {
             return std::future::ready(Ok(TokioIo::new(stream))).boxed();
         }
         // Connect in a separate task, so that the next request can use the connection even if this one gives up.
-        let dialer = self.dialer();
-        let connecting = task::spawn(async move { dialer.connect().await });
+        let connecting = task::spawn(self.open());
         let ended = |ended: tokio::task::JoinError| NotConnected::new(ProblemCause::Unspecified, ended.to_string());
         async move { Ok(TokioIo::new(connecting.await.map_err(ended)??.stream)) }.boxed()
     }

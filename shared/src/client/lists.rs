@@ -8,7 +8,7 @@ use super::{Client, ClientError, requester::Deadline};
 use crate::{
     query::{Query, QueryError},
     states,
-    wire::{JobSummary, ListReply, ListRequest, forward_request::Method},
+    wire::{JobSummary, ListReply, ListRequest},
 };
 
 /// The approximate maximum size of a page of jobs.
@@ -123,7 +123,7 @@ impl Client {
 
     /// Sends one list request to this client's group.
     pub(super) async fn list_group(&self, request: ListRequest, deadline: Deadline) -> Result<ListReply, ClientError> {
-        self.read_as(Method::List, request, deadline, |mut c, r| async move { c.list(r).await }).await
+        Ok(self.read(request, deadline, |mut c, r| async move { c.list(r).await }).await?)
     }
 }
 

@@ -77,14 +77,14 @@ pub use self::{
 };
 #[doc(hidden)]
 pub use self::{
-    connection::{API_MESSAGE_BYTES_MAX, admin, channel, jobs},
+    connection::{API_MESSAGE_BYTES_MAX, Passage, admin, channel, jobs},
     credentials::ALPN,
-    dial::Dial,
+    dial::{Dial, Io},
     error::{
         LEADER_HEADER, MEMBERS_HEADER, SESSION_EXPIRED, SESSION_HEADER, describe, is_from_other_cluster, never_sent,
         refusal,
     },
-    forward::FORWARD_BYTES_MAX,
+    forward::{Carrier, FORWARD_BYTES_MAX, Forwarded, Forwarding},
     lists::PAGE_BYTES,
     not_connected::NotConnected,
     requester::{AttemptListener, error_of_attempt},
@@ -123,8 +123,6 @@ pub struct Client {
     session_pool: Option<SessionPool>,
     /// `None` if this client is bound to a single group.
     router: Option<Router>,
-    /// The original caller, if a node uses this client to forward requests.
-    origin: Option<Arc<wire::Origin>>,
 }
 
 impl Client {
@@ -154,7 +152,6 @@ impl Client {
             sessions: Arc::default(),
             session_pool: None,
             router: Some(Router::default()),
-            origin: None,
         })
     }
 
@@ -191,7 +188,7 @@ impl Client {
             listener: self.requester.listener.clone(),
         };
         let sessions = self.session_pool.as_ref().map(|pool| pool.for_group(Some(group))).unwrap_or_default();
-        Client { requester, sessions, session_pool: None, router: None, origin: self.origin.clone() }
+        Client { requester, sessions, session_pool: None, router: None }
     }
 
     /// Executes an operation at most once. The client fills in the request's session.

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures_util::TryFutureExt as _;
 use raftdeck_types::{JobState, duration::millis};
 use tonic::Response;
 
@@ -13,12 +14,7 @@ use super::{
     requester::{ATTEMPT_TIMEOUT, Deadline, Repeat},
     routes::Route,
 };
-use crate::{
-    groups::GroupSet,
-    ids::JobId,
-    states,
-    wire::{self, forward_request::Method},
-};
+use crate::{groups::GroupSet, ids::JobId, states, wire};
 
 /// How long a single request waits for a job. Keeping this short lets us move on from a node that hangs.
 const WAIT_PER_REQUEST: Duration = Duration::from_secs(5);
@@ -30,9 +26,8 @@ impl Client {
     /// Reads a job, as of log index `min_index` or later in the job's group.
     pub async fn get(&self, id: JobId, min_index: u64, timeout: Duration) -> Result<wire::GetReply, ClientError> {
         let request = wire::GetRequest { id: id.0, min_index, wait_ms: 0 };
-        self.client_for_job(id)
-            .read_as(Method::Get, request, Deadline::after(timeout), |mut c, r| async move { c.get(r).await })
-            .await
+        let client = self.client_for_job(id);
+        Ok(client.read(request, Deadline::after(timeout), |mut c, r| async move { c.get(r).await }).await?)
     }
 
     /// Waits until a job is completed, cancelled or discarded, riding out elections and outages. Returns `None` if the
@@ -79,7 +74,7 @@ impl Client {
         let deadline = Deadline::after(timeout);
         let request = || wire::SchedulesRequest { name: name.to_owned(), min_index: 0 };
         self.read_queue("", |client| {
-            client.read_as(Method::Schedules, request(), deadline, |mut c, r| async move { c.schedules(r).await })
+            client.read(request(), deadline, |mut c, r| async move { c.schedules(r).await }).err_into()
         })
         .await
     }
@@ -89,7 +84,7 @@ impl Client {
         let deadline = Deadline::after(timeout);
         let request = wire::LimitsRequest::default();
         self.read_queue("", |client| {
-            client.read_as(Method::Limits, request, deadline, |mut c, r| async move { c.limits(r).await })
+            client.read(request, deadline, |mut c, r| async move { c.limits(r).await }).err_into()
         })
         .await
     }
@@ -99,7 +94,7 @@ impl Client {
         let deadline = Deadline::after(timeout);
         let request = wire::WorkersRequest::default();
         self.read_queue("", |client| {
-            client.read_as(Method::Workers, request, deadline, |mut c, r| async move { c.workers(r).await })
+            client.read(request, deadline, |mut c, r| async move { c.workers(r).await }).err_into()
         })
         .await
     }

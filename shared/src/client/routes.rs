@@ -102,13 +102,6 @@ impl Routes {
         Routes { group, ..self.clone() }
     }
 
-    /// Returns routes to the same nodes over new connections.
-    pub(super) fn for_forwarding(&self) -> Routes {
-        let known = self.lock();
-        Routes::new(known.addresses.clone(), known.credentials.clone(), Purpose::Forwarding)
-            .expect("addresses are never removed")
-    }
-
     pub(super) fn group_count(&self) -> Option<usize> {
         Some(self.count.load(Ordering::Relaxed)).filter(|count| *count > 0)
     }

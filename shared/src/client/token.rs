@@ -1,4 +1,4 @@
-//! Attaches the client's token and cluster id to every call.
+//! Attaches the client's token and cluster id to every call, and a node's id to the calls of that node.
 
 use tonic::{
     Request, Status,
@@ -6,7 +6,7 @@ use tonic::{
     service::{Interceptor, interceptor::InterceptedService},
 };
 
-use crate::calls::CLUSTER_HEADER;
+use crate::calls::{CLUSTER_HEADER, NODE_HEADER};
 
 /// A connection to a node.
 pub type Channel = InterceptedService<tonic::transport::Channel, Bearer>;
@@ -16,6 +16,7 @@ pub type Channel = InterceptedService<tonic::transport::Channel, Bearer>;
 pub struct Bearer {
     authorization: Option<AsciiMetadataValue>,
     pub(super) cluster_id: Option<AsciiMetadataValue>,
+    pub(super) node: Option<AsciiMetadataValue>,
 }
 
 impl Bearer {
@@ -27,7 +28,7 @@ impl Bearer {
         }
         let mut value: AsciiMetadataValue = format!("Bearer {token}").parse().map_err(|_| expected)?;
         value.set_sensitive(true);
-        Ok(Bearer { authorization: Some(value), cluster_id: None })
+        Ok(Bearer { authorization: Some(value), ..Bearer::default() })
     }
 }
 
@@ -38,6 +39,9 @@ impl Interceptor for Bearer {
         }
         if let Some(value) = &self.cluster_id {
             request.metadata_mut().insert(CLUSTER_HEADER, value.clone());
+        }
+        if let Some(value) = &self.node {
+            request.metadata_mut().insert(NODE_HEADER, value.clone());
         }
         Ok(request)
     }

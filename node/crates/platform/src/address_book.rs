@@ -94,6 +94,13 @@ impl AddressBook {
         self.choose(&self.learnt.lock().expect("no holder panics"), node).cloned()
     }
 
+    /// Returns the node that has this API address, or that the cluster file gives it to.
+    #[must_use]
+    pub fn node_at(&self, api: &str) -> Option<NodeId> {
+        let known = self.known();
+        known.iter().chain(self.file.values()).find(|node| node.api == api).map(|node| NodeId(node.node))
+    }
+
     /// Picks a node's address by the precedence rules in the module documentation.
     fn choose<'a>(&'a self, learnt: &'a Learnt, node: NodeId) -> Option<&'a MemberAddress> {
         let hello_address = learnt.hello_address(node);

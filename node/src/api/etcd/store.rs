@@ -23,7 +23,7 @@ use raftdeck_platform::{clock::wall_ms, cluster_time};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::{Refused, audited::outcome_of_keys};
 use raftdeck_shared::{
-    client::{Client, ClientError, LEADER_HEADER},
+    client::{Client, ClientError, Forwarded, LEADER_HEADER},
     etcd::etcdserverpb::ResponseHeader,
     wire,
 };
@@ -50,6 +50,7 @@ use crate::{
     api::call::{PendingWrite, WRITE_TIMEOUT, audit::outcome_of_error},
     context::GroupContext,
     handle::{Control, Handle, ReplicaState, RequestError},
+    net::transport::Timeouts,
 };
 
 /// How long a write waits for other clients' large operations to finish.
@@ -83,7 +84,7 @@ pub(crate) struct Store {
 pub(crate) struct Shared {
     pub(super) context: Arc<GroupContext>,
     pub(super) feed: Arc<Feed>,
-    /// A client for forwarding operations to the leader.
+    /// A client for forwarding writes to the leader. Its sessions keep a retry from repeating a write.
     client: Client,
     cluster_id: u64,
     pub(super) logins: Logins,
@@ -348,7 +349,7 @@ impl Store {
             let here = if self.leads() { self.run_locally(op.clone(), audit.clone()).await? } else { None };
             let reply = match here {
                 Some(reply) => reply,
-                None => Box::pin(self.forward(&op, audit.as_deref(), self.caller.as_deref())).await?.0,
+                None => Box::pin(self.forward(&op, audit.as_deref())).await?,
             };
             match reply.outcome {
                 Err(Refusal::Busy) if Instant::now() < until => {} // Retry. The leader makes it wait for its turn.
@@ -486,11 +487,15 @@ impl Store {
         }
     }
 
-    /// Sends an operation to the leader. Returns its reply, and the last index that the leader has applied.
-    async fn forward(&self, op: &Op, audit: Option<&Note>, caller: Option<&Caller>) -> Result<(Reply, u64), Status> {
+    /// Sends a write to the leader.
+    async fn forward(&self, op: &Op, audit: Option<&Note>) -> Result<Reply, Status> {
         let operation = encode(op, 64 + op.weight_bytes()).into();
         let audit = audit.map(|note| encode(note, 256).into()).unwrap_or_default();
-        let origin = caller.map(|caller| caller.origin(self.context.node).encode_to_vec().into()).unwrap_or_default();
+        let origin = self
+            .caller
+            .as_ref()
+            .map(|caller| caller.origin(self.context.node).encode_to_vec().into())
+            .unwrap_or_default();
         let request = wire::KeysRequest { operation, audit, origin, session: None };
         let limit = self.context.scaled(WRITE_TIMEOUT);
         let reply = if cluster_time::is_controlled() {
@@ -500,15 +505,7 @@ impl Store {
         } else {
             self.client.call(request, limit).await
         };
-        let reply = reply.map_err(|error| match error {
-            ClientError::NotDone(_) => no_leader(),
-            ClientError::Refused { code: Code::ResourceExhausted, .. } => too_many(),
-            ClientError::Refused { code, message } => Status::new(code, message),
-            ClientError::Unknown(_) => timed_out(),
-        })?;
-        let decoded =
-            decode(&reply.reply).map_err(|error| Status::internal(format!("the reply of the leader: {error}")));
-        Ok((decoded?, reply.applied))
+        decode_reply(&reply.map_err(status_of)?)
     }
 
     pub(super) fn header(&self, revision: i64) -> Option<ResponseHeader> {
@@ -545,14 +542,29 @@ impl Store {
     /// Runs one round of [`Store::catch_up`]. A leader confirms its leadership. A follower asks the leader for its
     /// applied index, and waits until it has applied that index too.
     async fn reach_leader(&self) -> Result<(), Status> {
-        if self.leads() && self.handle().control(Control::Read).await.is_ok() {
-            return Ok(());
-        }
         // Any read gives us the leader's applied index, even a refused one.
-        let (reply, applied) = self.forward(&Op::Lease { lease: LeaseId::NONE }, None, None).await?;
+        let operation = encode(&Op::Lease { lease: LeaseId::NONE }, 64).into();
+        let request = wire::KeysRequest { operation, ..Default::default() };
+        let mut leadership = self.handle().leadership();
+        let outcome = loop {
+            leadership.mark_unchanged();
+            if self.leads() && self.handle().control(Control::Read).await.is_ok() {
+                return Ok(());
+            }
+            // Our caller limits the time. The old leader may never answer, so start again after an election.
+            let read = self.context.forward(Forwarded::KeysRead(&request), Timeouts::within(PAUSED_CLOCK_TIMEOUT));
+            tokio::select! {
+                outcome = read => break outcome.map_err(status_of)?,
+                changed = leadership.changed() => changed.map_err(|_| stopped())?,
+            }
+        };
+        let wire::answer::Outcome::Keys(answer) = outcome else {
+            return Err(Status::internal("the leader replied to another operation"));
+        };
+        let reply = decode_reply(&answer)?;
         self.handle()
             .replica_state()
-            .wait_for(|replica_state| replica_state.applied >= applied)
+            .wait_for(|replica_state| replica_state.applied >= answer.applied)
             .await
             .map_err(|_| stopped())?;
         self.handle().revision().wait_for(|own| *own >= reply.revision).await.map(drop).map_err(|_| stopped())
@@ -584,6 +596,20 @@ impl Store {
 
 pub(super) fn needs_leader<T>(request: &Request<T>) -> bool {
     request.metadata().get(NEEDS_LEADER).is_some_and(|value| value == "true")
+}
+
+/// Converts the failure of a call to the leader to etcd's error.
+fn status_of(error: ClientError) -> Status {
+    match error {
+        ClientError::NotDone(_) => no_leader(),
+        ClientError::Refused { code: Code::ResourceExhausted, .. } => too_many(),
+        ClientError::Refused { code, message } => Status::new(code, message),
+        ClientError::Unknown(_) => timed_out(),
+    }
+}
+
+fn decode_reply(answer: &wire::KeysReply) -> Result<Reply, Status> {
+    decode(&answer.reply).map_err(|error| Status::internal(format!("the reply of the leader: {error}")))
 }
 
 /// Turns a reply that holds a refusal into an error.

@@ -14,9 +14,10 @@ use raftdeck_cross_group::{
 use raftdeck_jobs::{JobId, Op, OutboxBatch, Parent, Reply, Submit};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Applied;
+use raftdeck_shared::wire::{self, forward_request::Method};
 
 use super::{leader::Leader, operations::Details};
-use crate::{access::Caller, handle::Proposal};
+use crate::{access::Caller, handle::Proposal, net::transport::Timeouts};
 
 impl Leader {
     /// Returns whether the leader must read something before proposing this operation.
@@ -100,8 +101,12 @@ impl Leader {
                 let found = self.group.look_up(job).await;
                 found.is_ok_and(|found| found.job().is_some_and(|job| caller.principal.may_use(&job.queue)))
             } else {
-                let client = self.forwarder.client_of(group, Some(caller));
-                client.get(job, 0, self.group.scaled(OTHER_GROUP_TIMEOUT)).await.is_ok()
+                let request = wire::GetRequest { id: job.0, ..Default::default() };
+                let timeouts = Timeouts::within(self.group.scaled(OTHER_GROUP_TIMEOUT));
+                self.forwarder
+                    .read_for::<wire::GetReply>(group, caller, (Method::Get, &request), timeouts)
+                    .await
+                    .is_ok()
             };
             if is_readable { None } else { Some(job) }
         };

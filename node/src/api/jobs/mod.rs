@@ -25,7 +25,6 @@ mod lookups;
 mod operations;
 mod options;
 mod payloads;
-mod peers;
 mod queue_limits;
 mod routing;
 mod rpc;
@@ -38,24 +37,22 @@ mod workers;
 
 use std::sync::Arc;
 
-use raftdeck_shared::{client::Client, task};
+use raftdeck_shared::task;
 use tokio::sync::watch;
 
 pub(super) use self::{across::forward::Forwarder, bulk::BulkService, rpc::JobsService, shares::SharesService};
 use self::{
     across::{outbox::Outbox, trim},
     group::Group,
-    peers::Peers,
     routing::Router,
 };
 use super::GroupParts;
 
-/// Starts the job service's background tasks. `client` is used to contact other nodes.
-pub(super) fn start(parts: &[GroupParts], client: &Client, stop: &watch::Receiver<bool>) -> Forwarder {
+/// Starts the job service's background tasks.
+pub(super) fn start(parts: &[GroupParts], stop: &watch::Receiver<bool>) -> Forwarder {
     let groups: Arc<[Arc<Group>]> =
         parts.iter().map(|parts| Arc::new(Group::new(Arc::clone(&parts.context), parts.state_db.clone()))).collect();
-    let peers = Arc::new(Peers::new(client, groups.len()));
-    let forwarder = Forwarder { router: Router::new(Arc::clone(&groups)), peers };
+    let forwarder = Forwarder::new(Router::new(Arc::clone(&groups)));
     for group in groups.iter() {
         task::spawn(waiters::wake_until_stop(Arc::clone(group), stop.clone()));
     }

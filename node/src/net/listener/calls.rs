@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
+use raftdeck_platform::faults::{Direction, FarEnd};
 use raftdeck_shared::{groups::GROUP_HEADER, ids::GroupId};
 use tonic::{
     Code, Status,
@@ -23,6 +24,7 @@ use tonic::{
 
 use super::{
     body::{ReplyBody, RequestBody, truncate_status},
+    party::party_of,
     slots::Slot,
 };
 use crate::access::{Caller, Gate};
@@ -44,6 +46,8 @@ pub(super) struct ConnectionService {
     /// See [`super::Services::reserved_for`].
     pub(super) reserved_for: &'static str,
     pub(super) gate: Arc<Gate>,
+    /// `None` if no faults apply to this listener.
+    pub(super) far_end: Option<FarEnd>,
 }
 
 impl Service<Request<Body>> for ConnectionService {
@@ -56,6 +60,19 @@ impl Service<Request<Body>> for ConnectionService {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
+        // We had to read this call to learn who makes it. If a fault should have held the call, it waits here.
+        if let Some(far_end) = &self.far_end {
+            let party = party_of(&request);
+            far_end.identify(party);
+            if far_end.faults().holds(Direction::In, party) {
+                let faults = Arc::clone(far_end.faults());
+                let mut service = self.clone();
+                return Box::pin(async move {
+                    faults.until_open(Direction::In, party).await;
+                    service.call(request).await
+                });
+            }
+        }
         let is_grpc =
             request.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
         let has_http1_body = request.version() < Version::HTTP_2 && !request.body().is_end_stream();

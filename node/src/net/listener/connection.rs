@@ -7,6 +7,8 @@ use std::{
     task::{Context, Poll},
 };
 
+use raftdeck_platform::faults::FarEnd;
+use raftdeck_shared::client::Io;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::oneshot,
@@ -16,9 +18,9 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 use crate::access::Stream;
 
 /// A connection that another task can cut off, or wait on until it closes.
-#[derive(Debug)]
 pub(super) struct Connection {
-    stream: Stream,
+    stream: Box<dyn Io>,
+    info: TcpConnectInfo,
     /// When the sender is dropped, reads return EOF as if the client had closed the connection.
     cut: Option<oneshot::Receiver<Infallible>>,
     /// Dropped with the connection, which notifies the receiver.
@@ -28,10 +30,16 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) fn new(
         stream: Stream,
+        far_end: Option<&FarEnd>,
         cut: oneshot::Receiver<Infallible>,
         is_open: oneshot::Sender<Infallible>,
     ) -> Connection {
-        Connection { stream, cut: Some(cut), _is_open: is_open }
+        let info = stream.connect_info();
+        let stream: Box<dyn Io> = match far_end {
+            Some(far_end) => far_end.wrap(Box::new(stream)),
+            None => Box::new(stream),
+        };
+        Connection { stream, info, cut: Some(cut), _is_open: is_open }
     }
 }
 
@@ -39,7 +47,7 @@ impl Connected for Connection {
     type ConnectInfo = TcpConnectInfo;
 
     fn connect_info(&self) -> TcpConnectInfo {
-        self.stream.connect_info()
+        self.info.clone()
     }
 }
 

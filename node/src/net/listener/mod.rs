@@ -12,6 +12,7 @@
 mod body;
 mod calls;
 mod connection;
+mod party;
 mod silent;
 mod slots;
 mod turns;
@@ -19,6 +20,7 @@ mod turns;
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream};
+use raftdeck_platform::faults::FarEnd;
 use raftdeck_shared::task;
 use rustix::process::{Resource, getrlimit};
 use tokio::{
@@ -147,7 +149,8 @@ async fn serve_one(
     // `closed` completes when the connection is dropped. Dropping `keep_open` cuts the connection off.
     let (is_open, closed) = oneshot::channel();
     let (keep_open, cut) = oneshot::channel();
-    let connection = Connection::new(stream, cut, is_open);
+    let far_end = services.gate.faults.clone().map(FarEnd::new);
+    let connection = Connection::new(stream, far_end.as_ref(), cut, is_open);
     // The server gets only this connection. The stream then stays pending, or the server would shut down at once.
     let incoming = stream::once(async { Ok::<_, Infallible>(connection) }).chain(stream::pending());
     let slot = Arc::new(slot);
@@ -160,8 +163,14 @@ async fn serve_one(
     };
     let Services { server, routes, reserved_for, gate, accepts_http1 } = services;
     let server = server.accept_http1(accepts_http1);
-    let calls =
-        ConnectionService { routes, slot: Arc::clone(&slot), caller, reserved_for, gate: Arc::new(gate.clone()) };
+    let calls = ConnectionService {
+        routes,
+        slot: Arc::clone(&slot),
+        caller,
+        reserved_for,
+        gate: Arc::new(gate.clone()),
+        far_end,
+    };
     // An evicted client may ignore the GOAWAY. Cut it off after a grace period, once its calls have finished.
     let evicted = async {
         slot.evicted().await;

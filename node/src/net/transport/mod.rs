@@ -1,4 +1,6 @@
-//! The transport between nodes. Each node opens one stream to each peer's listener, which all groups share.
+//! Everything that a node sends to another node passes through this module, which applies the injected faults. Calls to
+//! a node's API leave through the [`Door`]. The rest of the module carries Raft's messages, for which each node opens
+//! one stream to each peer's listener. All groups share that stream.
 //!
 //! Raft tolerates lost, late and duplicate messages, so the transport never retries. Messages on a stream arrive in
 //! order, unless a link fault reorders them. Each peer has a bounded queue, and messages are dropped if the queue is
@@ -9,6 +11,7 @@
 
 mod cable;
 mod delay_line;
+mod door;
 mod links;
 mod peer_queues;
 mod receiver;
@@ -24,7 +27,9 @@ use raftdeck_shared::{client::Credentials, wire};
 
 use crate::handle::SharedConfig;
 
+pub(crate) use self::door::Timeouts;
 pub use self::{
+    door::Door,
     links::Links,
     peer_queues::Outbox,
     receiver::{Receiver, UnknownStreams, serve},

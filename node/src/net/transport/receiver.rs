@@ -8,7 +8,12 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt as _, stream};
-use raftdeck_platform::{address_book::AddressBook, cluster_time, faults::Direction, telemetry::observer::Moment};
+use raftdeck_platform::{
+    address_book::AddressBook,
+    cluster_time,
+    faults::{Direction, Party},
+    telemetry::observer::Moment,
+};
 use raftdeck_raft::{NodeId, StorageId};
 use raftdeck_replica::{
     codec::{membership, message::decode},
@@ -118,6 +123,7 @@ impl Peer for Receiver {
         let Some(wire::PeerFrame { frame: Some(Frame::Hello(hello)) }) = first else {
             return Err(Status::invalid_argument("expected a hello in the first frame"));
         };
+        self.links.faults.until_open(Direction::In, Party::Node(NodeId(hello.from))).await;
         let from = self.check(&hello, &caller)?;
         self.links.accept(from);
         cluster_time::follow_peer(hello.clock);
@@ -217,6 +223,7 @@ async fn read(
         let batch = match frame.frame {
             Some(Frame::Batch(batch)) => batch,
             Some(Frame::Hello(wire::Hello { config: Some(report), .. })) => {
+                links.faults.until_open(Direction::In, Party::Node(from)).await;
                 config.send_modify(|config| config.record_report(from, Some(report)));
                 continue;
             }

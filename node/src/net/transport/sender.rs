@@ -10,7 +10,7 @@ use futures_util::{StreamExt as _, stream};
 use raftdeck_platform::{
     address_book::AddressBook,
     cluster_time,
-    faults::{Delivery, Direction},
+    faults::{Delivery, Direction, Faults, Party},
 };
 use raftdeck_raft::NodeId;
 use raftdeck_replica::config::ConfigSources;
@@ -54,12 +54,13 @@ pub(super) async fn run(
 ) {
     let mut retry = RETRY_MIN;
     loop {
-        while links.is_too_old(peer) {
+        // A hello reports our settings, so it must not pass a cut either.
+        while links.is_too_old(peer) || links.faults.holds(Direction::Out, Party::Node(peer)) {
             if !discard_for(&links, &mut queued, RETRY_MAX).await {
                 return;
             }
         }
-        let why = match connect(&me, peer, &book).await {
+        let why = match connect(&me, peer, &book, &links).await {
             Ok((frames, responses, round_trip)) => {
                 retry = RETRY_MIN;
                 links.connected(peer, round_trip);
@@ -97,7 +98,7 @@ pub(super) async fn run_chunks(
 ) {
     let mut first = queued.recv().await;
     while let Some(chunk) = first.take() {
-        let why = match connect(&me, peer, &book).await {
+        let why = match connect(&me, peer, &book, &links).await {
             Ok((frames, responses, _)) => {
                 send_until_broken(peer, &links, Some(chunk), &mut queued, frames, responses).await
             }
@@ -116,10 +117,10 @@ pub(super) async fn run_chunks(
 type OpenStream = (mpsc::Sender<wire::PeerFrame>, Streaming<wire::HelloReply>, Option<Duration>);
 
 /// Tries each of the peer's addresses in turn. If all fail, returns the error for the preferred address.
-async fn connect(me: &Me, peer: NodeId, book: &AddressBook) -> Result<OpenStream, NotConnected> {
+async fn connect(me: &Me, peer: NodeId, book: &AddressBook, links: &Links) -> Result<OpenStream, NotConnected> {
     let mut failure = None;
     for address in book.peer_addresses(peer) {
-        match connect_to(me, peer, &address, book).await {
+        match connect_to(me, peer, &address, book, links).await {
             Ok(open) => return Ok(open),
             Err(why) => failure = failure.or(Some(why)),
         }
@@ -132,6 +133,8 @@ struct Outgoing {
     queue: mpsc::Receiver<wire::PeerFrame>,
     config: watch::Receiver<ConfigSources>,
     reported: wire::NodeConfig,
+    faults: Arc<Faults>,
+    peer: NodeId,
 }
 
 impl Outgoing {
@@ -143,6 +146,7 @@ impl Outgoing {
                 queued = self.queue.recv() => return Some((queued?, self)),
                 Ok(()) = self.config.changed() => {}
             }
+            self.faults.until_open(Direction::Out, Party::Node(self.peer)).await;
             let report = self.config.borrow_and_update().report();
             if report != self.reported {
                 self.reported.clone_from(&report);
@@ -154,7 +158,13 @@ impl Outgoing {
 }
 
 /// Opens a stream to `address`, and verifies that the expected peer responds.
-async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) -> Result<OpenStream, NotConnected> {
+async fn connect_to(
+    me: &Me,
+    peer: NodeId,
+    address: &str,
+    book: &AddressBook,
+    links: &Links,
+) -> Result<OpenStream, NotConnected> {
     let dial = Dial::within(me.answer_timeout).to(peer, book.is_remote_allowed());
     let (channel, round_trip) = me.credentials.connect(address, dial).await?;
     let mut client =
@@ -177,7 +187,8 @@ async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) ->
         sender: Some(me.address.clone()),
     };
     frames.try_send(frame(Frame::Hello(hello))).expect("the queue is new");
-    let outgoing = stream::unfold(Outgoing { queue, config, reported }, Outgoing::next_frame).fuse();
+    let outgoing = Outgoing { queue, config, reported, faults: Arc::clone(&links.faults), peer };
+    let outgoing = stream::unfold(outgoing, Outgoing::next_frame).fuse();
     let limit = dial.limit(round_trip.unwrap_or_default());
     let started = Instant::now();
     let opening = async {

@@ -15,8 +15,8 @@ use raftdeck_replica::{
     storage::{Directory, RestoredFrom, StorageError},
 };
 use raftdeck_shared::{
-    client::{Client, ClientError, Credentials},
-    cluster::NodeEntry,
+    client::Credentials,
+    cluster::{ClusterFile, NodeEntry},
 };
 use tokio::sync::watch;
 
@@ -29,7 +29,7 @@ use crate::{
     last_backup::LastBackup,
     net::{
         ports::Ports,
-        transport::{self, Links, Me},
+        transport::{self, Door, Links, Me},
     },
     process::retention_scope,
     reload::Reloader,
@@ -51,6 +51,7 @@ impl Node {
     /// Creates the node, along with an inbox for each group's driver.
     pub(super) fn new(
         options: Options,
+        ports: &Ports,
         tls: Option<Arc<Tls>>,
         storage: &Storage,
         budget: Budget,
@@ -70,10 +71,13 @@ impl Node {
         let faults = Arc::new(Faults::new(cluster.enable_faults, entry.id, Arc::clone(&book), Arc::clone(&observer)));
         let free_space = Arc::new(FreeSpace::new(&data, cluster.disk, Arc::clone(&faults), Arc::clone(&observer)));
         let links = Links::new(Arc::clone(&faults), Arc::clone(&observer), Arc::clone(&free_space), cluster.timing);
+        let for_cluster = credentials.clone().for_cluster(&cluster.cluster_id);
+        let addresses = api_addresses(&cluster, &entry, ports);
+        let door = Door::new(entry.id, for_cluster, addresses, Arc::clone(&book), Arc::clone(&faults))?;
         let (handles, inboxes): (Vec<Handle>, _) = storage.opened.groups.iter().map(|_| handle::channel()).unzip();
         let context = Arc::new(NodeContext {
             reloader: Reloader::new(source, current_file.clone(), tls.clone(), Some(config.clone())),
-            credentials: credentials.clone().for_cluster(&cluster.cluster_id),
+            door,
             cluster,
             current_file,
             node: entry.id,
@@ -105,13 +109,13 @@ impl Node {
         context.book.record_hello(entry.id, Some(&me.address)).expect("it is in the cluster file");
         Ok((Node { context, entry, data, directory: storage.directory.clone(), tls, me }, inboxes))
     }
+}
 
-    /// Creates a cluster client with its own connections. It tries this node first, since this node knows the leader.
-    pub(super) fn client(&self, ports: &Ports) -> Result<Client, ClientError> {
-        let own = ports.api.local_addr().map_or_else(|_| self.entry.api.to_string(), |address| address.to_string());
-        let others = self.context.cluster.nodes.iter().filter(|node| node.id != self.entry.id);
-        self.context.credentials.client(std::iter::once(own).chain(others.map(|node| node.api.to_string())))
-    }
+/// Returns the API addresses of all nodes, beginning with the address that this node is bound to.
+fn api_addresses(cluster: &ClusterFile, entry: &NodeEntry, ports: &Ports) -> Vec<String> {
+    let own = ports.api.local_addr().map_or_else(|_| entry.api.to_string(), |address| address.to_string());
+    let others = cluster.nodes.iter().filter(|node| node.id != entry.id);
+    std::iter::once(own).chain(others.map(|node| node.api.to_string())).collect()
 }
 
 /// Builds the initial settings from the cluster file, with a size limit for finished jobs derived from the disk's size.

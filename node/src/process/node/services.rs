@@ -11,7 +11,7 @@ use raftdeck_shared::{
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 use tracing::{info, warn};
 
-use super::{NodeError, parts::Node, storage, unwrap_joined};
+use super::{parts::Node, storage, unwrap_joined};
 use crate::{
     access::Gate,
     api::{self, GroupParts, etcd},
@@ -54,9 +54,8 @@ pub(super) fn start(
     ports: Ports,
     client: Client,
     stop: &watch::Receiver<bool>,
-) -> Result<Services, NodeError> {
+) -> Services {
     let first = Arc::clone(&groups[0].context);
-    let executor_client = node.client(&ports)?;
     let bound = ports.to_string();
     let loopback_name = ports.loopback_name(&node.entry);
     let source =
@@ -74,7 +73,7 @@ pub(super) fn start(
         task::spawn(etcd::serve(listener, groups[0].keys.clone(), source, gate, api_stops.clone()));
     }
     let api = task::spawn(api::serve(ports.api, ports.http, groups.into(), client, gate, node.tls.clone(), api_stops));
-    let executor = start_executor(node, &first, executor_client, stop.clone());
+    let executor = start_executor(node, &first, stop.clone());
 
     announce(node, &bound);
     if let Some(name) = loopback_name {
@@ -85,7 +84,7 @@ pub(super) fn start(
     if let Some(etcd) = &node.entry.etcd {
         info!("clients of etcd are served at {etcd}");
     }
-    Ok(Services { peers, api, stop_api, executor })
+    Services { peers, api, stop_api, executor }
 }
 
 /// Spawns tasks that run until the node exits. Nothing waits for them.
@@ -122,19 +121,15 @@ fn serve_peers(node: &Node, listener: TcpListener) -> JoinHandle<()> {
 }
 
 fn gate_for_clients(node: &Node) -> Gate {
-    let NodeContext { cluster, handles, book, is_removed, observer, .. } = &*node.context;
+    let NodeContext { cluster, handles, book, is_removed, observer, faults, .. } = &*node.context;
     let refusals = Arc::clone(&observer.counts.refusals);
     Gate::for_clients(node.tls.clone(), handles, Arc::clone(book), is_removed.clone(), refusals)
         .for_cluster(&cluster.cluster_id)
+        .with_faults(faults)
 }
 
 /// Starts the built-in worker. It only claims jobs while `removal` considers this node a member.
-fn start_executor(
-    node: &Node,
-    first: &Arc<GroupContext>,
-    client: Client,
-    mut stop: watch::Receiver<bool>,
-) -> JoinHandle<()> {
+fn start_executor(node: &Node, first: &Arc<GroupContext>, mut stop: watch::Receiver<bool>) -> JoinHandle<()> {
     let (allow_claims, may_claim) = watch::channel(false);
     task::spawn(removal::follow(Arc::clone(first), allow_claims));
     let executor = Executor {
@@ -142,7 +137,7 @@ fn start_executor(
         labels: node.entry.labels.clone(),
         // Only register if we have labels to announce. Otherwise, an idle cluster need not write to its log at all.
         registers: !node.entry.labels.is_empty(),
-        client: Arc::new(client),
+        client: Arc::new(node.context.door.client()),
         settings: node.context.cluster.executor,
         file: node.context.current_file.subscribe(),
         may_claim,

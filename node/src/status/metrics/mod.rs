@@ -18,6 +18,7 @@ use hyper::{
     Request, Response, StatusCode, body::Incoming, header::CONTENT_TYPE, server::conn::http1, service::service_fn,
 };
 use hyper_util::rt::TokioIo;
+use raftdeck_platform::faults::{Direction, Party};
 use raftdeck_shared::task;
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -66,7 +67,10 @@ pub(crate) async fn serve(listener: TcpListener, source: Source) {
 async fn serve_one(stream: TcpStream, source: Source) {
     let service = service_fn(|request: Request<Incoming>| {
         let source = source.clone();
-        async move { Ok::<_, Infallible>(answer(&source, request.uri().path(), None).await) }
+        async move {
+            source.groups[0].faults.until_open(Direction::In, Party::Client).await;
+            Ok::<_, Infallible>(answer(&source, request.uri().path(), None).await)
+        }
     });
     let serving = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
     let _ = timeout(ANSWER_TIMEOUT, serving).await; // The client will retry.

@@ -80,7 +80,8 @@ impl Dial {
     }
 }
 
-pub(super) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+/// The bytes of a connection, with or without TLS.
+pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 

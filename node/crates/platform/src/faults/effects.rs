@@ -12,7 +12,7 @@ use raftdeck_shared::{
 };
 use tokio::{sync::watch, time::Instant};
 
-use super::{Active, Delivery, Faults};
+use super::{Active, Delivery, Faults, Party};
 use crate::cluster_time;
 
 /// A failed write kills the process, so we delay it this long to let the reply to the fault injection go out first.
@@ -35,6 +35,20 @@ fn cuts(fault: &Fault, direction: Direction, peer: NodeId) -> bool {
     is_cut && faults::peer(fault) == Some(peer.0)
 }
 
+impl Active {
+    /// Draws the fates of messages to `peer`. Returns `None` unless this is a fault on the link to that peer.
+    fn deliveries(&mut self, peer: NodeId, messages: usize) -> Option<Vec<Delivery>> {
+        let Fault::Link(link) = self.fault else { return None };
+        if link.peer != peer.0 {
+            return None;
+        }
+        if self.is_flapped_down(cluster_time::now()) {
+            return Some(vec![Delivery::Lost; messages]);
+        }
+        Some((0..messages).map(|_| self.random.delivery(&link)).collect())
+    }
+}
+
 impl Faults {
     /// Returns a receiver that is notified whenever a fault starts or ends.
     pub fn changed(&self) -> watch::Receiver<()> {
@@ -48,6 +62,31 @@ impl Faults {
         let is_down = |active: &Active| faults::peer(&active.fault) == Some(peer.0) && active.is_flapped_down(now);
         let cuts = |active: &Active| cuts(&active.fault, Direction::Out, peer) || is_down(active);
         self.enabled && self.state().active.values().any(cuts)
+    }
+
+    /// Returns whether a freeze or a cut holds the traffic to or from `party`.
+    #[must_use]
+    pub fn holds(&self, direction: Direction, party: Party) -> bool {
+        let holds = |fault: &Fault| match party {
+            Party::Console => false,
+            Party::Client => matches!(fault, Fault::Pause(_)),
+            Party::Node(peer) => matches!(fault, Fault::Pause(_)) || cuts(fault, direction, peer),
+        };
+        self.enabled && self.state().active.values().any(|active| holds(&active.fault))
+    }
+
+    /// Waits until no fault holds the traffic to or from `party`.
+    pub async fn until_open(&self, direction: Direction, party: Party) {
+        let mut changed = self.changed();
+        while self.holds(direction, party) {
+            let _ = changed.changed().await; // We own the sender.
+        }
+    }
+
+    /// Returns the fate of one packet of a connection to `peer`, or `None` if the link has no fault. The fault's effect
+    /// counts only Raft's messages.
+    pub(super) fn delivery_of_packet(&self, peer: NodeId) -> Option<Delivery> {
+        self.find_active(|_, active| active.deliveries(peer, 1)?.pop())
     }
 
     /// Returns whether a cut drops these messages, and if so counts them as dropped.
@@ -66,14 +105,7 @@ impl Faults {
     /// duplicated. Returns `None` if there is no such fault.
     pub fn deliveries(&self, peer: NodeId, messages: usize) -> Option<(u64, Vec<Delivery>)> {
         self.find_active(|id, active| {
-            let Fault::Link(link) = active.fault else { return None };
-            if link.peer != peer.0 {
-                return None;
-            }
-            let deliveries: Vec<Delivery> = match active.is_flapped_down(cluster_time::now()) {
-                true => vec![Delivery::Lost; messages],
-                false => (0..messages).map(|_| active.random.delivery(&link)).collect(),
-            };
+            let deliveries = active.deliveries(peer, messages)?;
             active.measured.messages += messages as u64;
             for delivery in &deliveries {
                 match delivery {

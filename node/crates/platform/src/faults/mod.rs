@@ -1,7 +1,8 @@
 //! Fault injection. The kinds of fault are fixed, and each injected fault has an ID, an expiry and a measured effect.
 //!
 //! This module tracks the active faults. The transport, the driver and the log writer ask it how they are affected
-//! (`effects`), and `link` decides what happens to each message on a faulty link.
+//! (`effects`). `link` decides what happens to each message on a faulty link, and `line` applies the faults to the
+//! connections that carry calls.
 //!
 //! Invariants:
 //! - Nothing can be injected unless the node was started with faults enabled.
@@ -11,6 +12,7 @@
 //! - Effects are counted where they happen, and can still be read after the fault has ended.
 
 mod effects;
+mod line;
 mod link;
 
 use std::{
@@ -34,7 +36,11 @@ use tracing::warn;
 use self::link::Random;
 use crate::{address_book::AddressBook, clock::wall_ms, cluster_time, telemetry::observer::Observer};
 
-pub use self::{effects::Direction, link::Delivery};
+pub use self::{
+    effects::Direction,
+    line::{FarEnd, Party},
+    link::Delivery,
+};
 
 /// How long a fault lasts if the request does not say.
 pub const TTL_DEFAULT: Duration = Duration::from_secs(60);

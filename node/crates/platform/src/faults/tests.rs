@@ -259,3 +259,87 @@ async fn an_election_timeout_expires_once() {
     assert!(!faults.expires_election_timeout());
     assert!(faults.active().is_empty());
 }
+
+mod lines {
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex},
+        time::{Instant, sleep, timeout},
+    };
+
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(30);
+
+    /// Returns our end of a connection to `party`, and the other end.
+    fn line(faults: &Arc<Faults>, party: Party) -> (Box<dyn raftdeck_shared::client::Io>, DuplexStream) {
+        let (ours, theirs) = duplex(1024);
+        let far_end = FarEnd::new(Arc::clone(faults));
+        far_end.identify(party);
+        (far_end.wrap(Box::new(ours)), theirs)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_fault_holds_its_parties_and_directions_until_it_is_healed() {
+        let freeze = Fault::Pause(PauseFault {});
+        let all_lost = Fault::Link(LinkFault { peer: 2, loss_ppm: 1_000_000, ..Default::default() });
+        for (fault, party, sends, receives) in [
+            (cut(2), Party::Node(N2), false, false),
+            (cut(3), Party::Node(N2), true, true),
+            (cut(2), Party::Client, true, true),
+            (Fault::OneWayCut(OneWayCutFault { peer: 2 }), Party::Node(N2), false, true),
+            (all_lost, Party::Node(N2), false, true),
+            (freeze, Party::Node(N2), false, false),
+            (freeze, Party::Client, false, false),
+            (freeze, Party::Console, true, true),
+        ] {
+            let faults = faults(true);
+            let (mut ours, mut theirs) = line(&faults, party);
+            faults.inject(request(fault, 600_000)).unwrap();
+            theirs.write_u8(1).await.unwrap();
+            ours.write_u8(2).await.unwrap();
+            assert_eq!(timeout(LONG, ours.flush()).await.is_ok(), sends, "{fault:?} to {party:?}");
+            assert_eq!(timeout(LONG, ours.read_u8()).await.is_ok(), receives, "{fault:?} from {party:?}");
+
+            let heal = async {
+                sleep(MS).await;
+                faults.heal(&HealFaultsRequest::default());
+            };
+            let finish = async {
+                if !receives {
+                    assert_eq!(ours.read_u8().await.unwrap(), 1);
+                }
+                ours.flush().await.unwrap();
+            };
+            tokio::join!(finish, heal);
+            assert_eq!(theirs.read_u8().await.unwrap(), 2);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_delays_of_writes_overlap() {
+        let faults = faults(true);
+        let (mut ours, mut theirs) = line(&faults, Party::Node(N2));
+        inject(&faults, slow(100));
+        let start = Instant::now();
+        for byte in 0..10 {
+            ours.write_u8(byte).await.unwrap();
+            sleep(MS).await;
+        }
+        ours.shutdown().await.unwrap();
+        assert_eq!(start.elapsed(), 109 * MS);
+        let mut arrived = Vec::new();
+        theirs.read_to_end(&mut arrived).await.unwrap();
+        assert_eq!(arrived, Vec::from_iter(0..10));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_frozen_node_lets_go_of_a_connection_that_its_client_has_closed() {
+        let faults = faults(true);
+        let (mut ours, mut theirs) = line(&faults, Party::Client);
+        inject(&faults, Fault::Pause(PauseFault {}));
+        theirs.write_u8(1).await.unwrap();
+        drop(theirs);
+        assert!(timeout(LONG, ours.read_u8()).await.unwrap().is_err());
+        assert!(timeout(LONG, ours.flush()).await.unwrap().is_err());
+    }
+}

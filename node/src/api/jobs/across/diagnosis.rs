@@ -11,7 +11,10 @@ use prost::Message as _;
 use raftdeck_cross_group::{Kind, LEADER_TIMEOUT, LocalGroup as _, PeerError};
 use raftdeck_diagnosis::waiting::{BusyWorkers, busy_workers};
 use raftdeck_platform::cluster_time;
-use raftdeck_shared::wire::{Problem, forward_request::Method};
+use raftdeck_shared::{
+    client::Forwarded,
+    wire::{Problem, forward_request::Method},
+};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -19,7 +22,7 @@ use super::{
     encoding::{self, pack},
     forward::Forwarder,
 };
-use crate::{api::jobs::group::Group, status::problems::has_replica};
+use crate::{api::jobs::group::Group, net::transport::Timeouts, status::problems::has_replica};
 
 const INTERVAL: Duration = Duration::from_secs(3);
 
@@ -92,5 +95,5 @@ async fn ask(forwarder: &Forwarder, group: &Group, request: Request) -> Result<R
         return answer(group, request).await;
     }
     let request = forwarder.request(group.id(), None, Method::Inquiry, &pack(&(Kind::Diagnosis, request)));
-    encoding::reply(forwarder.transmit_packed(request, LEADER_TIMEOUT).await?)
+    encoding::reply(forwarder.read(group.id(), Forwarded::LargeRead(&request), Timeouts::within(LEADER_TIMEOUT)).await)
 }

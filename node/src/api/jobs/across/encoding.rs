@@ -17,8 +17,8 @@ pub(super) fn message<T: Message + Default>(bytes: impl bytes::Buf) -> Result<T,
 }
 
 /// Unwraps a reply from its Protobuf message, and deserialises it.
-pub(super) fn reply<T: DeserializeOwned>(bytes: Bytes) -> Result<T, PeerError> {
-    raftdeck_state_machine::decode(&message::<Bytes>(bytes).map_err(from_status)?)
+pub(super) fn reply<T: DeserializeOwned>(reply: Result<Bytes, Status>) -> Result<T, PeerError> {
+    raftdeck_state_machine::decode(&reply.and_then(message::<Bytes>).map_err(from_status)?)
         .map_err(|error| PeerError::new(Cause::Unknown(Unknown::Internal), error.to_string()))
 }
 

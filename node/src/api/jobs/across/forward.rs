@@ -5,11 +5,11 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use prost::Message;
-use raftdeck_cross_group::{Host as _, LEADER_TIMEOUT, LocalGroup as _, PeerError};
+use raftdeck_cross_group::{Host as _, LEADER_TIMEOUT, LocalGroup as _, VolatileState};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     calls,
-    client::{CLAIM_WAIT_MAX, Client, ClientError},
+    client::{CLAIM_WAIT_MAX, ClientError, Forwarded},
     groups::GroupSet,
     operations::OperationRequest as _,
     wire::{self, answer::Outcome, call, forward_request::Method},
@@ -19,16 +19,11 @@ use tonic::Status;
 use crate::{
     access::Caller,
     api::{
-        call::{
-            WRITE_TIMEOUT,
-            peer_error::{from_status, is_not_done},
-        },
-        jobs::{leader::Leader, peers::Peers, routing::Router},
+        call::{WRITE_TIMEOUT, peer_error::is_not_done},
+        jobs::{leader::Leader, routing::Router, search::position::PageEnds},
     },
+    net::transport::Timeouts,
 };
-
-/// Larger reads use a separate RPC, so that they do not delay other calls on the stream.
-const STREAMED_BYTES_MAX: usize = 64 << 10;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -36,39 +31,18 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug)]
 pub(crate) struct Forwarder {
     pub(crate) router: Router,
-    pub(in crate::api::jobs) peers: Arc<Peers>,
+    pub(super) volatile_state: Arc<VolatileState>,
+    pub(super) page_ends: Arc<PageEnds>,
 }
 
 impl Forwarder {
+    pub(crate) fn new(router: Router) -> Forwarder {
+        Forwarder { router, volatile_state: Arc::default(), page_ends: Arc::default() }
+    }
+
     /// Returns a [`Leader`] for the local replica of a group. It does not check that this node is actually the leader.
     pub(crate) fn local_leader(&self, group: GroupId) -> Result<Leader, Status> {
         Ok(Leader { group: Arc::clone(self.router.group(group)?), forwarder: self.clone() })
-    }
-
-    /// Returns a client for one group, which tries the presumed leader first.
-    pub(crate) fn client_of(&self, group: GroupId, caller: Option<&Caller>) -> Client {
-        self.routed_client(&self.peers.client, group, caller)
-    }
-
-    /// Like [`Forwarder::client_of`], but uses the separate connections for long polls unless `wait` is zero.
-    pub(super) fn client_for_wait(&self, group: GroupId, caller: Option<&Caller>, wait: Duration) -> Client {
-        let client = if wait.is_zero() { &self.peers.client } else { &self.peers.long_poll_client };
-        self.routed_client(client, group, caller)
-    }
-
-    /// Like [`Forwarder::client_of`], but uses `client`'s connections.
-    fn routed_client(&self, client: &Client, group: GroupId, caller: Option<&Caller>) -> Client {
-        let mut client = client.in_group(group);
-        if let Some(caller) = caller {
-            client = client.on_behalf_of(self.origin_of(caller));
-        }
-        if let Ok(served) = self.router.group(group) {
-            let leader = served.context.handle.replica_state().borrow().leader;
-            if let Some(leader) = served.context.redirect(leader).and_then(|node| served.context.book.find(node)) {
-                client.expect_leader(&leader.api);
-            }
-        }
-        client
     }
 
     /// Executes an operation in one group, locally if we are its leader and otherwise by forwarding.
@@ -87,28 +61,16 @@ impl Forwarder {
                     outcome => return outcome,
                 }
             }
-            // Forward over a shared stream if possible. A long poll that finds no room there gets its own RPC.
             let wait_ms = if let call::Request::Claim(claim) = &request { claim.wait_ms } else { 0 };
-            // `grace` is the extra time allowed for the leader's answer: the write timeout, plus the claim's wait.
-            let grace = self.scaled(WRITE_TIMEOUT) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
-            let timeout = self.scaled(LEADER_TIMEOUT);
-            let permit = if wait_ms > 0 { self.peers.long_poll_permit() } else { None };
-            let outcome = if wait_ms == 0 || permit.is_some() {
-                let client = permit.as_ref().map_or(&self.peers.client, |permit| permit.client);
-                self.routed_client(client, group, Some(caller))
-                    .forward_call(&request, (timeout, grace), is_not_done)
-                    .await
-            } else {
-                let client = self.routed_client(&self.peers.long_poll_client, group, Some(caller));
-                let call = wire::Call { number: 0, group: group.0, request: Some(request.clone()) };
-                let answer = Box::pin(client.forward::<wire::Answer>(Method::Call, &call, timeout, grace)).await;
-                answer.map(|answer| match answer.outcome {
-                    Some(Outcome::Failure(failure)) => Err(calls::status(failure)),
-                    outcome => outcome.ok_or_else(|| Status::unknown("an answer without an outcome")),
-                })
+            let timeouts = Timeouts {
+                leader: self.scaled(LEADER_TIMEOUT),
+                answer: self.scaled(WRITE_TIMEOUT),
+                wait: Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX),
             };
-            match outcome {
-                Ok(outcome) => outcome,
+            let origin = self.origin_of(caller);
+            match leader.group.context.forward(Forwarded::Operation(&request, &origin), timeouts).await {
+                Ok(Outcome::Failure(failure)) => Err(calls::status(failure)),
+                Ok(outcome) => Ok(outcome),
                 Err(ClientError::Unknown(reason)) => Err(Status::unknown(format!("group {}: {reason}", group.0))),
                 Err(error) => Err(not_done(error)),
             }
@@ -148,39 +110,42 @@ impl Forwarder {
         }
     }
 
-    /// Forwards a read with a small reply to the leader, on a shared stream if one has room. The leader may hold the
-    /// read for up to `wait`.
-    pub(super) async fn read(
-        &self,
-        request: &wire::ForwardRequest,
-        timeout: Duration,
-        wait: Duration,
-    ) -> Result<Bytes, PeerError> {
-        let group = GroupId(request.group);
-        let permit = if wait.is_zero() { self.peers.read_permit() } else { self.peers.long_poll_permit() };
-        let reply = match permit {
-            Some(permit) if request.message.len() <= STREAMED_BYTES_MAX => {
-                self.routed_client(permit.client, group, None).forward_read(request, timeout, wait).await
+    /// Forwards a read or an idempotent request, and returns the encoded reply.
+    pub(super) fn read<'a>(
+        &'a self,
+        group: GroupId,
+        read: Forwarded<'a>,
+        timeouts: Timeouts,
+    ) -> BoxFuture<'a, Result<Bytes, Status>> {
+        Box::pin(async move {
+            match self.router.group(group)?.context.forward(read, timeouts).await.map_err(not_done) {
+                Ok(Outcome::Keys(answer)) => Ok(answer.reply),
+                Ok(_) => Err(Status::internal("expected the reply to a read, got that to an operation")),
+                Err(status) if is_not_done(&status) => Err(unanswered(group, &status)),
+                Err(status) => Err(status),
             }
-            _ => Box::pin(self.client_for_wait(group, None, wait).forward_alone(request, timeout, wait)).await,
-        };
-        reply.map_err(|error| from_status(not_done_in(group, error)))
+        })
+    }
+
+    /// Forwards one of the job service's reads on behalf of its caller.
+    pub(crate) async fn read_for<Reply: Message + Default>(
+        &self,
+        group: GroupId,
+        caller: &Caller,
+        (method, message): (Method, &impl Message),
+        timeouts: Timeouts,
+    ) -> Result<Reply, Status> {
+        let request = self.request(group, Some(caller), method, message);
+        let reply = self.read(group, Forwarded::LargeRead(&request), timeouts).await?;
+        Reply::decode(reply).map_err(|error| Status::internal(format!("the reply cannot be read: {error}")))
     }
 }
 
 /// Converts the client error of a read or an idempotent request. If the group did not answer, it is safe to retry.
-pub(super) fn not_done(error: ClientError) -> Status {
+fn not_done(error: ClientError) -> Status {
     match error {
         ClientError::Refused { code, message } => Status::new(code, message),
         ClientError::NotDone(reason) | ClientError::Unknown(reason) => Status::failed_precondition(reason),
-    }
-}
-
-/// Like [`not_done`], but names the group in the message.
-pub(super) fn not_done_in(group: GroupId, error: ClientError) -> Status {
-    match not_done(error) {
-        status if is_not_done(&status) => unanswered(group, &status),
-        status => status,
     }
 }
 

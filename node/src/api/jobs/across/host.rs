@@ -2,8 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use bytes::Bytes;
-use futures_util::{TryFutureExt as _, future::BoxFuture};
+use futures_util::TryFutureExt as _;
 use raftdeck_cross_group::{
     Host, LocalGroup as _, PeerError, PeerRequest, VolatileState, at_leader, call_leader, requests::AddToAudit,
 };
@@ -12,6 +11,7 @@ use raftdeck_platform::cluster_time;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Prediction;
 use raftdeck_shared::{
+    client::Forwarded,
     query::Query,
     task,
     wire::{self, call::Request, forward_request::Method},
@@ -20,7 +20,7 @@ use raftdeck_users::audit::Outcome;
 
 use super::{
     encoding::{self, pack},
-    forward::{Forwarder, not_done_in},
+    forward::Forwarder,
 };
 use crate::{
     access::Caller,
@@ -28,6 +28,7 @@ use crate::{
         call::{AuditRecord, audit::RECORD_TIMEOUT, peer_error::from_status, scope},
         jobs::group::Group,
     },
+    net::transport::Timeouts,
 };
 
 /// How long a waiting claim searches for a group's leader.
@@ -46,7 +47,7 @@ impl Host for Forwarder {
     }
 
     fn volatile_state(&self) -> &VolatileState {
-        &self.peers.volatile_state
+        &self.volatile_state
     }
 
     fn now(&self) -> Duration {
@@ -77,7 +78,7 @@ impl Host for Forwarder {
         timeout: Duration,
     ) -> Result<R::Reply, PeerError> {
         let request = self.request(group, caller, Method::Inquiry, &pack(&(R::KIND, request)));
-        encoding::reply(self.transmit_packed(request, timeout).await?)
+        encoding::reply(self.read(group, Forwarded::LargeRead(&request), Timeouts::within(timeout)).await)
     }
 
     async fn send(&self, group: GroupId, caller: &Caller, call: Request) -> Result<wire::answer::Outcome, PeerError> {
@@ -98,7 +99,7 @@ impl Host for Forwarder {
             let call = wire::Call { number: 0, group: group.0, request: Some(call.clone()) };
             let request =
                 wire::ForwardRequest { predict: true, ..self.request(group, Some(caller), Method::Call, &call) };
-            encoding::reply(self.read(&request, remaining, Duration::ZERO).await?)
+            encoding::reply(self.read(group, Forwarded::SmallRead(&request), Timeouts::within(remaining)).await)
         };
         at_leader(self, group, timeout, local, remote).await
     }
@@ -114,10 +115,10 @@ impl Host for Forwarder {
             return local_group.until_claimable(request, caller).await.map_err(from_status);
         }
         let wait = Duration::from_millis(request.claim.as_ref().map_or(0, |claim| claim.wait_ms));
-        let reply = self
-            .read(&self.request(group, Some(caller), Method::AwaitJobs, &request), FIND_LEADER_TIMEOUT, wait)
-            .await?;
-        Ok(encoding::message::<wire::AwaitJobsReply>(reply).map_err(from_status)?.available)
+        let request = self.request(group, Some(caller), Method::AwaitJobs, &request);
+        let timeouts = Timeouts { wait, ..Timeouts::within(FIND_LEADER_TIMEOUT) };
+        let reply = self.read(group, Forwarded::SmallRead(&request), timeouts).await;
+        Ok(reply.and_then(encoding::message::<wire::AwaitJobsReply>).map_err(from_status)?.available)
     }
 
     async fn audit(&self, group: GroupId, caller: &Caller, details: wire::OperatorRequest, outcome: Outcome) {
@@ -133,21 +134,6 @@ impl Host for Forwarder {
             record.end(context, Some(outcome));
             context.audit.flush().await;
         }
-    }
-}
-
-impl Forwarder {
-    /// Sends an encoded peer request. Each gets its own RPC, because the reply may be large.
-    pub(super) fn transmit_packed(
-        &self,
-        request: wire::ForwardRequest,
-        timeout: Duration,
-    ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
-        Box::pin(async move {
-            let group = GroupId(request.group);
-            let reply = self.client_of(group, None).forward_alone(&request, timeout, Duration::ZERO).await;
-            reply.map_err(|error| from_status(not_done_in(group, error)))
-        })
     }
 }
 

@@ -15,13 +15,14 @@ use raftdeck_shared::{
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::forward::{Forwarder, not_done_in};
+use super::forward::Forwarder;
 use crate::{
     access::Caller,
     api::{
         call::peer_error::{is_not_done, to_status},
         jobs::search::{self, page, position::Position},
     },
+    net::transport::Timeouts,
 };
 
 /// The shorter timeout for a group that did not answer last time, used if the caller can skip unavailable groups.
@@ -91,7 +92,7 @@ impl Forwarder {
             }
         }
         if let Some(last) = page.jobs.last() {
-            self.peers.page_ends.remember(position(last));
+            self.page_ends.remember(position(last));
         }
         Ok(ListReply {
             more: next.is_some(),
@@ -118,7 +119,7 @@ impl Forwarder {
         if submitted_at_ms > 0 || has_one_group {
             return Ok(Some(Position { submitted_at_ms, id }));
         }
-        if let Some(known) = self.peers.page_ends.find(id) {
+        if let Some(known) = self.page_ends.find(id) {
             return Ok(Some(known));
         }
         Ok(self.get(wire::GetRequest { id, ..Default::default() }, caller).await?.job.as_ref().map(position))
@@ -190,9 +191,8 @@ impl Forwarder {
         let request = ListRequest { min_index: 0, allow_empty: true, ..request.clone() };
         let is_silent = request.skip_unavailable && self.volatile_state().silent_since(group).is_some();
         let timeout = self.scaled(if is_silent { SILENT_TIMEOUT } else { LEADER_TIMEOUT });
-        let client = self.client_of(group, Some(caller));
-        let reply = client.forward::<ListReply>(Method::List, &request, timeout, self.scaled(LEADER_TIMEOUT)).await;
-        let reply = reply.map_err(|error| not_done_in(group, error));
+        let timeouts = Timeouts { answer: self.scaled(LEADER_TIMEOUT), ..Timeouts::within(timeout) };
+        let reply = self.read_for(group, caller, (Method::List, &request), timeouts).await;
         self.volatile_state().set_silent(group, reply.as_ref().is_err_and(is_not_done), self.now());
         reply
     }

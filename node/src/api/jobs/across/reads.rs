@@ -15,17 +15,16 @@ use raftdeck_shared::{
 };
 use tonic::{Code, Status};
 
-use super::forward::{Forwarder, not_done_in};
-use crate::access::Caller;
+use super::forward::Forwarder;
+use crate::{access::Caller, net::transport::Timeouts};
 
 impl Forwarder {
     pub(crate) async fn get(&self, request: wire::GetRequest, caller: &Caller) -> Result<wire::GetReply, Status> {
         let group = GroupSet::of_job(request.id, self.router.count()).only().expect("a job has one group");
         let wait = Duration::from_millis(request.wait_ms).min(CLAIM_WAIT_MAX);
-        let client = self.client_for_wait(group, Some(caller), wait);
         let request = wire::GetRequest { min_index: 0, ..request };
-        let reply = client.forward(Method::Get, &request, 2 * self.scaled(LEADER_TIMEOUT), wait).await;
-        reply.map_err(|error| not_done_in(group, error))
+        let timeouts = Timeouts { wait, ..Timeouts::within(2 * self.scaled(LEADER_TIMEOUT)) };
+        self.read_for(group, caller, (Method::Get, &request), timeouts).await
     }
 
     pub(crate) async fn limits(&self, caller: &Caller) -> Result<wire::LimitsReply, Status> {
@@ -89,8 +88,6 @@ impl Forwarder {
         request: &impl Message,
         caller: &Caller,
     ) -> Result<Reply, Status> {
-        let client = self.client_of(group, Some(caller));
-        let reply = client.forward(method, request, self.scaled(LEADER_TIMEOUT), Duration::ZERO).await;
-        reply.map_err(|error| not_done_in(group, error))
+        self.read_for(group, caller, (method, request), Timeouts::within(self.scaled(LEADER_TIMEOUT))).await
     }
 }
