@@ -3,20 +3,16 @@
 
 use std::{iter, sync::Arc, time::Duration};
 
-use futures_util::future::BoxFuture;
-use raftdeck_platform::{
-    address_book::AddressBook,
-    faults::{Direction, FarEnd, Faults, Party},
-};
+use raftdeck_platform::{address_book::AddressBook, faults::Faults};
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_shared::{
     calls::CALLS_MAX,
-    client::{
-        Carrier, Channel, Client, ClientError, ClusterCredentials, Dial, Forwarded, Forwarding, Io, Passage, admin,
-    },
+    client::{Carrier, Channel, Client, ClientError, ClusterCredentials, Dial, Forwarded, Forwarding, admin},
     wire::{admin_client::AdminClient, answer::Outcome},
 };
 use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::passage::FaultyPassage;
 
 /// The number of extra streams per node for long polls. Each has its own connection.
 const EXTRA_LANES: usize = 16;
@@ -133,38 +129,5 @@ impl Door {
         let address = leader.and_then(|leader| self.book.find(leader)).map(|leader| leader.api);
         let grace = timeouts.answer + timeouts.wait;
         connections.send((group, address.as_deref()), forwarded, carrier, (timeouts.leader, grace)).await
-    }
-}
-
-/// Applies this node's faults to the connections that it opens. The other node's listener applies that node's faults.
-#[derive(Debug)]
-struct FaultyPassage {
-    node: NodeId,
-    book: Arc<AddressBook>,
-    faults: Arc<Faults>,
-}
-
-impl FaultyPassage {
-    fn party_at(&self, address: &str) -> Party {
-        self.book.node_at(address).map_or(Party::Client, Party::Node)
-    }
-}
-
-impl Passage for FaultyPassage {
-    fn caller(&self) -> NodeId {
-        self.node
-    }
-
-    fn until_open<'a>(&'a self, address: &str) -> BoxFuture<'a, ()> {
-        Box::pin(self.faults.until_open(Direction::Out, self.party_at(address)))
-    }
-
-    fn wrap(&self, address: &str, stream: Box<dyn Io>) -> Box<dyn Io> {
-        if !self.faults.enabled() {
-            return stream;
-        }
-        let far_end = FarEnd::new(Arc::clone(&self.faults));
-        far_end.identify(self.party_at(address));
-        far_end.wrap(stream)
     }
 }

@@ -13,6 +13,7 @@ mod cable;
 mod delay_line;
 mod door;
 mod links;
+mod passage;
 mod peer_queues;
 mod receiver;
 mod round_trip;
