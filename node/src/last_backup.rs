@@ -14,7 +14,7 @@ use std::{
     },
 };
 
-use raftdeck_shared::task;
+use raftdeck_shared::{system::flush, task};
 
 const FILE: &str = "last-backup";
 
@@ -51,7 +51,7 @@ impl LastBackup {
         let next = path.with_extension("next");
         let mut file = File::create(&next)?;
         writeln!(file, "{}", self.at_ms.load(Ordering::Relaxed))?;
-        file.sync_all()?;
+        flush::all(&file)?;
         fs::rename(next, &*path)
     }
 }

@@ -12,6 +12,7 @@ use prost::Message as _;
 use crate::{
     client::PAGE_BYTES,
     describe::{Names, describe},
+    system::flush,
     wire::{
         AuditReply, Observation, OperatorRequest, SearchAuditRequest, observation::What, operator_request::Request,
     },
@@ -70,7 +71,7 @@ pub fn append(mut file: &File, lines: &str) -> io::Result<()> {
     // A crash or a full disk may have torn the last line. Start a new line so that our entry stays readable.
     let start = if last == [b'\n'] { "" } else { "\n" };
     file.write_all(format!("{start}{lines}").as_bytes())?;
-    file.sync_data()
+    flush::data(file)
 }
 
 /// Collects the newest entries that match a search. Entries may be added in any order, and duplicates are ignored.

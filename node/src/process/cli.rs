@@ -17,7 +17,7 @@ use tracing::warn;
 
 use super::{
     check::{self, Missing},
-    health_check, init,
+    demo_data, health_check, init,
     log::{Log, LogOptions},
     node::{self, NodeError, Options},
     reload_socket::Reload,
@@ -217,6 +217,7 @@ async fn run_node(run: &RunArgs, given: &[Given]) -> anyhow::Result<()> {
     let source = run.which.source(given);
     let stops = signals::listen(Arc::clone(&source.reload))?;
     let (cluster, node) = run.which.load(given)?;
+    demo_data::apply(&run.data, &cluster.cluster_id)?;
     #[cfg(feature = "otel")]
     raftdeck_platform::telemetry::traces::start(&node.name)?;
     let threads = cluster.cpu.threads();

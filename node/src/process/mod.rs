@@ -2,6 +2,7 @@
 
 pub(crate) mod check;
 pub mod cli;
+mod demo_data;
 mod health_check;
 mod init;
 mod log;

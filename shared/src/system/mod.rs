@@ -3,6 +3,7 @@
 //! `linux.rs` and `macos.rs` provide the same items and pass the same tests. A value that the system cannot provide is
 //! `None`.
 
+pub mod flush;
 #[cfg_attr(target_os = "linux", path = "linux.rs")]
 #[cfg_attr(target_os = "macos", path = "macos.rs")]
 #[cfg(any(target_os = "linux", target_os = "macos"))]
@@ -21,6 +22,16 @@ pub use self::os::*;
 
 /// The environment variable that names a file locked by a temporary node's owner. The node exits when it is unlocked.
 pub const OWNER_LOCK_VARIABLE: &str = "RAFTDECK_OWNER_LOCK";
+
+/// The name of that file, in the directory of a temporary cluster.
+pub const OWNER_LOCK_FILE: &str = "owner";
+
+/// Returns what process `pid` writes into its lock file to declare that it runs this cluster as a demo. The text begins
+/// with the pid. Returns `None` if the process has exited.
+#[must_use]
+pub fn demo_declaration(pid: u32, cluster_id: &str) -> Option<String> {
+    Some(format!("{pid} {} demo {cluster_id}\n", started(pid)?))
+}
 
 /// Returns this machine's name.
 #[must_use]

@@ -1,7 +1,7 @@
 //! `demo`: opens the console on a temporary cluster with faults enabled, a steady job load, and sample data.
 //!
 //! Invariant: whether the demo finishes, fails or is interrupted, its nodes are stopped, their tabs are closed and its
-//! directory is removed (see [`Temporary`]). After SIGKILL, only the directory remains.
+//! directory is removed (see [`Temporary`]). After SIGKILL, only the directory remains, until the next demo.
 
 mod narration;
 mod own_tmux;
@@ -21,7 +21,7 @@ use raftdeck_admin::{
     cluster::tab_args::TabArgs,
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
     connect::Target,
-    failure::Failure,
+    failure::{Failure, print_to_stderr},
     launch::{
         Shape, Terminal, new_file, ports,
         temporary::Temporary,
@@ -143,6 +143,7 @@ fn find_terminal(tab_args: &TabArgs, cluster_id: &str, out: &Out) -> Result<Opti
 
 /// Creates the cluster. Opens all tabs before starting any node, so that the nodes' timers start together.
 fn create(file: &ClusterFile, terminal: Option<&Terminal>) -> Result<Temporary, Failure> {
+    print_to_stderr("starting the nodes ..");
     let nodes = Temporary::create_demo(file)?;
     if let Some(terminal) = terminal {
         for node in &nodes.directory.file.nodes {

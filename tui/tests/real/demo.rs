@@ -1,10 +1,6 @@
 //! The demo in a real terminal, with its nodes in tabs and panes.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{fs, path::PathBuf, time::Duration};
 
 use raftdeck_admin::{
     connect::Target,
@@ -12,18 +8,15 @@ use raftdeck_admin::{
     list::Reader,
     load::ledger::{Ledger, Tally},
 };
-use raftdeck_shared::{cluster::Timing, system, wire::NewJob};
+use raftdeck_shared::{cluster::Timing, wire::NewJob};
 use raftdeck_test_support::{
     admission,
-    cluster::Cluster,
+    cluster::{Cluster, node_binary},
     directory::TestDirectory,
-    process, report,
+    process,
     wait::{block_for, wanted},
 };
-use rustix::{
-    fs::statvfs,
-    process::{Signal, kill_process},
-};
+use rustix::process::{Signal, kill_process};
 
 use super::terminal::{TIMEOUT, Terminal};
 
@@ -63,8 +56,12 @@ impl Demo {
         fs::read_dir(self.temporary.path()).unwrap().map(|entry| entry.unwrap().path()).collect()
     }
 
+    fn cluster(&self) -> ClusterDirectory {
+        self.directories().iter().find_map(|dir| ClusterDirectory::open(dir).ok()).unwrap()
+    }
+
     fn nodes(&self) -> Vec<Process> {
-        let directory = self.directories().iter().find_map(|dir| ClusterDirectory::open(dir).ok()).unwrap();
+        let directory = self.cluster();
         directory.file.nodes.iter().map(|node| directory.process(node).unwrap()).collect()
     }
 
@@ -94,39 +91,27 @@ fn panes_outside_tmux_get_their_own_and_q_closes_everything() {
 }
 
 #[test]
-fn without_tmpdir_the_demo_is_in_memory_and_a_second_terminal_finds_it() {
-    let memory = Path::new("/dev/shm");
-    let has_room = statvfs(memory).is_ok_and(|space| space.f_bavail * space.f_frsize >= 2 << 30);
-    if !system::is_in_memory(memory) || !has_room {
-        return report::skip("it needs 2 GiB in /dev/shm");
-    }
-    admission::alone();
-    let Some(terminal) = Terminal::open("demo-memory", (120, 40)) else { return };
-    terminal.run(&format!("env -u TMPDIR XDG_CONFIG_HOME=/nowhere {RAFTDECK} demo --nodes 1; echo ended $?"));
-    terminal.until("the console", |screen| screen.contains("Try this"));
-
-    // Other demos may run on this machine, so this one is found by its node.
-    let own_processes = system::with_descendants([terminal.child().as_raw_pid().cast_unsigned()]);
-    let is_own = |directory: &ClusterDirectory| {
-        directory.process(&directory.file.nodes[0]).is_some_and(|node| own_processes.contains(&node.pid))
-    };
-    let paths = fs::read_dir(memory).unwrap().map(|entry| entry.unwrap().path());
-    let directory = paths.filter_map(|path| ClusterDirectory::open(&path).ok()).find(is_own).unwrap();
+fn the_demo_runs_its_shop_without_a_reserve_and_its_data_cannot_be_kept() {
+    let Some(demo) = Demo::start("demo-data", (120, 40), "", "--nodes 1") else { return };
+    let directory = demo.cluster();
+    let n1 = &directory.file.nodes[0];
     assert!(directory.file.timing.election_min_ms > Timing::default().election_max_ms);
-
-    // With several demos, the error names the directory of each.
-    let output = process::command(RAFTDECK).args(["--demo", "status"]).env_remove("TMPDIR").output().unwrap();
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    let address = directory.file.nodes[0].api.to_string();
-    assert!(text.contains(&address) || text.contains(directory.dir.to_str().unwrap()), "{text}");
-
-    terminal.keys(&["4"]);
-    terminal.until("a sent mail", |screen| {
+    assert!(demo.second_terminal("--demo status").contains(&n1.api.to_string()));
+    demo.terminal.keys(&["4"]);
+    demo.terminal.until("a sent mail", |screen| {
         screen.lines().any(|line| line.contains("send_mail") && line.contains("completed"))
     });
-    terminal.keys(&["q"]);
-    terminal.until("the end", |screen| screen.contains("ended 0"));
-    assert!(!directory.dir.exists());
+    assert!(!directory.data_directory(n1).join("reserve").exists());
+
+    // A killed demo leaves its directory behind.
+    let nodes = demo.nodes();
+    kill_process(demo.terminal.child(), Signal::KILL).unwrap();
+    block_for("the end of the node", TIMEOUT, || wanted(&nodes, |nodes| !nodes.iter().any(Process::is_alive)));
+    let mut node = process::command(node_binary());
+    node.current_dir(&directory.dir).args(["--cluster", "cluster.toml", "--node", "n1", "--data", "n1"]);
+    let output = node.output().unwrap();
+    let errors = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.code() == Some(1) && errors.contains("n1: this is the data of a demo"), "{errors}");
 }
 
 #[test]
@@ -134,6 +119,7 @@ fn without_a_terminal_the_demo_kills_its_leader_and_loses_no_job() {
     admission::alone();
     let output = Cluster::call_elsewhere(&["demo", "--seconds", "5", "--json"]);
     assert!(output.code == 0 && output.out.contains("killing the leader"), "{output:?}");
+    assert!(output.err.starts_with("starting the nodes"), "{output:?}");
 }
 
 #[test]

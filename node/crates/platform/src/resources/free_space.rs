@@ -7,7 +7,7 @@
 //! Another program can still fill the disk. A write then fails, the process exits, and the next one would be unable to
 //! open its databases. To prevent this, the `reserve` file in the data directory holds some space, and is deleted when
 //! starting on a full disk. The node can then rejoin its cluster, where a purge can free more space. The file is
-//! recreated once there is room.
+//! recreated once there is room. A node of a demo has no reserve.
 
 use std::{
     fs::{self, File},
@@ -22,6 +22,7 @@ use std::{
 
 use raftdeck_shared::{
     cluster::DiskSettings,
+    system::flush,
     wire::{DiskSpace, MB, observation::What},
 };
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
@@ -124,6 +125,9 @@ impl FreeSpace {
 
     /// Creates the reserve file if it is missing and there is room for it above the limit.
     fn ensure_reserve(&self) {
+        if flush::is_skipped() {
+            return; // The data will be thrown away, so it needs no rescue.
+        }
         let path = self.directory.join(RESERVE);
         let has_room =
             self.last_measurement().free_bytes >= self.last_measurement().limit_bytes.saturating_add(RESERVE_BYTES);

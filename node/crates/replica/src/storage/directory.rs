@@ -13,7 +13,10 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use raftdeck_shared::{groups::GROUPS_MAX, system};
+use raftdeck_shared::{
+    groups::GROUPS_MAX,
+    system::{self, flush},
+};
 use tokio_rusqlite::rusqlite::{self, Connection, OpenFlags};
 use tracing::warn;
 
@@ -22,7 +25,7 @@ use super::{
     error::StorageError,
     files::Files,
     log::mark::{FileMark, MarkFile},
-    sqlite::checkpoint_concurrently,
+    sqlite::{checkpoint_concurrently, set_synchronous},
 };
 
 /// A device and inode number, which identify a file regardless of its name.
@@ -218,7 +221,7 @@ impl Directory {
 
     /// Syncs the directory itself, which makes renames and removals durable.
     fn sync_directory(&self) -> io::Result<()> {
-        fs::File::open(&self.path)?.sync_all()
+        flush::all(&fs::File::open(&self.path)?)
     }
 }
 
@@ -246,10 +249,13 @@ impl Files for Directory {
         // `connect` and `sync` close a descriptor, which would release the lock of the other connection.
         let Ok(file) = self.open_for_reading(name) else { return Ok(()) };
         // The first read opens the write-ahead log.
-        let conn = open_database(&self.path.join(name))
-            .and_then(|conn| conn.execute_batch("select 1 from sqlite_schema limit 0").map(|()| conn));
+        let conn = open_database(&self.path.join(name)).and_then(|conn| {
+            conn.execute_batch("select 1 from sqlite_schema limit 0")?;
+            set_synchronous(&conn, "FULL")?;
+            Ok(conn)
+        });
         match conn {
-            Ok(conn) => checkpoint_concurrently(&conn, || file.sync_data()),
+            Ok(conn) => checkpoint_concurrently(&conn, || flush::data(&file)),
             // We are out of descriptors, or the schema is corrupt. Neither affects the connection that is already open.
             Err(_) => Ok(()),
         }
@@ -290,7 +296,7 @@ impl Files for Directory {
     }
 
     fn sync(&self, name: &str) -> io::Result<()> {
-        fs::File::open(self.path.join(name))?.sync_all()
+        flush::all(&fs::File::open(self.path.join(name))?)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -344,9 +350,9 @@ impl Files for Directory {
             file => file?,
         };
         file.write_all(format!("{storage_id}\n").as_bytes())?;
-        file.sync_all()?;
+        flush::all(&file)?;
         fs::rename(&next, &self.id_file)?;
-        fs::File::open(self.id_file.parent().unwrap_or(Path::new("/")))?.sync_all()
+        flush::all(&fs::File::open(self.id_file.parent().unwrap_or(Path::new("/")))?)
     }
 
     fn last_generation(&self) -> io::Result<Vec<u8>> {

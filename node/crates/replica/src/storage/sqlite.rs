@@ -2,6 +2,7 @@
 
 use std::{io, ops::RangeInclusive, sync::LazyLock, time::Duration};
 
+use raftdeck_shared::system::flush;
 use tokio_rusqlite::rusqlite::{self, Connection, Row, ToSql, types::Value};
 
 use super::{
@@ -45,13 +46,14 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
     if file != STATE {
         set("locking_mode", &"EXCLUSIVE")?;
     }
+    // The next two settings write to a new database, so this one comes first.
+    set_synchronous(conn, synchronous).map_err(&error)?;
     // Enable returning free pages (see `deletion`). This only works on a database without any pages. An older database
     // ignores it, and reuses its free pages for new jobs.
     if conn.query_row("pragma auto_vacuum", [], |row| row.get::<_, i64>(0)).map_err(&error)? != INCREMENTAL {
         set("auto_vacuum", &INCREMENTAL)?;
     }
     set("journal_mode", &"WAL")?;
-    set("synchronous", &synchronous)?;
     set("wal_autocheckpoint", &if file == STATE { STATE_CHECKPOINT_PAGES } else { LOG_CHECKPOINT_PAGES })?;
     if file == STATE {
         set("journal_size_limit", &WAL_BYTES_KEPT)?;
@@ -61,6 +63,11 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
     set_cache(conn, READ_CACHE_BYTES).map_err(&error)?;
     conn.set_prepared_statement_cache_capacity(128);
     Ok(())
+}
+
+/// Sets when SQLite flushes. In a node of a demo, it never does.
+pub(super) fn set_synchronous(conn: &Connection, level: &str) -> rusqlite::Result<()> {
+    conn.pragma_update(None, "synchronous", if flush::is_skipped() { "OFF" } else { level })
 }
 
 /// The version of SQLite in this program and its compile options, separated by spaces.

@@ -8,9 +8,8 @@ use std::{
 };
 
 use raftdeck_cluster::snapshot::Snapshot;
-use raftdeck_shared::{cluster::ClusterFile, system};
+use raftdeck_shared::cluster::ClusterFile;
 use raftdeck_text::shell_path;
-use rustix::fs::{Access, access, statvfs};
 
 use crate::{
     connect::{Target, ready, time},
@@ -23,19 +22,13 @@ use crate::{
 /// The file that lists the injected faults, one per line.
 const FAULTS_FILE: &str = "faults";
 
-/// Where Linux usually mounts an in-memory file system.
-const MEMORY_DIRECTORY: &str = "/dev/shm";
-
-/// The free space needed to run a demo in memory without low-disk warnings. Containers have only 64 MB by default.
-const DEMO_BYTES_MIN: u64 = 1 << 30;
-
 /// A cluster that stops its nodes and removes its directory when dropped. If this process is killed, the nodes exit by
 /// themselves.
 #[derive(Debug)]
 pub struct Temporary {
     pub directory: ClusterDirectory,
     dir: tempfile::TempDir,
-    _owner: Owner,
+    owner: Owner,
 }
 
 impl Temporary {
@@ -47,16 +40,15 @@ impl Temporary {
             dir.map_err(|e| format!("{verb}: cannot create a directory in {}: {}", parent.display(), cause(&e)))?;
         let directory = ClusterDirectory::create(dir.path(), file)?;
         let owner = Owner::take(dir.path())?;
-        Ok(Temporary { directory, dir, _owner: owner })
+        Ok(Temporary { directory, dir, owner })
     }
 
-    /// Creates a demo's directory, in memory if possible. Its data is deleted at the end, so it doesn't need a disk.
+    /// Creates a demo's directory. Its nodes skip flushes and keep no disk reserve, so its data cannot be kept.
     pub fn create_demo(file: &ClusterFile) -> Result<Temporary, String> {
-        if let Some(memory) = memory_directory() {
-            remove_abandoned_demos(memory);
-        }
-        let parent = memory_directory().filter(|directory| has_free_space(directory, DEMO_BYTES_MIN));
-        Temporary::create("demo", parent, file)
+        remove_abandoned_demos(&env::temp_dir());
+        let demo = Temporary::create("demo", None, file)?;
+        demo.owner.declare_demo(&file.cluster_id)?;
+        Ok(demo)
     }
 
     /// Returns the faults that were injected so far, from any terminal.
@@ -106,12 +98,6 @@ fn prefix(verb: &str) -> String {
     format!("raftdeck-{verb}-")
 }
 
-/// Returns an in-memory directory, unless the system has none or the user has set `TMPDIR`.
-fn memory_directory() -> Option<&'static Path> {
-    let directory = Path::new(MEMORY_DIRECTORY);
-    (env::var_os("TMPDIR").is_none() && system::is_in_memory(directory)).then_some(directory)
-}
-
 /// Returns this user's demo directories in `parent`.
 fn own_demos(parent: &Path) -> impl Iterator<Item = PathBuf> {
     let user = rustix::process::geteuid().as_raw();
@@ -122,22 +108,16 @@ fn own_demos(parent: &Path) -> impl Iterator<Item = PathBuf> {
     fs::read_dir(parent).into_iter().flatten().flatten().filter(is_own_demo).map(|entry| entry.path())
 }
 
-/// Removes the data of demos that were killed. It would otherwise take up memory until the machine restarts.
+/// Removes the data of demos that were killed.
 fn remove_abandoned_demos(parent: &Path) {
     for directory in own_demos(parent).filter(|directory| owner::has_ended(directory)) {
         let _ = fs::remove_dir_all(directory); // The new demo works anyway.
     }
 }
 
-fn has_free_space(directory: &Path, bytes: u64) -> bool {
-    let is_writable = access(directory, Access::WRITE_OK).is_ok();
-    is_writable && statvfs(directory).is_ok_and(|space| space.f_bavail * space.f_frsize >= bytes)
-}
-
 /// Returns the directory of this user's running demo. Fails unless there is exactly one.
 pub fn running_demo() -> Result<PathBuf, String> {
-    let on_disk = env::temp_dir();
-    let mut demos = Vec::from_iter(memory_directory().into_iter().chain([on_disk.as_path()]).flat_map(own_demos));
+    let mut demos = Vec::from_iter(own_demos(&env::temp_dir()));
     demos.retain(|directory| owner::held_lock(directory).is_some());
     demos.sort();
     match &demos[..] {
@@ -169,14 +149,6 @@ mod tests {
     use raftdeck_test_support::wait::{TIMEOUT, block_for, wanted};
 
     use super::*;
-
-    #[test]
-    fn a_directory_that_is_too_small_or_missing_has_no_room() {
-        let directory = tempfile::tempdir().unwrap();
-        assert!(has_free_space(directory.path(), 1));
-        assert!(!has_free_space(directory.path(), u64::MAX));
-        assert!(!has_free_space(&directory.path().join("missing"), 1));
-    }
 
     #[test]
     fn only_demos_whose_owner_has_ended_are_removed() {

@@ -22,6 +22,7 @@ use std::{
 };
 
 use raftdeck_raft::{Damage, HardState, Index, NodeId, Term};
+use raftdeck_shared::system::flush;
 
 use crate::storage::{checksum::Chain, error::StorageError};
 
@@ -93,7 +94,7 @@ impl FileMark {
             Err(TryLockError::Error(source)) => return Err(error(source)),
         }
         if is_new && let Some(parent) = path.parent() {
-            file.sync_all().and_then(|()| File::open(parent)?.sync_all()).map_err(&error)?;
+            flush::all(&file).and_then(|()| flush::all(&File::open(parent)?)).map_err(&error)?;
         }
         Ok(FileMark(file))
     }
@@ -126,7 +127,7 @@ impl MarkFile for FileMark {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.0.sync_data()
+        flush::data(&self.0)
     }
 }
 
