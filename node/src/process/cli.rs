@@ -22,6 +22,7 @@ use super::{
     node::{self, NodeError, Options},
     reload_socket::Reload,
     signals,
+    tab::watcher,
     worker::Worker,
 };
 use crate::reload::FileSource;
@@ -57,6 +58,8 @@ enum Tool {
     Reload(Reload),
     /// Run the handlers of a cluster file in a separate worker process
     Worker(Worker),
+    #[command(name = watcher::COMMAND, hide = true)]
+    WatchTab,
 }
 
 #[derive(Debug, Args)]
@@ -144,6 +147,7 @@ pub async fn main() {
         Some(Tool::Health(which)) => health(&which, &given).await,
         Some(Tool::Reload(reload)) => reload.run().await,
         Some(Tool::Worker(worker)) => run_daemon(&worker.log, worker.run()).await,
+        Some(Tool::WatchTab) => watcher::run(),
         None => {
             let run = RunArgs::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
             run_daemon(&run.log, run_node(&run, &given)).await

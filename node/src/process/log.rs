@@ -90,6 +90,13 @@ impl Log {
     }
 }
 
+/// A panic skips [`Log::finish`], but its message must still reach the tab.
+impl Drop for Log {
+    fn drop(&mut self) {
+        tab::close();
+    }
+}
+
 /// Returns whether stderr is the systemd journal. `JOURNAL_STREAM` is inherited even if stderr has been redirected, so
 /// we compare its device and inode with those of stderr.
 fn is_journal(stderr: &File) -> bool {

@@ -1,7 +1,7 @@
 //! The banner at the top of the terminal tab in which a node runs. It shows the node's name, role and term, as large as
 //! the terminal allows.
 //!
-//! A running node draws its own banner. After the node dies, the process that keeps the tab open draws over it.
+//! A running node draws its own banner. When it cannot, its [`watcher`](crate::watcher) draws over it.
 
 use crate::{
     colour::Rgb,
@@ -36,6 +36,41 @@ pub struct Banner {
     pub summary: String,
 }
 
+/// A way in which a node is not working.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outage {
+    /// By an injected fault.
+    Frozen,
+    /// The process exists, but hangs or was stopped by a signal.
+    Silent,
+    /// The process was stopped, and the shell has taken the terminal back.
+    Suspended,
+    Down,
+}
+
+impl Outage {
+    pub fn title(self, name: &str) -> String {
+        let word = match self {
+            Outage::Frozen => "frozen",
+            Outage::Silent => "?",
+            Outage::Suspended => "suspended",
+            Outage::Down => "down",
+        };
+        format!("{name} {word}")
+    }
+
+    /// `term` is the last one that the node is known to have had.
+    pub fn banner(self, name: &str, term: Option<u64>) -> Banner {
+        let (role, words) = match self {
+            Outage::Frozen => ("FROZEN", "frozen"),
+            Outage::Silent => ("SILENT", "does not answer"),
+            Outage::Suspended => ("SUSPENDED", "was suspended"),
+            Outage::Down => ("DOWN", "down"),
+        };
+        Banner { name: name.to_owned(), role, term, mood: Mood::Broken, summary: format!("{name} {words}") }
+    }
+}
+
 /// In a terminal narrower than this, the summary abbreviates the term so that it is not cut off.
 const NARROW_COLUMNS: usize = 30;
 
@@ -48,27 +83,38 @@ pub fn height(terminal_rows: usize) -> usize {
 }
 
 impl Banner {
-    /// Returns the escape codes that draw the banner over a terminal's top rows. The cursor ends in the banner's last
-    /// row.
-    pub fn draw(&self, (columns, rows): (usize, usize), colours: Colours) -> String {
+    /// Returns the escape codes that draw the banner over a terminal's top rows. `height` comes from [`height`]. The
+    /// cursor ends in the banner's last row.
+    pub fn draw(&self, columns: usize, height: usize, colours: Colours) -> String {
         let (own_style, term_style) = self.styles(colours);
         let mut lines = Vec::new();
-        if height(rows) > 1 {
+        if height > 1 {
             let (left, right) = self.large_parts(columns);
             let left_columns = columns.saturating_sub(width(&right));
             for (left, right) in left.iter().zip(&right) {
                 lines.push(format!("\x1b[{own_style}m{}\x1b[0;{term_style}m{right}", padded(left, left_columns)));
             }
         }
-        let summary =
-            if columns < NARROW_COLUMNS { self.summary.replace("  term ", "  T") } else { self.summary.clone() };
-        lines.push(format!("\x1b[{own_style}m{}", padded(&format!(" {summary}"), columns)));
+        lines.push(format!("\x1b[{own_style}m{}", self.last_row(columns)));
         // Disable wrapping, in case the terminal has just become narrower.
         format!("\x1b[?7l\x1b[H{}\x1b[0m\x1b[?7h", lines.join("\x1b[0m\r\n"))
     }
 
+    /// Renders the summary. If it lacks the term, or is cut off before it, the term goes to the right end.
+    fn last_row(&self, columns: usize) -> String {
+        let term_prefix = if columns < NARROW_COLUMNS { "  T" } else { "  term " };
+        let row = padded(&format!(" {}", self.summary.replace("  term ", term_prefix)), columns);
+        let Some(term) = self.term else { return row };
+        let label = format!("{term_prefix}{term} ");
+        let name_columns = 1 + self.name.chars().count();
+        if row.contains(&label) || columns < name_columns + label.len() {
+            return row;
+        }
+        padded(&row, columns - label.len()) + &label
+    }
+
     /// Renders the large text for the left side (name and role) and the right side (term). If not everything fits, the
-    /// role has priority.
+    /// name has priority, because it tells the panes apart. The role takes its place if the font lacks its letters.
     fn large_parts(&self, columns: usize) -> (Vec<String>, Vec<String>) {
         let nothing = vec![String::new(); LARGE_ROWS];
         let term = self.term.and_then(|term| font::large(&term.to_string(), 1));
@@ -76,10 +122,11 @@ impl Banner {
         let name_and_role = format!("{} {}", self.name, self.role);
         let choices = [
             (&*name_and_role, &term),
-            (self.role, &term),
-            (self.role, &nothing),
+            (&*name_and_role, &nothing),
             (&*self.name, &term),
             (&*self.name, &nothing),
+            (self.role, &term),
+            (self.role, &nothing),
         ];
         let fitting = choices.into_iter().find_map(|(text, term)| {
             let left = framed(&font::large(text, 1)?, [" "; LARGE_ROWS]);
@@ -139,24 +186,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_small_pane_still_shows_the_term() {
-        let summary = "n1 follower  term 12  follows n2".into();
-        let banner = Banner { name: "n1".into(), role: "FOLLOWER", term: Some(12), mood: Mood::Follows, summary };
-        assert!(banner.draw((19, 4), Colours::None).contains("n1 follower  T12"));
+    fn the_last_row_has_the_name_and_the_term_at_any_width() {
+        let summary = "n1 pre-candidate  term 12  no leader".into();
+        let running = Banner { name: "n1".into(), role: "FOLLOWER", term: Some(12), mood: Mood::Follows, summary };
+        assert_eq!(running.last_row(40), " n1 pre-candidate  term 12  no leader   ");
+        for banner in [running, Outage::Silent.banner("n1", Some(12))] {
+            for columns in 10..80 {
+                let row = banner.last_row(columns);
+                assert!(row.starts_with(" n1 ") && row.matches("12").count() == 1 && row.len() == columns, "{row:?}");
+            }
+        }
     }
 
     #[test]
-    fn the_role_is_the_last_to_give_way_to_a_narrow_pane() {
-        let banner =
-            Banner { name: "n2".into(), role: "LEADER", term: Some(12), mood: Mood::Leads, summary: String::new() };
-        let shown = |columns| {
+    fn the_name_is_the_last_to_give_way_to_a_narrow_pane() {
+        let shown = |name: &str, columns| {
+            let banner =
+                Banner { name: name.into(), role: "LEADER", term: Some(12), mood: Mood::Leads, summary: String::new() };
             let (left, right) = banner.large_parts(columns);
             let is_large = |text: &&str| left[2].contains(&font::large(text, 1).unwrap()[2]);
             (Vec::from_iter(["n2", "LEADER"].into_iter().filter(is_large)), !right[2].is_empty())
         };
-        assert_eq!(shown(55), (vec!["n2", "LEADER"], true));
-        assert_eq!(shown(40), (vec!["LEADER"], true));
-        assert_eq!(shown(25), (vec!["LEADER"], false));
-        assert_eq!(shown(19), (vec!["n2"], false));
+        assert_eq!(shown("n2", 55), (vec!["n2", "LEADER"], true));
+        assert_eq!(shown("n2", 40), (vec!["n2", "LEADER"], false));
+        assert_eq!(shown("n2", 25), (vec!["n2"], true));
+        assert_eq!(shown("n2", 19), (vec!["n2"], false));
+        assert_eq!(shown("berlin", 55), (vec!["LEADER"], true));
     }
 }

@@ -1,6 +1,9 @@
 //! Detects the terminal's capabilities from the environment.
 
-use std::env;
+use std::{env, io};
+
+/// The environment variables with which a terminal describes itself to the functions here.
+pub const VARIABLES: [&str; 5] = ["TERM", "COLORTERM", "COLORFGBG", "TMUX", "STY"];
 
 /// These terminals support true colour. We recognise them by `TERM`, because `ssh` drops `COLORTERM`.
 const TRUE_COLOUR_TERMINALS: [&str; 6] = ["direct", "kitty", "alacritty", "ghostty", "foot", "wezterm"];
@@ -45,6 +48,25 @@ impl Colours {
             Colours::Basic
         }
     }
+}
+
+/// Returns the escape sequence that sets the terminal's title, plus a second sequence for a tmux or screen window.
+pub fn title_sequence(title: &str) -> String {
+    let window = if env::var_os("TMUX").is_some() {
+        format!("\x1bk{title}\x1b\\")
+    } else if env::var("TERM").is_ok_and(|terminal| terminal.starts_with("screen")) {
+        // Screen keeps only the lowest byte of each character in a title.
+        format!("\x1bk{}\x1b\\", title.replace('★', "*"))
+    } else {
+        String::new()
+    };
+    format!("\x1b]2;{title}\x07{window}")
+}
+
+/// Returns the columns and rows of the terminal on stderr, if it has a size.
+pub fn size() -> Option<(usize, usize)> {
+    let size = rustix::termios::tcgetwinsize(io::stderr()).ok()?;
+    (size.ws_col > 0 && size.ws_row > 0).then_some((size.ws_col.into(), size.ws_row.into()))
 }
 
 /// Returns true if `COLORFGBG` indicates a light background.

@@ -54,6 +54,15 @@ pub fn ignores_hangup() -> Option<bool> {
     Some(ignored & 1 == 1)
 }
 
+/// Returns a path that runs this program again, even if its file was replaced. The new process has another name, so
+/// `killall` does not take it for this one.
+///
+/// # Errors
+/// None on Linux.
+pub fn own_program() -> io::Result<PathBuf> {
+    Ok("/proc/self/exe".into())
+}
+
 /// Returns the first 15 bytes of a process's program name.
 #[must_use]
 pub fn program(pid: u32) -> Option<String> {

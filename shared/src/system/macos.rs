@@ -57,6 +57,14 @@ pub fn ignores_hangup() -> Option<bool> {
     None
 }
 
+/// Returns a path that runs this program again.
+///
+/// # Errors
+/// The system does not tell.
+pub fn own_program() -> io::Result<PathBuf> {
+    std::env::current_exe()
+}
+
 /// Returns a process's program name.
 #[must_use]
 pub fn program(pid: u32) -> Option<String> {

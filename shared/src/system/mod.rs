@@ -14,7 +14,7 @@ mod tests;
 #[cfg(not(any(target_os = "linux", target_os = "macos")))]
 compile_error!("Raftdeck runs on Linux and macOS");
 
-use std::{env, fs::File, io, path::PathBuf, thread};
+use std::{fs::File, io, path::PathBuf, thread};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -68,20 +68,6 @@ pub fn ancestors() -> Vec<u32> {
     let parent_of = |pid: &u32| parents.iter().find(|(child, _)| child == pid).map(|(_, parent)| *parent);
     // Bound the walk. Pids may be reused while we read the list, which could create a cycle.
     std::iter::successors(parent_of(&std::process::id()), parent_of).take(parents.len()).collect()
-}
-
-/// Returns the escape sequence that sets the terminal's title, plus a second sequence for a tmux or screen window.
-#[must_use]
-pub fn title_sequence(title: &str) -> String {
-    let window = if env::var_os("TMUX").is_some() {
-        format!("\x1bk{title}\x1b\\")
-    } else if env::var("TERM").is_ok_and(|terminal| terminal.starts_with("screen")) {
-        // Screen keeps only the lowest byte of each character in a title.
-        format!("\x1bk{}\x1b\\", title.replace('★', "*"))
-    } else {
-        String::new()
-    };
-    format!("\x1b]2;{title}\x07{window}")
 }
 
 /// Returns how many files and connections this process may have open, or `None` if there is no limit.

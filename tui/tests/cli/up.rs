@@ -300,6 +300,46 @@ fn a_node_restarts_in_its_tab_of_any_terminal() {
 }
 
 #[test]
+fn a_node_in_a_tab_has_the_environment_and_directory_of_one_in_the_background() {
+    let dir = TestDirectory::for_programs();
+    let node = binary(dir.path(), "(pwd; env | sort) > ../seen; exit 1");
+    let seen = |place: &[&str]| {
+        let mut up = raftdeck(&[&["up", "--nodes", "1"], place].concat());
+        up.current_dir(dir.path()).env("RAFTDECK_NODE_PROGRAM", &node).env("VIRTUAL_ENV", "/my venv");
+        assert_eq!(result_of(&up.env("RAFTDECK_TOKEN", "secret").output().unwrap()).0, 1);
+        let seen = fs::read_to_string(dir.path().join("seen")).unwrap();
+        Vec::from_iter(seen.lines().map(str::to_owned))
+    };
+    let in_background = seen(&["--bg"]);
+    // Most terminals start a tab with their own environment.
+    let mut in_tab = seen(&["--terminal", "env -i PATH=/nowhere OF_THE_TERMINAL=1 TERM=vt100 {command}"]);
+    assert_eq!(call(dir.path(), &node, &["down"]).0, 0);
+
+    assert!(in_background.contains(&"VIRTUAL_ENV=/my venv".into()), "{in_background:?}");
+    assert!(!in_background.iter().any(|line| line.starts_with("RAFTDECK_TOKEN")), "{in_background:?}");
+    let for_drawing = Vec::from_iter(in_tab.extract_if(.., |line| !in_background.contains(line)));
+    assert_eq!(for_drawing, ["RAFTDECK_OWNS_TERMINAL=1", "TERM=vt100"]);
+    assert_eq!(in_tab, in_background);
+    assert!(!dir.path().join(".raftdeck/n1/launch").exists(), "the environment does not stay on disk");
+}
+
+#[test]
+fn tmux_provides_the_panes_of_a_terminal_that_only_gets_tabs() {
+    let dir = TestDirectory::for_programs();
+    for program in ["tmux", "zellij", "wezterm", "cmd.exe"] {
+        std::os::unix::fs::symlink("/usr/bin/true", dir.path().join(program)).unwrap();
+    }
+    let node = binary(dir.path(), "");
+    for variable in ["ZELLIJ", "WEZTERM_PANE", "WT_SESSION"] {
+        let mut up = raftdeck(&["up", "--nodes", "2", "--dry-run", "--panes"]);
+        up.current_dir(dir.path()).env("PATH", dir.path()).env("RAFTDECK_NODE_PROGRAM", &node).env(variable, "1");
+        let (code, stdout, stderr) = result_of(&up.output().unwrap());
+        let splits = stdout.lines().any(|line| line.starts_with("tmux -L ") && line.contains(" split-window "));
+        assert!(code == 0 && splits, "{variable}: {stdout}{stderr}");
+    }
+}
+
+#[test]
 fn a_new_tmux_at_the_same_address_keeps_its_own_windows() {
     let tmux = Server(format!("raftdeck-test-reboot-{}", std::process::id()));
     let new_session =

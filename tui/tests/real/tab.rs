@@ -1,9 +1,15 @@
 //! A node in a real terminal, and what it reports about itself for the console.
 
 use raftdeck_shared::wire::{FindKeysRequest, ProcessLogRequest};
-use raftdeck_test_support::cluster::Cluster;
+use raftdeck_test_support::cluster::{Cluster, node_binary};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::terminal::Terminal;
+
+/// Returns true if a banner has this text and this term in its last row.
+fn shows(screen: &str, text: &str, term: u64) -> bool {
+    screen.lines().any(|row| row.contains(text) && row.contains(&format!("term {term}")))
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tab_shows_the_state_of_its_node_and_keeps_its_history() {
@@ -28,9 +34,15 @@ async fn a_tab_shows_the_state_of_its_node_and_keeps_its_history() {
     terminal.until("the title of a frozen node", |_| windows().contains("n1 frozen"));
     cluster.run("heal");
 
+    let pid = Pid::from_raw(cluster.wait_for_leader().await.pid.cast_signed()).unwrap();
+    kill_process(pid, Signal::STOP).unwrap();
+    terminal.until("a stopped node", |screen| shows(screen, "n1 does not answer", 2) && windows().contains("n1 ?"));
+    kill_process(pid, Signal::CONT).unwrap();
+    terminal.until("its return", |screen| shows(screen, "n1 ★ leader", 2) && windows().contains("n1 ★ T2"));
+
     cluster.run("kill n1");
     terminal.until("the title of a killed node", |_| windows().contains("n1 down"));
-    terminal.until("the banner of a killed node", |screen| screen.contains("█") && screen.contains("n1 was killed"));
+    terminal.until("the banner of a killed node", |screen| screen.contains("█") && shows(screen, "n1 was killed", 2));
     cluster.run("restart n1");
     terminal.until("the next term", |_| windows().contains("n1 ★ T3"));
     let history = || String::from_utf8(terminal.tmux(&["capture-pane", "-p", "-S", "-"]).stdout).unwrap();
@@ -39,6 +51,45 @@ async fn a_tab_shows_the_state_of_its_node_and_keeps_its_history() {
     assert_eq!(log.matches("leader of T3").count(), 1, "{log}");
     assert!(log.find("election for T3").unwrap() < log.find("leader of T3").unwrap(), "{log}");
     assert!(!cluster.log_of(0).contains('\x1b'), "the file is plain");
+}
+
+#[test]
+fn the_terminal_of_a_node_that_was_started_by_hand_shows_how_it_ended() {
+    let cluster = Cluster::with_options("--nodes 1 --enable-faults");
+    cluster.run("down");
+    let Some(terminal) = Terminal::open("by-hand", (80, 24)) else { return };
+    let title = || String::from_utf8(terminal.tmux(&["display-message", "-p", "#T"]).stdout).unwrap();
+    let until = |text: &str, term: u64, wanted_title: &str| {
+        let is_leader = text.contains('★');
+        terminal.until(text, |screen| {
+            shows(screen, text, term) && screen.contains('★') == is_leader && title().trim() == wanted_title
+        });
+    };
+    let until_leader = |term: u64| until("n1 ★ leader", term, &format!("n1 ★ T{term}"));
+    terminal.run(&format!("ulimit -c 0; cd {}", cluster.path("").display()));
+    let start = format!("{} --cluster cluster.toml --node n1 --data n1", node_binary().display());
+
+    let endings: [&dyn Fn(); 4] = [
+        &|| drop(cluster.run("kill n1")),
+        &|| kill_process(terminal.child(), Signal::KILL).unwrap(),
+        &|| terminal.keys(&["C-\\"]),
+        &|| terminal.keys(&["C-c"]),
+    ];
+    for (term, end) in (2..).zip(endings) {
+        terminal.run(&start);
+        until_leader(term);
+        end();
+        until("n1 down", term, "n1 down");
+    }
+
+    terminal.run(&start);
+    until_leader(6);
+    terminal.keys(&["C-z"]);
+    until("n1 was suspended", 6, "n1 suspended");
+    terminal.run("fg");
+    until_leader(6);
+    terminal.keys(&["C-c"]);
+    until("n1 down", 6, "n1 down");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

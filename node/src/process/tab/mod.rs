@@ -1,11 +1,13 @@
 //! The node's terminal display: a banner with its role and term, recent events below, and its role in the window title.
 //!
 //! A dedicated thread writes to the terminal, so a blocked terminal never stalls the node. Restarting in the same tab
-//! clears the screen, so the node starts by showing the tail of its log file.
+//! clears the screen, so the node starts by showing the tail of its log file. If the node dies or hangs, its
+//! [`watcher`] says so.
 
 mod line;
 mod screen;
 mod state;
+pub(super) mod watcher;
 
 use std::{
     env,
@@ -20,7 +22,11 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_look::{banner::OWN_TERMINAL_VARIABLE, terminal::Colours};
+use raftdeck_look::{
+    banner::{self, OWN_TERMINAL_VARIABLE},
+    terminal::{self, Colours},
+    watcher::{REPORT_INTERVAL, Report},
+};
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{
     job_events,
@@ -28,13 +34,12 @@ use raftdeck_shared::{
 };
 use rustix::{process, termios};
 use tokio::{runtime::Handle, time::timeout};
+use tracing::warn;
 
-use self::{line::Line, screen::Screen, state::State};
+use self::{line::Line, screen::Screen, state::State, watcher::Watcher};
 use crate::context::GroupContext;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-/// The node is shown as silent if its status takes longer than this. Also how long `close` waits for the terminal.
+/// How long we wait for the node's status, and how long `close` waits for the terminal.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of updates queued for the terminal.
@@ -62,6 +67,8 @@ struct Tab {
 enum Update {
     Line(Line),
     State(State),
+    /// Sent once, before the first state.
+    Watcher(Watcher),
 }
 
 /// A writer that adds log lines to the tab.
@@ -103,16 +110,31 @@ pub(super) fn open(log_file: Option<&Path>) -> bool {
 /// Writes updates until the tab is closed. Ignores write errors, since the node may outlive its terminal.
 fn write_updates(queue: &Receiver<Update>) {
     let mut screen = Screen::new(Colours::detect());
+    let mut watcher: Option<Watcher> = None;
     while let Ok(first) = queue.recv() {
+        let size = owned_terminal_size();
+        if watcher.as_ref().is_some_and(|watcher| watcher.reporter.take_overdrawn()) {
+            screen.mark_silent();
+        }
         for update in std::iter::once(first).chain(queue.try_iter().take(UPDATES_MAX)) {
             match update {
                 Update::Line(line) => screen.add(line),
-                Update::State(state) => screen.show(state),
+                Update::State(state) => {
+                    if let Some(watcher) = &watcher {
+                        let banner_rows = size.map_or(0, |(_, rows)| banner::height(rows));
+                        watcher.reporter.send(&Report::new(&state.banner, banner_rows));
+                    }
+                    screen.show(state);
+                }
+                Update::Watcher(connected) => watcher = Some(connected),
             }
         }
-        let _ = io::stderr().write_all(screen.draw(owned_terminal_size()).as_bytes());
+        let _ = io::stderr().write_all(screen.draw(size).as_bytes());
     }
     let _ = io::stderr().write_all(screen.finish(owned_terminal_size()).as_bytes());
+    if let Some(watcher) = watcher {
+        watcher.close();
+    }
 }
 
 /// Returns the terminal's columns and rows, or `None` if the terminal is shared. We own it in a `raftdeck up` tab or as
@@ -122,8 +144,7 @@ fn owned_terminal_size() -> Option<(usize, usize)> {
     if !is_in_foreground && env::var_os(OWN_TERMINAL_VARIABLE).is_none() {
         return None;
     }
-    let size = termios::tcgetwinsize(io::stderr()).ok()?;
-    (size.ws_col > 0 && size.ws_row > 0).then_some((size.ws_col.into(), size.ws_row.into()))
+    terminal::size()
 }
 
 /// Returns the last lines of the log file.
@@ -168,8 +189,11 @@ pub(super) fn follow(context: &Arc<GroupContext>) {
 
 /// Polls the node's status and observations, until the node stops or the tab is closed.
 fn poll_status(context: &Weak<GroupContext>, runtime: &Handle) {
+    match Watcher::connect() {
+        Ok(watcher) => send(Update::Watcher(watcher)),
+        Err(error) => warn!("this terminal will not show it if the node is killed: {error}"),
+    }
     let mut next = 1;
-    let mut own_name = String::new();
     while let Some(context) = context.upgrade()
         && TAB.lock().expect("no holder panics").is_some()
     {
@@ -180,11 +204,8 @@ fn poll_status(context: &Weak<GroupContext>, runtime: &Handle) {
                 send(Update::Line(Line::now(started)));
             }
             send(Update::State(State::from_status(&status, &|node: NodeId| context.book.name_of(node))));
-            own_name = status.name;
-        } else {
-            send(Update::State(State::silent(&own_name)));
         }
-        thread::sleep(POLL_INTERVAL);
+        thread::sleep(REPORT_INTERVAL);
     }
 }
 

@@ -6,8 +6,10 @@
 
 use std::collections::VecDeque;
 
-use raftdeck_look::{banner, terminal::Colours};
-use raftdeck_shared::system;
+use raftdeck_look::{
+    banner::{self, Outage},
+    terminal::{self, Colours},
+};
 
 use super::{
     line::{DIM, Line},
@@ -16,6 +18,9 @@ use super::{
 
 /// If fewer rows than this are available for log lines, long lines are truncated instead of wrapped.
 const WRAPPING_ROWS_MIN: usize = 12;
+
+/// The last screen leaves this many rows free, so that an error and the shell's prompt do not push the banner away.
+const ROWS_AFTER_EXIT: usize = 4;
 
 /// Erases from the second row first. Erasing from the first cell makes some terminals copy the screen to scrollback.
 const ERASE_SCREEN: &str = "\x1b[2;1H\x1b[J\x1b[H\x1b[2K";
@@ -34,6 +39,8 @@ pub(super) struct Screen {
     /// The terminal size when the banner was last drawn, or `None` if the banner is not on screen.
     drawn_size: Option<(usize, usize)>,
     has_changed: bool,
+    /// How many rows stay empty below the lines.
+    spare_rows: usize,
 }
 
 impl Screen {
@@ -45,6 +52,7 @@ impl Screen {
             title: String::new(),
             drawn_size: None,
             has_changed: false,
+            spare_rows: 0,
         }
     }
 
@@ -58,12 +66,19 @@ impl Screen {
         self.state = Some(state);
     }
 
+    /// Notes that the watcher has drawn over the screen, because the node did not report its state in time.
+    pub(super) fn mark_silent(&mut self) {
+        self.state = self.state.as_ref().map(|state| state.after(Outage::Silent));
+        self.title.clear();
+        self.has_changed = true;
+    }
+
     /// Returns the escape codes that update the terminal. A shared terminal (`size` is `None`) gets no banner.
     pub(super) fn draw(&mut self, size: Option<(usize, usize)>) -> String {
         let mut codes = String::new();
         if let Some(state) = self.state.as_ref().filter(|state| state.title != self.title) {
             self.title.clone_from(&state.title);
-            codes += &system::title_sequence(&self.title);
+            codes += &terminal::title_sequence(&self.title);
         }
         let has_changed = std::mem::take(&mut self.has_changed);
         match size {
@@ -82,8 +97,9 @@ impl Screen {
 
     /// Returns the final update, which leaves the cursor at the start of an empty row.
     pub(super) fn finish(mut self, size: Option<(usize, usize)>) -> String {
-        if let Some(down) = self.state.as_ref().map(State::down) {
+        if let Some(down) = self.state.as_ref().map(|state| state.after(Outage::Down)) {
             self.show(down);
+            self.spare_rows = ROWS_AFTER_EXIT;
         }
         let codes = self.draw(size);
         if self.drawn_size.is_some() { codes + "\r\n" } else { codes }
@@ -92,7 +108,10 @@ impl Screen {
     /// Redraws the whole screen, with the banner at the top.
     fn draw_pinned(&mut self, (columns, rows): (usize, usize)) -> String {
         // Lay out as many of the newest lines as fit below the banner.
-        let free_rows = rows - self.state.as_ref().map_or(0, |_| banner::height(rows));
+        let mut free_rows = rows - self.state.as_ref().map_or(0, |_| banner::height(rows));
+        if free_rows >= WRAPPING_ROWS_MIN {
+            free_rows -= self.spare_rows;
+        }
         let mut shown: VecDeque<String> = VecDeque::new();
         let mut kept = 0;
         for line in self.lines.iter().rev() {
@@ -116,7 +135,7 @@ impl Screen {
             codes += &self.scroll(self.lines.len() - kept);
             codes += &feeds;
         }
-        let banner = self.state.as_ref().map(|state| state.banner.draw((columns, rows), self.colours));
+        let banner = self.state.as_ref().map(|state| state.banner.draw(columns, banner::height(rows), self.colours));
         // Turn off automatic wrapping (`?7l`) while writing each row, so that it cannot spill into the next.
         let all = banner.into_iter().chain(shown.into_iter().map(|row| format!("\x1b[?7l{row}\x1b[?7h")));
         format!("{codes}\x1b[H{}{END_UPDATE}", Vec::from_iter(all).join("\r\n"))

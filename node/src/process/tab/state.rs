@@ -1,6 +1,6 @@
 //! Describes a node's role for its banner and tab title. The role and term shown are group 1's.
 
-use raftdeck_look::banner::{Banner, Mood};
+use raftdeck_look::banner::{Banner, Mood, Outage};
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{
     describe,
@@ -20,7 +20,7 @@ impl State {
         let name = plain(&status.name);
         let is_pause = |fault: &wire::Fault| matches!(fault.spec, Some(FaultSpec { fault: Some(Fault::Pause(_)), .. }));
         if status.faults.iter().any(is_pause) {
-            return State::broken(&name, "FROZEN", "frozen", Some(term));
+            return State::broken(Outage::Frozen, &name, Some(term));
         }
         let (role, star) = match status.role() {
             Role::Leader => ("LEADER", "★ "),
@@ -51,22 +51,12 @@ impl State {
         State { title, banner: Banner { name, role, term: Some(term), mood, summary: parts.join("  ") } }
     }
 
-    /// Returns the state of a node that is running but did not report its status in time.
-    pub(super) fn silent(name: &str) -> State {
-        let name = plain(name);
-        State { title: format!("{name} ?"), ..State::broken(&name, "SILENT", "does not answer", None) }
+    /// Returns the state of this node once it no longer works.
+    pub(super) fn after(&self, outage: Outage) -> State {
+        State::broken(outage, &self.banner.name, self.banner.term)
     }
 
-    pub(super) fn down(&self) -> State {
-        State::broken(&self.banner.name, "DOWN", "down", self.banner.term)
-    }
-
-    /// Returns the state of a node that is not working. `role` goes in the banner, and `words` in the title.
-    fn broken(name: &str, role: &'static str, words: &str, term: Option<u64>) -> State {
-        let summary = format!("{name} {words}");
-        State {
-            title: summary.clone(),
-            banner: Banner { name: name.to_owned(), role, term, mood: Mood::Broken, summary },
-        }
+    fn broken(outage: Outage, name: &str, term: Option<u64>) -> State {
+        State { title: outage.title(name), banner: outage.banner(name, term) }
     }
 }

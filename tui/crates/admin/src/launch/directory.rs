@@ -20,7 +20,6 @@
 //! Some methods block until a process exits, so async code should call them through `spawn_blocking`.
 
 use std::{
-    collections::BTreeMap,
     fs, io,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
@@ -33,7 +32,7 @@ use raftdeck_cluster::snapshot::node_names::find_node;
 use raftdeck_shared::{
     certificate::Files,
     client::Credentials,
-    cluster::{ClusterFile, Given, NodeEntry, SETTINGS},
+    cluster::{ClusterFile, NodeEntry},
     plain::plain,
     system,
 };
@@ -41,7 +40,7 @@ use raftdeck_shared::{
 use super::{
     binary,
     certificates::{self, OWN_CLIENT},
-    keeper::Launch,
+    keeper::{self, Launch},
     log::Log,
     owner,
     ports::Pair,
@@ -294,9 +293,8 @@ impl ClusterDirectory {
         if self.file.enable_faults {
             arguments.push("--enable-faults".to_owned());
         }
-        // A tab inherits its terminal's environment, not ours. Forward only settings, as other variables may be secret.
-        let settings = SETTINGS.into_iter().filter_map(|(option, ..)| Given::from_environment(option));
-        let mut variables = BTreeMap::from_iter(settings.map(|given| (given.origin, given.value)));
+        // A tab has its terminal's environment, so we pass ours on.
+        let mut variables = keeper::own_variables();
         if let Some(lock) = owner::held_lock(&self.dir) {
             variables.insert(system::OWNER_LOCK_VARIABLE.to_owned(), binary::text(&lock)?);
         }

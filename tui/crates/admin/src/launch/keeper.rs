@@ -1,12 +1,13 @@
 //! The keeper is the process that runs in a node's tab. It starts the node on request, and keeps the tab open while the
-//! node is down. This lets the node restart in the same place, in any terminal.
+//! node is down. This lets the node restart in the same place, in any terminal. The keeper is also the node's
+//! [`watcher`].
 //!
 //! Commands talk to the keeper through signals, and through these files in the node's data directory:
 //!
 //! | file | written by | content |
 //! |---|---|---|
 //! | `opened` | the keeper, at its start | [`Opened`] |
-//! | `launch` | a command, before it sends [`LAUNCH_SIGNAL`] | [`Launch`] |
+//! | `launch` | a command, before it sends [`LAUNCH_SIGNAL`] | [`Launch`], until the keeper has read it |
 //! | `launched` | the keeper, as its reply | [`Launched`] |
 //!
 //! SIGTERM closes the tab once no node is running in it. If the user closes the tab, both keeper and node get SIGHUP.
@@ -15,17 +16,21 @@ use std::{
     collections::BTreeMap,
     env, fs,
     io::{self, Write as _},
-    os::unix::process::ExitStatusExt as _,
+    net::Shutdown,
+    os::{
+        fd::OwnedFd,
+        unix::{fs::OpenOptionsExt as _, net::UnixStream, process::ExitStatusExt as _},
+    },
     path::{Path, PathBuf},
     process::ExitStatus,
     thread,
 };
 
 use raftdeck_look::{
-    banner::{self, Banner, Mood},
-    terminal::Colours,
+    banner::{self, Banner, Outage},
+    terminal,
+    watcher::{self, Report},
 };
-use raftdeck_shared::system;
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{
@@ -49,8 +54,8 @@ pub(super) const LAUNCH_SIGNAL: Signal = Signal::USR1;
 /// Clears the screen and scrollback. We can do this because a starting node reprints the end of its log file.
 const ERASE_ALL: &str = "\x1b[H\x1b[2J\x1b[3J";
 
-const SAVE_CURSOR: &str = "\x1b7";
-const RESTORE_CURSOR: &str = "\x1b8";
+/// The operator's token, which no node gets.
+const TOKEN_VARIABLE: &str = "RAFTDECK_TOKEN";
 
 /// What a keeper reports when it starts.
 #[derive(Debug, Serialize, Deserialize)]
@@ -61,12 +66,12 @@ pub(super) struct Opened {
 }
 
 /// How to start a node, in a tab or in the background.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(super) struct Launch {
     pub(super) program: String,
     pub(super) arguments: Vec<String>,
     pub(super) dir: PathBuf,
-    /// Extra environment variables.
+    /// The whole environment, from [`own_variables`]. It may hold secrets.
     pub(super) variables: BTreeMap<String, String>,
 }
 
@@ -77,10 +82,28 @@ impl Launch {
     pub(super) fn command(&self) -> std::process::Command {
         let mut command = std::process::Command::new(&self.program);
         command.args(&self.arguments).current_dir(&self.dir).envs(&self.variables);
-        // Don't leak the operator's token to the node's handlers.
-        command.env_remove("RAFTDECK_TOKEN");
+        command.env_remove(TOKEN_VARIABLE);
         command
     }
+
+    /// Like [`Launch::command`], but keeps only those of the tab's own variables that describe the terminal.
+    fn command_in_tab(&self) -> std::process::Command {
+        let mut command = self.command();
+        command.env_clear().envs(&self.variables).env(banner::OWN_TERMINAL_VARIABLE, "1");
+        for name in terminal::VARIABLES {
+            match env::var_os(name) {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
+        command
+    }
+}
+
+/// Returns this process's environment for a node. Leaves out variables that are not UTF-8, which no handler gets.
+pub(super) fn own_variables() -> BTreeMap<String, String> {
+    let variables = env::vars_os().filter(|(name, _)| name != TOKEN_VARIABLE);
+    variables.filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect()
 }
 
 /// Runs the keeper. The tab closes when this returns.
@@ -88,6 +111,8 @@ pub async fn keep(home: &Path) -> Result<(), Failure> {
     let name = node_name(home);
     let mut launches = signal(SignalKind::from_raw(LAUNCH_SIGNAL.as_raw()))?;
     let mut terminate = signal(SignalKind::terminate())?;
+    let mut resized = signal(SignalKind::window_change())?;
+    let _quit = signal(SignalKind::quit())?; // Ctrl-\ kills only the node.
     let mut entered = entered_lines();
     owner::end_with_owner(home.parent().unwrap_or(home));
     let keeper = Process::of(std::process::id()).ok_or("cannot identify this process")?;
@@ -95,7 +120,13 @@ pub async fn keep(home: &Path) -> Result<(), Failure> {
     let ids = variables.filter_map(|variable| Some((variable.to_owned(), env::var(variable).ok()?))).collect();
     write(&home.join(OPENED), &Opened { keeper, ids })?;
     show(&format!("{name} has not started; enter closes this\n"));
+    // How the node last ended, and what it last reported in any of its runs.
+    let mut ending: Option<String> = None;
+    let mut last_report: Option<Report> = None;
     loop {
+        if let Some(ending) = &ending {
+            show_end(&name, ending, last_report.as_ref());
+        }
         // Discard earlier Ctrl-C and Enter presses, which were meant for the node.
         let mut interrupt = signal(SignalKind::interrupt())?;
         while entered.try_recv().is_ok() {}
@@ -105,31 +136,39 @@ pub async fn keep(home: &Path) -> Result<(), Failure> {
             _ = launches.recv() => {}
             _ = interrupt.recv() => return Ok(()),
             Some(()) = entered.recv() => return Ok(()),
+            _ = resized.recv() => continue,
         }
         let Some(launch) = read::<Launch>(&home.join(LAUNCH)) else { continue };
         fs::remove_file(home.join(LAUNCH))?;
         show(ERASE_ALL);
-        let ending = match run_node(home, &launch).await {
-            Ok(status) => describe(status),
-            Err(why) => why,
-        };
-        show_end(&name, &ending);
+        let (own_end, node_end) = UnixStream::pair()?;
+        let socket = own_end.try_clone()?;
+        let watching = tokio::task::spawn_blocking(move || watcher::watch(&socket));
+        ending = Some(run_node(home, &launch, node_end).await.map_or_else(|why| why, describe));
+        // A child of the node may still hold the other end. This fails if the socket is closed already.
+        let _ = own_end.shutdown(Shutdown::Both);
+        last_report = watching.await.ok().flatten().or(last_report);
     }
 }
 
 /// Shows that the node is down. A killed node can't update its title and banner, which may still show it as leader.
-fn show_end(name: &str, ending: &str) {
-    let title = system::title_sequence(&format!("{name} down"));
+fn show_end(name: &str, ending: &str, last_report: Option<&Report>) {
     let summary = format!("{name} {ending}; enter closes this");
-    let Ok(size) = rustix::termios::tcgetwinsize(io::stderr()) else { return show(&format!("{title}{summary}\n")) };
-    let banner = Banner { name: name.to_owned(), role: "DOWN", term: None, mood: Mood::Broken, summary };
-    let drawn = banner.draw((size.ws_col.into(), size.ws_row.into()), Colours::detect());
-    show(&format!("{title}{SAVE_CURSOR}{drawn}{RESTORE_CURSOR}"));
+    let rows = terminal::size().map_or(0, |(_, rows)| rows);
+    if rows == 0 {
+        show(&format!("{summary}\n"));
+    }
+    let banner = Banner { summary, ..Outage::Down.banner(name, last_report.and_then(|report| report.term)) };
+    // The node has the locale of the command that started it, so its banner may be taller than ours would be.
+    let node_rows = last_report.map_or(0, |report| report.banner_rows);
+    let banner_rows = if node_rows <= rows { node_rows.max(banner::height(rows)) } else { banner::height(rows) };
+    watcher::draw_over(&Outage::Down.title(name), &banner, banner_rows);
 }
 
-/// Starts the node, reports its process in the `launched` file, and waits for it to exit.
-async fn run_node(home: &Path, launch: &Launch) -> Result<ExitStatus, String> {
-    let spawned = Command::from(launch.command()).env(banner::OWN_TERMINAL_VARIABLE, "1").spawn();
+/// Starts the node, reports its process in the `launched` file, and waits for it to exit. The node reports its state on
+/// `socket`.
+async fn run_node(home: &Path, launch: &Launch, socket: UnixStream) -> Result<ExitStatus, String> {
+    let spawned = Command::from(launch.command_in_tab()).stdin(OwnedFd::from(socket)).spawn();
     let launched: Launched = match &spawned {
         Ok(node) => Ok(Process::of_child(node.id().unwrap_or_default())),
         Err(error) => Err(format!("{}: cannot start {}: {error}", node_name(home), launch.program)),
@@ -173,8 +212,29 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
     serde_json::from_slice(&fs::read(path).ok()?).ok()
 }
 
-/// Writes a JSON file. This needn't be atomic, since readers reject a partial file as invalid JSON.
+/// Writes a JSON file that other users cannot read. This needn't be atomic, since readers reject a partial file as
+/// invalid JSON.
 pub(super) fn write(path: &Path, value: &impl Serialize) -> Result<(), String> {
-    let written = serde_json::to_vec(value).map_err(io::Error::from).and_then(|json| fs::write(path, json));
+    let _ = fs::remove_file(path); // An existing file would keep its permissions.
+    let file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+    let written = file.and_then(|mut file| file.write_all(&serde_json::to_vec(value)?));
     written.map_err(|error| format!("cannot write {}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn other_users_cannot_read_a_launch_even_if_its_file_existed() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(LAUNCH);
+        fs::write(&path, "").unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
+        write(&path, &"a secret").unwrap();
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o077, 0);
+        assert_eq!(read::<String>(&path).unwrap(), "a secret");
+    }
 }

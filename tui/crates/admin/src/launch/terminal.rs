@@ -123,7 +123,7 @@ impl Terminal {
     /// Fails if the terminal does not answer, or cannot open this shape.
     fn probe(&self) -> Result<(), String> {
         if self.shape == Shape::Pane && self.kind.pane.is_none() {
-            return Err("it has tabs, but no panes".into());
+            return Err("Raftdeck opens only tabs in it, and uses tmux for panes".into());
         }
         let Some(probe) = self.kind.probe else { return Ok(()) };
         self.run(probe, Placeholders::default()).map_err(|why| match self.kind.minimum_version {
@@ -465,7 +465,10 @@ mod tests {
     #[test]
     fn a_terminal_says_what_it_cannot_do() {
         let refusal = Terminal::find(Some("konsole"), Some(Shape::Pane), "x", &|_| None, &mut Vec::new());
-        assert_eq!(refusal.unwrap_err(), "konsole cannot be used: it has tabs, but no panes");
+        assert_eq!(
+            refusal.unwrap_err(),
+            "konsole cannot be used: Raftdeck opens only tabs in it, and uses tmux for panes"
+        );
         let konsole = Terminal::new(Kind::named("konsole").unwrap(), Shape::Tab, "x", &|_| None);
         let refusal = konsole.focus(Placeholders { name: "n2", ..Placeholders::default() }).unwrap_err();
         assert_eq!(refusal, "konsole cannot switch tabs on request; select the tab n2 yourself");

@@ -34,7 +34,7 @@ pub struct Kind {
     /// The oldest version that passes the probe, for error messages.
     pub minimum_version: Option<&'static str>,
     pub tab: OpenCommands,
-    /// `None` if the terminal cannot be split.
+    /// `None` if the terminal cannot be split, or we have never run its panes. tmux then provides them.
     pub pane: Option<OpenCommands>,
     /// The environment variable that tells a program the id of its tab.
     pub id_variable: Option<&'static str>,
@@ -150,7 +150,7 @@ pub const KINDS: [Kind; 11] = [
         minimum_version: Some("0.44"),
         // A tab with `--name` would ignore the node's titles. `--no-focus` needs 0.45.
         tab: opens_with(&["new-tab --close-on-exit --no-focus -- {command}", "new-tab --close-on-exit -- {command}"]),
-        pane: Some(opens_with(&["new-pane --close-on-exit -- {command}"])),
+        pane: None,
         id_variable: Some("ZELLIJ_PANE_ID"),
         focus: &["focus-pane-id {id}"],
     },
@@ -185,10 +185,6 @@ pub const KINDS: [Kind; 11] = [
         program: "wezterm cli",
         probe: Some("list"),
         tab: OpenCommands { open: &["spawn -- {command}"], then: &["activate-pane --pane-id {caller}"] },
-        pane: Some(OpenCommands {
-            open: &["split-pane --right -- {command}"],
-            then: &["activate-pane --pane-id {caller}"],
-        }),
         id_variable: Some("WEZTERM_PANE"),
         focus: &["activate-pane --pane-id {id}"],
         ..BASIC
@@ -241,7 +237,6 @@ pub const KINDS: [Kind; 11] = [
         program: "cmd.exe /c",
         probe: Some("where wt.exe"),
         tab: opens_with(&["wt.exe -w 0 new-tab wsl.exe -d {at} -e {command}"]),
-        pane: Some(opens_with(&["wt.exe -w 0 split-pane wsl.exe -d {at} -e {command}"])),
         ..BASIC
     },
     OWN_TMUX,
