@@ -7,7 +7,7 @@ use raftdeck_shared::{
     etcd::etcdserverpb::{
         DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, kv_client::KvClient, request_op::Request,
     },
-    wire::{CancelRequest, NewJob},
+    wire::{Ack, After, CancelRequest, ClaimRequest, ClaimedJob, LeaseRef, NewJob},
 };
 use raftdeck_test_support::{cluster::Cluster, wait::wait_for};
 use tonic::Code;
@@ -113,6 +113,58 @@ async fn a_queue_gets_the_memory_that_other_groups_leave() {
     // Seven groups share 13.1 MB. Each reserves a quarter of its 1.9 MB, and the queue can use the rest.
     assert_eq!(accepted, 11);
     cluster.run("submit bench x --queue a"); // This queue is in another group.
+}
+
+#[tokio::test]
+async fn a_stalled_pipeline_keeps_more_results_than_fit_into_memory() {
+    const PAIRS: usize = 350;
+    let result_of = |parent: u64| format!("{parent:020}").repeat(3_000);
+    let job = |queue: &str| NewJob { handler: "bench".into(), queue: queue.into(), ..NewJob::default() };
+    for groups in [1, 8] {
+        let settings = format!("[memory]\nbudget_mb = 64\n[groups]\ncount = {groups}\nreplicas = 1\n");
+        let cluster = Cluster::start(1, &format!("{settings}[executor]\nconcurrency = 0\n"));
+        let client = cluster.client(None);
+        let parents = client.submit_bulk(vec![job("full"); PAIRS], TIMEOUT).await.unwrap();
+        // With several groups, the two queues are in different ones.
+        let child_of = |parent| NewJob { after: vec![After { job: parent, ..After::default() }], ..job("a") };
+        client.submit_bulk(parents.iter().map(|parent| child_of(parent.id)).collect(), TIMEOUT).await.unwrap();
+        let ack = |job: &ClaimedJob| Ack {
+            lease: Some(LeaseRef { job: job.id, token: job.token }),
+            result: result_of(job.id).into(),
+        };
+        for jobs in claim(&client, "full", PAIRS).await.chunks(50) {
+            client.ack_all(jobs.iter().map(ack).collect(), TIMEOUT).await.unwrap();
+        }
+        cluster.run("purge --state completed");
+        cluster.run("down");
+        cluster.up();
+
+        wait_for("a submit finds memory", TIMEOUT, async || Ok(client.submit(job("full"), TIMEOUT).await?)).await;
+        for child in claim(&client, "a", PAIRS).await {
+            let parent = &child.parents[0];
+            assert!(parent.result == Some(result_of(parent.id).into()), "job {} of {groups} groups", child.id);
+        }
+    }
+}
+
+/// Claims this many jobs from a queue.
+async fn claim(client: &Client, queue: &str, count: usize) -> Vec<ClaimedJob> {
+    let request = ClaimRequest {
+        worker: "w".into(),
+        queues: vec![queue.into()],
+        handlers: vec!["bench".into()],
+        max_jobs: count as u32,
+        lease_ms: 600_000,
+        wait_ms: 30_000,
+        ..ClaimRequest::default()
+    };
+    let mut jobs = Vec::new();
+    while jobs.len() < count {
+        let claimed = client.claim(request.clone()).await.unwrap().jobs;
+        assert!(!claimed.is_empty(), "only {} of {count} jobs of queue {queue} were claimed", jobs.len());
+        jobs.extend(claimed);
+    }
+    jobs
 }
 
 #[tokio::test]

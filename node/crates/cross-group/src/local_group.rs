@@ -88,7 +88,7 @@ pub trait LocalGroup: Send + Sync {
                 return Ok(lookups);
             }
             self.read_state_db(move |conn, store| {
-                lookups.iter_mut().try_for_each(|lookup| lookup.complete(|id| store.job(conn, id)))?;
+                lookups.iter_mut().try_for_each(|lookup| store.complete(conn, lookup))?;
                 Ok(std::mem::take(&mut lookups))
             })
             .await

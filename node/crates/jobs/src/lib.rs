@@ -102,7 +102,7 @@ pub use self::{
     },
     leader::{
         lookup::Lookup,
-        outbox_sender::{Arrival, OutboxBatch, OutboxSender, REMIND_EVERY_MS},
+        outbox_sender::{Arrival, Departure, OutboxBatch, OutboxSender, REMIND_EVERY_MS},
         waiting::WaitingClaims,
     },
     ops::*,
@@ -123,7 +123,7 @@ pub use self::{
         losses::{Discards, Losses, Series},
         outbox::{Message, MessageKind},
         queue_limits::{QueueLimits, Rate},
-        results::{FinishedParent, Parents},
+        results::{AbsentResult, FinishedParent, Parents, RESULT_TABLE},
         shares::Share,
         statistics::HandlerStatistics,
         withdrawn::Withdrawn,

@@ -4,7 +4,10 @@
 //! storage, because they are large and because finished jobs are listed from there. A test checks that writing and
 //! restoring the state changes neither the replies nor the state hash.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use raftdeck_state_machine::{At, Feature, LogFormat, Persisted, digest};
 use raftdeck_types::{JobId, JobState, Name};
@@ -46,6 +49,8 @@ pub struct JobRecords {
     pub expiries: Vec<Expiry>,
     /// Obsolete finished records, to delete before `jobs` are written.
     pub withdrawn: Withdrawn,
+    /// The parents whose results are written along with these records, as rows of their table.
+    pub results: BTreeSet<JobId>,
 }
 
 /// Live jobs as they are read from the state database.
@@ -204,7 +209,8 @@ impl Jobs {
             blocks.clear();
         }
         let expiries = std::mem::take(&mut self.expiries);
-        JobRecords { jobs, digests, blocks, format: self.format, deleted, expiries, withdrawn }
+        let results = self.results.take_added();
+        JobRecords { jobs, digests, blocks, format: self.format, deleted, expiries, withdrawn, results }
     }
 
     /// Called once storage has written these changes.
@@ -216,8 +222,10 @@ impl Jobs {
     }
 
     /// Makes written jobs cold, newest first, while warm jobs use more than `warm_bytes`. For jobs that are not
-    /// available the limit is half of that, which reserves room for the jobs that workers will need first.
+    /// available the limit is half of that, which reserves room for the jobs that workers will need first. The results
+    /// of parents get another half.
     pub(crate) fn cool(&mut self, written: &JobRecords, warm_bytes: u64) {
+        self.results.cool(&written.results, warm_bytes / 2);
         for job in written.jobs.iter().rev().filter(|job| !job.state.is_final() && job.lease.is_none()) {
             let limit = if job.state == JobState::Available { warm_bytes } else { warm_bytes / 2 };
             if self.live.warm_bytes() > limit {

@@ -165,6 +165,7 @@ impl Service for Jobs {
 
     fn set_format(&mut self, format: LogFormat) {
         self.format = format;
+        self.ledger.format = format;
     }
 
     fn changed_bytes(&self) -> u64 {

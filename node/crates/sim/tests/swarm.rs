@@ -29,6 +29,14 @@ fn seeds_have_lasting_faults_and_callers_that_leave() {
     assert!(outcome.counts.reached["caller-left"] > 0, "{:?}", outcome.counts);
 }
 
+#[test]
+fn a_seed_stalls_a_pipeline_with_more_results_than_memory() {
+    let options = SwarmOptions { seconds: 1, nodes: None, groups: 1, only: None, transcript: false };
+    let outcome = run_seed(2, &options);
+    assert_eq!(outcome.violation, None, "raftdeck sim --seed 2 --seconds 1");
+    assert!(outcome.counts.reached.contains_key("stalled-pipeline"), "{:?}", outcome.counts);
+}
+
 /// The leader of group 2 gets a round trip of 1,950 ms, with an election timeout of at least 1,200 ms.
 #[test]
 #[ignore = "a long seed"]

@@ -68,6 +68,10 @@ pub enum Feature {
     NarrowChanges,
     /// If a job in backoff blocks a schedule, running the schedule by hand retries that job.
     RunRetries,
+    /// Shares do not charge for the bytes of parents' results, and charge less for an idempotency key.
+    LowerCharges,
+    /// A job that saw its parent fail gets no result, even if the parent was retried and has completed since.
+    NoResultOfFailedParent,
 }
 
 impl Feature {
@@ -89,6 +93,7 @@ impl Feature {
             Feature::LoggedRetention | Feature::CancelCauses | Feature::PayloadPieces => LogFormat(6),
             Feature::SupersededJobs | Feature::RetentionBytes => LogFormat(7),
             Feature::NarrowChanges | Feature::RunRetries => LogFormat(8),
+            Feature::LowerCharges | Feature::NoResultOfFailedParent => LogFormat(9),
         }
     }
 }

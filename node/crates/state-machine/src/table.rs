@@ -34,6 +34,11 @@ pub trait Table {
     fn digest(key: &Self::Key, value: &Self::Value) -> u64 {
         codec::digest(&(key, value))
     }
+
+    /// Returns a smaller value that can stand in for one that the state database has. It must have the same digest.
+    fn evicted(_key: &Self::Key, _value: &Self::Value) -> Option<Self::Value> {
+        None
+    }
 }
 
 /// The columns of a table in the state database: a key and an optional record.
@@ -244,6 +249,15 @@ impl<T: Table> Tracked<T> {
         Some(value)
     }
 
+    /// Replaces a written row by its [`Table::evicted`] form, unless the row has changed since.
+    pub fn evict(&mut self, key: &T::Key) {
+        if let Some(TrackedValue { value, digest: Some(digest) }) = self.rows.get(key)
+            && let Some(value) = T::evicted(key, value)
+        {
+            self.put(key.clone(), TrackedValue { value, digest: Some(*digest) });
+        }
+    }
+
     /// Returns the sum of the digests of all rows.
     pub fn digest(&self) -> u64 {
         let changed = self.changed.iter().filter_map(|key| Some(T::digest(key, &self.rows.get(key)?.value)));
@@ -281,6 +295,7 @@ impl<T: Table> Persisted for Tracked<T> {
         let wrong_key = || DecodeError::Malformed(format!("a key of table {}", T::NAME));
         let key = T::Key::from_key(key).ok_or_else(wrong_key)?;
         let value = codec::decode_record(record)?;
+        let value = T::evicted(&key, &value).unwrap_or(value);
         let digest = T::digest(&key, &value);
         self.digest = self.digest.wrapping_add(digest);
         self.put(key, TrackedValue { value, digest: Some(digest) });

@@ -83,7 +83,7 @@ pub(super) fn known_state(number: i32) -> Result<JobState, Status> {
 
 /// Converts a claimed job into the message that its worker receives.
 pub(super) fn claimed_to_wire(job: ClaimedJob, lease_ms: u64) -> wire::ClaimedJob {
-    let parent = |FinishedParent { id, state, result }| wire::ParentJob {
+    let parent = |FinishedParent { id, state, result, absent: _ }| wire::ParentJob {
         id: id.0,
         state: state.map_or(0, |state| state.number().into()),
         result,

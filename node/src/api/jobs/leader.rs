@@ -101,7 +101,7 @@ impl Leader {
         Ok(())
     }
 
-    /// Fills in what only the state database has: a finished job's final state, or the payloads of claimed jobs.
+    /// Fills in what only the state database has: a finished job's final state, or the input of claimed jobs.
     pub(super) async fn complete(&self, details: &Details, mut applied: Applied) -> Result<Applied, Status> {
         if let Some(state) = operations::missing_state(&mut applied.reply)
             && let Some(id) = details.job

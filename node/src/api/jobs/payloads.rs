@@ -1,12 +1,14 @@
-//! Loads the payloads of claimed jobs that are only on disk, and prefetches those of the next jobs.
+//! Loads the payloads and parent results of claimed jobs that are only on disk, and prefetches the payloads of the next
+//! jobs.
 //!
 //! The next jobs are those in the same *lane*, that is, with the same queue, handler and labels as a claimed job.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, Mutex, MutexGuard},
 };
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use raftdeck_cross_group::LocalGroup as _;
 use raftdeck_jobs::{ClaimedJob, Job, JobId, Reply, limits::JOB_BYTES};
@@ -44,15 +46,32 @@ fn size(payload_bytes: usize) -> u64 {
     JOB_BYTES + payload_bytes as u64
 }
 
-/// Returns the claimed jobs in a reply, if any of them is missing its payload.
+/// Returns the claimed jobs in a reply, if any of them is missing its payload or the result of a parent.
 pub(super) fn jobs_to_load(reply: &mut Reply) -> Option<&mut Vec<ClaimedJob>> {
     let Reply::Claimed(jobs) = reply else { return None };
-    jobs.iter().any(|job| job.absent.is_some()).then_some(jobs)
+    jobs.iter().any(|job| !job.is_complete()).then_some(jobs)
 }
 
-/// Fills in the claimed jobs' payloads. A job whose payload is no longer stored is left out, as its lease has ended. A
-/// job whose payload is corrupt and cannot be repaired right away is returned to its queue.
+/// Fills in the claimed jobs' payloads and parent results. A job whose input is no longer stored is left out, as its
+/// lease has ended. A job whose input is corrupt and cannot be repaired right away is returned to its queue.
 pub(super) async fn load(group: &Arc<Group>, jobs: &mut Vec<ClaimedJob>) -> Result<(), Status> {
+    if jobs.iter().any(|job| job.absent.is_some()) {
+        load_payloads(group, jobs).await;
+    }
+    let results = read_results(group, jobs.iter().flat_map(ClaimedJob::absent_results).collect()).await;
+    for job in jobs.iter_mut() {
+        job.take_results(&results);
+    }
+    let unread = Vec::from_iter(jobs.extract_if(.., |job| !job.is_complete()));
+    if !unread.is_empty() {
+        // If this fails, the client retries its claim, and another leader may be able to read the input.
+        let released = group.handle().request(Proposal::of(release_unreadable(&unread))).await;
+        released.map_err(|error| Status::unknown(format!("the input of a job cannot be read, and {error}")))?;
+    }
+    Ok(())
+}
+
+async fn load_payloads(group: &Arc<Group>, jobs: &mut [ClaimedJob]) {
     // Take what we can from the prefetch cache, and read the rest from disk.
     let (missed, should_prefetch) = {
         let mut cache = group.payloads.lock();
@@ -81,13 +100,17 @@ pub(super) async fn load(group: &Arc<Group>, jobs: &mut Vec<ClaimedJob>) -> Resu
             }
         }
     }
-    let unread = Vec::from_iter(jobs.extract_if(.., |job| job.absent.is_some()));
-    if !unread.is_empty() {
-        // If this fails, the client retries its claim, and another leader may be able to read the payloads.
-        let released = group.handle().request(Proposal::of(release_unreadable(&unread))).await;
-        released.map_err(|error| Status::unknown(format!("a payload cannot be read, and {error}")))?;
-    }
-    Ok(())
+}
+
+/// Reads the results that are kept for the children of these parents, skipping any that cannot be read.
+pub(super) async fn read_results(group: &Group, parents: BTreeSet<JobId>) -> BTreeMap<JobId, Bytes> {
+    // The database thread serves all waiting reads in one go, so these wait for at most one write.
+    let reads = parents.into_iter().map(|parent| async move {
+        let read = group.read_state_db(move |conn, store| store.parent_result(conn, parent)).await;
+        let result = read.inspect_err(|error| warn!("the result of job {parent} cannot be read: {}", error.message));
+        Some((parent, result.ok()??))
+    });
+    join_all(Vec::from_iter(reads)).await.into_iter().flatten().collect()
 }
 
 /// Reads the records of these jobs, skipping any that cannot be read.

@@ -13,7 +13,10 @@ use crate::{
     Retry,
     job::{FinishedJobs, Job, options::Parent},
     ops::{ReadAt, Requeue},
-    state::{Jobs, results::Parents},
+    state::{
+        Jobs,
+        results::{AbsentResult, KeptResult, Parents},
+    },
 };
 
 /// What we know about one job as of a particular log entry.
@@ -31,6 +34,8 @@ pub struct Lookup {
     recent_state: Option<JobState>,
     /// The job's result, if we keep a copy of it for the jobs that depend on it.
     result: Option<Bytes>,
+    /// Set in place of `result` if that copy is only in the state database.
+    absent_result: Option<AbsentResult>,
     /// Whether a job with this id was ever created.
     was_submitted: bool,
     /// The point in the log at which the lookup started.
@@ -57,7 +62,8 @@ impl Jobs {
             is_parent: false,
             deleted: self.deleted.clone(),
             recent_state: self.recents.get(id).map(|recent| recent.state),
-            result: self.results.get(id).cloned(),
+            result: self.results.get(id).and_then(KeptResult::in_memory),
+            absent_result: self.results.get(id).and_then(KeptResult::absent),
             was_submitted,
             read: self.read_at(applied),
         }
@@ -87,10 +93,14 @@ fn merge_stored(in_memory: &Job, stored: &Job) -> Option<Job> {
 }
 
 impl Lookup {
-    /// Reads the record from the state database, if necessary.
-    pub fn complete<E>(&mut self, read: impl FnOnce(JobId) -> Result<Option<Job>, E>) -> Result<(), E> {
+    /// Reads the record from the state database, if necessary. For a deleted parent, reads the result that we keep.
+    pub fn complete<E>(
+        &mut self,
+        read_job: impl FnOnce(JobId) -> Result<Option<Job>, E>,
+        read_result: impl FnOnce(JobId) -> Result<Option<Bytes>, E>,
+    ) -> Result<(), E> {
         if self.needs_database {
-            match read(self.id)? {
+            match read_job(self.id)? {
                 Some(job) if self.is_parent => {
                     self.recent_state = Some(job.state);
                     self.result = Some(job.end.result.clone());
@@ -100,7 +110,12 @@ impl Lookup {
                         self.record.as_ref().and_then(|in_memory| merge_stored(in_memory, &job)).unwrap_or(job),
                     ));
                 }
-                None => self.record = None,
+                None => {
+                    self.record = None;
+                    if let Some(absent) = self.absent_result.filter(|_| self.is_parent) {
+                        self.result = absent.verify(self.id, read_result(self.id)?.as_ref());
+                    }
+                }
             }
             self.needs_database = false;
         }

@@ -3,9 +3,9 @@
 //! A job can wait for a *parent* job in another group. Its group then sends a *watch*, which asks the parent's group to
 //! report when the parent has finished.
 //!
-//! The sending leader takes an [`OutboxBatch`] from its [`OutboxSender`]. The receiving leader turns the batch into an
-//! [`Arrival`] and proposes its operation. Once that is committed, the sender proposes the
-//! [receipt](OutboxBatch::receipt).
+//! The sending leader takes a [`Departure`] from its [`OutboxSender`], and completes it to an [`OutboxBatch`]. The
+//! receiving leader turns the batch into an [`Arrival`] and proposes its operation. Once that is committed, the sender
+//! proposes the [receipt](OutboxBatch::receipt).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ use crate::{
     state::{
         Jobs,
         outbox::{LateEvent, Message, MessageKind},
-        results::Parents,
+        results::{AbsentResult, KeptResult, Parents},
     },
 };
 
@@ -74,6 +74,37 @@ impl OutboxBatch {
     }
 }
 
+/// A batch that is about to be sent, but may lack results that are only in the state database.
+#[derive(Clone, Debug)]
+pub struct Departure {
+    batch: OutboxBatch,
+    absent: BTreeMap<JobId, AbsentResult>,
+}
+
+impl Departure {
+    fn of(batch: OutboxBatch) -> Departure {
+        Departure { batch, absent: BTreeMap::new() }
+    }
+
+    /// Returns the parents whose results the leader must read.
+    pub fn absent_results(&self) -> impl Iterator<Item = JobId> {
+        self.absent.keys().copied()
+    }
+
+    /// Returns the batch with the results that were read. A message whose result could not be read stays in the outbox.
+    /// Returns `None` if that leaves nothing to send.
+    pub fn into_batch(self, stored: &BTreeMap<JobId, Bytes>) -> Option<OutboxBatch> {
+        let OutboxBatch::Results(mut messages, mut results) = self.batch else { return Some(self.batch) };
+        for (parent, absent) in self.absent {
+            match absent.verify(parent, stored.get(&parent)) {
+                Some(result) => drop(results.insert(parent, result)),
+                None => messages.retain(|message| message.parent != parent),
+            }
+        }
+        (!messages.is_empty()).then_some(OutboxBatch::Results(messages, results))
+    }
+}
+
 /// Tracks a leader's batches in flight. Each receiver gets one batch at a time, and does not hold up other receivers.
 #[derive(Clone, Debug, Default)]
 pub struct OutboxSender {
@@ -85,7 +116,7 @@ pub struct OutboxSender {
 
 impl OutboxSender {
     /// Returns the batches to send now, each with its receiver. `now_ms` can come from any monotonic clock.
-    pub fn take(&mut self, jobs: &Jobs, groups: u64, now_ms: u64) -> Vec<(u64, OutboxBatch)> {
+    pub fn take(&mut self, jobs: &Jobs, groups: u64, now_ms: u64) -> Vec<(u64, Departure)> {
         let mut batches = Vec::new();
         for to in 2..=groups {
             if to == jobs.next_id.group() || self.busy.contains(&to) {
@@ -105,7 +136,7 @@ impl OutboxSender {
     }
 
     /// Returns the next batch for a receiver. Due reminders come first, then events, and then messages.
-    fn next(&mut self, jobs: &Jobs, to: u64, now_ms: u64) -> Option<OutboxBatch> {
+    fn next(&mut self, jobs: &Jobs, to: u64, now_ms: u64) -> Option<Departure> {
         let (due_ms, after) = self.reminders.entry(to).or_insert((now_ms + REMIND_EVERY_MS, JobId(0)));
         // Periodically resend our watches, one page at a time. Start over after the last page.
         if now_ms >= *due_ms {
@@ -113,7 +144,7 @@ impl OutboxSender {
             *due_ms = now_ms + REMIND_EVERY_MS;
             *after = watches.get(MESSAGES_MAX - 1).map_or(JobId(0), |last| last.parent);
             if !watches.is_empty() {
-                return Some(OutboxBatch::Reminders(watches));
+                return Some(Departure::of(OutboxBatch::Reminders(watches)));
             }
         }
         if jobs.is_outbox_empty() {
@@ -121,28 +152,32 @@ impl OutboxSender {
         }
         let events = Vec::from_iter(jobs.late_events(to).take(MESSAGES_MAX));
         if !events.is_empty() {
-            return Some(OutboxBatch::Events(events));
+            return Some(Departure::of(OutboxBatch::Events(events)));
         }
         // Attach the results of finished parents to their messages, as long as they fit into one log entry.
         let mut messages = Vec::new();
         let mut results = BTreeMap::new();
+        let mut absent = BTreeMap::new();
         let mut bytes = 0;
         for message in jobs.outbox(to).take(MESSAGES_MAX) {
             if message.kind == MessageKind::Finished
-                && let Some(result) = jobs.results.get(message.parent)
+                && let Some(kept) = jobs.results.get(message.parent)
             {
-                bytes += result.len();
+                bytes += kept.len();
                 if bytes > PARENT_RESULTS_BYTES_MAX {
                     break;
                 }
-                results.insert(message.parent, result.clone());
+                match kept {
+                    KeptResult::InMemory(result) => drop(results.insert(message.parent, result.clone())),
+                    KeptResult::OnDisk(result) => _ = absent.insert(message.parent, *result),
+                }
             }
             messages.push(message);
         }
-        match (messages.is_empty(), results.is_empty()) {
+        match (messages.is_empty(), results.is_empty() && absent.is_empty()) {
             (true, _) => None,
-            (false, true) => Some(OutboxBatch::Commands(messages)),
-            (false, false) => Some(OutboxBatch::Results(messages, results)),
+            (false, true) => Some(Departure::of(OutboxBatch::Commands(messages))),
+            (false, false) => Some(Departure { batch: OutboxBatch::Results(messages, results), absent }),
         }
     }
 }

@@ -82,6 +82,26 @@ impl ClaimedJob {
             self.payload = stored.payload.clone();
         }
     }
+
+    /// Returns the parents whose results are only in the state database.
+    pub fn absent_results(&self) -> impl Iterator<Item = JobId> {
+        self.parents.iter().filter(|parent| parent.absent.is_some()).map(|parent| parent.id)
+    }
+
+    /// Fills in the absent results of parents from those that were read from the state database.
+    pub fn take_results(&mut self, stored: &BTreeMap<JobId, Bytes>) {
+        for parent in &mut self.parents {
+            if let Some(result) = parent.absent.and_then(|absent| absent.verify(parent.id, stored.get(&parent.id))) {
+                parent.result = Some(result);
+                parent.absent = None;
+            }
+        }
+    }
+
+    /// Returns whether the job has its payload and the results of its parents. Only then may a worker get it.
+    pub fn is_complete(&self) -> bool {
+        self.absent.is_none() && self.absent_results().next().is_none()
+    }
 }
 
 impl JobOp for Claim {
@@ -156,8 +176,8 @@ impl Jobs {
                 }
                 // Add up what the reply carries for this job: its payload, its finished steps and its parents' results.
                 bytes += job.payload_bytes() + job.options.progress().map_or(0, Progress::step_bytes);
-                let parents = self.results.parents_of(&job);
-                bytes += parents.iter().flat_map(|parent| &parent.result).map(Bytes::len).sum::<usize>();
+                let parents = self.results.parents_of(&job, self.format);
+                bytes += parents.iter().map(FinishedParent::result_bytes).sum::<usize>();
                 drop(job); // Otherwise changing the job would have to clone it.
                 if bytes > self.bounds.claim_bytes_max && !claimed.is_empty() {
                     return claimed;
@@ -243,7 +263,7 @@ fn claimed(jobs: &Jobs, job: &Job, token: LeaseToken) -> Option<ClaimedJob> {
         needs: job.options.needs().cloned().collect(),
         backoff_ms: crate::job::backoff::delay_ms(job.backoff, job.id, job.attempt),
         scheduled: job.options.scheduled().map(|(schedule, at_ms)| (schedule.clone(), at_ms)),
-        parents: jobs.results.parents_of(job),
+        parents: jobs.results.parents_of(job, jobs.format),
     })
 }
 

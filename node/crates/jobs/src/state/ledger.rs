@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_state_machine::{Footprint as _, Map, Table, Tracked, digest, footprint};
+use raftdeck_state_machine::{Feature, Footprint as _, LogFormat, Map, Table, Tracked, digest, footprint};
 use raftdeck_types::{JobId, Name};
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,7 @@ pub enum ResourceKind {
     Workers,
     /// Reserved for a job's future history events, because we cannot refuse a failure or a snooze.
     HistoryRoom,
-    /// Reserved for the result of each parent that the user's jobs wait for, because we cannot refuse an ack.
+    /// Before [`Feature::LowerCharges`], reserved for the result of each parent that the user's jobs wait for.
     ResultRoom,
     /// One for each schedule that has fired.
     ScheduleHistories,
@@ -90,9 +90,14 @@ impl ResourceKind {
         }
     }
 
-    /// Returns the price of one item with `data_bytes` of names or data. Each index has its own copy of a name.
-    pub(super) fn price(self, data_bytes: usize) -> u64 {
+    /// Returns what `count` items cost, if they have `data_bytes` of names or data in all. Each index has its own copy
+    /// of a name.
+    pub(super) fn amount(self, count: u64, data_bytes: u64, format: LogFormat) -> Amount {
+        let is_lower = format.has(Feature::LowerCharges);
         let (fixed, copies) = match self {
+            Self::IdempotencyKeys if is_lower => (80, 1),
+            Self::Results if is_lower => (300, 0),
+            Self::ResultRoom if is_lower => return Amount::default(),
             Self::Jobs => (64, 1),
             Self::Queues => (640, 6),
             Self::Handlers => (1800, 2),
@@ -106,7 +111,7 @@ impl ResourceKind {
             Self::ScheduleHistories => (100, 1),
             Self::RegisteredHandlers => (150, 1),
         };
-        fixed + copies * data_bytes as u64
+        Amount { count, bytes: fixed * count + copies * data_bytes }
     }
 }
 
@@ -118,8 +123,6 @@ pub struct Amount {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage([Amount; ResourceKind::ALL.len()]);
-
-footprint!(flat: Usage);
 
 impl Usage {
     pub fn of(&self, holding: ResourceKind) -> Amount {
@@ -137,6 +140,19 @@ impl Usage {
         self
     }
 }
+
+/// How many items of one kind a user holds, and the size of their names or data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Holding {
+    count: u64,
+    data_bytes: u64,
+}
+
+/// What a user holds. It has no prices, because those change with the log format.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Account([Holding; ResourceKind::ALL.len()]);
+
+footprint!(flat: Account);
 
 /// Records who pays for an item whose own record does not name a user.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -166,14 +182,16 @@ pub(crate) struct Ledger {
     pub(crate) shares: Tracked<ShareTable>,
     pub(crate) charges: Tracked<ChargeTable>,
     /// The users that hold anything.
-    pub(super) accounts: Map<Name, Usage>,
+    accounts: Map<Name, Account>,
     /// Reference counts of a user's jobs per queue, handler or awaited parent, keyed by a digest of these names.
     uses: BTreeMap<u64, u64>,
     /// The user of the operation that is being applied.
     pub(crate) caller: Option<Name>,
+    /// The log format, which determines the prices.
+    pub(crate) format: LogFormat,
 }
 
-footprint!(Ledger { shares, charges, accounts, uses, caller });
+footprint!(Ledger { shares, charges, accounts, uses, caller }, fixed { format });
 
 /// Returns the user in a worker's name, see `ops/owner.rs`.
 pub fn user_of_worker(worker: &str) -> Option<&str> {
@@ -189,17 +207,26 @@ impl Ledger {
     }
 
     pub(crate) fn usage(&self, user: &str) -> Usage {
-        self.accounts.get(user).copied().unwrap_or_default()
+        let Some(Account(holdings)) = self.accounts.get(user) else { return Usage::default() };
+        Usage(ResourceKind::ALL.map(|kind| {
+            let Holding { count, data_bytes } = holdings[kind as usize];
+            kind.amount(count, data_bytes, self.format)
+        }))
+    }
+
+    /// Returns the users that hold anything.
+    pub(super) fn users(&self) -> impl Iterator<Item = &Name> {
+        self.accounts.iter().map(|(user, _)| user)
     }
 
     /// Adds `change` items to a user's account, or removes them if `change` is negative.
     pub(crate) fn count(&mut self, user: &str, holding: ResourceKind, data_bytes: usize, change: i64) {
-        let mut usage = self.accounts.or_default(user.into());
-        let amount = &mut usage.0[holding as usize];
-        amount.count = amount.count.saturating_add_signed(change);
-        amount.bytes = amount.bytes.saturating_add_signed(change * holding.price(data_bytes).cast_signed());
-        if amount.count == 0 && usage.bytes() == 0 {
-            drop(usage);
+        let mut account = self.accounts.or_default(user.into());
+        let held = &mut account.0[holding as usize];
+        held.count = held.count.saturating_add_signed(change);
+        held.data_bytes = held.data_bytes.saturating_add_signed(change * data_bytes as i64);
+        if held.count == 0 && *account == Account::default() {
+            drop(account);
             self.accounts.remove(user);
         }
     }

@@ -81,7 +81,7 @@ impl Jobs {
 
     /// Describes the user who holds the most memory, or the largest table if no user holds at least 5 %.
     pub fn largest_holder(&self) -> Option<String> {
-        let in_use = self.ledger.accounts.iter().map(|(user, usage)| (user, usage.without_reserved()));
+        let in_use = self.ledger.users().map(|user| (user, self.usage(user).without_reserved()));
         let largest = in_use.max_by_key(|(_, usage)| usage.bytes());
         if let Some((user, usage)) = largest.filter(|(_, usage)| usage.bytes() >= self.live_bytes() / 20) {
             return Some(usage.describe(user));

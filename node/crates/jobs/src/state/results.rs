@@ -2,13 +2,17 @@
 //!
 //! A finished job is evicted from memory, may be deleted, and may belong to another group. We therefore keep one copy
 //! of its result here for all its children, until the last child has finished and all other groups have received it.
+//!
+//! No operation reads a result, so each replica evicts long results on its own once they are in the state database.
+//! Memory then holds only their size and digest. The leader reads a result back when it answers a claim, or sends the
+//! result to another group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use raftdeck_state_machine::{Feature, Table, Tracked, footprint};
+use raftdeck_state_machine::{Feature, Footprint as _, LogFormat, Table, Tracked, digest, footprint};
 use raftdeck_types::{JobId, JobState};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::{Jobs, ledger::ResourceKind};
 use crate::{
@@ -19,14 +23,95 @@ use crate::{
     limits::PARENT_RESULTS_BYTES_MAX,
 };
 
+/// The table of the state database that holds the results, by the id of the parent.
+pub const RESULT_TABLE: &str = "parent_results";
+
+/// Results of up to this size always stay in memory, because the savings are not worth a database read.
+const SHORT_BYTES_MAX: usize = 64;
+
+/// A result that we keep for the children of its job.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(from = "Bytes")]
+pub(crate) enum KeptResult {
+    InMemory(Bytes),
+    OnDisk(AbsentResult),
+}
+
+/// What memory holds of a result that is only in the state database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AbsentResult {
+    bytes: usize,
+    /// The digest of the row, which covers the parent's id and the result.
+    digest: u64,
+}
+
+impl KeptResult {
+    pub(crate) fn len(&self) -> usize {
+        match self {
+            KeptResult::InMemory(result) => result.len(),
+            KeptResult::OnDisk(absent) => absent.bytes,
+        }
+    }
+
+    pub(crate) fn in_memory(&self) -> Option<Bytes> {
+        if let KeptResult::InMemory(result) = self { Some(result.clone()) } else { None }
+    }
+
+    pub(crate) fn absent(&self) -> Option<AbsentResult> {
+        if let KeptResult::OnDisk(absent) = self { Some(*absent) } else { None }
+    }
+}
+
+impl From<Bytes> for KeptResult {
+    fn from(result: Bytes) -> Self {
+        KeptResult::InMemory(result)
+    }
+}
+
+impl Serialize for KeptResult {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.in_memory().expect("a result is only evicted after it was written").serialize(serializer)
+    }
+}
+
+impl AbsentResult {
+    /// Returns the result that was read from the state database, if it is the one that we evicted.
+    pub(crate) fn verify(self, parent: JobId, stored: Option<&Bytes>) -> Option<Bytes> {
+        stored.filter(|result| row_digest(parent.0, result) == self.digest).cloned()
+    }
+}
+
+fn row_digest(parent: u64, result: &Bytes) -> u64 {
+    digest(&(parent, result))
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct ResultTable;
 
 impl Table for ResultTable {
-    const NAME: &'static str = "parent_results";
+    const NAME: &'static str = RESULT_TABLE;
     const IS_LARGE: bool = true;
     type Key = u64;
-    type Value = Bytes;
+    type Value = KeptResult;
+
+    fn heap_bytes(kept: &KeptResult) -> u64 {
+        match kept {
+            KeptResult::InMemory(result) => result.len() as u64,
+            KeptResult::OnDisk(_) => 0,
+        }
+    }
+
+    fn digest(parent: &u64, kept: &KeptResult) -> u64 {
+        match kept {
+            KeptResult::InMemory(result) => row_digest(*parent, result),
+            KeptResult::OnDisk(absent) => absent.digest,
+        }
+    }
+
+    fn evicted(parent: &u64, kept: &KeptResult) -> Option<KeptResult> {
+        let is_long = kept.len() > SHORT_BYTES_MAX;
+        is_long.then(|| KeptResult::OnDisk(AbsentResult { bytes: kept.len(), digest: Self::digest(parent, kept) }))
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -34,9 +119,11 @@ pub(crate) struct Results {
     pub(crate) table: Tracked<ResultTable>,
     /// Pairs of a finished parent and one of its live children.
     readers: BTreeSet<(JobId, JobId)>,
+    /// The parents whose results were added since storage last took the changes.
+    added: BTreeSet<JobId>,
 }
 
-footprint!(Results { table, readers });
+footprint!(Results { table, readers, added });
 
 /// A finished parent, as it is sent to the child's worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +133,17 @@ pub struct FinishedParent {
     pub state: Option<JobState>,
     /// `None` if the parent did not complete, or the result is withheld or beyond [`PARENT_RESULTS_BYTES_MAX`].
     pub result: Option<Bytes>,
+    /// Set in place of `result` if that is only in the state database. The node then
+    /// [loads it](crate::ClaimedJob::take_results).
+    #[serde(skip)]
+    pub absent: Option<AbsentResult>,
+}
+
+impl FinishedParent {
+    /// Returns the size of the result that the child gets, whether or not it is in memory.
+    pub(crate) fn result_bytes(&self) -> usize {
+        self.absent.map_or_else(|| self.result.as_ref().map_or(0, Bytes::len), |absent| absent.bytes)
+    }
 }
 
 /// The states and results of parents that the leader has looked up. A parent is missing if its group did not answer.
@@ -91,22 +189,40 @@ impl Results {
         self.readers.range((parent, JobId(0))..=(parent, JobId(u64::MAX))).next().map(|(_, child)| *child)
     }
 
-    pub(crate) fn get(&self, parent: JobId) -> Option<&Bytes> {
+    pub(crate) fn get(&self, parent: JobId) -> Option<&KeptResult> {
         self.table.get(&parent.0)
     }
 
+    /// Returns the parents whose results were added since the last call.
+    pub(crate) fn take_added(&mut self) -> BTreeSet<JobId> {
+        std::mem::take(&mut self.added)
+    }
+
+    /// Evicts these written results, newest first, while the table uses more than `warm_bytes`.
+    pub(crate) fn cool(&mut self, written: &BTreeSet<JobId>, warm_bytes: u64) {
+        for parent in written.iter().rev() {
+            if self.table.heap_bytes() > warm_bytes {
+                self.table.evict(&parent.0);
+            }
+        }
+    }
+
     /// Returns the parents of a job that is being claimed.
-    pub(crate) fn parents_of(&self, child: &Job) -> Vec<FinishedParent> {
+    pub(crate) fn parents_of(&self, child: &Job, format: LogFormat) -> Vec<FinishedParent> {
         // A schedule's job only has a parent in order to wait for the previous run, so don't report that parent.
         if child.options.scheduled().is_some() {
             return Vec::new();
         }
         let mut bytes_left = PARENT_RESULTS_BYTES_MAX;
-        let parent = |(id, state)| {
-            let is_withheld = child.options.iter().any(|option| *option == JobOption::WithoutResult(id));
-            let result = self.get(id).filter(|result| result.len() <= bytes_left && !is_withheld).cloned();
-            bytes_left -= result.as_ref().map_or(0, Bytes::len);
-            FinishedParent { id, state, result }
+        let parent = |(id, state): (JobId, Option<JobState>)| {
+            let is_hidden = child.options.iter().any(|option| *option == JobOption::WithoutResult(id));
+            // We may have the result of a later attempt of a failed parent, for the children that waited for its retry.
+            let has_failed = state.is_some_and(|state| state != JobState::Completed);
+            let is_withheld = is_hidden || (has_failed && format.has(Feature::NoResultOfFailedParent));
+            let kept = self.get(id).filter(|kept| kept.len() <= bytes_left && !is_withheld);
+            bytes_left -= kept.map_or(0, KeptResult::len);
+            let result = kept.and_then(KeptResult::in_memory);
+            FinishedParent { id, state, result, absent: kept.and_then(KeptResult::absent) }
         };
         child.options.finished_parents().map(parent).collect()
     }
@@ -125,7 +241,8 @@ impl Jobs {
             let owner = reader.as_ref().and_then(|reader| reader.options.owner());
             self.ledger.charge(owner, ResourceKind::Results, &parent, result.len());
             // Copy the result, because the original may keep a whole log entry's buffer alive.
-            self.results.table.insert(parent.0, Bytes::copy_from_slice(result));
+            self.results.table.insert(parent.0, Bytes::copy_from_slice(result).into());
+            self.results.added.insert(parent);
         }
     }
 

@@ -10,7 +10,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use raftdeck_state_machine::Table;
+use raftdeck_state_machine::{Feature, Table};
 use raftdeck_types::{Name, size};
 use serde::{Deserialize, Serialize};
 
@@ -97,7 +97,7 @@ impl Jobs {
     /// Returns the users who have a share or hold anything.
     pub fn holders(&self) -> BTreeSet<&Name> {
         let with_share = self.ledger.shares.iter().map(|(user, _)| user);
-        with_share.chain(self.ledger.accounts.iter().map(|(user, _)| user)).collect()
+        with_share.chain(self.ledger.users()).collect()
     }
 
     /// Returns the limit that an operation would exceed in the share of the user who would pay for it.
@@ -149,15 +149,17 @@ impl Jobs {
         refusal.or_else(|| self.results_refusal(user, op))
     }
 
-    /// Checks that the space reserved for parent results fits into the share. Unlike other data, it must not overshoot,
-    /// because one bulk can name parents with gigabytes of results.
+    /// Checks that the space reserved for parent results fits into the share. Only older log formats reserve any.
     fn results_refusal(&self, user: &str, op: &Op) -> Option<Limit> {
+        if self.format.has(Feature::LowerCharges) {
+            return None;
+        }
         let share = self.share(user).memory_bytes?;
         let new = op.jobs_with_options().filter(|(job, _)| !self.is_repeated(job));
         let parents = new.flat_map(|(_, options)| options).filter_map(JobOption::awaited_parent);
         let unreserved =
             parents.filter(|parent| !self.ledger.has_reserved_result(user, *parent)).collect::<BTreeSet<_>>();
-        let needed = unreserved.len() as u64 * ResourceKind::ResultRoom.price(0);
+        let needed = ResourceKind::ResultRoom.amount(unreserved.len() as u64, 0, self.format).bytes;
         let held = self.usage(user).bytes();
         (needed > 0 && held + needed > share).then(|| Limit::ShareForResults { user: user.into(), held, needed, share })
     }

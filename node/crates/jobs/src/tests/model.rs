@@ -223,7 +223,7 @@ impl Model {
     fn renewed_claim(&self, job: ClaimedJob) -> Option<ClaimedJob> {
         let row = self.jobs.iter().find(|row| row.id == job.id)?;
         let lease = row.lease.as_ref().filter(|lease| lease.token == job.token)?;
-        let parents = self.options.parents_of(row);
+        let parents = self.options.parents_of(row, self.format);
         Some(ClaimedJob { deadline_ms: lease.deadline_ms, steps: row.progress().steps, parents, ..job })
     }
 
@@ -508,7 +508,7 @@ impl Model {
                 self.state_changed(next);
                 break;
             }
-            let parents = self.options.parents_of(row);
+            let parents = self.options.parents_of(row, self.format);
             bytes += row.new.payload.len() + row.progress().step_bytes();
             bytes += parents.iter().flat_map(|parent| &parent.result).map(Bytes::len).sum::<usize>();
             if !claimed.is_empty() && bytes > self.bounds.claim_bytes_max {

@@ -25,14 +25,17 @@ pub(crate) struct Options {
 
 impl Options {
     /// Returns the finished parents that a worker gets with this job.
-    pub(super) fn parents_of(&self, child: &ModelJob) -> Vec<FinishedParent> {
+    pub(super) fn parents_of(&self, child: &ModelJob, format: LogFormat) -> Vec<FinishedParent> {
         // The job of a schedule only waits for the previous run, which is none of its worker's business.
         if child.scheduled().is_some() {
             return Vec::new();
         }
         let parent = |option: &JobOption| {
             let JobOption::Parent { job, state, .. } = option else { return None };
-            Some(FinishedParent { id: *job, state: *state, result: self.results.get(job).cloned() })
+            let has_failed = matches!(state, Some(JobState::Cancelled | JobState::Discarded));
+            let is_given = !has_failed || !format.has(Feature::NoResultOfFailedParent);
+            let result = self.results.get(job).filter(|_| is_given).cloned();
+            Some(FinishedParent { id: *job, state: *state, result, absent: None })
         };
         child.options.iter().filter_map(parent).collect()
     }

@@ -1,16 +1,21 @@
 //! Retries of jobs that depend on others, and the results of parents.
 
-use super::*;
+use std::collections::BTreeMap;
+
+use super::{tables::Tables, *};
 use crate::{
-    ANY_HANDLER, Condition, FinishedParent, Message, OutboxBatch, Parents, Resume, state::outbox::MessageKind,
+    ANY_HANDLER, Condition, FinishedParent, Message, OutboxBatch, OutboxSender, Parents, Resume,
+    state::outbox::MessageKind,
 };
+
+const LONG_BYTES: usize = 60_000;
 
 fn after(job: JobId) -> JobOption {
     JobOption::After { job, if_failed: IfFailed::Cancel }
 }
 
 fn completed(id: JobId, result: &'static str) -> FinishedParent {
-    FinishedParent { id, state: Some(JobState::Completed), result: Some(result.into()) }
+    FinishedParent { id, state: Some(JobState::Completed), result: Some(result.into()), absent: None }
 }
 
 impl TestLog {
@@ -52,6 +57,21 @@ impl TestLog {
     fn complete_next(&mut self, result: &'static str) {
         let lease = self.claim();
         self.ack(lease, result).unwrap();
+    }
+
+    /// Completes a running job with a long result, which it returns.
+    fn complete_with_long_result(&mut self, Lease { job, token }: Lease) -> Bytes {
+        let result = Bytes::from(vec![job.0 as u8; LONG_BYTES]);
+        self.apply(Op::Ack(Acks { acks: vec![Ack { job, token, result: result.clone() }] }));
+        result
+    }
+
+    /// Writes all changes, and evicts what exceeds `warm_bytes`.
+    fn write_to(&mut self, tables: &mut Tables, warm_bytes: u64) {
+        let changes = self.machine.take_changes();
+        tables.write(&changes);
+        self.machine.persisted(&changes);
+        self.machine.evict(&changes, warm_bytes);
     }
 }
 
@@ -222,7 +242,7 @@ fn a_parent_that_completes_while_its_watch_arrives_sends_its_result() {
     assert!(log.jobs().is_outbox_empty(), "an answer would lack the result");
     let (op, again) = log.jobs().arrival(again.unwrap(), 0).op();
     log.apply(op.unwrap());
-    assert_eq!((log.jobs().results.get(parent.job), again), (Some(&"rows".into()), None));
+    assert_eq!((log.jobs().results.get(parent.job).unwrap().in_memory(), again), (Some("rows".into()), None));
     assert_eq!(Vec::from_iter(log.jobs().outbox(3).map(|answer| answer.state)), [Some(JobState::Completed)]);
 }
 
@@ -235,4 +255,96 @@ fn the_retry_of_a_parent_takes_back_the_news_of_its_failure() {
     assert!(log.jobs().is_outbox_empty());
     log.complete_next("rows");
     assert_eq!(Vec::from_iter(log.jobs().outbox(3).map(|answer| answer.state)), [Some(JobState::Completed)]);
+}
+
+#[test]
+fn a_job_that_saw_its_parent_fail_gets_no_result_of_the_retry() {
+    for (format, result) in [(LogFormat(8), Some("rows".into())), (LogFormat::NEWEST, None)] {
+        let mut log = TestLog::of_format(format);
+        let parent = log.running(job());
+        let cleanup = NewJob { handler: "cleanup".into(), ..job() };
+        log.submit_with(cleanup, vec![JobOption::After { job: parent.job, if_failed: IfFailed::Only }]).unwrap();
+        log.fail_with(parent, None, true).unwrap();
+        log.resume(parent.job, false).unwrap();
+        log.submit_with(job(), vec![after(parent.job)]).unwrap();
+        log.complete_next("rows");
+        let failed = FinishedParent { id: parent.job, state: Some(JobState::Discarded), result, absent: None };
+        assert_eq!(log.claim_from(&[], &["cleanup"], 1)[0].parents, [failed], "{format:?}");
+        assert_eq!(log.claim_from(&[], &["h"], 1)[0].parents, [completed(parent.job, "rows")]);
+    }
+}
+
+#[test]
+fn long_results_leave_memory_and_claims_get_the_same_jobs_and_results() {
+    for format in [LogFormat(8), LogFormat::NEWEST] {
+        let mut warm = TestLog::of_format(format);
+        let parents = Vec::from_iter((0..100).map(|_| warm.running(job())));
+        for parent in parents {
+            warm.submit_with(job(), vec![after(parent.job)]).unwrap();
+            warm.complete_with_long_result(parent);
+        }
+        let mut tables = Tables::of_format(format);
+        let mut cold = TestLog { machine: warm.machine.clone(), ..warm };
+        cold.write_to(&mut tables, 0);
+        let restarted = TestLog { machine: tables.restore().unwrap(), ..warm };
+        let hash = warm.machine.state_hash();
+        let expected = warm.claim_from(&[], &["h"], 100);
+        assert_eq!(expected.len(), CLAIM_BYTES_MAX / LONG_BYTES);
+        for mut log in [cold, restarted] {
+            assert_eq!(log.machine.state_hash(), hash);
+            assert!(log.jobs().live_bytes() < 2 * LONG_BYTES as u64, "{}", log.jobs().live_bytes());
+            let mut claimed = log.claim_from(&[], &["h"], 100);
+            for job in &mut claimed {
+                job.take_results(&job.absent_results().map(|parent| (parent, "another".into())).collect());
+                assert!(!job.is_complete());
+            }
+            let stored = tables.results();
+            claimed.iter_mut().for_each(|job| job.take_results(&stored));
+            assert!(claimed == expected, "{format:?}");
+        }
+    }
+}
+
+#[test]
+fn a_result_stays_in_memory_until_it_is_written_and_while_there_is_room() {
+    let mut log = TestLog::new();
+    let parents = [(); 3].map(|()| log.running(job()));
+    for parent in parents {
+        log.submit_with(job(), vec![after(parent.job)]).unwrap();
+    }
+    log.complete_with_long_result(parents[0]);
+    log.write_to(&mut Tables::default(), 4 * LONG_BYTES as u64);
+    log.complete_with_long_result(parents[1]);
+    let changes = log.machine.take_changes();
+    log.complete_with_long_result(parents[2]);
+    log.machine.evict(&changes, 0);
+    let claimed = log.claim_from(&[], &["h"], 3);
+    assert_eq!(Vec::from_iter(claimed.iter().flat_map(ClaimedJob::absent_results)), [parents[1].job]);
+}
+
+#[test]
+fn the_lookup_of_a_deleted_parent_reads_its_evicted_result() {
+    let mut log = TestLog::new();
+    let mut tables = Tables::default();
+    let parent = log.running(job());
+    log.submit_with(job(), vec![after(parent.job)]).unwrap();
+    let result = log.complete_with_long_result(parent);
+    log.write_to(&mut tables, 0);
+    let mut lookup = log.jobs().look_up_parent(parent.job, 0);
+    lookup.complete(|_| Ok::<_, ()>(None), |id| Ok(tables.results().remove(&id))).unwrap();
+    assert!(Parents::from_iter([&lookup]).results == [(parent.job, result)].into());
+}
+
+#[test]
+fn an_answer_leaves_only_with_its_evicted_result() {
+    let (mut log, parent, watch) = watched_parent();
+    let mut tables = Tables::default();
+    log.apply(log.jobs().arrival(watch, 0).op().0.unwrap());
+    let result = log.complete_with_long_result(parent);
+    log.write_to(&mut tables, 0);
+    let (_, departure) = OutboxSender::default().take(log.jobs(), 3, 0).remove(0);
+    assert!(departure.absent_results().eq([parent.job]));
+    assert_eq!(departure.clone().into_batch(&BTreeMap::new()), None);
+    let batch = OutboxBatch::Results(log.jobs().outbox(3).collect(), [(parent.job, result)].into());
+    assert!(departure.into_batch(&tables.results()) == Some(batch));
 }

@@ -151,13 +151,34 @@ fn a_job_that_keeps_failing_has_paid_for_its_history_at_its_submit() {
     assert_eq!(log.jobs().usage("shop").bytes(), at_submit + 32, "only the option for its notes is new");
 }
 
+fn child_of(parent: u64) -> Call {
+    let after = JobOption::After { job: JobId(parent), if_failed: IfFailed::Cancel };
+    by("shop", Op::Submit(Submit::with_options(vec![(job(), vec![after])])))
+}
+
 #[test]
-fn children_reserve_room_for_results_and_results_stop_no_claim() {
-    let child_of = |parent| {
-        let after = JobOption::After { job: JobId(parent), if_failed: IfFailed::Cancel };
-        by("shop", Op::Submit(Submit::with_options(vec![(job(), vec![after])])))
-    };
-    let mut log = with_share(Some(100_000), None);
+fn from_format_9_on_keys_cost_less_and_the_bytes_of_results_cost_nothing() {
+    let mut log = TestLog::of_format(LogFormat(8));
+    log.apply(submit("shop", vec![keyed("key"), job()]));
+    log.apply(child_of(1));
+    log.apply(child_of(2));
+    let parent = log.claim();
+    log.ack(parent, "short").unwrap();
+    let kinds = [ResourceKind::IdempotencyKeys, ResourceKind::Results, ResourceKind::ResultRoom];
+    let mut jobs = log.jobs().clone();
+    assert_eq!(kinds.map(|kind| jobs.usage("shop").of(kind).bytes), [236, 305, 65_836]);
+    jobs.set_format(LogFormat(9));
+    assert_eq!(kinds.map(|kind| jobs.usage("shop").of(kind).bytes), [88, 300, 0]);
+
+    let mut log = with_share(Some(10_000), None);
+    log.apply(submit("shop", vec![job()]));
+    assert_eq!(log.apply(child_of(1)).refusal(), None);
+}
+
+#[test]
+fn before_format_9_children_reserve_room_for_results_and_results_stop_no_claim() {
+    let mut log = TestLog::of_format(LogFormat(8));
+    log.apply(Op::SetShare(SetShare { user: "shop".into(), share: Share { memory_bytes: Some(100_000), jobs: None } }));
     log.apply(submit("shop", vec![job(); 2]));
     for _ in 0..2 {
         assert_eq!(log.apply(child_of(1)).refusal(), None, "siblings need one result");

@@ -73,6 +73,15 @@ impl Tables {
         answers
     }
 
+    /// Returns the results that are kept for children.
+    pub(crate) fn results(&self) -> BTreeMap<JobId, Bytes> {
+        let result = |(key, record): (Key, Vec<u8>)| {
+            let Key::Number(parent) = key else { panic!("a text") };
+            (JobId(parent), decode_record(&record).unwrap())
+        };
+        self.rows(crate::RESULT_TABLE).into_iter().map(result).collect()
+    }
+
     pub(crate) fn rows(&self, table: &str) -> BTreeMap<Key, Vec<u8>> {
         self.tables.get(table).cloned().unwrap_or_default()
     }
@@ -313,6 +322,6 @@ fn a_cold_backlog_takes_little_memory_whatever_its_payloads() {
     claimed.take_payload(&tables.stored(JobId(2)));
     assert!(claimed.absent.is_some(), "that is another payload");
     let mut lookup = log.jobs().look_up(claimed.id, 0);
-    lookup.complete(|id| Ok::<_, ()>(Some(tables.stored(id)))).unwrap();
+    lookup.complete(|id| Ok::<_, ()>(Some(tables.stored(id))), |_| Ok(None)).unwrap();
     assert_eq!(lookup.job().map(|job| (job.state, job.payload.len())), Some((JobState::Running, 2_000)));
 }

@@ -58,7 +58,11 @@ fn eviction_and_restarts_change_no_reply_no_text_and_no_charge() {
         let mut tables = Tables::default();
         for _ in 0..400 {
             let op = by(USERS[below(2) as usize], draw(warm.jobs(), &mut below));
-            assert_eq!(warm.wait(100).apply(op.clone()), cold.wait(100).apply(op), "seed {seed}");
+            let mut reply = cold.wait(100).apply(op.clone());
+            if let Reply::Claimed(jobs) = &mut reply {
+                jobs.iter_mut().for_each(|job| job.take_results(&tables.results()));
+            }
+            assert_eq!(warm.wait(100).apply(op), reply, "seed {seed}");
             if below(3) > 0 {
                 continue;
             }
@@ -102,7 +106,7 @@ fn a_job_that_keeps_failing_stays_small_and_keeps_its_history() {
     }
     assert!(cold.jobs().job(JobId(1)).unwrap().pack().len() < 170);
     let mut lookup = cold.jobs().look_up(JobId(1), 0);
-    lookup.complete(|_| Ok::<_, ()>(tables.live().pop())).unwrap();
+    lookup.complete(|_| Ok::<_, ()>(tables.live().pop()), |_| Ok(None)).unwrap();
     assert_eq!(lookup.job(), Some(warm.job(JobId(1))));
 }
 

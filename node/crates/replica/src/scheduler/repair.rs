@@ -34,10 +34,10 @@ const READ_WAIT_MS: u64 = 1_000;
 /// We fall back to a resync after this long if the record blocks the log or its copies cannot be verified.
 const GIVE_UP_MS: u64 = 15_000;
 
-/// How long a job whose payload cannot be read stays out of its queue.
+/// How long a job whose payload or parent results cannot be read stays out of its queue.
 const UNREADABLE_DELAY_MS: u64 = 5_000;
 
-/// Returns the operation that releases claimed jobs whose payloads are corrupt, without using up an attempt.
+/// Returns the operation that releases claimed jobs whose input is corrupt, without using up an attempt.
 pub fn release_unreadable<'a>(jobs: impl IntoIterator<Item = &'a ClaimedJob>) -> Op {
     let leases = jobs.into_iter().map(|job| Lease { job: job.id, token: job.token }).collect();
     Op::Release(Release { leases, delay_ms: UNREADABLE_DELAY_MS })

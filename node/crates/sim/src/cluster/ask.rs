@@ -143,7 +143,7 @@ impl Cluster {
         let mut failed = Vec::new();
         for id in node.disk.search(jobs, &query)? {
             let mut lookup = jobs.look_up(id, machine.applied());
-            lookup.complete(|id| node.disk.job(id))?;
+            node.disk.complete(&mut lookup)?;
             failed.extend(lookup.retry().record);
         }
         Ok(failed)

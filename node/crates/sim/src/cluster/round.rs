@@ -1,9 +1,10 @@
 //! Runs a node's scheduler, checks its output against the invariants, and delivers its messages, replies and tasks. A
 //! *round* is one run of the scheduler, in which it handles all its pending inputs as a batch.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use raftdeck_jobs::{ClaimedJob, Reply};
+use bytes::Bytes;
+use raftdeck_jobs::{ClaimedJob, JobId, Reply};
 use raftdeck_keys::KeyValue;
 use raftdeck_raft::{Envelope, Index, Membership, NodeId, Observation, Observed, Term};
 use raftdeck_replica::{
@@ -180,8 +181,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Loads the job payloads that are not in memory from disk. Removes and returns the jobs whose payload cannot be
-    /// read. Unlike a real server, this does not wait for a repair.
+    /// Loads the payloads and parent results that are not in memory from disk. Removes and returns the jobs whose input
+    /// cannot be read. Unlike a real server, this does not wait for a repair.
     fn add_payloads(&mut self, id: NodeId, jobs: &mut Vec<ClaimedJob>) -> Vec<ClaimedJob> {
         let mut requests = Vec::new();
         for job in jobs.iter_mut().filter(|job| job.absent.is_some()) {
@@ -195,7 +196,28 @@ impl Cluster {
             // If the corruption has been known for a while, the request is refused at once, but the repair continues.
             let _ = self.up_mut(id).expect("the node is up").scheduler.request(Ticket::OWN, request);
         }
-        jobs.extract_if(.., |job| job.absent.is_some()).collect()
+        let results = self.read_results(id, jobs.iter().flat_map(ClaimedJob::absent_results).collect());
+        for job in jobs.iter_mut() {
+            job.take_results(&results);
+        }
+        jobs.extract_if(.., |job| !job.is_complete()).collect()
+    }
+
+    /// Reads the results that a node keeps for the children of these parents. Skips any that cannot be read, and starts
+    /// their repair.
+    pub(crate) fn read_results(&mut self, id: NodeId, parents: BTreeSet<JobId>) -> BTreeMap<JobId, Bytes> {
+        let mut results = BTreeMap::new();
+        for parent in parents {
+            match self.read_state(id, |conn, store| store.parent_result(conn, parent)) {
+                Some(Ok(Some(result))) => drop(results.insert(parent, result)),
+                Some(Err(StorageError::CorruptRecord(record, _))) => {
+                    let up = self.up_mut(id).expect("the node is up");
+                    let _ = up.scheduler.request(Ticket::OWN, Request::Repair(record));
+                }
+                _ => {}
+            }
+        }
+        results
     }
 
     /// Loads a key's value if it is not in memory, as a node does before it replies. Returns false if that fails.

@@ -4,6 +4,7 @@
 //! real database, most data is in pages without checksums. To be realistic, we checkpoint before we corrupt the
 //! database of a node that is down.
 
+use raftdeck_jobs::RESULT_TABLE;
 use raftdeck_replica::storage::STATE;
 use rand::{Rng, RngExt as _, seq::IteratorRandom as _};
 use tokio_rusqlite::rusqlite::{self, Connection, OptionalExtension as _};
@@ -44,15 +45,26 @@ fn first_byte_of_finished(conn: &Connection) -> rusqlite::Result<u32> {
 /// separately, and otherwise in the job's record. Returns whether the job was found.
 pub(super) fn flip_job(conn: &Connection, job: i64) -> rusqlite::Result<bool> {
     for (table, column) in [("payloads", "bytes"), ("live", "record"), ("finished", "record")] {
-        let stored = conn
-            .query_row(&format!("select {column} from {table} where id = ?"), [job], |row| row.get::<_, Vec<u8>>(0));
-        if let Some(mut bytes) = stored.optional()? {
-            *bytes.last_mut().expect("no record is empty") ^= 1;
-            conn.execute(&format!("update {table} set {column} = ? where id = ?"), (bytes, job))?;
+        if flip_last_bit(conn, table, column, job)? {
             return Ok(true);
         }
     }
     Ok(false)
+}
+
+/// Like [`flip_job`], for the result that is kept for the children of a job.
+pub(crate) fn flip_result(conn: &Connection, parent: i64) -> rusqlite::Result<bool> {
+    flip_last_bit(conn, RESULT_TABLE, "record", parent)
+}
+
+/// Flips a bit in a column of the row with this id. Returns whether the row was found.
+fn flip_last_bit(conn: &Connection, table: &str, column: &str, id: i64) -> rusqlite::Result<bool> {
+    let stored =
+        conn.query_row(&format!("select {column} from {table} where id = ?"), [id], |row| row.get::<_, Vec<u8>>(0));
+    let Some(mut bytes) = stored.optional()? else { return Ok(false) };
+    *bytes.last_mut().expect("no record is empty") ^= 1;
+    conn.execute(&format!("update {table} set {column} = ? where id = ?"), (bytes, id))?;
+    Ok(true)
 }
 
 /// Opens the state database of a node that is down, checkpoints it, and runs `read` on it.

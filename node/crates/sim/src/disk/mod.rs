@@ -199,6 +199,12 @@ impl Disk {
         open.state.job(&open.state_conn, id)
     }
 
+    /// Adds to a lookup what only the state database has.
+    pub(crate) fn complete(&self, lookup: &mut raftdeck_jobs::Lookup) -> Result<(), StorageError> {
+        let open = self.open.as_ref().expect("the node is up");
+        open.state.complete(&open.state_conn, lookup)
+    }
+
     pub(crate) fn read_state<T>(&self, read: impl FnOnce(&Connection, &StateStore) -> T) -> Option<T> {
         self.open.as_ref().map(|open| read(&open.state_conn, &open.state))
     }

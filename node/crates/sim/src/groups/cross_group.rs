@@ -9,7 +9,8 @@
 //! # Invariants
 //!
 //! - A child is only released after its parent has finished, with an outcome that allows the child to run.
-//! - A child gets the result of a completed parent, unless the parent was deleted before its result was read.
+//! - A child gets the result of a completed parent, unless the parent was deleted before its result was read. It
+//!   gets no result from a parent that it saw fail.
 //! - Once the cluster has settled, no child waits for a finished parent, every event has reached the job waiting for
 //!   it, all outboxes are empty, and no result is kept unless a job needs it.
 //! - A call in a shared session always gets the same answer, regardless of what the leader read for each attempt.
@@ -281,19 +282,25 @@ impl CrossGroupWorkload {
     }
 
     /// Takes the batches that are due from each leader's outbox, and schedules their delivery.
-    fn send_batches(&mut self, groups: &[Cluster]) {
+    fn send_batches(&mut self, groups: &mut [Cluster]) {
         let mut senders = BTreeMap::new();
         let count = groups.len() as u64;
-        for (group_index, group) in groups.iter().enumerate().skip(1) {
-            for (node, replica) in group.leaders().into_iter().filter_map(|node| Some((node, group.replica(node)?))) {
+        for group_index in 1..groups.len() {
+            for node in groups[group_index].leaders() {
+                let Some(replica) = groups[group_index].replica(node) else { continue };
                 let from = (group_index, node, replica.raft().term());
                 let mut sender = self.senders.remove(&from).unwrap_or_default();
-                for (to, batch) in sender.take(&replica.machine().service().jobs, count, now_ms(groups)) {
+                for (to, departure) in sender.take(&replica.machine().service().jobs, count, now_ms(groups)) {
+                    self.delayed.push((now_ms(groups) + DELIVERY_MS, DelayedAction::GiveUp(from, to)));
+                    let results = groups[group_index].read_results(node, departure.absent_results().collect());
+                    if !results.is_empty() {
+                        self.reached.push("result-sent-from-disk");
+                    }
+                    let Some(batch) = departure.into_batch(&results) else { continue };
                     assert_eq!(batch.to(count), Some(to), "a receiver would refuse {batch:?}");
                     if let OutboxBatch::Events(events) = &batch {
                         self.event_times_ms.extend(events.iter().map(|late| (late.event.to_string(), late.at_ms)));
                     }
-                    self.delayed.push((now_ms(groups) + DELIVERY_MS, DelayedAction::GiveUp(from, to)));
                     // Usually deliver the batch once, but sometimes lose or duplicate it.
                     for _ in 0..[0, 1, 1, 1, 1, 1, 1, 2][self.rng.random_range(0..8)] {
                         self.delay(groups, DelayedAction::OutboxBatch(Delivery { from, to, batch: batch.clone() }));
@@ -442,7 +449,9 @@ impl CrossGroupWorkload {
                         && self.trimmed_ms.get(&group_index_of(parent.id)).is_some_and(|ms| submitted_ms <= *ms);
                     let may_lack =
                         parent.result.is_none() && (parent.state != Some(JobState::Completed) || may_be_deleted);
-                    if !may_lack && parent.result != Some(result_of(parent.id)) && !may_have_lost_data(groups) {
+                    let has_failed = parent.state.is_some_and(|state| state != JobState::Completed);
+                    let expected = (!has_failed).then(|| result_of(parent.id));
+                    if !may_lack && parent.result != expected && !may_have_lost_data(groups) {
                         return Err(Violation::WrongResult { child, parent: parent.id });
                     }
                     if parent.result.is_some() {
@@ -589,7 +598,7 @@ fn job_states(group: &Cluster) -> impl Iterator<Item = &Jobs> {
 
 /// Completes a lookup from a node's state database. Returns `None` if the node cannot read its disk.
 fn complete_lookup(group: &Cluster, node: NodeId, mut lookup: Lookup) -> Option<Lookup> {
-    lookup.complete(|id| group.stored_job(node, id)).ok().map(|()| lookup)
+    group.read_state(node, |conn, store| store.complete(conn, &mut lookup))?.ok().map(|()| lookup)
 }
 
 /// Whether any group was restored or recovered, and may therefore have lost acknowledged data.
@@ -606,7 +615,8 @@ fn read_parent(groups: &[Cluster], parent: JobId) -> Option<Lookup> {
     read.filter(|lookup| lookup.parent() != Parent::Unknown)
 }
 
-/// Returns the result that a parent completes with.
+/// Returns the result that a parent completes with. Three in four are long enough to be evicted from memory.
 fn result_of(parent: JobId) -> Bytes {
-    parent.to_string().into()
+    let copies = if parent.0.is_multiple_of(4) { 1 } else { 8 };
+    parent.to_string().repeat(copies).into()
 }

@@ -15,6 +15,7 @@ mod nodes;
 mod operator;
 pub(crate) mod requests;
 mod routines;
+pub(crate) mod stalled_pipeline;
 
 use std::{
     collections::BTreeMap,

@@ -52,12 +52,18 @@ const REQUESTS_EVERY: u64 = 4;
 /// after which the lost nodes come back.
 const REMOVALS_EVERY: u64 = 8;
 
+/// With one group, one in this many seeds is followed by a run of a stalled pipeline.
+const STALLED_PIPELINE_EVERY: u64 = 8;
+
 /// Runs one seed. A panic in the simulated code is reported as a violation.
 #[must_use]
 pub fn run_seed(seed: u64, options: &SwarmOptions) -> Outcome {
     let mut outcome = if options.groups == 1 { run_watched(seed, options, None) } else { groups::run(seed, options) };
     if outcome.violation.is_none() && seed.is_multiple_of(ENDURANCE_EVERY) {
         groups::endurance::run(options, &mut outcome);
+    }
+    if outcome.violation.is_none() && options.groups == 1 && seed % STALLED_PIPELINE_EVERY == 2 {
+        groups::stalled_pipeline::run(options, &mut outcome);
     }
     if outcome.violation.is_none() && options.groups != 1 && seed % REQUESTS_EVERY == 1 {
         groups::requests::run(options, &mut outcome);

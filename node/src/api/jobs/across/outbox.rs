@@ -5,13 +5,16 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use raftdeck_cross_group::{LocalGroup as _, call_leader, requests::Receive};
-use raftdeck_jobs::{OutboxBatch, OutboxSender, REMIND_EVERY_MS};
+use raftdeck_jobs::{Departure, OutboxSender, REMIND_EVERY_MS};
 use raftdeck_raft::GroupId;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
 use super::forward::Forwarder;
-use crate::api::{call::WRITE_TIMEOUT, jobs::group::Group};
+use crate::api::{
+    call::WRITE_TIMEOUT,
+    jobs::{group::Group, payloads::read_results},
+};
 
 /// Delay between a change in the group and the next check of its outbox.
 const POLL_DELAY: Duration = Duration::from_millis(20);
@@ -59,7 +62,12 @@ impl Outbox {
     }
 
     /// Sends a batch, then commits its receipt in our own group, if it needs one. Returns the receiving group's number.
-    async fn deliver(&self, to: GroupId, batch: OutboxBatch) -> u64 {
+    async fn deliver(&self, to: GroupId, departure: Departure) -> u64 {
+        let results = read_results(&self.group, departure.absent_results().collect()).await;
+        let Some(batch) = departure.into_batch(&results) else {
+            sleep(RETRY_DELAY).await;
+            return to.0;
+        };
         let delivery = async {
             call_leader(&self.forwarder, to, None, &Receive(batch.clone()), WRITE_TIMEOUT).await?;
             match batch.receipt() {

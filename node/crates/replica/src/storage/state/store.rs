@@ -12,7 +12,8 @@
 
 use std::sync::Arc;
 
-use raftdeck_jobs::{Job, JobId, LiveSummary, Meta, Stored};
+use bytes::Bytes;
+use raftdeck_jobs::{Job, JobId, LiveSummary, Lookup, Meta, RESULT_TABLE, Stored};
 use raftdeck_keys::{CHANGE_TABLE, KeyValue, VALUE_TABLE};
 use raftdeck_placement::Placement;
 use raftdeck_raft::{GroupId, Index, LogStart, Membership, Origin, Term};
@@ -442,6 +443,25 @@ impl StateStore {
     /// As [`StateStore::job`].
     pub fn jobs(&self, conn: &Connection, ids: &[JobId]) -> Result<Vec<Job>, StorageError> {
         jobs::store::find_all(conn, ids)
+    }
+
+    /// Returns the result that is kept for the children of a job, as last written.
+    ///
+    /// # Errors
+    /// As [`StateStore::job`].
+    pub fn parent_result(&self, conn: &Connection, parent: JobId) -> Result<Option<Bytes>, StorageError> {
+        let key = RowKey::Number(parent.0.cast_signed());
+        let sql = format!("select record from {RESULT_TABLE} where id = ?");
+        let rows = read_rows(conn, &sql, vec![key.to_sql()], |row| unpack(blob(row, 0)?));
+        Ok(rows.map_err(|error| error.in_record(Record::Row { table: RESULT_TABLE.into(), key }))?.pop())
+    }
+
+    /// Adds to a lookup what only the database has.
+    ///
+    /// # Errors
+    /// As [`StateStore::job`].
+    pub fn complete(&self, conn: &Connection, lookup: &mut Lookup) -> Result<(), StorageError> {
+        lookup.complete(|id| self.job(conn, id), |id| self.parent_result(conn, id))
     }
 
     /// Returns the key changes with these row ids, skipping any that do not exist.
