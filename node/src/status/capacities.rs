@@ -23,7 +23,7 @@ const DIRECTORY_TIMEOUT: Duration = Duration::from_millis(200);
 pub(super) fn group_capacities(context: &GroupContext, replica: &Replica) -> Vec<Capacity> {
     let state = replica.machine().service();
     let memory = replica.memory_use();
-    let mut rows = Capacity::of_jobs(&state.jobs);
+    let mut rows = Capacity::of_jobs(&state.jobs, memory.limit);
     rows.push(Capacity {
         scope: Scope { node: memory.node.0, ..Scope::default() },
         holder: state.largest_holder(),

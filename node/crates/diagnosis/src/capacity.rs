@@ -54,7 +54,7 @@ impl Resource {
             Resource::ShareOfMemory => "share_bytes",
             Resource::ShareOfJobs => "share_jobs",
             Resource::WaitingJobs => "waiting_jobs",
-            Resource::IdempotencyKeys => "idempotency_keys",
+            Resource::IdempotencyKeys => "idempotency_key_bytes",
         }
     }
 
@@ -93,7 +93,7 @@ impl Capacity {
     }
 
     /// Returns the capacities of a group's job service, including each user's quota (their *share*).
-    pub fn of_jobs(jobs: &Jobs) -> Vec<Capacity> {
+    pub fn of_jobs(jobs: &Jobs, memory_bytes: u64) -> Vec<Capacity> {
         let queue_rows = jobs.limited_queues().filter_map(|(queue, limits)| {
             let row = Capacity::new(Resource::WaitingJobs, jobs.queue_counts(queue).waiting(), limits.waiting?.into());
             Some(Capacity { scope: Scope { queue: queue.to_owned(), ..Scope::default() }, ..row })
@@ -102,18 +102,16 @@ impl Capacity {
         for user in jobs.holders() {
             let share = jobs.share(user);
             let usage = jobs.usage(user);
-            let (keys, keys_max) = jobs.idempotency_keys(Some(user));
+            let keys = jobs.keys_without_share(user, memory_bytes).filter(|(used, _)| *used > 0);
             let rows = [
                 share.memory_bytes.map(|limit| Capacity::new(Resource::ShareOfMemory, usage.bytes(), limit)),
                 share.jobs.map(|limit| Capacity::new(Resource::ShareOfJobs, usage.of(ResourceKind::Jobs).count, limit)),
-                (keys > 0).then(|| Capacity::new(Resource::IdempotencyKeys, keys, keys_max)),
+                keys.map(|(used, limit)| Capacity::new(Resource::IdempotencyKeys, used, limit)),
             ];
             let scope = || Scope { user: user.to_string(), ..Scope::default() };
             user_rows.extend(rows.into_iter().flatten().map(|row| Capacity { scope: scope(), ..row }));
         }
-        let (keys, keys_max) = jobs.idempotency_keys(None);
-        let group_row = Capacity::new(Resource::IdempotencyKeys, keys, keys_max);
-        [vec![group_row], fullest(queue_rows.collect()), fullest(user_rows)].concat()
+        [fullest(queue_rows.collect()), fullest(user_rows)].concat()
     }
 
     fn percent(&self) -> u64 {
@@ -141,7 +139,7 @@ impl Capacity {
             Resource::ShareOfMemory => format!("holds {bytes} of its share of memory"),
             Resource::ShareOfJobs => format!("has {count} unfinished jobs of its share"),
             Resource::WaitingJobs => format!("has {count} jobs that may wait"),
-            Resource::IdempotencyKeys => format!("keeps {count} idempotency keys"),
+            Resource::IdempotencyKeys => format!("keeps {bytes} of idempotency keys and unique keys"),
         }
     }
 

@@ -7,7 +7,7 @@ use raftdeck_shared::{
     wire::{Problem, problem::Fix},
 };
 
-use crate::{kind::Kind, replica::FINISHED_BYTES};
+use crate::{capacity::Resource, kind::Kind, replica::FINISHED_BYTES};
 
 /// The commands that a remedy can suggest. A node only supplies their arguments.
 ///
@@ -122,6 +122,9 @@ impl Remedy {
         let advice = match Kind::of(problem) {
             Kind::Backlog if !problem.schedule.is_empty() => {
                 "run the schedule less often; if it may skip runs, run `raftdeck {allow}`"
+            }
+            Kind::NearLimit if problem.resource == Resource::IdempotencyKeys.name() => {
+                "give the user a larger share with `raftdeck share set`, or give the nodes more memory"
             }
             Kind::NearLimit if problem.resource == FINISHED_BYTES => {
                 "raise jobs.keep_finished_mb, or remove it so that only completed jobs are deleted for space"

@@ -20,8 +20,6 @@ pub const SHORT_QUEUE_JOBS: u64 = 1_000;
 pub const JOB_BYTES: u64 = 1000;
 /// A tick stops once the payloads of the jobs that it has changed add up to this size.
 pub const TICK_BYTES_MAX: u64 = 16 << 20;
-/// Maximum number of idempotency keys, which are all kept in memory. Further submits with new keys are refused.
-pub const KEYS_MAX: usize = 2_000_000;
 /// How long an idempotency key is kept.
 pub const KEY_TTL_MS: u64 = DAY_MS;
 /// Maximum number of paused queues. They are looked up for every claim and included in every status.
@@ -76,7 +74,6 @@ pub const SHARES_MAX: usize = 10_000;
 /// The bounds as runtime values, so that tests can lower them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
-    pub(crate) keys_max: usize,
     pub(crate) key_ttl_ms: u64,
     pub(crate) paused_max: usize,
     pub(crate) limited_max: usize,
@@ -92,7 +89,6 @@ pub(crate) struct Bounds {
 
 impl Bounds {
     pub(crate) const STANDARD: Self = Self {
-        keys_max: KEYS_MAX,
         key_ttl_ms: KEY_TTL_MS,
         paused_max: PAUSED_QUEUES_MAX,
         limited_max: LIMITED_QUEUES_MAX,

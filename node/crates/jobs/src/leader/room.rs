@@ -32,13 +32,13 @@ impl Jobs {
         (live >= limit).then_some(Limit::LiveJobs { live, limit })
     }
 
-    /// Returns the first limit that a submit would exceed: a queue's waiting jobs, or the number of idempotency keys.
+    /// Returns the first limit of waiting jobs that a submit would exceed.
     fn submit_limit(&self, submit: &Submit) -> Option<Limit> {
         submit.each().find_map(|(job, _)| match self.check_waiting_limit(&job.queue, &mut BTreeMap::new()) {
             Err(SubmitRefusal::QueueFull { queue, waiting, limit }) => {
                 Some(Limit::WaitingJobs { queue, waiting, limit })
             }
-            _ => self.keys.refusal(job.idempotency_key.as_deref()?, &self.bounds, &self.ledger),
+            _ => None,
         })
     }
 }

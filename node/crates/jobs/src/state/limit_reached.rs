@@ -11,8 +11,6 @@ pub enum Limit {
     LiveJobs { live: usize, limit: usize },
     #[error("{} jobs would wait in queue {queue}, the limit is {limit}", .waiting + 1)]
     WaitingJobs { queue: Name, waiting: u64, limit: u64 },
-    #[error("{kept} idempotency keys{} are kept for 24 h each, the limit is {limit}", of_user(.user.as_ref()))]
-    IdempotencyKeys { user: Option<Name>, kept: usize, limit: usize },
     #[error("{kept} events wait for groups that are down, the limit is {limit}")]
     LateEvents { kept: usize, limit: usize },
     #[error("user {user} would have {jobs} unfinished jobs, its share is {share}")]
@@ -28,8 +26,4 @@ pub enum Limit {
     ShareOfRows { user: Name, holding: ResourceKind, rows: usize, share: usize },
     #[error("{}, the limit for the keys of a user without a share is {}", .usage.describe(.user), size::format(*.limit))]
     KeysWithoutShare { user: Name, usage: Box<Usage>, limit: u64 },
-}
-
-fn of_user(user: Option<&Name>) -> String {
-    user.map(|user| format!(" of user {user}")).unwrap_or_default()
 }

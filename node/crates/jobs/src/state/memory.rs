@@ -9,6 +9,9 @@ use raftdeck_types::{JobState, size};
 use super::Jobs;
 use crate::{Op, limits::JOB_BYTES};
 
+/// How much more memory an idempotency key takes on a member that only reads log format 8.
+const UNPACKED_KEY_EXTRA_BYTES: u64 = 200;
+
 footprint!(
     Jobs {
         live,
@@ -46,7 +49,10 @@ footprint!(
 impl Jobs {
     /// Returns all memory except [`Jobs::bounded_bytes`]. A new table is counted here unless it is listed there.
     pub fn live_bytes(&self) -> u64 {
-        let bytes = self.heap_bytes() - self.bounded_bytes();
+        let mut bytes = self.heap_bytes() - self.bounded_bytes();
+        if !self.format.has(Feature::LowerCharges) {
+            bytes += self.keys.table.len() as u64 * UNPACKED_KEY_EXTRA_BYTES;
+        }
         if self.format.has(Feature::LargeBacklog) {
             return bytes;
         }

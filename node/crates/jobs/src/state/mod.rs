@@ -15,6 +15,7 @@ pub(crate) mod excerpt;
 mod fairness;
 pub(crate) mod firing;
 pub(crate) mod idempotency;
+mod idempotency_table;
 pub(crate) mod lease;
 pub(crate) mod ledger;
 pub(crate) mod limit_reached;

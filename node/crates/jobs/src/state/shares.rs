@@ -169,12 +169,24 @@ impl Jobs {
         job.idempotency_key.as_deref().is_some_and(|key| self.keys.table.get(key).is_some())
     }
 
-    /// Limits the keys of a user without a share to half of the memory `limit`. Keys can outlive their jobs by a day.
-    pub(crate) fn default_share_refusal(&self, user: &str, op: &Op, limit: u64) -> Option<Limit> {
-        op.new_jobs().next()?;
-        let usage = self.usage(user).without_reserved();
+    /// Returns whether an operation only repeats earlier submits, and so needs no memory.
+    pub fn is_repeated_submit(&self, op: &Op) -> bool {
+        matches!(op, Op::Submit(_)) && op.new_jobs().all(|job| self.is_repeated(job))
+    }
+
+    /// For a user without a share of memory, returns what the user's idempotency keys and time-limited unique keys are
+    /// charged, and how much of the group's `memory_bytes` they may take.
+    pub fn keys_without_share(&self, user: &str, memory_bytes: u64) -> Option<(u64, u64)> {
+        let usage = self.usage(user);
         let kept_bytes = usage.of(ResourceKind::IdempotencyKeys).bytes + usage.of(ResourceKind::UniqueKeys).bytes;
-        if kept_bytes < limit / 2 || self.share(user).memory_bytes.is_some() {
+        self.share(user).memory_bytes.is_none().then_some((kept_bytes, memory_bytes / 2))
+    }
+
+    /// Limits the keys of a user without a share, because keys can outlive their jobs by a day.
+    pub(crate) fn default_share_refusal(&self, user: &str, op: &Op, memory_bytes: u64) -> Option<Limit> {
+        op.new_jobs().next()?;
+        let (kept_bytes, limit) = self.keys_without_share(user, memory_bytes)?;
+        if kept_bytes < limit {
             return None;
         }
         // The user is over the limit. Refuse only requests that add an idempotency key or a time-limited unique key.
@@ -182,6 +194,7 @@ impl Jobs {
             |option: &JobOption| matches!(option, JobOption::Unique(Unique { until: Until::Time { .. }, .. }));
         let mut new = op.jobs_with_options().filter(|(job, _)| !self.is_repeated(job));
         let adds_key = new.any(|(job, options)| job.idempotency_key.is_some() || options.iter().any(is_period));
-        adds_key.then(|| Limit::KeysWithoutShare { user: user.into(), usage: usage.into(), limit: limit / 2 })
+        let usage = self.usage(user).without_reserved();
+        adds_key.then(|| Limit::KeysWithoutShare { user: user.into(), usage: usage.into(), limit })
     }
 }

@@ -22,7 +22,6 @@ use crate::{
 
 /// Small limits, so that the tests often reach them.
 const BOUNDS: Bounds = Bounds {
-    keys_max: 1000,
     key_ttl_ms: 20_000,
     paused_max: 2,
     limited_max: 1,

@@ -76,10 +76,10 @@ fn the_keys_of_a_user_without_a_share_get_half_of_the_memory() {
     log.apply(keys_and_periods("shop", 100));
     let is_refused =
         |user, job, limit| log.jobs().default_share_refusal(user, &submit(user, vec![job]).op, limit).is_some();
-    assert!(is_refused("shop", keyed("new"), 100_000));
+    assert!(is_refused("shop", keyed("new"), 80_000));
     assert!(!is_refused("shop", keyed("new"), 200_000));
-    assert!(!is_refused("shop", job(), 100_000));
-    assert!(!is_refused("mail", keyed("new"), 100_000));
+    assert!(!is_refused("shop", job(), 80_000));
+    assert!(!is_refused("mail", keyed("new"), 80_000));
     assert!(log.jobs().largest_holder().unwrap().starts_with("user shop holds"));
 }
 

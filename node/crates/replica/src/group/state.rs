@@ -267,12 +267,14 @@ impl State {
         let counted_bytes = |own: u64, other: u64| own + other.min(limit - reserve);
         match op {
             // The jobs of a full cluster must still be able to finish.
-            GroupOp::Jobs(raftdeck_jobs::Op::Report(report)) if !report.progress.steps.is_empty() => {
+            GroupOp::Jobs(raftdeck_jobs::Op::Report(report)) if report.progress.bytes() > 0 => {
                 Some(counted_bytes(jobs(), keys).saturating_sub(reserve))
             }
             GroupOp::Jobs(op) if self.jobs.held_by_workers(op).is_some_and(|held| held > reserve) => {
                 Some(counted_bytes(jobs(), keys).saturating_sub(reserve))
             }
+            // A client that repeats a submit must learn its outcome, even while keys fill the memory.
+            GroupOp::Jobs(op) if self.jobs.is_repeated_submit(op) => None,
             GroupOp::Jobs(op) if op.adds_data() => Some(counted_bytes(jobs(), keys)),
             GroupOp::Keys(op) if op.adds() && !self.keys.awaits_next_revision() => {
                 // Celery's results must not use up the reserve of locks.
@@ -485,6 +487,23 @@ mod tests {
             );
         }
         assert!(Command::decode(&upgrade(LogFormat::NEWEST.0 + 1).encode()).is_err());
+    }
+
+    #[test]
+    fn new_jobs_and_log_lines_need_memory_but_repeats_and_counts_do_not() {
+        use raftdeck_jobs::{JobId, Lease, LeaseToken, Op, Progress, Report};
+
+        let submit = |keys: &[&str]| {
+            let job = |key: &&str| NewJob { idempotency_key: Some((*key).into()), ..NewJob::default() };
+            Op::Submit(Submit::of(keys.iter().map(job).collect()))
+        };
+        let lease = Lease { job: JobId(1), token: LeaseToken(1) };
+        let report = |log| Op::Report(Report { lease, progress: Box::new(Progress { log, ..Progress::default() }) });
+        let mut machine = Machine::new();
+        machine.apply(1, &Command::of(1, submit(&["a"]), None));
+        let needs_memory = |op: Op| machine.service().memory_before(&op.into(), 1000).is_some();
+        assert_eq!([submit(&["a"]), submit(&["a", "b"])].map(needs_memory), [false, true]);
+        assert_eq!([report(Vec::new()), report(vec!["line".into()])].map(needs_memory), [false, true]);
     }
 
     #[test]
