@@ -46,7 +46,7 @@ impl Setup {
             election_ticks_min: self.ticks(timing.election_min_ms),
             election_ticks_max: self.ticks(timing.election_max_ms),
             always_wait: timing.always_wait,
-            spreads_timeouts: timing.is_slow_motion(),
+            is_slow_motion: timing.is_slow_motion(),
             bootstrap_peers: nodes
                 .iter()
                 .filter(|node| node.joins && group == GroupId::FIRST)

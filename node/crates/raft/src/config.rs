@@ -19,9 +19,10 @@ pub struct Config {
     pub election_ticks_max: u32,
     /// Wait for the full election timeout even if the leader's process is known to have exited.
     pub always_wait: bool,
-    /// Give each voter its own part of the range of election timeouts. This is meant for slow motion, where messages
-    /// take so long that most elections would otherwise have several candidates.
-    pub spreads_timeouts: bool,
+    /// Adapts the timers to an audience. Each voter gets its own part of the range of election timeouts, because
+    /// messages take so long that most elections would otherwise have several candidates. A leader without a majority
+    /// also waits longer before it steps down, so that it can be compared with its successor.
+    pub is_slow_motion: bool,
     /// Maximum number of entries in one append.
     pub batch_entries_max: usize,
     /// Maximum size of one append. An entry that exceeds it is sent on its own.
@@ -51,7 +52,7 @@ impl Config {
             election_ticks_min: 30,
             election_ticks_max: 60,
             always_wait: false,
-            spreads_timeouts: false,
+            is_slow_motion: false,
             batch_entries_max: 1024,
             batch_bytes_max: 1 << 20,
             window_batches_max: 8,

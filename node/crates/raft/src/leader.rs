@@ -19,6 +19,10 @@ use crate::{
     role::{DeferredCommits, Leader, OwnDisk, Reads, ThriftyReplication},
 };
 
+/// In slow motion, a leader without a majority leads for this many further election timeouts. Electing its successor
+/// can take longer than one timeout, and a presenter then needs time for a write and a read on both sides.
+const SLOW_MOTION_EXTRA_TIMEOUTS: u64 = 2;
+
 impl Leader {
     /// Creates the state of a newly elected leader.
     pub(crate) fn new(node: &Node) -> Leader {
@@ -75,7 +79,9 @@ impl Leader {
 
     /// Returns whether this leader should step down because it no longer hears from a majority.
     pub(crate) fn has_lost_majority(&self, node: &Node) -> bool {
-        node.now >= self.grace_until && !self.hears_majority(node)
+        let extra_timeouts = if node.config.is_slow_motion { SLOW_MOTION_EXTRA_TIMEOUTS } else { 0 };
+        let judged_at = node.now.saturating_sub(extra_timeouts * u64::from(node.config.election_ticks_max));
+        judged_at >= self.grace_until && !self.hears_majority_at(node, judged_at)
     }
 
     /// Returns whether we have heard from a majority, counting ourselves, within the maximum election timeout.

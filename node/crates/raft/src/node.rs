@@ -191,7 +191,7 @@ impl Node {
     pub(crate) fn restart_election_timer(&mut self) {
         let mut range = (self.config.election_ticks_min, self.config.election_ticks_max);
         // Give each voter a separate slice of the range, so that their timers do not expire together.
-        if self.config.spreads_timeouts {
+        if self.config.is_slow_motion {
             let voters = &self.membership().voters;
             if let Some(position) = voters.iter().position(|voter| *voter == self.id()) {
                 range = crate::timer::timeout_slice(range, position as u64, voters.len() as u64, self.hard.term.0);

@@ -52,7 +52,7 @@ impl ElectionTimer {
 }
 
 /// Returns the slice of the timeout range that belongs to the voter at `position`. Giving each voter its own slice
-/// avoids split votes in slow motion (see `Config::spreads_timeouts`). The order of the voters rotates each term.
+/// avoids split votes in slow motion (see `Config::is_slow_motion`). The order of the voters rotates each term.
 pub(crate) fn timeout_slice((min, max): (u32, u32), position: u64, voters: u64, term: u64) -> (u32, u32) {
     /// The first voter's head start, in percent of the range. In slow motion, this is long enough for the voter to win
     /// its pre-vote and request votes before the next timer expires.

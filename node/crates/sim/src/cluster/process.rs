@@ -107,7 +107,7 @@ impl Cluster {
             election_ticks_min: ticks(timing.election_min_ms),
             election_ticks_max: ticks(timing.election_max_ms),
             always_wait: timing.always_wait,
-            spreads_timeouts: timing.is_slow_motion(),
+            is_slow_motion: timing.is_slow_motion(),
             batch_entries_max,
             bootstrap_peers,
             ..Config::new(id, started.storage, bootstrap, seed)
