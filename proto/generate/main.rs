@@ -61,6 +61,8 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
         ("MemberAddress.moved", "std::ops::Not::not"),
         ("RecoverRequest.log_node", "Option::is_none"),
         ("NodeStatus.clock", "Option::is_none"),
+        ("NodeStatus.x", "Option::is_none"),
+        ("EntrySummary.x", "Option::is_none"),
         ("Problem.resource", "String::is_empty"),
         ("ChangeScheduleRequest.run", "std::ops::Not::not"),
         ("OperatorRequest.config_change", "String::is_empty"),

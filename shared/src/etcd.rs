@@ -3,6 +3,9 @@
 //! `cargo proto` generates this code. The `.proto` files are the contract, so read those instead.
 #![allow(missing_docs, unreachable_pub, rust_2018_idioms, clippy::all, clippy::pedantic)]
 
+/// The key that a presenter writes and reads. Nodes in slow motion with faults enabled report its value.
+pub const REGISTER_KEY: &str = "x";
+
 pub mod etcdserverpb {
     include!("generated/etcdserverpb.rs");
 }

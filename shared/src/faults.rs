@@ -9,7 +9,13 @@ use raftdeck_types::duration::millis;
 
 use crate::wire::{FaultEffect, LinkFault, fault_spec::Fault};
 
-/// Maximum duration of a fault.
+/// How long a fault lasts if the request does not say. In a throwaway cluster, such a fault lasts until it is healed.
+pub const TTL_DEFAULT: Duration = Duration::from_secs(60);
+
+/// The `left_ms` of a fault that lasts until it is healed.
+pub const UNTIL_HEALED: u64 = u64::MAX;
+
+/// Maximum duration that a request can give to a fault.
 pub const TTL_MAX: Duration = Duration::from_secs(600);
 
 /// Maximum message delay, and maximum jitter.

@@ -15,7 +15,7 @@ use raftdeck_replica::{
     group::{MemoryUse, Replica},
     status::{add_statistics, add_table, group_status, replica_status},
 };
-use raftdeck_shared::wire;
+use raftdeck_shared::{system, wire};
 use raftdeck_types::duration::millis;
 
 use crate::{context::GroupContext, handle::RequestError};
@@ -59,6 +59,7 @@ impl GroupContext {
         status.repaired_records = self.handle.replica_state().borrow().health.repaired_records;
         status.message_delay_ms = self.cluster.timing.message_delay_ms;
         status.clock = cluster_time::setting();
+        status.throwaway = system::is_throwaway_node();
         status.faults_enabled = self.faults.enabled();
         status.faults = self.faults.active();
         status.ended_faults = self.faults.ended();

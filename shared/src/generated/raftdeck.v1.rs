@@ -462,8 +462,8 @@ pub mod access_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Only these faults can be injected, and none of them contains a path or a command. Every fault except a kill has a
-/// duration. Out-of-range values are refused with INVALID_ARGUMENT.
+/// Only these faults can be injected, and none of them contains a path or a command. Every fault except a kill can
+/// be healed. Out-of-range values are refused with INVALID_ARGUMENT.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -602,6 +602,7 @@ pub struct Fault {
     pub id: u64,
     #[prost(message, optional, tag = "2")]
     pub spec: ::core::option::Option<FaultSpec>,
+    /// the largest value if the fault lasts until it is healed
     #[prost(uint64, tag = "3")]
     pub left_ms: u64,
     #[prost(string, tag = "4")]
@@ -5572,10 +5573,10 @@ pub struct SentMessage {
     #[prost(bool, tag = "14")]
     pub lost: bool,
 }
-/// What a log entry is for. Contains no user data.
+/// What a log entry is for. Contains no user data other than `x`.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EntrySummary {
     #[prost(uint64, tag = "1")]
     pub index: u64,
@@ -5583,6 +5584,10 @@ pub struct EntrySummary {
     pub term: u64,
     #[prost(enumeration = "EntryPurpose", tag = "3")]
     pub purpose: i32,
+    /// what the entry puts into the key `x`; reported under the same rules as `NodeStatus.x`
+    #[prost(string, optional, tag = "8")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub x: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Topics by which a reader selects observations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -6175,6 +6180,9 @@ pub struct NodeStatus {
     /// only from `Status`: the version of SQLite and its compile options, separated by spaces
     #[prost(string, tag = "13")]
     pub sqlite: ::prost::alloc::string::String,
+    /// the node ends with the command that started it, such as a demo or a lesson
+    #[prost(bool, tag = "125")]
+    pub throwaway: bool,
     #[prost(uint64, tag = "20")]
     pub group: u64,
     #[prost(enumeration = "Role", tag = "21")]
@@ -6234,6 +6242,11 @@ pub struct NodeStatus {
     #[prost(message, optional, tag = "40")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock: ::core::option::Option<ClusterClock>,
+    /// The start of the applied value of the key `x`, escaped. Only from `Observe` of a node that has a `clock`, and only
+    /// for a caller who may read that key.
+    #[prost(string, optional, tag = "126")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub x: ::core::option::Option<::prost::alloc::string::String>,
     /// the paused queues and the 200 with the most live jobs, sorted by name
     #[prost(message, repeated, tag = "50")]
     pub queues: ::prost::alloc::vec::Vec<QueueStatus>,
@@ -6663,7 +6676,8 @@ pub struct LogRow {
 pub struct InjectFaultRequest {
     #[prost(message, optional, tag = "1")]
     pub spec: ::core::option::Option<FaultSpec>,
-    /// at most 10 minutes; 0 means 60 s. The node ends the fault by itself
+    /// The node ends the fault after this time, which is at most 10 minutes. 0 means 60 s, except on a `throwaway` node,
+    /// where the fault then lasts until it is healed.
     #[prost(uint64, tag = "2")]
     pub ttl_ms: u64,
     /// shown in the console, such as the name of a test. At most 200 bytes

@@ -33,6 +33,12 @@ pub fn demo_declaration(pid: u32, cluster_id: &str) -> Option<String> {
     Some(format!("{pid} {} demo {cluster_id}\n", started(pid)?))
 }
 
+/// Returns true if this process is a node of a throwaway cluster, which ends with the command that started it.
+#[must_use]
+pub fn is_throwaway_node() -> bool {
+    env::var_os(OWNER_LOCK_VARIABLE).is_some()
+}
+
 /// Returns this machine's name.
 #[must_use]
 pub fn host_name() -> String {

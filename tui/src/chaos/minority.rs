@@ -134,7 +134,7 @@ pub(super) async fn inject(target: &Target, line: &str) -> Result<(), Failure> {
         return Ok(flip_jobs(&directory.data_directory(directory.node(node)?), FLIPS_MAX).map(drop)?);
     }
     let command = Command::parse(line.split(' '))?;
-    let injected = retry(2 * RENEW_INTERVAL, async || command.run(target).await.map(drop)).await;
+    let injected = retry(2 * RENEW_INTERVAL, async || command.run(target).await?.complete()).await;
     injected.map_err(|why| format!("{line}: {}", why.message()).into())
 }
 

@@ -20,7 +20,7 @@ use std::{
 
 use futures_util::{FutureExt as _, StreamExt as _, future::LocalBoxFuture, stream::FuturesUnordered};
 use raftdeck_admin::{
-    command::Command,
+    command::{Command, Outcome},
     connect::{
         Target, one_node,
         poll::{self, PollResult},
@@ -484,7 +484,8 @@ impl<'a> Rounds<'a> {
             }
             // Record the kill up front, since it may take effect even if the command fails.
             self.killed.extend(line.strip_prefix("kill ").map(str::to_owned));
-            let refused = command.run(&self.operator.target).await.err().map(|failure| failure.message().to_owned());
+            let injected = command.run(&self.operator.target).await.and_then(Outcome::complete);
+            let refused = injected.err().map(|failure| failure.message().to_owned());
             let why = refused.as_ref().map(|why| format!(": not injected, {why}")).unwrap_or_default();
             self.faults.push(Fault { kind, command: line.clone(), from, to: from, refused });
             self.print(&format!("{line}{why}"))?;

@@ -183,13 +183,7 @@ async fn show(
         Some((shop, signals.or("demo", self::showcase::start(&target)).await?))
     };
     let hint = if args.slow { HINT_SLOW } else { HINT };
-    let console_args = &ConsoleArgs {
-        hint: Some(hint),
-        is_throwaway: true,
-        is_slow_demo: args.slow,
-        ledger: Some(Arc::clone(&ledger)),
-        ..console_args.clone()
-    };
+    let console_args = &ConsoleArgs { hint: Some(hint), ledger: Some(Arc::clone(&ledger)), ..console_args.clone() };
     // No need to watch for signals here. The console handles them itself, and restores the terminal before it returns.
     let length = args.seconds.map_or(Duration::MAX, Duration::from_secs);
     tokio::time::timeout(length, raftdeck_console::run(&target, console_args)).await.unwrap_or(Ok(()))?;

@@ -26,6 +26,8 @@ pub(crate) struct Script {
     pub leaderless: usize,
     pub submitted: Vec<wire::NewJob>,
     pub faults: Vec<wire::InjectFaultRequest>,
+    /// Refuses to inject and heal faults, although the status says that they are enabled.
+    pub refuses_faults: bool,
     /// The number of faults that a heal reports, and the fault ids of each heal request.
     pub healed: usize,
     pub heals: Vec<Vec<u64>>,
@@ -139,7 +141,7 @@ impl Answers for Scripted {
 
     async fn inject_fault(&self, request: wire::InjectFaultRequest) -> Answer<wire::Fault> {
         let mut script = self.script.lock().unwrap();
-        if !script.status.faults_enabled {
+        if !script.status.faults_enabled || script.refuses_faults {
             return Err(Status::permission_denied("faults are not enabled on n1"));
         }
         script.faults.push(request);
@@ -152,6 +154,9 @@ impl Answers for Scripted {
 
     async fn heal_faults(&self, request: wire::HealFaultsRequest) -> Answer<wire::HealFaultsReply> {
         let mut script = self.script.lock().unwrap();
+        if script.refuses_faults {
+            return Err(Status::permission_denied("denied"));
+        }
         script.heals.push(request.ids);
         let healed = vec![wire::Fault::default(); script.healed];
         Ok(wire::HealFaultsReply { healed })

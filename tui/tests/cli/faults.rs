@@ -1,8 +1,11 @@
 //! Commands that inject faults, with fake nodes that record their requests.
 
-use raftdeck_shared::wire::{
-    ClockFault, DiskFullFault, DiskStallFault, Fault, FaultEffect, FaultEnd, FaultSpec, LinkFault, LowDiskFault,
-    OneWayCutFault, PauseFault, fault_spec::Fault as Kind,
+use raftdeck_shared::{
+    faults::UNTIL_HEALED,
+    wire::{
+        ClockFault, DiskFullFault, DiskStallFault, Fault, FaultEffect, FaultEnd, FaultSpec, LinkFault, LowDiskFault,
+        OneWayCutFault, PauseFault, fault_spec::Fault as Kind,
+    },
 };
 use raftdeck_test_support::fake::FakeNode;
 
@@ -135,7 +138,7 @@ async fn faults_are_listed_with_their_effect_and_healed_by_id() {
     }
 
     let healed = call("heal n1:12 n1:13 n3 n3:3").await;
-    assert_eq!(healed, ok("n1: 1 fault healed\nn3: 1 fault healed"));
+    assert_eq!(healed, ok("healed n1, n3"));
     let heals = nodes.each_ref().map(|node| std::mem::take(&mut node.script.lock().unwrap().heals));
     assert_eq!(heals, [vec![vec![12, 13]], vec![], vec![vec![]]], "`n3` includes `n3:3`");
     assert_eq!(call("heal").await.0, 0);
@@ -146,4 +149,56 @@ async fn faults_are_listed_with_their_effect_and_healed_by_id() {
             error(1, &format!("no node {word:?}: the cluster has n1, n2, n3"))
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fault_that_reaches_only_some_nodes_reports_both_parts() {
+    let (nodes, connect) = three_nodes();
+    let call = async |words: &str| {
+        let words = format!("{words} --connect {connect}");
+        call_at(&nodes[0], &words.split(' ').collect::<Vec<_>>()).await
+    };
+    nodes[2].script.lock().unwrap().refuses_faults = true;
+    let (code, out, err) = call("link n2 n3 --delay 5ms").await;
+    assert_eq!((code, out.trim_end()), (1, "n2 -> n3: delay 5 ms for 1m (`heal n2:1` ends it sooner)"));
+    assert!(err.contains("took effect only on n2; n3 -> n2: cannot set delay 5 ms"), "{err}");
+
+    let (code, out, err) = call("cut n2,n3 / n1 --one-way --json").await;
+    let report: serde_json::Value = serde_json::from_str(&out).unwrap();
+    assert_eq!((code, &report["cut"]), (1, &serde_json::json!([["n2", "n1"]])));
+    assert!(err.contains("n3 -> n1: cannot set"), "{err}");
+
+    let (code, out, err) = call("heal").await;
+    assert_eq!((code, out.trim_end()), (1, "healed n1, n2"));
+    assert!(err.contains("n3: denied"), "{err}");
+
+    let (code, out, _) = call("freeze n3").await;
+    assert_eq!((code, out.as_str()), (1, ""));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_a_throwaway_cluster_a_fault_lasts_until_it_is_healed() {
+    let (nodes, connect) = three_nodes();
+    let call = async |words: &str| {
+        let words = format!("{words} --connect {connect}");
+        call_at(&nodes[0], &words.split(' ').collect::<Vec<_>>()).await
+    };
+    let last_ttl_ms = || nodes[2].script.lock().unwrap().faults.last().unwrap().ttl_ms;
+    let (_, out, _) = call("cut n3 / n2 --one-way").await;
+    assert!(out.starts_with("1 link cut one way, from n3 to n2, for 1m (`heal` ends it sooner)\n"), "{out}");
+    assert_eq!(last_ttl_ms(), 60_000);
+
+    for node in &nodes {
+        node.script.lock().unwrap().status.throwaway = true;
+    }
+    let (_, out, _) = call("cut n3").await;
+    assert!(out.starts_with("2 links cut until `heal`\n"), "{out}");
+    assert_eq!(last_ttl_ms(), 0);
+    call("freeze n3 --for 5s").await;
+    assert_eq!(last_ttl_ms(), 5_000);
+
+    let spec = Some(FaultSpec { fault: Some(Kind::Pause(PauseFault {})) });
+    nodes[2].script.lock().unwrap().status.faults = vec![Fault { spec, left_ms: UNTIL_HEALED, ..Default::default() }];
+    assert!(call("faults").await.1.contains("until healed"));
+    assert!(call("faults --json").await.1.contains(r#""left_ms":0,"ended":null"#));
 }

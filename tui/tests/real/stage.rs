@@ -5,6 +5,10 @@
 
 use std::fs;
 
+use raftdeck_shared::{
+    etcd::etcdserverpb::{PutRequest, kv_client::KvClient},
+    wire::{ObserveRequest, StatusRequest, observe_event::Event},
+};
 use raftdeck_test_support::{
     admission,
     cluster::Cluster,
@@ -163,6 +167,8 @@ fn a_cut_off_leader_takes_a_job_and_loses_it() {
     stage.terminal.keys(&["H"]);
     stage.step_to("overwritten, never committed. Client was told: unknown");
     assert!(cluster.call(&["status"]).out.contains("time stands"));
+    let waiting = cluster.call(&["jobs"]);
+    assert!(waiting.err.contains("time stands"), "{waiting:?}");
     stage.terminal.keys(&["4"]);
     stage.shows("this read waits while time stands");
 }
@@ -248,12 +254,12 @@ fn x_differs_on_the_sides_of_a_cut_until_it_heals() {
     stage.shows(&format!("{old} stale leader"));
     stage.on(&old, "w");
     stage.shows(&format!("Write x=2 to {old}: waiting for a majority."));
-    stage.step_to(&format!("Write x=2 to {old}: no answer, the outcome is unknown."));
     let (new, _) = stage.leader_and_follower();
     stage.on(&new, "w");
     stage.step_to(&format!("Write x=3 to {new}: committed."));
     stage.on(&new, "a");
-    stage.step_to(&format!("{new} has x=3 locally. Linearizable read: x=3."));
+    let screen = stage.step_to(&format!("{new} has x=3 locally. Linearizable read: x=3."));
+    assert!(screen.contains(&format!("{old} stale leader")), "{screen}");
     stage.on(&old, "a");
     stage.step_to(&format!("{old} has x=1 locally. Linearizable read: refused, no leader with a majority."));
 
@@ -278,6 +284,45 @@ fn a_failover_in_slow_motion_adds_one_entry_and_the_nodes_still_run_jobs() {
     let entries = cluster.run("entries");
     assert!(!entries.contains("session") && !entries.contains("claim"), "{entries}");
     assert!(cluster.run("submit echo hello --wait").contains("completed"));
+}
+
+/// Returns what a node's stream of observations says about `x`: the applied value, and those in the log.
+async fn reported_x(cluster: &Cluster, node: usize) -> (Option<String>, Vec<String>) {
+    let mut events = cluster.admin(node).observe(ObserveRequest::default()).await.unwrap().into_inner();
+    let Some(Event::Snapshot(status)) = events.message().await.unwrap().unwrap().event else { panic!("no status") };
+    (status.x, status.entries.into_iter().filter_map(|entry| entry.x).collect())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_nodes_in_slow_motion_report_a_value_and_only_that_of_x() {
+    let slow = Cluster::slow_motion(1, &[]);
+    let fast = Cluster::with_options("--nodes 1 --enable-faults");
+    for cluster in [&slow, &fast] {
+        cluster.wait_for_leader().await;
+        cluster.run("keys put x 7");
+        cluster.run("keys put y secret");
+    }
+    assert_eq!(reported_x(&slow, 0).await, (Some("7".into()), vec!["7".into()]));
+    assert_eq!(reported_x(&fast, 0).await, (None, Vec::new()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_forwards_a_write_once_however_long_the_clock_stands() {
+    let cluster = Cluster::slow_motion(3, &[("RAFTDECK_EXECUTOR_CONCURRENCY", "0")]);
+    let leader = cluster.wait_for_leader().await.node as usize - 1;
+    let follower = cluster.file.nodes[(leader + 1) % 3].api.to_string();
+    let mut keys = KvClient::new(cluster.credentials().channel(&follower).unwrap());
+    let put = |value: &'static str| PutRequest { key: "x".into(), value: value.into(), ..PutRequest::default() };
+    keys.put(put("1")).await.unwrap();
+
+    // The setting expires after five seconds, which is longer than a client's usual attempt.
+    let setting = cluster.admin(leader).status(StatusRequest::default()).await.unwrap().into_inner().clock.unwrap();
+    let stop = setting.continued(raftdeck_text::now_ms(), 0);
+    for node in 0..3 {
+        cluster.admin(node).set_clock(stop).await.unwrap();
+    }
+    keys.put(put("2")).await.unwrap();
+    assert_eq!(reported_x(&cluster, leader).await.1, ["1", "2"]);
 }
 
 #[test]

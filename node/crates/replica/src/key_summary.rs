@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use raftdeck_keys::{KeyValue, Keys, LeaseRef, Span, lock_limit};
 use raftdeck_shared::{
+    etcd::REGISTER_KEY,
     plain::escaped,
     wire::{FindKeysRequest, KeyRow, KeysSummary, LeaseRow, LockRow, WatchRow},
 };
@@ -194,6 +195,17 @@ fn lock_row(LockEntry { lock, key, lease }: &LockEntry<'_>, ahead: usize, now_ms
     }
 }
 
+/// Returns the start of the value of the key `x`, if that key exists.
+#[must_use]
+pub fn value_of_x(keys: &Keys) -> Option<String> {
+    keys.find(Span::one(REGISTER_KEY)).keys.first().map(value_text)
+}
+
+/// Returns the start of a value, escaped.
+pub(crate) fn value_excerpt(value: &[u8]) -> String {
+    excerpt(value, VALUE_BYTES_MAX)
+}
+
 fn key_row(key: &KeyValue) -> KeyRow {
     let value = value_text(key);
     let modified = key.modified;
@@ -202,7 +214,7 @@ fn key_row(key: &KeyValue) -> KeyRow {
 }
 
 fn value_text(key: &KeyValue) -> String {
-    if key.is_absent() { format!("({} bytes)", key.absent_bytes) } else { excerpt(&key.value, VALUE_BYTES_MAX) }
+    if key.is_absent() { format!("({} bytes)", key.absent_bytes) } else { value_excerpt(&key.value) }
 }
 
 fn lease_row(lease: LeaseRef<'_>, now_ms: u64) -> LeaseRow {

@@ -59,7 +59,7 @@ impl AdminService {
     pub(super) fn new(context: Arc<GroupContext>, state_db: StateDb, stores: Arc<[Store]>) -> AdminService {
         AdminService {
             backups: Backups::new(Arc::clone(&context), state_db),
-            readers: Readers::new(Arc::clone(&context)),
+            readers: Readers::new(Arc::clone(&context), stores[context.group.position()].clone()),
             keys: stores[context.group.position()].clone(),
             context,
             stores,

@@ -5,10 +5,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_platform::{clock::wall_ms, telemetry::observer::Page};
-use raftdeck_replica::codec::summary;
+use raftdeck_keys::{Access, Span};
+use raftdeck_platform::{clock::wall_ms, cluster_time, telemetry::observer::Page};
+use raftdeck_replica::{codec::summary, group::Replica, key_summary::value_of_x};
 use raftdeck_shared::{
     describe::kind,
+    etcd::REGISTER_KEY,
     task,
     wire::{self, observe_event::Event},
 };
@@ -22,6 +24,7 @@ use tonic::Status;
 use super::observer_slots::{OBSERVERS_MAX, Slots};
 use crate::{
     access::{Caller, Permit},
+    api::etcd::Store,
     context::GroupContext,
     handle::{ReplicaState, RequestError},
 };
@@ -71,6 +74,8 @@ pub(super) struct Readers(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     context: Arc<GroupContext>,
+    /// Decides who may see the value of the key `x`.
+    keys: Store,
     slots: Slots,
     last: Mutex<Option<CachedStatus>>,
 }
@@ -85,8 +90,8 @@ struct CachedStatus {
 }
 
 impl Readers {
-    pub(super) fn new(context: Arc<GroupContext>) -> Readers {
-        Readers(Arc::new(Shared { context, slots: Slots::default(), last: Mutex::default() }))
+    pub(super) fn new(context: Arc<GroupContext>, keys: Store) -> Readers {
+        Readers(Arc::new(Shared { context, keys, slots: Slots::default(), last: Mutex::default() }))
     }
 
     /// Starts a stream, which runs until the reader disconnects or is evicted.
@@ -102,12 +107,18 @@ impl Readers {
         let context = Arc::clone(&self.0.context);
         let readers = Arc::clone(&self.0);
         let position = self.0.count() - 1;
-        let reader =
-            Reader { context, readers, _permit: permit, request, events: events.clone(), sent_at: Instant::now() };
-        let caller = caller.origin(reader.context.node);
+        let reader = Reader {
+            context,
+            readers,
+            caller: caller.clone(),
+            _permit: permit,
+            request,
+            events: events.clone(),
+            sent_at: Instant::now(),
+        };
         task::spawn(async move {
             tokio::select! {
-                () = reader.run(position, caller) => {}
+                () = reader.run(position) => {}
                 () = slot.evicted() => drop(events.send(Err(full())).await), // Fails if the reader has gone.
             }
         });
@@ -143,8 +154,13 @@ impl Shared {
             replica_states: self.replica_states(),
             status: self.context.status().await?,
         };
-        cached.status.entries =
-            self.context.handle.query(|replica, _| summary::of_last_entries(replica.raft())).await?;
+        // Only a cluster in slow motion with faults enabled is a demonstration, whose audience should see `x`.
+        let with_x = cluster_time::is_controlled();
+        let query = move |replica: &Replica, _| {
+            let x = if with_x { value_of_x(&replica.machine().service().keys) } else { None };
+            (summary::of_last_entries(replica.raft(), with_x), x)
+        };
+        (cached.status.entries, cached.status.x) = self.context.handle.query(query).await?;
         *last = Some(cached.clone());
         Ok(cached)
     }
@@ -177,6 +193,7 @@ async fn sent_messages(
 struct Reader {
     context: Arc<GroupContext>,
     readers: Arc<Shared>,
+    caller: Caller,
     _permit: Option<Permit>,
     request: wire::ObserveRequest,
     events: mpsc::Sender<Result<wire::ObserveEvent, Status>>,
@@ -187,7 +204,7 @@ struct Reader {
 impl Reader {
     /// Sends events until the reader disconnects. A slow reader loses observations instead of slowing down the node.
     /// `position` is the number of earlier readers, and is used to stagger readers that connect at the same time.
-    async fn run(mut self, position: u32, caller: wire::Origin) {
+    async fn run(mut self, position: u32) {
         let mut newest = self.context.observer.newest();
         // `next` is the sequence number of the next observation to send. Sequence numbers restart with each boot.
         let same_boot = self.request.boot_id == self.context.observer.boot_id();
@@ -200,6 +217,7 @@ impl Reader {
         // The replica states that the last status sent was based on.
         let mut replica_states = Vec::new();
         // Send past observations right away, since an idle node may not produce another for a long time.
+        let caller = self.caller.origin(self.context.node);
         let snapshot = |status| Event::Snapshot(wire::NodeStatus { caller: Some(caller), ..status });
         if !self.send_status(snapshot, next, &mut replica_states).await || !self.send_observations(&mut next).await {
             return;
@@ -255,11 +273,24 @@ impl Reader {
         next: u64,
         replica_states: &mut Vec<ReplicaState>,
     ) -> bool {
-        let Ok(CachedStatus { replica_states: states, status, .. }) = self.readers.status(next - 1).await else {
+        let Ok(CachedStatus { replica_states: states, mut status, .. }) = self.readers.status(next - 1).await else {
             return false;
         };
         *replica_states = states;
+        self.hide_x_if_denied(&mut status);
         self.send(wrap(status)).await
+    }
+
+    /// Removes the values of the key `x`, unless the reader may read that key.
+    fn hide_x_if_denied(&self, status: &mut wire::NodeStatus) {
+        if status.x.is_none() && status.entries.iter().all(|entry| entry.x.is_none()) {
+            return;
+        }
+        let key = Span::one(REGISTER_KEY);
+        if !self.readers.keys.may_read(&self.caller, |rights| rights.check(&key, Access::Read).is_ok()) {
+            status.x = None;
+            status.entries.iter_mut().for_each(|entry| entry.x = None);
+        }
     }
 
     /// If there are many readers, skips ahead to the newest observations and tells the reader how many it missed.

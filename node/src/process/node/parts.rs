@@ -17,6 +17,7 @@ use raftdeck_replica::{
 use raftdeck_shared::{
     client::Credentials,
     cluster::{ClusterFile, NodeEntry},
+    system,
 };
 use tokio::sync::watch;
 
@@ -68,7 +69,8 @@ impl Node {
         let journal = Journal::open(data.clone(), wall_ms());
         let listener = EventListener { journal: Arc::clone(&journal), book: Arc::clone(&book) };
         let observer = Arc::new(Observer::new(entry.id).with_listener(listener));
-        let faults = Arc::new(Faults::new(cluster.enable_faults, entry.id, Arc::clone(&book), Arc::clone(&observer)));
+        let faults = Faults::new(cluster.enable_faults, entry.id, Arc::clone(&book), Arc::clone(&observer));
+        let faults = Arc::new(faults.with_throwaway(system::is_throwaway_node()));
         let free_space = Arc::new(FreeSpace::new(&data, cluster.disk, Arc::clone(&faults), Arc::clone(&observer)));
         let links = Links::new(Arc::clone(&faults), Arc::clone(&observer), Arc::clone(&free_space), cluster.timing);
         let for_cluster = credentials.clone().for_cluster(&cluster.cluster_id);

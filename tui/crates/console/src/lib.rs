@@ -85,7 +85,6 @@ pub async fn learn(target: &Target, lesson: Lesson, console_args: &ConsoleArgs) 
     let (sender, inbox) = sender();
     let mut model = model(Some(target), console_args, sender.clock.now());
     model.lesson = Some(Box::new(LessonState::new(&lesson)));
-    model.is_throwaway = lesson.is_slow_motion();
     let mut rpc = Rpc::open(target, &sender)?;
     let target = Target { caller: Caller::Silent, ..target.clone() };
     // Keep `_interrupt` alive until the console exits, because dropping it stops the lesson.

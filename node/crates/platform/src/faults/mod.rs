@@ -1,4 +1,4 @@
-//! Fault injection. The kinds of fault are fixed, and each injected fault has an ID, an expiry and a measured effect.
+//! Fault injection. The kinds of fault are fixed, and each injected fault has an ID and a measured effect.
 //!
 //! This module tracks the active faults. The transport, the driver and the log writer ask it how they are affected
 //! (`effects`). `link` decides what happens to each message on a faulty link, and `line` applies the faults to the
@@ -6,7 +6,8 @@
 //!
 //! Invariants:
 //! - Nothing can be injected unless the node was started with faults enabled.
-//! - The node ends expired faults by itself, even if the client that injected them is gone.
+//! - The node ends expired faults by itself, even if the client that injected them is gone. Only the faults of a
+//!   throwaway cluster may have no expiry, since that cluster ends with the command that started it.
 //! - Healing a nonexistent fault is not an error. Injecting the same fault again resets its expiry. Injecting a
 //!   different fault of the same kind on the same link replaces the earlier fault.
 //! - Effects are counted where they happen, and can still be read after the fault has ended.
@@ -24,7 +25,7 @@ use std::{
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{
     describe::fault_end,
-    faults::{LABEL_MAX, TTL_MAX, check, effect, peer, words},
+    faults::{LABEL_MAX, TTL_DEFAULT, TTL_MAX, UNTIL_HEALED, check, effect, peer, words},
     task,
     wire::{self, FaultEffect, FaultEnd, fault_spec::Fault, observation::What},
 };
@@ -41,9 +42,6 @@ pub use self::{
     line::{FarEnd, Party},
     link::Delivery,
 };
-
-/// How long a fault lasts if the request does not say.
-pub const TTL_DEFAULT: Duration = Duration::from_secs(60);
 
 /// Maximum number of active faults.
 const ACTIVE_MAX: usize = 256;
@@ -64,7 +62,8 @@ pub enum FaultError {
 struct Active {
     fault: Fault,
     since: Instant,
-    until: Instant,
+    /// `None` if the fault lasts until it is healed.
+    until: Option<Instant>,
     label: String,
     /// The effect so far, excluding any ongoing stall.
     measured: FaultEffect,
@@ -109,7 +108,7 @@ impl Active {
         wire::Fault {
             id,
             spec: Some(wire::FaultSpec { fault: Some(self.fault) }),
-            left_ms: millis(self.until.saturating_duration_since(now)),
+            left_ms: self.until.map_or(UNTIL_HEALED, |until| millis(until.saturating_duration_since(now))),
             label: self.label.clone(),
             effect: Some(self.effect(now)),
             end: FaultEnd::Unspecified.into(),
@@ -131,6 +130,8 @@ struct State {
 #[derive(Debug)]
 pub struct Faults {
     enabled: bool,
+    /// The duration of a fault whose request gives none. `None` means until it is healed.
+    default_ttl: Option<Duration>,
     node: NodeId,
     book: Arc<AddressBook>,
     observer: Arc<Observer>,
@@ -143,7 +144,14 @@ impl Faults {
     /// Creates a node's fault registry. Link faults can target any other node in the address book.
     #[must_use]
     pub fn new(enabled: bool, node: NodeId, book: Arc<AddressBook>, observer: Arc<Observer>) -> Faults {
-        Faults { enabled, node, book, observer, state: Mutex::default(), changed: watch::Sender::new(()) }
+        let default_ttl = Some(TTL_DEFAULT);
+        Faults { enabled, default_ttl, node, book, observer, state: Mutex::default(), changed: watch::Sender::new(()) }
+    }
+
+    /// In a throwaway cluster, lets faults last until they are healed, unless their request gives a duration.
+    #[must_use]
+    pub fn with_throwaway(self, is_throwaway: bool) -> Faults {
+        Faults { default_ttl: if is_throwaway { None } else { Some(TTL_DEFAULT) }, ..self }
     }
 
     #[must_use]
@@ -158,12 +166,12 @@ impl Faults {
         }
         let wire::InjectFaultRequest { spec, ttl_ms, label } = request;
         let ttl = match Duration::from_millis(ttl_ms) {
-            Duration::ZERO => TTL_DEFAULT,
+            Duration::ZERO => self.default_ttl,
             ttl if ttl > TTL_MAX => {
                 let message = format!("time to live is {} ms, the limit is {}", ttl.as_millis(), TTL_MAX.as_millis());
                 return Err(FaultError::Invalid(message));
             }
-            ttl => ttl,
+            ttl => Some(ttl),
         };
         if label.len() > LABEL_MAX {
             return Err(FaultError::Invalid(format!("label is {} bytes, the limit is {LABEL_MAX}", label.len())));
@@ -180,11 +188,11 @@ impl Faults {
             let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL);
             std::process::abort() // PID 1 in a container ignores its own SIGKILL.
         }
-        self.add(fault, cluster_time::now() + ttl, label)
+        self.add(fault, ttl.map(|ttl| cluster_time::now() + ttl), label)
     }
 
     /// Adds or renews a validated fault, and starts the task that ends expired faults if it is not running.
-    fn add(self: &Arc<Self>, fault: Fault, until: Instant, label: String) -> Result<wire::Fault, FaultError> {
+    fn add(self: &Arc<Self>, fault: Fault, until: Option<Instant>, label: String) -> Result<wire::Fault, FaultError> {
         let now = cluster_time::now();
         let mut state = self.state();
         // Find the conflicting faults. An identical one is renewed, and the others are replaced.
@@ -227,13 +235,13 @@ impl Faults {
         Ok(report)
     }
 
-    /// Ends faults as they expire. Runs until no faults are active.
+    /// Ends faults as they expire. Runs until no active fault has an expiry.
     async fn expire_faults(self: Arc<Self>) {
         let mut changed = self.changed.subscribe();
         loop {
             let next = {
                 let mut state = self.state();
-                let next = state.active.values().map(|active| active.until).min();
+                let next = state.active.values().filter_map(|active| active.until).min();
                 state.is_expiry_running = next.is_some();
                 next
             };
@@ -241,7 +249,7 @@ impl Faults {
             tokio::select! {
                 () = cluster_time::sleep_until(next) => {
                     let now = cluster_time::now();
-                    self.end(FaultEnd::Expired, |_, active| active.until <= now);
+                    self.end(FaultEnd::Expired, |_, active| active.until.is_some_and(|until| until <= now));
                 }
                 _ = changed.changed() => {}
             }

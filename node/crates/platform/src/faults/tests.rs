@@ -104,6 +104,19 @@ async fn a_fault_expires_and_is_still_listed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn in_a_throwaway_cluster_only_a_fault_with_a_duration_expires() {
+    let faults = Arc::new(Arc::into_inner(faults(true)).unwrap().with_throwaway(true));
+    let lasting = faults.inject(request(cut(2), 0)).unwrap();
+    assert_eq!(lasting.left_ms, UNTIL_HEALED);
+    tokio::time::sleep(2 * TTL_MAX).await;
+
+    faults.inject(request(cut(3), 2_000)).unwrap();
+    faults.changed().changed().await.unwrap();
+    assert_eq!(faults.ended()[0].end(), FaultEnd::Expired);
+    assert_eq!(faults.active(), [lasting]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_repeated_fault_is_extended_and_another_of_its_kind_replaces_it() {
     let faults = faults(true);
     let first = inject(&faults, slow(50));

@@ -1,11 +1,19 @@
-//! Summarises messages and log entries for observers. A summary shows the kind, but none of the data.
+//! Summarises messages and log entries for observers. A summary shows the kind, but none of the data. The one
+//! exception is the value of the key `x` in a demonstration.
 
-use raftdeck_raft::{EntryKind, Index, Raft};
-use raftdeck_shared::wire::{
-    EntryPurpose, EntrySummary, MessageKind, RaftMessage, SentMessage, append_reply::Outcome, raft_message::Body,
+use raftdeck_keys::{Action, Op as KeysOp};
+use raftdeck_raft::{Entry, EntryKind, Index, Raft};
+use raftdeck_shared::{
+    etcd::REGISTER_KEY,
+    wire::{
+        EntryPurpose, EntrySummary, MessageKind, RaftMessage, SentMessage, append_reply::Outcome, raft_message::Body,
+    },
 };
 
-use crate::group::{Command, GroupOp};
+use crate::{
+    group::{Command, GroupOp},
+    key_summary::value_excerpt,
+};
 
 /// How many entries from the end of the log we summarise.
 const ENTRIES_MAX: u64 = 12;
@@ -45,28 +53,37 @@ pub fn of_message(message: &RaftMessage) -> Option<SentMessage> {
     })
 }
 
-/// Summarises the last entries of a log, oldest first.
+/// Summarises the last entries of a log, oldest first. `with_x` adds the values that they put into the key `x`.
 #[must_use]
-pub fn of_last_entries(raft: &Raft) -> Vec<EntrySummary> {
+pub fn of_last_entries(raft: &Raft, with_x: bool) -> Vec<EntrySummary> {
     let (last, _) = raft.log().last();
     let first = Index(last.0.saturating_sub(ENTRIES_MAX) + 1);
-    let entries = raft.log().range(first, last);
-    let summaries = entries.iter().filter_map(|entry| {
-        Some(EntrySummary { index: entry.index.0, term: entry.term.0, purpose: purpose(&entry.kind)?.into() })
-    });
-    summaries.collect()
+    raft.log().range(first, last).iter().filter_map(|entry| of_entry(entry, with_x)).collect()
 }
 
-/// Returns what an entry is for, or `None` if it is too large or cannot be decoded. If its calls have different
+/// Summarises an entry, or returns `None` if it is too large or cannot be decoded. If its calls have different
 /// purposes, we take the one that sorts first.
-fn purpose(kind: &EntryKind) -> Option<EntryPurpose> {
-    match kind {
-        EntryKind::Noop => Some(EntryPurpose::NewLeader),
-        EntryKind::Membership(_) => Some(EntryPurpose::Membership),
-        EntryKind::Command(bytes) if bytes.len() > ENTRY_BYTES_MAX => None,
+fn of_entry(entry: &Entry, with_x: bool) -> Option<EntrySummary> {
+    let (purpose, x) = match &entry.kind {
+        EntryKind::Noop => (EntryPurpose::NewLeader, None),
+        EntryKind::Membership(_) => (EntryPurpose::Membership, None),
+        EntryKind::Command(bytes) if bytes.len() > ENTRY_BYTES_MAX => return None,
         EntryKind::Command(bytes) => {
-            Command::decode(bytes).ok()?.calls.iter().map(|call| purpose_of_op(&call.op)).min()
+            let calls = Command::decode(bytes).ok()?.calls;
+            let purpose = calls.iter().map(|call| purpose_of_op(&call.op)).min()?;
+            let x = if with_x { calls.iter().rev().find_map(|call| written_x(&call.op)) } else { None };
+            (purpose, x)
         }
+    };
+    Some(EntrySummary { index: entry.index.0, term: entry.term.0, purpose: purpose.into(), x })
+}
+
+/// Returns the start of the value, if the operation is a plain put of the key `x`.
+fn written_x(op: &GroupOp) -> Option<String> {
+    let GroupOp::Keys(op) = op else { return None };
+    match op.split().1 {
+        KeysOp::Do(Action::Put(put)) if put.key == REGISTER_KEY && !put.keeps_value => Some(value_excerpt(&put.value)),
+        _ => None,
     }
 }
 

@@ -121,7 +121,7 @@ impl Cluster {
         let node = self.nodes.get(&id)?;
         let mut status = self.status(id)?;
         let up = node.up.as_ref()?;
-        status.entries = summary::of_last_entries(up.scheduler.replica().raft());
+        status.entries = summary::of_last_entries(up.scheduler.replica().raft(), false);
         status.name = id.to_string();
         status.cluster_id = CLUSTER.into();
         status.boot_id = format!("run {}", node.run);

@@ -17,7 +17,7 @@ use serde::Serialize;
 
 use crate::{
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
-    connect::{InGroup, Target},
+    connect::{InGroup, Target, time::TIME_STANDS},
     failure::Failure,
     groups,
     list::{Columns, Reader, Row, column, table},
@@ -212,7 +212,7 @@ impl Report {
             output += &format!("; commit p50 {p50}ms p99 {p99}ms");
         }
         if self.is_time_stopped {
-            output += "\ntime stands: a console has stopped the clock, and nothing commits until it runs again";
+            output += &format!("\n{TIME_STANDS}");
         }
         if !self.groups.is_empty() {
             let all = self.groups.len();

@@ -76,7 +76,7 @@ pub struct Adjustable<'a> {
     /// The `--group` option. If it isn't set, the console fills in the group that it is showing.
     pub group: Option<&'a mut InGroup>,
     /// The `--for` option, which the arrow keys adjust in the confirmation dialog. The facts must not depend on it.
-    pub duration: Option<&'a mut Duration>,
+    pub duration: Option<&'a mut Option<Duration>>,
     /// The `--force` option, if it accepts the loss of the quorum. The facts must not depend on it.
     pub force: Option<&'a mut bool>,
 }

@@ -170,6 +170,11 @@ impl Context {
         Ok(target)
     }
 
+    /// Returns the target, if the command has resolved it.
+    pub(crate) fn resolved_target(&self) -> Option<&Target> {
+        self.resolved_target.get()
+    }
+
     /// Returns the cluster's name, if the command has resolved its target.
     pub fn cluster_name(&self) -> Option<String> {
         self.resolved_target.get().map(Target::name)

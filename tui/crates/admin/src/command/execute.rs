@@ -112,6 +112,11 @@ impl Outcome {
         if !text.is_empty() {
             out.line(text)?;
         }
+        self.complete()
+    }
+
+    /// Returns an error if part of the command failed.
+    pub fn complete(self) -> Result<(), Failure> {
         self.failed.map_or(Ok(()), |why| Err(why.into()))
     }
 

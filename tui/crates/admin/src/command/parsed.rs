@@ -5,7 +5,10 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use clap::ArgMatches;
 use raftdeck_cluster::snapshot::Snapshot;
-use raftdeck_shared::{faults::TTL_MAX, ids::GroupId};
+use raftdeck_shared::{
+    faults::{TTL_DEFAULT, TTL_MAX},
+    ids::GroupId,
+};
 use raftdeck_text::{format_duration, shell_line};
 
 use super::{
@@ -300,17 +303,18 @@ impl Command {
         if phrase.len() <= PHRASE_BYTES_MAX { phrase } else { self.verb.name.to_owned() }
     }
 
-    /// Returns the command's `--for` duration, if it has one.
+    /// Returns the command's `--for` duration or the usual default, if the command has that option.
     pub fn duration(&self) -> Option<Duration> {
-        self.value.clone().adjust(|arguments| arguments.duration.copied())
+        self.value.clone().adjust(|arguments| arguments.duration.map(|duration| duration.unwrap_or(TTL_DEFAULT)))
     }
 
     /// Sets the command's `--for` duration, if it has one. The duration is capped at the maximum for a fault.
     pub fn set_duration(&mut self, wanted: Duration) {
         self.value.adjust(|arguments| {
             if let Some(duration) = arguments.duration {
-                *duration = wanted.min(TTL_MAX);
-                words::set_option(&mut self.words, "--for", &format_duration(*duration));
+                let capped = wanted.min(TTL_MAX);
+                *duration = Some(capped);
+                words::set_option(&mut self.words, "--for", &format_duration(capped));
             }
         });
     }

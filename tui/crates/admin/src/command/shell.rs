@@ -4,12 +4,15 @@
 //! below the reply. Scripts are never prompted, and skip the facts that only a preview needs.
 
 use std::{
+    convert::Infallible,
+    future::pending,
     io::{self, IsTerminal as _},
     time::Duration,
 };
 
 use raftdeck_shared::plain::plain;
 use rustix::{process, termios};
+use tokio::time::sleep;
 
 use super::{
     change::Risk,
@@ -18,12 +21,34 @@ use super::{
     parsed::Command,
     preview::Preview,
 };
-use crate::failure::{Failure, print_to_stderr};
+use crate::{
+    connect::time,
+    failure::{Failure, print_to_stderr},
+};
 
 /// Timeout for each fact that is only needed for the preview below the reply.
 const PREVIEW_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub async fn run(mut command: Command, context: &Context) -> Result<(), Failure> {
+pub async fn run(command: Command, context: &Context) -> Result<(), Failure> {
+    tokio::select! {
+        biased;
+        done = Box::pin(confirm_and_run(command, context)) => done,
+        never = Box::pin(report_stopped_clock(context)) => match never {},
+    }
+}
+
+/// Says once that the cluster's clock is stopped, if the command has not finished promptly.
+async fn report_stopped_clock(context: &Context) -> Infallible {
+    sleep(time::REAL_TIME_GRACE).await;
+    if let Some(target) = context.resolved_target()
+        && time::wait_until_stopped(target).await
+    {
+        print_to_stderr(time::TIME_STANDS);
+    }
+    pending().await
+}
+
+async fn confirm_and_run(mut command: Command, context: &Context) -> Result<(), Failure> {
     if command.names_leader() {
         command = command.with_leader(&context.target()?.snapshot().await?, None)?;
     }

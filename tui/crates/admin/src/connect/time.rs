@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use raftdeck_cluster::snapshot::Status;
 use raftdeck_shared::wire::ClusterClock;
 use raftdeck_text::values::now_ms;
 use tokio::time::sleep;
@@ -13,7 +14,11 @@ use super::{Target, one_node};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How much real time passes before a timeout starts following the cluster's clock. Most requests finish sooner.
-const REAL_TIME_GRACE: Duration = Duration::from_secs(1);
+pub const REAL_TIME_GRACE: Duration = Duration::from_secs(1);
+
+/// What a command prints about a stopped clock.
+pub(crate) const TIME_STANDS: &str =
+    "time stands: a console has stopped the clock, and nothing commits until it runs again";
 
 /// Measures elapsed cluster time, starting at the first reading.
 #[derive(Debug)]
@@ -66,11 +71,9 @@ impl Stopwatch {
         }
     }
 
-    /// Fetches the clock setting from the first node that responds.
+    /// Fetches the clock setting.
     async fn poll(&mut self) {
-        for member in &self.target.members {
-            let answer = one_node::status(&self.target.credentials, &member.api, one_node::STATUS_TIMEOUT).await;
-            let Ok(status) = answer else { continue };
+        if let Some(status) = first_status(&self.target).await {
             let Some(setting) = status.clock else {
                 self.next_poll = None;
                 return;
@@ -78,10 +81,34 @@ impl Stopwatch {
             if setting.supersedes(&self.setting) {
                 self.setting = setting;
             }
-            break;
         }
         self.next_poll = Some(Instant::now() + POLL_INTERVAL);
     }
+}
+
+/// Returns the status of the first node that responds.
+async fn first_status(target: &Target) -> Option<Status> {
+    for member in &target.members {
+        if let Ok(status) = one_node::status(&target.credentials, &member.api, one_node::STATUS_TIMEOUT).await {
+            return Some(status);
+        }
+    }
+    None
+}
+
+/// Waits until the cluster's clock is stopped, and then returns true. Returns false if the cluster has no adjustable
+/// clock, or if no node responds.
+pub(crate) async fn wait_until_stopped(target: &Target) -> bool {
+    if target.file.as_ref().is_some_and(|file| !file.timing.is_slow_motion()) {
+        return false;
+    }
+    while let Some(setting) = first_status(target).await.and_then(|status| status.clock) {
+        if setting.speed_at(now_ms()) == 0 {
+            return true;
+        }
+        sleep(REAL_TIME_GRACE).await;
+    }
+    false
 }
 
 /// Awaits `request`. Returns `None` if it doesn't complete within `limit` of cluster time.

@@ -4,18 +4,19 @@
 //! other nodes. A node that is on no side keeps all its links. We cut each link at both ends, or at one end if only
 //! that one is reachable. A one-way cut is injected at the sender.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use clap::Args;
 use raftdeck_cluster::{health::Disruption, snapshot::Snapshot};
 use raftdeck_shared::{
+    faults,
     ids::NodeId,
     wire::{CutFault, OneWayCutFault, fault_spec::Fault},
 };
-use raftdeck_text::{count, format_duration, ms};
+use raftdeck_text::{count, ms};
 use serde::Serialize;
 
-use super::timed::{FaultArgs, Faults, InjectedFault, Timed};
+use super::timed::{FaultArgs, Faults, InjectedFault, Lifetime, Timed};
 use crate::{
     command::{ForRows, SelectedRows, execute::Outcome, words},
     failure::Failure,
@@ -95,14 +96,24 @@ impl FaultArgs for Cut {
     }
 
     /// Reports what each side can still do, instead of listing every fault.
-    fn outcome(&self, cluster: &Snapshot, _: Vec<InjectedFault>, duration: Duration) -> Result<Outcome, Failure> {
+    fn outcome(&self, cluster: &Snapshot, done: Vec<InjectedFault>, lifetime: Lifetime) -> Result<Outcome, Failure> {
         let sides = self.sides(cluster)?;
-        let cut: Vec<_> = sides.links().iter().map(|(a, b)| [cluster.name(*a), cluster.name(*b)]).collect();
-        let effect = sides.effect(cluster);
-        let links = count(cut.len(), "link");
-        let text =
-            format!("{links} cut for {} (`heal` ends it sooner)\n{}", format_duration(duration), effect.join("\n"));
-        let report = CutReport { cut, one_way: self.one_way, for_ms: ms(duration), effect };
+        // Either end is enough to cut a link, so a link stays open only if both ends have failed.
+        let is_cut_at = |node: NodeId, peer: NodeId| {
+            done.iter().any(|injected| injected.node == node && faults::peer(&injected.fault) == Some(peer.0))
+        };
+        let links = Vec::from_iter(sides.links().into_iter().filter(|(a, b)| is_cut_at(*a, *b) || is_cut_at(*b, *a)));
+        let cut = Vec::from_iter(links.iter().map(|(a, b)| [cluster.name(*a), cluster.name(*b)]));
+        let direction = match &sides.0[..] {
+            [from, to] if self.one_way => {
+                format!(" one way, from {} to {},", cluster.names(from, ","), cluster.names(to, ","))
+            }
+            _ => String::new(),
+        };
+        let effect = sides.effect(cluster, &links);
+        let headline = format!("{} cut{direction} {}", count(cut.len(), "link"), lifetime.describe("heal"));
+        let text = format!("{headline}\n{}", effect.join("\n"));
+        let report = CutReport { cut, one_way: self.one_way, for_ms: ms(lifetime.duration()), effect };
         Ok(Outcome::new(&report, text))
     }
 
@@ -113,7 +124,7 @@ impl FaultArgs for Cut {
 
 impl ForRows for Timed<Cut> {
     fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
-        Timed::with_default_duration(Cut { sides: vec![selected_rows.nodes()?.join(",")], one_way: false })
+        Ok(Timed::with_default_duration(Cut { sides: vec![selected_rows.nodes()?.join(",")], one_way: false }))
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -168,9 +179,9 @@ impl Sides {
         links
     }
 
-    /// Describes whether each side has a quorum after the cut, taking existing cuts into account.
-    fn effect(&self, cluster: &Snapshot) -> Vec<String> {
-        let cuts = self.links().into_iter().map(|(a, b)| Disruption::Fault(a, Fault::Cut(CutFault { peer: b.0 })));
+    /// Describes whether each side has a quorum once `links` are cut, taking existing cuts into account.
+    fn effect(&self, cluster: &Snapshot, links: &[(NodeId, NodeId)]) -> Vec<String> {
+        let cuts = links.iter().map(|(a, b)| Disruption::Fault(*a, Fault::Cut(CutFault { peer: b.0 })));
         let health = cluster.health.after(&Vec::from_iter(cuts));
         let after = &health.first().network;
         let describe_side = |side: &Vec<NodeId>| {
@@ -246,7 +257,8 @@ mod tests {
     }
 
     fn effect(words: &str, cluster: &Snapshot) -> Vec<String> {
-        Sides::parse(&[words.to_owned()], cluster).unwrap().effect(cluster)
+        let sides = Sides::parse(&[words.to_owned()], cluster).unwrap();
+        sides.effect(cluster, &sides.links())
     }
 
     #[test]

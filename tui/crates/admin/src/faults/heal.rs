@@ -5,7 +5,6 @@
 use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_cluster::snapshot::{Node, Snapshot};
-use raftdeck_text::count;
 use serde::Serialize;
 
 use crate::{
@@ -62,7 +61,17 @@ impl Heal {
 #[derive(Serialize)]
 struct HealReport<'a> {
     healed: Vec<HealedNode<'a>>,
-    unreachable: Vec<&'a String>,
+    unreachable: Vec<&'a str>,
+}
+
+impl HealReport<'_> {
+    /// Names the nodes instead of counting their faults, because a single cut is a fault at each end of each link.
+    fn sentence(&self) -> String {
+        let nodes = Vec::from_iter(self.healed.iter().filter(|node| node.faults > 0).map(|node| node.node));
+        let done =
+            if nodes.is_empty() { "no fault to heal".to_owned() } else { format!("healed {}", nodes.join(", ")) };
+        if self.unreachable.is_empty() { done } else { format!("{done}; cannot reach {}", self.unreachable.join(", ")) }
+    }
 }
 
 #[derive(Serialize)]
@@ -115,26 +124,26 @@ impl Change for Heal {
         .await;
         let mut healed = Vec::new();
         let mut unreachable = Vec::new();
-        let mut lines = Vec::new();
+        let mut failures = Vec::new();
         for ((node, _), answer) in faults_by_node.iter().zip(answers) {
             let name = &node.name;
             match answer {
-                Ok(reply) => {
-                    let faults = reply.healed.len();
-                    healed.push(HealedNode { node: name, faults });
-                    lines.push(format!("{name}: {} healed", count(faults, "fault")));
-                }
+                Ok(reply) => healed.push(HealedNode { node: name, faults: reply.healed.len() }),
                 Err(status) if one_node::refused(&status) => {
-                    return Err(format!("{name}: {}", one_node::describe_status(&status)).into());
+                    failures.push(format!("{name}: {}", one_node::describe_status(&status)));
                 }
                 Err(status) if !self.what.is_empty() => {
-                    return Err(format!("{name} is not reachable: {}", one_node::describe_status(&status)).into());
+                    failures.push(format!("{name} is not reachable: {}", one_node::describe_status(&status)));
                 }
-                Err(_) => unreachable.push(name),
+                Err(_) => unreachable.push(name.as_str()),
             }
         }
-        lines.extend(unreachable.iter().map(|name| format!("{name}: not reachable")));
-        Ok(Outcome::new(&HealReport { healed, unreachable }, lines.join("\n")))
+        if healed.is_empty() && !failures.is_empty() {
+            return Err(failures.swap_remove(0).into());
+        }
+        let report = HealReport { healed, unreachable };
+        let failed = (!failures.is_empty()).then(|| format!("only some nodes were healed; {}", failures.join("; ")));
+        Ok(Outcome { failed, ..Outcome::new(&report, report.sentence()) })
     }
 
     fn adjustable(&mut self) -> Adjustable<'_> {

@@ -4,7 +4,7 @@ use clap::Args;
 use raftdeck_cluster::faults::{describe, effect, kind, location};
 use raftdeck_shared::{
     describe::fault_end,
-    faults,
+    faults::{self, UNTIL_HEALED},
     ids::NodeId,
     plain::plain,
     wire::{Fault, FaultEffect},
@@ -59,7 +59,11 @@ impl Resource for Faults {
 
     fn rows(report: &Report) -> Vec<Row> {
         let row = |fault: &Listed| {
-            let left = fault.ended.map_or_else(|| format!("{} s", fault.left_ms.div_ceil(1000)), str::to_owned);
+            let left = match fault.ended {
+                Some(how) => how.to_owned(),
+                None if fault.lasts_until_healed => "until healed".to_owned(),
+                None => format!("{} s", fault.left_ms.div_ceil(1000)),
+            };
             fault.row().field("what", &*fault.what).field("where", &*fault.place).field("ended", left)
         };
         report.faults.iter().map(row).collect()
@@ -83,6 +87,8 @@ pub struct Listed {
     #[serde(rename = "where")]
     place: String,
     left_ms: u64,
+    #[serde(skip)]
+    lasts_until_healed: bool,
     ended: Option<&'static str>,
     label: String,
     effect: String,
@@ -94,13 +100,15 @@ pub struct Listed {
 impl Listed {
     pub fn of(node: NodeId, fault: &Fault, has_ended: bool, name: NameOf<'_>) -> Listed {
         let measured = fault.effect.unwrap_or_default();
+        let lasts_until_healed = fault.left_ms == UNTIL_HEALED;
         Listed {
             id: format!("{}:{}", name(node), fault.id),
             node: name(node),
             kind: kind(fault).map_or("unknown", faults::kind),
             what: describe(fault),
             place: kind(fault).map_or_else(|| name(node), |kind| location(&name(node), kind, name)),
-            left_ms: if has_ended { 0 } else { fault.left_ms },
+            left_ms: if has_ended || lasts_until_healed { 0 } else { fault.left_ms },
+            lasts_until_healed,
             ended: has_ended.then(|| fault_end(fault.end())),
             label: plain(&fault.label),
             effect: if has_ended && measured == FaultEffect::default() { "nothing".into() } else { effect(fault) },

@@ -1,11 +1,12 @@
 //! Code shared by all timed faults: injecting them into nodes, and previewing their effect on the quorum.
 //!
 //! Invariants:
-//! - If the plan finds that any node would refuse its fault or is unreachable, no fault is injected.
+//! - If the plan finds that any node would refuse its fault or is unreachable, no fault is injected. If a node
+//!   fails later, the faults on the other nodes stay active, and the command reports both parts.
 //! - A preview assumes the worst about every fault, new or active. A link counts as cut if it loses all messages,
 //!   flaps, or is too slow for an election. A node counts as down if its disk stalls for an election timeout.
 
-use std::{fmt::Debug, time::Duration};
+use std::{collections::BTreeSet, fmt::Debug, time::Duration};
 
 use clap::Args;
 use futures_util::future::join_all;
@@ -16,12 +17,13 @@ use raftdeck_cluster::{
 };
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::{
-    faults::{self, TTL_MAX},
+    faults::{self, TTL_DEFAULT, TTL_MAX},
     ids::NodeId,
     wire::fault_spec::Fault,
 };
 use raftdeck_text::{format_duration, ms, values};
 use serde::Serialize;
+use tonic::{Code, Status};
 
 use crate::{
     command::{
@@ -34,21 +36,53 @@ use crate::{
     failure::Failure,
 };
 
-const DURATION_DEFAULT: &str = "60s";
-
 /// A command that sets faults for a time.
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Timed<F: Args> {
     #[command(flatten)]
     pub(super) fault: F,
-    /// How long it lasts (max 10m); it then heals by itself
-    #[arg(long = "for", value_name = "DURATION", default_value = DURATION_DEFAULT, value_parser = parse_duration)]
-    lasts: Duration,
+    /// How long it lasts (max 10m) [default: 60s; in a demo or a lesson, until it is healed]
+    #[arg(long = "for", value_name = "DURATION", value_parser = parse_duration)]
+    lasts: Option<Duration>,
 }
 
 impl<F: Args> Timed<F> {
-    pub(super) fn with_default_duration(fault: F) -> Result<Timed<F>, Failure> {
-        Ok(Timed { fault, lasts: parse_duration(DURATION_DEFAULT)? })
+    pub(super) fn with_default_duration(fault: F) -> Timed<F> {
+        Timed { fault, lasts: None }
+    }
+
+    fn lifetime(&self, cluster: &Snapshot) -> Lifetime {
+        match self.lasts {
+            Some(duration) => Lifetime::For(duration),
+            None if cluster.is_throwaway() => Lifetime::UntilHealed,
+            None => Lifetime::For(TTL_DEFAULT),
+        }
+    }
+}
+
+/// How long a fault lasts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lifetime {
+    For(Duration),
+    /// Only the nodes of a throwaway cluster allow this.
+    UntilHealed,
+}
+
+impl Lifetime {
+    /// Returns the duration as requests and JSON give it, where zero means until healed.
+    pub(crate) fn duration(self) -> Duration {
+        match self {
+            Lifetime::For(duration) => duration,
+            Lifetime::UntilHealed => Duration::ZERO,
+        }
+    }
+
+    /// Says how long a fault lasts, given the command that heals it.
+    pub(super) fn describe(self, heal: &str) -> String {
+        match self {
+            Lifetime::For(duration) => format!("for {} (`{heal}` ends it sooner)", format_duration(duration)),
+            Lifetime::UntilHealed => format!("until `{heal}`"),
+        }
     }
 }
 
@@ -81,12 +115,12 @@ pub(super) trait FaultArgs: Args + Clone + Debug + Send + Sync + 'static {
     fn faults(&self, cluster: &Snapshot) -> Result<Faults, Failure>;
 
     /// Reports the faults that were injected. By default, this prints a line for each fault.
-    fn outcome(&self, _: &Snapshot, faults: Vec<InjectedFault>, duration: Duration) -> Result<Outcome, Failure> {
-        let line = |InjectedFault { id, kind: _, what, place }: &InjectedFault| {
-            format!("{place}: {what} for {} (`heal {id}` ends it sooner)", format_duration(duration))
+    fn outcome(&self, _: &Snapshot, faults: Vec<InjectedFault>, lifetime: Lifetime) -> Result<Outcome, Failure> {
+        let line = |InjectedFault { id, what, place, .. }: &InjectedFault| {
+            format!("{place}: {what} {}", lifetime.describe(&format!("heal {id}")))
         };
         let text = faults.iter().map(line).collect::<Vec<_>>().join("\n");
-        Ok(Outcome::new(&FaultsReport { faults, for_ms: ms(duration) }, text))
+        Ok(Outcome::new(&FaultsReport { faults, for_ms: ms(lifetime.duration()) }, text))
     }
 }
 
@@ -108,7 +142,10 @@ impl<F: FaultArgs> Change for Timed<F> {
         let injection = Injection::new(cluster, self.fault.faults(cluster)?)?;
         let mut preview = preview(cluster, prompt, &injection.faults);
         if !injection.faults.iter().any(|(_, fault)| ends_process(fault)) {
-            preview.note += &format!(" The fault ends after {}.", format_duration(self.lasts));
+            preview.note += &match self.lifetime(cluster) {
+                Lifetime::For(duration) => format!(" The fault ends after {}.", format_duration(duration)),
+                Lifetime::UntilHealed => " The fault lasts until you heal it.".to_owned(),
+            };
             // The new faults have no ids yet, so the undo is a plain `heal`. Only offer it if that would not also end
             // earlier faults.
             if !cluster.health.has_faults() {
@@ -119,8 +156,9 @@ impl<F: FaultArgs> Change for Timed<F> {
     }
 
     async fn apply(&self, injection: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        let injected = injection.inject(&context.target()?, self.lasts).await?;
-        self.fault.outcome(&injection.cluster, injected, self.lasts)
+        let lifetime = self.lifetime(&injection.cluster);
+        let Injected { faults, failed } = injection.inject(&context.target()?, lifetime).await?;
+        Ok(Outcome { failed, ..self.fault.outcome(&injection.cluster, faults, lifetime)? })
     }
 
     fn adjustable(&mut self) -> Adjustable<'_> {
@@ -136,13 +174,24 @@ pub(super) struct InjectedFault {
     what: String,
     #[serde(rename = "where")]
     place: String,
+    #[serde(skip)]
+    pub(super) node: NodeId,
+    #[serde(skip)]
+    pub(super) fault: Fault,
+}
+
+/// The result of an injection that has reached at least one node.
+pub(super) struct Injected {
+    pub(super) faults: Vec<InjectedFault>,
+    /// If some faults were not injected, names them and those that were.
+    pub(super) failed: Option<String>,
 }
 
 /// Faults that have been checked and are ready to inject.
 #[derive(Debug)]
 pub struct Injection {
     /// The cluster before the faults. We need it for node addresses and for the reply.
-    cluster: Snapshot,
+    pub(super) cluster: Snapshot,
     faults: Faults,
 }
 
@@ -155,22 +204,49 @@ impl Injection {
         Ok(Injection { cluster: cluster.clone(), faults })
     }
 
-    /// Injects all faults concurrently.
-    pub(super) async fn inject(&self, target: &Target, duration: Duration) -> Result<Vec<InjectedFault>, Failure> {
+    /// Injects all faults concurrently. Fails if no node confirms its fault.
+    pub(super) async fn inject(&self, target: &Target, lifetime: Lifetime) -> Result<Injected, Failure> {
         let cluster = &self.cluster;
-        let injected = self.faults.iter().filter_map(|(node, fault)| Some((cluster.by_id(*node)?, *fault)));
-        let injected = injected.map(|(node, fault)| async move {
-            let name = &node.name;
+        let planned = self.faults.iter().filter_map(|(id, fault)| Some((*id, cluster.by_id(*id)?, *fault)));
+        let requests = planned.map(|(node_id, node, fault)| async move {
             let what = faults::words(&fault);
-            let place = location(name, &fault, |id| cluster.name(id));
-            match one_node::inject(&target.credentials, &node.api, fault, duration, target.caller.label()).await {
+            let place = location(&node.name, &fault, |id| cluster.name(id));
+            let label = target.caller.label();
+            match one_node::inject(&target.credentials, &node.api, fault, lifetime.duration(), label).await {
                 Ok(injected) => {
-                    Ok(InjectedFault { id: format!("{name}:{}", injected.id), kind: faults::kind(&fault), what, place })
+                    let id = format!("{}:{}", node.name, injected.id);
+                    Ok(InjectedFault { id, kind: faults::kind(&fault), what, place, node: node_id, fault })
                 }
-                Err(status) => Err(format!("{place}: cannot set {what}: {}", one_node::describe_status(&status))),
+                Err(status) => Err(format!("{place}: {}", describe_failure(&what, &status))),
             }
         });
-        Ok(join_all(injected).await.into_iter().collect::<Result<Vec<_>, String>>()?)
+        let mut faults = Vec::new();
+        let mut failures = Vec::new();
+        for result in join_all(requests).await {
+            match result {
+                Ok(fault) => faults.push(fault),
+                Err(why) => failures.push(why),
+            }
+        }
+        if failures.is_empty() {
+            return Ok(Injected { faults, failed: None });
+        }
+        let failures = failures.join("; ");
+        if faults.is_empty() {
+            return Err(failures.into());
+        }
+        let reached = BTreeSet::from_iter(faults.iter().map(|fault| fault.node));
+        let failed = format!("the fault took effect only on {}; {failures}", cluster.names(&reached, ", "));
+        Ok(Injected { faults, failed: Some(failed) })
+    }
+}
+
+/// Says why a node did not confirm a fault. After a timeout, we cannot tell whether the node has injected it.
+fn describe_failure(what: &str, status: &Status) -> String {
+    let why = one_node::describe_status(status);
+    match status.code() {
+        Code::DeadlineExceeded => format!("{what} may or may not be set: {why}"),
+        _ => format!("cannot set {what}: {why}"),
     }
 }
 

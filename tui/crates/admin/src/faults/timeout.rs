@@ -9,7 +9,7 @@ use raftdeck_shared::{
     wire::{ElectionTimeoutFault, fault_spec::Fault},
 };
 
-use super::timed::{Faults, Injection};
+use super::timed::{Faults, Injected, Injection, Lifetime};
 use crate::{
     command::{
         ForRows, SelectedRows,
@@ -75,9 +75,10 @@ impl Change for Timeout {
     }
 
     async fn apply(&self, injection: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        injection.inject(&context.target()?, TIMEOUT).await?;
-        let text = format!("election timeout expires now: {}", self.nodes.join(", "));
-        Ok(Outcome::reported_by_nodes(&self.nodes, text))
+        let Injected { faults, failed } = injection.inject(&context.target()?, Lifetime::For(TIMEOUT)).await?;
+        let nodes = Vec::from_iter(faults.iter().map(|fault| injection.cluster.name(fault.node)));
+        let text = format!("election timeout expires now: {}", nodes.join(", "));
+        Ok(Outcome { failed, ..Outcome::reported_by_nodes(&nodes, text) })
     }
 }
 

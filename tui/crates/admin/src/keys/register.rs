@@ -1,20 +1,22 @@
-//! Reads and writes the key `x` on a chosen node, for the slow-motion demo.
+//! Reads and writes the key `x` on a chosen node, for a demonstration in slow motion.
 //!
 //! We bypass the normal key-value client, because each call must go to exactly one node, without retries, and must time
-//! out by the cluster's clock.
+//! out by the cluster's clock. Without retries we need no session either, so a read adds nothing to the log.
 
 use std::time::Duration;
 
 use raftdeck_shared::{
     client::{Channel, ClientError, error_of_attempt},
-    etcd::etcdserverpb::{PutRequest, RangeRequest, kv_client::KvClient},
+    etcd::{
+        REGISTER_KEY,
+        etcdserverpb::{PutRequest, RangeRequest, kv_client::KvClient},
+    },
+    ids::GroupId,
     plain::plain,
 };
-use tonic::{Code, Request, Response, Status, metadata::MetadataValue};
+use tonic::{Code, Request, Status};
 
-use crate::connect::{Target, time};
-
-pub const KEY: &str = "x";
+use crate::connect::{Target, one_node::for_group, time};
 
 /// Timeout for a call. Only a frozen node takes this long.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -35,9 +37,9 @@ pub enum Call {
 pub type Answer = Result<Option<String>, ClientError>;
 
 /// Sends one call to the node at `api`, and returns the node's answer.
-pub async fn call(target: &Target, api: &str, call: Call) -> Answer {
+pub async fn call(target: &Target, api: &str, group: Option<GroupId>, call: Call) -> Answer {
     let channel = target.credentials.channel(api).map_err(|error| ClientError::NotDone(error.to_string()))?;
-    match time::timeout(target, TIMEOUT, send(KvClient::new(channel), call)).await {
+    match time::timeout(target, TIMEOUT, send(KvClient::new(channel), group, call)).await {
         Some(Ok(value)) => Ok(value),
         Some(Err(status)) if status.code() == Code::Unavailable && status.message() == NO_LEADER => {
             Err(ClientError::NotDone("no leader with a majority".into()))
@@ -47,24 +49,14 @@ pub async fn call(target: &Target, api: &str, call: Call) -> Answer {
     }
 }
 
-async fn send(mut node: KvClient<Channel>, call: Call) -> Result<Option<String>, Status> {
-    let read = RangeRequest { key: KEY.into(), ..RangeRequest::default() };
-    let reply = match call {
-        Call::Write(value) => {
-            let put = PutRequest { key: KEY.into(), value: value.to_string().into(), ..PutRequest::default() };
-            node.put(require_leader(put)).await?;
-            return Ok(Some(value.to_string()));
-        }
-        Call::LocalRead => node.range(RangeRequest { serializable: true, ..read }).await,
-        Call::LinearizableRead => node.range(require_leader(read)).await,
-    };
-    Ok(reply.map(Response::into_inner)?.kvs.pop().map(|found| plain(&String::from_utf8_lossy(&found.value))))
-}
-
-/// Marks a request so that a node without a leader refuses it. Otherwise the node would look for a leader through the
-/// API ports, bypassing any injected cut.
-fn require_leader<T>(message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-    request
+async fn send(mut node: KvClient<Channel>, group: Option<GroupId>, call: Call) -> Result<Option<String>, Status> {
+    if let Call::Write(value) = call {
+        let put = PutRequest { key: REGISTER_KEY.into(), value: value.to_string().into(), ..PutRequest::default() };
+        node.put(for_group(Request::new(put), group)).await?;
+        return Ok(Some(value.to_string()));
+    }
+    let serializable = call == Call::LocalRead;
+    let read = RangeRequest { key: REGISTER_KEY.into(), serializable, ..RangeRequest::default() };
+    let mut reply = node.range(for_group(Request::new(read), group)).await?.into_inner();
+    Ok(reply.kvs.pop().map(|found| plain(&String::from_utf8_lossy(&found.value))))
 }

@@ -1,9 +1,9 @@
 //! Implements a scenario's [`World`] on a real cluster. It blocks while waiting, so it must run on its own thread.
 //!
-//! Faults are injected for the maximum duration that nodes allow, since the scenario heals them explicitly.
+//! Faults are injected for as long as the nodes allow, since the scenario heals them explicitly.
 
 use std::{
-    cell::RefCell,
+    cell::{OnceCell, RefCell},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -36,9 +36,9 @@ use super::{
     host::RealHost,
 };
 use crate::{
-    command::{self, verbs::Verbs},
+    command::{self, Outcome, verbs::Verbs},
     connect::{CALL_TIMEOUT, Target, one_node, ready, time::Stopwatch},
-    faults::kill,
+    faults::{kill, timed::Lifetime},
     launch::{ClusterDirectory, bit_flip::flip_jobs},
 };
 
@@ -67,6 +67,8 @@ pub struct Real {
     verbs: Verbs,
     /// Whether a shell line has injected a fault. If so, `heal` removes those faults too.
     has_shell_faults: bool,
+    /// What the nodes reported before the first fault.
+    is_throwaway: OnceCell<bool>,
     pub(super) clients: Clients,
     started: Instant,
     /// Scenario time follows the cluster's clock, which a console may stop.
@@ -93,6 +95,7 @@ impl Real {
             target,
             verbs,
             has_shell_faults: false,
+            is_throwaway: OnceCell::new(),
             started: Instant::now(),
             conditions: LinkFault::default(),
             load: None,
@@ -168,8 +171,8 @@ impl Real {
             let resolved = cluster.and_then(|cluster| command.with_leader(&cluster, None));
             command = resolved.map_err(|failure| unexpected(failure.message()))?;
         }
-        let done = self.runtime.block_on(command.run(&target)).map_err(|failure| unexpected(failure.message()))?;
-        done.failed.map_or(Ok(()), |why| Err(Stop::Unexpected(why)))
+        let done = self.runtime.block_on(command.run(&target));
+        done.and_then(Outcome::complete).map_err(|failure| unexpected(failure.message()))
     }
 
     /// Runs a shell line and waits for it. A submit to a specific node continues in the background, like `submit n1`.
@@ -208,8 +211,10 @@ impl Real {
     pub(super) fn inject(&self, faults: Vec<(NodeId, Fault)>) -> Result<(), Stop> {
         let faults = faults.into_iter().map(|(node, fault)| Ok((node, self.api(node)?, fault)));
         let faults = faults.collect::<Result<Vec<_>, Stop>>()?;
+        let is_throwaway = *self.is_throwaway.get_or_init(|| self.snapshot().is_throwaway());
+        let lifetime = if is_throwaway { Lifetime::UntilHealed } else { Lifetime::For(TTL_MAX) };
         let set = faults.into_iter().map(|(node, api, fault)| async move {
-            let set = one_node::inject(&self.target.credentials, &api, fault, TTL_MAX, LABEL).await;
+            let set = one_node::inject(&self.target.credentials, &api, fault, lifetime.duration(), LABEL).await;
             set.map(drop).map_err(|status| unexpected(format!("{node}: {}", one_node::describe_status(&status))))
         });
         self.runtime.block_on(join_all(set)).into_iter().collect()

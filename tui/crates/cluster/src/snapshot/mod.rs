@@ -97,6 +97,12 @@ impl Snapshot {
         self.nodes.iter().filter_map(Node::status)
     }
 
+    /// Returns true if the cluster ends with the command that started it, as that of a demo or a lesson does.
+    pub fn is_throwaway(&self) -> bool {
+        let mut statuses = self.nodes.iter().filter_map(|node| node.last_status.as_ref()).peekable();
+        statuses.peek().is_some() && statuses.all(|status| status.throwaway)
+    }
+
     fn status_of(&self, id: NodeId) -> Option<&Status> {
         self.statuses().find(|status| status.id() == id)
     }

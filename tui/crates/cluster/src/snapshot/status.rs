@@ -68,6 +68,9 @@ impl Status {
         message.entries.truncate(LIST_MAX);
         message.known.truncate(LIST_MAX);
         message.groups.truncate(GROUPS_MAX);
+        for value in message.entries.iter_mut().flat_map(|entry| &mut entry.x).chain(&mut message.x) {
+            *value = clean(value);
+        }
         // The history keeps thousands of statuses, so drop the fields that we never show.
         message.peers.shrink_to_fit();
         message.ended_faults = Vec::new();
@@ -102,6 +105,7 @@ impl Status {
         (message.membership, message.queues, message.other_queues, message.commit_latency) = Default::default();
         message.first = 0;
         message.entries.clear();
+        message.x = None;
         message.peers.iter_mut().for_each(|peer| peer.match_index = 0);
         Status { message, tail: Tail::default() }
     }

@@ -19,6 +19,7 @@ pub mod order;
 pub mod outage;
 pub mod overview;
 pub mod partition_layout;
+mod register;
 mod reports;
 pub mod submit_step;
 pub mod work;
@@ -30,6 +31,7 @@ use std::{
 
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::{
+    faults::UNTIL_HEALED,
     ids::{GroupId, Index, NodeId, Term},
     wire::{Fault, Job, KeysSummary, ListReply, Observation, QueueStatus, Reason, Role, observation::What},
 };
@@ -100,8 +102,6 @@ pub struct World {
     pub figures: Figures,
     pub jobs: Option<Arc<ListReply>>,
     pub job: Option<Arc<Job>>,
-    /// True in the slow demo, which deliberately has no workers. Their absence is then not a problem.
-    pub expects_no_workers: bool,
     /// The current line of the scenario.
     pub script: String,
     /// The Unix time of the fact being applied, which is used for the console's own events.
@@ -217,6 +217,21 @@ impl World {
         let all = || self.live_statuses().flat_map(|s| s.faults.iter().map(|fault| (s.id(), faults::cut(fault))));
         let links: BTreeSet<_> = all().filter_map(|(a, b)| b.map(|b| (a.min(b), a.max(b)))).collect();
         (links.len(), all().filter(|(_, cut)| cut.is_none()).count())
+    }
+
+    /// Returns the time left of each active fault that ends by itself.
+    pub fn faults_left_ms(&self) -> impl Iterator<Item = u64> {
+        let statuses = self.nodes.iter().filter(|node| node.live()).filter_map(|node| node.status.as_ref());
+        statuses.flat_map(|(status, at)| {
+            let age_ms = self.age_ms(at.unix_ms);
+            let timed = status.faults.iter().filter(|fault| fault.left_ms != UNTIL_HEALED);
+            timed.map(move |fault| fault.left_ms.saturating_sub(age_ms))
+        })
+    }
+
+    /// See [`Snapshot::is_throwaway`].
+    pub fn is_throwaway(&self) -> bool {
+        self.snapshot().is_throwaway()
     }
 
     /// Whether the nodes delay their messages for a demonstration.

@@ -27,7 +27,11 @@ pub struct PartitionLayout {
 impl World {
     pub(super) fn track_partition_layout(&mut self) {
         let now_ms = self.now.run_ms;
-        let found = self.snapshot().selected_group().network.sides();
+        let mut found = self.snapshot().selected_group().network.sides();
+        // A one-way cut costs a quorum just as a partition does, but messages still cross it.
+        if self.has_one_way_link(&found) {
+            found.clear();
+        }
         let partitioned_since_ms =
             (!found.is_empty()).then(|| self.partition_layout.partitioned_since_run_ms.unwrap_or(now_ms));
         self.partition_layout.partitioned_since_run_ms = partitioned_since_ms;
@@ -39,6 +43,15 @@ impl World {
             self.partition_layout.before = std::mem::replace(&mut self.partition_layout.sides, sides);
             self.partition_layout.changed_run_ms = Some(now_ms);
         }
+    }
+
+    /// Returns true if some link between two of the sides is cut in only one direction.
+    fn has_one_way_link(&self, sides: &[Nodes]) -> bool {
+        let is_one_way = |from: &NodeId, to: &NodeId| self.is_cut(*from, *to) && !self.is_cut(*to, *from);
+        sides.iter().any(|side| {
+            let mut others = sides.iter().flatten().filter(|other| !side.contains(other));
+            others.any(|other| side.iter().any(|node| is_one_way(node, other)))
+        })
     }
 
     /// Orders the sides for display, and assigns the nodes that are down to a side.

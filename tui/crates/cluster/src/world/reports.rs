@@ -34,7 +34,10 @@ impl World {
     /// Returns the problems, the worst first.
     pub fn problems(&self) -> Vec<Finding> {
         let mut findings = diagnose(self.snapshot());
-        findings.retain(|finding| !(self.expects_no_workers && finding.kind == Kind::NoWorker));
+        // A throwaway cluster in slow motion runs no workers, because their claims would fill the logs.
+        if self.is_throwaway() && self.is_slow_motion() {
+            findings.retain(|finding| finding.kind != Kind::NoWorker);
+        }
         findings
     }
 }

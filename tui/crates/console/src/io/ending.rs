@@ -22,9 +22,9 @@ pub(crate) enum End {
 /// Waits for uninterruptible commands if necessary, and prints the outcome of each change that was still running.
 pub(crate) async fn finish(mut model: Model, mut inbox: mpsc::Receiver<Msg>, end: End) {
     leaving::begin(&mut model);
-    // After a normal quit, the operator has already waited or chosen not to. But always wait on a throwaway (demo)
+    // After a normal quit, the operator has already waited or chosen not to. But always wait on a throwaway
     // cluster: a restart that finished after the cluster was deleted would leave a node running.
-    if (end == End::Forced || model.is_throwaway)
+    if (end == End::Forced || model.live.is_throwaway())
         && leaving::has_uninterruptible(&model)
         && let Ok(mut interrupt) = signal(SignalKind::interrupt())
     {

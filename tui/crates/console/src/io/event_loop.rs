@@ -266,14 +266,8 @@ impl EventLoop {
 
     /// Switches to the cluster of the named context. If that is not possible, shows the reason and returns false.
     async fn switch_context(&mut self, name: &str) -> bool {
-        let console_args = ConsoleArgs {
-            context: Some(name.to_owned()),
-            hint: None,
-            is_throwaway: false,
-            is_slow_demo: false,
-            ledger: None,
-            ..self.console_args.clone()
-        };
+        let console_args =
+            ConsoleArgs { context: Some(name.to_owned()), hint: None, ledger: None, ..self.console_args.clone() };
         let (sender, inbox) = streams::sender();
         let sender = EventSender { clock: self.sender.clock, ..sender };
         let target = match self.model.pending.values().next() {

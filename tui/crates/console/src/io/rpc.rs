@@ -164,9 +164,9 @@ impl Rpc {
                 let dropped = dropped.await.inspect(|_| temporary::note_fault(&rpc.reader.target, "drop a message"));
                 Body::Notice(dropped.map(|_| "message dropped".into()).map_err(|why| clean(&why)))
             }),
-            Effect::Register { command_id, api, call } => {
+            Effect::Register { command_id, api, group, call } => {
                 self.spawn_reply(async move {
-                    Body::Register(command_id, call, register::call(&rpc.reader.target, &api, call).await)
+                    Body::Register(command_id, call, register::call(&rpc.reader.target, &api, group, call).await)
                 });
             }
             Effect::Bind { command_id, commands } => self.spawn_reply(self.runner.bind(command_id, commands)),

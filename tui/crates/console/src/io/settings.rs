@@ -49,12 +49,6 @@ pub struct ConsoleArgs {
     /// A message that the console shows at its start.
     #[arg(skip)]
     pub hint: Option<&'static str>,
-    /// The cluster is removed when the console ends, so faults need no confirmation.
-    #[arg(skip)]
-    pub is_throwaway: bool,
-    /// Whether the console shows the slow demo, which has no workers and lets the presenter write and read `x`.
-    #[arg(skip)]
-    pub is_slow_demo: bool,
     /// The demo's record of its jobs. The console shows the tally, and enters the jobs that it submits.
     #[arg(skip)]
     pub ledger: Option<Arc<Ledger>>,
@@ -102,11 +96,6 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
     let file = target.and_then(|target| target.file.as_ref());
     let mut model = Model::new(file.map_or_else(String::new, |file| file.cluster_id.clone()), skin);
     model.now = now;
-    if console_args.is_slow_demo {
-        model.begin_slow_demo();
-    } else {
-        model.tally = console_args.ledger.as_ref().map(|ledger| *ledger.subscribe().borrow());
-    }
     if let Some(target) = target {
         model.is_local = target.directory.is_some();
         model.flags = target.flags.clone();
@@ -141,7 +130,6 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
         model.toast = Some(Toast { tone: Tone::Title, text: hint.into(), until_run_ms: HINT_MS });
     }
     model.verbs = console_args.verbs.clone();
-    model.is_throwaway = console_args.is_throwaway;
     model.mouse = mouse;
     model.keys = keys;
     model.notices = errors.iter().map(|text| clean(text)).collect();

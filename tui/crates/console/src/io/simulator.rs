@@ -19,6 +19,7 @@ use raftdeck_cluster::{
 };
 use raftdeck_scenario::observer::{Ending, Frame, NodeView, Observer, Update};
 use raftdeck_shared::{
+    faults::UNTIL_HEALED,
     ids::NodeId,
     wire::{Fault, FaultSpec, LinkFault, fault_spec},
 };
@@ -116,7 +117,7 @@ fn status(view: NodeView) -> Status {
     // The simulator has faults that real nodes lack, so the label carries the description.
     let fault = |(peer, label): (Option<NodeId>, String)| {
         let link = peer.map(|peer| fault_spec::Fault::Link(LinkFault { peer: peer.0, ..LinkFault::default() }));
-        Fault { spec: Some(FaultSpec { fault: link }), label, left_ms: NEVER, ..Fault::default() }
+        Fault { spec: Some(FaultSpec { fault: link }), label, left_ms: UNTIL_HEALED, ..Fault::default() }
     };
     status.faults.extend(view.faults.into_iter().map(fault));
     Status::from_wire(status)

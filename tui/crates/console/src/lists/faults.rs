@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use raftdeck_admin::faults::list::Listed;
-use raftdeck_cluster::{faults, world::fact::NEVER};
+use raftdeck_cluster::faults;
+use raftdeck_shared::faults::UNTIL_HEALED;
 
 use super::{
     declaration::{Arity, List, ListAction, Operation, bind, column},
@@ -45,7 +46,7 @@ pub(crate) fn local_rows(LocalData { world, .. }: &LocalData<'_>) -> Table {
             }
             // The remaining time was measured when the status was sent, so subtract the status's age.
             let left = match fault.left_ms {
-                NEVER => "when it is healed".into(),
+                UNTIL_HEALED => "when it is healed".into(),
                 left_ms => Value::Span(left_ms.saturating_sub(world.age_ms(at.unix_ms))),
             };
             rows.push(listed.row().field("heals in", left));

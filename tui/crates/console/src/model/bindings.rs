@@ -275,10 +275,10 @@ const TABLE: &[Binding] = &[
         "write-x",
         &["w"],
         Action::WriteRegister,
-        "in the slow demo: write the next value of x to the selected node",
+        "in slow motion: write the next value of x to the selected node",
     )
     .footer("write"),
-    row(NODE, "read-x", &["a"], Action::ReadRegister, "in the slow demo: ask the selected node for x, in both ways")
+    row(NODE, "read-x", &["a"], Action::ReadRegister, "in slow motion: ask the selected node for x, in both ways")
         .footer("read"),
     row(CLUSTER, "stage", &["v"], Action::SwitchLayout, "switch between the overview and the picture of the cluster")
         .footer("picture"),

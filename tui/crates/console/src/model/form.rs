@@ -158,9 +158,9 @@ impl Form {
             }
         }
         // A form that edits a row skips empty optional fields. If nothing is missing, the focus goes to the second
-        // field, because the first one names the row.
-        let first_empty =
-            entries.iter().position(|entry| entry.value().is_empty() && (entry.is_required || !spec.edits));
+        // field, because the first one names the row. A fault's duration is skipped too, since it has a default.
+        let is_skipped = |entry: &Entry| !entry.is_required && (spec.edits || entry.option == "--for");
+        let first_empty = entries.iter().position(|entry| entry.value().is_empty() && !is_skipped(entry));
         let focused = first_empty.unwrap_or(usize::from(spec.edits).min(entries.len() - 1));
         Form { spec, entries, focused, error: String::new() }
     }

@@ -102,7 +102,6 @@ const SLOW_AGE_TICK: Duration = Duration::from_secs(1);
 
 /// How often to poll the key-value store. A lesson polls fastest, because each page shows the keys as of its moment.
 const KEY_POLL_INTERVAL: Duration = Duration::from_millis(500);
-const DEMO_KEY_POLL_INTERVAL: Duration = Duration::from_millis(150);
 const LESSON_KEY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The smallest terminal on which panes and dialogs are drawn.
@@ -202,6 +201,8 @@ pub(crate) struct Pending {
     pub(crate) is_private: bool,
     pub(crate) verb: Option<&'static Verb>,
     pub(crate) begun_run_ms: u64,
+    /// True once we have told the operator that the command waits for the stopped clock.
+    pub(crate) is_wait_explained: bool,
     /// The form to reopen if the command is refused.
     pub(crate) form: Option<Form>,
 }
@@ -303,6 +304,8 @@ pub(crate) struct Model {
     pub(crate) dialog: Option<Dialog>,
     /// True if the terminal is too small to show what keys do. Only the keys that leave the console then work.
     pub(crate) is_terminal_too_small: bool,
+    /// The last key press and its `run_ms`, by which we recognize a key that is held down.
+    pub(crate) last_key: Option<(KeyEvent, u64)>,
     pub(crate) toast: Option<Toast>,
     /// Toasts waiting to be shown.
     pub(crate) notices: Vec<String>,
@@ -332,11 +335,9 @@ pub(crate) struct Model {
     pub(crate) read_only: bool,
     /// True if the nodes run in a cluster directory on this machine.
     pub(crate) is_local: bool,
-    /// True for a demo cluster, where faults need no confirmation and submitting a job needs no form.
-    pub(crate) is_throwaway: bool,
-    /// The state of the key `x`. Set only in the slow demo, which writes `x` and shows its value in the picture.
-    pub(crate) register: Option<Register>,
-    /// The outcomes of the demo's jobs so far. `None` in the slow demo, which checks its few jobs only at the end.
+    /// This console's writes and reads of the key `x`.
+    pub(crate) register: Register,
+    /// The outcomes of the demo's jobs so far. `None` until the demo has checked them.
     pub(crate) tally: Option<Tally>,
     /// The command-line options that select this cluster.
     pub(crate) flags: Vec<String>,
@@ -349,13 +350,6 @@ impl Model {
     pub(crate) fn new(cluster_id: String, skin: Skin) -> Model {
         let live = World::new(cluster_id);
         Model { history: History::of_live(live.clone()), live, skin, ..Model::default() }
-    }
-
-    /// Sets up the slow demo. Must be called before the first fact is added.
-    pub(crate) fn begin_slow_demo(&mut self) {
-        self.register = Some(Register::default());
-        self.live.expects_no_workers = true;
-        self.history = History::of_live(self.live.clone());
     }
 
     /// Returns the world to draw: the live one, or the one being played back.
@@ -468,7 +462,6 @@ impl Model {
     pub(crate) fn key_poll_interval(&self) -> Option<Duration> {
         match &self.lesson {
             Some(lesson) if lesson.shows_keys => Some(LESSON_KEY_POLL_INTERVAL),
-            _ if self.register.is_some() => Some(DEMO_KEY_POLL_INTERVAL),
             _ => (self.view == View::Keys).then_some(KEY_POLL_INTERVAL),
         }
     }

@@ -17,7 +17,7 @@ use raftdeck_cluster::{
     },
 };
 use raftdeck_shared::{
-    ids::NodeId,
+    ids::{GroupId, NodeId},
     wire::{ClusterClock, JournalPage, SentMessage},
 };
 
@@ -63,7 +63,7 @@ pub enum Body {
     Submit(CommandId, Step),
     /// The demo has a new count of its jobs' outcomes.
     Tally(Tally),
-    /// A node has answered a write or a read of the slow demo's key `x`.
+    /// A node has answered a write or a read of the key `x`.
     Register(CommandId, register::Call, register::Answer),
     /// The commands of a confirmation have been bound to the cluster's current state.
     Bound(CommandId, Result<Vec<Command>, String>),
@@ -125,6 +125,7 @@ pub(crate) enum Effect {
     Register {
         command_id: CommandId,
         api: String,
+        group: Option<GroupId>,
         call: register::Call,
     },
     /// Stop a command, or the read that a confirmation is waiting for.

@@ -8,7 +8,7 @@ use raftdeck_cluster::world::{
     messages::traffic::{AnimationMode, Flight, is_eventful},
 };
 
-use super::{Model, Source, view::View};
+use super::{Model, Source, register, view::View};
 
 /// How long the cards take to slide to their new positions.
 pub(crate) const SLIDE_MS: u64 = 400;
@@ -50,8 +50,7 @@ impl Model {
     /// Returns a word or two for a log entry, if its purpose is known: `job 7`, `no-op`, `x=3`.
     pub(crate) fn entry_name(&self, entry: EntryId, cells: usize) -> Option<String> {
         let entries = &self.shown().entries;
-        let written = self.register.as_ref().and_then(|register| register.name_of(entries, entry));
-        written.or_else(|| entries.name(entry, cells))
+        entries.value_of_x(entry).map(register::assignment).or_else(|| entries.name(entry, cells))
     }
 
     /// Returns the message that the operator opened. It stays open only while time is stopped and it is in the picture.

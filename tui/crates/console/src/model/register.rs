@@ -1,16 +1,10 @@
-//! Tracks the writes and reads of the key `x` in `raftdeck demo --slow`, and describes each in a sentence. The demo
+//! Tracks this console's writes and reads of the key `x`, and describes each in a sentence. In slow motion, a presenter
 //! uses this single key as a *register*, to show replication and linearizable reads.
 
-use raftdeck_admin::keys::register::{Answer, KEY};
-use raftdeck_cluster::world::{
-    log::{
-        entries::{Entries, EntryId},
-        followed::Phrase,
-    },
-    node::Node,
-};
-use raftdeck_shared::{client::ClientError, ids::Index};
-use raftdeck_text::{cells::clean, tone::Tone};
+use raftdeck_admin::keys::register::Answer;
+use raftdeck_cluster::world::{log::followed::Phrase, node::Node};
+use raftdeck_shared::{client::ClientError, etcd::REGISTER_KEY};
+use raftdeck_text::tone::Tone;
 
 use crate::style::text::fit;
 
@@ -25,36 +19,6 @@ pub(crate) struct Register {
     pub(crate) pending: Vec<(u64, Request)>,
     /// The latest request and its id. It is shown below the logs until a submitted job replaces it.
     pub(crate) shown: Option<(u64, Request)>,
-    /// The writes that went to a leader and were not refused, oldest first.
-    pub(crate) sent: Vec<SentWrite>,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SentWrite {
-    pub(crate) value: u64,
-    /// The leader's term and last log index at the time we sent the write.
-    pub(crate) after: EntryId,
-}
-
-impl Register {
-    /// Returns a label such as `x=3` if the entry is one of our writes. Nodes only report that an entry changes keys,
-    /// not the value. But we are the demo's only writer, so the leader's key-changing entries match our writes, in
-    /// order.
-    pub(crate) fn name_of(&self, entries: &Entries, entry: EntryId) -> Option<String> {
-        // Find the last log position before `entry`, in the same term, at which we sent a write.
-        let earlier =
-            self.sent.iter().map(|write| write.after).filter(|after| after.term == entry.term && *after < entry);
-        let after = earlier.max()?;
-        if !entries.has_write(entry) {
-            return None;
-        }
-        // We may have sent several writes at that position. Count the writes in the log between there and `entry` to
-        // tell which of them this is.
-        let between = (after.index.0 + 1..entry.index.0).map(|index| EntryId { index: Index(index), ..entry });
-        let position = between.filter(|other| entries.has_write(*other)).count();
-        let write = self.sent.iter().filter(|write| write.after == after).nth(position)?;
-        Some(format!("{KEY}={}", write.value))
-    }
 }
 
 #[derive(Clone, Debug)]
@@ -81,7 +45,7 @@ impl Request {
                     Some(Err(ClientError::Unknown(_))) => (Tone::Warn, "no answer, the outcome is unknown.".to_owned()),
                     Some(Err(error)) => (Tone::Bad, describe_refusal(error)),
                 };
-                vec![(Tone::Plain, format!("Write {KEY}={value} to {receiver}:")), outcome]
+                vec![(Tone::Plain, format!("Write {REGISTER_KEY}={value} to {receiver}:")), outcome]
             }
             Request::Read { node, local, linearizable } => {
                 let local = match local {
@@ -111,13 +75,19 @@ fn describe_refusal(error: &ClientError) -> String {
 
 /// Formats a value as `x=3`, or as `no x` if the key does not exist.
 fn format_value(value: Option<&str>) -> String {
-    value
-        .map_or_else(|| format!("no {KEY}"), |value| format!("{KEY}={}", fit(value, VALUE_CELLS_MAX, false).trim_end()))
+    value.map_or_else(|| format!("no {REGISTER_KEY}"), assignment)
 }
 
-/// Returns the value of `x` that the node has applied, or `None` if it is unknown or the node is not running.
+/// Formats a value as `x=3`.
+pub(crate) fn assignment(value: &str) -> String {
+    format!("{REGISTER_KEY}={}", shortened(value))
+}
+
+fn shortened(value: &str) -> String {
+    fit(value, VALUE_CELLS_MAX, false).trim_end().to_owned()
+}
+
+/// Returns the value of `x` that the node has applied, or `None` if there is none or the node is not running.
 pub(crate) fn applied_value(node: &Node) -> Option<String> {
-    let summary = node.keys.as_ref()?.as_ref().ok()?;
-    let row = summary.keys.iter().find(|row| row.key == KEY)?;
-    node.live().then(|| fit(&clean(&row.value), VALUE_CELLS_MAX, false).trim_end().to_owned())
+    node.live_status()?.x.as_deref().map(shortened)
 }

@@ -103,9 +103,11 @@ fn restart_explains_why_it_is_refused() {
     assert_eq!(console.keys("r"), []);
     assert!(toast(&console).contains("not started by `up`"));
     console.model.is_local = true;
+    console.run_ms += 1_000;
     assert_eq!(console.keys("r"), []);
     assert_eq!(toast(&console), "n1 is already running; `restart --rolling` restarts running nodes");
     console.lose(1);
+    console.run_ms += 1_000;
     assert_eq!(console.keys("r"), [run(2, "restart n1")]);
 }
 
@@ -461,6 +463,7 @@ fn a_screen_that_is_too_small_accepts_only_quit() {
     console.keys("K");
     assert!(console.model.dialog.is_none(), "the larger screen is not drawn yet");
     console.model.set_screen_size(120, 40);
+    console.run_ms += 1_000;
     console.keys("K");
     assert!(console.model.dialog.is_some());
     console.tell(Body::Resize(59, 40));

@@ -1,33 +1,39 @@
 //! Tests the clock of a slow-motion cluster: who may set it, and how keys, captions and lessons affect it.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use crossterm::event::KeyCode;
 use raftdeck_admin::keys::register::Call;
-use raftdeck_cluster::world::fact::{NodeMsg, Slot};
+use raftdeck_cluster::world::{fact::NodeMsg, log::entries::EntryId};
 use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::LessonLine};
-use raftdeck_shared::wire::{
-    ClusterClock, KeyRow, KeysSummary, MessageKind, NodeStarted, NodeStatus, Observation, SentMessage,
-    observation::What,
+use raftdeck_shared::{
+    ids::{Index, Term},
+    wire::{
+        ClusterClock, EntryPurpose, EntrySummary, MessageKind, NodeStarted, NodeStatus, Observation, SentMessage,
+        observation::What,
+    },
 };
 use raftdeck_types::Role;
 
-use super::fixture::{TestConsole, status};
+use super::fixture::{TestConsole, status, toast};
 use crate::{
     model::{
         lesson::{LessonState, RunnerReport},
         msg::{Body, CommandId, Effect},
-        register::Register,
     },
     update::clock,
 };
 
+/// The status of a node of a throwaway cluster in slow motion with faults enabled.
+fn slow_status(id: u64) -> NodeStatus {
+    NodeStatus { message_delay_ms: 400, clock: Some(ClusterClock::default()), throwaway: true, ..status(id) }
+}
+
 fn with_clock(clock: Option<ClusterClock>) -> TestConsole {
     let mut console = TestConsole::new(5);
     for id in 1..=5 {
-        console.snapshot(NodeStatus { message_delay_ms: 400, clock, ..status(id) });
+        console.snapshot(NodeStatus { clock, ..slow_status(id) });
     }
-    console.model.is_throwaway = true;
     console.tell(Body::Tick);
     console.draw(80, 24);
     console
@@ -114,7 +120,7 @@ fn time_slows_down_for_a_sentence_and_waits_if_the_next_one_is_early() {
     assert!(console.draw(80, 24).contains("n4 starts as a follower"));
     assert_eq!(wait(&mut console, 2_200), Some(100));
 
-    console.model.is_throwaway = false;
+    console.set_throwaway(false);
     restart(&mut console, 3);
     assert_eq!(wait(&mut console, 50), None, "a cluster that may serve workers keeps its speed");
 }
@@ -228,37 +234,80 @@ fn a_marked_card_keeps_the_cursor() {
     assert!(console.draw(80, 24).contains("▶ ■n1 "));
 }
 
-#[test]
-fn only_the_slow_demo_writes_x_and_shows_its_value() {
-    let keys = vec![KeyRow { key: "x".into(), value: "41".into(), ..KeyRow::default() }];
-    let summary = Some(Ok(Arc::new(KeysSummary { keys, ..KeysSummary::default() })));
-    let mut console = slow_motion();
-    console.tell(Body::Keys(Slot(0), summary));
-    assert!(!console.keys("wa").iter().any(|effect| matches!(effect, Effect::Register { .. })));
-    assert_eq!(console.model.key_poll_interval(), None);
-    assert!(!console.draw(80, 24).contains("x=41"));
-
-    console.model.register = Some(Register::default());
-    assert!(console.draw(80, 24).contains("x=41"));
-    let writes = Vec::from_iter(console.keys("ww").into_iter().filter_map(|effect| match effect {
+/// Returns the calls that these effects send, each with its address.
+fn register_calls(effects: Vec<Effect>) -> Vec<(String, Call)> {
+    let call = |effect| match effect {
         Effect::Register { api, call, .. } => Some((api, call)),
         _ => None,
-    }));
-    assert_eq!(writes, [1, 2].map(|value| ("127.0.0.1:7102".to_owned(), Call::Write(value))));
-    assert!(console.draw(80, 24).contains("Write x=2 to n2 (which n1 follows): waiting for a majority."));
+    };
+    effects.into_iter().filter_map(call).collect()
+}
+
+#[test]
+fn x_is_written_and_read_on_the_selected_node_of_any_cluster_with_a_clock() {
+    assert_eq!(register_calls(with_clock(None).keys("wa")), []);
+    let mut console = slow_motion();
+    console.set_throwaway(false);
+    let to_n1 = |call| ("127.0.0.1:7101".to_owned(), call);
+    assert_eq!(register_calls(console.keys("ww")), [Call::Write(1), Call::Write(2)].map(to_n1));
+    assert!(console.draw(80, 24).contains("Write x=2 to n1: waiting for a majority."));
 
     console.tell(Body::Register(CommandId(1), Call::Write(1), Ok(Some("1".into()))));
     let screen = console.draw(80, 24);
-    assert!(
-        screen.contains("x=2 to n2 (which n1 follows): waiting")
-            && screen.contains("x=1 to n2 (which n1 follows): committed")
-    );
+    assert!(screen.contains("x=2 to n1: waiting") && screen.contains("x=1 to n1: committed"), "{screen}");
 
-    console.status(NodeStatus { leader: 0, ..status(1) });
-    assert!(!console.keys("w").iter().any(|effect| matches!(effect, Effect::Register { .. })));
-    assert!(console.draw(80, 24).contains("Write x=3 to n1: refused, it knows no leader."));
+    // Only the node knows whether it can reach a leader.
+    console.status(NodeStatus { leader: 0, ..slow_status(1) });
+    let calls = [Call::Write(3), Call::LocalRead, Call::LinearizableRead];
+    assert_eq!(register_calls(console.keys("wa")), calls.map(to_n1));
 
-    console.status(status(1));
     console.model.read_only = true;
-    assert!(!console.keys("w").iter().any(|effect| matches!(effect, Effect::Register { .. })));
+    assert_eq!(register_calls(console.keys("w")), []);
+}
+
+#[test]
+fn the_values_of_x_come_from_the_nodes() {
+    let mut console = slow_motion();
+    let write = |index, x: Option<&str>| EntrySummary {
+        index,
+        term: 7,
+        purpose: EntryPurpose::Keys.into(),
+        x: x.map(str::to_owned),
+    };
+    let entries = vec![write(1841, None), write(1842, Some("4\x1b1")), write(1843, Some("42"))];
+    console.status(NodeStatus { entries, ..slow_status(2) });
+    console.status(NodeStatus { x: Some("40".into()), ..slow_status(1) });
+    let name = |index| console.model.entry_name(EntryId { term: Term(7), index: Index(index) }, 7).unwrap();
+    assert_eq!([name(1841), name(1843)], ["write", "x=42"]);
+    assert!(!name(1842).contains('\x1b'));
+    assert!(console.draw(80, 24).contains("x=40"));
+    assert_eq!(register_calls(console.keys("w"))[0].1, Call::Write(43));
+}
+
+#[test]
+fn a_lesson_shows_the_answer_to_a_write_and_can_be_restarted() {
+    let mut console = slow_motion();
+    let lesson = Lesson::parse("title One\ncluster 5 slow-motion\nstep One\nsay First.\n").unwrap();
+    console.model.lesson = Some(Box::new(LessonState::new(&lesson)));
+    console.tell(Body::Lesson(RunnerReport::LessonLine(LessonLine::Say("Look.".into()))));
+    console.tell(Body::Lesson(RunnerReport::Ready));
+    assert_eq!(register_calls(console.keys("xw")).len(), 1);
+    console.tell(Body::Register(CommandId(1), Call::Write(1), Ok(Some("1".into()))));
+    assert!(console.draw(80, 24).contains("Write x=1 to n1: committed."));
+    assert!(console.model.lesson.unwrap().is_altered);
+}
+
+#[test]
+fn a_request_that_waits_for_the_stopped_clock_says_so() {
+    let mut console = slow_motion();
+    console.keys("pw");
+    assert!(console.draw(80, 24).contains("waiting for a majority. Time stands."));
+
+    console.enter("submit echo hello");
+    console.keys("yv");
+    wait(&mut console, 1_000);
+    assert_eq!(toast(&console), "submit echo waits while time stands; p lets it run");
+    console.model.toast = None;
+    wait(&mut console, 1_000);
+    assert_eq!(console.model.toast, None);
 }

@@ -39,7 +39,7 @@ fn a_link_form_becomes_a_command() {
     let mut console = TestConsole::healthy();
     console.keys(" jj W");
     let Some(Dialog::Form(form)) = &console.model.dialog else { panic!("no form") };
-    assert_eq!(form.words(), ["link", "n1", "n3", "--for", "60s"], "filled in from the marks");
+    assert_eq!(form.words(), ["link", "n1", "n3"], "filled in from the marks");
     console.keys("50ms");
     console.press(KeyCode::Down);
     console.press(KeyCode::Down);
@@ -416,16 +416,16 @@ fn a_form_toggles_flags_and_completes_names() {
         Some(Dialog::Form(form)) => form.words().join(" "),
         other => panic!("{other:?}"),
     };
-    assert_eq!(words(&console), "disk n1 --full --for 60s");
+    assert_eq!(words(&console), "disk n1 --full");
     console.keys(" ");
-    assert_eq!(words(&console), "disk n1 --for 60s");
+    assert_eq!(words(&console), "disk n1");
     let mut console = TestConsole::healthy();
     console.keys("X");
     console.press(KeyCode::Down);
     (0..40).for_each(|_| drop(console.press(KeyCode::Backspace)));
     console.keys("n4,n");
     console.press(KeyCode::Right);
-    assert_eq!(words(&console), "cut n1 / n4,n1 --one-way --for 60s");
+    assert_eq!(words(&console), "cut n1 / n4,n1 --one-way");
 }
 
 #[test]
@@ -438,7 +438,7 @@ fn a_form_does_not_suggest_a_removed_node() {
     console.lose(5);
     console.keys("X");
     let Some(Dialog::Form(form)) = &console.model.dialog else { panic!("no form") };
-    assert_eq!(form.words().join(" "), "cut n1 / n2,n3,n4 --one-way --for 60s");
+    assert_eq!(form.words().join(" "), "cut n1 / n2,n3,n4 --one-way");
     assert!(!text(&console.model, 120, 40).contains("known: n1 n2 n3 n4 n5"));
 }
 

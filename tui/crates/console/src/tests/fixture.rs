@@ -63,6 +63,19 @@ impl TestConsole {
         console
     }
 
+    /// Lets every node that has reported say whether it belongs to a throwaway cluster.
+    pub(super) fn set_throwaway(&mut self, throwaway: bool) {
+        for node in &mut self.model.live.nodes {
+            if let Some((status, _)) = &mut node.status {
+                let mut changed = Status::from(wire::NodeStatus { throwaway, ..status.message().clone() });
+                changed.tail = status.tail.clone();
+                *status = Arc::new(changed);
+            }
+        }
+        // Any message from a node makes the console evaluate the statuses again.
+        self.node(1, NodeMsg::Heard);
+    }
+
     pub(super) fn at(&self) -> Time {
         Time { run_ms: self.run_ms, unix_ms: UNIX_MS + self.run_ms }
     }

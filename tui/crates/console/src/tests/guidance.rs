@@ -1,10 +1,13 @@
 //! Tests how a newcomer finds their way: the bar, the help, toasts, and a demo without confirmations.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use raftdeck_cluster::world::submit_step::{Step, SubmitOutcome};
-use raftdeck_shared::wire;
+use raftdeck_cluster::world::{
+    fact::Slot,
+    submit_step::{Step, SubmitOutcome},
+};
+use raftdeck_shared::{faults::UNTIL_HEALED, wire};
 
-use super::fixture::{TestConsole, acts, run, split, status, toast};
+use super::fixture::{TestConsole, acts, cut, run, split, status, toast};
 use crate::{
     lists,
     model::{
@@ -81,14 +84,64 @@ fn only_a_throwaway_cluster_asks_nothing() {
     for key in ["K", "x", "s"] {
         for is_throwaway in [false, true] {
             let mut console = split();
-            console.model.is_throwaway = is_throwaway;
+            console.set_throwaway(is_throwaway);
             let runs = console.keys(key).iter().any(|effect| matches!(effect, Effect::Run { .. }));
             assert_eq!((runs, console.model.dialog.is_none()), (is_throwaway, is_throwaway), "{key}");
         }
     }
     let mut console = TestConsole::healthy();
-    console.model.is_throwaway = true;
+    console.set_throwaway(true);
     assert_eq!(acts(console.keys("vs")), [run(1, "submit echo hello --node n1")]);
+}
+
+#[test]
+fn a_held_key_injects_its_fault_once() {
+    let mut console = TestConsole::healthy();
+    console.set_throwaway(true);
+    console.model.marked.insert(Slot(3));
+    assert_eq!(acts(console.keys("K")), [run(1, "kill n4")]);
+    for pause_ms in [500].into_iter().chain([30; 100]) {
+        console.run_ms += pause_ms;
+        assert_eq!(acts(console.keys("K")), []);
+    }
+    console.run_ms += 1_000;
+    assert_eq!(acts(console.keys("K")), [run(2, "kill n1")]);
+}
+
+#[test]
+fn both_layouts_show_the_time_left_of_a_fault_that_ends_by_itself() {
+    for layout_keys in ["", "v"] {
+        let mut console = TestConsole::healthy();
+        console.keys(layout_keys);
+        console.status(wire::NodeStatus { faults: vec![wire::Fault { left_ms: 54_000, ..cut(1, 4) }], ..status(1) });
+        console.run_ms += 4_000;
+        console.tell(Body::Tick);
+        let screen = console.draw(80, 24);
+        assert!(screen.contains("H heals; 50s left"), "{screen}");
+
+        let lasting = wire::Fault { left_ms: UNTIL_HEALED, ..cut(1, 4) };
+        console.status(wire::NodeStatus { faults: vec![lasting], ..status(1) });
+        let screen = console.draw(80, 24);
+        assert!(screen.contains("H heals") && !screen.contains("s left"), "{screen}");
+    }
+}
+
+#[test]
+fn a_one_way_cut_is_not_drawn_as_a_partition() {
+    let mut console = TestConsole::healthy();
+    console.keys("v");
+    let mut blocked = status(1);
+    for peer in &mut blocked.peers {
+        peer.set_link(wire::LinkState::Cut);
+        let fault = Some(wire::fault_spec::Fault::OneWayCut(wire::OneWayCutFault { peer: peer.node }));
+        blocked.faults.push(wire::Fault { spec: Some(wire::FaultSpec { fault }), ..cut(peer.node, peer.node) });
+    }
+    console.status(blocked);
+    console.run_ms += 2_000;
+    console.status(status(2));
+    let screen = console.draw(80, 24);
+    assert!(screen.contains("one-way cut n1 -> n2 n3 n4 n5") && screen.contains("cannot send"), "{screen}");
+    assert!(!screen.contains("MINORITY") && !screen.contains("Partition"), "{screen}");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use raftdeck_cluster::world::{
     log::{entries::EntryId, replication::conflicts},
 };
 use raftdeck_shared::{
-    ids::{Index, NodeId, Term},
+    ids::NodeId,
     wire::{self, MessageKind, Role, VoteRefusal, observation::What},
 };
 use ratatui::{buffer::Buffer, layout::Rect, style::Modifier};
@@ -20,11 +20,7 @@ use super::{
 };
 use crate::{
     io::screenshot,
-    model::{
-        Drawn, Hit, Model,
-        msg::Body,
-        register::{Register, SentWrite},
-    },
+    model::{Drawn, Hit, Model, msg::Body},
     style::{
         glyphs::ASCII,
         theme::{Fill, Theme},
@@ -265,17 +261,4 @@ fn without_colours_or_unicode_the_stage_still_shows_terms_conflicts_and_sides() 
         assert!(screen.contains(words), "{words}:\n{screen}");
     }
     assert!(buffer(&console.model, 80, 24).content.iter().any(|cell| cell.modifier.contains(Modifier::CROSSED_OUT)));
-}
-
-#[test]
-fn the_entries_of_the_slow_demo_are_named_by_their_writes() {
-    let mut console = TestConsole::healthy();
-    let entry = |index| EntryId { term: Term(7), index: Index(index) };
-    let write = |index| wire::EntrySummary { index, term: 7, purpose: wire::EntryPurpose::Keys.into() };
-    console.status(wire::NodeStatus { entries: (1840..=1843).map(write).collect(), ..status(2) });
-    // Two writes were sent before the leader reported the first.
-    let sent = [(1, 1840), (2, 1840), (3, 1842)].map(|(value, last)| SentWrite { value, after: entry(last) });
-    console.model.register = Some(Register { sent: sent.into(), ..Register::default() });
-    let names = [1840, 1841, 1842, 1843].map(|index| console.model.entry_name(entry(index), 7).unwrap());
-    assert_eq!(names, ["write", "x=1", "x=2", "x=3"]);
 }

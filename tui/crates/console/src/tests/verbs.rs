@@ -150,8 +150,8 @@ fn a_line_has_usage_completion_and_history() {
 fn the_whole_output_is_shown() {
     let mut console = TestConsole::healthy();
     console.keys("H");
-    console.tell(Body::Done(CommandId(1), Ok("n1: 1 fault healed\nn3: 2 faults healed".into())));
-    assert_eq!(toast(&console), "n1: 1 fault healed; n3: 2 faults healed");
+    console.tell(Body::Done(CommandId(1), Ok("first line\nsecond line".into())));
+    assert_eq!(toast(&console), "first line; second line");
     console.enter("watch");
     console.tell(Body::Output(CommandId(2), "one\n\x1b[2Jtwo\n".into()));
     assert!(console.draw(80, 24).contains("│\\u{1b}[2Jtwo"));

@@ -92,7 +92,9 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::WriteRegister => return register::write(model),
         Action::ReadRegister => return register::read(model),
         // A demo submits a sample job without a form. In the picture, the form is prefilled with the selected node.
-        Action::Form(spec) if *spec == form::SUBMIT && model.is_throwaway => return commands::submit_sample(model),
+        Action::Form(spec) if *spec == form::SUBMIT && model.live.is_throwaway() => {
+            return commands::submit_sample(model);
+        }
         Action::Form(spec) if *spec == form::SUBMIT && model.view == View::Cluster && model.is_picture_layout() => {
             commands::open_submit_to_node(model)?;
         }

@@ -168,7 +168,7 @@ fn track_caption(model: &mut Model) {
     let has_picture = model.view == View::Cluster && model.is_picture_layout() && !model.last_frame.cards.is_empty();
     // Workers and other clients run in real time. Unless this is a demo, we therefore only slow the cluster down while
     // it has no leader and cannot serve them anyway.
-    let may_slow_down = model.is_throwaway || overview.leader.is_none();
+    let may_slow_down = model.live.is_throwaway() || overview.leader.is_none();
     if !has_picture || !may_slow_down || model.playback.is_some() || model.clock.mode != Mode::Running {
         model.clock.recent_captions.insert(text.clone(), cluster_ms);
         model.clock.shown_caption = None;

@@ -6,13 +6,14 @@
 //! - some commands must first be *bound*: we read from the cluster what they would affect. The operator cannot confirm
 //!   such a command until the dialog shows the result, and the command then runs on that result;
 //! - a command that would lose the quorum never runs on a single key press: the operator must type its name. Only
-//!   faults on a throwaway cluster (that of a demo or a slow-motion lesson) are exempt.
+//!   faults on a throwaway cluster (that of a demo or a lesson) are exempt.
 
 use raftdeck_admin::{
     command::{
-        Command, Impact, Preview, Risk, Runs, Shown,
+        Command, Impact, Preview, Risk, Runs, Shown, Verb,
         operation::{Operation, only},
     },
+    connect::time::REAL_TIME_GRACE,
     failure::Failure,
 };
 use raftdeck_cluster::{
@@ -20,7 +21,7 @@ use raftdeck_cluster::{
     world::{fact::Fact, submit_step::Step},
 };
 use raftdeck_scenario::action::ActionKind;
-use raftdeck_text::{cells::clean, count, shell_line, tone::Tone};
+use raftdeck_text::{cells::clean, count, ms, shell_line, tone::Tone};
 
 use super::{feeds, rows, targets};
 use crate::{
@@ -84,14 +85,19 @@ fn check_plan(command: Command, cluster: &Snapshot) -> Result<Command, Failure> 
     Ok(command)
 }
 
+/// Returns true for a command that injects a fault or ends one.
+fn is_experiment(verb: &Verb) -> bool {
+    let is_fault_or_repair = matches!(
+        verb.impact,
+        Impact::Changes(ActionKind::Kill | ActionKind::Fault | ActionKind::Repair | ActionKind::Start)
+    );
+    is_fault_or_repair || verb.name == lists::nodes::TIMEOUT.verb()
+}
+
 /// Returns true if the operator must confirm the command. A throwaway cluster exists for experiments, so faults and
 /// repairs need no confirmation there.
 fn needs_confirmation(model: &Model, command: &Command, cluster: &Snapshot) -> bool {
-    let is_experiment = matches!(
-        command.verb.impact,
-        Impact::Changes(ActionKind::Kill | ActionKind::Fault | ActionKind::Repair | ActionKind::Start)
-    );
-    if model.is_throwaway && (is_experiment || command.verb.name == lists::nodes::TIMEOUT.verb()) {
+    if model.live.is_throwaway() && is_experiment(command.verb) {
         return false;
     }
     match command.risk() {
@@ -192,6 +198,7 @@ pub(crate) fn start(model: &mut Model, commands: Vec<Command>, form: Option<&For
             is_private: command.has_private_title(),
             verb: Some(command.verb),
             begun_run_ms: model.now.run_ms,
+            is_wait_explained: false,
             form: form.cloned(),
         };
         let command_id = register(model, pending, shell_line(command.words()));
@@ -248,20 +255,44 @@ pub(crate) fn output_mut(model: &mut Model, command_id: CommandId) -> Option<&mu
     model.outputs.iter_mut().find(|output| output.command_id == command_id.0)
 }
 
+/// Returns true if the line below the picture's logs says what becomes of this submit. A toast would cover that line.
+fn is_explained_in_picture(model: &Model, command_id: CommandId) -> bool {
+    model.view == View::Cluster
+        && model.is_picture_layout()
+        && model.lesson.is_none()
+        && model.live.followed.has(command_id.0)
+}
+
+/// Tells the operator once if a command has not finished promptly while the cluster's clock is stopped.
+pub(crate) fn explain_stopped_clock(model: &mut Model) {
+    if !model.is_time_stopped() {
+        return;
+    }
+    let waits = |(command_id, pending): &(&u64, &Pending)| {
+        let needs_time = pending.verb.is_some_and(|verb| !is_experiment(verb) && verb.shown != Shown::Followed);
+        let is_late = model.now.run_ms >= pending.begun_run_ms + ms(REAL_TIME_GRACE);
+        needs_time && is_late && !pending.is_wait_explained && !is_explained_in_picture(model, CommandId(**command_id))
+    };
+    let Some(command_id) = model.pending.iter().find(waits).map(|(command_id, _)| *command_id) else { return };
+    let Some(pending) = model.pending.get_mut(&command_id) else { return };
+    pending.is_wait_explained = true;
+    let mut text = format!("{} waits while time stands", pending.title);
+    if model.may_set_clock() {
+        text += &format!("; {} lets it run", model.keys.label("pause"));
+    }
+    model.notify(Tone::Warn, text);
+}
+
 /// Handles a finished command. If it failed promptly, its form reopens. Otherwise we keep the form until the operator
 /// opens it again.
 pub(crate) fn handle_done(model: &mut Model, command_id: CommandId, outcome: Result<String, String>) {
-    let Pending { title, is_private, verb, begun_run_ms, form } =
+    let Pending { title, is_private, verb, begun_run_ms, form, .. } =
         model.pending.remove(&command_id.0).unwrap_or_default();
     let is_submit = verb.is_some_and(|verb| verb.name == "submit");
     if is_submit {
         model.add_fact(Fact::Submit(command_id.0, Step::Left));
     }
-    // In the picture, the line below the logs already says why a job was not accepted. Do not cover that line.
-    let is_explained_in_picture = model.view == View::Cluster
-        && model.is_picture_layout()
-        && model.lesson.is_none()
-        && model.live.followed.has(command_id.0);
+    let is_explained_in_picture = is_explained_in_picture(model, command_id);
     let is_recent = model.now.run_ms.saturating_sub(begun_run_ms) <= FORM_RETURN_TIMEOUT_MS;
     let is_shown = model.list() == Some(&lists::commands::LIST)
         && model.row().is_some_and(|row| row.id == command_id.0.to_string());

@@ -26,7 +26,7 @@ pub(crate) fn has_uninterruptible(model: &Model) -> bool {
 
 /// Quits, or opens a dialog that waits for the running commands if any of them changes the cluster.
 pub(crate) fn quit(model: &mut Model) -> Vec<Effect> {
-    if model.is_throwaway || unfinished(model).next().is_none() {
+    if model.live.is_throwaway() || unfinished(model).next().is_none() {
         return vec![Effect::Quit];
     }
     begin(model);
@@ -52,7 +52,7 @@ pub(crate) fn is_over(model: &Model) -> bool {
 /// Reports the outcome of each change that was running when the console was told to quit.
 pub(crate) fn report(model: &Model) -> Vec<String> {
     let Some(Dialog::Leaving(awaited)) = &model.dialog else { return Vec::new() };
-    if model.is_throwaway {
+    if model.live.is_throwaway() {
         return Vec::new();
     }
     let line = |output: &Output| {

@@ -37,6 +37,9 @@ use crate::model::{
     view::View,
 };
 
+/// Terminals report a held key as repeated presses. The first repeat follows within this time, and the others sooner.
+const KEY_REPEAT_MS: u64 = 700;
+
 /// Applies one message to the model, and returns the effects for the event loop to run.
 pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     // Note the state before the message, so that we can tell afterwards what the message changed.
@@ -73,6 +76,7 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     }
     if is_tick {
         effects.extend(feeds::request_names(model));
+        commands::explain_stopped_clock(model);
     }
     if model.view == View::Placement
         && let Some(new) = model.browse.placement.updated(model.shown())
@@ -139,9 +143,7 @@ fn dispatch(model: &mut Model, msg: Msg) -> Vec<Effect> {
             }
         }
         Body::Submit(command_id, step) => {
-            if let Some(register) = &mut model.register {
-                register.shown = None;
-            }
+            model.register.shown = None;
             model.add_fact(Fact::Submit(command_id.0, step));
         }
         Body::Tally(tally) => model.tally = Some(tally),
@@ -191,6 +193,13 @@ fn after_escape(model: &Model, event: &KeyEvent) -> Option<KeyEvent> {
     (event.modifiers.contains(KeyModifiers::ALT) && is_single_byte && !edits_words).then_some(second)
 }
 
+/// Returns true if a key press only repeats the last one, because the operator is holding the key down.
+fn is_held(model: &Model, event: &KeyEvent) -> bool {
+    model.last_key.is_some_and(|(last, at_ms)| {
+        (last.code, last.modifiers) == (event.code, event.modifiers) && model.now.run_ms < at_ms + KEY_REPEAT_MS
+    })
+}
+
 /// Handles a key. In order of precedence, it goes to Ctrl-C and Ctrl-Z, the open dialog, the lesson, and the bindings.
 fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
     if event.kind == KeyEventKind::Release {
@@ -202,6 +211,8 @@ fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
         return effects;
     }
     model.is_cursor_placed = true;
+    let is_held = is_held(model, event);
+    model.last_key = Some((*event, model.now.run_ms));
     match keymap::fixed_action(event) {
         // In a dialog, Ctrl-C only closes the dialog.
         Some(Action::Quit) if model.dialog.is_some() && !model.is_terminal_too_small => {
@@ -222,7 +233,10 @@ fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
     }
     let context = model.key_context();
     if let Some(row) = model.keys.find(event, context) {
-        return run_action(model, row.binding.action);
+        let action = row.binding.action;
+        // The first press has used up the marks, so a repeat would hit the node under the cursor.
+        let acts_once = matches!(action, Action::OnNodes(_) | Action::Heal | Action::DropMessage);
+        return if is_held && acts_once { Vec::new() } else { run_action(model, action) };
     }
     // The key is not bound here, so tell the operator where it is. Prefer a binding in this view, then one for nodes.
     let relevance_rank =

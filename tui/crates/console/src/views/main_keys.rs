@@ -117,7 +117,7 @@ fn has_effect(model: &Model, action: Action, context: KeyContext) -> bool {
         Action::Pause => context.list.is_none(),
         Action::Event(Direction::Forward) | Action::Slower | Action::Faster | Action::NextMessage => has_clock(model),
         Action::OnNodes(operation) if operation == TIMEOUT => model.is_picture_layout(),
-        Action::WriteRegister | Action::ReadRegister => model.register.is_some(),
+        Action::WriteRegister | Action::ReadRegister => model.live.has_clock(),
         Action::Back | Action::Copy => context.view == View::Page,
         _ => true,
     }

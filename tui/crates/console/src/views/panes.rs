@@ -66,7 +66,7 @@ impl Panes<'_> {
         let faults = injected::describe(&statuses, &|id| world.name(NodeId(id)));
         let problem = findings.into_iter().flatten().find(|finding| finding.kind != Kind::FaultInjected);
         let may_heal = model.is_live() && model.lesson.is_none() && model.allows(Action::Heal);
-        // The picture itself shows a partition, so if there is no other fault, the title only says how to heal it.
+        // The picture itself shows a partition, so if there is no other fault, the title only says how it ends.
         let is_only_partition = !world.partition_layout.sides.is_empty() && world.faults().1 == 0;
         let mut down = world.slots().filter(|(_, node)| world.is_down(overview, node));
         let restart =
@@ -74,11 +74,10 @@ impl Panes<'_> {
         if let Some(change) = nodes::change_of_members(model, overview) {
             (Tone::Warn, change)
         } else if !faults.is_empty() && is_only_partition {
-            (Tone::Plain, if may_heal { format!("{} heals", key("heal")) } else { String::new() })
-        } else if !faults.is_empty() && may_heal {
-            (Tone::Bad, format!("{faults} ({} heals)", key("heal")))
+            (Tone::Plain, problems::fault_advice(model, may_heal).unwrap_or_default())
         } else if !faults.is_empty() {
-            (Tone::Bad, faults)
+            let advice = problems::fault_advice(model, may_heal).map(|advice| format!(" ({advice})"));
+            (Tone::Bad, faults + &advice.unwrap_or_default())
         } else if let Some(advice) = restart {
             (Tone::Plain, advice)
         } else if let Some(problem) = problem {

@@ -21,11 +21,13 @@ pub struct EntryId {
     pub index: Index,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Content {
     purpose: EntryPurpose,
     /// The jobs that the entry affected. `None` until we see the entry applied, since job ids are assigned only then.
     jobs: Option<JobIds>,
+    /// The value that the entry puts into the key `x`, if the nodes report it.
+    x: Option<String>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -45,7 +47,7 @@ impl Entries {
     /// Adds an entry from a node's summary. Returns its id if it submits a job and was not known before.
     pub(crate) fn add(&mut self, summary: &EntrySummary) -> Option<EntryId> {
         let id = EntryId { term: Term(summary.term), index: Index(summary.index) };
-        self.learn(id, Content { purpose: summary.purpose(), jobs: None })
+        self.learn(id, Content { purpose: summary.purpose(), jobs: None, x: summary.x.clone() })
     }
 
     /// Records what an entry did when it was applied. Returns the same as [`Entries::add`].
@@ -57,7 +59,7 @@ impl Entries {
             Event::Claimed(claim) => (EntryPurpose::Claim, claim.jobs?),
             _ => return None,
         };
-        self.learn(EntryId { term, index: Index(changed.index) }, Content { purpose, jobs: Some(jobs) })
+        self.learn(EntryId { term, index: Index(changed.index) }, Content { purpose, jobs: Some(jobs), x: None })
     }
 
     fn learn(&mut self, id: EntryId, content: Content) -> Option<EntryId> {
@@ -68,6 +70,7 @@ impl Entries {
             }
             return None;
         }
+        let is_job = content.purpose == EntryPurpose::Submit;
         self.0.insert(id, content);
         // Evict this term's entries that are more than `KEPT_PER_TERM` behind the new one.
         let outdated =
@@ -78,7 +81,7 @@ impl Entries {
         if self.0.len() > KEPT_MAX {
             self.0.pop_first();
         }
-        (content.purpose == EntryPurpose::Submit).then_some(id)
+        is_job.then_some(id)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -89,9 +92,13 @@ impl Entries {
         self.0.get(&id).is_some_and(|content| content.purpose == EntryPurpose::Submit)
     }
 
-    /// Whether an entry changes the key-value store.
-    pub fn has_write(&self, id: EntryId) -> bool {
-        self.0.get(&id).is_some_and(|content| content.purpose == EntryPurpose::Keys)
+    /// Returns the value that an entry puts into the key `x`, if the nodes have reported one.
+    pub fn value_of_x(&self, id: EntryId) -> Option<&str> {
+        self.0.get(&id)?.x.as_deref()
+    }
+
+    pub(crate) fn values_of_x(&self) -> impl Iterator<Item = &str> {
+        self.0.values().filter_map(|content| content.x.as_deref())
     }
 
     /// Returns the word that the console uses for an entry: "job" for a submit, "write" for a change to the key-value
@@ -116,7 +123,7 @@ impl Entries {
 
     /// Returns a short label for the entry, including its job id if that fits in `cells`: `done 7`.
     pub fn name(&self, id: EntryId, cells: usize) -> Option<String> {
-        let Content { purpose, jobs } = *self.0.get(&id)?;
+        let Content { purpose, jobs, .. } = *self.0.get(&id)?;
         let word = match purpose {
             EntryPurpose::Submit if jobs.is_some_and(|jobs| jobs.count > 1) => "jobs",
             EntryPurpose::Submit => "job",

@@ -70,6 +70,9 @@ pub(crate) fn draw(model: &Model, confirm: &Confirm, mut canvas: Canvas<'_>) {
         unready => {
             text.add("", Tone::Title, &confirm.command.title());
             match unready {
+                Ok(_) if text.model.is_time_stopped() => {
+                    text.add("", Tone::Warn, "reading what it would affect waits while time stands; esc cancels");
+                }
                 Ok(_) => text.add("", Tone::Dim, "reading what it would affect ...  esc cancels"),
                 Err(why) => text.add("", Tone::Bad, &format!("no longer possible: {why}")),
             }

@@ -15,6 +15,7 @@ use raftdeck_cluster::{
         fact::Slot,
         log::{
             entries::EntryId,
+            followed::Phrase,
             replication::{conflicts, keeps_up, reference},
         },
         node::Node,
@@ -117,20 +118,35 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut p
         logs.draw_row(row, band.row(0));
     }
 
-    // If the slow demo has a read or write of its key `x` to show, describe that request instead of a job.
-    let job = match model.register.as_ref().and_then(|register| register.shown.as_ref()) {
-        Some((_, request)) if model.playback.is_none() => request.sentence(),
-        _ => world.followed_job(overview, model.is_picture_layout()),
-    };
-    let job = match model.logs_pane_end {
-        Some(held) => vec![(Tone::You, format!("up to {held}, newest {} (G)", world.last_index()))],
-        None if model.lesson.is_some() => Vec::new(),
-        None => job,
-    };
+    let job = sentence(model, overview, canvas.width());
     if !job.is_empty() {
         let phrases = job.into_iter().map(|(tone, text)| skin.span(tone, format!(" {text}")));
         canvas.overlay(1, 1 + max_rows, Line::from_iter(phrases.chain([Span::raw(" ")])));
     }
+}
+
+/// Returns the line below the logs, which follows the last job, or the last read or write of the key `x`.
+fn sentence(model: &Model, overview: &Overview, cells: usize) -> Vec<Phrase> {
+    const TIME_STANDS: &str = "Time stands.";
+    let world = model.shown();
+    if let Some(held) = model.logs_pane_end {
+        return vec![(Tone::You, format!("up to {held}, newest {} (G)", world.last_index()))];
+    }
+    let (mut phrases, is_waiting) = match &model.register.shown {
+        Some((_, request)) if model.playback.is_none() => (request.sentence(), !request.is_answered()),
+        _ if model.lesson.is_some() => return Vec::new(),
+        _ => {
+            let is_submitting = model.pending.keys().any(|command_id| world.followed.has(*command_id));
+            (world.followed_job(overview, model.is_picture_layout()), is_submitting)
+        }
+    };
+    // Each phrase follows a space, and the frame and the last space take three cells.
+    let used: usize = phrases.iter().map(|(_, text)| 1 + width(text)).sum();
+    let has_room = used + 1 + TIME_STANDS.len() + 3 <= cells;
+    if is_waiting && has_room && model.playback.is_none() && model.is_time_stopped() {
+        phrases.push((Tone::Warn, TIME_STANDS.to_owned()));
+    }
+    phrases
 }
 
 impl<'a> Logs<'a> {

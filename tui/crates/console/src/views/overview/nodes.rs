@@ -15,7 +15,7 @@ use raftdeck_cluster::{
         overview::Overview,
     },
 };
-use raftdeck_shared::{ids::NodeId, wire::Role};
+use raftdeck_shared::{faults::UNTIL_HEALED, ids::NodeId, wire::Role};
 use raftdeck_text::{
     cells::{natural_sort_key, width},
     format_span_ms,
@@ -482,7 +482,7 @@ impl NodeLine<'_> {
                 // The faults' remaining time was reported with the status, so subtract the status's age.
                 let age = world.now.run_ms.saturating_sub(at.run_ms);
                 let left = match status.faults.iter().map(|fault| fault.left_ms).max() {
-                    None | Some(NEVER) => String::new(),
+                    None | Some(UNTIL_HEALED) => String::new(),
                     Some(left_ms) => format!("{} ", format_span_ms(left_ms.saturating_sub(age))),
                 };
                 (format!("{} {left}{}", self.model.skin.glyphs.cut, faults.join(" ")), tone)

@@ -195,12 +195,16 @@ fn effects(model: &Model, finding: &Finding) -> impl Iterator<Item = String> {
 /// Returns advice for a problem. We prefer a key that fixes it, and use a short hint if the full advice exceeds
 /// `max_width`.
 fn remedy(model: &Model, finding: &Finding, max_width: usize) -> String {
-    if finding.kind == Kind::FaultInjected && model.allows(Action::Heal) {
-        return format!("{} heals", model.keys.label("heal"));
+    let may_heal = model.allows(Action::Heal);
+    if finding.kind == Kind::FaultInjected
+        && let Some(advice) = fault_advice(model, may_heal)
+    {
+        return advice;
     }
     // Mention the heal key here too, since the line about the faults may not fit on screen.
-    if finding.kind == Kind::NoQuorum && model.shown().health().has_faults() && model.allows(Action::Heal) {
-        return format!("{} heals the faults", model.keys.label("heal"));
+    if finding.kind == Kind::NoQuorum && model.shown().health().has_faults() && may_heal {
+        let heal = format!("{} heals the faults", model.keys.label("heal"));
+        return time_left(model).map_or(heal.clone(), |left| format!("{heal}; {left}"));
     }
     if let Object::Node(name) = &finding.object
         && let Some(advice) = model.shown().slot_by_name(name).and_then(|slot| restart_advice(model, slot))
@@ -209,6 +213,19 @@ fn remedy(model: &Model, finding: &Finding, max_width: usize) -> String {
     }
     let remedy = finding.remedy();
     if width(&remedy) <= max_width { remedy } else { finding.kind.hint().to_owned() }
+}
+
+/// Says how the active faults end: by the heal key if `may_heal`, and by themselves if they have a duration.
+pub(crate) fn fault_advice(model: &Model, may_heal: bool) -> Option<String> {
+    let heal = may_heal.then(|| format!("{} heals", model.keys.label("heal")));
+    let parts = Vec::from_iter(heal.into_iter().chain(time_left(model)));
+    (!parts.is_empty()).then(|| parts.join("; "))
+}
+
+/// Says when the next fault ends by itself, if any does.
+fn time_left(model: &Model) -> Option<String> {
+    let left_ms = model.shown().faults_left_ms().filter(|left_ms| *left_ms > 0).min()?;
+    Some(format!("{}s left", left_ms.div_ceil(1000)))
 }
 
 /// Returns advice to restart a node that this console killed or can start. Such a node needs no investigation.

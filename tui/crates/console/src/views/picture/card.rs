@@ -1,11 +1,10 @@
 //! Draws a *card*, the box that represents a node in the picture of the cluster. It has the node's name and role on a
 //! coloured bar, with its term, its activity and its election timer below.
 //!
-//! A large card also shows one value in large digits. In the slow demo, that is the value of the key `x` (the
-//! *register*), which the user reads and writes. Otherwise it is the term. Themes without backgrounds draw a frame
+//! A large card also shows one value in large digits. Once the key `x` (the *register*) has been written in slow
+//! motion, that is its value. Otherwise it is the term. Themes without backgrounds draw a frame
 //! around the card instead of colouring it.
 
-use raftdeck_admin::keys::register::KEY;
 use raftdeck_cluster::{
     faults,
     health::quorum::is_frozen,
@@ -19,6 +18,7 @@ use raftdeck_cluster::{
 };
 use raftdeck_look::font;
 use raftdeck_shared::{
+    etcd::REGISTER_KEY,
     ids::{Index, NodeId},
     wire::Role,
 };
@@ -180,7 +180,7 @@ impl Card<'_> {
                 canvas.overlay_right(2, first + row, Span::styled(line.clone(), skin.shade(tone, 100)).into());
             }
             // The digits already show the term, so use the first line for the commit index.
-            if self.model.register.is_none() {
+            if !self.model.shown().has_x() {
                 lines[0] = self.commit();
             }
             // Put the digits' label to their left, preferably in the middle row.
@@ -208,10 +208,10 @@ impl Card<'_> {
 
     /// Returns the label, the number and the tone of what a large card shows in large digits.
     fn large_value(&self) -> (String, String, Tone) {
-        if self.model.register.is_some() {
+        if self.model.shown().has_x() {
             let number =
                 register::applied_value(self.node).unwrap_or_else(|| if self.node.live() { "-" } else { "?" }.into());
-            return (format!("{KEY} ="), number, self.value_tone());
+            return (format!("{REGISTER_KEY} ="), number, self.value_tone());
         }
         match self.node.last_status() {
             Some(status) if self.node.live() => ("term".into(), status.term.to_string(), Tone::Term(status.term)),
@@ -222,15 +222,13 @@ impl Card<'_> {
 
     /// Returns the tone of the node's value, which is dim if another node has applied a newer one.
     fn value_tone(&self) -> Tone {
-        let newest = self.model.shown().key_summary().map(|keys| keys.revision);
-        let revision = self.node.keys.as_ref().and_then(|read| Some(read.as_ref().ok()?.revision));
-        if register::applied_value(self.node).is_some() && revision >= newest { Tone::You } else { Tone::Dim }
+        if self.model.shown().has_newest_x(self.node) { Tone::You } else { Tone::Dim }
     }
 
-    /// Returns the value of `x` that the node has applied. Returns `None` outside the slow demo.
+    /// Returns the value of `x` that the node has applied, if it reports one.
     fn value(&self) -> Option<Span<'static>> {
-        self.model.register.as_ref()?;
-        Some(self.skin().span(self.value_tone(), format!("{KEY}={}", register::applied_value(self.node)?)))
+        let value = self.node.live_status()?.x.as_deref()?;
+        Some(self.skin().span(self.value_tone(), register::assignment(value)))
     }
 
     /// Returns a line of up to `cells` cells, with the value of `x` (if any) at the right. `before` supplies the rest,
