@@ -372,6 +372,7 @@ fn cause_suffix(cause: Option<&Cause>, names: Names<'_>) -> String {
         Reason::OtherLeader => format!("{} leads this term", node()),
         Reason::MajoritySilent => "lost contact with the majority".into(),
         Reason::Removed => "no longer a member".into(),
+        Reason::RolledBack => "it has gone back in time".into(),
         Reason::Transfer => format!("{} hands leadership over", node()),
         Reason::Answer => "it rejected an append".into(),
         Reason::NoAnswer => "messages were lost".into(),

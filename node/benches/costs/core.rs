@@ -90,6 +90,7 @@ impl Frame {
             storage,
             to,
             term: Term(2),
+            witnessed: None,
             body: Body::Append(append),
         })
     }

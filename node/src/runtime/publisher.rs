@@ -7,7 +7,7 @@ use raftdeck_platform::telemetry::{
     latency::{Commits, Latencies},
     observer::Observer,
 };
-use raftdeck_raft::{GroupId, Index, RoleKind, Term};
+use raftdeck_raft::{GroupId, Index, RoleKind, Term, Witnessed};
 use raftdeck_replica::{
     group::{Event, Replica, bootstrap::BootstrapState},
     scheduler::{Response, Scheduler},
@@ -53,6 +53,7 @@ struct Published {
     membership: Option<(Index, Option<Term>)>,
     is_second_copy: bool,
     is_superseded: bool,
+    witnessed: Witnessed,
 }
 
 impl Publisher {
@@ -80,6 +81,10 @@ impl Publisher {
         self.log_changes(replica);
 
         let raft = replica.raft();
+        if self.published.witnessed != *raft.witnessed() {
+            self.published.witnessed.clone_from(raft.witnessed());
+            self.setup.witnessed.send_modify(|all| all[replica.group().position()].clone_from(raft.witnessed()));
+        }
         self.gaps.update(replica.group(), raft);
         let leads = raft.role() == RoleKind::Leader;
         self.published.leads = leads;

@@ -4,14 +4,15 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use raftdeck_placement::Placement;
 use raftdeck_platform::{clock::wall_ms, resources::memory::MemoryByGroup};
-use raftdeck_raft::{Config, GroupId, Membership, StorageId};
+use raftdeck_raft::{Config, GroupId, Membership, StorageId, Witnessed};
 use raftdeck_replica::{
     codec::membership,
     group::LogCompaction,
-    scheduler::{Pacing, Settings, SnapshotGate},
+    scheduler::{Pacing, RollbackAlarm, Settings, SnapshotGate},
 };
 use raftdeck_shared::cluster::ClusterFile;
 use raftdeck_types::duration::millis;
+use tokio::sync::watch;
 
 use crate::context::NodeContext;
 
@@ -21,7 +22,10 @@ pub(crate) struct Setup {
     pub(crate) context: Arc<NodeContext>,
     pub(crate) storage: StorageId,
     pub(crate) memory_by_group: MemoryByGroup,
+    /// What each group knows about the disks of its peers.
+    pub(crate) witnessed: watch::Sender<Vec<Witnessed>>,
     snapshot_gate: SnapshotGate,
+    rollback_alarm: RollbackAlarm,
 }
 
 impl Setup {
@@ -30,7 +34,9 @@ impl Setup {
         Setup {
             storage,
             memory_by_group: MemoryByGroup::new(context.handles.len()),
+            witnessed: watch::Sender::default(),
             snapshot_gate: SnapshotGate::default(),
+            rollback_alarm: RollbackAlarm::default(),
             context,
         }
     }
@@ -72,6 +78,7 @@ impl Setup {
             config: Some(self.context.config.borrow().clone()),
             budget: *budget,
             snapshot_gate: self.snapshot_gate.clone(),
+            rollback_alarm: self.rollback_alarm.clone(),
             pacing,
         }
     }

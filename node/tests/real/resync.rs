@@ -329,8 +329,11 @@ async fn an_old_copy_of_a_directory_does_not_vote_and_is_resynced() {
 /// does not match `in_one_term`.
 async fn two_histories(in_one_term: bool) -> Option<(Cluster, usize)> {
     let (mut cluster, [leader, restored, misled], term) = with_old_copy().await;
-    // Hide that the copy is old, as restoring a snapshot of the whole machine would.
+    // Hide that the copy is old, as restoring a snapshot of the whole machine would if no peer had witnessed more.
     fs::remove_file(cluster.data(restored).with_extension("generation")).unwrap();
+    for peer in [leader, misled] {
+        fs::write(cluster.data(peer).join("witnessed"), []).unwrap();
+    }
     cluster.spawn(restored);
     cluster.spawn(leader);
     submit(&cluster, 4, 2).await;

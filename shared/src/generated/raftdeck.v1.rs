@@ -4354,6 +4354,9 @@ pub struct RaftMessage {
     /// instead of a body: a message about a corrupt record or replica; needs log format 5
     #[prost(bytes = "bytes", tag = "8")]
     pub repair: ::prost::bytes::Bytes,
+    /// what the sender knows that the receiver has flushed; a receiver that lacks it was rolled back
+    #[prost(message, optional, tag = "30")]
+    pub witnessed: ::core::option::Option<Flushed>,
     #[prost(
         oneof = "raft_message::Body",
         tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
@@ -4385,6 +4388,21 @@ pub mod raft_message {
         #[prost(message, tag = "19")]
         SnapshotChunk(super::SnapshotChunk),
     }
+}
+/// A committed entry that a node has flushed to a data directory.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Flushed {
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// the two halves of the directory's storage id
+    #[prost(fixed64, tag = "2")]
+    pub storage_high: u64,
+    #[prost(fixed64, tag = "3")]
+    pub storage_low: u64,
+    #[prost(uint64, tag = "4")]
+    pub term: u64,
+    #[prost(uint64, tag = "5")]
+    pub index: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoteRequest {
@@ -4539,7 +4557,7 @@ pub struct AppendRejection {
     #[prost(uint64, tag = "4")]
     pub wants_snapshot: u64,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HeartbeatRequest {
     /// at most the last entry that this follower is known to have
     #[prost(uint64, tag = "1")]
@@ -4552,6 +4570,12 @@ pub struct HeartbeatRequest {
     /// the sender's monotonic clock
     #[prost(uint64, tag = "4")]
     pub sent_us: u64,
+    /// what each voter has flushed, for the follower to remember
+    #[prost(message, repeated, tag = "15")]
+    pub voters: ::prost::alloc::vec::Vec<Flushed>,
+    /// a follower that was rolled back may vote again once it has this entry; 0: not yet known
+    #[prost(uint64, tag = "16")]
+    pub resync_index: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatReply {
@@ -5700,6 +5724,8 @@ pub enum Reason {
     NewMember = 14,
     /// the follower needs entries that have been compacted
     LogCompacted = 15,
+    /// this node has lost entries that a peer knows it had
+    RolledBack = 26,
 }
 impl Reason {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -5724,6 +5750,7 @@ impl Reason {
             Self::NewLeader => "REASON_NEW_LEADER",
             Self::NewMember => "REASON_NEW_MEMBER",
             Self::LogCompacted => "REASON_LOG_COMPACTED",
+            Self::RolledBack => "REASON_ROLLED_BACK",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -5745,6 +5772,7 @@ impl Reason {
             "REASON_NEW_LEADER" => Some(Self::NewLeader),
             "REASON_NEW_MEMBER" => Some(Self::NewMember),
             "REASON_LOG_COMPACTED" => Some(Self::LogCompacted),
+            "REASON_ROLLED_BACK" => Some(Self::RolledBack),
             _ => None,
         }
     }

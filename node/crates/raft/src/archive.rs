@@ -91,6 +91,11 @@ impl Archive {
         count > 0
     }
 
+    /// Returns the term of the entry at `index`, if the entry after it is archived.
+    pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
+        self.batch(index, 0, 0).map(|batch| batch.prev_term)
+    }
+
     /// Returns the entries after `prev` that fit both limits (at least one), or `None` if the first is not archived.
     pub(crate) fn batch(&self, prev: Index, entries_max: usize, bytes_max: usize) -> Option<Batch> {
         let position = usize::try_from(prev.0.checked_sub(self.after.0)?).ok()?;

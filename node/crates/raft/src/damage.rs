@@ -20,6 +20,9 @@ use crate::{Index, Observation, node::Node};
 impl Node {
     /// Clears the damage if the log is known to be complete again.
     pub(crate) fn check_damage(&mut self) {
+        if self.is_rolled_back() {
+            return; // Only a leader can tell how much this node has lost. See `witness`.
+        }
         let Some(damage) = self.damage() else { return };
         // These are the two conditions from the module comment.
         let is_restored = self.matched_index >= damage.until;

@@ -34,6 +34,7 @@ impl Leader {
             uncommitted_bytes: node.log.range(node.commit.next(), last).iter().map(Entry::weight_bytes).sum(),
             elected_at: now,
             heartbeat_at: now,
+            testified_at: now,
             grace_until: now,
             own_disk: OwnDisk { durable: node.log.durable(), since: now },
             thrift: ThriftyReplication { due: last, is_busy: false },
@@ -149,6 +150,7 @@ impl Leader {
     pub(crate) fn reset_times(&mut self, node: &Node) {
         self.elected_at = 0;
         self.heartbeat_at = 0;
+        self.testified_at = 0;
         self.grace_until = 0;
         self.own_disk = OwnDisk { durable: node.log.durable(), since: 0 };
         self.thrift = ThriftyReplication { due: node.log.last().0, is_busy: false };

@@ -48,6 +48,7 @@
 //! | `transfer` | leadership transfer |
 //! | `snapshot` | sending a snapshot to a follower that needs compacted entries |
 //! | `damage`, `lost_state`, `lost_disk` | recovering from the loss of entries, the state machine or the whole disk |
+//! | `witness` | how peers notice a node that has gone back in time |
 //! | `model`, `test_leader` | tests only: the model checker, and a leader fixture |
 //!
 //! # Invariants
@@ -69,8 +70,7 @@
 //! - Entries are held in memory until they are compacted.
 //! - A member is bound to its data directory when a leader first hears from it. If the member loses its disk before
 //!   then, nobody notices.
-//! - The core cannot tell that a data directory was replaced by an older copy, which lacks votes and entries. The
-//!   driver must detect this.
+//! - A node whose data directory was replaced by an older copy only finds out from a peer that knows of a later entry.
 //! - There are no leader leases: a read costs a round of heartbeats, which all waiting reads share.
 //!
 //! `docs/design/raft-pitfalls.md` lists bugs found in other implementations, and our tests against each of them.
@@ -109,6 +109,7 @@ mod test_leader;
 mod thrift;
 mod timer;
 mod transfer;
+mod witness;
 
 pub use self::{
     archive::Archive,
@@ -128,5 +129,6 @@ pub use self::{
     role::RoleKind,
     status::PeerView,
     transfer::TransferError,
+    witness::{Flushed, Testimony, Witnessed},
 };
 pub use raftdeck_types::{GroupId, Index, NodeId, Term};

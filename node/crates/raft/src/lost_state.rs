@@ -87,6 +87,7 @@ mod tests {
                 to: NodeId(1),
                 origin: Origin::default(),
                 term: Term(2),
+                witnessed: None,
                 body,
             });
             assert_eq!(raft.voted_for(), vote);
@@ -111,7 +112,13 @@ mod tests {
                 to: NodeId(1),
                 origin: Origin::default(),
                 term: Term(leader_term),
-                body: Body::Heartbeat { commit: Index(said), read: ReadRound(0), state: None },
+                witnessed: None,
+                body: Body::Heartbeat {
+                    commit: Index(said),
+                    read: ReadRound(0),
+                    state: None,
+                    testimony: crate::Testimony::default(),
+                },
             });
             assert_eq!(raft.commit(), Index(committed), "term {leader_term}, commit {said}");
         }

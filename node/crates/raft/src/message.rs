@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 
-use crate::{Entry, Index, LogStart, NodeId, Origin, ReadRound, StorageId, Term};
+use crate::{Entry, Flushed, Index, LogStart, NodeId, Origin, ReadRound, StorageId, Term, Testimony};
 
 /// A message with its sender and receiver.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -22,6 +22,8 @@ pub struct Envelope {
     pub origin: Origin,
     /// The sender's term, see the first invariant above.
     pub term: Term,
+    /// The last entry that the sender knows the receiver to have flushed. See `witness`.
+    pub witnessed: Option<Flushed>,
     pub body: Body,
 }
 
@@ -63,6 +65,7 @@ pub enum Body {
         read: ReadRound,
         /// The hash of the leader's state machine.
         state: Option<StateHash>,
+        testimony: Testimony,
     },
     /// The follower responds to a heartbeat, without waiting for its log writes to finish.
     HeartbeatReply {

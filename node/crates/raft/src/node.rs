@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 use crate::{
     Body, Cause, Config, Damage, Envelope, HardState, Index, Log, Membership, NodeId, Observation, Observed, Origin,
-    Output, ReadId, Restart, SnapshotMeta, StateHash, Term, Write, WriteSeq, timer::ElectionTimer,
+    Output, ReadId, ReadRound, Restart, SnapshotMeta, StateHash, Term, Testimony, Witnessed, Write, WriteSeq,
+    timer::ElectionTimer,
 };
 
 /// The part of a node's state that does not depend on its role.
@@ -55,6 +56,8 @@ pub(crate) struct Node {
     pub(crate) is_second_copy: bool,
     /// Non-members that turned out to have a log while ours was empty.
     pub(crate) peers_with_log: BTreeSet<NodeId>,
+    /// What each peer is known to have flushed. See `witness`.
+    pub(crate) witnessed: Witnessed,
     /// The last hard state handed to the driver, and the write in which it last changed.
     written: (HardState, WriteSeq),
     /// The last write handed to the driver.
@@ -131,6 +134,7 @@ impl Node {
             newest_generation: 0,
             is_second_copy: false,
             peers_with_log: BTreeSet::new(),
+            witnessed: Witnessed::new(),
             written: (hard, WriteSeq(0)),
             last_write: WriteSeq(0),
             persisted: WriteSeq(0),
@@ -183,6 +187,12 @@ impl Node {
         self.hard.voted_for = Some(candidate);
     }
 
+    /// Records that the disk has lost entries that this node acknowledged.
+    pub(crate) fn begin_damage(&mut self, damage: Damage) {
+        self.hard.damage = Some(damage);
+        self.observe(Observation::Damaged { until: damage.until });
+    }
+
     /// Marks the disk as repaired: it again has everything that this node ever acknowledged.
     pub(crate) fn end_damage(&mut self) {
         self.hard.damage = None;
@@ -227,9 +237,13 @@ impl Node {
         self.output.send_archived.push((envelope, last));
     }
 
-    /// Returns whether an identical message is already queued for immediate sending.
-    pub(crate) fn is_in_output(&self, to: NodeId, body: &Body) -> bool {
-        self.output.send_now.iter().any(|sent| (sent.to, sent.term, &sent.body) == (to, self.hard.term, body))
+    /// If an otherwise identical heartbeat is already queued for immediate sending, returns its testimony.
+    pub(crate) fn queued_testimony(&mut self, to: NodeId, commit: Index, read: ReadRound) -> Option<&mut Testimony> {
+        let wanted = (to, self.hard.term, commit, read, self.state);
+        self.output.send_now.iter_mut().find_map(|sent| {
+            let Body::Heartbeat { commit, read, state, testimony } = &mut sent.body else { return None };
+            ((sent.to, sent.term, *commit, *read, *state) == wanted).then_some(testimony)
+        })
     }
 
     /// Sends a message once all of this node's changes so far are on disk.
@@ -248,7 +262,8 @@ impl Node {
         self.messages_sent += 1;
         let from = self.config.id;
         let storage = self.config.storage;
-        Envelope { id: self.messages_sent, from, storage, to, origin: self.origin, term, body }
+        let witnessed = self.witnessed.get(&to).copied();
+        Envelope { id: self.messages_sent, from, storage, to, origin: self.origin, term, witnessed, body }
     }
 
     /// Adds a write with all unwritten changes to the output. Returns its number, or `None` if nothing has changed.
@@ -297,6 +312,7 @@ impl Node {
         self.written.1.0 = self.written.1.0.saturating_sub(completed);
         self.log.reset_times(completed);
         self.messages_sent = 0;
+        self.witnessed.clear();
         self.now = 0;
         self.leader_seen_at = 0;
         self.election_timer.reset_times(self.config.seed);

@@ -137,6 +137,8 @@ pub enum Cause {
     MajoritySilent,
     /// The leader was removed from the group.
     Removed,
+    /// This node has lost entries that a peer knows it had.
+    RolledBack,
     /// The leader asked this node to take over.
     TransferAsked { from: NodeId, message: u64 },
 }

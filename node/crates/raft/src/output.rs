@@ -25,6 +25,12 @@ pub struct Damage {
     pub term: Term,
 }
 
+impl Damage {
+    /// The `term` of a node that was rolled back. That node cannot know how far it has voted and acknowledged, and
+    /// `until` is only a lower bound.
+    pub const UNKNOWN_TERM: Term = Term(u64::MAX >> 1);
+}
+
 /// A write that must become durable atomically, and only after all writes with lower numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Write {

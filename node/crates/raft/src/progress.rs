@@ -82,6 +82,15 @@ struct CatchUpRound {
     since: u64,
 }
 
+/// How far a follower must catch up if it was rolled back. See `witness`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Resync {
+    /// Our last index when we learned of the follower's damage.
+    pub(crate) index: Index,
+    /// The heartbeat round in which a majority must confirm that we still led at that time.
+    pub(crate) round: ReadRound,
+}
+
 /// A leader's view of a follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Progress {
@@ -95,6 +104,8 @@ pub(crate) struct Progress {
     storage: Option<StorageId>,
     /// The follower's disk has lost entries that it acknowledged.
     damaged: bool,
+    /// Only set while the follower is damaged.
+    pub(crate) resync: Option<Resync>,
     /// If set, the follower accepts only a snapshot at this index or later.
     wanted_snapshot: Option<Index>,
     /// The latest round of reads that the follower has confirmed.
@@ -119,6 +130,7 @@ impl Progress {
             last_contact_at: Some(now),
             storage: None,
             damaged: false,
+            resync: None,
             wanted_snapshot: None,
             read_round: ReadRound(0),
             commit_sent: Index(0),
@@ -162,6 +174,9 @@ impl Progress {
 
     pub(crate) fn set_damaged(&mut self, damaged: bool) {
         self.damaged = damaged;
+        if !damaged {
+            self.resync = None;
+        }
     }
 
     pub(crate) fn wanted_snapshot(&self) -> Option<Index> {

@@ -94,6 +94,9 @@ impl Raft {
         if envelope.from == envelope.to || !self.check_origin(&envelope) {
             return;
         }
+        if let Some(flushed) = envelope.witnessed {
+            self.check_witness(flushed, envelope.id);
+        }
         let refusal = self.message_refusal(&envelope);
         let Envelope { id: message, from, storage, term, body, .. } = envelope;
         if let Some(why) = refusal {
@@ -128,8 +131,10 @@ impl Raft {
                 self.node.reply_to_heartbeat(from, ReadRound(0));
             }
             (Body::Append(append), _) => self.follow_leader(from, message).handle_append(from, message, append),
-            (Body::Heartbeat { commit, read, .. }, _) => {
-                self.follow_leader(from, message).handle_heartbeat(from, commit, read);
+            (Body::Heartbeat { commit, read, testimony, .. }, _) => {
+                let node = self.follow_leader(from, message);
+                node.handle_testimony(testimony);
+                node.handle_heartbeat(from, commit, read);
             }
             (Body::SnapshotOffer(meta), _) => self.follow_leader(from, message).handle_snapshot_offer(from, *meta),
             (Body::SnapshotChunk(chunk), _) => self.follow_leader(from, message).handle_snapshot_chunk(chunk),
@@ -217,6 +222,10 @@ impl Raft {
     pub fn link_lost(&mut self, peer: NodeId) {
         if let Role::Leader(leader) = &mut self.role {
             leader.resend(&mut self.node, peer);
+            // The peer may have been rolled back again.
+            if let Some(progress) = leader.followers.get_mut(&peer) {
+                progress.resync = None;
+            }
         }
     }
 

@@ -13,7 +13,7 @@
 //! - A follower acknowledges entries only once they are on its disk.
 
 use crate::{
-    Append, Body, Cause, Entry, EntryKind, Index, NodeId, Observation, ReadRound, Rejection, Sending,
+    Append, Body, Cause, Entry, EntryKind, Index, NodeId, Observation, ReadRound, Rejection, Sending, Testimony,
     node::Node,
     progress::Progress,
     role::{DeferredCommits, Leader},
@@ -42,6 +42,10 @@ impl Leader {
 
     pub(crate) fn send_heartbeats(&mut self, node: &mut Node) {
         self.heartbeat_at = node.now;
+        // Reads may cause many more heartbeats than the timer does.
+        if node.now - self.testified_at >= u64::from(node.config.heartbeat_ticks) {
+            return self.send_testimonies(node);
+        }
         for (peer, progress) in &mut self.followers {
             node.send_heartbeat(*peer, progress, self.reads.round);
         }
@@ -208,14 +212,25 @@ impl Node {
     }
 
     pub(crate) fn send_heartbeat(&mut self, peer: NodeId, progress: &mut Progress, read: ReadRound) {
+        self.send_heartbeat_with(peer, progress, read, Testimony::default());
+    }
+
+    pub(crate) fn send_heartbeat_with(
+        &mut self,
+        peer: NodeId,
+        progress: &mut Progress,
+        read: ReadRound,
+        testimony: Testimony,
+    ) {
         let commit = progress.known_commit(self.commit);
         progress.sent_commit(commit);
         // The follower may have dropped its state to make room for a snapshot, and must not rebuild it from its log.
         let commit = if self.needs_snapshot(progress) { Index(0) } else { commit };
-        let heartbeat = Body::Heartbeat { commit, read, state: self.state };
         // An idle group gets its ticks in bursts, so avoid queueing the same heartbeat several times.
-        if !self.is_in_output(peer, &heartbeat) {
-            self.send_now(peer, heartbeat);
+        match self.queued_testimony(peer, commit, read) {
+            Some(queued) if testimony != Testimony::default() => *queued = testimony,
+            Some(_) => {}
+            None => self.send_now(peer, Body::Heartbeat { commit, read, state: self.state, testimony }),
         }
     }
 
@@ -267,13 +282,18 @@ impl Node {
         };
         let first = entries[position].index;
         if first <= self.log.last().0 {
-            assert!(first > self.commit, "entry {first} is committed (up to {}) and would be truncated", self.commit);
-            let before = self.log.membership_index();
-            self.log.truncate(first);
-            self.observe(Observation::Truncated { from: first, message: message_id });
-            self.observe_membership_change(before);
+            self.truncate(first, message_id);
         }
         self.append(entries.drain(position..), Some(message_id));
+    }
+
+    /// Removes the entries from `first` on, because of the message `message_id`.
+    pub(crate) fn truncate(&mut self, first: Index, message_id: u64) {
+        assert!(first > self.commit, "entry {first} is committed (up to {}) and would be truncated", self.commit);
+        let before = self.log.membership_index();
+        self.log.truncate(first);
+        self.observe(Observation::Truncated { from: first, message: message_id });
+        self.observe_membership_change(before);
     }
 
     /// Handles a heartbeat from the leader. Its commit index may be beyond our log, because we may have lost a disk

@@ -68,6 +68,8 @@ pub(crate) struct Leader {
     pub(crate) elected_at: u64,
     /// When the last heartbeats were sent to all followers.
     pub(crate) heartbeat_at: u64,
+    /// When heartbeats last carried a testimony. See `witness`.
+    pub(crate) testified_at: u64,
     /// The leader does not step down before this tick. After a suspension, it needs time to hear from its peers again.
     pub(crate) grace_until: u64,
     pub(crate) own_disk: OwnDisk,

@@ -44,6 +44,7 @@ impl TestLeader {
             storage,
             to: NodeId(1),
             term,
+            witnessed: None,
             body,
         });
     }

@@ -48,6 +48,9 @@ pub enum Violation {
     /// A node lost its vote in a restart (paper, figure 2).
     #[error("{node} restarted without its vote for {candidate} in {term}")]
     VoteForgotten { node: NodeId, term: Term, candidate: NodeId },
+    /// A node that was rolled back votes again, although it may lack entries that it had acknowledged.
+    #[error("{node} was rolled back at commit index {committed}, and votes again with the log up to {index}")]
+    ResyncedTooEarly { node: NodeId, index: Index, committed: Index },
     /// An entry was acknowledged before a majority had it on disk.
     #[error("entry {index} of {term} was acknowledged, but is durable only on {on:?}")]
     AcknowledgedTooEarly { index: Index, term: Term, on: Vec<NodeId> },

@@ -20,6 +20,7 @@ pub(crate) const DISK: DiskSpace = DiskSpace { free_bytes: 1 << 20, limit_bytes:
 pub(crate) fn settings(members: Membership, compaction: LogCompaction) -> Settings {
     Settings {
         snapshot_gate: Default::default(),
+        rollback_alarm: Default::default(),
         group: GroupId::FIRST,
         has_other_groups: false,
         raft: Config::new(NodeId(1), StorageId(1), members, 1),

@@ -28,7 +28,13 @@ fn an_unfit_follower_says_so_without_showing_a_term_that_is_not_on_its_disk() {
         to: NodeId(1),
         origin: Origin::default(),
         term: Term(3),
-        body: Body::Heartbeat { commit: Index(0), read: ReadRound(0), state: None },
+        witnessed: None,
+        body: Body::Heartbeat {
+            commit: Index(0),
+            read: ReadRound(0),
+            state: None,
+            testimony: raftdeck_raft::Testimony::default(),
+        },
     }));
     let sent = scheduler.run(0, |_| false).send;
     assert!(matches!(sent[..], [Envelope { term: Term(0), body: Body::Repair(_), .. }]), "{sent:?}");

@@ -8,13 +8,18 @@ use raftdeck_replica::{
     first_table::first_table,
     group::bootstrap::Start,
     scheduler::Scheduler,
-    storage::{Files, GroupFiles, LoadedLog, OpenedGroup, OpenedNode, StorageError},
+    storage::{Files, GroupFiles, LoadedLog, OpenedGroup, OpenedNode, StorageError, witnessed},
 };
 use raftdeck_shared::{client::Client, cluster::ClusterFile, task};
 use tokio::{sync::watch, task::JoinHandle};
 use tracing::{Instrument as _, Span, info, info_span};
 
-use super::{NodeError, parts::Node, storage::Storage, unwrap_joined};
+use super::{
+    NodeError,
+    parts::Node,
+    storage::{Storage, store_witnessed},
+    unwrap_joined,
+};
 use crate::{
     api::{GroupParts, StateDb, etcd},
     context::{GroupContext, NodeContext},
@@ -53,6 +58,8 @@ pub(super) fn start(
     // Only the drivers hold the outbox, so the peer streams close when the drivers stop.
     let outbox = Outbox::new(node.me.clone(), Arc::clone(book), Arc::clone(links), Arc::clone(handles));
     let setup = Arc::new(Setup::new(Arc::clone(&node.context)));
+    setup.witnessed.send_replace(witnessed::read(&*files, setup.storage, count));
+    task::spawn(store_witnessed(Arc::clone(&files), setup.storage, setup.witnessed.subscribe()));
     let stored = groups[0].machine.service().placement.clone();
     setup.publish_config(&stored);
     // With several groups, an initial member of the cluster takes each group's members from the placement table.
@@ -114,8 +121,9 @@ fn load(
         );
     });
     let found = Restart { hard, start, entries, applied };
-    let scheduler =
+    let mut scheduler =
         Scheduler::new(setup.settings(group, bootstrap), found, machine, context.free_space.last_measurement());
+    scheduler.set_witnessed(setup.witnessed.borrow()[group.position()].clone());
     state_store.cache_bytes = context.budget.cache_bytes();
     let disk = Disk {
         group,

@@ -1,13 +1,14 @@
 //! Opens the data directory, and watches it while the node runs.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::select_all;
 use raftdeck_platform::resources::free_space;
+use raftdeck_raft::{StorageId, Witnessed};
 use raftdeck_replica::{
     group::Replica,
     scheduler::Budget,
-    storage::{self, Directory, Identity, OpenedNode, StorageError},
+    storage::{self, Directory, Files, Identity, OpenedNode, StorageError, witnessed},
 };
 use raftdeck_shared::task;
 use tokio::sync::watch;
@@ -77,5 +78,22 @@ pub(super) async fn advance_generations(
             debug!("cannot advance the generation of the data directory: {error}");
         }
         tokio::time::sleep(GENERATION_EVERY).await;
+    }
+}
+
+/// Stores what the groups know about the disks of their peers, whenever that changes.
+pub(super) async fn store_witnessed(
+    files: Arc<dyn Files>,
+    own: StorageId,
+    mut groups: watch::Receiver<Vec<Witnessed>>,
+) {
+    while groups.changed().await.is_ok() {
+        let latest = groups.borrow_and_update().clone();
+        let files = Arc::clone(&files);
+        let writing = task::spawn_blocking(move || witnessed::write(&*files, own, &latest));
+        if let Ok(Err(error)) = writing.await {
+            debug!("cannot store what the peers have flushed: {error}");
+        }
+        tokio::time::sleep(Duration::from_millis(witnessed::WRITTEN_EVERY_MS)).await;
     }
 }

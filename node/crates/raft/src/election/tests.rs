@@ -7,7 +7,8 @@ const LEADER: NodeId = NodeId(1);
 fn follower(seed: u64) -> Raft {
     let members = Membership::from_voters([1, 2, 3].map(NodeId));
     let mut raft = Raft::new(Config::new(NodeId(2), StorageId(2), members, seed), Restart::default());
-    let body = Body::Heartbeat { commit: Index(0), read: ReadRound(0), state: None };
+    let body =
+        Body::Heartbeat { commit: Index(0), read: ReadRound(0), state: None, testimony: crate::Testimony::default() };
     raft.receive(Envelope {
         id: 1,
         origin: crate::Origin::default(),
@@ -15,6 +16,7 @@ fn follower(seed: u64) -> Raft {
         storage: StorageId(1),
         to: NodeId(2),
         term: Term(1),
+        witnessed: None,
         body,
     });
     raft
@@ -86,6 +88,7 @@ fn an_empty_node_does_not_take_over() {
         storage,
         to: NodeId(2),
         term: Term(1),
+        witnessed: None,
         body: Body::TimeoutNow,
     });
     assert_eq!((raft.role(), raft.term()), (RoleKind::Follower, Term(1)));

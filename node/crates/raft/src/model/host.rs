@@ -210,9 +210,13 @@ impl Host {
         Disk { hard: self.disk.hard, start, entries, state }
     }
 
-    fn send(&self, envelope: Envelope, effects: &mut Effects) {
+    fn send(&self, mut envelope: Envelope, effects: &mut Effects) {
         effects.sent_too_early |= !self.disk.has_confirmed_state(&envelope);
-        effects.sent.push(Envelope { id: 0, ..envelope });
+        // No disk is rolled back in this model, so witnesses would only multiply the states.
+        if let Body::Heartbeat { testimony, .. } = &mut envelope.body {
+            *testimony = crate::Testimony::default();
+        }
+        effects.sent.push(Envelope { id: 0, witnessed: None, ..envelope });
     }
 
     /// Resets times and counters, so that states which differ only in age are equal.

@@ -10,7 +10,11 @@ fn leader(generation: u32, bootstrapped_ms: u64) -> Raft {
 
 /// Delivers a heartbeat from node 2 in a later term. Returns whether `raft` now follows node 2.
 fn follow_leader(raft: &mut Raft, origin: Origin) -> bool {
-    receive(raft, origin, Body::Heartbeat { commit: Index(0), read: ReadRound(0), state: None });
+    receive(
+        raft,
+        origin,
+        Body::Heartbeat { commit: Index(0), read: ReadRound(0), state: None, testimony: crate::Testimony::default() },
+    );
     raft.leader() == Some(NodeId(2))
 }
 
@@ -22,6 +26,7 @@ fn receive(raft: &mut Raft, origin: Origin, body: Body) {
         to: raft.id(),
         origin,
         term: Term(9),
+        witnessed: None,
         body,
     });
 }
@@ -80,7 +85,8 @@ fn only_the_newest_generation_is_followed() {
 #[test]
 fn a_request_from_before_a_recovery_gets_an_answer_that_halts_its_sender() {
     let vote = Body::RequestVote { pre: true, transfer: false, last: (Index(1), Term(1)) };
-    let heartbeat = Body::Heartbeat { commit: Index(0), read: ReadRound(0), state: None };
+    let heartbeat =
+        Body::Heartbeat { commit: Index(0), read: ReadRound(0), state: None, testimony: crate::Testimony::default() };
     for request in [vote, heartbeat] {
         let recovered = leader(1, 300);
         let mut informed = leader(0, 100);

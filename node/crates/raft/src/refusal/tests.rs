@@ -31,6 +31,7 @@ fn receive(raft: &mut Raft, from: u64, term: u64, body: Body) -> Option<MessageR
         storage,
         to: raft.id(),
         term: Term(term),
+        witnessed: None,
         body,
     });
     let Output { observations, after, .. } = raft.take_output();
@@ -96,7 +97,12 @@ fn a_term_that_no_election_can_have_reached_is_refused() {
 #[test]
 fn a_second_leader_of_a_term_is_refused() {
     let mut raft = follower();
-    let heartbeat = || Body::Heartbeat { commit: Index(0), read: ReadRound(0), state: None };
+    let heartbeat = || Body::Heartbeat {
+        commit: Index(0),
+        read: ReadRound(0),
+        state: None,
+        testimony: crate::Testimony::default(),
+    };
     assert_eq!(receive(&mut raft, 3, 2, heartbeat()), Some(MessageRefusal::SecondLeader { leader: NodeId(1) }));
     assert_eq!(raft.leader(), Some(NodeId(1)));
     assert_eq!(receive(&mut raft, 3, 3, heartbeat()), None);

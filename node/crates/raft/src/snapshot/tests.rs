@@ -45,6 +45,7 @@ fn receive(raft: &mut Raft, from: NodeId, body: Body) {
         storage: StorageId(from.0.into()),
         to: LEADER,
         term,
+        witnessed: None,
         body,
     });
 }

@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 use raftdeck_raft::{
-    Append, Body, Chunk, Entry, EntryKind, Envelope, GroupId, Index, LogStart, NodeId, Origin, ReadRound, Rejection,
-    SnapshotId, SnapshotMeta, StateHash, StorageId, Term, VoteRefusal,
+    Append, Body, Chunk, Entry, EntryKind, Envelope, Flushed, GroupId, Index, LogStart, NodeId, Origin, ReadRound,
+    Rejection, SnapshotId, SnapshotMeta, StateHash, StorageId, Term, Testimony, VoteRefusal,
 };
 use raftdeck_shared::wire::{self, append_reply::Outcome, raft_message};
 
@@ -14,7 +14,7 @@ use super::membership;
 #[must_use]
 pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
     // The storage id is omitted, because it was sent once at the start of the stream.
-    let Envelope { id, from, storage: _, to, origin, term, body } = envelope;
+    let Envelope { id, from, storage: _, to, origin, term, witnessed, body } = envelope;
     let Origin { generation, id: origin } = origin;
     let head = wire::RaftMessage {
         group: group.0,
@@ -24,6 +24,7 @@ pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
         message_id: id,
         origin,
         generation,
+        witnessed: witnessed.map(|flushed| flushed_to_wire((to, flushed))),
         body: None,
         repair: Bytes::new(),
     };
@@ -56,13 +57,15 @@ pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
             let rejection = wire::AppendRejection { prev_index, hint_index, hint_term, wants_snapshot: wanted };
             append_reply(Outcome::Rejected(rejection), damaged)
         }
-        Body::Heartbeat { commit, read, state } => {
+        Body::Heartbeat { commit, read, state, testimony: Testimony { voters, resync_index } } => {
             let state = state.map(state_to_wire);
             raft_message::Body::HeartbeatRequest(wire::HeartbeatRequest {
                 commit: commit.0,
                 read: read.0,
                 state,
                 sent_us: 0,
+                voters: voters.into_iter().map(flushed_to_wire).collect(),
+                resync_index: resync_index.unwrap_or_default().0,
             })
         }
         Body::HeartbeatReply { read, damaged, state } => {
@@ -107,6 +110,18 @@ fn state_to_wire(state: StateHash) -> wire::StateHash {
 fn state_from_wire(state: wire::StateHash) -> StateHash {
     let wire::StateHash { index, hash, release, common: is_common } = state;
     StateHash { index: Index(index), hash, release, is_common }
+}
+
+fn flushed_to_wire((node, Flushed { storage, term, index }): (NodeId, Flushed)) -> wire::Flushed {
+    let storage_high = (storage.0 >> u64::BITS) as u64;
+    let storage_low = storage.0 as u64;
+    wire::Flushed { node: node.0, storage_high, storage_low, term: term.0, index: index.0 }
+}
+
+fn flushed_from_wire(flushed: wire::Flushed) -> (NodeId, Flushed) {
+    let wire::Flushed { node, storage_high, storage_low, term, index } = flushed;
+    let storage = StorageId((u128::from(storage_high) << u64::BITS) | u128::from(storage_low));
+    (NodeId(node), Flushed { storage, term: Term(term), index: Index(index) })
 }
 
 fn checksum_to_wire(checksum: u128) -> Bytes {
@@ -158,6 +173,7 @@ pub fn decode(message: wire::RaftMessage, storage: StorageId) -> Result<(GroupId
         to: NodeId(message.to),
         origin: Origin { generation: message.generation, id: message.origin },
         term: Term(message.term),
+        witnessed: message.witnessed.map(|flushed| flushed_from_wire(flushed).1),
         body,
     };
     Ok((GroupId(message.group), envelope))
@@ -206,7 +222,10 @@ fn body_from_wire(body: raft_message::Body, term: u64) -> Result<Body, &'static 
         },
         raft_message::Body::HeartbeatRequest(r) => {
             let state = r.state.map(state_from_wire);
-            Body::Heartbeat { commit: Index(r.commit), read: ReadRound(r.read), state }
+            let voters = r.voters.into_iter().map(flushed_from_wire).collect();
+            let resync_index = (r.resync_index > 0).then_some(Index(r.resync_index));
+            let testimony = Testimony { voters, resync_index };
+            Body::Heartbeat { commit: Index(r.commit), read: ReadRound(r.read), state, testimony }
         }
         raft_message::Body::HeartbeatReply(r) => {
             let state = r.state.map(state_from_wire);
@@ -285,13 +304,15 @@ mod tests {
         ];
         let votes = refusals.map(|refused| Body::Vote { pre: true, asked: Term(4), refused });
         let state = Some(StateHash { index: Index(5), hash: 1 << 60, release: 2, is_common: true });
+        let flushed = Flushed { storage: StorageId((3 << 100) + 4), term: Term(2), index: Index(5) };
+        let testimony = Testimony { voters: vec![(NodeId(3), flushed)], resync_index: Some(Index(6)) };
         let others = [
             Body::RequestVote { pre: false, transfer: true, last },
             Body::Append(Append { prev: last, entries, commit: Index(6) }),
             Body::Append(Append { prev: (Index(0), Term(0)), entries: vec![], commit: Index(0) }),
             Body::Appended { index: Index(9), damaged: true },
             Body::Rejected(Rejection { prev: Index(9), hint: last, damaged: true, wants_snapshot: Some(Index(3)) }),
-            Body::Heartbeat { commit: Index(5), read: ReadRound(4), state },
+            Body::Heartbeat { commit: Index(5), read: ReadRound(4), state, testimony },
             Body::HeartbeatReply { read: ReadRound(4), damaged: true, state },
             Body::TimeoutNow,
             Body::Repair(Bytes::from_static(b"x")),
@@ -301,8 +322,16 @@ mod tests {
         ];
         for body in votes.into_iter().chain(others) {
             let (from, storage, to) = (NodeId(1), StorageId(7), NodeId(2));
-            let envelope =
-                Envelope { id: 11, origin: Origin { generation: 2, id: 7 }, from, storage, to, term: Term(3), body };
+            let envelope = Envelope {
+                id: 11,
+                origin: Origin { generation: 2, id: 7 },
+                from,
+                storage,
+                to,
+                term: Term(3),
+                witnessed: Some(flushed),
+                body,
+            };
             assert_eq!(decode(encode(GroupId(1), envelope.clone()), storage), Ok((GroupId(1), envelope)));
         }
     }

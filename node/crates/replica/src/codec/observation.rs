@@ -171,6 +171,7 @@ fn cause_to_wire(tick: Duration, cause: Cause) -> wire::Cause {
         Cause::OtherLeads { leader, .. } => with_node(Reason::OtherLeader, leader),
         Cause::MajoritySilent => plain(Reason::MajoritySilent),
         Cause::Removed => plain(Reason::Removed),
+        Cause::RolledBack => plain(Reason::RolledBack),
         Cause::TransferAsked { from, .. } => with_node(Reason::Transfer, from),
         Cause::Answer { .. } => plain(Reason::Answer),
         Cause::SilentInFlight => plain(Reason::NoAnswer),

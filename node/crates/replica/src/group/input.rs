@@ -34,6 +34,10 @@ pub enum Input {
     Persisted(WriteSeq),
     /// A peer has connected, and may need to be told that the group was recovered.
     Connected(NodeId),
+    /// Tell this peer what it is known to have flushed.
+    Remind(NodeId),
+    /// Another group has found that this node was rolled back.
+    RolledBack,
     /// Messages on their way to this peer are lost.
     LinkLost(NodeId),
     /// As [`Input::LinkLost`], and the peer's host reports that the peer's process has ended.

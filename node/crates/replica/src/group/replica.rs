@@ -28,7 +28,7 @@ mod sharing;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use raftdeck_raft::{Config, Entry, Envelope, GroupId, Index, NodeId, Raft, Restart, Term, WriteSeq};
+use raftdeck_raft::{Config, Entry, Envelope, GroupId, Index, NodeId, Raft, Restart, Term, Witnessed, WriteSeq};
 use raftdeck_state_machine::{Feature, LogFormat, SessionCall};
 
 pub use self::admission::Prediction;
@@ -183,6 +183,15 @@ impl Replica {
         std::mem::swap(&mut self.memory_limits, &mut old.memory_limits);
         std::mem::swap(&mut self.disk_spaces, &mut old.disk_spaces);
         self.replaced = Some(Box::new(std::mem::take(&mut old.machine)));
+        // What we witnessed belongs to our log, which may have been deleted for being wrong.
+        if self.raft.log().last().0 > Index(0) {
+            self.set_witnessed(old.raft.witnessed().clone());
+        }
+    }
+
+    /// Restores what this replica knew about the disks of its peers.
+    pub(crate) fn set_witnessed(&mut self, witnessed: Witnessed) {
+        self.raft.set_witnessed(witnessed);
     }
 
     #[must_use]

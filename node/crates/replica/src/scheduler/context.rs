@@ -142,6 +142,7 @@ impl Context {
             to,
             origin: raft.origin(),
             term,
+            witnessed: None,
             body,
         });
     }

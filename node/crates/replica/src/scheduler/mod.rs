@@ -19,6 +19,7 @@
 //! | `space` | which writes stop when the disk is almost full |
 //! | `scrubbing`, `repair` | when records are checked, and which peer is asked for a corrupt one |
 //! | `resync`, `replacement` | whether a replica may be discarded, and the steps that replace it |
+//! | `rollback` | when a group stops voting because another has found its node rolled back |
 //! | `handover` | when a leader with a bad disk or slow links lets another node lead |
 //! | `distance` | whether another voter has much faster links to a majority |
 //! | `sleep` | how long the host may sleep if nothing happens |
@@ -46,6 +47,7 @@ mod replacement;
 mod request;
 mod resync;
 mod retention;
+mod rollback;
 mod run;
 mod scrubbing;
 mod sending;
@@ -59,7 +61,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use raftdeck_placement::{Reconciler, Table};
-use raftdeck_raft::{Body, Envelope, GroupId, Index, NodeId, Rejection, Restart, Write};
+use raftdeck_raft::{Body, Envelope, GroupId, Index, NodeId, Rejection, Restart, Witnessed, Write};
 use raftdeck_shared::{cluster::JobSettings, wire::DiskSpace};
 use raftdeck_state_machine::LogFormat;
 
@@ -74,6 +76,7 @@ use self::{
     replacement::{Reason, Replacement},
     resync::{Grants, Resync},
     retention::Retention,
+    rollback::Rollbacks,
     scrubbing::Scrubbing,
     sending::Sending,
     space::SpaceGuard,
@@ -84,6 +87,7 @@ pub use self::{
     context::Output,
     repair::release_unreadable,
     request::{Answer, Control, Proposal, Request, Response},
+    rollback::RollbackAlarm,
     settings::{Pacing, Settings},
     space::SnapshotGate,
 };
@@ -121,6 +125,7 @@ pub struct Scheduler {
     repairs: Repairs,
     resync: Resync,
     grants: Grants,
+    rollbacks: Rollbacks,
     handover: Handover,
     reconciler: Reconciler,
     /// Why the replica must be replaced. Set until the replacement can start.
@@ -185,6 +190,7 @@ impl Scheduler {
             repairs: Repairs::default(),
             resync: Resync::default(),
             grants: Grants::default(),
+            rollbacks: Rollbacks::new(&cx),
             handover: Handover::default(),
             reconciler: cx.settings.reconciler(),
             to_replace: None,
@@ -234,7 +240,20 @@ impl Scheduler {
                 _ => {}
             }
         }
+        // The link has just been opened or closed. If we are the witness of the peer's rollback, its other groups must
+        // learn of that before their first election.
+        if let Input::LinkLost(peer) = input
+            && self.cx.settings.has_other_groups
+        {
+            self.cx.inputs.push(Input::Remind(peer));
+        }
         self.cx.inputs.push(input);
+    }
+
+    /// Restores what the replica knew about the disks of its peers. The host reads this from `storage::witnessed` at
+    /// the start, and writes the replica's knowledge there when it changes.
+    pub fn set_witnessed(&mut self, witnessed: Witnessed) {
+        self.cx.replica.set_witnessed(witnessed);
     }
 
     /// Reports that `count` ticks have passed. `unix_ms` is the wall clock. `has_slept` means that the process was

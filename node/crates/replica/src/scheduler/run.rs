@@ -26,7 +26,9 @@ impl Scheduler {
             }
             let delays_new_data = self.delays_new_data();
             self.admission.admit(&mut self.cx, has_ticked, delays_new_data, &mut is_gone);
+            self.rollbacks.before_round(&mut self.cx);
             self.round(is_gone);
+            self.rollbacks.after_round(&self.cx);
             self.supervise();
         }
         self.begin_log_task();
@@ -258,6 +260,6 @@ impl Scheduler {
     fn switch_replica(&mut self, found: Restart, machine: Machine) {
         let node_memory = std::mem::take(&mut self.node_memory);
         let next = self.cx.successor(found, machine);
-        *self = Scheduler { node_memory, ..Scheduler::with_context(next) };
+        *self = Scheduler { node_memory, rollbacks: self.rollbacks, ..Scheduler::with_context(next) };
     }
 }

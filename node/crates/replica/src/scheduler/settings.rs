@@ -3,7 +3,7 @@
 use raftdeck_placement::Reconciler;
 use raftdeck_raft::{Config, GroupId};
 
-use super::{budget::Budget, space::SnapshotGate};
+use super::{budget::Budget, rollback::RollbackAlarm, space::SnapshotGate};
 use crate::{
     config::ConfigSources,
     group::{Guard, LogCompaction},
@@ -22,6 +22,7 @@ pub struct Settings {
     pub config: Option<ConfigSources>,
     pub budget: Budget,
     pub snapshot_gate: SnapshotGate,
+    pub rollback_alarm: RollbackAlarm,
     pub pacing: Pacing,
 }
 

@@ -137,6 +137,7 @@ impl Directory {
         }
         let _ = self.remove(MARK);
         let _ = self.remove(GENERATION);
+        let _ = self.remove(super::WITNESSED);
         let _ = self.remove(super::RESTORED_FROM);
         let _ = fs::remove_file(self.generation_file());
         let _ = fs::remove_file(&self.id_file);

@@ -8,6 +8,7 @@
 //! DATA/incoming.db   a snapshot being received   the file `incoming` says which one
 //! DATA/g7.state.db   state.db of group 7         each group has its own snapshots too; all share log.db and the mark
 //! DATA/generation    a counter                   advances while the node runs
+//! DATA/witnessed     what the peers have flushed shows whether a peer was rolled back
 //! DATA/reserve       disk space for a start on a full disk: see `free_space`
 //! DATA/*.damaged     files that were replaced    the newest of each name, for inspection
 //! DATA.id            the id of this directory    shows whether the directory was emptied or exchanged
@@ -43,6 +44,7 @@ mod startup;
 pub mod state;
 pub mod tasks;
 mod transaction;
+pub mod witnessed;
 
 use std::fmt;
 
@@ -79,6 +81,8 @@ pub const LOG: &str = "log.db";
 pub const MARK: &str = "mark";
 /// A counter that shows whether the directory is an old copy.
 pub const GENERATION: &str = "generation";
+/// What the peers are known to have flushed.
+pub const WITNESSED: &str = "witnessed";
 /// The state machine.
 pub const STATE: &str = "state.db";
 /// A snapshot that is about to become the state database.

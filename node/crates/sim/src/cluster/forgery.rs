@@ -37,6 +37,7 @@ pub(crate) fn forge(forgery: Forgery, from: NodeId, to: &Raft) -> Option<Envelop
         storage: StorageId::default(),
         to: to.id(),
         term,
+        witnessed: None,
         body,
     })
 }

@@ -38,6 +38,8 @@ pub(crate) struct Checks {
     votes: BTreeMap<(NodeId, StorageId, Term), NodeId>,
     /// Nodes whose disks were damaged at any time.
     damaged: BTreeSet<NodeId>,
+    /// Nodes that were restored from a snapshot of their machine, each with the commit index at that time.
+    rolled_back: BTreeMap<NodeId, Index>,
     /// Nodes that have learned of a newer generation, which begins when an operator recovers the group. Such a node may
     /// report damage until it has installed the new generation's snapshot. We then store the end of its log here. Once
     /// a later entry is durable, the node must no longer report damage.
@@ -177,6 +179,10 @@ impl Checks {
     pub(crate) fn check_node(&mut self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
         let raft = replica.raft();
         self.update_superseded(node, raft);
+        // Crashes, recoveries and moved replicas must never look like a rollback.
+        if raft.is_rolled_back() && !self.damaged.contains(&node) {
+            return Err(Violation::DamagedWithoutCause { node });
+        }
         let (last, last_term) = raft.log().last();
         let history = self.nodes.entry(node).or_default();
         let now_ms = if raft.commit() < self.base.index { 0 } else { replica.machine().now_ms() };
@@ -249,6 +255,12 @@ impl Checks {
             Observation::Became { role: RoleKind::Candidate, cause } => {
                 self.check_campaign(node, replica, observed.term, *cause)
             }
+            Observation::Resynced { index } => match self.rolled_back.remove(&node) {
+                Some(committed) if *index < committed => {
+                    Err(Violation::ResyncedTooEarly { node, index: *index, committed })
+                }
+                Some(_) | None => Ok(()),
+            },
             Observation::Became { .. }
             | Observation::TermRaised { .. }
             | Observation::StateDiffers { .. }
@@ -263,7 +275,6 @@ impl Checks {
             | Observation::Compacted { .. }
             | Observation::SnapshotInstalled { .. }
             | Observation::Damaged { .. }
-            | Observation::Resynced { .. }
             | Observation::MessageRefused { message: FORGED, .. } => Ok(()),
             Observation::MessageRefused { from, why, .. } => {
                 Err(Violation::RefusedWithoutCause { node, from: *from, why: *why })
@@ -327,6 +338,13 @@ impl Checks {
     /// Records that the simulator has damaged a node's disk.
     pub(crate) fn note_damage(&mut self, node: NodeId) {
         self.damaged.insert(node);
+    }
+
+    /// Records that the simulator has rolled a node back, so that the node has forgotten its terms and votes.
+    pub(crate) fn note_rollback(&mut self, node: NodeId) {
+        self.rolled_back.insert(node, self.committed());
+        self.nodes.remove(&node);
+        self.votes.retain(|(voter, ..), _| *voter != node);
     }
 
     /// Checks that a follower's match index never decreases, for example due to a late message. It may decrease if the

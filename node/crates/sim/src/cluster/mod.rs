@@ -20,6 +20,7 @@ pub(crate) mod placed;
 mod process;
 mod programs;
 pub(crate) mod renewal;
+mod rollback;
 mod round;
 mod tasks;
 pub(crate) mod transcript;
@@ -210,6 +211,7 @@ struct Node {
     joins: bool,
     work: placed::Work,
     snapshot_gate: SnapshotGate,
+    rollback: rollback::RollbackState,
 }
 
 /// A simulated cluster. A method that runs a node returns a [`Violation`] if that breaks an invariant.
@@ -331,6 +333,7 @@ impl Cluster {
             joins: false,
             work: placed::Work::default(),
             snapshot_gate: SnapshotGate::default(),
+            rollback: rollback::RollbackState::default(),
         })
     }
 
@@ -399,6 +402,7 @@ impl Cluster {
         if self.up_mut(node).and_then(|up| up.mark_due_us.take_if(|due_us| *due_us <= at)).is_some() {
             self.sync_mark(node);
         }
+        self.store_witnessed(node);
         let Some(up) = self.up_mut(node) else { return Ok(()) };
         up.slept_ticks += 1;
         // Like a real server, the node sleeps until its next deadline or event.

@@ -61,6 +61,7 @@ impl Cluster {
         if let Some(first_group) = first_group {
             node.first_group_at_start = first_group.nodes[&id].first_group_at_start.clone();
             node.snapshot_gate = first_group.nodes[&id].snapshot_gate.clone();
+            node.rollback.alarm = first_group.nodes[&id].rollback.alarm.clone();
         }
         self.start(id)
     }

@@ -125,6 +125,7 @@ impl Cluster {
             config: None,
             budget,
             snapshot_gate: node.snapshot_gate.clone(),
+            rollback_alarm: node.rollback.alarm.clone(),
             pacing,
         };
         let machine = if started.machine.applied() == 0 { new_machine(self.group) } else { started.machine };
@@ -146,6 +147,7 @@ impl Cluster {
             slept_ticks: 0,
             mark_due_us: None,
         });
+        self.load_witnessed(id);
         self.note_start(id)?;
         self.exchange_formats(id);
         self.handle(id, Vec::new())?;

@@ -5,6 +5,7 @@
 
 pub(crate) mod bad_blocks;
 pub(crate) mod corruption;
+pub(crate) mod machine_snapshot;
 pub mod vfs;
 
 use std::{collections::BTreeMap, ops::ControlFlow};

@@ -94,6 +94,13 @@ pub(crate) fn inject_at(
         }
         Kind::RestoreCopy if may_damage(cluster, random_node) => cluster.restore_old_copy(random_node),
         Kind::RestoreCopy => return Ok(Injected::Nothing),
+        Kind::RollBack => {
+            ids.iter().for_each(|id| cluster.take_machine_snapshot(*id));
+            let restorable = ids.iter().filter(|id| cluster.is_snapshot_outlived(**id) && may_damage(cluster, **id));
+            let Some(&node) = restorable.choose(rng) else { return Ok(Injected::Nothing) };
+            cluster.restore_machine_snapshot(node);
+            return Ok(Injected::Fault(kind, node));
+        }
         Kind::IsolateLeader => others().for_each(|id| cluster.cut(leader, id)),
         Kind::DeafLeader => others().for_each(|id| cluster.cut_one_way(id, leader, Traffic::All)),
         Kind::MuteLeader => others().for_each(|id| cluster.cut_one_way(leader, id, Traffic::All)),

@@ -37,6 +37,7 @@ pub(crate) enum Kind {
     WipeDisk,
     LoseDisk,
     RestoreCopy,
+    RollBack,
     ClockJump,
     ClockRate,
     ClockFlash,
@@ -94,6 +95,7 @@ impl Kind {
             | Kind::CutFile
             | Kind::WipeDisk
             | Kind::RestoreCopy
+            | Kind::RollBack
             | Kind::LoseDisk => ActionKind::Kill,
             Kind::Pause
             | Kind::PauseLeader
@@ -154,6 +156,7 @@ impl Kind {
             Kind::WipeDisk => "wipe-disk",
             Kind::LoseDisk => "lose-disk",
             Kind::RestoreCopy => "restore-copy",
+            Kind::RollBack => "roll-back",
             Kind::ClockJump => "clock-jump",
             Kind::ClockRate => "clock-rate",
             Kind::ClockFlash => "clock-flash",
@@ -180,6 +183,10 @@ const FORGERY_STREAM: u64 = 14 << 32;
 
 /// One in this many seeds restores old copies of data directories. A random choice would change all other seeds.
 const RESTORE_COPY_EVERY: u64 = 11;
+
+/// In one of this many seeds, a third of the faults restore a node from a snapshot of its machine. Most such faults
+/// only take the snapshots, or find that the group could not recover.
+const ROLL_BACK_EVERY: u64 = 7;
 
 /// The fraction of seeds in which half of the faults come from [`CLOCK_FAULTS`]. It takes several to mislead a group.
 const CLOCK_HEAVY_FRACTION: f64 = 0.2;
@@ -221,6 +228,9 @@ impl Plan {
         let mut kinds: Vec<Kind> = Kind::ALL.into_iter().filter(is_drawn).collect();
         if rng.random_bool(CLOCK_HEAVY_FRACTION) {
             kinds.extend(CLOCK_FAULTS.into_iter().cycle().take(kinds.len()));
+        }
+        if seed.is_multiple_of(ROLL_BACK_EVERY) {
+            kinds.extend(std::iter::repeat_n(Kind::RollBack, kinds.len().div_ceil(2)));
         }
         let delay_max_us =
             if rng.random_bool(0.1) { rng.random_range(20_000..150_000) } else { rng.random_range(300..20_000) };

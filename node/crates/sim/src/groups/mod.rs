@@ -96,6 +96,8 @@ impl GroupsRun<'_> {
     fn new(seed: u64, options: &SwarmOptions) -> GroupsRun<'_> {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut plan = Plan::draw(&mut rng, seed);
+        // Each group has a disk of its own here, so there is no machine to take a snapshot of.
+        plan.kinds.retain(|kind| *kind != Kind::RollBack);
         let groups = match options.groups {
             // Favour small numbers of groups, which run faster.
             ANY_GROUPS => [1, 2, 2, 2, 3, 3, 4, rng.random_range(5..=16)][rng.random_range(0..8)],

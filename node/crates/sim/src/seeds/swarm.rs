@@ -370,6 +370,7 @@ impl SeedRun<'_> {
         let mut candidates: BTreeMap<NodeId, StorageId> = replicas
             .iter()
             .filter(|r| r.raft().is_intact() && r.raft().log().last().0 > Index(0))
+            .filter(|r| !self.cluster.is_behind_after_rollback(r.raft().id()))
             .map(|r| (r.raft().id(), r.raft().storage()))
             .collect();
         let directories = candidates.clone();

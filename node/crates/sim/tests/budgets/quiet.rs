@@ -22,8 +22,8 @@ const IDLE_SECOND: Cost = Cost { entries: 0.0, messages: 80.0, flushes: 0.0, wak
 
 /// The maximum cost per job at 20 jobs per second, including heartbeats. The submit and the claim share one entry, and
 /// the result needs another. Each entry takes two appends, two replies and three flushes. The remaining flushes are for
-/// the marks and the state databases.
-const LIGHT_JOB: Cost = Cost { entries: 2.0, messages: 12.0, flushes: 8.0, wakeups: 23.5 };
+/// the marks, the state databases, and what each node has witnessed of its peers.
+const LIGHT_JOB: Cost = Cost { entries: 2.0, messages: 12.0, flushes: 8.1, wakeups: 23.5 };
 
 /// Starts a cluster with a real server's pacing, and runs one job so that the log's one-off entries are written.
 fn cluster() -> (Cluster, NodeId) {

@@ -66,6 +66,8 @@ impl Replica {
                     self.raft.persisted(seq);
                 }
                 Input::Connected(peer) => self.raft.announce_generation(peer),
+                Input::Remind(peer) => self.raft.remind(peer),
+                Input::RolledBack => self.raft.node_was_rolled_back(),
                 Input::LinkLost(peer) => self.raft.link_lost(peer),
                 Input::PeerGone(peer) => {
                     self.log_time.forget(|node| node == peer);
@@ -122,6 +124,10 @@ impl Replica {
                     self.request(ticket, call, ticks, &mut proposals, now_ms, &mut effects);
                 }
             }
+        }
+        // If we led before a rollback, other entries may commit with the index and term of our pending ones.
+        if self.raft.is_rolled_back() {
+            self.give_up_waiting(|_| true, &mut effects);
         }
         // Add the work that was waiting for this round: guarded membership changes, and long polls that can get a job.
         self.quorum_guard.decide(&mut self.raft, &self.progress, &mut self.changes, now_ms, &mut effects.answers);

@@ -229,7 +229,8 @@ impl LogStore {
         let error = StorageError::sqlite(LOG);
         let LogEnd { last, hard, .. } = self.stored[group.position()].end;
         let until = hard.damage.map_or(last, |damage| damage.until.max(last));
-        let hard = HardState { damage: (until > Index(0)).then_some(Damage { until, term: hard.term }), ..hard };
+        let term = hard.damage.map_or(hard.term, |damage| damage.term.max(hard.term));
+        let hard = HardState { damage: (until > Index(0)).then_some(Damage { until, term }), ..hard };
         self.stored[group.position()] =
             StoredLog { beginning: ChainedStart::default(), end: LogEnd { hard, ..LogEnd::default() } };
         self.set_mark()?;

@@ -9,7 +9,7 @@
 //! therefore never makes a current directory look old.
 //!
 //! We cannot detect a copy that is restored together with the outer file, such as a snapshot of a whole machine, or a
-//! copy from the last second before the node stopped. `group::comparison` finds the damage that those cause.
+//! copy from the last second before the node stopped. The node's peers detect those (see `witness` in the Raft core).
 //!
 //! A node that starts without its volume creates a second directory, the *stand-in*, on the empty mount point. The
 //! outer file therefore has a record for each storage id that has been used here. Once there are two, a [`Summary`]

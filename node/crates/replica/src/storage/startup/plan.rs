@@ -201,7 +201,8 @@ impl Plan {
         if log_end < promise.log_end {
             let (_, acknowledged) = promise.log_end;
             let until = self.hard.damage.map_or(acknowledged, |damage| damage.until.max(acknowledged));
-            self.hard.damage = Some(Damage { until, term: self.hard.term });
+            let term = self.hard.damage.map_or(self.hard.term, |damage| damage.term.max(self.hard.term));
+            self.hard.damage = Some(Damage { until, term });
             self.why = Some(format!(
                 "damaged: another data directory of this node acknowledged entries up to {acknowledged}; waits for a leader to send them"
             ));
