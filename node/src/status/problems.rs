@@ -296,6 +296,7 @@ fn replica_sample(context: &GroupContext, replica: &Replica, woke_at: Option<Ins
         commit: raft.commit().0,
         is_out_of_touch: !raft.has_recent_contact() && raft.membership().contains(context.node),
         is_resyncing: !raft.is_intact(),
+        is_rolled_back: raft.is_rolled_back(),
         is_superseded: raft.is_superseded(),
         is_second_copy: raft.is_second_copy(),
         is_corrupt: health.is_corrupt,

@@ -54,6 +54,7 @@ mod queries;
 mod released_data;
 mod revocation;
 mod rewind;
+mod rollback;
 mod routing;
 mod schedules;
 mod secrets;

@@ -64,6 +64,7 @@ pub enum Kind {
     SlowCommits,
     FollowerBehind,
     Corrupt,
+    RolledBack,
     Resyncing,
     SecondCopy,
     Diverged,
@@ -225,6 +226,13 @@ const DESCRIPTIONS: &[Description] = &[
         severity: Severity::Critical,
         hint: "start all nodes, check disk",
         advice: "start the nodes that are down, so that they can send a good copy; if no node has one, terminate and purge the jobs that its log names; then check the disk",
+    },
+    Description {
+        kind: Kind::RolledBack,
+        name: "rolled_back",
+        severity: Severity::Warning,
+        hint: "start all other nodes",
+        advice: "start all other nodes, and stop none until it has caught up; it keeps its data, and needs a leader that was elected without it",
     },
     Description {
         kind: Kind::Resyncing,

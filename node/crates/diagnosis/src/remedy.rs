@@ -1,6 +1,6 @@
 //! Builds the remedy for a problem: advice with the actual names filled in and, where possible, a command to run.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
 use raftdeck_shared::{
     plain::plain,
@@ -137,6 +137,16 @@ impl Remedy {
             .replace("{run}", &shell_quote(&with_name(&["schedule", "run"], &problem.schedule)))
             .replace("{allow}", &shell_quote(&with_name(&["limit", "--merge", "--max-wait", "unlimited"], queue)));
         Remedy { advice, command: Command::of(problem, node) }
+    }
+
+    /// Builds the remedy for groups whose voters all run, but have no quorum because too many were rolled back.
+    pub fn after_rollback(groups: &BTreeSet<u64>) -> Remedy {
+        let groups = Vec::from_iter(groups.iter().map(u64::to_string)).join(",");
+        let advice = format!(
+            "run `raftdeck recover --group {groups} --accept-data-loss` to continue from the newest data that any node \
+             has; too many nodes have gone back in time to elect a leader"
+        );
+        Remedy { advice, command: None }
     }
 }
 

@@ -35,6 +35,8 @@ pub struct ReplicaSample {
     /// Whether the replica has lost contact with the leader or, if it is the leader, with a majority.
     pub is_out_of_touch: bool,
     pub is_resyncing: bool,
+    /// Whether a peer has shown that the replica lacks entries that it had flushed.
+    pub is_rolled_back: bool,
     pub is_second_copy: bool,
     /// Whether the group was recovered without this replica.
     pub is_superseded: bool,
@@ -179,6 +181,10 @@ fn lost_data(sample: &ReplicaSample) -> Option<Problem> {
     }
     if sample.is_superseded {
         return Some(Kind::Resyncing.problem(sample.node, "is from before a recovery, and waits for a snapshot"));
+    }
+    if sample.is_rolled_back {
+        let detail = "has gone back in time, as after a restore of its machine, and does not vote until it is resynced";
+        return Some(Kind::RolledBack.problem(sample.node, detail));
     }
     sample.is_resyncing.then(|| Kind::Resyncing.problem(sample.node, "has lost data, and is being resynced"))
 }

@@ -169,6 +169,14 @@ fn resync() {
 }
 
 #[test]
+fn rolled_back() {
+    assert_eq!(
+        of_replica(&ReplicaSample { is_rolled_back: true, is_resyncing: true, ..ReplicaSample::default() }),
+        [Kind::RolledBack]
+    );
+}
+
+#[test]
 fn second_copy() {
     assert_eq!(
         of_replica(&ReplicaSample { is_second_copy: true, is_resyncing: true, ..ReplicaSample::default() }),

@@ -75,7 +75,8 @@ pub(super) fn explains(cause: &Finding, effect: &Finding) -> bool {
     let is_same_queue = cause.kind.is_job_problem() && cause.queue == effect.queue;
     let is_absent = cause.kind.is_connection_failure() || matches!(cause.kind, Kind::Unreachable | Kind::Silent);
     let is_slow = matches!(cause.kind, Kind::SlowDisk | Kind::SlowLink | Kind::Cause(ProblemCause::TooFar));
-    let has_bad_disk = matches!(cause.kind, Kind::LowDisk | Kind::Corrupt | Kind::Resyncing | Kind::SecondCopy);
+    let has_bad_disk =
+        matches!(cause.kind, Kind::LowDisk | Kind::Corrupt | Kind::RolledBack | Kind::Resyncing | Kind::SecondCopy);
     match effect.kind {
         Kind::CutOff => is_same_object && (is_absent || matches!(cause.kind, Kind::SecondCopy | Kind::SlowDisk)),
         Kind::OlderRelease => is_same_object && (is_absent || cause.kind == Kind::SecondCopy),

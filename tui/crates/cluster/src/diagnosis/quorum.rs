@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use raftdeck_diagnosis::Kind;
+use raftdeck_diagnosis::{Kind, Remedy};
 use raftdeck_shared::{
     ids::GroupId,
     wire::{LinkState, ProblemCause},
@@ -82,7 +82,13 @@ pub(super) fn add(
         }
         let since_ms = remove_cut_offs(findings, &ids).or(stalled_ms.map(|ms| newest.at_ms.saturating_sub(ms)));
         let detail = format!("{words}{}: requests are refused", in_groups(&ids));
-        merge(findings, Finding { since_ms, groups: ids, ..finding(kind, newest.node, &detail) });
+        let mut outage = Finding { since_ms, groups: ids, ..finding(kind, newest.node, &detail) };
+        let stranded = affected.iter().filter(|group| is_stranded_by_rollback(group, findings, statuses));
+        let stranded: BTreeSet<u64> = stranded.map(|group| group.id.0).collect();
+        if !stranded.is_empty() {
+            outage.remedy = Remedy::after_rollback(&stranded);
+        }
+        merge(findings, outage);
     }
     // Warn about groups that still commit, but would lose their quorum with one more failure.
     for group in groups.iter().filter(|group| group.state.can_commit() && !group.network.has_spare_vote()) {
@@ -92,6 +98,15 @@ pub(super) fn add(
             merge(findings, Finding { groups: shown_id(group).into_iter().collect(), ..at_risk });
         }
     }
+}
+
+/// Returns true if a group cannot regain its quorum, because all voters answer and too many of them were rolled back.
+fn is_stranded_by_rollback(group: &Group, findings: &[Finding], statuses: &[&Status]) -> bool {
+    let is_in_group = |finding: &&Finding| finding.groups.is_empty() || finding.groups.contains(&group.id.0);
+    let rolled_back = findings.iter().filter(|finding| finding.kind == Kind::RolledBack).filter(is_in_group).count();
+    let voters = group.network.voters.all();
+    let all_voters_answer = voters.iter().all(|voter| statuses.iter().any(|status| status.id() == *voter));
+    group.state == State::NoQuorum && all_voters_answer && rolled_back > 0 && 2 * rolled_back >= voters.len()
 }
 
 /// Returns true if we have a status from every known member.
