@@ -127,8 +127,7 @@ impl Deref for GroupContext {
 impl GroupContext {
     /// Returns the retention rules for this group's finished jobs.
     pub(crate) fn retention(&self) -> JobSettings {
-        let format = self.handle.replica_state().borrow().format;
-        self.config.borrow().retention(format)
+        self.config.borrow().retention()
     }
 
     /// Forwards a request to this group's leader.

@@ -25,7 +25,6 @@ use raftdeck_replica::{
     storage::{StorageError, rescue::recovery::RecoveryOutcome, snapshot::sealed::Sealed},
 };
 use raftdeck_shared::wire::DiskSpace;
-use raftdeck_state_machine::LogFormat;
 use raftdeck_users::Users;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -125,7 +124,6 @@ pub struct ReplicaState {
     pub is_wiped: bool,
     /// The log index that started a large key-value operation, while that operation is still being applied in pieces.
     pub keys_in_flight: Option<u64>,
-    pub format: LogFormat,
     pub health: Health,
 }
 

@@ -117,7 +117,7 @@ def test_a_second_add_corrects_the_peer_address(own_cluster: Cluster, tmp_path: 
 def test_the_size_bound_is_shown_previewed_and_reported(own_cluster: Cluster, tmp_path: Path, groups: str) -> None:
     cluster = own_cluster.up("--nodes", "1", "--groups", groups)
     assert cluster.json("config", "show")["finished_bytes_per_group"] > 0
-    assert "completed jobs of queues without their own retention may take" in cluster.run("config", "show")
+    assert "completed and cancelled jobs of queues without their own retention may take" in cluster.run("config", "show")
     payload = tmp_path / "payload"
     payload.write_bytes(random.Random(1).randbytes(400_000))
     for _ in range(5):
@@ -125,11 +125,21 @@ def test_the_size_bound_is_shown_previewed_and_reported(own_cluster: Cluster, tm
     cluster.run("cancel", "--queue", "mail")
 
     file = edited(cluster, "keep_finished = 1000000", "keep_finished_mb = 1")
+    file.write_text(file.read_text() + "\n[jobs.queues.mail]\nkeep_finished_days = 7\n")
     preview = cluster.call("config", "apply", file, "--dry-run")
     deleted = {"1": 3, "3": 4}[groups]
-    assert f"about {deleted} jobs now, {deleted} of them discarded or cancelled" in preview.stdout + preview.stderr
+    assert f"about {deleted} jobs now" in preview.stdout + preview.stderr
     cluster.run("config", "apply", file)
-    until(lambda: f"keep_finished_mb has deleted {deleted} jobs that did not complete" in cluster.run("status"))
+    until(lambda: f"keep_finished_mb has deleted {deleted} jobs of queues with their own" in cluster.run("status"))
+
+
+def test_a_retention_for_failed_jobs_is_previewed_and_shown(own_cluster: Cluster) -> None:
+    cluster = own_cluster.up("--nodes", "1")
+    file = edited(cluster, "keep_finished = 1000000", "keep_failed_days = 30")
+    preview = cluster.call("config", "apply", file, "--dry-run")
+    assert "keep_failed_days deletes about 0 jobs now" in preview.stdout + preview.stderr
+    cluster.run("config", "apply", file)
+    assert {"setting": "jobs.keep_failed_days", "value": "30"} in cluster.json("config", "show")["settings"]
 
 
 def test_the_preview_says_that_a_queue_comes_under_the_size_bound(own_cluster: Cluster) -> None:

@@ -102,7 +102,6 @@ impl Publisher {
             is_commit_stalled: replica.progress().commit_stalled_ms().is_some(),
             is_wiped,
             keys_in_flight: replica.machine().service().keys.in_flight(),
-            format: replica.machine().format(),
             health: scheduler.health(),
         };
         inbox.replica_state.send_if_modified(|published| {

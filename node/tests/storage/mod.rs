@@ -10,6 +10,7 @@ mod old_copy;
 mod paused;
 mod release;
 mod repair;
+mod retention;
 mod salvage;
 mod sessions;
 mod set_aside;

@@ -72,11 +72,22 @@ impl Vote<'_> {
     }
 }
 
+/// Returns the largest of some limits. An unset one may mean no limit, so it beats any number.
+fn largest_limit<T: Ord + Default>(mut limits: impl Iterator<Item = Option<T>>) -> Option<T> {
+    limits.try_fold(T::default(), |largest, limit| Some(limit?.max(largest)))
+}
+
 impl JobSettings {
     /// Returns a queue's retention as (jobs, days), falling back to the general settings.
     fn queue_retention(&self, name: &str) -> (u64, u32) {
         let own = self.queues.get(name).copied().unwrap_or_default();
         (own.keep_finished.unwrap_or(self.keep_finished), own.keep_finished_days.unwrap_or(self.keep_finished_days))
+    }
+
+    /// Returns after how many days a queue's failed jobs are deleted, or `None` if they stay.
+    #[must_use]
+    pub fn failed_days_of(&self, queue: &str) -> Option<u32> {
+        self.queues.get(queue).and_then(|own| own.keep_failed_days).or(self.keep_failed_days)
     }
 }
 
@@ -144,7 +155,13 @@ impl ClusterSettings {
         if let Some(mb) = jobs.keep_finished_mb {
             values.insert("jobs.keep_finished_mb".to_owned(), mb.to_string());
         }
+        if let Some(days) = jobs.keep_failed_days {
+            values.insert("jobs.keep_failed_days".to_owned(), days.to_string());
+        }
         for name in jobs.queues.keys() {
+            if let Some(days) = jobs.failed_days_of(name) {
+                values.insert(format!("jobs.queues.{name}.keep_failed_days"), days.to_string());
+            }
             let (count, days) = jobs.queue_retention(name);
             values.insert(format!("jobs.queues.{name}.keep_finished"), count.to_string());
             values.insert(format!("jobs.queues.{name}.keep_finished_days"), days.to_string());
@@ -188,20 +205,22 @@ impl ClusterSettings {
                 Some(QueueSettings {
                     keep_finished: files.iter().map(|file| file.jobs.queue_retention(name).0).max(),
                     keep_finished_days: files.iter().map(|file| file.jobs.queue_retention(name).1).max(),
+                    keep_failed_days: largest_limit(files.iter().map(|file| file.jobs.failed_days_of(name))),
                 })
             };
             if let Some(rule) = vote.decided(rule).unwrap_or_else(most_generous) {
                 queues.insert(name.clone(), rule);
             }
         }
-        // An unset size may mean no limit, so it beats any number.
-        let largest_size = || files.iter().try_fold(0, |largest, file| Some(file.jobs.keep_finished_mb?.max(largest)));
+        let largest_size = || largest_limit(files.iter().map(|file| file.jobs.keep_finished_mb));
+        let most_failed_days = || largest_limit(files.iter().map(|file| file.jobs.keep_failed_days));
         Some(ClusterSettings {
             jobs: JobSettings {
                 keep_finished: vote.decided_or_largest(|file| file.jobs.keep_finished),
                 keep_finished_per: vote.decided(ClusterSettings::retention_scope).or(Some(RetentionScope::Group)),
                 keep_finished_days: vote.decided_or_largest(|file| file.jobs.keep_finished_days),
                 keep_finished_mb: vote.decided(|file| file.jobs.keep_finished_mb).unwrap_or_else(largest_size),
+                keep_failed_days: vote.decided(|file| file.jobs.keep_failed_days).unwrap_or_else(most_failed_days),
                 queues,
             },
             keys: Keys {
@@ -249,13 +268,29 @@ mod tests {
         assert!(refusal(&text.replace("store_mb = 2147", "store_mb = 0")).contains("store_mb from 1"));
     }
 
+    #[test]
+    fn failed_jobs_stay_unless_a_majority_limits_their_age() {
+        let with_days = |days| {
+            let mut settings = defaults();
+            settings.jobs.keep_failed_days = days;
+            settings
+        };
+        let [unset, week, month] = [None, Some(7), Some(30)].map(with_days);
+        let agreed =
+            |files: &[&ClusterSettings]| ClusterSettings::agreed(files, 3, None).unwrap().jobs.keep_failed_days;
+        assert_eq!(agreed(&[&week, &unset]), None);
+        assert_eq!(agreed(&[&week, &month]), Some(30));
+        assert_eq!(agreed(&[&week, &week, &unset]), Some(7));
+        assert!(!unset.to_toml().contains("failed"), "release 0.7.0 must be able to read the default settings");
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(7), ..ProptestConfig::with_cases(64) })]
 
         #[test]
         fn settings_are_read_back_and_other_text_is_refused(days in proptest::option::of(1..u32::MAX), queue in "[a-z]{1,8}", other in "\\PC{0,30}") {
             let mut settings = defaults();
-            settings.jobs.queues.insert(queue, QueueSettings { keep_finished: None, keep_finished_days: days });
+            settings.jobs.queues.insert(queue, QueueSettings { keep_finished_days: days, ..QueueSettings::default() });
             prop_assert_eq!(defaults().differences(&settings).len(), 2);
             prop_assert_eq!(ClusterSettings::parse(&settings.to_toml()), Ok(settings));
             prop_assert!(ClusterSettings::parse(&other).is_err());

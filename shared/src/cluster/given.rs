@@ -13,7 +13,7 @@ use toml::{Table, Value};
 use super::ClusterFile;
 
 /// The option name, value placeholder and help text of each setting. A switch needs no value.
-pub const SETTINGS: [(&str, &str, &str); 30] = [
+pub const SETTINGS: [(&str, &str, &str); 31] = [
     ("listen-api", "IP:PORT", "Bind the API port to this address instead of the advertised one"),
     ("listen-peer", "IP:PORT", "Bind the peer port to this address instead of the advertised one"),
     ("listen-etcd", "IP:PORT", "Bind the etcd port to this address instead of the advertised one"),
@@ -31,9 +31,10 @@ pub const SETTINGS: [(&str, &str, &str); 30] = [
     ("disk-scrub-mb-per-s", "MB", "Check this much of the stored records each second; 0 turns scrubbing off"),
     ("cpu-threads", "N", "Run groups and connections on this many threads"),
     ("memory-budget-mb", "MB", "Use at most this much memory for jobs, keys, logs and caches"),
-    ("jobs-keep-finished", "N", "Keep at most this many finished jobs"),
+    ("jobs-keep-finished", "N", "Keep at most this many finished jobs that have not failed"),
     ("jobs-keep-finished-per", "cluster|group", "Count the finished jobs of all groups together, or of each"),
-    ("jobs-keep-finished-days", "DAYS", "Keep finished jobs for this long"),
+    ("jobs-keep-finished-days", "DAYS", "Keep finished jobs that have not failed for this long"),
+    ("jobs-keep-failed-days", "DAYS", "Delete failed jobs after this long, instead of keeping them"),
     ("keys-keep-changes", "N", "Keep older versions of keys for this many changes"),
     ("keys-keep-for-s", "SECONDS", "Keep older versions of keys for this long instead"),
     ("keys-store-mb", "MB", "Limit the total size of keys and their history"),

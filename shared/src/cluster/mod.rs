@@ -25,6 +25,7 @@
 //! [jobs]
 //! keep_finished = 1000000      # finished jobs are deleted when there are more,
 //! keep_finished_days = 7       # or after this time
+//! keep_failed_days = 90        # without this, failed jobs stay
 //!
 //! [jobs.queues.audit]          # a queue with limits of its own
 //! keep_finished_days = 365

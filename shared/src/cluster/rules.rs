@@ -184,6 +184,9 @@ impl ClusterFile {
         if self.jobs.keep_finished_mb == Some(0) {
             mistakes.add(&["jobs"], &["keep_finished_mb"], "expected keep_finished_mb of 1 or more, got 0".into());
         }
+        if self.jobs.keep_failed_days == Some(0) {
+            mistakes.add(&["jobs"], &["keep_failed_days"], "expected keep_failed_days of 1 or more, got 0".into());
+        }
         if self.jobs.queues.len() > QUEUE_RULES_MAX {
             mistakes.add(
                 &["jobs"],
@@ -200,6 +203,12 @@ impl ClusterFile {
                     &["jobs", "queues", name],
                     &[key],
                     format!("queue {name}: expected keep_finished and keep_finished_days of 1 or more, got 0"),
+                );
+            } else if queue.keep_failed_days == Some(0) {
+                mistakes.add(
+                    &["jobs", "queues", name],
+                    &["keep_failed_days"],
+                    format!("queue {name}: expected keep_failed_days of 1 or more, got 0"),
                 );
             }
         }

@@ -157,6 +157,9 @@ impl CpuSettings {
 }
 
 /// How long finished jobs are kept. These are [settings of the cluster](super::ClusterSettings).
+///
+/// The `keep_finished` settings do not cover *failed* jobs: those that were discarded, or were cancelled because a job
+/// that they depend on did not complete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct JobSettings {
@@ -168,13 +171,15 @@ pub struct JobSettings {
     /// A finished job is deleted after this time.
     #[serde(deserialize_with = "super::units::days")]
     pub keep_finished_days: u32,
-    /// The disk space that each node may use for finished jobs. Beyond this, the oldest completed jobs are deleted
-    /// first, then failed jobs.
+    /// The disk space that each node may use for finished jobs. Beyond this, the oldest are deleted.
     ///
-    /// The default is a fraction of the disk size, and covers only completed jobs in queues without their own
-    /// retention. Data from before release 0.6.0 has no limit by default.
+    /// The default is a fraction of the disk size, and covers only the queues without their own retention. Data from
+    /// before release 0.6.0 has no limit by default.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "super::units::mb")]
     pub keep_finished_mb: Option<u64>,
+    /// A failed job is deleted after this time. By default, it stays until someone retries or purges it.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "super::units::days")]
+    pub keep_failed_days: Option<u32>,
     /// Queues with their own retention. Their finished jobs are counted separately.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub queues: BTreeMap<String, QueueSettings>,
@@ -198,6 +203,8 @@ pub struct QueueSettings {
     pub keep_finished: Option<u64>,
     #[serde(default, deserialize_with = "super::units::days")]
     pub keep_finished_days: Option<u32>,
+    #[serde(default, deserialize_with = "super::units::days")]
+    pub keep_failed_days: Option<u32>,
 }
 
 impl Default for JobSettings {
@@ -207,6 +214,7 @@ impl Default for JobSettings {
             keep_finished_per: None,
             keep_finished_days: 7,
             keep_finished_mb: None,
+            keep_failed_days: None,
             queues: BTreeMap::new(),
         }
     }

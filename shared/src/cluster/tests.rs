@@ -227,6 +227,8 @@ fn a_mistake_has_the_line_of_its_setting_whatever_else_has_that_word() {
         "[groups]\ncount = 0 # here\n",
         "[jobs]\nkeep_finished_days = 0 # here\nkeep_finished = 5\n",
         "[jobs]\nqueues.'a.b' = { keep_finished = 0 } # here\n",
+        "[jobs]\nkeep_finished = 5\nkeep_failed_days = 0 # here\n",
+        "[jobs.queues.mail]\nkeep_finished = 5\nkeep_failed_days = 0 # here\n",
         "[timing]\nheartbeat_ms = 5000 # here\n",
         "[[nodes]]\nid=1 # here\napi = '127.0.0.1:3'\npeer = '127.0.0.1:4'\n",
         "[[nodes]]\nid = 2\napi = '127.0.0.1:1' # here\npeer = '127.0.0.1:14'\n",

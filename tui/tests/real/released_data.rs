@@ -207,13 +207,13 @@ async fn a_stored_cluster_with_several_groups_and_users_opens_whole() {
 async fn keep_finished_counts_for_each_group_of_a_cluster_of_0_2_0_until_its_file_says_otherwise() {
     let mut cluster = Cluster::empty();
     unpack(&files("four-groups.tar.gz")[0], "cluster", &cluster);
-    // It has six finished jobs, in more than one group.
+    // It has six finished jobs. One has failed, and no group has more than four of the others.
     let set = |cluster: &Cluster, old: &str, new: &str| {
         let text = fs::read_to_string(cluster.path("cluster.toml")).unwrap();
         assert!(text.contains(old), "{text}");
         fs::write(cluster.path("cluster.toml"), text.replace(old, new)).unwrap();
     };
-    set(&cluster, "keep_finished = 1000000", "keep_finished = 5");
+    set(&cluster, "keep_finished = 1000000", "keep_finished = 4");
     start(&mut cluster);
     let finished = || {
         let listed = cluster.call(&["jobs", "--json"]).json();
@@ -229,7 +229,7 @@ async fn keep_finished_counts_for_each_group_of_a_cluster_of_0_2_0_until_its_fil
     assert!(cluster.run("logs --lines 1000").contains("keep_finished counts for each group"));
     assert!(cluster.path("n1/keep-finished-per-group").exists(), "`recover --set-aside` reads this file");
     cluster.run("down");
-    set(&cluster, "keep_finished = 5", "keep_finished = 5\nkeep_finished_per = 'cluster'");
+    set(&cluster, "keep_finished = 4", "keep_finished = 4\nkeep_finished_per = 'cluster'");
     cluster.up();
     wait_for("the deletion of the oldest job", TIMEOUT, async || wanted(finished(), |count| *count == 5)).await;
 }

@@ -129,8 +129,9 @@ pub enum Kind {
     Children,
     /// Asks for [`Host::predict`]. Release 0.7.0 sends this while its replica of group 1 is below log format 6.
     WrappedPrediction,
-    FinishedJobs,
-    Trim,
+    /// Release 0.7.0 sends these two to delete jobs by their finish times. We refuse them.
+    CountByTime,
+    TrimByTime,
     JoinSession,
     KeepEvent,
     Receive,
@@ -144,6 +145,8 @@ pub enum Kind {
     Dependents,
     /// Requests the problems that a leader has found. Only the server implements this.
     Diagnosis,
+    CountFinished,
+    TrimOldest,
 }
 
 /// Sends a request to a group's leader, whether local or remote. `default_timeout` is scaled to the cluster's timing.

@@ -5,7 +5,7 @@
 use futures_util::future::join_all;
 use raftdeck_jobs::{Expiry, Op, RetentionSample, Trim};
 use raftdeck_raft::GroupId;
-use raftdeck_replica::storage::general_queues;
+use raftdeck_replica::{group::Machine, storage::general_queues};
 use raftdeck_shared::{
     cluster::{JobSettings, RetentionScope},
     groups::GroupSet,
@@ -14,14 +14,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Host, Kind, LocalGroup, OTHER_GROUP_TIMEOUT, PeerError, PeerRequest, call_leader};
 
-/// Requests the number of finished jobs in a group, and the finish times of the oldest `surplus` of them.
+/// Requests the number of a group's jobs that `keep_finished` covers, and a sample of the oldest `surplus` of them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CountFinished {
     surplus: u64,
 }
 
 impl PeerRequest for CountFinished {
-    const KIND: Kind = Kind::FinishedJobs;
+    const KIND: Kind = Kind::CountFinished;
 
     type Reply = RetentionSample;
 
@@ -36,21 +36,23 @@ impl PeerRequest for CountFinished {
     }
 }
 
-/// Deletes the jobs under the general retention rule that finished before the given log time.
+/// Deletes the jobs under the general retention rule, up to a `finish_seq`. Failed jobs stay.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct TrimOldest {
-    before_ms: u64,
+    through_seq: u64,
 }
 
 impl PeerRequest for TrimOldest {
-    const KIND: Kind = Kind::Trim;
+    const KIND: Kind = Kind::TrimOldest;
 
     type Reply = ();
 
     async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
-        let TrimOldest { before_ms } = self;
+        let TrimOldest { through_seq } = self;
         let Some(rules) = cluster_retention(group) else { return Ok(()) };
-        let expiry = Expiry { queues: general_queues(&rules), through_seq: 0, before_ms };
+        let format = group.read_machine(Machine::format).await?;
+        let queues = general_queues(&rules).without_failed(format);
+        let expiry = Expiry { queues, through_seq, before_ms: 0 };
         let trim = Trim { before_ms: 0, expiries: vec![expiry] };
         group.propose_own(Op::Trim(trim)).await.map(drop)
     }
@@ -74,17 +76,17 @@ pub async fn trim(host: &impl Host) -> Result<bool, PeerError> {
         return Ok(false);
     }
     let kept = count_finished_jobs(host, groups, surplus).await;
-    let Some(Trim { before_ms, .. }) = Trim::choose(&kept, rules.keep_finished, surplus) else { return Ok(false) };
+    let through_seqs = Trim::choose(&kept, rules.keep_finished, surplus);
     // Confirm our leadership before deleting, since a deposed leader's settings may be outdated.
     first_group.read_barrier(0).await?;
     if first_group.retention() != rules {
         return Ok(false);
     }
-    let request = TrimOldest { before_ms };
+    let requests = Vec::from_iter(through_seqs.into_iter().map(|through_seq| TrimOldest { through_seq }));
     let mut trims = Vec::new();
-    for (group, kept) in groups.iter().zip(&kept) {
-        if kept.oldest_ms.first().is_some_and(|oldest_ms| *oldest_ms < before_ms) {
-            trims.push(call_leader(host, group, None, &request, OTHER_GROUP_TIMEOUT));
+    for (group, request) in groups.iter().zip(&requests) {
+        if request.through_seq > 0 {
+            trims.push(call_leader(host, group, None, request, OTHER_GROUP_TIMEOUT));
         }
     }
     Ok(!join_all(trims).await.is_empty())

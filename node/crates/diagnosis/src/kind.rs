@@ -190,14 +190,14 @@ const DESCRIPTIONS: &[Description] = &[
         name: "low_disk",
         severity: Severity::Critical,
         hint: "free space on its disk",
-        advice: "delete what fills its disk, or enlarge the disk; purging jobs helps only if its data directory takes the space",
+        advice: "delete what fills its disk, or enlarge the disk; if its data directory takes the space, delete failed jobs with `raftdeck purge --state failed`",
     },
     Description {
         kind: Kind::DiskFilling,
         name: "disk_filling",
         severity: Severity::Warning,
         hint: "find what grows",
-        advice: "find what grows on its disk, or enlarge the disk; purging jobs helps only if its data directory grows",
+        advice: "find what grows on its disk, or enlarge the disk; failed jobs stay in its data directory until you retry them, or run `raftdeck purge --state failed`",
     },
     Description {
         kind: Kind::SlowDisk,

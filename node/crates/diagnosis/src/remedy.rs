@@ -127,7 +127,7 @@ impl Remedy {
                 "give the user a larger share with `raftdeck share set`, or give the nodes more memory"
             }
             Kind::NearLimit if problem.resource == FINISHED_BYTES => {
-                "raise jobs.keep_finished_mb, or remove it so that only completed jobs are deleted for space"
+                "raise jobs.keep_finished_mb, or remove it so that queues with their own retention are spared"
             }
             kind => kind.advice(),
         };

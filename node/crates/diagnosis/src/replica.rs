@@ -44,7 +44,7 @@ pub struct ReplicaSample {
     pub corrupt_records: usize,
     /// The size of a snapshot that the replica needs but has no disk space for.
     pub oversized_snapshot_bytes: Option<u64>,
-    /// How many jobs `keep_finished_mb` recently deleted that had not completed, or had their own retention rule.
+    /// How many jobs `keep_finished_mb` recently deleted from queues with their own retention.
     pub jobs_deleted_early: u64,
     /// Failed connection attempts to the peers that are now connected. This changes when one of them restarts.
     pub connection_failures: u64,
@@ -228,7 +228,7 @@ fn full_store(sample: &ReplicaSample) -> Option<Problem> {
 
 fn deletes_early(sample: &ReplicaSample) -> Option<Problem> {
     let jobs = sample.jobs_deleted_early;
-    let detail = format!("keep_finished_mb has deleted {jobs} jobs that did not complete, or have their own retention");
+    let detail = format!("keep_finished_mb has deleted {jobs} jobs of queues with their own retention");
     (jobs > 0).then(|| Problem { resource: FINISHED_BYTES.to_owned(), ..Kind::NearLimit.problem(sample.node, detail) })
 }
 

@@ -93,6 +93,7 @@ pub use self::{
         ActiveLease, DiscardReason, FinishedJobs, HistoryEvent, HistoryKind, Job,
         backoff::Backoff,
         end::{End, Failure, LazyEnd, Outcome, Settlement},
+        ending::Ending,
         event::{JobEvent, JobSpan},
         new_job::{NewJob, Submitted},
         notes::Notes,

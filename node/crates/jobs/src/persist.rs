@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use raftdeck_state_machine::{At, Feature, LogFormat, Persisted, digest};
+use raftdeck_state_machine::{At, Feature, LogFormat, Persisted, Skipped, digest};
 use raftdeck_types::{JobId, JobState, Name};
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +44,8 @@ pub struct JobRecords {
     pub blocks: Vec<Block>,
     /// The current log format, which determines the row formats that all members can read.
     pub format: LogFormat,
+    /// The time skipped so far, from which storage learns that log time has stepped.
+    pub skipped: Skipped,
     /// The finished jobs to delete, after `jobs` have been written.
     pub deleted: Vec<FinishedJobs>,
     pub expiries: Vec<Expiry>,
@@ -164,8 +166,9 @@ impl Jobs {
     /// state hash, and repeated calls still get the same replies.
     pub fn delete_finished(&mut self, which: FinishedJobs, at: At) {
         self.statistics.dismiss_all(&which);
-        // Cap the time, so that jobs that finish from now on are kept however late storage applies the deletion.
-        self.deleted.push(FinishedJobs { before_ms: which.before_ms.min(at.now_ms), ..which });
+        // Cap the bounds, so that jobs that finish from now on are kept however late storage applies the deletion.
+        let before_ms = which.before_ms.min(at.now_ms);
+        self.deleted.push(FinishedJobs { before_ms, through_seq: self.finish_seq, ..which });
         self.record_deletion(at);
     }
 
@@ -210,7 +213,17 @@ impl Jobs {
         }
         let expiries = std::mem::take(&mut self.expiries);
         let results = self.results.take_added();
-        JobRecords { jobs, digests, blocks, format: self.format, deleted, expiries, withdrawn, results }
+        JobRecords {
+            jobs,
+            digests,
+            blocks,
+            format: self.format,
+            skipped: self.skipped,
+            deleted,
+            expiries,
+            withdrawn,
+            results,
+        }
     }
 
     /// Called once storage has written these changes.

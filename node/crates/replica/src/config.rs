@@ -18,7 +18,6 @@ use raftdeck_shared::{
     cluster::{ClusterFile, ClusterSettings, JobSettings, NodeEntry, QueueSettings, RetentionScope, SettingDifference},
     wire::{MB, NodeConfig},
 };
-use raftdeck_state_machine::{Feature, LogFormat};
 
 use self::vote::{Agreement, FileVote};
 use crate::group::{Guard, Machine};
@@ -250,12 +249,11 @@ impl ConfigSources {
         files.filter(|file| ClusterSettings::parse(file).is_ok_and(|file| file.jobs == *jobs)).count()
     }
 
-    /// Returns the retention rules for a group whose log has this format. While this node is unsure that it has the
-    /// newest settings, the rules keep all jobs. Only a log that awaits its upgrade uses the file directly.
+    /// Returns the retention rules. While this node is unsure that it has the newest settings, the rules keep all jobs.
     #[must_use]
-    pub fn retention(&self, format: LogFormat) -> JobSettings {
+    pub fn retention(&self) -> JobSettings {
         let mut jobs = self.settings().jobs;
-        let is_unlogged = self.stored.is_none() && format.has(Feature::LoggedRetention);
+        let is_unlogged = self.stored.is_none();
         if is_unlogged || self.lacks_settings() || self.awaits_agreement() {
             keep_all(&mut jobs);
         }
@@ -264,7 +262,7 @@ impl ConfigSources {
 
     /// Like [`ConfigSources::retention`], but keeps all jobs while the group is on hold after a restore.
     pub(crate) fn retention_of(&self, machine: &Machine) -> JobSettings {
-        let mut jobs = self.retention(machine.format());
+        let mut jobs = self.retention();
         if machine.service().placement.is_held() {
             keep_all(&mut jobs);
         }
@@ -314,6 +312,7 @@ fn keep_all(jobs: &mut JobSettings) {
     jobs.keep_finished = u64::MAX;
     jobs.keep_finished_days = u32::MAX;
     jobs.keep_finished_mb = Some(u64::MAX);
+    jobs.keep_failed_days = None;
     // Keep the same set of queue rules, because changing it would make storage recount all jobs.
     jobs.queues.values_mut().for_each(|queue| *queue = QueueSettings::default());
 }
@@ -361,12 +360,11 @@ mod tests {
     #[test]
     fn nothing_is_deleted_by_a_file_or_by_settings_that_all_files_have_left() {
         let mut node = keeping(9);
-        assert_eq!(node.retention(LogFormat(5)).keep_finished, 9);
-        assert_eq!(node.retention(LogFormat(6)).keep_finished, u64::MAX);
+        assert_eq!(node.retention().keep_finished, u64::MAX);
         node.set_stored(&logged(&Op::Agree(keeping(5).report().settings)));
-        assert_eq!(node.retention(LogFormat(6)).keep_finished, u64::MAX);
+        assert_eq!(node.retention().keep_finished, u64::MAX);
         node.record_report(NodeId(2), Some(keeping(5).report()));
-        assert_eq!(node.retention(LogFormat(6)).keep_finished, 5);
+        assert_eq!(node.retention().keep_finished, 5);
     }
 
     /// Runs a freshly started n1 as leader of `voters` nodes, the first of which have `files`. Returns how many jobs it
@@ -382,7 +380,7 @@ mod tests {
             let settings = agreement.settings.map(|settings| Op::Agree(settings.to_toml()));
             let ops = Vec::from_iter(settings.into_iter().chain(agreement.files.map(Op::RecordFiles)));
             if ops.is_empty() {
-                return node.retention(LogFormat::NEWEST).keep_finished;
+                return node.retention().keep_finished;
             }
             for op in &ops {
                 log.apply(op).unwrap();
@@ -441,13 +439,13 @@ mod tests {
     fn a_node_deletes_nothing_until_it_has_the_settings_that_a_peer_has() {
         let mut node = keeping(5);
         node.record_report(NodeId(2), Some(NodeConfig { version: 1, ..keeping(5).report() }));
-        assert_eq!(node.retention(LogFormat(5)).keep_finished, u64::MAX);
+        assert_eq!(node.retention().keep_finished, u64::MAX);
         node.set_presence(|_| Presence::Disconnected);
-        assert_eq!(node.retention(LogFormat(5)).keep_finished, u64::MAX);
+        assert_eq!(node.retention().keep_finished, u64::MAX);
         node.set_stored(&logged(&Op::Configure(ConfigChange::Settings("unknown = 1".into()))));
-        assert_eq!(node.retention(LogFormat(5)).keep_finished, u64::MAX);
+        assert_eq!(node.retention().keep_finished, u64::MAX);
         node.set_stored(&logged(&Op::Configure(ConfigChange::Settings(keeping(9).report().settings))));
-        assert_eq!(node.retention(LogFormat(5)).keep_finished, 9);
+        assert_eq!(node.retention().keep_finished, 9);
         assert_eq!(node.deviation().unwrap().0, Reference::Log);
     }
 

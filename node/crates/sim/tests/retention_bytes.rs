@@ -1,8 +1,8 @@
-//! The bound on the disk space of finished jobs, from the scheduler through the log to the state database.
+//! The bounds on the disk space and the age of finished jobs, from the scheduler through the log to the state database.
 
 use std::sync::Arc;
 
-use raftdeck_jobs::{Ack, Acks, Cancel, Claim, JobId, JobState, NewJob, Op, Submit};
+use raftdeck_jobs::{Ack, Acks, Cancel, Claim, Failure, Failures, JobId, JobState, NewJob, Op, Submit};
 use raftdeck_replica::{
     config::ConfigSources,
     group::{self, Command, LogCompaction, Machine},
@@ -21,6 +21,7 @@ const JOB_BYTES: usize = 20_000;
 enum End {
     Completed,
     Cancelled,
+    Failed,
     Waiting,
 }
 
@@ -66,20 +67,31 @@ fn run_jobs(host: &mut Host, count: usize, queue: &str, end: End) -> Vec<JobId> 
         let job = host.scheduler.replica().machine().service().jobs.live().last().unwrap().id;
         if end == End::Cancelled {
             host.ask(Proposal::of(Op::Cancel(Cancel { job })).into());
-        } else if end == End::Completed {
+        } else if end != End::Waiting {
             host.ask(claim(queue).into());
             let token = host.scheduler.replica().machine().service().jobs.token_at(host.last_entry());
-            host.ask(Proposal::of(Op::Ack(Acks { acks: vec![Ack { job, token, result: "".into() }] })).into());
+            let op = if end == End::Completed {
+                Op::Ack(Acks { acks: vec![Ack { job, token, result: "".into() }] })
+            } else {
+                let failure = Failure { job, token, error: "no".into(), retry_after_ms: None, non_retryable: true };
+                Op::Fail(Failures { failures: vec![failure] })
+            };
+            host.ask(Proposal::of(op).into());
         }
         ids.push(job);
-        for _ in 0..2 {
-            host.now_ms += 250;
-            host.scheduler.tick(1, false, host.now_ms, DISK);
-            host.run();
-            host.end_state_tasks();
-        }
+        pass(host, 250, 2);
     }
     ids
+}
+
+/// Lets `step_ms` pass, `steps` times.
+fn pass(host: &mut Host, step_ms: u64, steps: usize) {
+    for _ in 0..steps {
+        host.now_ms += step_ms;
+        host.scheduler.tick(1, false, host.now_ms, DISK);
+        host.run();
+        host.end_state_tasks();
+    }
 }
 
 /// How many of these jobs are stored. They must be the newest ones.
@@ -91,45 +103,64 @@ fn kept(host: &Host, jobs: &[JobId]) -> usize {
 }
 
 #[test]
-fn completed_jobs_go_first_and_unfinished_ones_never() {
+fn an_explicit_bound_deletes_queues_with_their_own_retention_last_and_failed_jobs_never() {
     let host = &mut bounded_host();
     let waiting = run_jobs(host, 60, "backlog", End::Waiting);
+    let failed = run_jobs(host, 55, "mail", End::Failed);
     let cancelled = run_jobs(host, 10, "mail", End::Cancelled);
     let audited = run_jobs(host, 10, "audit", End::Completed);
-    let completed = run_jobs(host, 70, "mail", End::Completed);
-    assert_eq!([&waiting, &cancelled, &audited].map(|jobs| kept(host, jobs)), [60, 10, 10]);
-    assert!((26..=29).contains(&kept(host, &completed)), "{}", kept(host, &completed));
+    let completed = run_jobs(host, 50, "mail", End::Completed);
+    assert_eq!([&waiting, &failed, &cancelled, &audited].map(|jobs| kept(host, jobs)), [60, 55, 0, 10]);
+    assert!((36..=39).contains(&kept(host, &completed)), "{}", kept(host, &completed));
     assert_eq!(host.scheduler.health().jobs_deleted_early, 0);
 
-    let flood = run_jobs(host, 55, "mail", End::Cancelled);
+    let flood = run_jobs(host, 55, "audit", End::Completed);
     let newest = run_jobs(host, 12, "mail", End::Completed);
-    assert_eq!([&waiting, &cancelled, &audited, &completed].map(|jobs| kept(host, jobs)), [60, 0, 0, 0]);
+    assert_eq!([&waiting, &failed, &audited, &completed].map(|jobs| kept(host, jobs)), [60, 55, 0, 0]);
     assert!(kept(host, &newest) >= 5, "results can still be read");
     assert!((46..=49).contains(&(kept(host, &flood) + kept(host, &newest))));
-    let deleted_early = cancelled.len() + audited.len() + flood.len() - kept(host, &flood);
+    let deleted_early = audited.len() + flood.len() - kept(host, &flood);
     assert_eq!(host.scheduler.health().jobs_deleted_early, deleted_early as u64);
     StateStore::check_all(&host.opened.state).unwrap();
 }
 
 #[test]
-fn the_default_bound_counts_and_deletes_only_completed_jobs_without_their_own_retention() {
+fn the_default_bound_spares_failed_jobs_and_queues_with_their_own_retention() {
     let host = &mut Host::with_compaction(8 << 20, LogCompaction::default());
     configure(host, None);
     let completed = run_jobs(host, 40, "mail", End::Completed);
-    let cancelled = run_jobs(host, 55, "mail", End::Cancelled);
+    let failed = run_jobs(host, 55, "mail", End::Failed);
     let audited = run_jobs(host, 15, "audit", End::Completed);
-    assert_eq!([&completed, &cancelled, &audited].map(|jobs| kept(host, jobs)), [40, 55, 15]);
+    assert_eq!([&completed, &failed, &audited].map(|jobs| kept(host, jobs)), [40, 55, 15]);
 
     let newer = run_jobs(host, 20, "mail", End::Completed);
-    assert_eq!([&cancelled, &audited, &newer].map(|jobs| kept(host, jobs)), [55, 15, 20]);
+    assert_eq!([&failed, &audited, &newer].map(|jobs| kept(host, jobs)), [55, 15, 20]);
     assert!((26..=29).contains(&kept(host, &completed)), "{}", kept(host, &completed));
     assert_eq!(host.scheduler.health().jobs_deleted_early, 0);
 
-    // Unlike the default, an explicit bound of the same size covers all jobs, so the jobs are counted again.
+    // Unlike the default, an explicit bound of the same size covers all queues, so the jobs are counted again.
     configure(host, Some(1));
     run_jobs(host, 2, "backlog", End::Waiting);
-    let left: usize = [&completed, &cancelled, &audited, &newer].map(|jobs| kept(host, jobs)).iter().sum();
+    let left: usize = [&completed, &audited, &newer].map(|jobs| kept(host, jobs)).iter().sum();
     assert!((46..=49).contains(&left), "{left}");
+    assert_eq!(kept(host, &failed), 55);
+}
+
+#[test]
+fn an_idle_group_deletes_old_jobs_and_otherwise_writes_nothing() {
+    const HOUR_MS: u64 = 3_600_000;
+    let host = &mut bounded_host();
+    let failed = run_jobs(host, 1, "mail", End::Failed);
+    let completed = run_jobs(host, 2, "mail", End::Completed);
+    let last_entry = host.last_entry();
+    pass(host, HOUR_MS, 7 * 24 - 1);
+    assert_eq!((kept(host, &completed), host.last_entry()), (2, last_entry));
+
+    pass(host, HOUR_MS, 5);
+    assert_eq!([&failed, &completed].map(|jobs| kept(host, jobs)), [1, 0]);
+    let last_entry = host.last_entry();
+    pass(host, HOUR_MS, 8 * 24);
+    assert_eq!((kept(host, &failed), host.last_entry()), (1, last_entry));
 }
 
 #[test]

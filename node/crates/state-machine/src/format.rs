@@ -72,6 +72,8 @@ pub enum Feature {
     LowerCharges,
     /// A job that saw its parent fail gets no result, even if the parent was retried and has completed since.
     NoResultOfFailedParent,
+    /// Retention tells failed jobs from the jobs that were cancelled on purpose. A purge records where it ends.
+    FailedRetention,
 }
 
 impl Feature {
@@ -93,7 +95,7 @@ impl Feature {
             Feature::LoggedRetention | Feature::CancelCauses | Feature::PayloadPieces => LogFormat(6),
             Feature::SupersededJobs | Feature::RetentionBytes => LogFormat(7),
             Feature::NarrowChanges | Feature::RunRetries => LogFormat(8),
-            Feature::LowerCharges | Feature::NoResultOfFailedParent => LogFormat(9),
+            Feature::LowerCharges | Feature::NoResultOfFailedParent | Feature::FailedRetention => LogFormat(9),
         }
     }
 }

@@ -63,6 +63,11 @@ pub(super) enum Loss {
     /// `keep_finished` applied per group in the old cluster, but would now apply to the whole cluster.
     RetentionScope,
     SizeBound(u64),
+    /// The old cluster kept failed jobs, and the new one would delete them after this many days.
+    FailedJobs {
+        setting: String,
+        days: u32,
+    },
     Handler(String),
 }
 
@@ -83,6 +88,7 @@ impl fmt::Display for Loss {
             Loss::Retention { setting, old, new } => write!(f, "{} was {old} and would be {new}", plain(setting)),
             Loss::RetentionScope => f.write_str("keep_finished_per was \"group\" and would be \"cluster\""),
             Loss::SizeBound(mb) => write!(f, "keep_finished_mb was {mb}, and its default may be lower"),
+            Loss::FailedJobs { setting, days } => write!(f, "{} was unset and would be {days}", plain(setting)),
             Loss::Handler(name) => write!(f, "the new cluster has no handler {}", plain(name)),
         }
     }
@@ -97,11 +103,19 @@ pub(super) fn losses(old: &ClusterFile, new: &ClusterFile) -> Vec<Loss> {
     let queues: BTreeSet<&String> = old.jobs.queues.keys().chain(new.jobs.queues.keys()).collect();
     // Compare the default retention first (`None`), and then that of each queue with its own settings.
     for queue in [None].into_iter().chain(queues.into_iter().map(Some)) {
+        let setting = |name: &str| queue.map_or_else(|| name.to_owned(), |queue| format!("{name} of queue {queue}"));
         for ((name, old), (_, new)) in retention(&old.jobs, queue).into_iter().zip(retention(&new.jobs, queue)) {
-            let setting = queue.map_or_else(|| name.to_owned(), |queue| format!("{name} of queue {queue}"));
             if new < old {
-                losses.push(Loss::Retention { setting, old, new });
+                losses.push(Loss::Retention { setting: setting(name), old, new });
             }
+        }
+        let failed_days = |jobs: &JobSettings| queue.map_or(jobs.keep_failed_days, |queue| jobs.failed_days_of(queue));
+        match (failed_days(&old.jobs), failed_days(&new.jobs)) {
+            (None, Some(days)) => losses.push(Loss::FailedJobs { setting: setting("keep_failed_days"), days }),
+            (Some(old), Some(new)) if new < old => {
+                losses.push(Loss::Retention { setting: setting("keep_failed_days"), old: old.into(), new: new.into() });
+            }
+            _ => {}
         }
     }
     match (old.jobs.keep_finished_mb, new.jobs.keep_finished_mb) {
@@ -153,13 +167,16 @@ pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile, has_users: 
     let per_queue =
         if queues.is_empty() { String::new() } else { format!("; other limits for {}", count(queues.len(), "queue")) };
     let size = new.jobs.keep_finished_mb.map(|mb| format!(", in {mb} MB")).unwrap_or_default();
+    let failed = new.jobs.keep_failed_days.map(|days| format!("; failed jobs for {days} days")).unwrap_or_default();
     let tokens = if has_users { "tokens stay valid" } else { "new tokens" };
     let mut lines = vec![
         match new.tls {
             Some(_) => format!("TLS: on; callers need the certificates of the new cluster, and {tokens}"),
             None => "TLS: off".to_owned(),
         },
-        format!("retention: {keep_finished} finished jobs{scope}, for {keep_finished_days} days{size}{per_queue}"),
+        format!(
+            "retention: {keep_finished} finished jobs{scope}, for {keep_finished_days} days{size}{failed}{per_queue}"
+        ),
     ];
     lines.extend(new.handlers.iter().map(|(name, handler)| plain(&format!("handler {name}: {}", action(handler)))));
     let Some(old) = old else {
@@ -238,6 +255,15 @@ mod tests {
         let old = file("[jobs]\nkeep_finished_per = 'group'");
         assert_eq!(losses(&old, &file("")), [Loss::RetentionScope]);
         assert_eq!(losses(&file(""), &old), []);
+    }
+
+    #[test]
+    fn failed_jobs_do_not_silently_get_a_shorter_retention() {
+        let [unset, week, month] = ["", "[jobs]\nkeep_failed_days = 7", "[jobs]\nkeep_failed_days = 30"].map(file);
+        let setting = || "keep_failed_days".to_owned();
+        assert_eq!(losses(&unset, &week), [Loss::FailedJobs { setting: setting(), days: 7 }]);
+        assert_eq!(losses(&month, &week), [Loss::Retention { setting: setting(), old: 30, new: 7 }]);
+        assert_eq!(losses(&week, &unset), []);
     }
 
     #[test]

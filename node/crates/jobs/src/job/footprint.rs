@@ -11,7 +11,7 @@ use super::{
 };
 
 footprint!(ActiveLease { worker }, fixed { token, deadline_ms, timeout_at_ms, claimed_at_ms });
-footprint!(FinishedJobs { queue }, fixed { state, before_ms });
+footprint!(FinishedJobs { queue }, fixed { state, before_ms, through_seq });
 
 impl Footprint for Job {
     fn heap_bytes(&self) -> u64 {

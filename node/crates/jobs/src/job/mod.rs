@@ -2,6 +2,7 @@
 
 pub(crate) mod backoff;
 pub(crate) mod end;
+pub(crate) mod ending;
 pub(crate) mod event;
 mod footprint;
 mod matching;
@@ -392,7 +393,7 @@ impl Job {
 }
 
 /// A set of finished jobs, given by conditions instead of ids.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FinishedJobs {
     /// `None` for every queue.
     pub queue: Option<Name>,
@@ -400,14 +401,23 @@ pub struct FinishedJobs {
     pub state: Option<JobState>,
     /// Only jobs that finished before this log time.
     pub before_ms: u64,
+    /// Only jobs up to this `finish_seq`. Log time can step back, so later jobs may finish before `before_ms` too.
+    pub through_seq: u64,
 }
 
 impl FinishedJobs {
+    /// Returns the jobs of all queues and states that finished before a log time.
+    #[must_use]
+    pub fn before(before_ms: u64) -> FinishedJobs {
+        FinishedJobs { queue: None, state: None, before_ms, through_seq: u64::MAX }
+    }
+
     #[must_use]
     pub fn contains(&self, job: &Job) -> bool {
         self.queue.as_ref().is_none_or(|queue| *queue == job.queue)
             && self.state.is_none_or(|state| state == job.state)
             && job.end.finished_at_ms.is_some_and(|finished_at_ms| finished_at_ms < self.before_ms)
+            && job.end.finish_seq.is_some_and(|finish_seq| finish_seq <= self.through_seq)
     }
 }
 

@@ -10,6 +10,7 @@ use raftdeck_types::{JobId, JobState, LeaseToken};
 use super::{
     ActiveLease, DiscardReason, HistoryEvent, HistoryKind, Job, backoff,
     end::{Failure, Outcome, Settlement, ack_digest},
+    ending::UNKNOWN_PARENT,
     new_job::NewJob,
     options::{Condition, JobOption, JobOptions},
 };
@@ -82,7 +83,7 @@ impl Job {
         if is_unknown && self.options.iter().filter_map(if_failed).any(|policy| policy != super::options::IfFailed::Run)
         {
             self.state = JobState::Cancelled;
-            self.note(at, HistoryKind::Cancelled, &format!("there is no {}", condition.key()));
+            self.note(at, HistoryKind::Cancelled, &format!("{UNKNOWN_PARENT} {}", condition.key()));
             return;
         }
         // Replace the condition with a record of its outcome. Older log formats just remove it.

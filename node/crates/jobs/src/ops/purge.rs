@@ -25,7 +25,7 @@ impl JobOp for Purge {
     type Reply = u64;
 
     fn describe(&self) -> String {
-        format!("purge {}", FinishedJobs { queue: self.queue.clone(), state: self.state, before_ms: 0 })
+        format!("purge {}", FinishedJobs { queue: self.queue.clone(), state: self.state, ..FinishedJobs::before(0) })
     }
 
     fn validate(&self) -> Result<(), Invalid> {
@@ -42,7 +42,7 @@ impl JobOp for Purge {
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
         let before_ms = at.now_ms.saturating_sub(self.older_than_ms);
-        let purged = FinishedJobs { queue: self.queue.clone(), state: self.state, before_ms };
+        let purged = FinishedJobs { queue: self.queue.clone(), state: self.state, ..FinishedJobs::before(before_ms) };
         jobs.delete_finished(purged.clone(), at);
         events.push(JobEvent::Purged { jobs: purged });
         before_ms

@@ -1,17 +1,17 @@
 //! Trim: enforces retention by deleting a group's oldest finished jobs.
 //!
 //! The *surplus* is the number of finished jobs, over all Raft groups, beyond the number to keep. Each group samples
-//! the finish times of its oldest jobs, and we choose a common cutoff time from those samples.
+//! the finish times of its oldest jobs, and we choose from those samples how far each group deletes.
 
 use std::collections::BTreeSet;
 
-use raftdeck_state_machine::{At, Footprint, tree_bytes};
+use raftdeck_state_machine::{At, Feature, Footprint, LogFormat, tree_bytes};
 use raftdeck_types::Name;
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
 use crate::{
-    job::{FinishedJobs, event::JobEvent},
+    job::{ending::Ending, event::JobEvent},
     state::Jobs,
 };
 
@@ -23,8 +23,7 @@ const SAMPLES_MAX: u64 = 1_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trim {
-    /// Used while some members run an older release. Jobs that finished before this log time are deleted, unless a
-    /// replica's settings have a separate rule for their queue.
+    /// Only set in logs before format 6, in which each replica deleted jobs by its own settings. It has no effect.
     pub before_ms: u64,
     pub expiries: Vec<Expiry>,
 }
@@ -35,7 +34,7 @@ pub struct Expiry {
     pub queues: Queues,
     /// Deletes the jobs up to and including this `finish_seq`.
     pub through_seq: u64,
-    /// Also deletes the jobs that finished before this log time.
+    /// Also deletes the jobs that finished before this log time. Only set in logs before format 9.
     pub before_ms: u64,
 }
 
@@ -48,7 +47,9 @@ impl Footprint for Expiry {
 impl Footprint for Queues {
     fn heap_bytes(&self) -> u64 {
         match self {
-            Queues::CompletedIn(queues) => size_of::<Queues>() as u64 + queues.heap_bytes(),
+            Queues::CompletedIn(queues) | Queues::NotFailedIn(queues) | Queues::FailedIn(queues) => {
+                size_of::<Queues>() as u64 + queues.heap_bytes()
+            }
             Queues::Only(name) => name.heap_bytes(),
             Queues::AllBut(names) => tree_bytes::<Name>(names.len()) + names.iter().map(Name::heap_bytes).sum::<u64>(),
         }
@@ -62,24 +63,56 @@ pub enum Queues {
     AllBut(BTreeSet<Name>),
     /// Only the completed jobs in these queues.
     CompletedIn(Box<Queues>),
+    /// The jobs in these queues that completed, or were cancelled on purpose.
+    NotFailedIn(Box<Queues>),
+    /// Only the jobs in these queues that have [failed](Ending::Failed).
+    FailedIn(Box<Queues>),
 }
 
 impl Queues {
-    pub fn contains(&self, queue: &str, is_completed: bool) -> bool {
+    pub fn contains(&self, queue: &str, ending: Ending) -> bool {
         match self {
             Queues::Only(name) => name == queue,
             Queues::AllBut(names) => !names.contains(queue),
-            Queues::CompletedIn(queues) => is_completed && queues.contains(queue, is_completed),
+            Queues::CompletedIn(queues) => ending == Ending::Completed && queues.contains(queue, ending),
+            Queues::NotFailedIn(queues) => ending != Ending::Failed && queues.contains(queue, ending),
+            Queues::FailedIn(queues) => ending == Ending::Failed && queues.contains(queue, ending),
+        }
+    }
+
+    /// Returns whether a log needs [`Feature::FailedRetention`] to name these jobs.
+    pub fn depends_on_failure(&self) -> bool {
+        matches!(self, Queues::NotFailedIn(_) | Queues::FailedIn(_))
+    }
+
+    /// Narrows these queues to the jobs that the limits on count, age and size cover, in a log of this format. An older
+    /// format cannot tell why a job was cancelled, so it keeps all cancelled jobs.
+    #[must_use]
+    pub fn without_failed(self, format: LogFormat) -> Queues {
+        if format.has(Feature::FailedRetention) {
+            Queues::NotFailedIn(Box::new(self))
+        } else {
+            Queues::CompletedIn(Box::new(self))
         }
     }
 }
 
-/// A group's report on the finished jobs that it retains.
+/// A group's report on the finished jobs that count towards the limit of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetentionSample {
     pub jobs: u64,
-    /// The finish times of the oldest job and of one in every [`Trim::stride`] after it, up to the surplus.
-    pub oldest_ms: Vec<u64>,
+    /// The oldest jobs up to the surplus, in the order in which they finished.
+    pub oldest: Vec<Stride>,
+}
+
+/// Up to [`Trim::stride`] jobs that finished one after the other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stride {
+    pub jobs: u64,
+    /// The `finish_seq` of the last job.
+    pub through_seq: u64,
+    /// When the last job finished. It never decreases within a sample.
+    pub finished_ms: u64,
 }
 
 impl Trim {
@@ -97,18 +130,27 @@ impl Trim {
         groups.iter().map(|group| group.jobs).sum::<u64>().saturating_sub(keep).min(TRIM_MAX)
     }
 
-    /// Chooses a cutoff time that deletes no more than the surplus. Each group has sampled its oldest `sampled` jobs.
-    pub fn choose(groups: &[RetentionSample], keep: u64, sampled: u64) -> Option<Trim> {
-        let surplus = Trim::surplus(groups, keep).min(sampled);
-        if surplus == 0 {
-            return None;
+    /// Chooses the oldest jobs of all groups, but no more than the surplus. Each group has sampled its oldest `sampled`
+    /// jobs. Returns the `finish_seq` through which each group deletes, or 0 if it deletes nothing.
+    pub fn choose(groups: &[RetentionSample], keep: u64, sampled: u64) -> Vec<u64> {
+        let mut strides = Vec::new();
+        for (position, group) in groups.iter().enumerate() {
+            strides.extend(group.oldest.iter().map(|stride| (position, stride)));
         }
-        let mut times = Vec::from_iter(groups.iter().flat_map(|group| &group.oldest_ms).copied());
-        times.sort_unstable();
-        // Each sample stands for one stride of jobs, so this is the first sampled job to keep. If the samples do not
-        // reach that far, delete up to and including the last one.
-        let first_kept = times.get((surplus / Trim::stride(sampled)) as usize).copied();
-        Some(Trim::before(first_kept.or(times.last().map(|last| last + 1))?))
+        strides.sort_by_key(|(_, stride)| stride.finished_ms);
+        // A stride that we leave may begin with older jobs than one that we take. Leave as many jobs to the next round,
+        // so that we delete no job that should stay.
+        let unsorted = (Trim::stride(sampled) - 1) * groups.len() as u64;
+        let mut surplus = Trim::surplus(groups, keep).min(sampled).saturating_sub(unsorted);
+        let mut through_seqs = vec![0; groups.len()];
+        for (position, stride) in strides {
+            if stride.jobs > surplus {
+                break;
+            }
+            surplus -= stride.jobs;
+            through_seqs[position] = stride.through_seq;
+        }
+        through_seqs
     }
 }
 
@@ -128,18 +170,24 @@ impl JobOp for Trim {
                 before_ms: expiry.before_ms.min(at.now_ms),
             });
         }
-        if self.before_ms == 0 {
-            return;
-        }
-        // No real queue has an empty name. Storage treats it as "all queues without a rule of their own".
-        let before_ms = self.before_ms.min(at.now_ms);
-        jobs.deleted.push(FinishedJobs { queue: Some(Name::default()), state: None, before_ms });
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Samples the oldest of the jobs with these finish times, which are numbered from 1.
+    fn sample(times: &[u64], asked: u64) -> RetentionSample {
+        let mut oldest = Vec::new();
+        let mut through_seq = 0;
+        for chunk in times[..times.len().min(asked as usize)].chunks(Trim::stride(asked) as usize) {
+            let jobs = chunk.len() as u64;
+            through_seq += jobs;
+            oldest.push(Stride { jobs, through_seq, finished_ms: chunk[chunk.len() - 1] });
+        }
+        RetentionSample { jobs: times.len() as u64, oldest }
+    }
 
     #[test]
     fn rounds_delete_the_oldest_jobs_of_all_groups_and_never_too_many() {
@@ -150,19 +198,13 @@ mod tests {
                 Vec::from_iter((301..9_000).step_by(2)),
             ];
             for _ in 0..3 {
-                let report = |asked: u64| {
-                    let oldest = |times: &[u64]| {
-                        times.iter().copied().take(asked as usize + 1).step_by(Trim::stride(asked) as usize).collect()
-                    };
-                    Vec::from_iter(
-                        groups
-                            .iter()
-                            .map(|times| RetentionSample { jobs: times.len() as u64, oldest_ms: oldest(times) }),
-                    )
-                };
+                let report = |asked: u64| Vec::from_iter(groups.iter().map(|times| sample(times, asked)));
                 let asked = Trim::surplus(&report(0), keep);
-                let Some(trim) = Trim::choose(&report(asked), keep, asked) else { break };
-                groups.iter_mut().for_each(|times| times.retain(|time| *time >= trim.before_ms));
+                let through_seqs = Trim::choose(&report(asked), keep, asked);
+                for (times, through_seq) in groups.iter_mut().zip(through_seqs) {
+                    times.drain(..through_seq as usize);
+                }
+                assert!(groups.concat().len() as u64 >= keep.min(9_000), "keep {keep}");
             }
             let mut left = groups.concat();
             left.sort_unstable();

@@ -217,7 +217,7 @@ impl Statistics {
 
     /// Dismisses all of a queue's losses, because its tolerance for discards has changed.
     pub(crate) fn dismiss_queue(&mut self, queue: &Name) {
-        self.dismiss_all(&FinishedJobs { queue: Some(queue.clone()), state: None, before_ms: u64::MAX });
+        self.dismiss_all(&FinishedJobs { queue: Some(queue.clone()), ..FinishedJobs::before(u64::MAX) });
     }
 
     /// Returns a job's flow, creating it if necessary. Returns `None` if we already measure too many flows.

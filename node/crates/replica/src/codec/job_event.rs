@@ -28,11 +28,13 @@ pub(super) fn to_wire(event: JobEvent) -> Event {
         JobEvent::Unsuspended { job } => Event::Unsuspended(one(job)),
         JobEvent::QueuePaused { queue } => Event::QueuePaused(queue.to_string()),
         JobEvent::QueueResumed { queue } => Event::QueueResumed(queue.to_string()),
-        JobEvent::Purged { jobs: FinishedJobs { queue, state, before_ms } } => Event::Purged(JobsPurged {
-            queue: queue.map(String::from).unwrap_or_default(),
-            state: state.map_or(0, |state| state.number().into()),
-            before_ms,
-        }),
+        JobEvent::Purged { jobs: FinishedJobs { queue, state, before_ms, through_seq: _ } } => {
+            Event::Purged(JobsPurged {
+                queue: queue.map(String::from).unwrap_or_default(),
+                state: state.map_or(0, |state| state.number().into()),
+                before_ms,
+            })
+        }
         JobEvent::Deleted { jobs } => Event::Deleted(span(jobs)),
         JobEvent::TimePassed { moved } => Event::Due(moved.into()),
         JobEvent::Refused { reason } => Event::Refused(reason),

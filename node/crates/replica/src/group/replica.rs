@@ -91,6 +91,8 @@ pub struct Replica {
     log_time: LogTime,
     /// A tick entry of this leader that is not applied yet.
     tick_in_flight: Option<Index>,
+    /// See [`Replica::set_retention_due`].
+    retention_due_ms: Option<u64>,
     ticks: u64,
     /// Ticks after losing leadership until pending requests are answered with `Refused::Unknown`.
     unknown_after_ticks: u64,
@@ -152,6 +154,7 @@ impl Replica {
             durable: WriteSeq(0),
             log_time,
             tick_in_flight: None,
+            retention_due_ms: None,
             ticks: 0,
             unknown_after_ticks,
             election_ticks,

@@ -156,8 +156,7 @@ pub struct Health {
     pub oversized_snapshot_bytes: Option<u64>,
     /// A follower of this leader that responds, but has failed to store the snapshot we offered it.
     pub stuck_follower: Option<NodeId>,
-    /// How many jobs `keep_finished_mb` recently deleted early: jobs that did not complete, or have their own
-    /// retention.
+    /// How many jobs `keep_finished_mb` recently deleted from queues with their own retention.
     pub jobs_deleted_early: u64,
 }
 
@@ -416,7 +415,7 @@ impl Scheduler {
             StateDone::Written { changes, has_more, size, wal_bytes, expired, rules } => {
                 cx.state_size = size;
                 self.state_writes.written(cx, changes.as_deref(), has_more, !expired.expiries.is_empty());
-                self.retention.record_expired(expired, rules);
+                self.retention.record_expired(cx, expired, rules);
                 self.sending.limit_wal(cx, wal_bytes);
             }
             StateDone::Loaded { seqs, values } => {

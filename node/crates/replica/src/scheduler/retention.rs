@@ -1,7 +1,8 @@
 //! Proposes the settings from the cluster files, and the deletion of finished jobs that have expired under them.
 //!
 //! After each write, the leader's state database reports which jobs have expired, and the leader proposes their
-//! deletion. Replicas only delete jobs through that entry, so they all keep the same jobs.
+//! deletion. Replicas only delete jobs through that entry, so they all keep the same jobs. The search also
+//! reports when the next job expires, so that an idle group writes an entry then.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -19,6 +20,9 @@ use crate::{
 
 /// How long to wait before repeating a proposal, in case it was lost.
 pub(super) const REPEAT_AFTER_MS: u64 = 1_000;
+
+/// How long after a job's expiry an idle group writes an entry. One entry then serves all jobs of that time.
+const IDLE_DELAY_MS: u64 = 60_000;
 
 /// How long early deletions are reported after the most recent one.
 const REPORT_MS: u64 = 3_600_000;
@@ -60,7 +64,8 @@ impl Retention {
     }
 
     /// Records the expired jobs that a write has found under `rules`.
-    pub(super) fn record_expired(&mut self, expired: Expired, rules: Arc<JobSettings>) {
+    pub(super) fn record_expired(&mut self, cx: &mut Context, expired: Expired, rules: Arc<JobSettings>) {
+        cx.replica.set_retention_due(expired.next_ms.map(|next_ms| next_ms.saturating_add(IDLE_DELAY_MS)));
         self.expired = (!expired.expiries.is_empty()).then_some((expired, rules));
     }
 
@@ -71,7 +76,7 @@ impl Retention {
     fn count_early(&mut self, seqs: BTreeSet<u64>, now_ms: u64) {
         let new_jobs = seqs.difference(&self.early.last_seqs).count() as u64;
         if new_jobs > 0 {
-            warn!("jobs.keep_finished_mb deletes {new_jobs} jobs that did not complete, or have their own retention");
+            warn!("jobs.keep_finished_mb deletes {new_jobs} jobs of queues with their own retention");
             let jobs = self.jobs_deleted_early(now_ms) + new_jobs;
             self.early = EarlyDeletions { jobs, last_ms: now_ms, last_seqs: seqs };
         }
@@ -81,7 +86,7 @@ impl Retention {
     pub(super) fn update(&mut self, cx: &mut Context) -> bool {
         let has_changed = self.update_config(cx);
         // Discard the result of a search if the rules have changed since.
-        if let Some((Expired { expiries, early_seqs }, rules)) = self.expired.take()
+        if let Some((Expired { expiries, early_seqs, next_ms: _ }, rules)) = self.expired.take()
             && rules == cx.retention_rules
         {
             self.count_early(early_seqs, cx.now_ms);

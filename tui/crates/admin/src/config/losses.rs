@@ -21,6 +21,10 @@ use crate::{
 pub(super) const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 const DAY: Duration = Duration::from_secs(86_400);
 
+/// The jobs that count, age and size may delete. A query cannot leave out the jobs that a failure has cancelled, so the
+/// counts are upper bounds.
+pub(super) const NOT_DISCARDED: &str = "state:completed,cancelled";
+
 /// Returns the warnings for a change of the settings from `old` to `new`, in a cluster with `groups` Raft groups.
 pub(super) async fn warnings(
     target: &Target,
@@ -34,6 +38,14 @@ pub(super) async fn warnings(
             Ok(Ok(0)) => "retention falls; no finished job is beyond its count or age yet".to_owned(),
             Ok(Ok(jobs)) => format!("retention falls, which deletes about {} now", count_jobs(jobs)),
             Ok(Err(_)) | Err(_) => "retention falls, which deletes finished jobs; they could not be counted".to_owned(),
+        });
+    }
+    if keeps_failed_jobs_less_long(&old.jobs, &new.jobs) {
+        warnings.push(match tokio::time::timeout(COUNT_TIMEOUT, count_old_failures(target, &new.jobs)).await {
+            Ok(Ok(jobs)) => {
+                format!("keep_failed_days deletes about {} now, and what their failures cancelled", count_jobs(jobs))
+            }
+            Ok(Err(_)) | Err(_) => "keep_failed_days deletes failed jobs; they could not be counted".to_owned(),
         });
     }
     warnings.extend(size_bound::warning(target, &old.jobs, &new.jobs, groups).await);
@@ -90,6 +102,31 @@ fn keeps_fewer_jobs(old: &ClusterSettings, new: &ClusterSettings) -> bool {
     joins_groups || drops_rule || lowers_rule || Rule::general(&new.jobs).is_below(Rule::general(&old.jobs))
 }
 
+/// Returns true if the new settings delete the failed jobs of some queue sooner than the old ones.
+fn keeps_failed_jobs_less_long(old: &JobSettings, new: &JobSettings) -> bool {
+    let is_shorter = |old: Option<u32>, new: Option<u32>| new.is_some_and(|new| old.is_none_or(|old| new < old));
+    let mut queues = old.queues.keys().chain(new.queues.keys());
+    is_shorter(old.keep_failed_days, new.keep_failed_days)
+        || queues.any(|queue| is_shorter(old.failed_days_of(queue), new.failed_days_of(queue)))
+}
+
+/// Counts the discarded jobs that are older than `keep_failed_days`.
+async fn count_old_failures(target: &Target, settings: &JobSettings) -> Result<u64, Failure> {
+    let client = target.client()?;
+    let discarded: Query = "state:discarded".parse()?;
+    let mut rules = vec![(without_own_rules(discarded.clone(), settings)?, settings.keep_failed_days)];
+    for queue in settings.queues.keys().map(String::as_str) {
+        rules.push((discarded.clone().in_queues([queue]), settings.failed_days_of(queue)));
+    }
+    let mut sum = 0;
+    for (query, days) in rules {
+        if let Some(days) = days {
+            sum += summarize(&client, &query.older_than(DAY * days)).await?.jobs;
+        }
+    }
+    Ok(sum)
+}
+
 /// Counts the finished jobs that exceed the retention settings. For per-group limits, assumes an even spread of jobs.
 async fn count_excess(target: &Target, settings: &ClusterSettings, groups: usize) -> Result<u64, Failure> {
     let client = target.client()?;
@@ -98,7 +135,7 @@ async fn count_excess(target: &Target, settings: &ClusterSettings, groups: usize
         RetentionScope::Group => Rule { jobs: rule.jobs.saturating_mul(queue_groups.iter().count() as u64), ..rule },
         _ => rule,
     };
-    let finished: Query = "state:finished".parse()?;
+    let finished: Query = NOT_DISCARDED.parse()?;
     let others = without_own_rules(finished.clone(), &settings.jobs)?;
     let mut sum =
         count_deleted_by_rule(&client, others, scale_to_groups(Rule::general(&settings.jobs), GroupSet::all(groups)))

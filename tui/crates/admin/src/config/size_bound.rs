@@ -9,7 +9,7 @@ use raftdeck_shared::{
 };
 use raftdeck_types::size;
 
-use super::losses::{COUNT_TIMEOUT, summarize, without_own_rules};
+use super::losses::{COUNT_TIMEOUT, NOT_DISCARDED, summarize, without_own_rules};
 use crate::{
     connect::{CALL_TIMEOUT, Target},
     failure::Failure,
@@ -22,8 +22,7 @@ pub(super) struct SizeBound {
     pub(super) node_bytes: Option<u64>,
     /// How many groups on a node share the limit. `None` if the leader doesn't report it.
     sharing_groups: Option<u64>,
-    /// Whether `keep_finished_mb` is set explicitly. An explicit limit covers all finished jobs. The default limit
-    /// covers only completed jobs, and only in queues that have no retention rule of their own.
+    /// Whether `keep_finished_mb` is set explicitly. The default limit spares the queues with their own retention.
     is_set: bool,
 }
 
@@ -56,8 +55,8 @@ impl fmt::Display for SizeBound {
                 "the leader does not report its default"
             });
         };
-        let jobs = if self.is_set { "finished jobs" } else { "completed jobs of queues without their own retention" };
-        write!(f, "{jobs} may take {} on each node", size::format(node_bytes))?;
+        let queues = if self.is_set { "" } else { " of queues without their own retention" };
+        write!(f, "completed and cancelled jobs{queues} may take {} on each node", size::format(node_bytes))?;
         match self.group_bytes() {
             Some(group_bytes) if group_bytes < node_bytes => write!(f, ", {} in each group", size::format(group_bytes)),
             Some(_) | None => Ok(()),
@@ -69,66 +68,44 @@ impl fmt::Display for SizeBound {
 pub(super) async fn warning(target: &Target, old: &JobSettings, new: &JobSettings, groups: usize) -> Option<String> {
     let change = match (old.keep_finished_mb, new.keep_finished_mb) {
         (before, Some(mb)) if before.is_none_or(|before| mb < before) => {
-            format!("finished jobs beyond {mb} MB on a node are deleted")
+            format!("completed and cancelled jobs beyond {mb} MB on a node are deleted")
         }
-        (Some(_), None) => "jobs.keep_finished_mb returns to its default, which deletes only completed jobs".to_owned(),
+        (Some(_), None) => "jobs.keep_finished_mb returns to its default".to_owned(),
         (None, None) if old.queues.keys().any(|queue| !new.queues.contains_key(queue)) => {
-            "without their own retention, completed jobs come under the default size bound".to_owned()
+            "without their own retention, jobs come under the default size bound".to_owned()
         }
         _ => return None,
     };
     let effect = match tokio::time::timeout(COUNT_TIMEOUT, count_excess(target, new, groups)).await {
-        Ok(Ok(Excess { completed: 0, failed: 0 })) => "no job is beyond that yet".to_owned(),
-        Ok(Ok(Excess { completed, failed })) => {
-            format!("up to about {} now, {failed} of them discarded or cancelled", count_jobs(completed + failed))
-        }
+        Ok(Ok(0)) => "no job is beyond that yet".to_owned(),
+        Ok(Ok(jobs)) => format!("up to about {} now", count_jobs(jobs)),
         Ok(Err(_)) | Err(_) => "they could not be counted".to_owned(),
     };
     Some(format!("{change}; {effect}"))
 }
 
-/// The number of jobs that exceed a limit.
-#[derive(Debug, Default, PartialEq)]
-struct Excess {
-    completed: u64,
-    failed: u64,
-}
-
-impl Excess {
-    /// Adds one group's excess. Completed jobs are deleted first. Assumes that all jobs of a kind have the same size.
-    fn add_group(&mut self, completed: &JobSummary, failed: &JobSummary, bytes_max: u64) {
-        let excess_bytes = (completed.bytes + failed.bytes).saturating_sub(bytes_max);
-        self.completed += jobs_occupying(completed, excess_bytes);
-        self.failed += jobs_occupying(failed, excess_bytes.saturating_sub(completed.bytes));
-    }
-}
-
-/// Estimates how many of the summarised jobs take up `bytes`.
-fn jobs_occupying(summary: &JobSummary, bytes: u64) -> u64 {
+/// Estimates how many of the summarised jobs exceed `bytes_max`, assuming that all have the same size.
+fn jobs_beyond(summary: &JobSummary, bytes_max: u64) -> u64 {
     let job_bytes = summary.bytes / summary.jobs.max(1);
-    bytes.div_ceil(job_bytes.max(1)).min(summary.jobs)
+    summary.bytes.saturating_sub(bytes_max).div_ceil(job_bytes.max(1)).min(summary.jobs)
 }
 
 /// Estimates how many finished jobs exceed the size limit in `settings`, summed over all groups.
-async fn count_excess(target: &Target, settings: &JobSettings, groups: usize) -> Result<Excess, Failure> {
+async fn count_excess(target: &Target, settings: &JobSettings, groups: usize) -> Result<u64, Failure> {
     let client = target.client()?;
     let bound = SizeBound::of(&client.config(CALL_TIMEOUT).await?, settings);
     if bound.sharing_groups.is_none() {
         return Err("the leader does not report the sizes of jobs".into());
     }
-    let mut excess = Excess::default();
-    let Some(bytes_max) = bound.group_bytes() else { return Ok(excess) };
+    let Some(bytes_max) = bound.group_bytes() else { return Ok(0) };
+    let mut covered = NOT_DISCARDED.parse()?;
+    if !bound.is_set {
+        covered = without_own_rules(covered, settings)?;
+    }
+    let mut excess = 0;
     // If there are several groups, the first one holds no jobs.
     for group in GroupId::all(groups).skip(usize::from(groups > 1)) {
-        let client = client.in_group(group);
-        let completed = "state:completed".parse()?;
-        if bound.is_set {
-            let failed = summarize(&client, &"state:discarded,cancelled".parse()?).await?;
-            excess.add_group(&summarize(&client, &completed).await?, &failed, bytes_max);
-        } else {
-            let covered = summarize(&client, &without_own_rules(completed, settings)?).await?;
-            excess.add_group(&covered, &JobSummary::default(), bytes_max);
-        }
+        excess += jobs_beyond(&summarize(&client.in_group(group), &covered).await?, bytes_max);
     }
     Ok(excess)
 }
@@ -138,13 +115,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn completed_jobs_are_counted_before_failed_ones() {
-        let completed = JobSummary { jobs: 10, bytes: 1_000, ..JobSummary::default() };
-        let failed = JobSummary { jobs: 4, bytes: 2_000, ..JobSummary::default() };
-        for (bytes_max, expected) in [(3_000, [0, 0]), (2_700, [3, 0]), (1_000, [10, 2])] {
-            let mut excess = Excess::default();
-            excess.add_group(&completed, &failed, bytes_max);
-            assert_eq!([excess.completed, excess.failed], expected, "{bytes_max}");
-        }
+    fn the_excess_is_counted_in_jobs_of_the_average_size() {
+        let summary = JobSummary { jobs: 10, bytes: 1_000, ..JobSummary::default() };
+        assert_eq!([1_000, 750, 0].map(|bytes_max| jobs_beyond(&summary, bytes_max)), [0, 3, 10]);
     }
 }

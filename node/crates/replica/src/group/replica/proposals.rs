@@ -88,7 +88,13 @@ impl Replica {
         if self.comparison.is_behind(Index(self.machine.applied())) || self.machine.awaits_epoch() {
             return Some(0);
         }
-        self.machine.service().next_due_ms()
+        let retention_due_ms = self.retention_due_ms.filter(|due_ms| *due_ms > self.machine.now_ms());
+        self.machine.service().next_due_ms().into_iter().chain(retention_due_ms).min()
+    }
+
+    /// Sets the log time by which retention needs another entry. Finished jobs only age through entries.
+    pub(crate) fn set_retention_due(&mut self, due_ms: Option<u64>) {
+        self.retention_due_ms = due_ms;
     }
 
     /// Returns the log time with which to stamp an entry that is proposed now.

@@ -1,28 +1,23 @@
 //! Deletes finished jobs in small steps, when they exceed the retention limits or have been purged.
 //!
-//! Jobs finish in log order, and log time never goes backwards. The table `finish_order` lists them in that order, with
-//! the digests needed for the totals of deleted jobs. A step can therefore find the next jobs without searching or
-//! decoding records. A purge stays in the table `purges` until it has visited every job that finished before it. Until
-//! then, reads filter out its jobs.
+//! The table `finish_order` lists the jobs in the order in which they finished, with the digests needed for the totals
+//! of deleted jobs. A step can therefore find the next jobs without searching or decoding records. A purge stays in the
+//! table `purges` until it has visited every job that finished before it. Until then, reads filter out its jobs.
 //!
-//! The leader finds the [`expired`] jobs using the rules in `retention`, and every replica deletes them when the log
-//! says so. Nodes only delete on their own until an old log has been upgraded. In such a log, a [`Trim`]
-//! is stored as a purge with an empty queue name.
+//! The leader finds the jobs that have expired (see `expired`), and every replica deletes them when the log says so.
+//! Each set of jobs has a cursor, so a job that stays is passed only once, however long it stays.
 
 use std::sync::Arc;
 
-use raftdeck_jobs::{Expiry, FinishedJobs, Job, JobId, JobState, Meta, RetentionSample, TRIM_MAX, Trim, Withdrawn};
+use raftdeck_jobs::{Ending, FinishedJobs, Job, JobId, JobState, Withdrawn};
 use raftdeck_shared::cluster::JobSettings;
+use raftdeck_state_machine::{Feature, LogFormat};
 use tokio_rusqlite::{
     params,
     rusqlite::{self, Connection},
 };
 
-use super::{
-    dependents,
-    expiries::{self, Expired},
-    finished_bytes, payloads, retention,
-};
+use super::{dependents, expiries, failed, finished_bytes, payloads, retention};
 use crate::storage::{
     sqlite::{delete_rows, vacuum},
     transaction::{Database, Transaction},
@@ -39,21 +34,25 @@ const STEP_PAGES_ON_LOW_DISK: u32 = 1_000;
 /// Free pages that always stay in the file, for the next jobs.
 const SPARE_PAGES: i64 = 2_500;
 
-/// How many jobs a search for expired jobs examines, on top of twice the number just written.
-const SEARCHED_JOBS: usize = 20_000;
-
 /// One pass over a part of `finish_order`.
 struct Sweep<'a> {
     /// The position of the last job examined.
     after_seq: i64,
-    /// Selects the jobs to delete, by queue and state number.
-    matches: &'a dyn Fn(&str, u8) -> bool,
-    /// The sweep continues while any of three conditions holds. First: the job finished before this time.
-    before_ms: i64,
-    /// Second: the job's position is at most this.
+    /// Selects the jobs to delete.
+    matches: &'a dyn Fn(&SweptJob<'_>) -> bool,
+    /// The sweep continues up to this position.
     through_seq: i64,
-    /// Third: the sweep has deleted fewer than this many jobs.
-    surplus: u64,
+    /// It also continues while the jobs finished before this time. That only suits an entry from before log format 9,
+    /// when finish times never decreased.
+    before_ms: i64,
+}
+
+/// A job that a [`Sweep`] examines.
+struct SweptJob<'a> {
+    queue: &'a str,
+    state: u8,
+    ending: Ending,
+    finished_ms: i64,
 }
 
 /// The remaining budget of a deletion step.
@@ -130,20 +129,38 @@ pub(crate) fn delete_unread(tx: &Transaction<'_>, jobs: &[JobId]) -> rusqlite::R
 }
 
 /// Records a purge. From now on, reads no longer find its jobs.
-pub(crate) fn begin_purge(tx: &Transaction<'_>, which: &FinishedJobs) -> rusqlite::Result<()> {
+pub(crate) fn begin_purge(tx: &Transaction<'_>, which: &FinishedJobs, format: LogFormat) -> rusqlite::Result<()> {
     let queue = which.queue.as_deref();
     let state = which.state.map(JobState::number);
-    tx.execute("insert into purges values (null, ?, ?, ?, 0)", params![queue, state, which.before_ms.cast_signed()])
+    tx.execute("insert into purges values (null, ?, ?, ?, 0)", params![queue, state, which.before_ms.cast_signed()])?;
+    if !format.has(Feature::FailedRetention) {
+        return Ok(());
+    }
+    // A separate table, because the stored table `purges` of earlier releases has no such column.
+    tx.execute_batch(
+        "create table if not exists purge_ends (id integer primary key, through_seq integer not null) strict",
+    )?;
+    let through_seq = i64::try_from(which.through_seq).unwrap_or(i64::MAX);
+    tx.execute("insert or replace into purge_ends select max(id), ? from purges", [through_seq])
+}
+
+/// Returns the last position that a purge covers. `None` if the purge is from before log format 9.
+fn end_of_purge(db: &impl Database, id: i64) -> rusqlite::Result<Option<i64>> {
+    if !db.has_table("purge_ends")? {
+        return Ok(None);
+    }
+    db.first_row("select through_seq from purge_ends where id = ?", [id], |row| row.get(0))
 }
 
 /// The purges that are not complete.
 pub(crate) fn purges(conn: &Connection) -> rusqlite::Result<Vec<FinishedJobs>> {
-    let mut select = conn.prepare_cached("select queue, state, before_ms from purges")?;
+    let mut select = conn.prepare_cached("select queue, state, before_ms, id from purges")?;
     let purges = select.query_map([], |row| {
         Ok(FinishedJobs {
             queue: row.get::<_, Option<String>>(0)?.map(Into::into),
             state: row.get::<_, Option<u8>>(1)?.and_then(JobState::from_number),
             before_ms: row.get::<_, i64>(2)?.cast_unsigned(),
+            through_seq: end_of_purge(conn, row.get(3)?)?.map_or(u64::MAX, i64::cast_unsigned),
         })
     })?;
     purges.collect()
@@ -154,7 +171,6 @@ pub(crate) fn purges(conn: &Connection) -> rusqlite::Result<Vec<FinishedJobs>> {
 pub(crate) fn step(
     tx: &Transaction<'_>,
     keep: &JobSettings,
-    meta: &Meta,
     written: &[Arc<Job>],
     returns_all: bool,
     bytes_max: usize,
@@ -171,8 +187,8 @@ pub(crate) fn step(
     }
     let mut has_more = !continue_purges(tx, budget)?;
     retention::count_for(tx, keep)?;
+    has_more |= failed::continue_backlog(tx)?;
     has_more |= !continue_expiries(tx, budget)?;
-    has_more |= !delete_by_own_rules(tx, keep, meta, budget)?;
     has_more |= dependents::continue_backlog(tx)?;
     let has_shrunk = has_shrunk_first || shrink(tx, returns_all, bytes_max)?;
     Ok(Step { has_shrunk, has_more: has_more || has_shrunk })
@@ -181,20 +197,29 @@ pub(crate) fn step(
 /// Deletes the jobs that the log has expired. Returns false if a rule ran out of budget.
 fn continue_expiries(tx: &Transaction<'_>, budget: Budget) -> rusqlite::Result<bool> {
     let mut all = expiries::read(tx)?;
+    let knows_failures = failed::indexed_format(tx)?.is_some_and(|format| format.has(Feature::FailedRetention));
     let mut is_complete = true;
     let mut has_advanced = false;
     for expiries::ExpiryCursor { expiry, after_seq } in &mut all {
+        if expiry.queues.depends_on_failure() && !knows_failures {
+            continue;
+        }
         let mut sweep = Sweep {
             after_seq: *after_seq,
-            matches: &|queue, state| expiry.queues.contains(queue, state == JobState::Completed.number()),
-            before_ms: expiry.before_ms.cast_signed(),
+            matches: &|job| expiry.queues.contains(job.queue, job.ending),
             through_seq: expiry.through_seq.cast_signed(),
-            surplus: 0,
+            before_ms: expiry.before_ms.cast_signed(),
         };
         let mut own_budget = budget;
-        is_complete &= sweep.run(tx, &mut own_budget)?;
+        let is_swept = sweep.run(tx, &mut own_budget)?;
+        is_complete &= is_swept;
         has_advanced |= *after_seq != sweep.after_seq;
         *after_seq = sweep.after_seq;
+        // Forget a cutoff time that has done its work. If log time steps back, it would cover new jobs.
+        if is_swept && expiry.before_ms > 0 {
+            expiry.before_ms = 0;
+            has_advanced = true;
+        }
     }
     if has_advanced {
         expiries::replace(tx, &all)?;
@@ -202,135 +227,31 @@ fn continue_expiries(tx: &Transaction<'_>, budget: Budget) -> rusqlite::Result<b
     Ok(is_complete)
 }
 
-/// Applies the retention rules locally, for a log that awaits its upgrade. Returns false if a rule ran out of budget.
-fn delete_by_own_rules(
-    tx: &Transaction<'_>,
-    keep: &JobSettings,
-    meta: &Meta,
-    budget: Budget,
-) -> rusqlite::Result<bool> {
-    let trim_ms: Option<i64> = tx.value("select max(before_ms) from purges where queue = ''")?;
-    let mut is_complete = true;
-    if !expiries::are_logged(tx)? {
-        for rule in retention::rules(tx, keep, meta.finish_seq.saturating_sub(deleted(tx)?.0))? {
-            let queues = rule.queues();
-            let trim_ms = if rule.is_general() { trim_ms.unwrap_or(0) } else { 0 };
-            let mut sweep = Sweep {
-                after_seq: rule.after_seq,
-                matches: &|queue, _| queues.contains(queue, false),
-                before_ms: meta.now_ms.saturating_sub(rule.age_ms).cast_signed().max(trim_ms),
-                through_seq: 0,
-                surplus: rule.surplus,
-            };
-            let mut own_budget = budget;
-            is_complete &= sweep.run(tx, &mut own_budget)?;
-            rule.continue_after(tx, sweep.after_seq)?;
-        }
-    }
-    if is_complete && trim_ms.is_some() {
-        tx.execute("delete from purges where queue = ''", [])?;
-    }
-    Ok(is_complete)
-}
-
-/// Finds the finished jobs that have expired, for the leader to propose their deletion. Deletes nothing.
-pub(crate) fn expired(
-    conn: &Connection,
-    keep: &JobSettings,
-    bytes_max: Option<u64>,
-    meta: &Meta,
-    written_jobs: usize,
-) -> rusqlite::Result<Expired> {
-    // Wait for purges to finish. Their jobs still count towards the limits, and would push out other jobs.
-    if !expiries::are_logged(conn)? || !purges(conn)?.is_empty() {
-        return Ok(Expired::default());
-    }
-    let logged = expiries::read(conn)?;
-    let mut select = conn.prepare_cached(if keep.queues.is_empty() {
-        "select seq, at_ms, '' from finish_order where seq > ? order by seq"
-    } else {
-        "select seq, at_ms, queue from finish_order cross join finished on finished.id = finish_order.job
-         where seq > ? order by seq"
-    })?;
-    // For each rule, scan from the oldest job for as long as the rule has too many jobs, or the job is too old.
-    let mut expired = Vec::new();
-    let rules = retention::rules(conn, keep, meta.finish_seq.saturating_sub(deleted(conn)?.0))?;
-    for rule in rules.iter().filter(|rule| rule.jobs > 0) {
-        let queues = rule.queues();
-        let before_ms = meta.now_ms.saturating_sub(rule.age_ms).cast_signed();
-        let mut rows = select.query([expiries::after_seq(&logged, &queues)])?;
-        let mut through_seq = 0;
-        let mut searched = 0;
-        let mut found = 0;
-        while searched < SEARCHED_JOBS + 2 * written_jobs
-            && let Some(row) = rows.next()?
-            && (found < rule.surplus || row.get::<_, i64>(1)? < before_ms)
-        {
-            through_seq = row.get::<_, i64>(0)?.cast_unsigned();
-            searched += 1;
-            found += u64::from(queues.contains(row.get_ref(2)?.as_str().unwrap_or_default(), false));
-        }
-        // Even an entry that deletes nothing is useful: the next search can skip the many jobs of other rules.
-        if found > 0 || searched >= STEP_JOBS {
-            expired.push(Expiry { queues, through_seq, before_ms: 0 });
-        }
-    }
-    // Add the jobs that exceed the size limit, then drop the expiries that the log already covers.
-    let by_size = match bytes_max {
-        Some(bytes_max) => finished_bytes::expired(conn, keep, &logged, bytes_max, SEARCHED_JOBS + 2 * written_jobs)?,
-        None => Expired::default(),
-    };
-    expired.extend(by_size.expiries);
-    expired.retain(|new| {
-        !logged.iter().any(|known| known.expiry.queues == new.queues && known.expiry.through_seq >= new.through_seq)
-    });
-    Ok(Expired { expiries: expired, early_seqs: by_size.early_seqs })
-}
-
-/// Returns the number of jobs under the general retention rule, and a sample of the finish times of the oldest
-/// `surplus` jobs. `finished` is the number of jobs that ever finished.
-pub(crate) fn kept(
-    conn: &Connection,
-    keep: &JobSettings,
-    finished: u64,
-    surplus: u64,
-) -> rusqlite::Result<RetentionSample> {
-    let rules = retention::rules(conn, keep, finished.saturating_sub(deleted(conn)?.0))?;
-    let Some(rule) = rules.iter().find(|rule| rule.is_general()) else { return Ok(RetentionSample::default()) };
-    // Jobs that are being purged would push out those of other groups.
-    if purges(conn)?.iter().any(|purge| purge.queue.as_deref() != Some("")) {
-        return Ok(RetentionSample::default());
-    }
-    let after_seq = rule.after_seq.max(expiries::after_seq(&expiries::read(conn)?, &rule.queues()));
-    let mut select = conn.prepare_cached(if keep.queues.is_empty() {
-        "select at_ms from finish_order where seq > ? order by seq limit ?"
-    } else {
-        "select at_ms from finish_order cross join finished on finished.id = finish_order.job
-         where seq > ? and queue not in (select queue from retention) order by seq limit ?"
-    })?;
-    let wanted = if surplus == 0 { 0 } else { surplus.min(TRIM_MAX) + 1 };
-    let times = select.query_map([after_seq, wanted.cast_signed()], |row| row.get(0).map(i64::cast_unsigned))?;
-    Ok(RetentionSample {
-        jobs: rule.jobs,
-        oldest_ms: times.step_by(Trim::stride(surplus) as usize).collect::<Result<_, _>>()?,
-    })
-}
-
 /// Continues the pending purges. Returns false if the budget ran out.
 fn continue_purges(tx: &Transaction<'_>, mut budget: Budget) -> rusqlite::Result<bool> {
     type PurgeColumns = (i64, Option<String>, Option<u8>, i64, i64);
-    let first = "select id, queue, state, before_ms, after_seq from purges where queue is not '' order by id limit 1";
+    let first = "select id, queue, state, before_ms, after_seq from purges order by id limit 1";
     while let Some((id, queue, state, before_ms, after_seq)) =
         tx.first_row(first, [], |row| PurgeColumns::try_from(row))?
     {
-        let matches =
-            &|q: &str, s| queue.as_ref().is_none_or(|queue| queue == q) && state.is_none_or(|state| state == s);
-        let mut sweep = Sweep { after_seq, matches, before_ms, through_seq: 0, surplus: 0 };
+        let matches = &|job: &SweptJob<'_>| {
+            queue.as_ref().is_none_or(|queue| queue == job.queue)
+                && state.is_none_or(|state| state == job.state)
+                && job.finished_ms < before_ms
+        };
+        let end = end_of_purge(tx, id)?;
+        let mut sweep = match end {
+            Some(through_seq) => Sweep { after_seq, matches, through_seq, before_ms: 0 },
+            None => Sweep { after_seq, matches, through_seq: 0, before_ms },
+        };
         if !sweep.run(tx, &mut budget)? {
             tx.execute("update purges set after_seq = ? where id = ?", [sweep.after_seq, id])?;
             return Ok(false);
         }
         tx.execute("delete from purges where id = ?", [id])?;
+        if end.is_some() {
+            tx.execute("delete from purge_ends where id = ?", [id])?;
+        }
     }
     Ok(true)
 }
@@ -338,28 +259,34 @@ fn continue_purges(tx: &Transaction<'_>, mut budget: Budget) -> rusqlite::Result
 impl Sweep<'_> {
     /// Deletes the jobs that match. Returns false if the budget ran out first.
     fn run(&mut self, tx: &Transaction<'_>, budget: &mut Budget) -> rusqlite::Result<bool> {
+        if self.after_seq >= self.through_seq && self.before_ms == 0 {
+            return Ok(true);
+        }
         // A cross join fixes the join order, so SQLite only reads the rows that we examine.
-        let sql = "select seq, at_ms, job, finish_order.digest, queue, state, length(record) + ifnull(length(bytes), 0)
+        let sql = format!(
+            "select seq, at_ms, job, finish_order.digest, queue, state, length(record) + ifnull(length(bytes), 0), {}
              from finish_order cross join finished on finished.id = finish_order.job
-             left join payloads on payloads.id = finish_order.job where seq > ? order by seq";
+             left join payloads on payloads.id = finish_order.job where seq > ? order by seq",
+            failed::ending_sql(tx)?
+        );
         let mut to_delete = Vec::new();
-        let is_complete = tx.with_statement(sql, |select| {
+        let is_complete = tx.with_statement(&sql, |select| {
             let mut rows = select.query([self.after_seq])?;
             while let Some(row) = rows.next()? {
-                // Stop at the first job that meets none of the sweep's three conditions.
-                if to_delete.len() as u64 >= self.surplus
-                    && row.get::<_, i64>(1)? >= self.before_ms
-                    && row.get::<_, i64>(0)? > self.through_seq
-                {
+                let seq: i64 = row.get(0)?;
+                let finished_ms: i64 = row.get(1)?;
+                if seq > self.through_seq && finished_ms >= self.before_ms {
                     break;
                 }
                 if budget.jobs == 0 || budget.bytes == 0 {
                     return Ok(false);
                 }
-                self.after_seq = row.get(0)?;
+                self.after_seq = seq;
                 budget.jobs -= 1;
-                if (self.matches)(row.get_ref(4)?.as_str().unwrap_or_default(), row.get(5)?) {
-                    to_delete.push((self.after_seq, row.get(2)?, row.get::<_, i64>(3)?.cast_unsigned()));
+                let queue = row.get_ref(4)?.as_str().unwrap_or_default();
+                let job = SweptJob { queue, state: row.get(5)?, ending: failed::ending(row, 7), finished_ms };
+                if (self.matches)(&job) {
+                    to_delete.push((seq, row.get(2)?, row.get::<_, i64>(3)?.cast_unsigned()));
                     budget.bytes = budget.bytes.saturating_sub(row.get::<_, u32>(6)? as usize);
                 }
             }
@@ -378,6 +305,7 @@ fn delete(tx: &Transaction<'_>, to_delete: &[(i64, i64, u64)]) -> rusqlite::Resu
     finished_bytes::subtract(tx, to_delete.iter().map(|(seq, _, _)| *seq))?;
     dependents::remove(tx, to_delete.iter().map(|(_, job, _)| *job))?;
     let jobs = Vec::from_iter(to_delete.iter().map(|(_, job, _)| *job));
+    failed::remove(tx, &jobs)?;
     delete_rows(tx, "finished", jobs.clone())?;
     payloads::delete(tx, jobs)?;
     delete_rows(tx, "finish_order", to_delete.iter().map(|(seq, _, _)| *seq).collect())?;

@@ -20,9 +20,11 @@ pub(crate) const TABLE: &str = "expiries";
 #[derive(Debug, Default)]
 pub struct Expired {
     pub expiries: Vec<Expiry>,
-    /// The positions in `finish_order` of the jobs that are only deleted because `keep_finished_mb` is set: jobs that
-    /// did not complete, and jobs in queues with their own retention.
+    /// The positions in `finish_order` of the jobs that are only deleted because `keep_finished_mb` is set: jobs in
+    /// queues with their own retention.
     pub early_seqs: BTreeSet<u64>,
+    /// The log time at which the next job reaches its maximum age.
+    pub next_ms: Option<u64>,
 }
 
 /// A row of the table: which jobs have expired, and how far their deletion has got.

@@ -1,7 +1,7 @@
 //! Limits the disk space of finished jobs: measures their size, and chooses which to delete.
 //!
-//! A limit set by the user covers all finished jobs. The default limit only covers completed jobs in queues without
-//! their own retention, because a default must never delete work that was not done, or override a setting.
+//! The limit never covers failed jobs. The default limit also spares the queues with their own retention, because a
+//! default must not override a setting.
 //!
 //! We only start counting when the whole database exceeds the limit, so a cluster far below it pays nothing. The table
 //! `finished_bytes` then holds the total size of the covered jobs up to a position in `finish_order`. We count again if
@@ -9,9 +9,9 @@
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
-use raftdeck_jobs::{Expiry, JobState, Queues};
+use raftdeck_jobs::{Ending, Expiry, Queues};
 use raftdeck_shared::cluster::JobSettings;
-use raftdeck_state_machine::{decode_record, encode_record};
+use raftdeck_state_machine::{LogFormat, decode_record, encode_record};
 use tokio_rusqlite::{
     params,
     rusqlite::{self, Connection, Row},
@@ -19,6 +19,7 @@ use tokio_rusqlite::{
 
 use super::{
     expiries::{self, Expired, ExpiryCursor},
+    failed,
     payloads::{PIECE_IDS_PER_JOB, PIECES},
     retention::general_queues,
 };
@@ -36,36 +37,27 @@ const COUNTED_JOBS: usize = 5_000;
 /// We delete down to this far below the limit, so that not every write needs a log entry.
 const HEADROOM_PERCENT: u64 = 5;
 
-/// We keep the newest jobs up to this share of the limit, so results stay readable even if failed jobs fill the rest.
+/// We keep the newest jobs up to this share of the limit, so results stay readable whatever fills the rest.
 const NEWEST_PERCENT: u64 = 10;
 const NEWEST_JOBS_MAX: usize = 10_000;
 
-fn all_jobs() -> Queues {
-    Queues::AllBut(BTreeSet::new())
-}
-
-fn completed_in(queues: Queues) -> Queues {
-    Queues::CompletedIn(Box::new(queues))
-}
-
 /// Returns the jobs that count towards the limit and may be deleted for it.
-fn covered_jobs(keep: &JobSettings) -> Queues {
-    if keep.keep_finished_mb.is_some() { all_jobs() } else { completed_in(general_queues(keep)) }
+fn covered_jobs(keep: &JobSettings, format: LogFormat) -> Queues {
+    let queues = if keep.keep_finished_mb.is_some() { Queues::AllBut(BTreeSet::new()) } else { general_queues(keep) };
+    queues.without_failed(format)
 }
 
 /// The total size of the `covered` jobs up to the position `through_seq` in `finish_order`.
 struct Sum {
-    /// Stored in a separate table, because release 0.6.0 may receive this database as a snapshot and writes rows
-    /// without this field.
+    /// Stored in the separate table `covered_jobs`.
     covered: Queues,
     through_seq: i64,
     bytes: u64,
 }
 
 impl Sum {
-    /// Release 0.6.0 always covers all jobs. This checksum makes any other sum look corrupt to that release.
     fn checksum(&self) -> u32 {
-        let covered = if self.covered == all_jobs() { Vec::new() } else { encode_record(&self.covered) };
+        let covered = encode_record(&self.covered);
         crc32fast::hash(&[&self.through_seq.to_le_bytes()[..], &self.bytes.to_le_bytes(), &covered].concat())
     }
 
@@ -81,20 +73,20 @@ impl Sum {
         }
         let intact = |row: &Row<'_>| {
             let (through_seq, bytes, crc): (i64, i64, u32) = row.try_into().ok()?;
-            let sum = Sum { covered: covered.unwrap_or_else(all_jobs), through_seq, bytes: bytes.cast_unsigned() };
+            let sum = Sum { covered: covered?, through_seq, bytes: bytes.cast_unsigned() };
             (sum.checksum() == crc).then_some(sum)
         };
         Ok(db.first_row("select through_seq, bytes, crc from finished_bytes", [], |row| Ok(intact(row)))?.flatten())
     }
 
-    /// Like [`Sum::read`], but also returns `None` if the sum was counted under different settings.
-    fn read_for(db: &impl Database, keep: &JobSettings) -> rusqlite::Result<Option<Sum>> {
-        Ok(Sum::read(db)?.filter(|sum| sum.covered == covered_jobs(keep)))
+    /// Like [`Sum::read`], but also returns `None` if the sum covers other jobs.
+    fn read_for(db: &impl Database, covered: &Queues) -> rusqlite::Result<Option<Sum>> {
+        Ok(Sum::read(db)?.filter(|sum| sum.covered == *covered))
     }
 
-    /// Stores an empty sum for these settings.
-    fn begin(tx: &Transaction<'_>, keep: &JobSettings) -> rusqlite::Result<Sum> {
-        let sum = Sum { covered: covered_jobs(keep), through_seq: 0, bytes: 0 };
+    /// Stores an empty sum for these jobs.
+    fn begin(tx: &Transaction<'_>, covered: Queues) -> rusqlite::Result<Sum> {
+        let sum = Sum { covered, through_seq: 0, bytes: 0 };
         tx.execute_batch(
             "create table if not exists finished_bytes (through_seq integer not null, bytes integer not null, crc integer not null) strict;
              create table if not exists covered_jobs (queues blob not null) strict;
@@ -119,12 +111,12 @@ struct FinishedJob<'a> {
     seq: i64,
     bytes: u64,
     queue: &'a str,
-    is_completed: bool,
+    ending: Ending,
 }
 
 impl FinishedJob<'_> {
     fn is_in(&self, queues: &Queues) -> bool {
-        queues.contains(self.queue, self.is_completed)
+        queues.contains(self.queue, self.ending)
     }
 }
 
@@ -153,8 +145,9 @@ fn scan(
     } else {
         "0".to_owned()
     };
+    let ending_sql = failed::ending_sql(db)?;
     let sql = format!(
-        "select seq, queue, state, length(record) + length(queue) + length(handler) + iif(payloads.id is null, 0,
+        "select seq, queue, {ending_sql}, length(record) + length(queue) + length(handler) + iif(payloads.id is null, 0,
              length(payloads.bytes) + ({pieces_bytes_sql}))
          from finish_order cross join finished on finished.id = job left join payloads on payloads.id = job
          where seq between ? and ? order by seq {order}"
@@ -165,7 +158,7 @@ fn scan(
             let job = FinishedJob {
                 seq: row.get(0)?,
                 queue: row.get_ref(1)?.as_str().unwrap_or_default(),
-                is_completed: row.get(2) == Ok(JobState::Completed.number()),
+                ending: failed::ending(row, 2),
                 bytes: ROW_BYTES + row.get::<_, u32>(3).map_or(0, u64::from),
             };
             if visit(&job).is_break() {
@@ -193,9 +186,11 @@ pub(crate) fn count_next(
     if database_bytes <= bytes_max {
         return Ok(false);
     }
-    let mut sum = match Sum::read_for(tx, keep)? {
+    let Some(format) = failed::indexed_format(tx)? else { return Ok(false) };
+    let covered = covered_jobs(keep, format);
+    let mut sum = match Sum::read_for(tx, &covered)? {
         Some(sum) => sum,
-        None => Sum::begin(tx, keep)?,
+        None => Sum::begin(tx, covered)?,
     };
     let counted_seq = sum.through_seq;
     let mut jobs_left = COUNTED_JOBS + written_jobs;
@@ -232,8 +227,7 @@ pub(crate) fn subtract(tx: &Transaction<'_>, seqs: impl Iterator<Item = i64>) ->
 }
 
 /// Finds the next jobs to delete to get under the limit, examining up to `jobs_max` jobs of each kind. A limit set by
-/// the user deletes completed jobs before failed ones, and in each case starts with queues that have no rule of their
-/// own.
+/// the user starts with the queues that have no rule of their own.
 pub(crate) fn expired(
     conn: &Connection,
     keep: &JobSettings,
@@ -242,7 +236,9 @@ pub(crate) fn expired(
     jobs_max: usize,
 ) -> rusqlite::Result<Expired> {
     let mut expired = Expired::default();
-    let bytes = Sum::read_for(conn, keep)?.map_or(0, |sum| sum.bytes);
+    let Some(format) = failed::indexed_format(conn)? else { return Ok(expired) };
+    let covered = covered_jobs(keep, format);
+    let bytes = Sum::read_for(conn, &covered)?.map_or(0, |sum| sum.bytes);
     if bytes <= bytes_max {
         return Ok(expired);
     }
@@ -250,11 +246,8 @@ pub(crate) fn expired(
     // delete them.
     let surplus_bytes = bytes - bytes_max + bytes_max / 100 * HEADROOM_PERCENT;
     let last_seq = first_of_newest(conn, bytes_max / 100 * NEWEST_PERCENT)? - 1;
-    let mut kinds = vec![completed_in(general_queues(keep))];
-    if keep.keep_finished_mb.is_some() {
-        kinds.extend([completed_in(all_jobs()), general_queues(keep), all_jobs()]);
-        kinds.dedup();
-    }
+    let mut kinds = vec![general_queues(keep).without_failed(format), covered];
+    kinds.dedup();
 
     let mut found_bytes = 0;
     for (rank, queues) in kinds.iter().enumerate() {
@@ -289,19 +282,16 @@ pub(crate) fn count_over_limit(conn: &Connection, keep: &JobSettings, bytes_max:
     if DatabaseSize::of(conn)?.used_bytes <= bytes_max {
         return Ok(0);
     }
-    let covered = covered_jobs(keep);
+    let covered = covered_jobs(keep, LogFormat::NEWEST);
     let mut bytes = 0;
     let mut jobs = 0;
-    // Completed jobs are deleted first, so let the other jobs fill the limit first.
-    for is_completed in [false, true] {
-        scan(conn, [0, i64::MAX], Order::NewestFirst, |job| {
-            if job.is_completed == is_completed && job.is_in(&covered) {
-                bytes += job.bytes;
-                jobs += u64::from(bytes > bytes_max - bytes_max / 100 * HEADROOM_PERCENT);
-            }
-            ControlFlow::Continue(())
-        })?;
-    }
+    scan(conn, [0, i64::MAX], Order::NewestFirst, |job| {
+        if job.is_in(&covered) {
+            bytes += job.bytes;
+            jobs += u64::from(bytes > bytes_max - bytes_max / 100 * HEADROOM_PERCENT);
+        }
+        ControlFlow::Continue(())
+    })?;
     Ok(if bytes > bytes_max { jobs } else { 0 })
 }
 

@@ -3,7 +3,10 @@
 pub(super) mod blocks;
 pub(super) mod deletion;
 pub mod dependents;
+pub(super) mod expired;
 pub(super) mod expiries;
+pub(super) mod failed;
+pub(super) mod finish_times;
 pub(super) mod finished_bytes;
 pub(super) mod payloads;
 pub(super) mod retention;

@@ -1,16 +1,20 @@
 //! The retention rules for finished jobs: one for each queue under `[jobs.queues]`, and a general rule for all others.
 //!
+//! A rule limits the number and the age of the jobs that have not failed. Failed jobs count towards no limit, and have
+//! a rule only where `keep_failed_days` is set.
+//!
 //! A queue with its own rule does not count towards the general rule, so its jobs and those of other queues never push
-//! each other out. If there are such queues, the table `retention` has a row for each rule, with its job count
-//! (maintained by triggers) and the progress of its deletion. Otherwise the table does not exist, and writes pay
-//! nothing.
+//! each other out. If there are such queues, the table `retention` has a row for each rule, with its number of finished
+//! jobs (maintained by triggers). Otherwise the table does not exist, and writes pay nothing.
 
 use std::collections::BTreeMap;
 
 use raftdeck_jobs::Queues;
 use raftdeck_shared::cluster::{JobSettings, QueueSettings};
-use tokio_rusqlite::{params, rusqlite};
+use raftdeck_state_machine::Feature;
+use tokio_rusqlite::rusqlite;
 
+use super::failed;
 use crate::storage::transaction::{Database, Transaction};
 
 /// The name of the general rule. No queue has an empty name.
@@ -18,41 +22,39 @@ const GENERAL: &str = "";
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// A retention rule, with the progress of its deletion.
-pub(crate) struct Rule<'a> {
-    settings: &'a JobSettings,
-    name: &'a str,
+/// A retention rule, with the number of jobs that it covers.
+pub(crate) struct Rule {
+    pub(crate) queues: Queues,
     pub(crate) jobs: u64,
     /// How many of the jobs exceed the limit.
     pub(crate) surplus: u64,
-    /// How long a job is kept, in log time.
+    /// How long a job is kept.
     pub(crate) age_ms: u64,
-    /// All jobs of this rule have been deleted up to this position in `finish_order`.
-    pub(crate) after_seq: i64,
 }
 
-/// A row of the table `retention`.
-#[derive(Clone, Copy, Default)]
-struct RetentionRow {
-    jobs: u64,
-    after_seq: i64,
+/// The finished jobs of the queues that share their settings.
+struct Counted {
+    queues: Queues,
+    settings: QueueSettings,
+    finished: u64,
+    failed: u64,
 }
 
-impl Rule<'_> {
-    pub(crate) fn is_general(&self) -> bool {
-        self.name == GENERAL
-    }
+/// What the settings keep of the queues that share them.
+pub(crate) struct Limits {
+    pub(crate) jobs: u64,
+    pub(crate) age_ms: u64,
+    pub(crate) failed_age_ms: Option<u64>,
+}
 
-    pub(crate) fn queues(&self) -> Queues {
-        if self.is_general() { general_queues(self.settings) } else { Queues::Only(self.name.into()) }
-    }
-
-    /// Records the progress of the deletion, so that the next step does not scan the jobs of other rules again.
-    pub(crate) fn continue_after(&self, tx: &Transaction<'_>, seq: i64) -> rusqlite::Result<()> {
-        if seq > self.after_seq && !self.settings.queues.is_empty() {
-            tx.execute("update retention set after_seq = ? where queue = ?", params![seq, self.name])?;
+impl Limits {
+    pub(crate) fn of(settings: &JobSettings, own: QueueSettings) -> Limits {
+        let in_ms = |days: u32| u64::from(days) * DAY_MS;
+        Limits {
+            jobs: own.keep_finished.unwrap_or(settings.keep_finished),
+            age_ms: in_ms(own.keep_finished_days.unwrap_or(settings.keep_finished_days)),
+            failed_age_ms: own.keep_failed_days.or(settings.keep_failed_days).map(in_ms),
         }
-        Ok(())
     }
 }
 
@@ -68,43 +70,55 @@ pub(crate) fn count_for(tx: &Transaction<'_>, settings: &JobSettings) -> rusqlit
 }
 
 /// Returns whether the table's rows are for exactly the queues that have their own rule in `settings`.
-fn counts_for(rows: &BTreeMap<String, RetentionRow>, settings: &JobSettings) -> bool {
+fn counts_for(rows: &BTreeMap<String, u64>, settings: &JobSettings) -> bool {
     rows.keys().filter(|name| *name != GENERAL).eq(settings.queues.keys())
 }
 
-/// Returns the rules for a database with `stored` finished jobs, or none until [`count_for`] has seen these settings.
-pub(crate) fn rules<'a>(db: &impl Database, settings: &'a JobSettings, stored: u64) -> rusqlite::Result<Vec<Rule<'a>>> {
-    let mut rows = read_table(db)?;
+/// Returns the rules for a database with `stored` finished jobs, beginning with the general rule for jobs that have not
+/// failed. There are none until [`count_for`] has seen these settings, and the index of failed jobs is complete.
+pub(crate) fn rules(db: &impl Database, settings: &JobSettings, stored: u64) -> rusqlite::Result<Vec<Rule>> {
+    let Some(format) = failed::indexed_format(db)? else { return Ok(Vec::new()) };
+    let rows = read_table(db)?;
     if !counts_for(&rows, settings) {
         return Ok(Vec::new());
     }
-    // The triggers only count the queues with their own rule. All other jobs fall under the general rule.
-    let in_own_rules: u64 = rows.values().map(|row| row.jobs).sum();
-    rows.entry(GENERAL.into()).or_default().jobs = stored.saturating_sub(in_own_rules);
-    let queues = settings.queues.iter().map(|(name, own)| (name.as_str(), *own));
-    let rule = |(name, own): (&'a str, QueueSettings)| {
-        let RetentionRow { jobs, after_seq } = rows[name];
-        let (jobs_max, age_ms) = limits(settings, own);
-        Rule { settings, name, jobs, surplus: jobs.saturating_sub(jobs_max), age_ms, after_seq }
+    // All jobs fall under the general rule, except those of the queues with their own.
+    let mut general = Counted {
+        queues: general_queues(settings),
+        settings: QueueSettings::default(),
+        finished: stored,
+        failed: failed::count(db, GENERAL)?,
     };
-    Ok(queues.chain([(GENERAL, QueueSettings::default())]).map(rule).collect())
+    let mut own_rules = Vec::new();
+    for (name, own) in &settings.queues {
+        let finished = rows[name];
+        let failed = failed::count(db, name)?;
+        general.finished = general.finished.saturating_sub(finished);
+        general.failed = general.failed.saturating_sub(failed);
+        own_rules.push(Counted { queues: Queues::Only(name.into()), settings: *own, finished, failed });
+    }
+    let mut rules = Vec::new();
+    for counted in [general].into_iter().chain(own_rules) {
+        let limits = Limits::of(settings, counted.settings);
+        let jobs = counted.finished.saturating_sub(counted.failed);
+        let queues = counted.queues.clone().without_failed(format);
+        rules.push(Rule { queues, jobs, surplus: jobs.saturating_sub(limits.jobs), age_ms: limits.age_ms });
+        if let Some(age_ms) = limits.failed_age_ms
+            && format.has(Feature::FailedRetention)
+        {
+            let queues = Queues::FailedIn(Box::new(counted.queues));
+            rules.push(Rule { queues, jobs: counted.failed, surplus: 0, age_ms });
+        }
+    }
+    Ok(rules)
 }
 
-/// Returns how many jobs a rule keeps, and for how many milliseconds.
-pub(crate) fn limits(settings: &JobSettings, own: QueueSettings) -> (u64, u64) {
-    let days = own.keep_finished_days.unwrap_or(settings.keep_finished_days);
-    (own.keep_finished.unwrap_or(settings.keep_finished), u64::from(days) * DAY_MS)
-}
-
-fn read_table(db: &impl Database) -> rusqlite::Result<BTreeMap<String, RetentionRow>> {
+fn read_table(db: &impl Database) -> rusqlite::Result<BTreeMap<String, u64>> {
     if !db.has_table("retention")? {
         return Ok(BTreeMap::new());
     }
-    db.with_statement("select queue, jobs, after_seq from retention", |select| {
-        let rows = select.query_map([], |row| {
-            Ok((row.get(0)?, RetentionRow { jobs: row.get::<_, i64>(1)?.cast_unsigned(), after_seq: row.get(2)? }))
-        })?;
-        rows.collect()
+    db.with_statement("select queue, jobs from retention", |select| {
+        select.query_map([], |row| Ok((row.get(0)?, row.get::<_, i64>(1)?.cast_unsigned())))?.collect()
     })
 }
 
@@ -116,6 +130,7 @@ fn rebuild_table(tx: &Transaction<'_>, settings: &JobSettings) -> rusqlite::Resu
     if settings.queues.is_empty() {
         return Ok(());
     }
+    // We do not use `after_seq`, but release 0.7.0 reads it if it receives this database as a snapshot.
     tx.execute_batch(
         "create table retention (queue text primary key, jobs integer not null, after_seq integer not null) strict, without rowid;
          create trigger retention_add before insert on finished when not exists (select 1 from finished where id = new.id)

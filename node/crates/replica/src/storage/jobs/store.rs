@@ -11,7 +11,7 @@ use raftdeck_state_machine::Feature;
 use tokio_rusqlite::rusqlite::{self, Connection, types::Value};
 
 use super::{
-    blocks, deletion, dependents, expiries,
+    blocks, deletion, dependents, expiries, failed,
     payloads::{self, Layout},
     rows::{self, read_full_job, read_job},
 };
@@ -47,18 +47,23 @@ pub(crate) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
              drop table jobs;"
         ))?;
     }
+    failed::drop_draft(tx)?;
     deletion::make_tables(tx)
 }
 
 /// Writes the changed jobs. If a job's stored payload, error or history is corrupt, the job is written without it,
 /// and stays unreadable until it is repaired or deleted.
 pub(crate) fn write(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageError> {
+    failed::make_index(tx, records.format).map_err(StorageError::sqlite(STATE))?;
     withdraw(tx, &records.withdrawn)?;
     write_jobs(tx, records)?;
     blocks::write(tx, records).map_err(StorageError::sqlite(STATE))?;
     dependents::write(tx, records).map_err(StorageError::sqlite(STATE))?;
     expiries::write(tx, records).map_err(StorageError::sqlite(STATE))?;
-    records.deleted.iter().try_for_each(|which| deletion::begin_purge(tx, which)).map_err(StorageError::sqlite(STATE))
+    for which in &records.deleted {
+        deletion::begin_purge(tx, which, records.format).map_err(StorageError::sqlite(STATE))?;
+    }
+    Ok(())
 }
 
 /// Deletes the records of jobs that went back to their queue or were deleted by id. A job that is already gone was
@@ -131,6 +136,7 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageE
             if let Some(row) = deletion::order_row(job, *digest) {
                 order.add(row.map(Value::Integer)).map_err(&error)?;
             }
+            failed::add(tx, job, records.format).map_err(&error)?;
         } else {
             live.add([id.into(), record, crc]).map_err(&error)?;
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_jobs::JobState;
+use raftdeck_jobs::{Ending, JobState};
 use raftdeck_shared::cluster::JobSettings;
 use raftdeck_state_machine::Feature;
 use tokio_rusqlite::rusqlite::{self, Connection};
@@ -12,7 +12,7 @@ use crate::{
     storage::{
         STATE,
         error::StorageError,
-        jobs::{self, finished_bytes, retention::limits},
+        jobs::{self, failed, finish_times::FinishTimes, finished_bytes, retention::Limits},
         transaction::Database as _,
     },
 };
@@ -79,20 +79,28 @@ impl RestoreForecast {
 
 /// Counts the finished jobs that exceed their retention rule's limit on number or age.
 fn count_over_retention(conn: &Connection, keep: &JobSettings, now_ms: u64) -> rusqlite::Result<u64> {
-    let newest_first =
-        "select queue, at_ms from finish_order cross join finished on finished.id = job order by seq desc";
-    conn.with_statement(newest_first, |select| {
+    let times = FinishTimes::read(conn)?;
+    let newest_first = format!(
+        "select queue, seq, at_ms, {} from finish_order cross join finished on finished.id = job order by seq desc",
+        failed::ending_sql(conn)?
+    );
+    conn.with_statement(&newest_first, |select| {
         let mut rows = select.query([])?;
         let mut seen_by_rule = BTreeMap::new();
         let mut deleted = 0;
         while let Some(row) = rows.next()? {
             let (rule, own) = keep.queues.get_key_value(row.get_ref(0)?.as_str().unwrap_or_default()).unzip();
-            let (jobs_max, age_max_ms) = limits(keep, own.copied().unwrap_or_default());
-            let seen: &mut u64 = seen_by_rule.entry(rule).or_default();
-            *seen += 1;
-            if *seen > jobs_max || row.get::<_, i64>(1)?.cast_unsigned() < now_ms.saturating_sub(age_max_ms) {
-                deleted += 1;
-            }
+            let limits = Limits::of(keep, own.copied().unwrap_or_default());
+            let seq = row.get::<_, i64>(1)?.cast_unsigned();
+            let age_ms = now_ms.saturating_sub(times.corrected_ms(seq, row.get::<_, i64>(2)?.cast_unsigned()));
+            let is_deleted = if failed::ending(row, 3) == Ending::Failed {
+                limits.failed_age_ms.is_some_and(|age_max_ms| age_ms > age_max_ms)
+            } else {
+                let seen: &mut u64 = seen_by_rule.entry(rule).or_default();
+                *seen += 1;
+                *seen > limits.jobs || age_ms > limits.age_ms
+            };
+            deleted += u64::from(is_deleted);
         }
         Ok(deleted)
     })

@@ -46,10 +46,7 @@ use crate::{
             opened::{OpenedGroup, OpenedNode},
             read::open_log,
         },
-        state::{
-            self,
-            offline_copy::{KEEP_ALL, StateCopy},
-        },
+        state::{self, offline_copy::StateCopy},
     },
 };
 
@@ -214,7 +211,6 @@ fn begin_at_state(
     let OpenedGroup { state, state_store, machine, .. } = &mut groups[group.position()];
     let changes = machine.take_changes();
     let start = LogStart { index: Index(changes.applied), term, membership: members };
-    state_store.retention = KEEP_ALL.into();
     state_store.write(state, &changes, &start)?;
     let hard = HardState { term, voted_for: None, damage: None };
     let from = start.index.next();

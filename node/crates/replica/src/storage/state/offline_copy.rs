@@ -1,24 +1,12 @@
 //! An offline copy of a state database, onto which log entries can be replayed.
 
-use std::collections::BTreeMap;
-
 use raftdeck_raft::{Entry, EntryKind, GroupId, Index, LogStart};
-use raftdeck_shared::cluster::JobSettings;
 use tokio_rusqlite::rusqlite::Connection;
 
 use super::store::{self, StateStore, new_machine};
 use crate::{
     group::{Command, Machine},
     storage::{STATE, error::StorageError, files::Files, log::tail::Tail, sqlite::close},
-};
-
-/// Retention settings that delete nothing. The new cluster applies its own settings once it runs.
-pub(crate) const KEEP_ALL: JobSettings = JobSettings {
-    keep_finished: u64::MAX,
-    keep_finished_per: None,
-    keep_finished_days: u32::MAX,
-    keep_finished_mb: Some(u64::MAX),
-    queues: BTreeMap::new(),
 };
 
 /// An open copy, and its state machine in memory. `end` is the log position of the last applied entry.
@@ -48,10 +36,10 @@ impl StateCopy {
         Ok(())
     }
 
-    /// Writes the machine's changes to the copy, without applying any retention limits.
+    /// Writes the machine's changes to the copy.
     pub(crate) fn write(&mut self, storage_id: &str) -> Result<(), StorageError> {
         let changes = self.machine.take_changes();
-        StateStore::new(storage_id).with_retention(KEEP_ALL).write(&mut self.conn, &changes, &self.end)?;
+        StateStore::new(storage_id).write(&mut self.conn, &changes, &self.end)?;
         self.machine.persisted(&changes);
         Ok(())
     }

@@ -34,7 +34,7 @@ use crate::{
         damaged_files::set_file_aside,
         error::StorageError,
         files::Files,
-        jobs::{self, deletion, finished_bytes},
+        jobs::{self, deletion, expired, finish_times, finished_bytes},
         sqlite::{STATE_CACHE_BYTES_MAX, blob, checkpoint, is_frozen, prepare, read_rows, set_cache},
         transaction::{Database, Transaction},
     },
@@ -369,10 +369,7 @@ impl StateStore {
     pub fn delete_finished(&self, conn: &mut Connection) -> Result<bool, StorageError> {
         let error = StorageError::sqlite(STATE);
         let tx = Transaction::begin(conn).map_err(&error)?;
-        let step = match read_meta(&tx)? {
-            Some(meta) => self.delete_next(&tx, &meta, &[]).map_err(&error)?,
-            None => deletion::Step::default(),
-        };
+        let step = self.delete_next(&tx, &[]).map_err(&error)?;
         tx.commit().map_err(&error)?;
         Self::return_space(conn, step)
     }
@@ -398,17 +395,19 @@ impl StateStore {
         let tx = Transaction::begin(conn).map_err(&error)?;
         jobs::store::write(&tx, &changes.records)?;
         changes.tables.iter().try_for_each(|table| write_table(&tx, table)).map_err(&error)?;
+        // This write replaces the row `meta`, so it does not matter if the old one is corrupt.
+        let before = read_meta(&tx).unwrap_or_default();
+        finish_times::write(&tx, before.as_ref(), &changes.meta, &changes.records).map_err(&error)?;
         self.write_meta(&tx, changes).map_err(&error)?;
-        let step = self.delete_next(&tx, &changes.meta, &changes.records.jobs).map_err(&error)?;
+        let step = self.delete_next(&tx, &changes.records.jobs).map_err(&error)?;
         write_position(&tx, start, false).map_err(&error)?;
         tx.commit().map_err(&error)?;
         Self::return_space(conn, step)
     }
 
     /// Runs one deletion step, and counts more jobs towards the size limit.
-    fn delete_next(&self, tx: &Transaction<'_>, meta: &Meta, written: &[Arc<Job>]) -> rusqlite::Result<deletion::Step> {
-        let mut step =
-            deletion::step(tx, &self.retention, meta, written, self.returns_all_pages, self.deleted_bytes_max)?;
+    fn delete_next(&self, tx: &Transaction<'_>, written: &[Arc<Job>]) -> rusqlite::Result<deletion::Step> {
+        let mut step = deletion::step(tx, &self.retention, written, self.returns_all_pages, self.deleted_bytes_max)?;
         step.has_more |= finished_bytes::count_next(tx, &self.retention, self.finished_bytes_max, written.len())?;
         Ok(step)
     }
@@ -521,17 +520,17 @@ impl StateStore {
     /// The disk failed.
     pub fn expired(&self, conn: &Connection, written_jobs: usize) -> Result<Expired, StorageError> {
         let Some(meta) = read_meta(conn)? else { return Ok(Expired::default()) };
-        deletion::expired(conn, &self.retention, self.finished_bytes_max, &meta, written_jobs)
+        expired::find(conn, &self.retention, self.finished_bytes_max, &meta, written_jobs)
             .map_err(StorageError::sqlite(STATE))
     }
 
-    /// Returns the number of finished jobs under the general retention rule, and the finish times of the oldest.
+    /// Returns the number of jobs that `keep_finished` covers, and a sample of the oldest `surplus` of them.
     ///
     /// # Errors
     /// The disk failed.
     pub fn kept(&self, conn: &Connection, surplus: u64) -> Result<raftdeck_jobs::RetentionSample, StorageError> {
         let finished = read_meta(conn)?.map_or(0, |meta| meta.finish_seq);
-        deletion::kept(conn, &self.retention, finished, surplus).map_err(StorageError::sqlite(STATE))
+        expired::sample(conn, &self.retention, finished, surplus).map_err(StorageError::sqlite(STATE))
     }
 
     /// Counts the stored jobs that have failed permanently. Looks at no more than `limit` jobs, and only counts those

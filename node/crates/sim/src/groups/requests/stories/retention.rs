@@ -1,16 +1,16 @@
 //! Edits the retention settings in the cluster files, so that the files differ between nodes. Every replica must keep
-//! exactly the finished jobs that the settings in the log call for.
+//! exactly the finished jobs that the settings in the log call for, and all failed jobs.
 
 use std::collections::BTreeSet;
 
 use raftdeck_cross_group::retention::trim;
-use raftdeck_jobs::JobId;
+use raftdeck_jobs::{Claim, Failure, Failures, JobId, JobState, LeaseToken, Op};
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_shared::cluster::{JobSettings, QueueSettings, RetentionScope};
 
 use crate::{
     groups::requests::{
-        client::{Client, SETTLE_MS, check},
+        client::{Client, HANDLER, SETTLE_MS, check},
         process::Process,
         world::World,
     },
@@ -26,7 +26,7 @@ pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     let queues = client.queues("finished");
     let archives = client.queues("archive");
     let scope = [RetentionScope::Cluster, RetentionScope::Group][client.random_below(2).await];
-    let own_rule = QueueSettings { keep_finished: Some(1_000), keep_finished_days: None };
+    let own_rule = QueueSettings { keep_finished: Some(1_000), ..QueueSettings::default() };
     let many = JobSettings {
         keep_finished_per: Some(scope),
         queues: archives.iter().map(|queue| (queue.clone(), own_rule)).collect(),
@@ -35,7 +35,15 @@ pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     let few = JobSettings { keep_finished: KEEP_FEW as u64, ..many.clone() };
     edit(client, &many, |_| true).await;
     let archived = finish(client, &archives, 1).await;
-    let finished = finish(client, &queues, KEEP_FEW + 1).await;
+    // Failed jobs lie before, among and behind the others. They must neither be deleted nor count.
+    let mut failed = fail(client, &queues).await?;
+    let mut finished = Vec::new();
+    for _ in 0..=KEEP_FEW {
+        finished.extend(finish(client, &queues, 1).await);
+        if client.random_below(2).await == 0 {
+            failed.extend(fail(client, &queues).await?);
+        }
+    }
 
     // Lowering the limit in one node's file must delete nothing. Lowering it in all files must take effect.
     let odd = client.any_node().await;
@@ -46,6 +54,8 @@ pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     edit(client, &few, |_| true).await;
     client.with_faults(run_retention(client)).await;
     run_retention(client).await;
+    expect(client, &failed, &failed, "other jobs push out no failed job").await?;
+    client.reached("failed-jobs-kept").await;
     let kept = if scope == RetentionScope::Cluster { KEEP_FEW } else { KEEP_FEW * queues.len() };
     expect(client, &finished, &finished[finished.len() - kept..], "each replica keeps the newest jobs").await?;
     expect(client, &archived, &archived, "the general rule deletes no job of a queue with its own").await?;
@@ -83,6 +93,42 @@ pub(super) async fn finish(client: &Client, queues: &[String], count: usize) -> 
         }
     }
     finished
+}
+
+/// Lets one job fail in each queue, which cancels its child in some queue. Returns the parents and the children.
+pub(super) async fn fail(client: &Client, queues: &[String]) -> Result<Vec<JobId>, Violation> {
+    let parents = client.submit_to_each(queues).await;
+    let mut children = Vec::new();
+    for (queue, &job) in queues.iter().zip(&parents) {
+        children.push(client.submit(&queues[client.random_below(queues.len()).await], &[job]).await);
+        let token = start(client, queue, job).await;
+        let failure = Failure { job, token, error: "declined".into(), retry_after_ms: None, non_retryable: true };
+        client.commit(client.group_of(queue), Op::Fail(Failures { failures: vec![failure] })).await;
+    }
+    for &child in &children {
+        while client.job(child).await.is_some_and(|job| job.state == JobState::Blocked) {}
+    }
+    client.expect(&children, JobState::Cancelled, "a failure cancels the children of its job").await?;
+    Ok([parents, children].concat())
+}
+
+/// Claims the next job of a queue, if there is one.
+pub(super) async fn claim(client: &Client, queue: &str) {
+    let claim = Claim {
+        worker: "w".into(),
+        queues: vec![queue.into()],
+        handlers: vec![HANDLER.into()],
+        max_jobs: 1,
+        lease_ms: 60_000,
+        round_robin: false,
+    };
+    client.commit(client.group_of(queue), Op::Claim(claim)).await;
+}
+
+/// Claims a job, which must be the next of its queue, and returns its token.
+pub(super) async fn start(client: &Client, queue: &str, job: JobId) -> LeaseToken {
+    claim(client, queue).await;
+    client.job(job).await.and_then(|job| job.lease).expect("the job is claimed").token
 }
 
 /// Runs enough trim rounds for the replicas to delete the jobs that have expired.

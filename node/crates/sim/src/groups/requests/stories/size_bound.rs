@@ -1,15 +1,15 @@
-//! Makes the disks too small for the finished jobs. The default size bound may only delete completed jobs, and only
-//! from queues without their own retention settings. It must delete nothing while the cluster is on hold.
+//! Makes the disks too small for the finished jobs. The default size bound must spare failed jobs, and the queues with
+//! their own retention settings. It must delete nothing while the cluster is on hold.
 
 use std::collections::BTreeMap;
 
-use raftdeck_jobs::{Ack, Acks, Claim, JobId, JobState, Op};
+use raftdeck_jobs::{Ack, Acks, JobId, JobState, Op};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::cluster::{JobSettings, QueueSettings};
 
-use super::retention::{edit, expect, finish, run_retention};
+use super::retention::{claim, edit, expect, fail, finish, run_retention, start};
 use crate::{
-    groups::requests::client::{Client, HANDLER, SETTLE_MS},
+    groups::requests::client::{Client, SETTLE_MS},
     violation::Violation,
 };
 
@@ -25,6 +25,7 @@ pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     let completed = complete(client, &queues).await;
     let archived = complete(client, &archives).await;
     let cancelled = finish(client, &queues, 1 + client.random_below(3).await).await;
+    let failed = fail(client, &queues).await?;
     let newest = complete(client, &queues).await;
 
     set_hold(client, true).await;
@@ -43,7 +44,8 @@ pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     run_retention(client).await;
     expect(client, &completed, &[], "the default bound deletes the oldest completed jobs").await?;
     expect(client, &newest, &newest, "the default bound keeps the newest job").await?;
-    expect(client, &cancelled, &cancelled, "the default bound deletes no job that was not done").await?;
+    expect(client, &cancelled, &[], "the default bound deletes the jobs that a person has cancelled").await?;
+    expect(client, &failed, &failed, "the default bound deletes no failed job").await?;
     expect(client, &archived, &archived, "the default bound deletes no job with its own retention").await?;
     client.reached("size-bound").await;
     Ok(())
@@ -55,25 +57,11 @@ async fn set_hold(client: &Client, is_held: bool) {
     }
 }
 
-async fn claim(client: &Client, queue: &str) {
-    let claim = Claim {
-        worker: "w".into(),
-        queues: vec![queue.into()],
-        handlers: vec![HANDLER.into()],
-        max_jobs: 1,
-        lease_ms: 60_000,
-        round_robin: false,
-    };
-    client.commit(client.group_of(queue), Op::Claim(claim)).await;
-}
-
 /// Completes one job in each queue.
 async fn complete(client: &Client, queues: &[String]) -> Vec<JobId> {
     let jobs = client.submit_to_each(queues).await;
     for (queue, &job) in queues.iter().zip(&jobs) {
-        claim(client, queue).await;
-        let lease = client.job(job).await.and_then(|job| job.lease).expect("the job is claimed");
-        let ack = Ack { job, token: lease.token, result: "".into() };
+        let ack = Ack { job, token: start(client, queue, job).await, result: "".into() };
         client.commit(client.group_of(queue), Op::Ack(Acks { acks: vec![ack] })).await;
     }
     jobs
