@@ -99,6 +99,7 @@ pub use self::{
         notes::Notes,
         options::{Condition, IfFailed, JobOption, JobOptions, Parent},
         payload::Payload,
+        rewind::Moved,
         unique::{IfExists, Unique, Until},
     },
     leader::{
@@ -125,6 +126,7 @@ pub use self::{
         outbox::{Message, MessageKind},
         queue_limits::{QueueLimits, Rate},
         results::{AbsentResult, FinishedParent, Parents, RESULT_TABLE},
+        rewinds::SubmitOrder,
         shares::Share,
         statistics::HandlerStatistics,
         withdrawn::Withdrawn,

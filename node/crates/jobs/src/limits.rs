@@ -68,6 +68,11 @@ pub const STEP_MOVES_MAX: u32 = 1_000;
 /// Maximum number of pending changes, such as dropping expired keys, that an operation makes on top of its own work.
 /// Applies from log format 5 on. Ticks do the rest.
 pub const EXTRA_MOVES_MAX: u32 = 16;
+/// Number of steps of log time backwards that we remember.
+pub const REWINDS_KEPT: usize = 100;
+/// If log time goes back by less than this, no scheduled run is repeated. As in cron, a longer step counts as the
+/// correction of a clock that was plainly wrong, and a time that has run too early runs again when it really comes.
+pub const SMALL_REWIND_MS: u64 = 3 * 60 * 60 * 1000;
 /// Maximum number of users with a share, i.e. a quota.
 pub const SHARES_MAX: usize = 10_000;
 

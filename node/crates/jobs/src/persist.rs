@@ -157,6 +157,7 @@ impl Jobs {
             &mut self.results.table,
             &mut self.limited.sweeps,
             &mut self.rotations.table,
+            &mut self.rewinds.table,
             &mut self.ledger.shares,
             &mut self.ledger.charges,
         ]
@@ -290,6 +291,7 @@ impl Jobs {
             self.results.table.digest(),
             self.limited.sweeps.digest(),
             self.rotations.table.digest(),
+            self.rewinds.table.digest(),
             self.ledger.shares.digest(),
             self.ledger.charges.digest(),
         ];

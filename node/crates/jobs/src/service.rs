@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use raftdeck_state_machine::{
-    At, Call, DecodeError, EpochStart, Feature, LogFormat, Persisted, Service, SessionRefusal, SessionReply, Skipped,
-    decode, encode,
+    At, Call, DecodeError, EpochStart, Feature, LogFormat, Persisted, Rewind, Service, SessionRefusal, SessionReply,
+    Skipped, decode, encode,
 };
 use raftdeck_types::JobId;
 use serde::{Deserialize, Serialize};
@@ -96,14 +96,19 @@ impl Service for Jobs {
         let others = [
             self.keys.due_ms(&self.bounds, &self.ledger).map(|due_ms| self.skipped.to_log(due_ms)),
             self.schedules.due_ms(),
-            self.limited.due_ms(),
+            self.rewinds.has_unplanned_schedules().then_some(0),
+            self.limited.due_ms().map(|due_ms| self.rewinds.log_ms(due_ms)),
             (!self.limited.sweeps.is_empty()).then_some(0),
-            self.uniques.due_ms().filter(|_| self.format.has(Feature::FairSteps)),
+            self.uniques
+                .due_ms()
+                .filter(|_| self.format.has(Feature::FairSteps))
+                .map(|due_ms| self.rewinds.log_ms(due_ms)),
             self.workers.due_ms().map(|due_ms| self.skipped.to_log(due_ms)),
         ];
         // While storage is behind, don't ask for ticks that would change more jobs.
         let job = self.due.first(self.skipped).map(|(due_ms, _)| due_ms);
-        let job_times = if self.backpressure.is_behind() { [None, None] } else { [job, signals] };
+        let sweep = self.rewinds.has_unadjusted_jobs().then_some(0);
+        let job_times = if self.backpressure.is_behind() { [None; 3] } else { [job, signals, sweep] };
         others.into_iter().chain(job_times).flatten().min()
     }
 
@@ -161,6 +166,10 @@ impl Service for Jobs {
 
     fn set_skipped(&mut self, skipped: Skipped) {
         self.skipped = skipped;
+    }
+
+    fn rewind(&mut self, rewind: Rewind) {
+        self.begin_rewind(rewind);
     }
 
     fn set_format(&mut self, format: LogFormat) {

@@ -112,7 +112,7 @@ impl Leases {
 
     /// Returns the offset between log time and the table's time.
     pub(crate) fn clock(&self) -> Skipped {
-        Skipped(self.skipped.0.saturating_add(self.pauses.get(&ROW).map_or(0, |pauses| pauses.sum_ms)))
+        self.skipped.plus(self.pauses.get(&ROW).map_or(0, |pauses| pauses.sum_ms))
     }
 
     /// Resets the count of new leaders. Counting only starts once a lease exists.

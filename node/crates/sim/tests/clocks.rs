@@ -112,6 +112,17 @@ fn steps_back_and_forth_end_only_delays() {
 }
 
 #[test]
+fn a_step_back_that_log_time_follows_keeps_the_length_of_leases() {
+    let mut busy = Busy::new();
+    for ahead_ms in [DAYS_MS, -DAYS_MS] {
+        busy.step_clocks(ahead_ms);
+        busy.cluster.run_for(2_000_000).unwrap();
+    }
+    assert_eq!(busy.machine().service().jobs.rewinds().count(), 1);
+    busy.check();
+}
+
+#[test]
 fn a_step_during_a_change_of_the_leader_ends_only_delays() {
     for crashes in [true, false] {
         let mut busy = Busy::new();
@@ -136,6 +147,65 @@ fn a_step_while_all_nodes_are_down_ends_only_delays() {
         busy.cluster.run_for(1_200_000).unwrap();
     }
     busy.check();
+}
+
+/// Returns a cluster whose clocks are two days ahead, with a job for an hour later.
+fn cluster_in_the_future(format: LogFormat) -> Cluster {
+    let mut cluster = Cluster::new(Options::fault_free(3, 5)).unwrap();
+    cluster.ids().into_iter().for_each(|id| cluster.set_format(id, format.0));
+    cluster.step_clocks(DAYS_MS);
+    cluster.run_for(1_000_000).unwrap();
+    cluster.request(cluster.leader().unwrap(), Op::Submit(Submit::of(vec![delayed()]))).unwrap();
+    cluster.run_for(100_000).unwrap();
+    cluster
+}
+
+fn leading(cluster: &Cluster) -> &Machine {
+    cluster.replica(cluster.leader().unwrap()).unwrap().machine()
+}
+
+/// Checks that log time has gone back once, by two days, and that the job has kept its delay.
+fn check_corrected(cluster: &Cluster, false_ms: u64) {
+    let jobs = &leading(cluster).service().jobs;
+    let [rewind] = Vec::from_iter(jobs.rewinds())[..] else { panic!("expected one step back") };
+    assert!(rewind.by_ms.abs_diff(DAYS_MS.cast_unsigned()) < 10_000, "{rewind:?}");
+    let job = jobs.job(JobId(1)).unwrap();
+    assert_eq!((job.state, job.run_at_ms), (JobState::Scheduled, false_ms - rewind.by_ms + delayed().delay_ms));
+}
+
+#[test]
+fn log_time_goes_back_once_whenever_the_leader_crashes() {
+    for crash_after_ms in (1_480..1_600).step_by(8).chain([0, 2_000]) {
+        let mut cluster = cluster_in_the_future(LogFormat::NEWEST);
+        let false_ms = leading(&cluster).now_ms();
+        cluster.correct_clocks();
+        cluster.run_for(crash_after_ms * 1000).unwrap();
+        cluster.crash(cluster.leader().unwrap());
+        cluster.run_for(4_000_000).unwrap();
+        check_corrected(&cluster, false_ms);
+    }
+}
+
+#[test]
+fn log_time_that_an_older_release_left_ahead_comes_right_after_the_upgrade() {
+    let mut cluster = cluster_in_the_future(LogFormat::FLOOR);
+    let false_ms = leading(&cluster).now_ms();
+    cluster.correct_clocks();
+    cluster.run_for(5_000_000).unwrap();
+    assert_eq!((leading(&cluster).format(), leading(&cluster).stamp_offset_ms()), (LogFormat::FLOOR, 0));
+    cluster.ids().into_iter().for_each(|id| cluster.set_format(id, LogFormat::NEWEST.0));
+    cluster.run_for(3_000_000).unwrap();
+    check_corrected(&cluster, false_ms);
+}
+
+#[test]
+fn a_minority_of_the_clocks_does_not_set_log_time_back() {
+    let mut cluster = cluster_in_the_future(LogFormat::NEWEST);
+    let leader = cluster.leader().unwrap();
+    cluster.crash(NodeId(leader.0 % 3 + 1));
+    cluster.set_clock(leader, 100, 0);
+    cluster.run_for(15_000_000).unwrap();
+    assert_eq!(leading(&cluster).stamp_offset_ms(), 0);
 }
 
 #[test]

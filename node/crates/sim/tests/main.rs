@@ -9,6 +9,7 @@ mod host;
 mod keys;
 mod pitfalls;
 mod retention_bytes;
+mod rewinds;
 mod rollback;
 mod scenarios;
 mod scheduler;

@@ -231,14 +231,14 @@ fn seeds_hold_every_invariant() {
         assert_eq!(outcome.violation, None, "raftdeck sim --seeds {seed}..{seed} --seconds 10");
         leaders += outcome.counts.reached["elected"];
         snapshots_lost += outcome.counts.reached["snapshot-lost"];
-        for what in ["paused", "resumed", "retried", "purged"] {
+        for what in ["paused", "resumed", "retried", "purged", "time-went-back"] {
             *operated.entry(what).or_insert(0) += outcome.counts.reached.get(what).unwrap_or(&0);
         }
     }
     assert!(leaders > 75, "expected more than one election a seed, got {leaders} in 75 seeds");
     assert!(
         operated.values().all(|times| *times > 10),
-        "expected operators to pause, resume, retry and purge, got {operated:?}"
+        "expected operators to pause, resume, retry and purge, and time to go back, got {operated:?}"
     );
     assert!(snapshots_lost > 0, "expected a corrupt snapshot, got none");
 }

@@ -53,6 +53,12 @@ pub trait Operation: Clone + PartialEq + fmt::Debug + Send + 'static {
         None
     }
 
+    /// If this operation sets log time back, returns the new [stamp offset](crate::Machine::stamp_offset_ms). The
+    /// machine applies it before any call of the entry.
+    fn raises_stamp_offset(&self) -> Option<u64> {
+        None
+    }
+
     /// Returns a digest of the client's request. A retry of the call must have the same digest.
     fn request_digest(&self) -> u64;
 
@@ -80,7 +86,8 @@ pub trait Operation: Clone + PartialEq + fmt::Debug + Send + 'static {
 /// The content of one log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command<O: Operation> {
-    /// The leader's log time when it created the entry, in Unix milliseconds. A machine's time is the highest so far.
+    /// The leader's log time when it created the entry, in Unix milliseconds, plus the
+    /// [stamp offset](crate::Machine::stamp_offset_ms). A machine goes by the highest stamp so far.
     pub stamp_ms: u64,
     /// The time that is known to have passed since the previous command. The leader sets this if the two timestamps may
     /// be further apart than that, such as after a clock jump. The excess is [`Skipped`](crate::Skipped), and does not

@@ -74,6 +74,8 @@ pub enum Feature {
     NoResultOfFailedParent,
     /// Retention tells failed jobs from the jobs that were cancelled on purpose. A purge records where it ends.
     FailedRetention,
+    /// Log time can go back, and a job records whether its run-at time was given as a point in time.
+    Rewinds,
 }
 
 impl Feature {
@@ -95,7 +97,9 @@ impl Feature {
             Feature::LoggedRetention | Feature::CancelCauses | Feature::PayloadPieces => LogFormat(6),
             Feature::SupersededJobs | Feature::RetentionBytes => LogFormat(7),
             Feature::NarrowChanges | Feature::RunRetries => LogFormat(8),
-            Feature::LowerCharges | Feature::NoResultOfFailedParent | Feature::FailedRetention => LogFormat(9),
+            Feature::LowerCharges | Feature::NoResultOfFailedParent | Feature::FailedRetention | Feature::Rewinds => {
+                LogFormat(9)
+            }
         }
     }
 }

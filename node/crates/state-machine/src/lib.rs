@@ -36,7 +36,7 @@ pub use self::{
         LastCall, SESSION_BYTES_MAX, SESSION_TTL_MS, SESSIONS_MAX, SessionCall, SessionEntry, SessionId, SessionLimits,
         SessionOwner, SessionRefusal,
     },
-    skipped::Skipped,
+    skipped::{Rewind, Skipped},
     table::{Key, KeyKind, Persisted, Schema, Table, TableChanges, TableKey, Tracked},
     visits::visits,
 };

@@ -9,18 +9,19 @@ use bytes::Bytes;
 
 use crate::{
     At, Call, Command, DecodeError, Feature, Footprint as _, LastCall, LogFormat, Meta as _, Operation as _, Persisted,
-    Service, SessionCall, SessionId, SessionLimits, SessionRefusal, SessionReply, Skipped, TableChanges, Tracked,
+    Rewind, Service, SessionCall, SessionId, SessionLimits, SessionRefusal, SessionReply, Skipped, TableChanges,
+    Tracked,
     epoch::{self, Epoch, EpochStart},
     format::{FIRST_FORMAT_ROW, FormatTable},
     sessions::{CallState, Sessions},
-    skipped::{ROW, SkippedTable},
+    skipped::{OFFSET_ROW, ROW, SkippedTable},
 };
 
 /// A replicated state machine that wraps a service. Each log entry must be applied exactly once, in order.
 #[derive(Clone, Debug, Default)]
 pub struct Machine<S: Service> {
     applied: u64,
-    /// The log time: the highest timestamp applied so far.
+    /// The log time: the highest stamp applied so far, minus the stamp offset.
     now_ms: u64,
     skipped: Tracked<SkippedTable>,
     format: Tracked<FormatTable>,
@@ -86,10 +87,7 @@ impl<S: Service> Machine<S> {
     /// Applies the entry at `index`, which must be the next one.
     pub fn apply(&mut self, index: u64, command: &Command<S::Op>) -> Applied<S> {
         self.advance(index);
-        if let Some(elapsed_ms) = command.elapsed_ms {
-            self.skip_time(command.stamp_ms, elapsed_ms);
-        }
-        self.now_ms = self.now_ms.max(command.stamp_ms);
+        self.set_time(command);
         // A pending epoch starts with the first timestamped entry. Entries made by a restore or recovery have none.
         if let Some(skipped) = self.epoch().pending_indexes
             && command.stamp_ms > 0
@@ -155,14 +153,41 @@ impl<S: Service> Machine<S> {
         self.service.set_token_offset(epoch.token_offset);
     }
 
-    /// Records any advance of the timestamp beyond `elapsed_ms` as skipped time.
-    fn skip_time(&mut self, stamp_ms: u64, elapsed_ms: u64) {
+    /// Moves log time to that of a command, and tells the service if it has gone back.
+    fn set_time(&mut self, command: &Command<S::Op>) {
+        let log_ms = command.stamp_ms.saturating_sub(self.stamp_offset_ms());
+        let offset_ms = command.calls.iter().find_map(|call| call.op.raises_stamp_offset());
+        let skipped_before = self.skipped().unwrap_or_default();
+        if let Some(elapsed_ms) = command.elapsed_ms {
+            self.skip_time(log_ms, elapsed_ms);
+        }
+        self.now_ms = self.now_ms.max(log_ms);
+        let Some(offset_ms) = offset_ms else { return };
+        self.raise_stamp_offset(offset_ms);
+        // If the log was idle while the clocks were ahead, this entry has both jumps. Only their sum matters.
+        let skipped = self.skipped().unwrap_or_default();
+        let by_ms = skipped_before.ahead_of(skipped);
+        if by_ms > 0 {
+            self.service.rewind(Rewind { index: self.applied, to_ms: self.now_ms, by_ms, skipped });
+        }
+    }
+
+    /// Records any advance of log time beyond `elapsed_ms` as skipped time.
+    fn skip_time(&mut self, log_ms: u64, elapsed_ms: u64) {
         // Nothing can be running before the first timestamp, so there is nothing to skip.
-        let step_ms = if self.now_ms == 0 { 0 } else { stamp_ms.saturating_sub(self.now_ms) };
-        let skipped = Skipped(self.skipped().unwrap_or_default().0 + step_ms.saturating_sub(elapsed_ms));
-        self.skipped.insert(ROW, skipped);
+        let step_ms = if self.now_ms == 0 { 0 } else { log_ms.saturating_sub(self.now_ms) };
+        let forwards_ms = self.skipped.get(&ROW).copied().unwrap_or(0);
+        self.skipped.insert(ROW, forwards_ms.saturating_add(step_ms.saturating_sub(elapsed_ms)));
         self.service.set_format(self.format());
-        self.service.set_skipped(skipped);
+        self.service.set_skipped(self.skipped().unwrap_or_default());
+    }
+
+    /// Raises the stamp offset, which sets log time back by as much. A lower offset comes from an outdated entry.
+    fn raise_stamp_offset(&mut self, offset_ms: u64) {
+        let by_ms = offset_ms.saturating_sub(self.stamp_offset_ms()).min(self.now_ms);
+        self.now_ms -= by_ms;
+        self.skipped.insert(OFFSET_ROW, self.stamp_offset_ms() + by_ms);
+        self.service.set_skipped(self.skipped().unwrap_or_default());
     }
 
     /// Returns the steady time: the log time without clock jumps (see `skipped`).
@@ -278,7 +303,18 @@ impl<S: Service> Machine<S> {
 
     /// Returns the skipped time, or `None` if no command has had [`Command::elapsed_ms`] yet.
     pub fn skipped(&self) -> Option<Skipped> {
-        self.skipped.get(&ROW).copied()
+        let forwards = Skipped::default().plus(*self.skipped.get(&ROW)?);
+        Some(Skipped(forwards.0.saturating_sub_unsigned(self.stamp_offset_ms())))
+    }
+
+    /// Returns by how much the stamps of entries are ahead of log time: the sum of all steps back.
+    pub fn stamp_offset_ms(&self) -> u64 {
+        self.skipped.get(&OFFSET_ROW).copied().unwrap_or(0)
+    }
+
+    /// Returns the highest stamp applied so far.
+    pub fn stamp_ms(&self) -> u64 {
+        self.now_ms.saturating_add(self.stamp_offset_ms())
     }
 
     /// Returns the log format as of the last applied entry.

@@ -5,7 +5,9 @@ use std::{error::Error, fmt};
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{Call, DecodeError, EpochStart, LogFormat, Operation, Persisted, SessionId, SessionRefusal, Skipped};
+use crate::{
+    Call, DecodeError, EpochStart, LogFormat, Operation, Persisted, Rewind, SessionId, SessionRefusal, Skipped,
+};
 
 /// A deterministic service, driven by the replicated log.
 ///
@@ -95,6 +97,9 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// Called when time is skipped, and during a restore. A service with leases needs this to compute steady time.
     fn set_skipped(&mut self, _skipped: Skipped) {}
 
+    /// Called when log time has gone back. Steady time is not affected.
+    fn rewind(&mut self, _rewind: Rewind) {}
+
     /// Called when the log format is raised, and during a restore.
     fn set_format(&mut self, _format: LogFormat) {}
 
@@ -121,7 +126,7 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
 #[derive(Clone, Copy, Debug)]
 pub struct At {
     pub index: u64,
-    /// The log time: the highest timestamp applied so far.
+    /// The log time. It only decreases with a [`Rewind`].
     pub now_ms: u64,
 }
 

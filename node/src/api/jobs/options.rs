@@ -130,6 +130,8 @@ pub(super) fn add_to_wire(option: &JobOption, job: &mut wire::NewJob) {
         | JobOption::Parent { .. }
         | JobOption::BatchEnded { .. }
         | JobOption::Scheduled { .. }
+        | JobOption::FixedTime
+        | JobOption::Moved(_)
         | JobOption::WithoutResult(_)
         | JobOption::Owner(_)
         | JobOption::Notes(_)

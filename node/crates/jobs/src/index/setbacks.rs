@@ -159,6 +159,7 @@ impl Setbacks {
     /// the first setback counts too, unless a rate limit explains it.
     pub(crate) fn due_since_ms(&self, job: &Job, limits: &Limited, now_ms: u64) -> u64 {
         let Some(since_ms) = self.find(job.id) else { return now_ms };
+        let since_ms = since_ms.min(now_ms); // Log time may have gone back.
         let has_rate = limits.get(&job.queue).is_some_and(|limits| limits.has_rate());
         match &job.lease {
             Some(lease) if has_rate => since_ms + lease.claimed_at_ms.saturating_sub(job.available_since_ms()),

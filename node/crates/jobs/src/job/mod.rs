@@ -10,6 +10,7 @@ pub(crate) mod new_job;
 pub(crate) mod notes;
 pub(crate) mod options;
 pub(crate) mod payload;
+pub(crate) mod rewind;
 mod transition;
 pub(crate) mod unique;
 
@@ -265,7 +266,9 @@ impl Job {
     /// Returns the time at which the job is discarded if it has not started.
     pub fn expires_at_ms(&self) -> Option<u64> {
         self.options.iter().find_map(|option| match option {
-            JobOption::Expires { after_ms } => Some(self.submitted_at_ms.saturating_add(*after_ms)),
+            JobOption::Expires { after_ms } => {
+                Some(self.submitted_at_ms.saturating_add(*after_ms).saturating_sub(self.moved().expiry_ms))
+            }
             _ => None,
         })
     }

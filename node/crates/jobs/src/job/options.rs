@@ -10,7 +10,7 @@ use raftdeck_types::{
 };
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::{notes::Notes, unique::Unique};
+use super::{notes::Notes, rewind::Moved, unique::Unique};
 use crate::{
     choice::choice,
     limits::{DELAY_MS_MAX, KEY_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX, OPTIONS_MAX, WEIGHT_MAX},
@@ -84,6 +84,10 @@ pub enum JobOption {
     CancelledBy(Condition),
     /// This job is the next attempt at a running job, like a Celery retry. Only statistics and the diagnosis use this.
     RetryOf(JobId),
+    /// Only in a record, until the job starts: the client gave a run-at time and not a delay, see `job/rewind.rs`.
+    FixedTime,
+    /// Only in a record, until the job starts: its times were moved because log time went back, see `job/rewind.rs`.
+    Moved(Moved),
 }
 
 choice! {
@@ -192,6 +196,8 @@ impl JobOption {
             | Self::Notes(_)
             | Self::CancelledBy(_)
             | Self::RetryOf(_)
+            | Self::FixedTime
+            | Self::Moved(_)
             | Self::Progress(_) => None,
         }
     }
@@ -234,6 +240,8 @@ pub(crate) fn validate(options: &[JobOption]) -> Result<(), Invalid> {
         | JobOption::Notes(_)
         | JobOption::CancelledBy(_)
         | JobOption::RetryOf(_)
+        | JobOption::FixedTime
+        | JobOption::Moved(_)
         | JobOption::UnknownHandler => Ok(()),
     })
 }
@@ -333,9 +341,9 @@ impl JobOptions {
         self.iter().find_map(|option| if let JobOption::Owner(user) = option { Some(user) } else { None })
     }
 
-    /// Returns whether the job has no options other than its owner.
+    /// Returns whether the job has no options other than its owner and the mark of a fixed time.
     pub(crate) fn is_plain(&self) -> bool {
-        self.iter().all(|option| matches!(option, JobOption::Owner(_)))
+        self.iter().all(|option| matches!(option, JobOption::Owner(_) | JobOption::FixedTime))
     }
 
     pub(super) fn log_mut(&mut self) -> &mut [String] {

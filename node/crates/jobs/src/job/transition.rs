@@ -169,8 +169,9 @@ impl Job {
     pub(crate) fn claim(&mut self, worker: &str, token: LeaseToken, lease_ms: u64, steady_ms: u64, at: At) {
         self.state = JobState::Running;
         self.attempt = self.attempt.saturating_add(1);
-        // The expiry only limits the time until the first start.
-        self.options.remove(|option| matches!(option, JobOption::Expires { .. }));
+        // The expiry only limits the time until the first start. The other two describe the wait that ends here.
+        self.options
+            .remove(|option| matches!(option, JobOption::Expires { .. } | JobOption::FixedTime | JobOption::Moved(_)));
         self.lease = Some(Box::new(ActiveLease {
             token,
             deadline_ms: steady_ms.saturating_add(lease_ms),
@@ -291,8 +292,12 @@ impl Job {
 
     /// scheduled | retryable -> available;  running -> retryable | discarded | cancelled
     ///
-    /// A job that has expired before its start is discarded.
+    /// A job that has expired before its start is discarded. A job that is only due because the clocks went back and
+    /// forth keeps its state.
     pub(crate) fn come_due(&mut self, at: At) {
+        if self.state != JobState::Running && self.due_ms().is_none_or(|due_ms| due_ms > at.now_ms) {
+            return;
+        }
         if self.has_expired(at.now_ms) {
             self.state = JobState::Discarded;
             self.set_error(Some("expired before it started".into()));

@@ -222,7 +222,7 @@ impl Jobs {
 
     /// Starts an attempt of a job, and leases the job to the claim's worker.
     fn lease(&mut self, id: JobId, claim: &Claim, at: At) -> ClaimedJob {
-        self.count_start(id, at.now_ms);
+        self.count_start(id, self.rewinds.forward_ms(at.now_ms));
         let steady_ms = self.skipped.to_steady(at.now_ms);
         let token = self.token_at(at.index);
         let job = self.change(id, at, |job| job.claim(&claim.worker, token, claim.lease_ms, steady_ms, at));

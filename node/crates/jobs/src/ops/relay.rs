@@ -89,8 +89,10 @@ impl Jobs {
     /// Unblocks the jobs that wait for a late event, if they were submitted no later than the event.
     fn signal_late_event(&mut self, late: &LateEvent) {
         let event = Condition::Event(late.event.clone());
-        // Ids increase with submit time, so we only need to find the last job that was submitted before the event.
-        let existed = |id: &JobId| self.job(*id).is_some_and(|job| job.submitted_at_ms <= late.at_ms);
+        // These times increase with the ids, so we only need to find the last job that was submitted before the event.
+        let order = self.submit_order();
+        let existed =
+            |id: &JobId| self.job(*id).is_some_and(|job| order.time_ms(*id, job.submitted_at_ms) <= late.at_ms);
         let last = self.blocked.waiting_for(&event, self.next_id).rfind(existed);
         if let Some(last) = last {
             self.blocked.signal(&event, None, JobId(last.0 + 1));

@@ -77,6 +77,11 @@ impl Jobs {
         self.withdrawals.set_counters(counters);
         let mut job = record.clone();
         job.requeue(options, at);
+        job.forget_ended_wait();
+        // A blocked job keeps its run-at time, which no sweep has adjusted while the job was finished.
+        if job.state == JobState::Blocked {
+            self.rewinds().for_each(|rewind| job.rewind(&rewind));
+        }
         self.put(job.into(), at).state
     }
 

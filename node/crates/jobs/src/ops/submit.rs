@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use raftdeck_state_machine::At;
+use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::{
     JobId, JobState, Name, Subject,
     validation::{Invalid, at_least_one, at_most},
@@ -216,7 +216,11 @@ impl Jobs {
         let id = self.next_id;
         self.next_id.0 += 1;
         self.counts.wake(&new.queue);
-        let job = Arc::new(Job::submit(id, new, options, at));
+        let mut job = Job::submit(id, new, options, at);
+        if self.format.has(Feature::Rewinds) {
+            job.record_fixed_time(new, at);
+        }
+        let job = Arc::new(job);
         self.batches.join(&job);
         self.link_retry(&job, at);
         let state = self.put(job, at).state;

@@ -155,7 +155,8 @@ impl Jobs {
     ) -> Submitted {
         let unique =
             options.iter().find_map(|option| if let JobOption::Unique(unique) = option { Some(unique) } else { None });
-        self.uniques.drop_ended(at.now_ms, self.extra_moves(), &mut self.ledger);
+        let forward_ms = self.rewinds.forward_ms(at.now_ms);
+        self.uniques.drop_ended(forward_ms, self.extra_moves(), &mut self.ledger);
         if let Some(unique) = unique
             && let Some(holder) = self.holder(&new.queue, unique, at.now_ms)
         {
@@ -173,7 +174,7 @@ impl Jobs {
         let submitted = self.add(new, JobOptions::new(kept.collect()), at);
         self.start_waiting(submitted.id);
         if let Some(unique) = unique {
-            self.uniques.start_period(&new.queue, unique, submitted, at.now_ms, &mut self.ledger);
+            self.uniques.start_period(&new.queue, unique, submitted, forward_ms, &mut self.ledger);
         }
         submitted
     }

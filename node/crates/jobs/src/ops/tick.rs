@@ -27,11 +27,13 @@ impl JobOp for Tick {
         // limits. Steady time is the log's time without the jumps of the leaders' clocks.
         let steady_ms = jobs.skipped.to_steady(at.now_ms);
         jobs.keys.drop_expired(steady_ms, jobs.moves_max(), &jobs.bounds, &mut jobs.ledger);
+        let forward_ms = jobs.rewinds.forward_ms(at.now_ms);
         if jobs.format.has(Feature::FairSteps) {
-            jobs.uniques.drop_ended(at.now_ms, jobs.moves_max(), &mut jobs.ledger);
+            jobs.uniques.drop_ended(forward_ms, jobs.moves_max(), &mut jobs.ledger);
             jobs.continue_limit_sweeps();
         }
         jobs.workers.drop_expired(steady_ms, &mut jobs.ledger, &mut jobs.statistics);
+        jobs.continue_rewinds(at);
         // Move the due jobs, and then fire the due schedules.
         let moved = if jobs.format.has(Feature::FairSteps) { jobs.tick_round_robin(at) } else { jobs.tick(at) };
         if moved > 0 {
@@ -42,7 +44,7 @@ impl JobOp for Tick {
         events.extend(JobSpan::of(submitted).map(|jobs| JobEvent::Submitted { jobs }));
         // Finally, unblock jobs whose conditions were met, and let rate-limited queues start more jobs.
         let moved = moved + jobs.deliver_signals(jobs.moves_left(moved), at, events);
-        moved + jobs.expire_rate_windows(jobs.moves_left(moved), at.now_ms)
+        moved + jobs.expire_rate_windows(jobs.moves_left(moved), forward_ms)
     }
 }
 
@@ -81,6 +83,10 @@ impl Jobs {
 
     /// Fires due schedules, up to their budget. Before `FairSteps`, the `moved` earlier changes count against it.
     fn fire_due_schedules(&mut self, moved: u32, at: At, submitted: &mut Vec<JobId>) -> u32 {
+        // A schedule that fired now would be planned back to the time of the step afterwards, and could fire again.
+        if self.rewinds.has_unplanned_schedules() {
+            return 0;
+        }
         let budget = self.moves_left(moved);
         for fired in 0..budget {
             if !self.fire_due(at, submitted) {

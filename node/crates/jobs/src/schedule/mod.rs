@@ -320,6 +320,12 @@ impl Schedules {
         self.fires.after(start.as_str()).take_while(move |(key, _)| key.starts_with(&of_schedule))
     }
 
+    /// Returns the part of a schedule's history that is later than `after_ms`, oldest first.
+    pub(crate) fn history_after(&self, name: &str, after_ms: u64) -> impl Iterator<Item = (&Name, &Fire)> {
+        let of_schedule = format!("{name} ");
+        self.fires.after(&fire_key(name, after_ms)).take_while(move |(key, _)| key.starts_with(&of_schedule))
+    }
+
     /// Returns the outcome of a scheduled time, if it is still in the history.
     pub(crate) fn fire_at(&self, name: &str, time_ms: u64) -> Option<&Fire> {
         self.fires.get(&fire_key(name, time_ms))

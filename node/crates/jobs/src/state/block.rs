@@ -4,7 +4,7 @@
 //! A block only duplicates data from the records. It covers *all* live jobs in its page's id range, and storage deletes
 //! it when any of these ids is written again. A page gets no block if any of its jobs:
 //!
-//! - has options other than its owner,
+//! - has options other than its owner and the mark of a fixed time,
 //! - is neither available nor scheduled,
 //! - has had a failed or snoozed attempt, or was released, or
 //! - has an owner and more than two events.

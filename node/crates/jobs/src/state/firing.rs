@@ -2,6 +2,8 @@
 //!
 //! If a run is more than 10 s late, the schedule's catch-up policy decides whether it still runs or is recorded as
 //! missed. A manual run has no jitter or delay. Like any other run, it enters the history and obeys the overlap policy.
+//!
+//! After log time has gone back, a schedule meets times again that have already run. See [`Jobs::has_run_before_rewind`].
 
 use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::{JobId, JobState, Name};
@@ -13,8 +15,8 @@ use crate::{
         new_job::NewJob,
         options::{IfFailed, JobOption, JobOptions},
     },
-    limits::{LATE_MS_MAX, MANY_JOBS, SHORT_QUEUE_JOBS},
-    schedule::{CatchUp, Fire, Overlap, Schedules, fire_key},
+    limits::{LATE_MS_MAX, MANY_JOBS, SHORT_QUEUE_JOBS, SMALL_REWIND_MS},
+    schedule::{CatchUp, Fire, Overlap, Schedules, fire_key, time_of},
 };
 
 /// The bytes charged for one history entry, excluding the schedule's name.
@@ -51,14 +53,50 @@ impl Jobs {
             return false;
         };
         let from_ms = self.schedules.runs_from_ms(&name, due_ms, at.now_ms);
+        let has_run = self.has_run_before_rewind(&name, due_ms, at.now_ms);
         if due_ms < from_ms {
-            self.record_fire(&name, due_ms, Fire::Missed);
+            if !has_run {
+                self.record_fire(&name, due_ms, Fire::Missed, at);
+            }
             self.schedules.plan(&name, from_ms - 1);
         } else {
-            submitted.extend(self.fire(&name, due_ms, Trigger::Clock, at));
+            if !has_run {
+                submitted.extend(self.fire(&name, due_ms, Trigger::Clock, at));
+            }
             self.schedules.plan(&name, due_ms);
         }
         true
+    }
+
+    /// Returns whether a due time must be passed over, because it had its run before log time went back across it.
+    fn has_run_before_rewind(&self, name: &Name, due_ms: u64, now_ms: u64) -> bool {
+        let Some(rewind) = self.rewinds.last_across(due_ms) else { return false };
+        // After a large correction, the earlier run was far too early to count. But if log time is back where it was
+        // before the step, the step was the error.
+        if rewind.by_ms >= SMALL_REWIND_MS && now_ms < rewind.left_at_ms() {
+            return false;
+        }
+        match self.schedules.fire_at(name, due_ms) {
+            Some(fire) => *fire != Fire::Missed,
+            None => self.may_have_left_history(name, due_ms),
+        }
+    }
+
+    /// Returns whether a time is older than a schedule's history, and that history is at a limit.
+    fn may_have_left_history(&self, name: &Name, time_ms: u64) -> bool {
+        let is_older = self.schedules.history_of(name).next().is_some_and(|(key, _)| time_ms < time_of(key));
+        // A full history loses two entries at a time.
+        is_older && self.exceeds_history_limit(name, 2)
+    }
+
+    /// Returns whether a schedule's history would exceed a limit if it had `more` further entries.
+    fn exceeds_history_limit(&self, name: &Name, more: u32) -> bool {
+        let own = self.schedules.states.get(name).map_or(0, |state| state.fires) + more;
+        let all = self.schedules.fires.len() + more as usize;
+        let payer = self.ledger.payer(ResourceKind::Schedules, name);
+        own > self.bounds.fires_kept
+            || (all > self.bounds.fires_max && own > 1)
+            || payer.is_some_and(|payer| self.ledger.has_long_histories(payer))
     }
 
     /// Returns the job that the next run will cancel, if any. After a schedule is redefined, the last job of the old
@@ -158,7 +196,7 @@ impl Jobs {
             }
         };
         self.ledger.caller = caller;
-        self.record_fire(name, time_ms, fire);
+        self.record_fire(name, time_ms, fire, at);
         let Fire::Submitted(id) = fire else { return None };
         let state = self.schedules.states.get_mut(name)?;
         state.last_job = Some(id);
@@ -191,22 +229,25 @@ impl Jobs {
     }
 
     /// Adds an entry to a schedule's history, and drops the oldest entries if the history exceeds a limit.
-    fn record_fire(&mut self, name: &Name, time_ms: u64, fire: Fire) {
+    fn record_fire(&mut self, name: &Name, time_ms: u64, fire: Fire, at: At) {
         let Schedules { states, fires, .. } = &mut self.schedules;
         let Some(state) = states.get_mut(name) else { return };
         let key = fire_key(name, time_ms);
         state.fires += u32::from(fires.get(&key).is_none());
         fires.insert(key, fire);
-        let is_full = state.fires > self.bounds.fires_kept || (fires.len() > self.bounds.fires_max && state.fires > 1);
-        let payer = self.ledger.payer(ResourceKind::Schedules, name).cloned();
-        let is_beyond_share = payer.as_ref().is_some_and(|payer| self.ledger.has_long_histories(payer));
         // Drop up to two entries, so that a table over its limit shrinks.
-        let dropped = if is_full || is_beyond_share { (state.fires - 1).min(2) } else { 0 };
+        let dropped_max = if self.exceeds_history_limit(name, 0) { 2 } else { 0 };
+        let Some(state) = self.schedules.states.get_mut(name) else { return };
+        let dropped = (state.fires - 1).min(dropped_max);
         state.fires -= dropped;
         let data_bytes = state.fires as usize * (FIRE_BYTES + name.len());
+        let payer = self.ledger.payer(ResourceKind::Schedules, name).cloned();
         self.ledger.charge(payer.as_ref(), ResourceKind::ScheduleHistories, name, data_bytes);
-        let dropped: Vec<Name> =
-            self.schedules.history_of(name).take(dropped as usize).map(|(key, _)| key.clone()).collect();
+        // Entries that a large correction has left in the future go first, or they would push out every new entry.
+        let future_ms = at.now_ms.saturating_add(SMALL_REWIND_MS);
+        let in_future = self.schedules.history_after(name, future_ms);
+        let oldest = self.schedules.history_of(name).take_while(|(key, _)| time_of(key) <= future_ms);
+        let dropped: Vec<Name> = in_future.chain(oldest).take(dropped as usize).map(|(key, _)| key.clone()).collect();
         for key in &dropped {
             self.schedules.fires.remove(key);
         }

@@ -332,8 +332,8 @@ fn parent_key(user: &str, parent: JobId) -> u64 {
 fn option_price(option: &JobOption, queue: &str) -> usize {
     let names = option.name().map_or(0, |name| queue.len() + 2 * name.len());
     match option {
-        JobOption::Owner(_) | JobOption::Needs(_) => 0,
-        JobOption::Notes(_) | JobOption::Weight { .. } | JobOption::Expires { .. } => EVENT_BYTES,
+        JobOption::Owner(_) | JobOption::Needs(_) | JobOption::FixedTime => 0,
+        JobOption::Notes(_) | JobOption::Weight { .. } | JobOption::Expires { .. } | JobOption::Moved(_) => EVENT_BYTES,
         JobOption::Key(_) => ORDERING_KEY_BYTES + names,
         JobOption::Progress(progress) if !progress.steps.is_empty() => {
             PROGRESS_BYTES + STEP_BYTES * progress.steps.len() + progress.step_bytes()

@@ -38,6 +38,7 @@ footprint!(
         outbox,
         locks,
         rotations,
+        rewinds,
         ledger,
         changed,
         deleted,
@@ -74,6 +75,7 @@ impl Jobs {
             + self.lines.spare.heap_bytes()
             + self.locks.heap_bytes()
             + self.rotations.heap_bytes()
+            + self.rewinds.heap_bytes()
     }
 
     /// For a claim or a growing registration, estimates the memory that running jobs or registrations already use.

@@ -27,6 +27,7 @@ pub(crate) mod outbox;
 mod page;
 pub(crate) mod queue_limits;
 pub(crate) mod results;
+pub(crate) mod rewinds;
 pub(crate) mod shares;
 pub(crate) mod statistics;
 mod table_shares;
@@ -50,6 +51,7 @@ use self::{
     outbox::Outbox,
     queue_limits::{Limited, QueueLimits},
     results::Results,
+    rewinds::Rewinds,
     statistics::Statistics,
     unique::Uniques,
     withdrawn::Withdrawals,
@@ -116,6 +118,7 @@ pub struct Jobs {
     pub(crate) outbox: Outbox,
     pub(crate) locks: Tracked<LockTable>,
     pub(crate) rotations: Rotations,
+    pub(crate) rewinds: Rewinds,
     pub(crate) ledger: Ledger,
     pub(crate) backpressure: Backpressure,
     /// Jobs that changed since the last [`Jobs::take_changed`].
@@ -167,6 +170,7 @@ impl Jobs {
             outbox: Outbox::default(),
             locks: Tracked::default(),
             rotations: Rotations::default(),
+            rewinds: Rewinds::default(),
             ledger: Ledger::default(),
             backpressure: Backpressure::default(),
             changed: BTreeSet::new(),
@@ -188,7 +192,9 @@ impl Jobs {
             .map(|lease| activity::WorkerEvent { worker: lease.worker.clone(), at_ms: lease.claimed_at_ms });
         let parents = Vec::from_iter(job.options.parents());
         let record = Arc::make_mut(&mut job);
+        record.restore_times(self.skipped);
         edit(record);
+        record.forget_ended_wait();
         if self.format.has(Feature::NotesOnDisk) {
             record.make_long_notes_evictable();
         }

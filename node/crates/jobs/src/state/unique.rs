@@ -5,7 +5,7 @@
 //! until it starts, until it finishes, or for a fixed period. The first two cases are derived from the jobs themselves,
 //! so only periods need a table.
 
-use raftdeck_state_machine::{At, Set, Table, Tracked, digest, footprint};
+use raftdeck_state_machine::{At, Feature, Set, Table, Tracked, digest, footprint};
 use raftdeck_types::{JobId, JobState, Name, scoped};
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +26,7 @@ const DROP_DELAY_MS: u64 = 5_000;
 /// A unique key that is held for a fixed period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Period {
+    /// In forward time, like all times of this table (see `rewinds.rs`).
     until_ms: u64,
     /// The reply to the submit that took the key. Duplicates get this reply once the job has finished.
     first: Submitted,
@@ -139,7 +140,7 @@ impl Jobs {
         let key = scoped(queue, &unique.key);
         // The key is held either by a live job because of its state, or by a period that has not ended.
         let held = self.uniques.held.range((key.clone(), JobId(0))..).next().filter(|(held, _)| *held == key);
-        let period = self.uniques.periods.get(&key).filter(|period| period.until_ms > now_ms);
+        let period = self.uniques.periods.get(&key).filter(|period| period.until_ms > self.rewinds.forward_ms(now_ms));
         let job = held.map(|(_, job)| *job).or_else(|| Some(period?.first.id))?;
         match self.live.get(&job) {
             Some(live) => Some(Submitted { id: job, state: live.state, index: live.submit_index, duplicate: true }),
@@ -173,8 +174,15 @@ impl Jobs {
         if !if_exists.replaces() || !self.is_replaceable(holder.id) {
             return holder;
         }
-        let state =
-            self.change(holder.id, at, |job| job.replace(new, options, if_exists == IfExists::Debounce, at)).state;
-        Submitted { state, index: at.index, ..holder }
+        let restart = if_exists == IfExists::Debounce;
+        let has_rewinds = self.format.has(Feature::Rewinds);
+        let skipped = self.skipped;
+        let job = self.change(holder.id, at, |job| {
+            job.replace(new, options, restart, at);
+            if has_rewinds {
+                job.forget_replaced_moves(new, restart, skipped, at);
+            }
+        });
+        Submitted { state: job.state, index: at.index, ..holder }
     }
 }

@@ -33,7 +33,7 @@ pub(crate) use crate::{
 };
 pub(crate) use bytes::Bytes;
 pub(crate) use raftdeck_state_machine::{
-    Answer, Feature, Key, LogFormat, Service as _, SessionLimits, Skipped, decode_record, digest, encode_record,
+    Answer, Feature, Key, LogFormat, Service as _, SessionLimits, decode_record, digest, encode_record,
 };
 pub(crate) use serde::{Serialize, de::DeserializeOwned};
 pub(crate) use std::sync::Arc;
@@ -239,7 +239,7 @@ pub(crate) fn steps_of_ten(bounds: &mut Bounds) {
 fn format_rows(format: LogFormat) -> Vec<(&'static str, Key, Vec<u8>)> {
     let mut rows = Vec::new();
     if format.has(Feature::SteadyTime) {
-        rows.push(("skipped_time", Key::Number(1), encode_record(&Skipped(0))));
+        rows.push(("skipped_time", Key::Number(1), encode_record(&0_u64)));
     }
     // The row of skipped time alone marks format 4.
     if format > Feature::SteadyTime.since() {

@@ -624,7 +624,9 @@ fn check_job(job: &Job, row: &ModelJob, format: LogFormat) {
     // The model evicts nothing, so it lacks the option that tracks evicted notes. The two machines compare that option.
     let tracks_eviction =
         |option: &JobOption| format.has(Feature::NotesOnDisk) && matches!(option, JobOption::Notes(_));
-    let options: Vec<JobOption> = job.options.iter().filter(|option| !tracks_eviction(option)).cloned().collect();
+    // Nor does the model's time go back, which is the only use of `FixedTime`.
+    let is_modelled = |option: &&JobOption| !tracks_eviction(option) && **option != JobOption::FixedTime;
+    let options: Vec<JobOption> = job.options.iter().filter(is_modelled).cloned().collect();
     assert_eq!(options, row.options, "the options of job {}", job.id);
 }
 
@@ -700,7 +702,7 @@ fn hash_from_scratch(tables: &Tables, meta: Meta) -> u64 {
         sum::<BTreeMap<u8, u64>>(tables, "turns"),
         sum::<Worker>(tables, "workers"),
         sum::<u64>(tables, "handlers"),
-        sum::<Skipped>(tables, "skipped_time"),
+        sum::<u64>(tables, "skipped_time"),
         sum::<Bytes>(tables, "parent_results"),
         sum::<Name>(tables, "rotations"),
     ];

@@ -16,7 +16,7 @@ pub fn outcome(reply: &Reply) -> Option<Outcome> {
         Reply::Keys(reply) => outcome_of_keys(reply),
         Reply::Users(reply) => Some(done_or_refused(reply)),
         Reply::Placement(reply) => Some(done_or_refused(reply)),
-        Reply::Upgraded | Reply::Recorded => None,
+        Reply::Upgraded | Reply::Recorded | Reply::Rewound => None,
     }
 }
 

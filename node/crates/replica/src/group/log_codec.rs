@@ -29,6 +29,9 @@ const UPGRADE: u8 = 124;
 const AUDITED: u8 = 123;
 const RECORD: u8 = 122;
 
+/// The tag of the operation that sets log time back.
+const REWIND: u8 = 121;
+
 /// Returns the log format that all nodes must read before a call enters the log.
 pub(super) fn format(call: &Call<GroupOp>) -> LogFormat {
     match &call.op {
@@ -38,6 +41,7 @@ pub(super) fn format(call: &Call<GroupOp>) -> LogFormat {
         {
             Feature::FailedRetention.since()
         }
+        GroupOp::Rewind(_) => Feature::Rewinds.since(),
         GroupOp::Jobs(_) | GroupOp::Keys(_) | GroupOp::Users(_) | GroupOp::Placement(_) | GroupOp::Record(_) => {
             LogFormat::FLOOR
         }
@@ -64,6 +68,7 @@ impl Serialize for WithoutNote<'_> {
             GroupOp::Placement(op) => serializer.serialize_newtype_variant("Op", PLACEMENT.into(), "Placement", op),
             GroupOp::Upgrade(format) => serializer.serialize_newtype_variant("Op", UPGRADE.into(), "Upgrade", format),
             GroupOp::Record(record) => serializer.serialize_newtype_variant("Op", RECORD.into(), "Record", record),
+            GroupOp::Rewind(offset) => serializer.serialize_newtype_variant("Op", REWIND.into(), "Rewind", offset),
         }
     }
 }
@@ -94,6 +99,7 @@ impl<'de> Visitor<'de> for AnyCall {
             Ok(USERS) => Call::of(GroupOp::Users(content.newtype_variant()?)),
             Ok(PLACEMENT) => Call::of(GroupOp::Placement(content.newtype_variant()?)),
             Ok(RECORD) => Call::of(GroupOp::Record(content.newtype_variant()?)),
+            Ok(REWIND) => Call::of(GroupOp::Rewind(content.newtype_variant()?)),
             Ok(UPGRADE) => {
                 let format: LogFormat = content.newtype_variant()?;
                 if format > LogFormat::NEWEST {

@@ -8,11 +8,10 @@
 //! - If the majority's clocks jump forwards, so does log time. The next entry records how much time really passed on
 //!   the leader's monotonic clock, and leases only count that time ([`raftdeck_state_machine::Skipped`]). A leader's
 //!   first entry also records the elapsed time, measured from the previous entry's arrival or from startup.
-//! - If the majority's clocks are behind log time, log time advances with the leader's monotonic clock. Leases and
-//!   delays therefore end whatever the wall clocks show.
-//! - Log time never goes backwards, or entries would be older than their predecessors. If it is ahead because the
-//!   majority's clocks once were, it runs 10% slower until it is right. Correcting an hour takes ten hours. Meanwhile
-//!   leases last a tenth longer, which workers do not notice. There is no command to reset it, so none can do harm.
+//! - If the majority's clocks are slightly behind log time, log time stands still until they reach it.
+//! - If they are further behind, log time advances with the leader's monotonic clock, so that leases and delays end
+//!   whatever the wall clocks show. If that lasts, the leader sets log time back with an entry. The stamps keep rising,
+//!   and are ahead of log time from then on ([`Machine::stamp_offset_ms`](super::Machine::stamp_offset_ms)).
 //! - A node whose clock is off avoids leading. A leader hands over to a voter with a correct clock, and a follower lets
 //!   the others campaign first. After four election timeouts without a leader, the follower campaigns anyway, and leads
 //!   until another node can. That is safe, because log time does not depend on its clock.
@@ -40,8 +39,11 @@ const FOLLOWER_WAITS_MS: u64 = 4_000;
 /// Pause between two attempts to hand over. Nothing can be proposed during an attempt.
 const HAND_OVER_EVERY_MS: u64 = 10_000;
 
-/// While log time is ahead of the clocks, it loses one millisecond in every `SLOWED_BY`.
-const SLOWED_BY: u64 = 10;
+/// How long the majority's clocks must be behind before log time goes back. A delayed reading looks just the same.
+const REWIND_WAITS_MS: u64 = 1_500;
+
+/// The same if the leader's own clock, whose readings are never delayed, is not behind.
+const DOUBTFUL_REWIND_WAITS_MS: u64 = 10_000;
 
 /// An estimate of a node's wall clock. A delayed reading is always too low, so we use the highest reading of the last
 /// one to two [`WallClock::PERIOD_MS`]. A reading that is [`SKEW_MAX_MS`] lower takes effect immediately, because the
@@ -83,12 +85,24 @@ impl WallClock {
     }
 }
 
+/// The stamp that an entry would have got at `at_ms`.
+#[derive(Clone, Copy, Debug)]
+struct Stamp {
+    stamp_ms: u64,
+    at_ms: u64,
+}
+
 /// A replica's log time, and the clocks that it is derived from. `now_ms` is always the time since the replica started.
 #[derive(Clone, Debug)]
 pub(super) struct LogTime {
-    /// The log time at `at_ms`.
-    log_ms: u64,
-    at_ms: u64,
+    /// The stamp from which this node continues if it leads.
+    last: Stamp,
+    /// The state machine's stamp, and when it got that.
+    applied: Stamp,
+    /// The state machine's stamp offset.
+    offset_ms: u64,
+    /// Since when this leader's log time has been ahead of the majority's clocks.
+    ahead_since_ms: Option<u64>,
     /// The last command in the log was stamped at this value of `now_ms`, or earlier.
     command_at_ms: u64,
     /// The term and the stamp of the last command that this node proposed.
@@ -106,11 +120,14 @@ pub(super) struct LogTime {
 }
 
 impl LogTime {
-    /// Creates the log time of a replica that starts now. `log_ms` is the time of its state machine.
-    pub(super) fn new(log_ms: u64, election_ticks_max: u32) -> LogTime {
+    /// Creates the log time of a replica that starts now. The stamp and its offset are those of its state machine.
+    pub(super) fn new(stamp_ms: u64, offset_ms: u64, election_ticks_max: u32) -> LogTime {
+        let applied = Stamp { stamp_ms, at_ms: 0 };
         LogTime {
-            log_ms,
-            at_ms: 0,
+            last: applied,
+            applied,
+            offset_ms,
+            ahead_since_ms: None,
             command_at_ms: 0,
             proposed: None,
             clocks: BTreeMap::new(),
@@ -139,6 +156,9 @@ impl LogTime {
     /// Forgets the clocks of these nodes.
     pub(super) fn forget(&mut self, is_unknown: impl Fn(NodeId) -> bool) {
         self.clocks.retain(|node, _| !is_unknown(*node));
+        if self.clocks.is_empty() {
+            self.ahead_since_ms = None; // After a pause, the first readings are old ones.
+        }
     }
 
     /// Records that another node's commands may have entered the log.
@@ -191,29 +211,72 @@ impl LogTime {
         self.clock_of(node).is_some_and(|clock| clock.abs_diff(reference) < SKEW_MAX_MS)
     }
 
-    /// Estimates the current log time, assuming that no clock was adjusted since the last [`LogTime::now`].
+    /// Estimates the current stamp, assuming that no clock was adjusted since the last [`LogTime::now`].
     pub(super) fn estimate(&self, now_ms: u64) -> u64 {
-        self.log_ms + (now_ms - self.at_ms)
+        self.last.stamp_ms + (now_ms - self.last.at_ms)
     }
 
-    /// Advances and returns the log time, for a leader to stamp its entries with.
+    /// Returns the stamp for the time that a clock shows now. `started` is as in [`WallClock::started`].
+    fn stamp_of(&self, started: i64, now_ms: u64) -> u64 {
+        now_ms.saturating_add_signed(started).saturating_add(self.offset_ms)
+    }
+
+    /// Advances and returns the stamp for a leader's entries.
     pub(super) fn now(&mut self, membership: &Membership, now_ms: u64) -> u64 {
-        // Follow the majority's clocks (`right`), but never advance more slowly than 90% of real time (`slowed`). If
-        // too few clocks are known, advance with our monotonic clock (`monotonic`).
+        // Follow the majority's clocks (`right`), or wait for them. If they are too far behind for that, or too few are
+        // known, advance with our monotonic clock.
         let monotonic = self.estimate(now_ms);
-        let slowed = monotonic - (now_ms / SLOWED_BY - self.at_ms / SLOWED_BY);
-        let right = self.majority_time(membership).map_or(monotonic, |started| now_ms.saturating_add_signed(started));
-        self.log_ms = right.max(slowed);
-        self.at_ms = now_ms;
-        self.log_ms
+        let stamp_ms = match self.majority_time(membership).map(|started| self.stamp_of(started, now_ms)) {
+            Some(right) if monotonic.saturating_sub(right) < SKEW_MAX_MS => right.max(self.last.stamp_ms),
+            Some(_) | None => monotonic,
+        };
+        self.last = Stamp { stamp_ms, at_ms: now_ms };
+        stamp_ms
     }
 
-    /// Adopts the state machine's log time after entries were applied. A leader keeps its own time if that is later,
-    /// because it stamped these entries a while ago.
-    pub(super) fn applied(&mut self, log_ms: u64, leads: bool, now_ms: u64) {
-        if !leads || self.estimate(now_ms) < log_ms {
-            self.log_ms = log_ms;
-            self.at_ms = now_ms;
+    /// Returns by how much log time is ahead of a majority of the voters' clocks. An unknown clock may be right, so it
+    /// does not count as behind.
+    fn ahead_of_majority_ms(&self, membership: &Membership, now_ms: u64) -> u64 {
+        if membership.voters.is_empty() {
+            return 0;
+        }
+        let latest = membership.majority_value(|voter| self.clock_of(voter).map(Reverse));
+        latest.map_or(0, |Reverse(started)| self.ahead_of_ms(started, now_ms))
+    }
+
+    fn ahead_of_ms(&self, started: i64, now_ms: u64) -> u64 {
+        self.estimate(now_ms).saturating_sub(self.stamp_of(started, now_ms))
+    }
+
+    /// Returns the stamp offset that sets log time back to the majority's clocks, if this node leads and has waited long
+    /// enough. The wait then begins again, in case the entry is lost. Call this at each tick.
+    pub(super) fn take_rewind(&mut self, raft: &Raft, now_ms: u64) -> Option<u64> {
+        let ahead_ms = self.ahead_of_majority_ms(raft.membership(), now_ms);
+        if raft.role() != RoleKind::Leader || ahead_ms < SKEW_MAX_MS {
+            self.ahead_since_ms = None;
+            return None;
+        }
+        let since_ms = *self.ahead_since_ms.get_or_insert(now_ms);
+        let is_own_behind = self.clock_of(raft.id()).is_some_and(|own| self.ahead_of_ms(own, now_ms) >= SKEW_MAX_MS);
+        let waits_ms = if is_own_behind { REWIND_WAITS_MS } else { DOUBTFUL_REWIND_WAITS_MS };
+        if now_ms - since_ms < waits_ms {
+            return None;
+        }
+        self.ahead_since_ms = None;
+        Some(self.offset_ms + ahead_ms)
+    }
+
+    /// Adopts the state machine's stamp offset.
+    pub(super) fn set_offset(&mut self, offset_ms: u64) {
+        self.offset_ms = offset_ms;
+    }
+
+    /// Adopts the state machine's stamp after entries were applied. A leader keeps its own if that is later, because it
+    /// stamped these entries a while ago.
+    pub(super) fn applied(&mut self, stamp_ms: u64, leads: bool, now_ms: u64) {
+        self.applied = Stamp { stamp_ms, at_ms: now_ms };
+        if !leads || self.estimate(now_ms) < stamp_ms {
+            self.last = self.applied;
         }
     }
 
@@ -226,6 +289,8 @@ impl LogTime {
         self.leaderless_ticks = 0;
         if leads {
             self.now(raft.membership(), now_ms); // Advance now: the readings may expire before the next entry.
+        } else {
+            self.last = self.applied; // A time that this node reached as leader, but never logged, may have been wrong.
         }
         let reference = if leads { self.agreed_time(raft.membership()) } else { self.clock_of(leader) };
         let (Some(reference), Some(own)) = (reference, self.clock_of(raft.id())) else { return };
@@ -293,7 +358,7 @@ mod tests {
 
     impl Group {
         fn new() -> Group {
-            Group(LogTime::new(NOON_MS, 60), Membership::from_voters([1, 2, 3].map(NodeId)))
+            Group(LogTime::new(NOON_MS, 0, 60), Membership::from_voters([1, 2, 3].map(NodeId)))
         }
 
         /// Reads these clocks and returns the log time after noon.
@@ -319,16 +384,31 @@ mod tests {
     }
 
     #[test]
-    fn log_time_continues_when_the_clocks_are_behind() {
+    fn stamps_continue_when_the_clocks_are_behind_and_follow_them_after_a_rewind() {
         let mut group = Group::new();
         let clocks = |now_ms| [Some(NOON_MS - HOUR_MS + now_ms); 3];
         assert_eq!(group.at(0, clocks(0)), 0);
-        assert_eq!(group.at(10_000, clocks(10_000)), 9_000);
-        for now_ms in 10_001..=20_000 {
-            group.at(now_ms, clocks(now_ms));
-        }
-        assert_eq!(group.at(20_000, clocks(20_000)), 18_000, "the rate does not depend on the number of readings");
-        assert_eq!(group.at(11 * HOUR_MS, clocks(11 * HOUR_MS)), 10 * HOUR_MS, "log time agrees with the clocks again");
+        assert_eq!(group.at(10_000, clocks(10_000)), 10_000);
+        assert_eq!(group.0.ahead_of_majority_ms(&group.1, 10_000), HOUR_MS);
+        group.0.set_offset(HOUR_MS);
+        assert_eq!(group.0.ahead_of_majority_ms(&group.1, 10_000), 0);
+        assert_eq!(group.at(11_000, clocks(20_000)), 20_000, "a step forwards is not held back");
+    }
+
+    #[test]
+    fn log_time_waits_for_clocks_that_are_slightly_behind() {
+        let mut group = Group::new();
+        let stamps = [0, 400, 800, 1_200].map(|now_ms| group.at(now_ms, [Some(NOON_MS - 700 + now_ms); 3]));
+        assert_eq!(stamps, [0, 0, 100, 500]);
+    }
+
+    #[test]
+    fn one_of_two_known_clocks_does_not_set_log_time_back() {
+        let mut group = Group::new();
+        assert_eq!(group.at(0, [Some(NOON_MS), Some(NOON_MS - HOUR_MS), None]), 0);
+        assert_eq!(group.0.ahead_of_majority_ms(&group.1, 0), 0);
+        group.at(0, [None, None, Some(NOON_MS - 2 * HOUR_MS)]);
+        assert_eq!(group.0.ahead_of_majority_ms(&group.1, 0), HOUR_MS);
     }
 
     #[test]

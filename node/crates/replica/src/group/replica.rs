@@ -135,7 +135,7 @@ impl Replica {
         let unknown_after_ticks = 4 * election_ticks;
         let deposed_after_ticks = u64::from(config.heartbeat_ticks);
         let disk_spaces = DiskSpaces::new(config.election_ticks_max);
-        let log_time = LogTime::new(machine.now_ms(), config.election_ticks_max);
+        let log_time = LogTime::new(machine.stamp_ms(), machine.stamp_offset_ms(), config.election_ticks_max);
         let mut raft = Raft::new(config, found);
         raft.set_origin(machine.service().placement.origin());
         Replica {

@@ -11,8 +11,8 @@ use raftdeck_jobs::{JobEvent, JobRecords, Jobs, Meta, RestoreError, SubmitRefusa
 use raftdeck_keys::Keys;
 use raftdeck_placement::Placement;
 use raftdeck_state_machine::{
-    At, Call, DecodeError, EpochStart, LogFormat, Operation, Persisted, Service, SessionId, SessionOwner, SessionReply,
-    Skipped, decode, encode,
+    At, Call, DecodeError, EpochStart, LogFormat, Operation, Persisted, Rewind, Service, SessionId, SessionOwner,
+    SessionReply, Skipped, decode, encode,
 };
 use raftdeck_users::{
     Users,
@@ -49,6 +49,8 @@ pub enum GroupOp {
     Upgrade(LogFormat),
     /// Adds an audit log entry for something that is not a single operation, such as a bulk action.
     Record(Box<(Note, audit::Outcome)>),
+    /// Sets log time back, by raising the stamp offset to this many milliseconds. Only a leader proposes it.
+    Rewind(u64),
 }
 
 /// The reply to an operation. Replies from the machine itself, such as those about sessions, are in `Jobs`.
@@ -60,6 +62,7 @@ pub enum Reply {
     Placement(Box<Result<(), raftdeck_placement::Refusal>>),
     Upgraded,
     Recorded,
+    Rewound,
 }
 
 impl GroupOp {
@@ -73,7 +76,7 @@ impl GroupOp {
                     | raftdeck_placement::Op::RecordFiles(_)
             ),
             Self::Upgrade(_) => true,
-            Self::Jobs(_) | Self::Keys(_) | Self::Users(_) | Self::Record(_) => false,
+            Self::Jobs(_) | Self::Keys(_) | Self::Users(_) | Self::Record(_) | Self::Rewind(_) => false,
         }
     }
 
@@ -113,6 +116,7 @@ impl fmt::Display for GroupOp {
             Self::Placement(op) => op.fmt(f),
             Self::Upgrade(format) => write!(f, "begin log format {}", format.0),
             Self::Record(_) => f.write_str("add to the audit log"),
+            Self::Rewind(_) => f.write_str("time goes back with the clocks"),
         }
     }
 }
@@ -142,6 +146,10 @@ impl Operation for GroupOp {
         if let Self::Upgrade(format) = self { Some(*format) } else { None }
     }
 
+    fn raises_stamp_offset(&self) -> Option<u64> {
+        if let Self::Rewind(offset_ms) = self { Some(*offset_ms) } else { None }
+    }
+
     fn request_digest(&self) -> u64 {
         match self {
             Self::Jobs(op) => op.request_digest(),
@@ -150,6 +158,7 @@ impl Operation for GroupOp {
             Self::Placement(op) => raftdeck_state_machine::digest(op),
             Self::Upgrade(format) => raftdeck_state_machine::digest(format),
             Self::Record(record) => raftdeck_state_machine::digest(record),
+            Self::Rewind(offset_ms) => raftdeck_state_machine::digest(offset_ms),
         }
     }
 
@@ -159,7 +168,7 @@ impl Operation for GroupOp {
             Self::Keys(op) => op.weight_bytes(),
             Self::Users(op) => encode(op, 64).len(),
             Self::Placement(op) => encode(op, 64).len(),
-            Self::Upgrade(_) => 0,
+            Self::Upgrade(_) | Self::Rewind(_) => 0,
             Self::Record(record) => record.0.request.len(),
         }
     }
@@ -168,7 +177,12 @@ impl Operation for GroupOp {
         match self {
             Self::Jobs(op) => op.free_space_percent(),
             Self::Keys(op) if op.adds() => 100,
-            Self::Keys(_) | Self::Users(_) | Self::Placement(_) | Self::Upgrade(_) | Self::Record(_) => 0,
+            Self::Keys(_)
+            | Self::Users(_)
+            | Self::Placement(_)
+            | Self::Upgrade(_)
+            | Self::Record(_)
+            | Self::Rewind(_) => 0,
         }
     }
 
@@ -236,6 +250,7 @@ impl State {
             GroupOp::Users(op) => Reply::Users(Box::new(self.users.apply(op, at))),
             GroupOp::Placement(op) => Reply::Placement(Box::new(self.placement.apply(op))),
             GroupOp::Upgrade(_) => Reply::Upgraded,
+            GroupOp::Rewind(_) => Reply::Rewound,
             GroupOp::Record(record) => {
                 let (note, outcome) = &**record;
                 self.audit.add(note, outcome.clone(), at);
@@ -340,7 +355,8 @@ impl Service for State {
         match reply {
             Reply::Jobs(reply) => Jobs::keep_reply(reply),
             Reply::Keys(reply) => Some([&[KEYS], &encode(reply, 64)[..]].concat()),
-            Reply::Users(_) | Reply::Placement(_) | Reply::Upgraded | Reply::Recorded => None, // These calls have no session.
+            // These calls have no session.
+            Reply::Users(_) | Reply::Placement(_) | Reply::Upgraded | Reply::Recorded | Reply::Rewound => None,
         }
     }
 
@@ -413,6 +429,10 @@ impl Service for State {
     fn set_skipped(&mut self, skipped: Skipped) {
         self.jobs.set_skipped(skipped);
         self.keys.set_skipped(skipped);
+    }
+
+    fn rewind(&mut self, rewind: Rewind) {
+        self.jobs.rewind(rewind);
     }
 
     fn set_format(&mut self, format: LogFormat) {

@@ -38,6 +38,7 @@ pub(crate) const BOUNDED_TABLES: &[&str] = &[
     "log_format",
     "origins",
     "placement",
+    "rewinds",
     "skipped_time",
 ];
 

@@ -1,19 +1,34 @@
 //! Checks log time, the replicated clock that decides when delays end. Log time may only run ahead of virtual time as
-//! far as the clocks of a majority did, as observed by one node at about the same moment.
+//! far as the clocks of a majority did, as observed by one node at about the same moment. Once all clocks are right,
+//! log time must be right too, and nothing may wait for a time that was taken back.
 
 use std::collections::BTreeMap;
 
+use raftdeck_jobs::{Job, JobState};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::Input;
 
 use super::{Cluster, EPOCH_MS, Scheduled};
-use crate::violation::Violation;
+use crate::{load::operator::EACH_SECOND, violation::Violation};
 
 /// A node treats clock readings that differ by less than this as equal.
 const SLACK_MS: i64 = 2_000;
 
+/// No simulated client asks for a longer delay or expiry.
+const DELAY_MS_MAX: u64 = 2_000;
+
 /// How long [`Cluster::flash_clock`] lasts: several heartbeats.
 pub(super) const FLASH_US: u64 = 300_000;
+
+/// Returns how far ahead a job's run-at time can rightly be.
+fn longest_wait_ms(job: &Job) -> u64 {
+    match job.state {
+        JobState::Available | JobState::Running => 0,
+        _ if job.attempt == 0 => DELAY_MS_MAX,
+        // The default backoff, with its jitter.
+        _ => (u64::from(job.attempt).pow(4) + 15) * 1_100,
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Readings {
@@ -80,6 +95,39 @@ impl Cluster {
                 |voter| readings.range((voter, 0)..=(voter, i64::MAX)).next_back().map_or(0, |((_, ms), _)| *ms);
             self.readings.allowed_ms = self.readings.allowed_ms.max(membership.majority_value(largest_lead));
         }
+    }
+
+    /// Checks the leader's state some seconds after all clocks were corrected and an entry was committed.
+    pub(crate) fn check_time_is_right(&self) -> Result<(), Violation> {
+        let Some(node) = self.leader() else { return Ok(()) };
+        let machine = self.replica(node).expect("a leader is up").machine();
+        let ahead_ms = self.ahead_ms(machine.now_ms());
+        if ahead_ms > SLACK_MS {
+            return Err(Violation::TimeAhead { node, ahead_ms, allowed_ms: 0 });
+        }
+        let broken = |evidence| Err(Violation::Feature { invariant: "nothing waits for a false future", evidence });
+        let jobs = &machine.service().jobs;
+        for job in jobs.live() {
+            let wait_ms = job.run_at_ms.saturating_sub(machine.now_ms());
+            let expiry_ms = job.expires_at_ms().unwrap_or(0).saturating_sub(machine.now_ms());
+            if wait_ms > longest_wait_ms(&job) || expiry_ms > DELAY_MS_MAX {
+                let (id, state) = (job.id, job.state);
+                return broken(format!("job {id} is {state}, due in {wait_ms} ms, and expires in {expiry_ms} ms"));
+            }
+        }
+        for (name, _, state) in jobs.schedules_after("").filter(|(name, ..)| *name == EACH_SECOND) {
+            let wait_ms = state.next_ms.unwrap_or(0).saturating_sub(machine.now_ms());
+            if wait_ms > 1_000 {
+                return broken(format!("schedule {name} runs next in {wait_ms} ms"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns how often log time has gone back, according to the leader.
+    pub(crate) fn rewinds(&self) -> u64 {
+        let leader = self.leader().and_then(|leader| self.replica(leader));
+        leader.map_or(0, |replica| replica.machine().service().jobs.rewinds().count() as u64)
     }
 
     /// Checks a node's log time after a round.

@@ -61,7 +61,7 @@ pub(crate) struct Checks {
 struct NodeHistory {
     term: Term,
     commit: Index,
-    now_ms: u64,
+    stamp_ms: u64,
     /// The applied index at which the node's state was last compared with the others.
     compared: Option<u64>,
     /// While the node is the leader: its term, and the index and term of its last entry.
@@ -81,7 +81,7 @@ impl Checks {
         *history = NodeHistory {
             term,
             commit: Index(0),
-            now_ms: 0,
+            stamp_ms: 0,
             compared: None,
             leader_log_end: None,
             sent_term: (storage, sent_term),
@@ -113,7 +113,7 @@ impl Checks {
         self.committed = Vec::new();
         self.committed_in = Vec::new();
         self.base = start;
-        self.nodes.values_mut().for_each(|history| history.now_ms = 0);
+        self.nodes.values_mut().for_each(|history| history.stamp_ms = 0);
     }
 
     pub(crate) fn base(&self) -> &LogStart {
@@ -185,11 +185,11 @@ impl Checks {
         }
         let (last, last_term) = raft.log().last();
         let history = self.nodes.entry(node).or_default();
-        let now_ms = if raft.commit() < self.base.index { 0 } else { replica.machine().now_ms() };
+        let stamp_ms = if raft.commit() < self.base.index { 0 } else { replica.machine().stamp_ms() };
         for (what, from, to) in [
             ("term", history.term.0, raft.term().0),
             ("commit index", history.commit.0, raft.commit().0),
-            ("machine's time", history.now_ms, now_ms),
+            ("machine's stamp", history.stamp_ms, stamp_ms),
         ] {
             if to < from {
                 return Err(Violation::Fell { node, what, from, to });
@@ -213,7 +213,7 @@ impl Checks {
         history.compared = Some(applied);
         let first_unchecked = history.commit.max(self.base.index).next();
         let leader_log_end = leads.then_some((raft.term(), last, last_term));
-        *history = NodeHistory { term: raft.term(), commit: raft.commit(), now_ms, leader_log_end, ..*history };
+        *history = NodeHistory { term: raft.term(), commit: raft.commit(), stamp_ms, leader_log_end, ..*history };
         // Match indexes must not decrease, and newly committed entries must equal those committed by other nodes.
         self.check_match_indexes(node, replica)?;
         for entry in raft.log().range(first_unchecked, raft.commit()) {

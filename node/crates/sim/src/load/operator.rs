@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftdeck_jobs::{
     Cancel, CatchUp, ClaimedJob, ClockChange, Cron, Delete, Fire, Job, JobId, JobOption, JobState, NewJob, Op, Overlap,
     PauseOutcome, PauseQueue, Purge, Reply, Requeue, Retry, RetryOutcome, Schedule, SetSchedule, Zone,
+    limits::SMALL_REWIND_MS,
 };
 use raftdeck_raft::{Index, NodeId};
 use raftdeck_replica::group::{Applied, Machine, Refused, Replica, Ticket};
@@ -38,7 +39,7 @@ const RETRY_CANDIDATES_MAX: usize = 8;
 const SALT: u64 = 0x6f70_6572_6174_6f72;
 
 /// The name of the schedule and of its jobs' handler. No worker has this handler.
-const EACH_SECOND: &str = "each-second";
+pub(crate) const EACH_SECOND: &str = "each-second";
 
 /// A seed's operator, and the answers that it has received.
 #[derive(Debug)]
@@ -167,10 +168,15 @@ impl Operator {
     pub(crate) fn check_fired_once(node: NodeId, machine: &Machine) -> Result<(), Violation> {
         let jobs = &machine.service().jobs;
         let history: Vec<(u64, Fire)> = jobs.schedule_history(EACH_SECOND).collect();
+        let planned_ms = jobs.schedule(EACH_SECOND).and_then(|(_, state)| state.next_ms);
         for pair in history.windows(2) {
             let [(time_ms, fire), (next_ms, _)] = *pair else { continue };
-            // Entries must be one second apart, unless an entry records missed times.
-            if fire != Fire::Missed && next_ms != time_ms + 1000 {
+            // Entries must be one second apart, unless an entry records missed times. The history also has a gap where
+            // log time turned back, and another ahead of the schedule.
+            let gap = time_ms..=next_ms;
+            let has_turned = jobs.rewinds().any(|rewind| gap.contains(&rewind.left_at_ms()));
+            let is_ahead = planned_ms.is_some_and(|planned_ms| time_ms < planned_ms && planned_ms < next_ms);
+            if fire != Fire::Missed && !has_turned && !is_ahead && next_ms != time_ms + 1000 {
                 return Err(Violation::TimeLost { node, time_ms: time_ms + 1000, next_ms });
             }
         }
@@ -180,7 +186,13 @@ impl Operator {
         });
         let submitted: BTreeSet<JobId> = submitted.collect();
         // Only look for surplus jobs. Some submitted ones are no longer live, because the operator cancelled them.
-        let surplus = jobs.live().filter(|job| job.handler == EACH_SECOND && !submitted.contains(&job.id)).count();
+        // A time runs again if a large step back has crossed it since.
+        let may_repeat = |job: &Job| {
+            let mut large = jobs.rewinds().filter(|rewind| rewind.by_ms >= SMALL_REWIND_MS);
+            large.any(|rewind| job.submit_index < rewind.index && job.submitted_at_ms > rewind.to_ms)
+        };
+        let scheduled = jobs.live().filter(|job| job.handler == EACH_SECOND);
+        let surplus = scheduled.filter(|job| !submitted.contains(&job.id) && !may_repeat(job)).count();
         match surplus {
             0 => Ok(()),
             _ => Err(Violation::DoneTwice { what: "a time of a schedule".into(), times: 1 + surplus, node }),

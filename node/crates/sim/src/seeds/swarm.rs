@@ -8,7 +8,8 @@
 //!    that does nothing would pass.
 //! 3. *Recovery.* Everything is healed. There must be one leader, and all members must have the same log and state,
 //!    with every acknowledged job. Every learner must be promoted, every queue resumed and every caller answered. After
-//!    that the term must stay the same, and a delayed job must become available on time.
+//!    that the term must stay the same, and a delayed job must become available on time. Log time must have
+//!    returned to the clocks.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -154,6 +155,7 @@ impl SeedRun<'_> {
         self.counts.faults.extend(self.cluster.message_faults());
         self.counts.reached.extend(self.watchers.iter().flat_map(|watchers| &watchers.reached));
         self.counts.reached.insert("snapshot-lost", self.cluster.snapshots_lost());
+        self.counts.reached.insert("time-went-back", self.cluster.rewinds());
         self.counts.reached.insert("caller-left", self.cluster.requests_dropped());
     }
 
@@ -430,6 +432,7 @@ impl SeedRun<'_> {
             return Err(Violation::NotSettled { waited_ms: STABLE_US / 1000, healed: "everything".into(), why });
         }
         self.check_delayed_job()?;
+        self.cluster.check_time_is_right()?;
         self.cluster.all_answered()?;
         self.cluster.check_nothing_lost()
     }

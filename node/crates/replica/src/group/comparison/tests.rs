@@ -169,6 +169,7 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
         machine.apply(machine.applied() + 1, &Command::of_call(0, Call::of(op).by("u")));
     }
     machine.apply(machine.applied() + 1, &Command::of(0, PlacementOp::Hold(true), None));
+    machine.apply(machine.applied() + 1, &Command::of(0, GroupOp::Rewind(5_000), None));
     machine.await_epoch(1);
     for changes in machine.take_changes().tables {
         unused.remove(changes.schema.table);

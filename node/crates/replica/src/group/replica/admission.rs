@@ -188,7 +188,11 @@ impl Replica {
         let full = match &call.op {
             GroupOp::Jobs(op) => state.jobs.limit_reached(op, call.user.as_deref(), memory_bytes).map(Full::Jobs),
             GroupOp::Keys(op) => self.guard.limit_reached(&state.keys, op, memory_bytes),
-            GroupOp::Users(_) | GroupOp::Placement(_) | GroupOp::Upgrade(_) | GroupOp::Record(_) => None,
+            GroupOp::Users(_)
+            | GroupOp::Placement(_)
+            | GroupOp::Upgrade(_)
+            | GroupOp::Record(_)
+            | GroupOp::Rewind(_) => None,
         };
         full.map_or(Ok(()), |full| Err(Refused::Full(full)))
     }

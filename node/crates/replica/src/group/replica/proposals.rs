@@ -83,13 +83,14 @@ impl Replica {
             && self.tick_due_ms().is_some_and(|due_ms| due_ms <= self.stamp_ms(now_ms))
     }
 
-    /// Returns the log time at which the next tick entry is due.
+    /// Returns the stamp at which the next tick entry is due.
     pub(super) fn tick_due_ms(&self) -> Option<u64> {
         if self.comparison.is_behind(Index(self.machine.applied())) || self.machine.awaits_epoch() {
             return Some(0);
         }
         let retention_due_ms = self.retention_due_ms.filter(|due_ms| *due_ms > self.machine.now_ms());
-        self.machine.service().next_due_ms().into_iter().chain(retention_due_ms).min()
+        let due_ms = self.machine.service().next_due_ms().into_iter().chain(retention_due_ms).min()?;
+        Some(due_ms.saturating_add(self.machine.stamp_offset_ms()))
     }
 
     /// Sets the log time by which retention needs another entry. Finished jobs only age through entries.
@@ -97,9 +98,19 @@ impl Replica {
         self.retention_due_ms = due_ms;
     }
 
-    /// Returns the log time with which to stamp an entry that is proposed now.
+    /// Proposes to set log time back, if the majority's clocks are behind it and all nodes can read that entry.
+    pub(super) fn propose_rewind(&mut self, proposals: &mut Vec<ProposedEntry>, now_ms: u64) {
+        let offset_ms = self.log_time.take_rewind(&self.raft, now_ms);
+        if let Some(offset_ms) = offset_ms
+            && self.support(Feature::Rewinds).is_all()
+        {
+            self.add_to_proposals(proposals, now_ms, None, Call::of(GroupOp::Rewind(offset_ms)));
+        }
+    }
+
+    /// Returns the stamp for an entry that is proposed now.
     pub(super) fn stamp_ms(&mut self, now_ms: u64) -> u64 {
-        self.log_time.now(self.raft.membership(), now_ms).max(self.machine.now_ms())
+        self.log_time.now(self.raft.membership(), now_ms).max(self.machine.stamp_ms())
     }
 
     /// Adds a call to the last proposal, or to a new proposal if the last one is full or cannot take this call.

@@ -62,8 +62,8 @@ impl Replica {
         let Some(session) = retryable_session(call) else { return false };
         if let Some(Answer { index, reply }) = self.machine.cached_answer(session, &call.op) {
             // Only an entry can renew or end a session, so the retry goes through the log if the session is old.
-            let stamp_ms = self.stamp_ms(now_ms);
-            if self.is_idle_for(session, SESSION_TTL_MS / 2, stamp_ms) {
+            let log_ms = self.stamp_ms(now_ms) - self.machine.stamp_offset_ms();
+            if self.is_idle_for(session, SESSION_TTL_MS / 2, log_ms) {
                 return false;
             }
             effects.replies.push((ticket, Ok(Applied { index: Index(index), reply })));

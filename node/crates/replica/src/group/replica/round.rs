@@ -28,7 +28,7 @@ impl Replica {
     ) -> Effects {
         let mut effects = Effects::default();
         let mut proposals = Vec::new();
-        let log_ms = self.machine.now_ms();
+        let stamp_ms = self.machine.stamp_ms();
         // Feed the inputs to the core. Requests are only collected in `proposals`, so that they can share entries.
         for input in inputs {
             match input {
@@ -55,6 +55,7 @@ impl Replica {
                     let applied = Index(self.machine.applied());
                     self.long_polls.sweep(1, &mut is_gone);
                     self.long_polls.expire(&self.raft, applied, self.ticks, &mut effects.replies);
+                    self.propose_rewind(&mut proposals, now_ms);
                     if self.needs_tick_entry(now_ms, &proposals) {
                         self.add_to_proposals(&mut proposals, now_ms, None, Call::of(GroupOp::TICK));
                     }
@@ -141,8 +142,9 @@ impl Replica {
         // Append the proposals, then apply whatever has been committed.
         self.propose(proposals, now_ms, &mut effects);
         self.execute(&mut effects);
-        if self.machine.now_ms() > log_ms {
-            self.log_time.applied(self.machine.now_ms(), self.raft.role() == RoleKind::Leader, now_ms);
+        self.log_time.set_offset(self.machine.stamp_offset_ms());
+        if self.machine.stamp_ms() != stamp_ms {
+            self.log_time.applied(self.machine.stamp_ms(), self.raft.role() == RoleKind::Leader, now_ms);
         }
         effects
     }
@@ -171,8 +173,8 @@ impl Replica {
             return Some(1); // This leader may have to hand over.
         }
         let long_poll_ticks = self.long_polls.first_deadline().map(|tick| tick.saturating_sub(self.ticks));
-        let log_ms = self.log_time.estimate(now_ms);
-        let machine_ticks = self.tick_due_ms().map(|due_ms| due_ms.saturating_sub(log_ms).div_ceil(tick_ms));
+        let stamp_ms = self.log_time.estimate(now_ms);
+        let machine_ticks = self.tick_due_ms().map(|due_ms| due_ms.saturating_sub(stamp_ms).div_ceil(tick_ms));
         long_poll_ticks.into_iter().chain(machine_ticks).min()
     }
 

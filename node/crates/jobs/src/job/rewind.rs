@@ -1,0 +1,173 @@
+//! Adjusts a job's times after log time has gone back.
+//!
+//! A delay, a backoff or an expiry is a duration. If it began later than the corrected time, we move it back with the
+//! clocks, so that it keeps its length. A run-at time that a client gave stays as it is.
+//!
+//! The step back may itself be the error, as when a machine boots with its clock in 1970. The job therefore remembers
+//! how far it was moved. If log time has jumped forwards by about as much when the job next changes, the job gets its
+//! original times back.
+
+use raftdeck_state_machine::{At, Rewind, Skipped};
+use raftdeck_types::JobState;
+use serde::{Deserialize, Serialize};
+
+use super::{HistoryKind, Job, new_job::NewJob, options::JobOption, unique::IfExists};
+
+/// How far a job's times have been moved back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Moved {
+    /// This has been subtracted from the run-at time.
+    wait_ms: u64,
+    /// [`Job::expires_at_ms`] subtracts this.
+    pub(super) expiry_ms: u64,
+    /// The skipped time as of the last move.
+    skipped: Skipped,
+}
+
+/// Returns how far a step back moves a duration that began at `start`, and was already moved by `moved_ms`.
+fn distance_ms(start: At, moved_ms: u64, rewind: &Rewind) -> u64 {
+    let ahead_ms = start.now_ms.saturating_sub(moved_ms).saturating_sub(rewind.to_ms);
+    if start.index < rewind.index && ahead_ms > 0 { ahead_ms.max(rewind.by_ms) } else { 0 }
+}
+
+impl Job {
+    pub(super) fn moved(&self) -> Moved {
+        let moved = self.options.iter().find_map(|option| match option {
+            JobOption::Moved(moved) => Some(*moved),
+            _ => None,
+        });
+        moved.unwrap_or_default()
+    }
+
+    fn set_moved(&mut self, moved: Moved) {
+        if moved.wait_ms == 0 && moved.expiry_ms == 0 {
+            self.options.remove(|option| matches!(option, JobOption::Moved(_)));
+        } else {
+            self.options.set(JobOption::Moved(moved));
+        }
+    }
+
+    /// Records whether the run-at time, which was just taken from `new`, is a point in time that the client chose. The
+    /// jitter of a scheduled run counts as a delay.
+    pub(crate) fn record_fixed_time(&mut self, new: &NewJob, at: At) {
+        let is_fixed = new.run_at_ms.is_some_and(|run_at_ms| run_at_ms > at.now_ms);
+        if is_fixed && self.options.scheduled().is_none() {
+            self.options.set(JobOption::FixedTime);
+        } else {
+            self.options.remove(|option| *option == JobOption::FixedTime);
+        }
+    }
+
+    /// Forgets the moves of the times that [`Job::replace`] has just set.
+    pub(crate) fn forget_replaced_moves(&mut self, new: &NewJob, restart: bool, skipped: Skipped, at: At) {
+        if restart {
+            self.record_fixed_time(new, at);
+            self.set_moved(Moved::default());
+        }
+        let mut moved = self.moved();
+        // An expiry counts from the submit, which may lie in a time that was taken back.
+        moved.expiry_ms = self.submitted_at_ms.saturating_sub(at.now_ms);
+        self.set_moved(Moved { skipped, ..moved });
+    }
+
+    /// Returns when the last event of a kind happened. Such an event is never evicted, so all replicas have it.
+    fn last_event(&self, what: HistoryKind) -> Option<At> {
+        let event = self.history.iter().rfind(|event| event.what == what)?;
+        Some(At { index: event.index, now_ms: event.at_ms })
+    }
+
+    fn submitted(&self) -> At {
+        At { index: self.submit_index, now_ms: self.submitted_at_ms }
+    }
+
+    /// Returns the moment from which the run-at time was measured, or `None` if the client chose that time.
+    fn start_of_wait(&self) -> Option<At> {
+        use HistoryKind::{Failed, LeaseExpired, Replaced, Retried, Snoozed, TimedOut, Unblocked, Unsuspended};
+        let mut starts = Vec::new();
+        if !self.options.iter().any(|option| *option == JobOption::FixedTime) {
+            starts.push(self.submitted());
+            starts.extend([Failed, LeaseExpired, TimedOut, Snoozed].map(|what| self.last_event(what)).iter().flatten());
+            if self.options.unique().is_some_and(|unique| unique.if_exists == IfExists::Debounce) {
+                starts.extend(self.last_event(Replaced));
+            }
+        }
+        // These events may set the run-at time to their own time.
+        let run_at_ms = self.run_at_ms.saturating_add(self.moved().wait_ms);
+        let releases = [Unblocked, Unsuspended, Retried].into_iter().filter_map(|what| self.last_event(what));
+        starts.extend(releases.filter(|release| release.now_ms == run_at_ms));
+        // A job that was due when it was suspended must be due when it is unsuspended.
+        if self.state == JobState::Suspended {
+            starts.extend(self.last_event(HistoryKind::Suspended).filter(|suspended| suspended.now_ms >= run_at_ms));
+        }
+        starts.into_iter().max_by_key(|start| start.index)
+    }
+
+    /// Returns whether the run-at time is still to be waited for. Otherwise it only gives the job's place in its queue.
+    fn awaits_run_at(&self) -> bool {
+        !matches!(self.state, JobState::Available | JobState::Running)
+    }
+
+    /// Returns how far a step back moves the job's wait, and how far its expiry.
+    fn distances_ms(&self, rewind: &Rewind) -> (u64, u64) {
+        let moved = self.moved();
+        let wait = self.start_of_wait().filter(|_| self.awaits_run_at());
+        let expiry = self.expires_at_ms().map(|_| self.last_event(HistoryKind::Replaced).unwrap_or(self.submitted()));
+        (
+            wait.map_or(0, |start| distance_ms(start, moved.wait_ms, rewind)),
+            expiry.map_or(0, |start| distance_ms(start, moved.expiry_ms, rewind)),
+        )
+    }
+
+    /// Returns whether [`Job::rewind`] may change the job.
+    pub(crate) fn needs_rewind(&self, rewind: &Rewind) -> bool {
+        let is_queued_in_future = !self.awaits_run_at() && self.run_at_ms > rewind.to_ms;
+        is_queued_in_future || self.moved() != Moved::default() || self.distances_ms(rewind) != (0, 0)
+    }
+
+    /// Adjusts the job's times to a step back.
+    pub(crate) fn rewind(&mut self, rewind: &Rewind) {
+        self.restore_times(rewind.skipped.plus(rewind.by_ms));
+        if !self.awaits_run_at() {
+            // A job that is due stays due, and must not fall behind the jobs that are submitted from now on.
+            self.run_at_ms = self.run_at_ms.min(rewind.to_ms);
+        }
+        let (wait_ms, expiry_ms) = self.distances_ms(rewind);
+        if wait_ms == 0 && expiry_ms == 0 {
+            return;
+        }
+        let wait_ms = wait_ms.min(self.run_at_ms);
+        self.run_at_ms -= wait_ms;
+        let before = self.moved();
+        self.set_moved(Moved {
+            wait_ms: before.wait_ms + wait_ms,
+            expiry_ms: before.expiry_ms.saturating_add(expiry_ms),
+            skipped: rewind.skipped,
+        });
+    }
+
+    /// Takes back each move that log time has since reversed by nine tenths or more, as far as log time has reversed it.
+    pub(crate) fn restore_times(&mut self, skipped: Skipped) {
+        let before = self.moved();
+        let forwards_ms = skipped.ahead_of(before.skipped);
+        let remaining_ms = |moved_ms: u64| {
+            let is_reversed = forwards_ms >= moved_ms - moved_ms / 10;
+            if is_reversed { moved_ms.saturating_sub(forwards_ms) } else { moved_ms }
+        };
+        let moved = Moved { wait_ms: remaining_ms(before.wait_ms), expiry_ms: remaining_ms(before.expiry_ms), skipped };
+        if (moved.wait_ms, moved.expiry_ms) == (before.wait_ms, before.expiry_ms) {
+            return;
+        }
+        if self.awaits_run_at() {
+            self.run_at_ms = self.run_at_ms.saturating_add(before.wait_ms - moved.wait_ms);
+        }
+        self.set_moved(moved);
+    }
+
+    /// Forgets the move of a wait that is over, so that a later run-at time is not taken for a moved one.
+    pub(crate) fn forget_ended_wait(&mut self) {
+        let moved = self.moved();
+        if moved.wait_ms > 0 && !self.awaits_run_at() {
+            self.set_moved(Moved { wait_ms: 0, ..moved });
+        }
+    }
+}

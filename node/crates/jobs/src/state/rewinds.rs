@@ -1,0 +1,179 @@
+//! Remembers the steps of log time backwards, and adjusts the state to each of them.
+//!
+//! | what | after a step back |
+//! | -- | -- |
+//! | schedules | are planned again from the corrected time. `firing.rs` decides whether a time may run twice |
+//! | delays, backoffs, expiries | are moved if they began later than the corrected time (`job/rewind.rs`) |
+//! | rate windows, unique periods | keep their length, because they use [`Rewinds::forward_ms`] |
+//! | leases, timeouts, registrations, idempotency keys | keep their length, because they use steady time |
+//!
+//! There may be millions of jobs, so each tick *sweeps* over a bounded number of schedules and jobs.
+
+use raftdeck_state_machine::{At, Rewind, Table, Tracked, footprint};
+use raftdeck_types::{JobId, Name};
+use serde::{Deserialize, Serialize};
+
+use super::Jobs;
+use crate::limits::REWINDS_KEPT;
+
+/// A longer step discards the statistics, like a restart. They cover the last minutes, which now lie in the future.
+const STATISTICS_SURVIVE_MS: u64 = 60_000;
+
+/// A step back, and how far the state has been adjusted to it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct RewindRow {
+    rewind: Rewind,
+    /// The sum of this step and all earlier ones.
+    total_ms: u64,
+    /// The jobs below this id were submitted before the step.
+    next_id: JobId,
+    /// The schedules after this name are still to be planned.
+    schedules_after: Option<Name>,
+    /// The jobs below this id are still to be adjusted. The newest go first, since they are most likely to need it.
+    jobs_before: Option<JobId>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct RewindTable;
+
+impl Table for RewindTable {
+    const NAME: &'static str = "rewinds";
+    /// The index of the step's entry.
+    type Key = u64;
+    type Value = RewindRow;
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Rewinds {
+    pub(crate) table: Tracked<RewindTable>,
+}
+
+footprint!(Rewinds { table });
+
+/// Gives each job a time that never decreases with its id. That is its submit time, unless log time went back below it.
+#[derive(Clone, Debug)]
+pub struct SubmitOrder {
+    /// For each step back, the first job after it and the corrected time.
+    steps: Vec<(JobId, u64)>,
+}
+
+impl SubmitOrder {
+    /// Returns whether every job's time is its submit time.
+    #[must_use]
+    pub fn is_by_submit_time(&self) -> bool {
+        self.steps.is_empty()
+    }
+
+    #[must_use]
+    pub fn time_ms(&self, job: JobId, submitted_at_ms: u64) -> u64 {
+        let later = self.steps.iter().filter(|(next_id, _)| job < *next_id);
+        later.map(|(_, to_ms)| *to_ms).fold(submitted_at_ms, u64::min)
+    }
+}
+
+impl Rewinds {
+    fn rows(&self) -> impl Iterator<Item = &RewindRow> {
+        self.table.iter().map(|(_, row)| row)
+    }
+
+    fn total_ms(&self) -> u64 {
+        self.rows().last().map_or(0, |row| row.total_ms)
+    }
+
+    /// Converts log time to *forward time*, which follows the clocks forwards but not backwards.
+    pub(crate) fn forward_ms(&self, log_ms: u64) -> u64 {
+        log_ms.saturating_add(self.total_ms())
+    }
+
+    /// Converts forward time to log time.
+    pub(crate) fn log_ms(&self, forward_ms: u64) -> u64 {
+        forward_ms.saturating_sub(self.total_ms())
+    }
+
+    /// Returns the last step that went back across a time.
+    pub(crate) fn last_across(&self, time_ms: u64) -> Option<Rewind> {
+        let all = self.rows().map(|row| row.rewind);
+        all.filter(|rewind| rewind.to_ms < time_ms && time_ms <= rewind.left_at_ms()).last()
+    }
+
+    pub(crate) fn has_unplanned_schedules(&self) -> bool {
+        self.rows().any(|row| row.schedules_after.is_some())
+    }
+
+    pub(crate) fn has_unadjusted_jobs(&self) -> bool {
+        self.rows().any(|row| row.jobs_before.is_some())
+    }
+}
+
+impl Jobs {
+    /// Returns the recent steps of log time backwards, oldest first.
+    pub fn rewinds(&self) -> impl Iterator<Item = Rewind> {
+        self.rewinds.rows().map(|row| row.rewind)
+    }
+
+    pub fn submit_order(&self) -> SubmitOrder {
+        SubmitOrder { steps: self.rewinds.rows().map(|row| (row.next_id, row.rewind.to_ms)).collect() }
+    }
+
+    /// Records a step back. The following ticks adjust the state to it.
+    pub(crate) fn begin_rewind(&mut self, rewind: Rewind) {
+        let row = RewindRow {
+            rewind,
+            total_ms: self.rewinds.total_ms().saturating_add(rewind.by_ms),
+            next_id: self.next_id,
+            schedules_after: (!self.schedules.table.is_empty()).then(Name::default),
+            jobs_before: (self.live.len() > 0).then_some(self.next_id),
+        };
+        self.rewinds.table.insert(rewind.index, row);
+        let oldest = self.rewinds().next().filter(|_| self.rewinds.table.len() > REWINDS_KEPT);
+        if let Some(oldest) = oldest {
+            self.rewinds.table.remove(&oldest.index);
+        }
+        if rewind.by_ms > STATISTICS_SURVIVE_MS {
+            self.statistics = Default::default();
+        }
+    }
+
+    /// Takes one step of the oldest sweep over the schedules, and one of the oldest sweep over the jobs.
+    pub(crate) fn continue_rewinds(&mut self, at: At) {
+        let unplanned = self.rewinds.rows().find_map(|row| Some((row.rewind, row.schedules_after.clone()?)));
+        if let Some((rewind, after)) = unplanned {
+            let rest = self.rewind_schedules(&rewind, &after);
+            self.rewinds.table.get_mut(&rewind.index).expect("found above").schedules_after = rest;
+        }
+        let unadjusted = self.rewinds.rows().find_map(|row| Some((row.rewind, row.jobs_before?)));
+        if let Some((rewind, before)) = unadjusted {
+            let rest = self.rewind_jobs(&rewind, before, at);
+            self.rewinds.table.get_mut(&rewind.index).expect("found above").jobs_before = rest;
+        }
+    }
+
+    /// Plans the next schedules from the corrected time. Returns where to continue, if more may follow.
+    fn rewind_schedules(&mut self, rewind: &Rewind, after: &Name) -> Option<Name> {
+        let maximum = self.moves_max() as usize;
+        let states = self.schedules.states.after(after).take(maximum);
+        let states = Vec::from_iter(states.map(|(name, state)| (name.clone(), state.next_ms)));
+        for (name, next_ms) in &states {
+            // A schedule without a next time may have reached its end in the time that was taken back.
+            if next_ms.is_none_or(|next_ms| next_ms > rewind.to_ms) {
+                self.schedules.plan(name, rewind.to_ms);
+            }
+        }
+        states.get(maximum - 1).map(|(name, _)| name.clone())
+    }
+
+    /// Adjusts the next jobs. Returns where to continue, if more may follow.
+    fn rewind_jobs(&mut self, rewind: &Rewind, before: JobId, at: At) -> Option<JobId> {
+        let maximum = self.moves_max() as usize;
+        let jobs = Vec::from_iter(self.live.before(before).take(maximum).map(|job| (job.id, job.needs_rewind(rewind))));
+        for &(id, needs_rewind) in &jobs {
+            if !self.tick_has_budget() {
+                return Some(JobId(id.0 + 1));
+            }
+            if needs_rewind {
+                self.change_in_tick(id, at, |job| job.rewind(rewind));
+            }
+        }
+        jobs.get(maximum - 1).map(|(id, _)| *id)
+    }
+}
