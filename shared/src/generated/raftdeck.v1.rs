@@ -1918,6 +1918,10 @@ pub struct ListReply {
     /// the groups skipped because of `skip_unavailable`
     #[prost(uint64, repeated, tag = "9")]
     pub unavailable_groups: ::prost::alloc::vec::Vec<u64>,
+    /// Between nodes: for each job, the time by which the pages of several groups are merged. Empty if that is the submit
+    /// time, which it is unless the group's time was set back.
+    #[prost(uint64, repeated, tag = "24")]
+    pub order_ms: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]

@@ -458,3 +458,39 @@ async fn a_parent_counts_for_as_long_as_it_exists() {
         assert!(matches!(refused, Err(ClientError::Refused { code: Code::OutOfRange, .. })), "{refused:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pages_list_each_job_once_after_the_clocks_were_set_back() {
+    let cluster = start(1, 1);
+    ready(&cluster).await;
+    let client = cluster.client(None);
+    let mut made = Vec::new();
+    let mut submit = async |group| {
+        let id = client.submit(job("own", group), TIMEOUT).await.unwrap().id;
+        made.push(id);
+        client.get(JobId(id), 0, TIMEOUT).await.unwrap().job.unwrap().submitted_at_ms
+    };
+    let false_future_ms = submit(2).await + 240_000;
+    for (command, is_ahead) in [(&["clock", "n1", "--offset", "5m"][..], true), (&["heal"], false)] {
+        assert_eq!(cluster.call(command).code, 0);
+        for group in [2, 3, 2, 4] {
+            let follows = async || wanted(submit(group).await, |at_ms| (*at_ms > false_future_ms) == is_ahead);
+            wait_for("the group's time to follow the clock", TIMEOUT, follows).await;
+        }
+    }
+
+    let mut listed = Vec::new();
+    let mut request = wire::ListRequest { limit: 2, ..Default::default() };
+    while listed.len() <= made.len() {
+        let page = cluster.jobs("n1").list(request.clone()).await.unwrap().into_inner();
+        listed.extend(page.jobs.iter().map(|job| job.id));
+        if !page.more {
+            break;
+        }
+        (request.before_id, request.before_ms) = (page.next_before, page.next_before_ms);
+    }
+    assert_eq!(listed.first(), made.last(), "the newest job comes first");
+    listed.sort_unstable();
+    made.sort_unstable();
+    assert_eq!(listed, made);
+}

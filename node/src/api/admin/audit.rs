@@ -81,13 +81,16 @@ impl Search {
     async fn read_replica(&mut self, handle: &Handle, group: u64, trail: Trail) -> Result<(), Status> {
         // `source` is part of each entry's ID. It names the group and the trail, such as `g1a`.
         let source = format!("g{group}{}", char::from(b'a' + trail as u8));
+        // If log time has gone back, an earlier entry may have a later time, by at most this much.
+        let set_back_ms =
+            handle.query(|replica, _| replica.machine().stamp_offset_ms()).await.map_err(|_| stopping())?;
         let mut before = u64::MAX;
         loop {
             let entries = entries_before(handle, trail, before).await?;
             let Some((oldest, _)) = entries.last() else { return Ok(()) };
             before = *oldest;
             for (position, Entry { at_ms, request, outcome }) in entries {
-                if !self.page.reaches(at_ms) {
+                if !self.page.reaches(at_ms + set_back_ms) {
                     return Ok(());
                 }
                 let mut entry = Observation { at_ms, ..Observation::decode(&request[..]).map_err(unreadable)? };

@@ -3,7 +3,7 @@
 //! Each group searches for one time slice, newest jobs first, and reports the [`Position`] that it reached. The merged
 //! page ends at the newest of those positions, since older jobs could still be missing.
 
-use std::{cmp::Reverse, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
 use raftdeck_cross_group::{AsOf, Host as _, LEADER_TIMEOUT, search::SLICE};
@@ -28,8 +28,21 @@ use crate::{
 /// The shorter timeout for a group that did not answer last time, used if the caller can skip unavailable groups.
 const SILENT_TIMEOUT: Duration = Duration::from_millis(150);
 
-fn position(job: &wire::Job) -> Position {
-    Position { submitted_at_ms: job.submitted_at_ms, id: job.id }
+/// The positions of the jobs that the groups have returned.
+#[derive(Default)]
+struct Positions {
+    /// The times that stand in for submit times, by job. Only a group whose time was set back reports any.
+    order_ms: BTreeMap<u64, u64>,
+}
+
+impl Positions {
+    fn add(&mut self, reply: &ListReply) {
+        self.order_ms.extend(reply.jobs.iter().map(|job| job.id).zip(reply.order_ms.iter().copied()));
+    }
+
+    fn of(&self, job: &wire::Job) -> Position {
+        Position { submitted_at_ms: self.order_ms.get(&job.id).copied().unwrap_or(job.submitted_at_ms), id: job.id }
+    }
 }
 
 /// One group's jobs, and the position down to which they are complete. `end` is `None` if there are no older jobs.
@@ -58,6 +71,7 @@ impl Forwarder {
         let until = Instant::now() + LEADER_TIMEOUT / 2;
         let mut next = self.start_of(request, has_one_group, caller).await?;
         let mut page = ListReply::default();
+        let mut positions = Positions::default();
         loop {
             // Ask every group, then keep only the jobs down to the position that all of them have reached.
             let reads = Vec::from_iter(groups.iter().map(|group| self.group_page(group, request, next, caller)));
@@ -73,11 +87,12 @@ impl Forwarder {
                     page.applied = reply.applied;
                 }
                 page.scanned += reply.scanned;
-                page.jobs.extend(reply.jobs.into_iter().filter(|job| Some(position(job)) >= next));
+                positions.add(&reply);
+                page.jobs.extend(reply.jobs.into_iter().filter(|job| Some(positions.of(job)) >= next));
             }
-            page.jobs.sort_by_key(|job| Reverse(position(job)));
+            page.jobs.sort_by_key(|job| Reverse(positions.of(job)));
             if let Some(last) = page::truncate(&mut page.jobs, limit) {
-                next = Some(position(last));
+                next = Some(positions.of(last));
                 break;
             }
             // Without positions, the caller needs a job to resume from. Search until the page is full or time runs out.
@@ -87,12 +102,12 @@ impl Forwarder {
             if let Some(last) = page.jobs.last()
                 && (page.jobs.len() == limit || Instant::now() >= until)
             {
-                next = Some(position(last));
+                next = Some(positions.of(last));
                 break;
             }
         }
         if let Some(last) = page.jobs.last() {
-            self.page_ends.remember(position(last));
+            self.page_ends.remember(positions.of(last));
         }
         Ok(ListReply {
             more: next.is_some(),
@@ -122,7 +137,8 @@ impl Forwarder {
         if let Some(known) = self.page_ends.find(id) {
             return Ok(Some(known));
         }
-        Ok(self.get(wire::GetRequest { id, ..Default::default() }, caller).await?.job.as_ref().map(position))
+        let job = self.get(wire::GetRequest { id, ..Default::default() }, caller).await?.job;
+        Ok(job.map(|job| Position { submitted_at_ms: job.submitted_at_ms, id }))
     }
 
     /// Reads one group's jobs that are older than `start`.

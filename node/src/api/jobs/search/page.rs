@@ -71,10 +71,17 @@ pub(crate) fn list<'a>(
         reply.next_before_ms = Some(0);
         // With several groups, the next page's position also needs a submit time, since job IDs only order jobs within
         // a group. If no older job exists, this was the last page.
-        if has_other_groups && reply.next_before > 0 && !request.summary {
-            match position::time_before(group, JobId(reply.next_before)).await.map_err(to_status)? {
-                Some(time_ms) => reply.next_before_ms = Some(time_ms),
-                None => reply.next_before = 0,
+        if has_other_groups && !request.summary {
+            let order = group.read_jobs(|jobs, _| jobs.submit_order()).await.map_err(to_status)?;
+            if !order.is_by_submit_time() {
+                reply.order_ms =
+                    reply.jobs.iter().map(|job| order.time_ms(JobId(job.id), job.submitted_at_ms)).collect();
+            }
+            if reply.next_before > 0 {
+                match position::time_before(group, JobId(reply.next_before), &order).await.map_err(to_status)? {
+                    Some(time_ms) => reply.next_before_ms = Some(time_ms),
+                    None => reply.next_before = 0,
+                }
             }
         }
         reply.more = reply.next_before > 0;

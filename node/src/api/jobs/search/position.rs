@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, convert::Infallible, sync::Mutex};
 
 use raftdeck_cross_group::{LocalGroup as _, PeerError};
-use raftdeck_jobs::{Job, JobId, Jobs};
+use raftdeck_jobs::{Job, JobId, Jobs, SubmitOrder};
 use raftdeck_replica::storage::jobs::search::newest_finished;
 
 use crate::api::jobs::group::Group;
@@ -11,6 +11,7 @@ use crate::api::jobs::group::Group;
 /// A job's position in the cross-group order. Within a group, ordering by either field gives the same result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
+    /// The submit time according to the group's [`SubmitOrder`].
     pub(crate) submitted_at_ms: u64,
     pub(crate) id: u64,
 }
@@ -33,28 +34,32 @@ impl PageEnds {
     }
 }
 
-fn position_of(job: &Job) -> Position {
-    Position { submitted_at_ms: job.submitted_at_ms, id: job.id.0 }
+fn position_of(job: &Job, order: &SubmitOrder) -> Position {
+    Position { submitted_at_ms: order.time_ms(job.id, job.submitted_at_ms), id: job.id.0 }
 }
 
-fn newest_in_memory(jobs: &Jobs, before: JobId) -> Option<Position> {
-    jobs.in_memory_before(before, &[]).next().map(|job| position_of(&job))
+fn newest_in_memory(jobs: &Jobs, before: JobId, order: &SubmitOrder) -> Option<Position> {
+    jobs.in_memory_before(before, &[]).next().map(|job| position_of(&job, order))
 }
 
 /// Returns the submit time of the newest job with an ID below `before`, if there is one.
-pub(super) async fn time_before(group: &Group, before: JobId) -> Result<Option<u64>, PeerError> {
-    let in_memory = group.read_jobs(move |jobs, _| newest_in_memory(jobs, before)).await?;
+pub(super) async fn time_before(group: &Group, before: JobId, order: &SubmitOrder) -> Result<Option<u64>, PeerError> {
+    let in_memory = group.read_jobs(move |jobs, _| newest_in_memory(jobs, before, &jobs.submit_order())).await?;
     let on_disk = group.read_state_db(move |conn, _| newest_finished(conn, before)).await?;
-    Ok(in_memory.max(on_disk.as_ref().map(position_of)).map(|newest| newest.submitted_at_ms))
+    Ok(in_memory.max(on_disk.map(|job| position_of(&job, order))).map(|newest| newest.submitted_at_ms))
 }
 
 /// Returns the ID below which all of this group's jobs are older than `position`.
 pub(super) async fn seek(group: &Group, position: Position) -> Result<JobId, PeerError> {
-    let in_memory =
-        group.read_jobs(move |jobs, _| bisect(position, |id| Ok::<_, Infallible>(newest_in_memory(jobs, id))));
-    let Ok(in_memory) = in_memory.await?;
-    let on_disk = group
-        .read_state_db(move |conn, _| bisect(position, |id| Ok(newest_finished(conn, id)?.as_ref().map(position_of))));
+    let in_memory = group.read_jobs(move |jobs, _| {
+        let order = jobs.submit_order();
+        let Ok(bound) = bisect(position, |id| Ok::<_, Infallible>(newest_in_memory(jobs, id, &order)));
+        (bound, order)
+    });
+    let (in_memory, order) = in_memory.await?;
+    let on_disk = group.read_state_db(move |conn, _| {
+        bisect(position, |id| Ok(newest_finished(conn, id)?.map(|job| position_of(&job, &order))))
+    });
     Ok(in_memory.max(on_disk.await?))
 }
 
