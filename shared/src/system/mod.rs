@@ -36,7 +36,7 @@ pub fn demo_declaration(pid: u32, cluster_id: &str) -> Option<String> {
 /// Returns true if this process is a node of a throwaway cluster, which ends with the command that started it.
 #[must_use]
 pub fn is_throwaway_node() -> bool {
-    env::var_os(OWNER_LOCK_VARIABLE).is_some()
+    std::env::var_os(OWNER_LOCK_VARIABLE).is_some()
 }
 
 /// Returns this machine's name.
