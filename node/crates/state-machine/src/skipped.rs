@@ -5,7 +5,7 @@
 //! stored in steady time, so a clock jump updates a single number rather than every lease. Clients always see log time.
 //!
 //! The stamps of entries never decrease. To follow clocks that were set back, a leader raises the *stamp offset*, which
-//! is subtracted from each stamp to get log time. A leader that has not applied that entry yet therefore cannot undo it.
+//! is subtracted from each stamp to get log time. A leader that has not applied that entry yet thus cannot undo it.
 
 use serde::{Deserialize, Serialize};
 

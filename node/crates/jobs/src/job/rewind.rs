@@ -145,7 +145,7 @@ impl Job {
         });
     }
 
-    /// Takes back each move that log time has since reversed by nine tenths or more, as far as log time has reversed it.
+    /// Takes back each move that log time has since reversed by nine tenths or more, but only as far as it has.
     pub(crate) fn restore_times(&mut self, skipped: Skipped) {
         let before = self.moved();
         let forwards_ms = skipped.ahead_of(before.skipped);

@@ -3,7 +3,7 @@
 //! If a run is more than 10 s late, the schedule's catch-up policy decides whether it still runs or is recorded as
 //! missed. A manual run has no jitter or delay. Like any other run, it enters the history and obeys the overlap policy.
 //!
-//! After log time has gone back, a schedule meets times again that have already run. See [`Jobs::has_run_before_rewind`].
+//! After log time has gone back, a schedule may meet times that have already run. See [`Jobs::has_run_before_rewind`].
 
 use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::{JobId, JobState, Name};

@@ -248,8 +248,8 @@ impl LogTime {
         self.estimate(now_ms).saturating_sub(self.stamp_of(started, now_ms))
     }
 
-    /// Returns the stamp offset that sets log time back to the majority's clocks, if this node leads and has waited long
-    /// enough. The wait then begins again, in case the entry is lost. Call this at each tick.
+    /// Returns the stamp offset that sets log time back to the majority's clocks, if this node leads and has waited
+    /// long enough. The wait then begins again, in case the entry is lost. Call this at each tick.
     pub(super) fn take_rewind(&mut self, raft: &Raft, now_ms: u64) -> Option<u64> {
         let ahead_ms = self.ahead_of_majority_ms(raft.membership(), now_ms);
         if raft.role() != RoleKind::Leader || ahead_ms < SKEW_MAX_MS {
