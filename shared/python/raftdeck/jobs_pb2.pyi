@@ -1074,7 +1074,7 @@ class ListRequest(_message.Message):
     def __init__(self, states: _Optional[_Iterable[_Union[JobState, str]]] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., before_id: _Optional[int] = ..., limit: _Optional[int] = ..., min_index: _Optional[int] = ..., words: _Optional[_Iterable[str]] = ..., error: _Optional[str] = ..., older_than_ms: _Optional[int] = ..., newer_than_ms: _Optional[int] = ..., summary: _Optional[bool] = ..., allow_empty: _Optional[bool] = ..., batch: _Optional[str] = ..., query: _Optional[str] = ..., before_ms: _Optional[int] = ..., skip_unavailable: _Optional[bool] = ..., as_of: _Optional[str] = ...) -> None: ...
 
 class ListReply(_message.Message):
-    __slots__ = ("jobs", "applied", "more", "next_before", "discarded", "summary", "next_before_ms", "scanned", "unavailable_groups")
+    __slots__ = ("jobs", "applied", "more", "next_before", "discarded", "summary", "next_before_ms", "scanned", "unavailable_groups", "order_ms")
     JOBS_FIELD_NUMBER: _ClassVar[int]
     APPLIED_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
@@ -1084,6 +1084,7 @@ class ListReply(_message.Message):
     NEXT_BEFORE_MS_FIELD_NUMBER: _ClassVar[int]
     SCANNED_FIELD_NUMBER: _ClassVar[int]
     UNAVAILABLE_GROUPS_FIELD_NUMBER: _ClassVar[int]
+    ORDER_MS_FIELD_NUMBER: _ClassVar[int]
     jobs: _containers.RepeatedCompositeFieldContainer[Job]
     applied: int
     more: bool
@@ -1093,7 +1094,8 @@ class ListReply(_message.Message):
     next_before_ms: int
     scanned: int
     unavailable_groups: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, jobs: _Optional[_Iterable[_Union[Job, _Mapping]]] = ..., applied: _Optional[int] = ..., more: _Optional[bool] = ..., next_before: _Optional[int] = ..., discarded: _Optional[int] = ..., summary: _Optional[_Union[JobSummary, _Mapping]] = ..., next_before_ms: _Optional[int] = ..., scanned: _Optional[int] = ..., unavailable_groups: _Optional[_Iterable[int]] = ...) -> None: ...
+    order_ms: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, jobs: _Optional[_Iterable[_Union[Job, _Mapping]]] = ..., applied: _Optional[int] = ..., more: _Optional[bool] = ..., next_before: _Optional[int] = ..., discarded: _Optional[int] = ..., summary: _Optional[_Union[JobSummary, _Mapping]] = ..., next_before_ms: _Optional[int] = ..., scanned: _Optional[int] = ..., unavailable_groups: _Optional[_Iterable[int]] = ..., order_ms: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class JobSummary(_message.Message):
     __slots__ = ("jobs", "groups", "incomplete", "as_of", "timing", "bytes")
