@@ -117,7 +117,8 @@ def test_a_second_add_corrects_the_peer_address(own_cluster: Cluster, tmp_path: 
 def test_the_size_bound_is_shown_previewed_and_reported(own_cluster: Cluster, tmp_path: Path, groups: str) -> None:
     cluster = own_cluster.up("--nodes", "1", "--groups", groups)
     assert cluster.json("config", "show")["finished_bytes_per_group"] > 0
-    assert "completed and cancelled jobs of queues without their own retention may take" in cluster.run("config", "show")
+    shown = cluster.run("config", "show")
+    assert "completed and cancelled jobs of queues without their own retention may take" in shown
     payload = tmp_path / "payload"
     payload.write_bytes(random.Random(1).randbytes(400_000))
     for _ in range(5):
