@@ -135,9 +135,15 @@ async fn a_node_in_a_tab_gets_the_settings_of_the_shell_that_restarts_it() {
     cluster.run("down");
     let Some(terminal) = Terminal::open("tab-settings", (140, 100)) else { return };
     let binary = format!("{} --dir {}", env!("CARGO_BIN_EXE_raftdeck"), cluster.path("").display());
-    terminal.run(&format!("{binary} up --tabs && RAFTDECK_MEMORY_BUDGET_MB=321 {binary} restart n1 --yes"));
+    terminal
+        .run(&format!("{binary} up --tabs && umask 027 && RAFTDECK_MEMORY_BUDGET_MB=321 {binary} restart n1 --yes"));
     terminal.until("the restart", |screen| screen.contains("n1 restarted"));
-    assert_eq!(cluster.wait_for_leader().await.memory.unwrap().budget_bytes, 321 * raftdeck_shared::wire::MB);
+    let node = cluster.wait_for_leader().await;
+    assert_eq!(node.memory.unwrap().budget_bytes, 321 * raftdeck_shared::wire::MB);
+    if cfg!(target_os = "linux") {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid)).unwrap();
+        assert!(status.contains("Umask:\t0027"), "{status}");
+    }
 }
 
 #[test]

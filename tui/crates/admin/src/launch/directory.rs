@@ -298,7 +298,8 @@ impl ClusterDirectory {
         if let Some(lock) = owner::held_lock(&self.dir) {
             variables.insert(system::OWNER_LOCK_VARIABLE.to_owned(), binary::text(&lock)?);
         }
-        Ok(Launch { program: binary::text(&binary::find()?)?, arguments, dir: self.dir.clone(), variables })
+        let program = binary::text(&binary::find()?)?;
+        Ok(Launch { program, arguments, dir: self.dir.clone(), variables, umask: Some(keeper::own_umask()) })
     }
 
     /// Returns the tab of a node, if it is still open.

@@ -31,7 +31,10 @@ use raftdeck_look::{
     terminal,
     watcher::{self, Report},
 };
-use rustix::process::Signal;
+use rustix::{
+    fs::{Mode, RawMode},
+    process::{Signal, umask},
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{
     process::Command,
@@ -73,6 +76,8 @@ pub(super) struct Launch {
     pub(super) dir: PathBuf,
     /// The whole environment, from [`own_variables`]. It may hold secrets.
     pub(super) variables: BTreeMap<String, String>,
+    /// From [`own_umask`]. A node in the background inherits it, but a tab has that of its terminal.
+    pub(super) umask: Option<RawMode>,
 }
 
 /// The process of the node, or why it could not be started.
@@ -104,6 +109,14 @@ impl Launch {
 pub(super) fn own_variables() -> BTreeMap<String, String> {
     let variables = env::vars_os().filter(|(name, _)| name != TOKEN_VARIABLE);
     variables.filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect()
+}
+
+/// Returns this process's umask, which decides who may read the files that a node's jobs create.
+pub(super) fn own_umask() -> RawMode {
+    // We can only read it by replacing it. The strictest mask does no harm to a file that is created meanwhile.
+    let own = umask(Mode::RWXG | Mode::RWXO);
+    umask(own);
+    own.as_raw_mode()
 }
 
 /// Runs the keeper. The tab closes when this returns.
@@ -168,6 +181,9 @@ fn show_end(name: &str, ending: &str, last_report: Option<&Report>) {
 /// Starts the node, reports its process in the `launched` file, and waits for it to exit. The node reports its state on
 /// `socket`.
 async fn run_node(home: &Path, launch: &Launch, socket: UnixStream) -> Result<ExitStatus, String> {
+    if let Some(mask) = launch.umask {
+        umask(Mode::from_raw_mode(mask));
+    }
     let spawned = Command::from(launch.command_in_tab()).stdin(OwnedFd::from(socket)).spawn();
     let launched: Launched = match &spawned {
         Ok(node) => Ok(Process::of_child(node.id().unwrap_or_default())),
