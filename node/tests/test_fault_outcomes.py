@@ -137,6 +137,8 @@ def test_only_the_majority_serves(cluster, fault):
         minority = outcomes({**node.calls(job), "local read": lambda node=node: node.get(serializable=True)})
         if fault == "freeze":
             assert set(minority.values()) == {SILENT}, minority
+            (row,) = [line for line in cluster.call("status").stdout.splitlines() if line.startswith(f"{victim}  ")]
+            assert " frozen " in row
         else:
             assert [name for name, outcome in minority.items() if outcome == DONE] == ["local read"], minority
         majority = [other for name, other in nodes(cluster).items() if name != victim]

@@ -4,6 +4,7 @@ use clap::Args;
 use raftdeck_cluster::{
     diagnosis::{Finding, Object, diagnose},
     faults,
+    health::quorum::is_frozen,
     snapshot::{Node, Snapshot},
 };
 use raftdeck_shared::{
@@ -70,6 +71,8 @@ pub(crate) struct Listed {
     peer: Option<String>,
     pid: Option<u32>,
     up: bool,
+    #[serde(skip)]
+    is_frozen: bool,
     role: Option<&'static str>,
     term: Option<u64>,
     leader: Option<String>,
@@ -95,6 +98,7 @@ impl Listed {
             peer: node.peer.clone(),
             pid: status.map(|s| s.pid),
             up: status.is_some(),
+            is_frozen: status.is_some_and(|s| is_frozen(s)),
             role: status.map(|s| describe::role(s.role())),
             term: status.map(|s| s.term),
             leader: status.filter(|s| s.leader != 0).map(|s| snapshot.name(NodeId(s.leader))),
@@ -113,12 +117,19 @@ impl Listed {
 
     /// Returns the node's row in the table of `status`.
     pub(crate) fn raft_row(&self, is_learner: bool) -> Row {
+        // A frozen node may still believe that it leads.
+        let role = match self.role {
+            None => "down",
+            Some(_) if self.is_frozen => "frozen",
+            Some(_) if is_learner => "learner",
+            Some(role) => role,
+        };
         Row::default()
             .field("node", &*self.name)
             .field("api", &*self.api)
             .field("peer", self.peer.as_deref())
             .field("pid", self.pid)
-            .field("role", if self.up && is_learner { "learner" } else { self.role.unwrap_or("down") })
+            .field("role", role)
             .field("term", self.term)
             .field("leader", self.leader.as_deref())
             .field("last", self.last)
@@ -142,6 +153,7 @@ pub fn row(snapshot: &Snapshot, node: &Node, findings: &[Finding]) -> Row {
     let is_draining = status.draining.contains(&status.node);
     // `status.groups` is empty in a single-group cluster. Only then does a node have a single Raft role to show.
     let (state, tone) = match status.groups.len() {
+        _ if is_frozen(status) => ("frozen", Tone::Warn),
         _ if is_draining => ("draining", Tone::Warn),
         _ if !status.faults.is_empty() => ("has faults", Tone::Warn),
         0 => (describe::role(status.role()), Tone::Good),
