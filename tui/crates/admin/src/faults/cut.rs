@@ -203,7 +203,8 @@ impl Sides {
         let unaffected: Vec<NodeId> = after.voters.all().into_iter().filter(|id| !cut.contains(id)).collect();
         let mut lines = Vec::from_iter(self.0.iter().map(describe_side));
         if !unaffected.is_empty() {
-            lines.push(format!("{} still reaches every side", cluster.names(&unaffected, ",")));
+            let verb = if unaffected.len() == 1 { "reaches" } else { "reach" };
+            lines.push(format!("{} still {verb} every side", cluster.names(&unaffected, ",")));
         }
         lines
     }

@@ -299,7 +299,7 @@ fn describe_recovery(cluster: &Snapshot, faults: &Faults, after: &Health) -> Str
     let down = after.first().network.down();
     let needs_restart = faults.iter().any(|(_, fault)| ends_process(fault)) || !cluster.health.has_quorum();
     match (needs_restart, down.len()) {
-        (false, _) | (_, 0) => "you heal the fault or it ends".into(),
+        (false, _) | (_, 0) => "the fault ends".into(),
         (true, 1) => format!("you restart {}", cluster.names(&down, " ")),
         (true, _) => format!("you restart enough of {}", cluster.names(&down, " ")),
     }

@@ -18,7 +18,7 @@ use tonic::{Code, Request, Status};
 
 use crate::connect::{Target, one_node::for_group, time};
 
-/// Timeout for a call. Only a frozen node takes this long.
+/// Timeout for a call. A node that is frozen or cut off may take this long.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The error message that a node returns when it has no leader confirmed by a majority.

@@ -254,7 +254,7 @@ fn a_preview_warns_of_a_slow_disk_that_every_majority_needs() {
     console.enter("freeze n3");
     let (_, preview) = asked(&console);
     assert!(preview.loses_quorum);
-    assert_eq!(preview.note, "No job is accepted until you heal the fault or it ends. The fault ends after 1m.");
+    assert_eq!(preview.note, "No job is accepted until the fault ends. The fault ends after 1m.");
     assert_eq!(preview.warnings, ["this fault leaves the cluster without a quorum"]);
     console.press(KeyCode::Tab);
     assert_eq!(console.press(KeyCode::Enter), [], "the phrase must be typed");
