@@ -294,6 +294,21 @@ fn a_job_from_a_false_future_is_as_old_as_the_time_that_has_passed() {
 }
 
 #[test]
+fn a_step_forwards_deletes_jobs_only_once_it_has_lasted() {
+    let mut leader = Leader::new(LogFormat::NEWEST, keep(9));
+    let jobs = leader.cancel("mail", 1);
+    leader.settle();
+    leader.now_ms += 365 * DAY_MS;
+    let step = Command { elapsed_ms: Some(0), ..Command::of(leader.now_ms, Op::Tick, None) };
+    leader.node.machine.apply(leader.node.machine.applied() + 1, &step);
+    assert_eq!(leader.settle(), jobs);
+    leader.wait(59_999);
+    assert_eq!(leader.settle(), jobs);
+    leader.wait(1);
+    assert_eq!(leader.settle(), [0; 0]);
+}
+
+#[test]
 fn a_purge_covers_no_later_job_and_is_not_held_up_by_one_from_a_false_future() {
     let mut leader = Leader::new(LogFormat::NEWEST, keep(9));
     let from_future = leader.fail("mail", 1)[0];

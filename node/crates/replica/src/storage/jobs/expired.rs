@@ -104,14 +104,15 @@ pub(crate) fn find(
         Some(bytes_max) => finished_bytes::expired(conn, keep, &search.logged, bytes_max, jobs_max)?,
         None => Expired::default(),
     };
+    let doubtful_step_ms = search.times.doubtful_step_ms(meta.now_ms);
     // For each rule, scan from the oldest job for as long as the rule has too many jobs, or the job is too old.
     for rule in search.rules.iter().filter(|rule| rule.jobs > 0) {
         let mut found = 0;
         let mut next_ms = None;
         let passed = search.scan(&rule.queues, jobs_max, |_, finished_ms| {
             let kept_until_ms = finished_ms.saturating_add(rule.age_ms);
-            if found >= rule.surplus && meta.now_ms <= kept_until_ms {
-                next_ms = Some(kept_until_ms);
+            if found >= rule.surplus && (meta.now_ms <= kept_until_ms || doubtful_step_ms.is_some()) {
+                next_ms = Some(kept_until_ms.max(doubtful_step_ms.unwrap_or(0)));
                 return ControlFlow::Break(());
             }
             found += 1;

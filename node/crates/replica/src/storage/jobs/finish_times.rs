@@ -21,6 +21,10 @@ use crate::storage::{
 /// Smaller steps are ignored until they add up to this.
 const STEP_MS_MIN: u64 = 10_000;
 
+/// For this long after a forward step, no job is deleted for its age. The clocks may yet be corrected, and unlike a job
+/// that runs early, a deletion gains nothing from haste.
+const DOUBT_MS: u64 = 60_000;
+
 /// Beyond this number, we merge the oldest steps. The jobs between them then stay longer.
 const STEPS_MAX: usize = 256;
 
@@ -68,6 +72,13 @@ impl FinishTimes {
             finished_ms = finished_ms.min(next.steady_ms + current.offset_ms);
         }
         finished_ms.max(0).cast_unsigned()
+    }
+
+    /// Returns the log time of the last step, if it went forwards so recently that it may still be taken back.
+    pub(crate) fn doubtful_step_ms(&self, now_ms: u64) -> Option<u64> {
+        let [.., before, last] = self.0[..] else { return None };
+        let step_ms = (last.steady_ms + last.offset_ms).cast_unsigned();
+        (last.offset_ms > before.offset_ms && now_ms < step_ms + DOUBT_MS).then_some(step_ms)
     }
 
     fn has_stepped(&self, offset_ms: i64) -> bool {
