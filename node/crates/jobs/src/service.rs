@@ -172,6 +172,10 @@ impl Service for Jobs {
         self.begin_rewind(rewind);
     }
 
+    fn jump(&mut self, index: u64, by_ms: u64) {
+        self.rewinds.reverse(index, by_ms);
+    }
+
     fn set_format(&mut self, format: LogFormat) {
         self.format = format;
         self.ledger.format = format;

@@ -212,6 +212,31 @@ fn a_wrong_step_into_the_past_ends_no_delay_and_repeats_no_run() {
 }
 
 #[test]
+fn clocks_that_go_back_and_return_end_no_period_and_no_wait() {
+    let mut log = Log::new();
+    let period_ms = 10 * MINUTE_MS;
+    let limits = QueueLimits { rate: Some(Rate { jobs: 1, period_ms }), ..QueueLimits::default() };
+    log.apply(Op::SetLimits(SetLimits { queue: "default".into(), limits }));
+    let is_duplicate =
+        |log: &mut Log| log.submit_with(job(), vec![unique(Until::Time { period_ms }, IfExists::Return)]).duplicate;
+    log.submit(job());
+    assert_eq!((log.claim().is_some(), is_duplicate(&mut log)), (true, false));
+
+    log.step_back(HOUR_MS);
+    log.step_back(DAY_MS);
+    let delay = log.submit(delayed(period_ms));
+    let expiring = log.submit_with(job(), vec![JobOption::Expires { after_ms: period_ms }]).id;
+    log.step_forwards(DAY_MS + HOUR_MS);
+    log.wait(period_ms - 1);
+    assert_eq!((log.claim().is_some(), is_duplicate(&mut log)), (false, true));
+    assert_eq!((log.left_ms(delay), log.job(expiring).state), (1, JobState::Available));
+
+    log.wait(1);
+    assert_eq!((log.claim().is_some(), is_duplicate(&mut log)), (true, false));
+    assert_eq!(log.job(delay).state, JobState::Available);
+}
+
+#[test]
 fn a_correction_that_overshoots_does_not_bring_the_false_future_back() {
     let mut log = Log::new();
     log.step_forwards(HOUR_MS);

@@ -162,13 +162,16 @@ impl<S: Service> Machine<S> {
             self.skip_time(log_ms, elapsed_ms);
         }
         self.now_ms = self.now_ms.max(log_ms);
-        let Some(offset_ms) = offset_ms else { return };
-        self.raise_stamp_offset(offset_ms);
+        if let Some(offset_ms) = offset_ms {
+            self.raise_stamp_offset(offset_ms);
+        }
         // If the log was idle while the clocks were ahead, this entry has both jumps. Only their sum matters.
         let skipped = self.skipped().unwrap_or_default();
         let by_ms = skipped_before.ahead_of(skipped);
         if by_ms > 0 {
             self.service.rewind(Rewind { index: self.applied, to_ms: self.now_ms, by_ms, skipped });
+        } else if skipped != skipped_before {
+            self.service.jump(self.applied, skipped.ahead_of(skipped_before));
         }
     }
 

@@ -346,6 +346,14 @@ impl JobOptions {
         self.iter().all(|option| matches!(option, JobOption::Owner(_) | JobOption::FixedTime))
     }
 
+    pub(super) fn extend_expiry(&mut self, by_ms: u64) {
+        for option in self.0.iter_mut().flat_map(|options| options.iter_mut()) {
+            if let JobOption::Expires { after_ms } = option {
+                *after_ms = after_ms.saturating_add(by_ms);
+            }
+        }
+    }
+
     pub(super) fn log_mut(&mut self) -> &mut [String] {
         for option in self.0.iter_mut().flat_map(|options| options.iter_mut()) {
             if let JobOption::Progress(progress) = option {

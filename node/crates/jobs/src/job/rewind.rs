@@ -5,13 +5,14 @@
 //!
 //! The step back may itself be the error, as when a machine boots with its clock in 1970. The job therefore remembers
 //! how far it was moved. If log time has jumped forwards by about as much when the job next changes, the job gets its
-//! original times back.
+//! original times back. A duration that began while the clocks were behind is then moved forwards with them.
 
 use raftdeck_state_machine::{At, Rewind, Skipped};
 use raftdeck_types::JobState;
 use serde::{Deserialize, Serialize};
 
 use super::{HistoryKind, Job, new_job::NewJob, options::JobOption, unique::IfExists};
+use crate::state::rewinds::Reversal;
 
 /// How far a job's times have been moved back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +23,13 @@ pub struct Moved {
     pub(super) expiry_ms: u64,
     /// The skipped time as of the last move.
     skipped: Skipped,
+    /// The index of the last reversal that has moved the job forwards.
+    reversal_index: u64,
+}
+
+/// Returns whether a jump forwards makes up for a step back, by nine tenths or more.
+pub(crate) fn is_reversed(back_ms: u64, forwards_ms: u64) -> bool {
+    forwards_ms >= back_ms - back_ms / 10
 }
 
 /// Returns how far a step back moves a duration that began at `start`, and was already moved by `moved_ms`.
@@ -40,7 +48,7 @@ impl Job {
     }
 
     fn set_moved(&mut self, moved: Moved) {
-        if moved.wait_ms == 0 && moved.expiry_ms == 0 {
+        if moved.wait_ms == 0 && moved.expiry_ms == 0 && moved.reversal_index == 0 {
             self.options.remove(|option| matches!(option, JobOption::Moved(_)));
         } else {
             self.options.set(JobOption::Moved(moved));
@@ -102,6 +110,10 @@ impl Job {
         starts.into_iter().max_by_key(|start| start.index)
     }
 
+    fn start_of_expiry(&self) -> Option<At> {
+        self.expires_at_ms().map(|_| self.last_event(HistoryKind::Replaced).unwrap_or(self.submitted()))
+    }
+
     /// Returns whether the run-at time is still to be waited for. Otherwise it only gives the job's place in its queue.
     fn awaits_run_at(&self) -> bool {
         !matches!(self.state, JobState::Available | JobState::Running)
@@ -111,7 +123,7 @@ impl Job {
     fn distances_ms(&self, rewind: &Rewind) -> (u64, u64) {
         let moved = self.moved();
         let wait = self.start_of_wait().filter(|_| self.awaits_run_at());
-        let expiry = self.expires_at_ms().map(|_| self.last_event(HistoryKind::Replaced).unwrap_or(self.submitted()));
+        let expiry = self.start_of_expiry();
         (
             wait.map_or(0, |start| distance_ms(start, moved.wait_ms, rewind)),
             expiry.map_or(0, |start| distance_ms(start, moved.expiry_ms, rewind)),
@@ -142,6 +154,7 @@ impl Job {
             wait_ms: before.wait_ms + wait_ms,
             expiry_ms: before.expiry_ms.saturating_add(expiry_ms),
             skipped: rewind.skipped,
+            ..before
         });
     }
 
@@ -150,10 +163,10 @@ impl Job {
         let before = self.moved();
         let forwards_ms = skipped.ahead_of(before.skipped);
         let remaining_ms = |moved_ms: u64| {
-            let is_reversed = forwards_ms >= moved_ms - moved_ms / 10;
-            if is_reversed { moved_ms.saturating_sub(forwards_ms) } else { moved_ms }
+            if is_reversed(moved_ms, forwards_ms) { moved_ms.saturating_sub(forwards_ms) } else { moved_ms }
         };
-        let moved = Moved { wait_ms: remaining_ms(before.wait_ms), expiry_ms: remaining_ms(before.expiry_ms), skipped };
+        let (wait_ms, expiry_ms) = (remaining_ms(before.wait_ms), remaining_ms(before.expiry_ms));
+        let moved = Moved { wait_ms, expiry_ms, skipped, ..before };
         if (moved.wait_ms, moved.expiry_ms) == (before.wait_ms, before.expiry_ms) {
             return;
         }
@@ -161,6 +174,29 @@ impl Job {
             self.run_at_ms = self.run_at_ms.saturating_add(before.wait_ms - moved.wait_ms);
         }
         self.set_moved(moved);
+    }
+
+    /// Moves the durations that began while the clocks were behind, so that their return does not end them.
+    pub(crate) fn follow_reversals(&mut self, reversals: impl Iterator<Item = Reversal>) {
+        let followed = self.moved().reversal_index;
+        for reversal in reversals.filter(|reversal| reversal.index > followed) {
+            let was_behind = |start: &At| (reversal.since_index..reversal.index).contains(&start.index);
+            // A claim ends the wait, and forgets which reversals the job has followed.
+            let claim_index = self.last_event(HistoryKind::Claimed).map_or(0, |claim| claim.index);
+            let wait = self.start_of_wait().filter(|start| self.awaits_run_at() && start.index >= claim_index);
+            let moves_wait = wait.as_ref().is_some_and(was_behind);
+            let moves_expiry = self.start_of_expiry().as_ref().is_some_and(was_behind);
+            if moves_wait {
+                self.run_at_ms = self.run_at_ms.saturating_add(reversal.by_ms);
+            }
+            if moves_expiry {
+                self.options.extend_expiry(reversal.by_ms);
+            }
+            if moves_wait || moves_expiry {
+                let moved = self.moved();
+                self.set_moved(Moved { reversal_index: moved.reversal_index.max(reversal.index), ..moved });
+            }
+        }
     }
 
     /// Forgets the move of a wait that is over, so that a later run-at time is not taken for a moved one.

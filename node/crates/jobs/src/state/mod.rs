@@ -193,6 +193,7 @@ impl Jobs {
         let parents = Vec::from_iter(job.options.parents());
         let record = Arc::make_mut(&mut job);
         record.restore_times(self.skipped);
+        record.follow_reversals(self.rewinds.reversals());
         edit(record);
         record.forget_ended_wait();
         if self.format.has(Feature::NotesOnDisk) {

@@ -7,6 +7,8 @@
 //! | rate windows, unique periods | keep their length, because they use [`Rewinds::forward_ms`] |
 //! | leases, timeouts, registrations, idempotency keys | keep their length, because they use steady time |
 //!
+//! A later jump forwards of about the same length *reverses* a step back. It does not count as time that has passed.
+//!
 //! There may be millions of jobs, so each tick *sweeps* over a bounded number of schedules and jobs.
 
 use raftdeck_state_machine::{At, Rewind, Table, Tracked, footprint};
@@ -14,7 +16,7 @@ use raftdeck_types::{JobId, Name};
 use serde::{Deserialize, Serialize};
 
 use super::Jobs;
-use crate::limits::REWINDS_KEPT;
+use crate::{job::rewind::is_reversed, limits::REWINDS_KEPT};
 
 /// A longer step discards the statistics, like a restart. They cover the last minutes, which now lie in the future.
 const STATISTICS_SURVIVE_MS: u64 = 60_000;
@@ -23,14 +25,25 @@ const STATISTICS_SURVIVE_MS: u64 = 60_000;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RewindRow {
     rewind: Rewind,
-    /// The sum of this step and all earlier ones.
+    /// The sum of this step and all earlier ones, less their reversals. Only that of the last row is kept up to date.
     total_ms: u64,
+    reversal: Option<Reversal>,
     /// The jobs below this id were submitted before the step.
     next_id: JobId,
     /// The schedules after this name are still to be planned.
     schedules_after: Option<Name>,
     /// The jobs below this id are still to be adjusted. The newest go first, since they are most likely to need it.
     jobs_before: Option<JobId>,
+}
+
+/// A jump forwards that has shown a step back to be the error.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Reversal {
+    /// The first entry that had the wrong time.
+    pub(crate) since_index: u64,
+    /// The first entry that has the right time again.
+    pub(crate) index: u64,
+    pub(crate) by_ms: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -80,7 +93,28 @@ impl Rewinds {
         self.rows().last().map_or(0, |row| row.total_ms)
     }
 
-    /// Converts log time to *forward time*, which follows the clocks forwards but not backwards.
+    pub(crate) fn reversals(&self) -> impl Iterator<Item = Reversal> {
+        self.rows().filter_map(|row| row.reversal)
+    }
+
+    /// Records which steps back a jump forwards reverses, newest first.
+    pub(crate) fn reverse(&mut self, index: u64, jump_ms: u64) {
+        let Some(last) = self.rows().last().map(|row| row.rewind.index) else { return };
+        let open = Vec::from_iter(self.rows().filter(|row| row.reversal.is_none()).map(|row| row.rewind));
+        let mut left_ms = jump_ms;
+        for rewind in open.iter().rev() {
+            if is_reversed(rewind.by_ms, left_ms) {
+                let by_ms = rewind.by_ms.min(left_ms);
+                left_ms -= by_ms;
+                let reversal = Reversal { since_index: rewind.index, index, by_ms };
+                self.table.get_mut(&rewind.index).expect("found above").reversal = Some(reversal);
+                self.table.get_mut(&last).expect("found above").total_ms -= by_ms;
+            }
+        }
+    }
+
+    /// Converts log time to *forward time*, which follows the clocks forwards, but neither backwards nor on their
+    /// return.
     pub(crate) fn forward_ms(&self, log_ms: u64) -> u64 {
         log_ms.saturating_add(self.total_ms())
     }
@@ -120,6 +154,7 @@ impl Jobs {
         let row = RewindRow {
             rewind,
             total_ms: self.rewinds.total_ms().saturating_add(rewind.by_ms),
+            reversal: None,
             next_id: self.next_id,
             schedules_after: (!self.schedules.table.is_empty()).then(Name::default),
             jobs_before: (self.live.len() > 0).then_some(self.next_id),

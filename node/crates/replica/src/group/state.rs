@@ -435,6 +435,10 @@ impl Service for State {
         self.jobs.rewind(rewind);
     }
 
+    fn jump(&mut self, index: u64, by_ms: u64) {
+        self.jobs.jump(index, by_ms);
+    }
+
     fn set_format(&mut self, format: LogFormat) {
         self.jobs.set_format(format);
         self.keys.set_format(format);
