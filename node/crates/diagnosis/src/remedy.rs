@@ -108,6 +108,12 @@ fn shell_quote(words: &[String]) -> String {
     shlex::try_join(words.iter().map(String::as_str)).unwrap_or_default()
 }
 
+/// Replaces placeholders by quoted words. The words are never searched, because a name may look like a placeholder.
+fn fill(template: &str, placeholders: &[(&str, Vec<String>)]) -> String {
+    let [(placeholder, words), others @ ..] = placeholders else { return template.to_owned() };
+    Vec::from_iter(template.split(placeholder).map(|part| fill(part, others))).join(&shell_quote(words))
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remedy {
     advice: String,
@@ -131,11 +137,13 @@ impl Remedy {
             }
             kind => kind.advice(),
         };
-        let advice = advice
-            .replace("NODE", &shell_quote(&words(&[node])))
-            .replace("{errors}", &shell_quote(&[words(&["errors"]), handler_filter].concat()))
-            .replace("{run}", &shell_quote(&with_name(&["schedule", "run"], &problem.schedule)))
-            .replace("{allow}", &shell_quote(&with_name(&["limit", "--merge", "--max-wait", "unlimited"], queue)));
+        let placeholders = [
+            ("NODE", words(&[node])),
+            ("{errors}", [words(&["errors"]), handler_filter].concat()),
+            ("{run}", with_name(&["schedule", "run"], &problem.schedule)),
+            ("{allow}", with_name(&["limit", "--merge", "--max-wait", "unlimited"], queue)),
+        ];
+        let advice = fill(advice, &placeholders);
         Remedy { advice, command: Command::of(problem, node) }
     }
 
@@ -158,5 +166,16 @@ impl fmt::Display for Remedy {
             Some(command) => write!(f, "; `raftdeck {}` {}", plain(&shell_quote(&command.words())), command.effect()),
             None => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_that_looks_like_a_placeholder_stays_a_name() {
+        let placeholders = [("{errors}", words(&["errors", "{run}.mail"])), ("{run}", words(&["run", "NODE"]))];
+        assert_eq!(fill("{errors}, then {run}", &placeholders), "errors '{run}.mail', then run NODE");
     }
 }

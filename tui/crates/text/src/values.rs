@@ -88,8 +88,11 @@ pub fn host(text: &str) -> Result<String, String> {
     }
 }
 
-/// Escapes a text for use in the content or an attribute of an HTML or SVG element.
+/// Escapes a text for use in the content or an attribute of an HTML or SVG element. Replaces the characters
+/// that XML forbids even in escaped form.
 pub fn escape_xml(text: &str) -> String {
+    let is_forbidden = |c| matches!(c, '\0'..='\x08' | '\x0b' | '\x0c' | '\x0e'..='\x1f' | '\u{fffe}' | '\u{ffff}');
+    let text = text.replace(is_forbidden, "\u{fffd}");
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
@@ -134,6 +137,11 @@ pub fn date_time(at_ms: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn xml_gets_no_character_that_it_forbids() {
+        assert_eq!(escape_xml("<a\u{ffff}\x1b\n"), "&lt;a\u{fffd}\u{fffd}\n");
+    }
 
     #[test]
     fn durations_are_parsed_and_formatted() {

@@ -4,7 +4,7 @@ use std::{ffi::OsString, time::Duration};
 
 use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
-use raftdeck_shared::etcd::etcdserverpb::KeyValue;
+use raftdeck_shared::{etcd::etcdserverpb::KeyValue, plain::escaped};
 use raftdeck_text::{duration, excerpt::one_line};
 use serde::Serialize;
 
@@ -113,7 +113,7 @@ impl Change for Put {
                 keys.replace(key.clone(), value, revision).await?.ok_or_else(|| self.revision_mismatch(revision))?
             }
         };
-        Ok(Outcome::new(&Written { revision }, format!("{key} written at revision {revision}")))
+        Ok(Outcome::new(&Written { revision }, format!("{} written at revision {revision}", escaped(key.as_bytes()))))
     }
 
     fn adjustable(&mut self) -> Adjustable<'_> {
