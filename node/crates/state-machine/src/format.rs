@@ -76,6 +76,15 @@ pub enum Feature {
     FailedRetention,
     /// Log time can go back, and a job records whether its run-at time was given as a point in time.
     Rewinds,
+    /// A job can complete without a result.
+    MissingResults,
+    /// A cancellation reaches the dependents of a job that completes all the same. A job whose parent has already
+    /// failed is accepted, and cancelled.
+    CancelsReachDependents,
+    /// Retrying a finished job does not raise its maximum number of attempts.
+    FixedMaxAttempts,
+    /// The starts that a rate has counted also count against the rate that replaces it.
+    RatesKeepStarts,
 }
 
 impl Feature {
@@ -97,9 +106,14 @@ impl Feature {
             Feature::LoggedRetention | Feature::CancelCauses | Feature::PayloadPieces => LogFormat(6),
             Feature::SupersededJobs | Feature::RetentionBytes => LogFormat(7),
             Feature::NarrowChanges | Feature::RunRetries => LogFormat(8),
-            Feature::LowerCharges | Feature::NoResultOfFailedParent | Feature::FailedRetention | Feature::Rewinds => {
-                LogFormat(9)
-            }
+            Feature::LowerCharges
+            | Feature::NoResultOfFailedParent
+            | Feature::FailedRetention
+            | Feature::Rewinds
+            | Feature::MissingResults
+            | Feature::CancelsReachDependents
+            | Feature::FixedMaxAttempts
+            | Feature::RatesKeepStarts => LogFormat(9),
         }
     }
 }

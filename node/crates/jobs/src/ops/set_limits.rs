@@ -46,7 +46,7 @@ impl JobOp for SetLimits {
         self.queue.len() + 32
     }
 
-    fn apply(&self, jobs: &mut Jobs, _: At, events: &mut Vec<JobEvent>) -> Self::Reply {
+    fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
         let known = jobs.queue_limits(&self.queue);
         let limit = jobs.bounds.limited_max;
         if known == self.limits {
@@ -58,7 +58,7 @@ impl JobOp for SetLimits {
             events.push(JobEvent::Refused { reason: refusal.to_string() });
             return Err(refusal);
         }
-        jobs.set_limits(&self.queue, self.limits);
+        jobs.set_limits(&self.queue, self.limits, jobs.rewinds.forward_ms(at.now_ms));
         Ok(LimitsOutcome { changed: true })
     }
 }
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_change_of_a_rate_refills_it() {
+    fn no_change_of_the_limits_refills_a_rate() {
         let hourly = |jobs| Some(Rate { jobs, period_ms: 3_600_000 });
         let parallel = QueueLimits { running_per_key: Some(9), ..QueueLimits::default() };
         let of_queue = |jobs| QueueLimits { rate: hourly(jobs), ..parallel };
@@ -144,7 +144,28 @@ mod tests {
                     "older logs replay unchanged"
                 );
             }
-            assert_eq!(starts_after_change(TestLog::new(), before, raised), 3);
+            assert_eq!(starts_after_change(TestLog::new(), before, raised), 1);
+            assert_eq!(starts_after_change(TestLog::of_format(LogFormat(8)), before, raised), 3);
+        }
+        assert_eq!(starts_after_change(TestLog::new(), of_queue(2), of_queue(1)), 0);
+        assert_eq!(starts_after_change(TestLog::new(), of_key(2), of_key(1)), 0);
+    }
+
+    #[test]
+    fn counted_starts_last_for_the_period_of_the_new_rate() {
+        for (old_ms, new_ms) in [(3_600_000, 60_000), (60_000, 3_600_000)] {
+            let per = |period_ms| QueueLimits { rate: Some(Rate { jobs: 2, period_ms }), ..QueueLimits::default() };
+            let mut log = TestLog::new();
+            limit(&mut log, per(old_ms));
+            log.try_submit(vec![job(); 4]).unwrap();
+            for lease in [log.claim(), log.claim()] {
+                log.ack(lease, "").unwrap();
+            }
+            limit(&mut log, per(new_ms));
+            log.wait(new_ms - 1).tick();
+            assert_eq!(claimed(&mut log), []);
+            log.wait(new_ms / 10).tick();
+            assert_eq!(claimed(&mut log), [3, 4]);
         }
     }
 

@@ -30,7 +30,7 @@ impl JobOp for Tick {
         let forward_ms = jobs.rewinds.forward_ms(at.now_ms);
         if jobs.format.has(Feature::FairSteps) {
             jobs.uniques.drop_ended(forward_ms, jobs.moves_max(), &mut jobs.ledger);
-            jobs.continue_limit_sweeps();
+            jobs.continue_limit_sweeps(forward_ms);
         }
         jobs.workers.drop_expired(steady_ms, &mut jobs.ledger, &mut jobs.statistics);
         jobs.continue_rewinds(at);

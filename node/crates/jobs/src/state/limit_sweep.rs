@@ -11,8 +11,7 @@ use raftdeck_types::{Name, scoped};
 
 use super::{
     Jobs,
-    ledger::ResourceKind,
-    queue_limits::{Limited, QueueLimits, Starts},
+    queue_limits::{Limited, QueueLimits},
 };
 
 #[derive(Clone, Debug)]
@@ -42,38 +41,38 @@ impl Limited {
 
 impl Jobs {
     /// Starts a sweep and takes its first step, unless the new limits make no difference to any key.
-    pub(super) fn begin_sweep(&mut self, queue: &Name, before: QueueLimits) {
+    pub(super) fn begin_sweep(&mut self, queue: &Name, before: QueueLimits, now_ms: u64) {
         let now = self.queue_limits(queue);
         let has_rate = before.rate_per_key.or(now.rate_per_key).is_some();
-        let restarts_rate = has_rate && self.restarts_rate(before.rate_per_key, now.rate_per_key);
-        if !restarts_rate && before.running_per_key.unwrap_or(1) == now.running_per_key.unwrap_or(1) {
+        let affects_rate = has_rate && self.affects_rate(before.rate_per_key, now.rate_per_key);
+        if !affects_rate && before.running_per_key.unwrap_or(1) == now.running_per_key.unwrap_or(1) {
             return;
         }
         // Start from the first line. Lines that an earlier sweep has not reached keep their even older limits.
         let mut ranges = self.limited.sweeps.get(queue).cloned().unwrap_or_default();
         ranges.insert(0, (scoped(queue, ""), before));
         let maximum = if self.format.has(Feature::FairSteps) { self.moves_max() as usize } else { usize::MAX };
-        self.sweep(queue, ranges, maximum);
+        self.sweep(queue, ranges, maximum, now_ms);
     }
 
     /// Advances the ongoing sweeps, dividing one step's budget among them.
-    pub(crate) fn continue_limit_sweeps(&mut self) {
+    pub(crate) fn continue_limit_sweeps(&mut self, now_ms: u64) {
         let maximum = self.moves_max() as usize;
         let sweeps = self.limited.sweeps.iter().take(maximum);
         let sweeps = Vec::from_iter(sweeps.map(|(queue, ranges)| (queue.clone(), ranges.clone())));
         let lines_per_sweep = maximum / sweeps.len().max(1);
         for (queue, ranges) in sweeps {
-            self.sweep(&queue, ranges, lines_per_sweep);
+            self.sweep(&queue, ranges, lines_per_sweep, now_ms);
             self.refresh_queue(&queue);
         }
     }
 
     /// Applies the queue's current limits to its next `maximum` lines.
-    fn sweep(&mut self, queue: &Name, mut ranges: Vec<(Name, QueueLimits)>, maximum: usize) {
+    fn sweep(&mut self, queue: &Name, mut ranges: Vec<(Name, QueueLimits)>, maximum: usize, now_ms: u64) {
         let lines = self.lines_to_sweep(queue, &ranges[0].0, maximum);
         let rate = self.queue_limits(queue).rate_per_key;
         let earlier_rate = |line| earlier_limits(&ranges, line).and_then(|limits| limits.rate_per_key);
-        let restarts = Vec::from_iter(lines.iter().map(|line| self.restarts_rate(earlier_rate(line), rate)));
+        let earlier_rates = Vec::from_iter(lines.iter().map(earlier_rate));
         // A full step means that more lines may follow, so remember where to resume. Otherwise the sweep is done.
         match lines.last() {
             Some(last) if lines.len() == maximum => {
@@ -84,12 +83,8 @@ impl Jobs {
             }
             Some(_) | None => drop(self.limited.sweeps.remove(queue)),
         }
-        // If a line's rate has changed, its earlier starts no longer count.
-        for (line, restarts_rate) in lines.into_iter().zip(restarts) {
-            if restarts_rate {
-                self.limited.set_starts(line.clone(), Starts::default());
-                self.ledger.refund(ResourceKind::Rates, &line);
-            }
+        for (line, earlier_rate) in lines.into_iter().zip(earlier_rates) {
+            self.change_rate(&line, earlier_rate, rate, now_ms);
             self.refresh_line(queue, &line);
         }
     }

@@ -180,13 +180,28 @@ impl Starts {
     }
 
     fn add(&mut self, rate: Rate, now_ms: u64) {
-        let bucket_ms = rate.period_ms.div_ceil(BUCKETS);
-        // Round the expiry up to the end of a bucket, so that nearby starts share an entry.
-        let until_ms = (now_ms.saturating_add(rate.period_ms)).div_ceil(bucket_ms).saturating_mul(bucket_ms);
+        let until_ms = rate.counts_until_ms(now_ms);
         match self.parts.last_mut() {
             Some((last_ms, count)) if *last_ms == until_ms => *count += 1,
             Some(_) | None => self.parts.push((until_ms, 1)),
         }
+    }
+
+    /// Lets each start count for the period of a new rate instead of the old one.
+    fn change_period(&mut self, old: Rate, new: Rate, now_ms: u64) {
+        for (until_ms, _) in &mut self.parts {
+            // The old rate has rounded the time of the start up, but no start lies in the future.
+            let started_ms = until_ms.saturating_sub(old.period_ms).min(now_ms);
+            *until_ms = new.counts_until_ms(started_ms);
+        }
+    }
+}
+
+impl Rate {
+    /// Returns when a start stops counting. We round up to the end of a bucket, so that nearby starts share an entry.
+    fn counts_until_ms(self, started_ms: u64) -> u64 {
+        let bucket_ms = self.period_ms.div_ceil(BUCKETS);
+        started_ms.saturating_add(self.period_ms).div_ceil(bucket_ms).saturating_mul(bucket_ms)
     }
 }
 
@@ -223,7 +238,7 @@ impl Limited {
         self.set_starts(scope, starts);
     }
 
-    pub(super) fn set_starts(&mut self, scope: Name, starts: Starts) {
+    fn set_starts(&mut self, scope: Name, starts: Starts) {
         if let Some(before_ms) = self.starts.get(&scope).and_then(Starts::due_ms) {
             self.due.remove(&(before_ms, scope.clone()));
         }
@@ -333,24 +348,39 @@ impl Jobs {
         limited.iter().for_each(|queue| self.refresh_queue(queue));
     }
 
-    /// Sets a queue's limits. The default value removes them.
-    pub(crate) fn set_limits(&mut self, queue: &Name, limits: QueueLimits) {
+    /// Sets a queue's limits. The default value removes them. `now_ms` is in forward time.
+    pub(crate) fn set_limits(&mut self, queue: &Name, limits: QueueLimits, now_ms: u64) {
         let before = self.queue_limits(queue);
         self.limited.set(queue, limits);
-        if self.restarts_rate(before.rate, limits.rate) {
-            self.limited.set_starts(queue.clone(), Starts::default());
-        }
+        self.change_rate(queue, before.rate, limits.rate, now_ms);
         if limits.max_discarded_ppm != before.max_discarded_ppm {
             self.statistics.dismiss_queue(queue);
         }
-        self.begin_sweep(queue, before);
+        self.begin_sweep(queue, before, now_ms);
         self.refresh_queue(queue);
     }
 
-    /// Returns whether a change of limits resets the starts counted against a rate. In older log formats it always
+    /// Returns whether a change of limits affects the starts counted against a rate. In older log formats it always
     /// does.
-    pub(super) fn restarts_rate(&self, before: Option<Rate>, now: Option<Rate>) -> bool {
+    pub(super) fn affects_rate(&self, before: Option<Rate>, now: Option<Rate>) -> bool {
         before != now || !self.format.has(Feature::NarrowChanges)
+    }
+
+    /// Carries the starts of a queue or key over to its new rate. Drops them if it has none, or in older log formats.
+    pub(super) fn change_rate(&mut self, scope: &Name, before: Option<Rate>, now: Option<Rate>, now_ms: u64) {
+        if !self.affects_rate(before, now) {
+            return;
+        }
+        let mut starts = self.limited.starts.get(scope).cloned().unwrap_or_default();
+        match before.zip(now).filter(|_| self.format.has(Feature::RatesKeepStarts)) {
+            Some((old, new)) if old.period_ms == new.period_ms => return,
+            Some((old, new)) => starts.change_period(old, new, now_ms),
+            None => {
+                starts = Starts::default();
+                self.ledger.refund(ResourceKind::Rates, scope);
+            }
+        }
+        self.limited.set_starts(scope.clone(), starts);
     }
 
     /// Recomputes how many of a queue's jobs can start, after something in the queue has changed.

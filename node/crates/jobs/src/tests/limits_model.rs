@@ -27,6 +27,11 @@ impl LimitsModel {
     }
 }
 
+fn counts_until_ms(rate: Rate, started_ms: u64) -> u64 {
+    let part_ms = rate.period_ms.div_ceil(20);
+    (started_ms + rate.period_ms).div_ceil(part_ms) * part_ms
+}
+
 fn key(row: &ModelJob) -> Option<&Name> {
     row.options.iter().find_map(|option| if let JobOption::Key(key) = option { Some(key) } else { None })
 }
@@ -75,14 +80,22 @@ impl Model {
         if limits != QueueLimits::default() {
             queues.insert(queue.clone(), limits);
         }
-        // A rate that stays the same keeps its starts. In older formats, any change of the limits forgets them.
-        let keeps_starts = self.format.has(Feature::NarrowChanges);
-        if !keeps_starts || known.rate != limits.rate {
-            starts.remove(queue.as_str());
-        }
-        if !keeps_starts || known.rate_per_key != limits.rate_per_key {
-            starts.retain(|scope, _| !scope.starts_with(&format!("{queue} ")));
-        }
+        let (format, now_ms) = (self.format, self.now_ms);
+        // Returns whether the starts still count. In the oldest formats, any change of the limits forgets them.
+        let carry_over = |until: &mut Vec<u64>, old: Option<Rate>, new: Option<Rate>| match old.zip(new) {
+            Some((old, new)) if format.has(Feature::RatesKeepStarts) => {
+                for until_ms in until.iter_mut().filter(|_| old.period_ms != new.period_ms) {
+                    *until_ms = counts_until_ms(new, (*until_ms - old.period_ms).min(now_ms));
+                }
+                true
+            }
+            _ => old == new && format.has(Feature::NarrowChanges),
+        };
+        starts.retain(|scope, until| match scope.strip_prefix(queue.as_str()) {
+            Some("") => carry_over(until, known.rate, limits.rate),
+            Some(key) if key.starts_with(' ') => carry_over(until, known.rate_per_key, limits.rate_per_key),
+            _ => true,
+        });
         Ok(LimitsOutcome { changed: true })
     }
 
@@ -137,9 +150,7 @@ impl Model {
         let line = key.map(|key| format!("{queue} {key}"));
         for (scope, rate) in [(Some(queue.to_string()), limits.rate), (line, limits.rate_per_key)] {
             if let (Some(scope), Some(rate)) = (scope, rate) {
-                let part_ms = rate.period_ms.div_ceil(20);
-                let until_ms = (now_ms + rate.period_ms).div_ceil(part_ms) * part_ms;
-                self.limits_set.starts.entry(scope).or_default().push(until_ms);
+                self.limits_set.starts.entry(scope).or_default().push(counts_until_ms(rate, now_ms));
             }
         }
     }
