@@ -35,7 +35,7 @@ submit_payloads() {
     done
 }
 
-# The handler `echo` returns what its worker got, up to 16 KiB.
+# The handler `echo` returns what its worker got. The last release returns up to 16 KiB of it.
 check_payloads() {
     local file deadline=$((SECONDS + 120))
     raftdeck resume payloads

@@ -6,6 +6,8 @@
 
 use std::sync::LazyLock;
 
+use raftdeck_types::limits::{ERROR_BYTES_MAX, RESULT_BYTES_MAX};
+
 include!("generated/raftdeck.v1.rs");
 
 /// The heartbeat interval of an observation stream. If there is nothing else to send, the node sends `still_here`.
@@ -16,21 +18,50 @@ pub const STILL_HERE_EVERY: std::time::Duration = std::time::Duration::from_mill
 #[doc(hidden)]
 pub const MB: u64 = 1_000_000;
 
-impl NewJob {
-    /// Returns true if the job, submitted at `now_ms`, would expire before it is due and so never run.
-    #[must_use]
-    pub fn expires_before_due(&self, now_ms: u64) -> bool {
-        let wait_ms = self.run_at_ms.map_or(self.delay_ms, |run_at_ms| run_at_ms.saturating_sub(now_ms));
-        self.expires_ms.is_some_and(|expires_ms| expires_ms < wait_ms)
+/// The start of the error of a job that has completed without a result.
+const NO_RESULT: &str = "no result: ";
+
+/// Why a job has no result to read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct NoResult(String);
+
+impl Job {
+    /// Returns the result. Unlike the field, this does not take a missing result for an empty one.
+    ///
+    /// # Errors
+    /// The job has not completed, or has completed without a result.
+    pub fn result(&self) -> Result<&bytes::Bytes, NoResult> {
+        let id = self.id;
+        if self.state() != JobState::Completed {
+            let state = crate::states::from_number(self.state).map_or("unknown", |state| state.as_str());
+            return Err(NoResult(format!("job {id} is {state}: it has no output")));
+        }
+        match self.error.lines().next() {
+            Some(why) => Err(NoResult(format!("job {id} completed with {}", crate::plain::plain(why)))),
+            None => Ok(&self.result),
+        }
     }
 }
 
-impl Submitted {
-    /// Returns a warning if the job was accepted but is probably a mistake.
+impl Ack {
+    /// Completes a job with this result, or without one if it is too large.
     #[must_use]
-    pub fn warning(&self) -> Option<String> {
-        self.expires_before_due
-            .then(|| format!("job {} will never run: its expiry counts from the submit, and it is due later", self.id))
+    pub fn of(lease: Option<LeaseRef>, result: bytes::Bytes) -> Ack {
+        if result.len() > RESULT_BYTES_MAX {
+            let why = format!("it is {} bytes, the limit is {RESULT_BYTES_MAX}", result.len());
+            return Ack::without_result(lease, &why);
+        }
+        Ack { lease, result, lacks_result: false }
+    }
+
+    /// Completes a job without a result. The job's error then gives the reason.
+    #[must_use]
+    pub fn without_result(lease: Option<LeaseRef>, why: &str) -> Ack {
+        let prefix = if why.starts_with(NO_RESULT) { "" } else { NO_RESULT };
+        let mut text = format!("{prefix}{why}");
+        text.truncate(text.floor_char_boundary(ERROR_BYTES_MAX));
+        Ack { lease, result: text.into(), lacks_result: true }
     }
 }
 

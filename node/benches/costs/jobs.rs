@@ -23,7 +23,7 @@ pub(crate) fn claim(jobs: u32) -> Op {
 /// Builds an ack for all jobs of a claim.
 pub(crate) fn ack(claimed: &Reply) -> Op {
     let Reply::Claimed(jobs) = claimed else { panic!("not the reply to a claim: {claimed:?}") };
-    let acks = jobs.iter().map(|job| Ack { job: job.id, token: job.token, result: Vec::new().into() });
+    let acks = jobs.iter().map(|job| Ack::new(job.id, job.token, Vec::new().into()));
     Op::Ack(Acks { acks: acks.collect() })
 }
 

@@ -22,7 +22,6 @@ pub(crate) fn run(path: &Path, node: Option<&str>, missing: Missing) -> i32 {
     let errors = match ClusterFile::check_all(path) {
         Ok(mut file) => {
             file.handlers.values_mut().for_each(|handler| handler.resolve_command(path));
-            warn(&check_handlers(path, &file, raftdeck_executor::url_warning));
             if missing != Missing::Ignore {
                 warn(&check_handlers(path, &file, raftdeck_executor::script_warning));
             }

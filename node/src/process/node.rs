@@ -32,7 +32,7 @@ use raftdeck_shared::{
 };
 use thiserror::Error;
 use tokio::sync::watch;
-use tracing::{info, warn};
+use tracing::info;
 
 use self::{groups::Drivers, parts::Node, services::Services};
 use super::planned_stop;
@@ -123,11 +123,6 @@ async fn start_and_run(options: Options, mut stop: watch::Receiver<bool>) -> Res
 fn check_handlers(cluster: &ClusterFile) -> Result<(), NodeError> {
     if let Some(handler) = raftdeck_executor::unenforceable(&cluster.handlers, raftdeck_shared::system::HAS_PRLIMIT) {
         return Err(NodeError::HandlerLimits(handler.to_owned()));
-    }
-    for (name, handler) in &cluster.handlers {
-        if let Some(url_warning) = raftdeck_executor::url_warning(handler) {
-            warn!("handler {name}: {url_warning}");
-        }
     }
     Ok(())
 }

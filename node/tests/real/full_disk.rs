@@ -94,7 +94,7 @@ async fn a_node_starts_on_a_full_disk_and_a_purge_makes_room() {
     assert!(message.contains("`raftdeck purge --state failed`"), "{message}");
     assert!(!reserve.exists());
 
-    client.call(PurgeRequest::default(), TIMEOUT).await.unwrap();
+    client.call(PurgeRequest { queue: "default".into(), ..PurgeRequest::default() }, TIMEOUT).await.unwrap();
     submit(TIMEOUT).await.expect("the space of the purged jobs is free");
     fs::remove_file(filler).unwrap();
     wait_for("the reserve", TIMEOUT, async || Ok(fs::metadata(&reserve)?)).await;

@@ -86,7 +86,7 @@ impl Leader {
             round_robin: false,
         })]);
         let token = self.node.machine.service().jobs.token_at(self.node.machine.applied());
-        self.apply([Op::Ack(Acks { acks: vec![Ack { job: JobId(job), token, result: "".into() }] })]);
+        self.apply([Op::Ack(Acks { acks: vec![Ack::new(JobId(job), token, "".into())] })]);
     }
 
     /// Submits jobs that expire in the next millisecond.

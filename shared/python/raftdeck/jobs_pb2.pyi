@@ -372,18 +372,16 @@ class SubmitBulkReply(_message.Message):
     def __init__(self, jobs: _Optional[_Iterable[_Union[Submitted, _Mapping]]] = ...) -> None: ...
 
 class Submitted(_message.Message):
-    __slots__ = ("id", "state", "index", "duplicate", "expires_before_due")
+    __slots__ = ("id", "state", "index", "duplicate")
     ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     DUPLICATE_FIELD_NUMBER: _ClassVar[int]
-    EXPIRES_BEFORE_DUE_FIELD_NUMBER: _ClassVar[int]
     id: int
     state: JobState
     index: int
     duplicate: bool
-    expires_before_due: bool
-    def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., index: _Optional[int] = ..., duplicate: _Optional[bool] = ..., expires_before_due: _Optional[bool] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., index: _Optional[int] = ..., duplicate: _Optional[bool] = ...) -> None: ...
 
 class ClaimRequest(_message.Message):
     __slots__ = ("worker", "queues", "handlers", "max_jobs", "lease_ms", "wait_ms", "session", "round_robin")
@@ -466,14 +464,16 @@ class ClaimedJob(_message.Message):
     def __init__(self, id: _Optional[int] = ..., token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., payload: _Optional[bytes] = ..., lease_ms: _Optional[int] = ..., steps: _Optional[_Iterable[_Union[Step, _Mapping]]] = ..., needs: _Optional[_Iterable[str]] = ..., backoff_ms: _Optional[int] = ..., schedule: _Optional[str] = ..., scheduled_at_ms: _Optional[int] = ..., parents: _Optional[_Iterable[_Union[ParentJob, _Mapping]]] = ..., lost_attempts: _Optional[int] = ...) -> None: ...
 
 class ParentJob(_message.Message):
-    __slots__ = ("id", "state", "result")
+    __slots__ = ("id", "state", "result", "missing_result")
     ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     RESULT_FIELD_NUMBER: _ClassVar[int]
+    MISSING_RESULT_FIELD_NUMBER: _ClassVar[int]
     id: int
     state: JobState
     result: bytes
-    def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., result: _Optional[bytes] = ...) -> None: ...
+    missing_result: str
+    def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., result: _Optional[bytes] = ..., missing_result: _Optional[str] = ...) -> None: ...
 
 class LeaseRef(_message.Message):
     __slots__ = ("job", "token")
@@ -522,12 +522,14 @@ class AckRequest(_message.Message):
     def __init__(self, acks: _Optional[_Iterable[_Union[Ack, _Mapping]]] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ...) -> None: ...
 
 class Ack(_message.Message):
-    __slots__ = ("lease", "result")
+    __slots__ = ("lease", "result", "lacks_result")
     LEASE_FIELD_NUMBER: _ClassVar[int]
     RESULT_FIELD_NUMBER: _ClassVar[int]
+    LACKS_RESULT_FIELD_NUMBER: _ClassVar[int]
     lease: LeaseRef
     result: bytes
-    def __init__(self, lease: _Optional[_Union[LeaseRef, _Mapping]] = ..., result: _Optional[bytes] = ...) -> None: ...
+    lacks_result: bool
+    def __init__(self, lease: _Optional[_Union[LeaseRef, _Mapping]] = ..., result: _Optional[bytes] = ..., lacks_result: _Optional[bool] = ...) -> None: ...
 
 class FailRequest(_message.Message):
     __slots__ = ("failures", "session")

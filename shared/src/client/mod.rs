@@ -111,7 +111,7 @@ pub const CLAIM_WAIT_MAX: Duration = Duration::from_secs(30);
 /// let job = NewJob { handler: "echo".into(), payload: "hello".into(), ..NewJob::default() };
 /// let submitted = client.submit(job, timeout).await?;
 /// if let Some(job) = client.wait(JobId(submitted.id), timeout).await? {
-///     println!("{:?}: {}", job.state(), String::from_utf8_lossy(&job.result));
+///     println!("{}", String::from_utf8_lossy(job.result()?));
 /// }
 /// # Ok(())
 /// # }
@@ -207,7 +207,6 @@ impl Client {
     /// Submits one job.
     pub async fn submit(&self, job: wire::NewJob, timeout: Duration) -> Result<wire::Submitted, ClientError> {
         let reply = self.call(wire::SubmitRequest { job: Some(job), session: None }, timeout).await?;
-        warn_of_expiry(reply.job.as_slice());
         reply.job.ok_or_else(|| ClientError::Unknown("the node replied without a job".into()))
     }
 
@@ -217,9 +216,7 @@ impl Client {
         jobs: Vec<wire::NewJob>,
         timeout: Duration,
     ) -> Result<Vec<wire::Submitted>, ClientError> {
-        let reply = self.call(wire::SubmitBulkRequest { jobs, session: None }, timeout).await?;
-        warn_of_expiry(&reply.jobs);
-        Ok(reply.jobs)
+        Ok(self.call(wire::SubmitBulkRequest { jobs, session: None }, timeout).await?.jobs)
     }
 
     /// Renews leases.
@@ -246,7 +243,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<wire::Settled, ClientError> {
         let lease = Some(wire::LeaseRef { job: job.0, token: token.0 });
-        only_outcome(self.ack_all(vec![wire::Ack { lease, result }], timeout).await?)
+        only_outcome(self.ack_all(vec![wire::Ack::of(lease, result)], timeout).await?)
     }
 
     /// Completes many jobs and returns an outcome for each.
@@ -413,12 +410,6 @@ fn reply_to<O: OperationRequest>(outcome: wire::answer::Outcome) -> Result<O::Re
 }
 
 /// Returns the outcome of a request that named a single lease.
-fn only_outcome(settled: Vec<wire::Settled>) -> Result<wire::Settled, ClientError> {
+pub(crate) fn only_outcome(settled: Vec<wire::Settled>) -> Result<wire::Settled, ClientError> {
     settled.into_iter().next().ok_or_else(|| ClientError::Unknown("the node replied without an outcome".into()))
-}
-
-fn warn_of_expiry(jobs: &[wire::Submitted]) {
-    if let Some(warning) = jobs.iter().find_map(wire::Submitted::warning) {
-        tracing::warn!("{warning}");
-    }
 }

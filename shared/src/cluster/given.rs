@@ -13,7 +13,7 @@ use toml::{Table, Value};
 use super::ClusterFile;
 
 /// The option name, value placeholder and help text of each setting. A switch needs no value.
-pub const SETTINGS: [(&str, &str, &str); 31] = [
+pub const SETTINGS: [(&str, &str, &str); 30] = [
     ("listen-api", "IP:PORT", "Bind the API port to this address instead of the advertised one"),
     ("listen-peer", "IP:PORT", "Bind the peer port to this address instead of the advertised one"),
     ("listen-etcd", "IP:PORT", "Bind the etcd port to this address instead of the advertised one"),
@@ -26,7 +26,6 @@ pub const SETTINGS: [(&str, &str, &str); 31] = [
     ("executor-concurrency", "N", "Run at most this many jobs at a time"),
     ("executor-lease-ms", "MS", "Let this node's job leases expire after this long without a heartbeat"),
     ("executor-drain-ms", "MS", "When the node stops, let running jobs finish for this long"),
-    ("executor-output-bytes-max", "BYTES", "Keep at most this much of a program's output"),
     ("disk-free-min-mb", "MB", "Report low disk space below this threshold"),
     ("disk-scrub-mb-per-s", "MB", "Check this much of the stored records each second; 0 turns scrubbing off"),
     ("cpu-threads", "N", "Run groups and connections on this many threads"),

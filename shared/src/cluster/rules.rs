@@ -251,10 +251,6 @@ impl ClusterFile {
                 format!("drain_ms is {}, the limit is {DRAIN_MS_MAX}", self.executor.drain_ms),
             );
         }
-        if self.executor.output_bytes_max > raftdeck_types::limits::RESULT_BYTES_MAX {
-            let limit = raftdeck_types::limits::RESULT_BYTES_MAX;
-            mistakes.add(&["executor"], &["output_bytes_max"], format!("output_bytes_max: the limit is {limit}"));
-        }
         for name in self.handlers.keys() {
             if let Err(message) = check_handler_name(name) {
                 mistakes.add(&["handlers"], &[name], message);

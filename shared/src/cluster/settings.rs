@@ -232,12 +232,12 @@ pub struct GroupSettings {
     pub replace_after_s: u32,
     /// Has no effect. Stored cluster files and backups may contain this key, and an unknown key is an error.
     #[doc(hidden)]
-    #[serde(skip_serializing, deserialize_with = "ignore_switch")]
+    #[serde(skip_serializing, deserialize_with = "ignore_value")]
     pub sessions_need_group: (),
 }
 
-fn ignore_switch<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<(), D::Error> {
-    bool::deserialize(deserializer).map(drop)
+fn ignore_value<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<(), D::Error> {
+    serde::de::IgnoredAny::deserialize(deserializer).map(drop)
 }
 
 impl Default for GroupSettings {
@@ -348,14 +348,15 @@ pub struct ExecutorSettings {
     /// How long running jobs may take to finish when the node stops, before they are returned to their queues.
     #[serde(deserialize_with = "super::units::ms")]
     pub drain_ms: u64,
-    /// How many bytes from the end of a program's output are kept as the job's result.
-    #[serde(deserialize_with = "super::units::bytes")]
-    pub output_bytes_max: usize,
+    /// Has no effect. Stored cluster files and backups may contain this key, and an unknown key is an error.
+    #[doc(hidden)]
+    #[serde(skip_serializing, deserialize_with = "ignore_value")]
+    pub output_bytes_max: (),
 }
 
 impl Default for ExecutorSettings {
     fn default() -> Self {
-        ExecutorSettings { concurrency: 4, lease_ms: 10_000, drain_ms: 10_000, output_bytes_max: 16 * 1024 }
+        ExecutorSettings { concurrency: 4, lease_ms: 10_000, drain_ms: 10_000, output_bytes_max: () }
     }
 }
 

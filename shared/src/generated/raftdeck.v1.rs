@@ -548,8 +548,8 @@ pub struct LinkFault {
     #[prost(uint32, tag = "7")]
     pub flap_ms: u32,
 }
-/// Freezes the replica, so that it handles no messages, requests or ticks. The node still answers status and fault
-/// requests.
+/// Freezes the node, so that it answers no peer and no client. It still answers the console's requests, such as those
+/// for its status and its faults.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1097,9 +1097,6 @@ pub struct Submitted {
     /// this is an existing job with the same idempotency key or unique key
     #[prost(bool, tag = "4")]
     pub duplicate: bool,
-    /// A warning: the job expires before it may start, so it will be discarded without an attempt.
-    #[prost(bool, tag = "70")]
-    pub expires_before_due: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClaimRequest {
@@ -1202,9 +1199,13 @@ pub struct ParentJob {
     /// how the parent ended; unspecified if it was deleted before this could be read
     #[prost(enumeration = "JobState", tag = "2")]
     pub state: i32,
-    /// Absent unless the parent completed. Also absent once a job's parent results exceed 2 MiB; use `Get` for those.
+    /// Absent unless the parent completed, and the job's submitter may read it.
     #[prost(bytes = "bytes", optional, tag = "3")]
     pub result: ::core::option::Option<::prost::bytes::Bytes>,
+    /// If not empty, why `result` is absent all the same: the parent has none, or the results of all parents exceed
+    /// 2 MiB. In the second case, `Get` has it.
+    #[prost(string, tag = "4")]
+    pub missing_result: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRef {
@@ -1264,9 +1265,12 @@ pub struct AckRequest {
 pub struct Ack {
     #[prost(message, optional, tag = "1")]
     pub lease: ::core::option::Option<LeaseRef>,
-    /// at most 64 KiB
+    /// at most 64 KiB; for a larger one, set `lacks_result`
     #[prost(bytes = "bytes", tag = "2")]
     pub result: ::prost::bytes::Bytes,
+    /// the job has succeeded but has no result, and `result` is a text that says why
+    #[prost(bool, tag = "3")]
+    pub lacks_result: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FailRequest {
@@ -1509,6 +1513,7 @@ pub struct PauseQueueReply {
     #[prost(uint64, tag = "2")]
     pub index: u64,
 }
+/// refused unless one of its three filters is set
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2023,6 +2028,7 @@ pub struct Job {
     pub completed_token: ::core::option::Option<u64>,
     #[prost(bool, tag = "16")]
     pub cancel_requested: bool,
+    /// in a completed job: it has no result, and this says why
     #[prost(string, tag = "17")]
     pub error: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "18")]

@@ -187,7 +187,8 @@ impl Worker {
         Worker { slow_motion_groups: Some(groups), ..self }
     }
 
-    /// Adds a handler. Its future is dropped when the job is cancelled, times out or loses its lease.
+    /// Adds a handler. Its future is dropped when the job is cancelled, times out or loses its lease. The cluster
+    /// refuses the names of its built-in handlers.
     #[must_use]
     pub fn handle<F>(self, name: &str, handler: impl Fn(Job) -> F + Send + Sync + 'static) -> Worker
     where
@@ -508,10 +509,12 @@ impl Worker {
                 job.lease().wait_until_fresh().await;
                 let _labels = tokio::select! {
                     biased;
-                    labels = slot.labels() => labels,
+                    labels = unless_stopping(&claim_loop.stopping, slot.labels()) => labels,
                     stop = job.lease().stopped() => return Err(JobError::Stopped(stop)),
                 };
-                match job.lease().stop_reason() {
+                // A job that starts during the drain may be cut short, which would cost it its only attempt.
+                let is_stopping = *claim_loop.stopping.borrow();
+                match job.lease().stop_reason().or(is_stopping.then_some(Stop::Shutdown)) {
                     Some(stop) => Err(JobError::Stopped(stop)),
                     None => handler?(job.clone()).await.map_err(|error| fail_if_single_attempt(&job, error)),
                 }

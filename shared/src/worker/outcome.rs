@@ -24,6 +24,8 @@ pub enum JobError {
     TimedOut(Duration),
     /// The worker had to stop the job.
     Stopped(Stop),
+    /// The work has succeeded, but its result cannot be stored for this reason. The job completes without one.
+    NoResult(String),
 }
 
 impl<E: fmt::Display> From<E> for JobError {

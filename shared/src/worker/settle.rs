@@ -1,12 +1,11 @@
 //! Reports to the cluster how a job ended.
 //!
 //! The report is retried until the cluster replies or the lease expires. This is safe, because a token allows only one
-//! settlement and the cluster gives a duplicate the same answer. A report that exceeds a limit would be refused on
+//! settlement and the cluster gives a duplicate the same answer. An invalid report would be refused on
 //! every attempt at the job, so we fail the job without a retry and record the refusal as its error.
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use raftdeck_types::limits::{ERROR_BYTES_MAX, RETRY_MS_MAX};
 use tokio::time::Instant;
 use tonic::Code;
@@ -18,13 +17,12 @@ use super::{
     outcome::{JobError, Outcome},
 };
 use crate::{
-    client::{Client, ClientError},
-    ids::{JobId, LeaseToken},
+    client::{Client, ClientError, only_outcome},
     wire,
 };
 
 enum Report {
-    Ack(Bytes),
+    Ack(wire::Ack),
     Fail(wire::Failure),
     /// The attempt does not count.
     Release {
@@ -43,7 +41,8 @@ pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Out
     };
     let ms = |delay: Duration| delay.as_millis().min(RETRY_MS_MAX.into()) as u64;
     let mut report = match outcome {
-        Ok(result) => Report::Ack(result),
+        Ok(result) => Report::Ack(wire::Ack::of(Some(lease), result)),
+        Err(JobError::NoResult(why)) => Report::Ack(wire::Ack::without_result(Some(lease), &why)),
         Err(JobError::Retry(error)) => Report::Fail(failure(error)),
         Err(JobError::RetryAfter(error, delay)) => {
             Report::Fail(wire::Failure { retry_after_ms: Some(ms(delay)), ..failure(error) })
@@ -65,6 +64,11 @@ pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Out
             );
         }
     };
+    if let Report::Ack(wire::Ack { result: why, lacks_result: true, .. }) = &report {
+        // The further lines are the end of the job's output, which does not belong in a log.
+        let why = String::from_utf8_lossy(why);
+        warn!(job = job.id, handler = job.handler, "completes with {}", why.lines().next().unwrap_or_default());
+    }
     let mut backoff = Backoff::new("settling a job");
     // Whether we have already replaced a refused report with a failure. We only do that once.
     let mut is_replaced = false;
@@ -74,7 +78,7 @@ pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Out
             return warn!(job = job.id, attempt = job.attempt, "not settled before its lease ended");
         }
         let answer = match &report {
-            Report::Ack(result) => client.ack(JobId(job.id), LeaseToken(job.token), result.clone(), left).await,
+            Report::Ack(ack) => client.ack_all(vec![ack.clone()], left).await.and_then(only_outcome),
             Report::Fail(failure) => client.fail(failure.clone(), left).await,
             Report::Release { delay_ms } => client.release(lease, *delay_ms, left).await,
         };

@@ -56,6 +56,7 @@ subjects! {
     Expiry: "expiry", Some("expires_ms");
     Frame: "frame", None;
     Handler: "handler", None;
+    FilterOfPurge: "filter of a purge", None;
     HandlerName: "handler name", Some("handler");
     Heartbeat: "heartbeat", None;
     Hour: "hour", Some("cron");

@@ -23,7 +23,7 @@ fn with_script(script: &str) -> Cluster {
 #[test]
 fn steps_and_progress_on_stderr_survive_a_retry() {
     let cluster = with_script(
-        r#"[ "$STEP_load" ] && exec printf "$STEP_load"; printf "::step load a b\n::progress 1/2\nboom\n::step a/b\n" >&2; exit 1"#,
+        r#"[ "$STEP_load" ] && exec printf "$STEP_load"; printf "::progress 1/2\nboom\n" >&2; echo load a b >"$STEPS_FILE"; sleep 0.1; echo a/b >>"$STEPS_FILE"; exit 1"#,
     );
     assert_eq!(cluster.run("submit it --needs gpu --retry-delay 1ms --wait"), "1 completed in attempt 2: a b\n");
     assert!(

@@ -3,11 +3,10 @@
 //! | status | the job |
 //! |---|---|
 //! | 2xx | completes, with the body as its result |
-//! | 4xx, except 408 and 429 | is discarded |
+//! | 4xx, except 401, 403, 404, 408 and 429 | is discarded |
 //! | others | is retried after its backoff, or after `Retry-After` if that is longer |
 //!
-//! The status decides the outcome even if the body is cut off or hangs, since the server has already done the work. We
-//! note the incomplete body in the job's log.
+//! If the body of a 2xx reply breaks off or hangs, the attempt fails.
 //!
 //! With a secret, requests are signed per <https://www.standardwebhooks.com>, so that its libraries can verify them.
 
@@ -28,29 +27,23 @@ use raftdeck_shared::{
     cluster::Handler,
     moment::rfc3339,
     text_file,
-    wire::ParentJob,
     worker::{Job, JobError, Outcome},
 };
 use ring::hmac;
 use tokio::sync::OnceCell;
 
-use crate::{http_client::HttpClient, output::Tail};
+use crate::{http_client::HttpClient, output::Tail, parents};
 
 /// The request timeout if the handler does not set one.
 const TIMEOUT_MS_DEFAULT: u64 = 30_000;
 
-/// Maximum total size of the parents' results in a request header. Many servers limit a header line to 8 KiB.
-const RESULTS_IN_HEADER_BYTES_MAX: usize = 4096;
+/// The client errors that do not reject a job: a deployment, a rotated token or a busy server also causes them.
+const PASSING_CLIENT_ERRORS: [u16; 5] = [401, 403, 404, 408, 429];
 
 const USER_AGENT: &str = concat!("raftdeck/", env!("CARGO_PKG_VERSION"));
 
 /// Runs one attempt at a job. `client` is the handler's HTTP client, which the first job initialises.
-pub(super) async fn run(
-    (handler, url): (&Handler, &str),
-    client: &OnceCell<HttpClient>,
-    job: &Job,
-    output_bytes_max: usize,
-) -> Outcome {
+pub(super) async fn run((handler, url): (&Handler, &str), client: &OnceCell<HttpClient>, job: &Job) -> Outcome {
     let mut interrupted = pin!(job.interrupted(handler.timeout_ms.or(Some(TIMEOUT_MS_DEFAULT))));
     let url: Uri = url.parse()?;
     let post = async {
@@ -62,31 +55,26 @@ pub(super) async fn run(
         response = post => response?,
         error = &mut interrupted => return Err(error),
     };
-    let mut body = Tail::new(output_bytes_max);
-    let mut bytes = 0;
+    let mut body = Tail::default();
     let read = async {
         while let Some(frame) = response.frame().await {
-            let data = frame?.into_data().unwrap_or_default();
-            bytes += data.len();
-            body.push(&data);
+            body.push(&frame?.into_data().unwrap_or_default());
         }
         Ok::<_, hyper::Error>(())
     };
-    let is_complete = tokio::select! {
-        read = read => read.is_ok(),
-        _ = interrupted => false,
+    let read = tokio::select! {
+        biased;
+        read = read => read.map_err(|error| JobError::Retry(format!("the reply broke off: {error}"))),
+        error = interrupted => Err(error),
     };
-    if !is_complete {
-        job.log(&format!("the body of the reply is incomplete: it has not ended after {bytes} bytes"));
-    }
     let status = response.status();
     // Skip the last line if it is markup, such as an HTML error page's closing tag.
     let reason = body.last_line().filter(|line| !(line.starts_with('<') && line.ends_with('>')));
     let error = format!("HTTP {status}{}", reason.map(|line| format!(": {line}")).unwrap_or_default());
     let wait = retry_after(response.headers(), SystemTime::now());
     match (status.as_u16(), wait.filter(|wait| *wait > Duration::from_millis(job.backoff_ms))) {
-        (200..300, _) => Ok(body.into_bytes()),
-        (code @ 400..500, _) if code != 408 && code != 429 => Err(JobError::Discard(error)),
+        (200..300, _) => read.and_then(|()| body.into_result()),
+        (code @ 400..500, _) if !PASSING_CLIENT_ERRORS.contains(&code) => Err(JobError::Discard(error)),
         (_, Some(wait)) => Err(JobError::RetryAfter(error, wait)),
         (_, None) => Err(JobError::Retry(error)),
     }
@@ -116,7 +104,7 @@ fn request(handler: &Handler, url: &Uri, key: Option<Vec<u8>>, job: &Job) -> Res
         request = request.header("raftdeck-schedule", &job.schedule).header("raftdeck-scheduled-at", rfc3339(at_ms));
     }
     if !job.parents.is_empty() {
-        request = request.header("raftdeck-parents", parents(&job.parents));
+        request = request.header("raftdeck-parents", parents::header(&job.parents));
     }
     if let Some(key) = key {
         request = request.header("webhook-signature", sign(&key, &id, timestamp, &job.payload));
@@ -126,22 +114,6 @@ fn request(handler: &Handler, url: &Uri, key: Option<Vec<u8>>, job: &Job) -> Res
         request.headers_mut().insert(name, value);
     }
     Ok(request)
-}
-
-/// Formats the parents header, e.g. `17=b2s=, 18`. Each result is included in base64 if there is room for it.
-fn parents(parents: &[ParentJob]) -> String {
-    let mut bytes_left = RESULTS_IN_HEADER_BYTES_MAX;
-    let mut entries = Vec::new();
-    for parent in parents {
-        match &parent.result {
-            Some(result) if result.len() <= bytes_left => {
-                bytes_left -= result.len();
-                entries.push(format!("{}={}", parent.id, BASE64_STANDARD.encode(result)));
-            }
-            _ => entries.push(parent.id.to_string()),
-        }
-    }
-    entries.join(", ")
 }
 
 /// Returns the extra headers that the handler defines.

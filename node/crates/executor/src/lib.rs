@@ -7,7 +7,7 @@
 //!
 //! # Invariants
 //!
-//! - Results never exceed the output limit. A longer result is truncated to its end.
+//! - A result is whole or missing. A program or webhook that would miss a parent's result starts only after a `retry`.
 //! - A job that this machine cannot start is returned to its queue without using up an attempt.
 //! - However an attempt ends, its process group is killed and its directory is removed.
 //!
@@ -29,10 +29,12 @@ mod http_client;
 mod launch;
 mod offer;
 mod output;
+mod parents;
 mod process;
 mod readiness;
 mod sandbox;
 mod stderr;
+mod steps;
 #[cfg(test)]
 mod tests;
 
@@ -55,7 +57,7 @@ use tracing::warn;
 use crate::{offer::HandlerUpdater, process::Host};
 
 pub use self::{
-    readiness::{missing_requirement, script_warning, url_warning},
+    readiness::{missing_requirement, script_warning},
     sandbox::unenforceable,
 };
 
@@ -95,8 +97,8 @@ impl Executor {
         if let Err(error) = process::sweep(&scratch) {
             warn!("{}: {error}", scratch.display());
         }
-        let ExecutorSettings { concurrency, lease_ms, drain_ms, output_bytes_max } = settings;
-        let host = Arc::new(Host { scratch, output_bytes_max, stopping: shutdown.clone() });
+        let ExecutorSettings { concurrency, lease_ms, drain_ms, output_bytes_max: () } = settings;
+        let host = Arc::new(Host { scratch, stopping: shutdown.clone() });
         let options = Options {
             // No isolation is needed, since a crashing program cannot take down the worker.
             isolate: false,

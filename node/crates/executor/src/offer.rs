@@ -16,8 +16,7 @@ use tracing::info;
 use crate::{
     Unavailable, builtin,
     failed_starts::FailedStarts,
-    http,
-    output::Tail,
+    http, parents,
     process::{self, Host, NotStarted},
     readiness,
 };
@@ -88,9 +87,8 @@ impl HandlerUpdater {
 
     /// Builds the worker's handlers: the built-in ones, plus one for each runnable handler in the cluster file.
     fn build_handlers(&self, runnable: BTreeMap<String, Handler>) -> Handlers {
-        let output_bytes_max = self.host.output_bytes_max;
         let mut handlers = Handlers::default();
-        handlers.add("echo", move |job: Job| async move { Ok(Tail::truncate(&job.payload, output_bytes_max)) });
+        handlers.add("echo", |job: Job| async move { Ok(job.payload.clone()) });
         handlers.add("fail", builtin::fail);
         handlers.add("sleep", builtin::sleep);
         for (name, handler) in runnable {
@@ -99,11 +97,12 @@ impl HandlerUpdater {
                 let shared = Arc::clone(&shared);
                 async move {
                     let (handler, host, client, failed_starts) = &*shared;
+                    parents::check(&job, handler)?;
                     let started_at = Instant::now();
                     // Check again, since a file may have disappeared after the last periodic check.
                     let started = match (readiness::check_files(handler), &handler.url) {
                         (Err(why), _) => Err(NotStarted(why)),
-                        (Ok(()), Some(url)) => Ok(http::run((handler, url), client, &job, output_bytes_max).await),
+                        (Ok(()), Some(url)) => Ok(http::run((handler, url), client, &job).await),
                         (Ok(()), None) => process::run(handler, host, &job).await,
                     };
                     match started {

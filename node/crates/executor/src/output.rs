@@ -1,28 +1,25 @@
-//! Keeps the tail of an output stream. When output is too long, its end usually says the most about what happened.
+//! Collects the output of a program or webhook in bounded memory. It becomes the job's result only if it is whole.
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
+use raftdeck_shared::worker::{JobError, Outcome};
+use raftdeck_types::limits::{ERROR_BYTES_MAX, RESULT_BYTES_MAX};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// How many bytes to read from a pipe at a time.
 const CHUNK_BYTES: usize = 8 * 1024;
 
+/// How much of the end of a long output stays readable. It must fit into the job's error, beside the reason.
+const END_BYTES: usize = ERROR_BYTES_MAX - 200;
+
 /// The last bytes of a stream, and its total length.
-///
-/// Memory use is bounded by the limit plus one chunk.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Tail {
-    bytes_max: usize,
     kept: VecDeque<u8>,
     total_bytes: u64,
 }
 
 impl Tail {
-    pub(super) fn new(bytes_max: usize) -> Tail {
-        Tail { bytes_max, kept: VecDeque::new(), total_bytes: 0 }
-    }
-
     /// Reads from the pipe until EOF or an error.
     pub(super) async fn read_from(&mut self, mut pipe: impl AsyncRead + Unpin) {
         let mut chunk = vec![0; CHUNK_BYTES];
@@ -34,37 +31,22 @@ impl Tail {
     pub(super) fn push(&mut self, bytes: &[u8]) {
         self.total_bytes += bytes.len() as u64;
         self.kept.extend(bytes);
-        let excess = self.kept.len().saturating_sub(self.bytes_max);
+        let excess = self.kept.len().saturating_sub(RESULT_BYTES_MAX);
         self.kept.drain(..excess);
     }
 
-    /// Returns the kept bytes. If any were dropped, they are prefixed with a line that says how many. That line counts
-    /// towards the limit, and is omitted if it does not fit.
-    pub(super) fn into_bytes(self) -> Bytes {
-        let kept: Vec<u8> = self.kept.into();
+    /// Returns the whole output. If that is too long, the job has no result, and the reason includes its last lines.
+    pub(super) fn into_result(self) -> Outcome {
+        let kept = Vec::from(self.kept);
         if self.total_bytes == kept.len() as u64 {
-            return kept.into();
+            return Ok(kept.into());
         }
-        let line = |rest: usize| format!("[{} bytes dropped]\n", self.total_bytes - rest as u64);
-        let mut rest = kept.len();
-        // Making room for the line drops more bytes, which can add a digit to the count, so repeat until it fits.
-        while line(rest).len() + rest > self.bytes_max {
-            match self.bytes_max.checked_sub(line(rest).len()) {
-                Some(fits) => rest = fits,
-                None => return kept.into(),
-            }
-        }
-        [line(rest).as_bytes(), &kept[kept.len() - rest..]].concat().into()
-    }
-
-    /// Returns the tail of `output`, or all of it if it fits.
-    pub(super) fn truncate(output: &Bytes, bytes_max: usize) -> Bytes {
-        if output.len() <= bytes_max {
-            return output.clone();
-        }
-        let mut tail = Tail::new(bytes_max);
-        output.chunks(CHUNK_BYTES).for_each(|chunk| tail.push(chunk));
-        tail.into_bytes()
+        let text = String::from_utf8_lossy(&kept);
+        let text = text.trim_end();
+        let end = &text[text.ceil_char_boundary(text.len().saturating_sub(END_BYTES))..];
+        let lines = end.split_once('\n').map_or(end, |(_, whole_lines)| whole_lines);
+        let why = format!("it is {} bytes, the limit is {RESULT_BYTES_MAX}", self.total_bytes);
+        Err(JobError::NoResult(format!("{why}\nthe output ends with:\n{lines}")))
     }
 
     /// Returns the last non-blank line, without control characters.
@@ -81,48 +63,34 @@ impl Tail {
 mod tests {
     use super::*;
 
-    fn tail(bytes_max: usize, stream: &[u8]) -> Tail {
-        let mut tail = Tail::new(bytes_max);
-        stream.chunks(7).for_each(|chunk| tail.push(chunk));
+    fn tail(stream: &[u8]) -> Tail {
+        let mut tail = Tail::default();
+        stream.chunks(700).for_each(|chunk| tail.push(chunk));
         tail
     }
 
     #[test]
-    fn short_output_is_kept_unchanged() {
-        assert_eq!(tail(10, b"0123456789").into_bytes(), "0123456789");
-        assert_eq!(tail(0, b"").into_bytes(), "");
+    fn output_is_whole_or_missing() {
+        for whole in [vec![], vec![b'x'; RESULT_BYTES_MAX]] {
+            assert_eq!(tail(&whole).into_result(), Ok(whole.into()));
+        }
+        assert!(matches!(tail(&vec![b'x'; RESULT_BYTES_MAX + 1]).into_result(), Err(JobError::NoResult(_))));
     }
 
     #[test]
-    fn long_output_keeps_its_end_and_counts_the_rest() {
-        assert_eq!(tail(24, b"0123456789abcdefghijklmnopqrstuvwxyz").into_bytes(), "[31 bytes dropped]\nvwxyz");
-        assert_eq!(tail(3, b"0123456789").into_bytes(), "789");
-    }
-
-    #[test]
-    fn the_limit_and_the_count_hold_for_every_length() {
-        for bytes_max in 0..60 {
-            for length in 0..250 {
-                let stream: Vec<u8> = (b'A'..=b'Z').cycle().take(length).collect();
-                let kept = tail(bytes_max, &stream).into_bytes();
-                assert!(kept.len() <= bytes_max);
-                let (dropped, rest) = match kept.strip_prefix(b"[") {
-                    Some(line) => {
-                        let text = std::str::from_utf8(line).unwrap();
-                        let (number, rest) = text.split_once(" bytes dropped]\n").unwrap();
-                        (number.parse().unwrap(), rest.as_bytes())
-                    }
-                    None => (length - kept.len(), &kept[..]),
-                };
-                assert_eq!(dropped + rest.len(), length);
-                assert!(stream.ends_with(rest));
-            }
+    fn the_end_of_any_long_output_fits_into_an_error() {
+        for stream in [b"line\n".repeat(18_000), vec![0xFF; 90_000], "é".repeat(45_000).into_bytes()] {
+            let Err(JobError::NoResult(why)) = tail(&[&stream, &b"last"[..]].concat()).into_result() else {
+                panic!("it has a result")
+            };
+            let ack = raftdeck_shared::wire::Ack::without_result(None, &why);
+            assert!(ack.result.starts_with(b"no result: it is 90004 bytes") && ack.result.ends_with(b"last"));
         }
     }
 
     #[test]
     fn the_last_line_is_plain_text() {
-        assert_eq!(tail(99, b"one\n\x1b[31mtwo\x07 \n\n \n").last_line().unwrap(), "two");
-        assert_eq!(tail(99, b" \n").last_line(), None);
+        assert_eq!(tail(b"one\n\x1b[31mtwo\x07 \n\n \n").last_line().unwrap(), "two");
+        assert_eq!(tail(b" \n").last_line(), None);
     }
 }

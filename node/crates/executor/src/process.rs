@@ -4,10 +4,10 @@
 //! Its environment only has the variables listed in `docs/guides/handlers.md`. Each attempt gets its own empty
 //! directory, which is also the working directory unless the handler sets one.
 //!
-//! Exit code 0 means success, with stdout as the result. Codes 100 to 109 fail the job permanently, and any other code
-//! fails it with a retry. The start and end of stderr are included in the error.
+//! Exit code 0 means success, with stdout as the result. Codes 100 and 102 to 109 fail the job permanently, and any
+//! other code fails it with a retry. The start and end of stderr are included in the error.
 //!
-//! Lines on stderr go to the job's log, except for `::progress DONE/TOTAL` and `::step NAME [VALUE]`.
+//! Lines on stderr go to the job's log, except for `::progress DONE/TOTAL`. Steps have a pipe of their own.
 //!
 //! # Invariants
 //!
@@ -46,7 +46,6 @@ use raftdeck_shared::{
     task, wire,
     worker::{Job, JobError, Outcome, Stop},
 };
-use raftdeck_types::limits::{NAME_BYTES_MAX, STEP_BYTES_MAX};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
@@ -61,17 +60,17 @@ use crate::{
     output::Tail,
     sandbox::{self, Account},
     stderr::Stderr,
+    steps::StepPipe,
 };
 
-/// Maximum length of a stderr line. It exceeds the size limit for a `::step`, so that a truncated step is refused
-/// instead of being half recorded.
-const LINE_BYTES_MAX: u64 = 2 * STEP_BYTES_MAX as u64;
+/// Maximum length of a stderr line.
+const LINE_BYTES_MAX: u64 = 64 << 10;
 
 /// How long to keep reading output after the process group has been killed.
 const DRAIN_MAX: Duration = Duration::from_millis(500);
 
-/// Exit codes that fail a job without a retry.
-const EXIT_NON_RETRYABLE: std::ops::RangeInclusive<i32> = 100..=109;
+/// Exit codes that fail a job without a retry. A Rust program exits with 101 when it panics, which rejects nothing.
+const EXIT_NON_RETRYABLE: [i32; 9] = [100, 102, 103, 104, 105, 106, 107, 108, 109];
 
 /// The search path if the node was started without one.
 const PATH_DEFAULT: &str = "/usr/local/bin:/usr/bin:/bin";
@@ -84,7 +83,6 @@ const SIGNAL_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) struct Host {
     /// The parent of the attempts' directories.
     pub(super) scratch: PathBuf,
-    pub(super) output_bytes_max: usize,
     /// Becomes true when the node is stopping.
     pub(super) stopping: watch::Receiver<bool>,
 }
@@ -102,10 +100,10 @@ struct Exit {
 
 /// Runs a program until it exits, times out, or the job is stopped.
 pub(super) async fn run(handler: &Handler, host: &Host, job: &Job) -> Result<Outcome, NotStarted> {
-    let (mut command, scratch) = prepare(handler, host, job).map_err(NotStarted)?;
+    let (mut command, scratch, steps) = prepare(handler, host, job).map_err(NotStarted)?;
     let program = &handler.command[0];
     let started = match command.spawn() {
-        Ok(child) => match supervise(child, job, handler.timeout_ms, host).await {
+        Ok(child) => match supervise(child, steps, job, handler.timeout_ms, host).await {
             Ok(exit) if exit.status.success() => Ok(outcome(exit)),
             Ok(exit) => match launch::failure(handler, exit.status.code(), exit.stderr.headline()).await {
                 Some(why) => Err(NotStarted(why)),
@@ -124,7 +122,7 @@ pub(super) async fn run(handler: &Handler, host: &Host, job: &Job) -> Result<Out
 }
 
 /// Creates an attempt's directory and builds its command.
-fn prepare(handler: &Handler, host: &Host, job: &Job) -> Result<(Command, Scratch), String> {
+fn prepare(handler: &Handler, host: &Host, job: &Job) -> Result<(Command, Scratch, StepPipe), String> {
     if handler.command.is_empty() {
         return Err("the handler has no program".into());
     }
@@ -156,27 +154,39 @@ fn prepare(handler: &Handler, host: &Host, job: &Job) -> Result<(Command, Scratc
             .env("SCHEDULED_AT_MS", at_ms.to_string());
     }
     command.envs(handler_environment(handler)?).envs(job_environment(job));
+    // The pipe lies beside the directory, which a program may expect to be empty, or may read recursively.
+    let steps_file = scratch.path.with_extension("steps");
+    let steps = StepPipe::create(&steps_file, account).map_err(|error| format!("no pipe for steps: {error}"))?;
+    command.env("STEPS_FILE", steps_file);
     for step in &job.steps {
         command.env(format!("STEP_{}", step.name), String::from_utf8_lossy(&step.value).replace('\0', ""));
     }
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    Ok((command, scratch))
+    Ok((command, scratch, steps))
 }
 
 /// Writes a program's input and reads its output until it exits or must be stopped, then kills its process group.
-async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, host: &Host) -> Result<Exit, JobError> {
+async fn supervise(
+    mut child: Child,
+    steps: StepPipe,
+    job: &Job,
+    timeout_ms: Option<u64>,
+    host: &Host,
+) -> Result<Exit, JobError> {
     let group = ProcessGroup::led_by(&child);
     if let Some(pid) = child.id() {
         kill_first_for_memory(pid);
     }
-    let mut stdout = Tail::new(host.output_bytes_max);
+    let mut stdout = Tail::default();
     let mut stderr = Stderr::default();
     let end = {
         let pipes = "stdin, stdout and stderr are piped";
         let writing_stdin = write_stdin(child.stdin.take().expect(pipes), &job.payload);
         let reading_stdout = stdout.read_from(child.stdout.take().expect(pipes));
         let reading_stderr = read_log(child.stderr.take().expect(pipes), job, &mut stderr);
-        let mut pipes_io = pin!(async { tokio::join!(writing_stdin, reading_stdout, reading_stderr) }.fuse());
+        let (step_opening, reading_steps) = steps.record(job);
+        let pipes_io = async { tokio::join!(writing_stdin, reading_stdout, reading_stderr, reading_steps) };
+        let mut pipes_io = pin!(pipes_io.fuse());
 
         let end = async {
             tokio::select! {
@@ -191,6 +201,7 @@ async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, host: &
         }
         // Kill any processes left in the group, which also closes the pipes.
         drop(group);
+        drop(step_opening);
         if !pipes_io.is_terminated() {
             let _ = timeout(DRAIN_MAX, pipes_io).await;
         }
@@ -214,7 +225,7 @@ fn is_terminated(status: ExitStatus) -> bool {
 fn outcome(Exit { status, stdout, stderr }: Exit) -> Outcome {
     let why = stderr.headline().map(|line| format!(": {line}")).unwrap_or_default();
     match (status.code(), status.signal()) {
-        (Some(0), _) => Ok(stdout.into_bytes()),
+        (Some(0), _) => stdout.into_result(),
         (Some(code), _) if EXIT_NON_RETRYABLE.contains(&code) => {
             Err(JobError::Discard(stderr.error(&format!("exit {code}{why}"))))
         }
@@ -225,7 +236,7 @@ fn outcome(Exit { status, stdout, stderr }: Exit) -> Outcome {
     }
 }
 
-/// Parses stderr into the job's steps, progress and log. Very long lines are split.
+/// Parses stderr into the job's progress and log. Very long lines are split.
 async fn read_log(stderr: ChildStderr, job: &Job, collected: &mut Stderr) {
     let mut stderr = BufReader::new(stderr);
     let mut bytes = Vec::new();
@@ -235,29 +246,16 @@ async fn read_log(stderr: ChildStderr, job: &Job, collected: &mut Stderr) {
         let line = String::from_utf8_lossy(bytes.trim_ascii_end());
         if let Some((done, total)) = line.strip_prefix("::progress ").and_then(fraction) {
             job.progress(done, total);
-        } else if let Some(step) = line.strip_prefix("::step ") {
-            finish_step(job, step);
         } else {
             job.log(&line);
             collected.push(&line);
+            if line.starts_with("::step ") {
+                job.log("that line recorded no step: a program appends `NAME VALUE` to $STEPS_FILE");
+            }
         }
         bytes.clear();
         // Yield regularly: one read can contain thousands of lines, and this thread also sends heartbeats.
         tokio::task::consume_budget().await;
-    }
-}
-
-/// Records a step given as `NAME [VALUE]`. The name must be usable in a shell environment variable.
-fn finish_step(job: &Job, step: &str) {
-    let (name, value) = step.split_once(' ').unwrap_or((step, ""));
-    if !(1..=NAME_BYTES_MAX).contains(&name.len())
-        || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
-    {
-        job.log(&format!("step name is {name:?}, expected up to {NAME_BYTES_MAX} of a-z A-Z 0-9 _"));
-    } else if step.len() > STEP_BYTES_MAX {
-        job.log(&format!("step {name} is {} bytes, the limit is {STEP_BYTES_MAX}", step.len()));
-    } else {
-        job.finish_step(name, value.to_owned().into());
     }
 }
 
@@ -337,13 +335,14 @@ impl Drop for ProcessGroup {
     }
 }
 
-/// Removes the working directories left behind by a node that was killed.
+/// Removes the working directories and pipes left behind by a node that was killed.
 pub(super) fn sweep(directory: &Path) -> io::Result<()> {
     let temporary = fs::read_dir(public_temp_dir()).into_iter().flatten().flatten();
     for leftover in
         temporary.filter(|entry| entry.file_name().to_string_lossy().starts_with(&temporary_prefix(directory)))
     {
-        let _ = directory::remove(&leftover.path()); // Leftovers do no harm.
+        let path = leftover.path();
+        let _ = fs::remove_file(&path).or_else(|_| directory::remove(&path)); // Leftovers do no harm.
     }
     directory::remove(directory)?;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)

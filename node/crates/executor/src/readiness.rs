@@ -19,7 +19,8 @@ const SHEBANG_BYTES_MAX: u64 = 256;
 
 /// Returns the reason why a handler cannot run on this machine, if there is one.
 pub fn missing_requirement(handler: &Handler) -> Option<String> {
-    check_files(handler).and_then(|()| check_user(handler)).and_then(|()| check_certificate_authorities(handler)).err()
+    let checks = [check_url, check_files, check_user, check_certificate_authorities];
+    checks.into_iter().find_map(|check| check(handler).err())
 }
 
 /// The subset of [`missing_requirement`] that is cheap enough to run before every job.
@@ -43,18 +44,18 @@ fn check_user(handler: &Handler) -> Result<(), String> {
     chowned.map_err(|error| format!("to run as user {user:?} needs root: {error}"))
 }
 
-/// Returns a warning if a handler's URL is valid but looks like a typo.
-pub fn url_warning(handler: &Handler) -> Option<String> {
-    let url: Uri = handler.url.as_ref()?.parse().ok()?;
-    let host = url.host()?;
-    if url.authority()?.as_str().ends_with(':') {
-        return Some("url: its port is empty, so that of its scheme is used".into());
+/// Refuses a URL that is valid but a typo, because payloads would go to another server than the one that was meant.
+fn check_url(handler: &Handler) -> Result<(), String> {
+    let Some(url) = handler.url.as_ref().and_then(|url| url.parse::<Uri>().ok()) else { return Ok(()) };
+    if url.authority().is_some_and(|authority| authority.as_str().ends_with(':')) {
+        return Err("url: its port is empty; expected a number, or no colon".into());
     }
+    let host = url.host().unwrap_or_default();
     let is_numeric = host.bytes().all(|c| c.is_ascii_digit() || c == b'.');
     if is_numeric && host.parse::<Ipv4Addr>().is_err() {
-        return Some(format!("url: its host {host:?} is read as an IPv4 address; expected four decimal numbers"));
+        return Err(format!("url: its host is {host:?}; expected a name, or four decimal numbers"));
     }
-    None
+    Ok(())
 }
 
 /// Returns a warning if a handler's script will probably not run. We cannot be sure, since some ways of starting it

@@ -44,14 +44,11 @@ struct Submitted {
     state: State,
     /// True if an existing job with the same idempotency key or unique key was returned.
     duplicate: bool,
-    /// Present if the job was accepted, but will not do what was probably meant.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    warning: Option<String>,
 }
 
 impl From<wire::Submitted> for Submitted {
     fn from(job: wire::Submitted) -> Submitted {
-        Submitted { id: job.id, state: job.state.into(), duplicate: job.duplicate, warning: job.warning() }
+        Submitted { id: job.id, state: job.state.into(), duplicate: job.duplicate }
     }
 }
 
@@ -121,7 +118,7 @@ pub(crate) struct Listed {
     /// The number of attempts started so far.
     attempt: u32,
     max_attempts: u32,
-    /// The error of the last attempt.
+    /// The error of the last attempt. If the job has completed: why it has no result.
     error: Option<String>,
     submitted_at_ms: u64,
     /// The earliest time at which the job may start.
@@ -178,7 +175,7 @@ struct Job {
     payload: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     payload_base64: Option<String>,
-    /// The result as text. Null if the job has not completed or the result is not UTF-8.
+    /// The result as text. Null if the job has not completed, has no result, or the result is not UTF-8.
     result: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     result_base64: Option<String>,
@@ -220,8 +217,7 @@ async fn get(call: HttpCall, Wait { wait }: Wait) -> Result<Job, Error> {
         sleep(call::RETRY_DELAY).await;
     };
     let (payload, payload_base64) = text_or_base64(Some(job.payload.clone()));
-    let (result, result_base64) =
-        text_or_base64((job.state() == wire::JobState::Completed).then(|| job.result.clone()));
+    let (result, result_base64) = text_or_base64(job.result().ok().cloned());
     let progress = job.progress.as_deref().cloned().map(Into::into);
     Ok(Job { listed: job.into(), payload, payload_base64, result, result_base64, progress })
 }

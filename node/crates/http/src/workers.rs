@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_shared::wire::{self, lease_renewal::Outcome};
+use raftdeck_shared::{
+    cluster::BUILT_IN_HANDLERS,
+    wire::{self, lease_renewal::Outcome},
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -53,6 +56,11 @@ struct Registered {
 impl Output for Registered {}
 
 async fn register(call: HttpCall, Worker { handlers, labels, stopping }: Worker) -> Result<Registered, Error> {
+    // The node accepts the full set from an executor, but no executor uses HTTP.
+    if let Some(name) = handlers.iter().find(|name| BUILT_IN_HANDLERS.contains(&name.as_str())) {
+        let why = format!("{name:?} is built in, so the nodes would take its jobs; choose another name");
+        return Err(Error::in_field("handlers", why));
+    }
     let labels = labels.into_iter().flatten().map(|(name, capacity)| wire::Label { name, capacity }).collect();
     let request = wire::RegisterRequest {
         worker: call.path_parameter.clone(),
@@ -122,17 +130,20 @@ struct ClaimedJob {
 struct Parent {
     id: u64,
     state: State,
-    /// The parent's result. Null if it did not complete, if the result is not UTF-8, or once all results exceed 2 MiB.
+    /// The parent's result. Null if it did not complete, or if the result is missing or not UTF-8.
     result: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     result_base64: Option<String>,
+    /// Why the result of a completed parent is missing: it has none, or the results of all parents exceed 2 MiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missing_result: Option<String>,
 }
 
 impl From<wire::ClaimedJob> for ClaimedJob {
     fn from(job: wire::ClaimedJob) -> ClaimedJob {
-        let parent = |wire::ParentJob { id, state, result }| {
+        let parent = |wire::ParentJob { id, state, result, missing_result }| {
             let (result, result_base64) = text_or_base64(result);
-            Parent { id, state: state.into(), result, result_base64 }
+            Parent { id, state: state.into(), result, result_base64, missing_result: non_empty(missing_result) }
         };
         let (payload, payload_base64) = text_or_base64(Some(job.payload));
         ClaimedJob {
@@ -211,7 +222,7 @@ fn settled(id: u64, reply: wire::SettleReply) -> Result<Changed, Error> {
 #[serde(deny_unknown_fields)]
 struct Ack {
     token: u64,
-    /// The result of the job, at most 64 KiB.
+    /// The result of the job. Beyond 64 KiB, the job completes without a result.
     result: Option<Data>,
     /// A binary result in base64. Use instead of `result`.
     result_base64: Option<String>,
@@ -220,7 +231,7 @@ struct Ack {
 async fn ack(call: HttpCall, Ack { token, result, result_base64 }: Ack) -> Result<Changed, Error> {
     let job = call.id()?;
     let result = bytes("result", result, result_base64)?;
-    let acks = vec![wire::Ack { lease: Some(wire::LeaseRef { job, token }), result }];
+    let acks = vec![wire::Ack::of(Some(wire::LeaseRef { job, token }), result)];
     settled(job, call.execute(wire::AckRequest { acks, session: None }, Idempotency::Idempotent).await?)
 }
 

@@ -83,6 +83,8 @@ pub enum Field<'a> {
     MaxDiscarded(u32),
     /// The payload of the job at this position in a submit. The job itself is logged with an empty payload.
     CompressedPayload(usize, Arc<CompressedPayload>),
+    /// The ack at this position has no result.
+    LacksResult(usize),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -97,6 +99,10 @@ impl<'a> Field<'a> {
             Op::SetLimits(set) => {
                 let max_wait = set.limits.max_wait_ms.map(Field::MaxWait);
                 max_wait.into_iter().chain(set.limits.max_discarded_ppm.map(Field::MaxDiscarded)).collect()
+            }
+            Op::Ack(Acks { acks }) => {
+                let lacking = acks.iter().enumerate().filter(|(_, ack)| ack.lacks_result);
+                lacking.map(|(position, _)| Field::LacksResult(position)).collect()
             }
             _ => Vec::new(),
         }
@@ -121,6 +127,10 @@ impl<'a> Field<'a> {
                 let Op::Submit(submit) = op else { return Err(MisplacedField) };
                 let (job, _) = submit.jobs.get_mut(position).ok_or(MisplacedField)?;
                 job.payload = Payload::Compressed(payload);
+            }
+            Field::LacksResult(position) => {
+                let Op::Ack(Acks { acks }) = op else { return Err(MisplacedField) };
+                acks.get_mut(position).ok_or(MisplacedField)?.lacks_result = true;
             }
         }
         Ok(())

@@ -19,7 +19,8 @@
 //! fail       running -> retryable | discarded (no attempts left, or not retryable)
 //! lease ends running -> retryable | discarded    an expired lease or a timeout counts as a failed attempt
 //! cancel     not running -> cancelled
-//! cancel     running -> running            sets a flag; an ack still completes the job, any other end cancels it
+//! cancel     running -> running            sets a flag; an ack still completes the job, any other end cancels it,
+//!                                          and the jobs that wait for it see it as cancelled in either case
 //! retry      scheduled | retryable | blocked | suspended -> available    runs the job now; attempts are not reset
 //! retry      cancelled | discarded -> available | blocked    grants one more attempt if none are left
 //! release    running -> available | scheduled (snooze)       the attempt does not count

@@ -71,7 +71,7 @@ fn run_jobs(host: &mut Host, count: usize, queue: &str, end: End) -> Vec<JobId> 
             host.ask(claim(queue).into());
             let token = host.scheduler.replica().machine().service().jobs.token_at(host.last_entry());
             let op = if end == End::Completed {
-                Op::Ack(Acks { acks: vec![Ack { job, token, result: "".into() }] })
+                Op::Ack(Acks { acks: vec![Ack::new(job, token, "".into())] })
             } else {
                 let failure = Failure { job, token, error: "no".into(), retry_after_ms: None, non_retryable: true };
                 Op::Fail(Failures { failures: vec![failure] })

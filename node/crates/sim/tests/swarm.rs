@@ -158,6 +158,7 @@ fn seeds_make_requests_that_span_groups() {
         "certificates-recorded",
         "bulk-action-over-groups",
         "retry-with-dependents",
+        "outcomes-of-parents",
         "failed-jobs-kept",
         "differing-files",
         "held-cluster",

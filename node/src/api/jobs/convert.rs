@@ -6,6 +6,7 @@ use bytes::Bytes;
 use raftdeck_jobs::{
     Ack, Backoff, ClaimedJob, Failure, FinishedParent, Invalid, Job, JobId, JobState, Lease, LeaseRefusal, LeaseToken,
     NewJob, Progress, Renewed, Settled,
+    limits::{PARENT_RESULTS_BYTES_MAX, RESULT_BYTES_MAX},
 };
 use raftdeck_shared::{query::error_line, states, wire};
 use raftdeck_types::Subject;
@@ -59,8 +60,15 @@ pub(super) fn lease(lease: Option<wire::LeaseRef>) -> Result<Lease, Status> {
 }
 
 pub(super) fn ack(ack: wire::Ack) -> Result<Ack, Status> {
+    // A result that is too large is refused later. Its worker may not know of missing results, and would then take
+    // them for empty ones in the job's dependents.
+    let ack = if ack.lacks_result {
+        wire::Ack::without_result(ack.lease, &String::from_utf8_lossy(&ack.result))
+    } else {
+        ack
+    };
     let Lease { job, token } = lease(ack.lease)?;
-    Ok(Ack { job, token, result: ack.result })
+    Ok(Ack { job, token, result: ack.result, lacks_result: ack.lacks_result })
 }
 
 pub(super) fn failure(failure: wire::Failure) -> Result<Failure, Status> {
@@ -83,10 +91,21 @@ pub(super) fn known_state(number: i32) -> Result<JobState, Status> {
 
 /// Converts a claimed job into the message that its worker receives.
 pub(super) fn claimed_to_wire(job: ClaimedJob, lease_ms: u64) -> wire::ClaimedJob {
-    let parent = |FinishedParent { id, state, result, absent: _ }| wire::ParentJob {
+    let result_bytes: usize = job.parents.iter().flat_map(|parent| &parent.result).map(Bytes::len).sum();
+    let why_missing = |id: JobId| {
+        if result_bytes + RESULT_BYTES_MAX > PARENT_RESULTS_BYTES_MAX {
+            format!(
+                "the result of job {id} does not fit: the limit for all parents is {PARENT_RESULTS_BYTES_MAX} bytes"
+            )
+        } else {
+            format!("job {id} has no result, or has been deleted")
+        }
+    };
+    let parent = |FinishedParent { id, state, result, is_result_missing, absent: _ }| wire::ParentJob {
         id: id.0,
         state: state.map_or(0, |state| state.number().into()),
         result,
+        missing_result: if is_result_missing { why_missing(id) } else { String::new() },
     };
     let (schedule, scheduled_at_ms) = job.scheduled.unzip();
     wire::ClaimedJob {

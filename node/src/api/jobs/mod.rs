@@ -22,6 +22,7 @@ mod group;
 pub(super) mod http;
 mod leader;
 mod lookups;
+mod mistakes;
 mod operations;
 mod options;
 mod payloads;

@@ -24,7 +24,7 @@ use tonic::Status;
 use super::{
     convert::{ack, choice, claimed_to_wire, failure, known_state, lease, renewal_to_wire, settled_to_wire},
     group::Group,
-    options,
+    mistakes, options,
 };
 use crate::{
     access::Caller,
@@ -63,33 +63,18 @@ pub(super) struct Details {
     pub(super) force: bool,
     /// Whether a retry leaves a blocked job blocked.
     pub(super) keep_waiting: bool,
-    /// The indexes of the submitted jobs that expire before they are due.
-    pub(super) never_due: Vec<usize>,
 }
 
-impl Details {
-    fn of_submit(jobs: &[wire::NewJob]) -> Details {
-        let is_never_due =
-            |job: &wire::NewJob| job.expires_ms.is_some() && job.expires_before_due(cluster_time::unix_ms());
-        Details {
-            never_due: (0..jobs.len()).filter(|position| is_never_due(&jobs[*position])).collect(),
-            ..Details::default()
-        }
-    }
-
-    /// Converts the reply to a submit, and flags the new jobs that will expire before they are due.
-    fn submitted(&self, reply: Reply) -> Result<Vec<wire::Submitted>, Status> {
-        let Reply::Submitted(outcome) = reply else { return Err(unexpected(&reply)) };
-        let jobs = outcome.map_err(|refusal| options::refused(&refusal))?;
-        let to_wire = |(position, job): (usize, Submitted)| wire::Submitted {
-            id: job.id.0,
-            state: job.state.number().into(),
-            index: job.index,
-            duplicate: job.duplicate,
-            expires_before_due: !job.duplicate && self.never_due.contains(&position),
-        };
-        Ok(jobs.into_iter().enumerate().map(to_wire).collect())
-    }
+fn submitted(reply: Reply) -> Result<Vec<wire::Submitted>, Status> {
+    let Reply::Submitted(outcome) = reply else { return Err(unexpected(&reply)) };
+    let jobs = outcome.map_err(|refusal| options::refused(&refusal))?;
+    let to_wire = |job: Submitted| wire::Submitted {
+        id: job.id.0,
+        state: job.state.number().into(),
+        index: job.index,
+        duplicate: job.duplicate,
+    };
+    Ok(jobs.into_iter().map(to_wire).collect())
 }
 
 /// A validated request, ready to be proposed.
@@ -115,6 +100,7 @@ pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) 
     let in_scope = scope::check_queues(request.queues(), &caller.principal);
     let op = request.into_op()?;
     op.validate().map_err(invalid)?;
+    mistakes::check(&op, cluster_time::unix_ms()).map_err(invalid)?;
     options::check_parents(&op, group.group_count())?;
     let note = audit.as_mut().map(|record| record.replicate(&group.context));
     let mut proposal = Proposal { op, session, wait: details.wait, user: None, audit: note };
@@ -175,31 +161,23 @@ pub(super) fn missing_state(reply: &mut Reply) -> Option<&mut Option<JobState>> 
 }
 
 impl Serve for wire::SubmitRequest {
-    fn details(&self) -> Details {
-        Details::of_submit(self.job.as_slice())
-    }
-
     fn into_op(self) -> Result<Op, Status> {
         let job = self.job.ok_or_else(|| Status::invalid_argument("the request has no job"))?;
         options::submit(vec![job])
     }
 
-    fn to_reply(details: Details, _: Index, reply: Reply) -> Result<wire::SubmitReply, Status> {
-        Ok(wire::SubmitReply { job: details.submitted(reply)?.pop() })
+    fn to_reply(_: Details, _: Index, reply: Reply) -> Result<wire::SubmitReply, Status> {
+        Ok(wire::SubmitReply { job: submitted(reply)?.pop() })
     }
 }
 
 impl Serve for wire::SubmitBulkRequest {
-    fn details(&self) -> Details {
-        Details::of_submit(&self.jobs)
-    }
-
     fn into_op(self) -> Result<Op, Status> {
         options::submit(self.jobs)
     }
 
-    fn to_reply(details: Details, _: Index, reply: Reply) -> Result<wire::SubmitBulkReply, Status> {
-        Ok(wire::SubmitBulkReply { jobs: details.submitted(reply)? })
+    fn to_reply(_: Details, _: Index, reply: Reply) -> Result<wire::SubmitBulkReply, Status> {
+        Ok(wire::SubmitBulkReply { jobs: submitted(reply)? })
     }
 }
 

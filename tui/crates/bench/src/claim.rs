@@ -41,7 +41,7 @@ pub(crate) async fn drain_queue(clients: &[Arc<Client>], job: &NewJob) -> Result
             }
             // Ack them all in one call, because a node limits the number of concurrent calls.
             let lease = |job: &ClaimedJob| Some(LeaseRef { job: job.id, token: job.token });
-            let acks = jobs.iter().map(|job| Ack { lease: lease(job), result: Bytes::new() }).collect();
+            let acks = jobs.iter().map(|job| Ack::of(lease(job), Bytes::new())).collect();
             client.ack_all(acks, CALL_TIMEOUT).await?;
         }
     });

@@ -93,7 +93,7 @@ impl Group {
     fn complete(&mut self, count: usize) {
         for _ in 0..count {
             let ClaimedJob { id, token, .. } = self.claim();
-            self.apply(Op::Ack(Acks { acks: vec![Ack { job: id, token, result: Default::default() }] }));
+            self.apply(Op::Ack(Acks { acks: vec![Ack::new(id, token, Default::default())] }));
         }
     }
 
@@ -189,7 +189,7 @@ fn a_silent_run_is_reported_sooner_if_jobs_wait_behind_it_however_long_earlier_r
         let mut group = Group::with_jobs(1);
         let ClaimedJob { id, token, .. } = group.claim();
         group.after(3_000);
-        group.apply(Op::Ack(Acks { acks: vec![Ack { job: id, token, result: Default::default() }] }));
+        group.apply(Op::Ack(Acks { acks: vec![Ack::new(id, token, Default::default())] }));
         assert_eq!(group.after(1), []);
         group.submit(vec![job(); jobs - 1]);
         group.claim();
@@ -498,7 +498,7 @@ fn a_replica_that_has_counted_nothing_keeps_known_problems_until_they_end() {
     };
     group.known = vec![known(Kind::JobStuck, id.0), Problem { last_ms: START_MS, ..known(Kind::HandlerFailing, 99) }];
     assert_eq!(kinds(&group.after(100)), [Kind::JobStuck]);
-    group.apply(Op::Ack(Acks { acks: vec![Ack { job: id, token, result: Default::default() }] }));
+    group.apply(Op::Ack(Acks { acks: vec![Ack::new(id, token, Default::default())] }));
     group.complete(1);
     assert_eq!(kinds(&group.after(1)), [Kind::HandlerFailing]);
     group.complete(4);
@@ -527,7 +527,7 @@ fn a_retry_as_a_new_job_is_a_failed_attempt_at_the_same_work() {
             let ClaimedJob { id, token, .. } = group.claim();
             let retry = (NewJob { delay_ms: 60_000, ..job() }, vec![JobOption::RetryOf(id)]);
             group.apply(Op::Submit(Submit::with_options(vec![retry])));
-            group.apply(Op::Ack(Acks { acks: vec![Ack { job: id, token, result: Default::default() }] }));
+            group.apply(Op::Ack(Acks { acks: vec![Ack::new(id, token, Default::default())] }));
         }
         let problems = group.after(60);
         assert_eq!(kinds(&problems), [Kind::HandlerFailing]);

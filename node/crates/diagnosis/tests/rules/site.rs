@@ -331,7 +331,7 @@ impl Site {
                 let failure = Failure { job, token, error: "503".into(), retry_after_ms: None, non_retryable };
                 self.apply(Op::Fail(Failures { failures: vec![failure] }));
             } else {
-                self.apply(Op::Ack(Acks { acks: vec![Ack { job, token, result: Default::default() }] }));
+                self.apply(Op::Ack(Acks { acks: vec![Ack::new(job, token, Default::default())] }));
             }
             false
         });

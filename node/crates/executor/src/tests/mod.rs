@@ -97,13 +97,16 @@ async fn a_claim_names_only_the_handlers_of_this_node() {
 #[tokio::test]
 async fn a_program_gets_its_payload_and_a_clean_environment() {
     let script = r#"env | cut -d= -f1 | grep -vx -e PWD -e SHLVL -e _ -e OLDPWD -e TZ | sort | tr '\n' ' '
-        echo "$JOB_ID $ATTEMPT $QUEUE $FENCE_TOKEN $DEADLINE"; ls | wc -l; cat; : > litter; pwd"#;
+        echo "$JOB_ID $ATTEMPT $QUEUE $FENCE_TOKEN $DEADLINE"; ls -A | wc -l; cat; : > litter; pwd"#;
     let mut cluster = Fixture::start([("it", shell(script))], settings(1, 10_000)).await;
     let job = cluster.give("it", b"the payload\n", |job| job.queue = "mail".into());
     let text = result(cluster.settled().await);
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let values = format!("{} 1 mail {} {}", job.id, job.token, job.deadline_ms);
-    assert_eq!(lines[0], format!("ATTEMPT DEADLINE FENCE_TOKEN HOME JOB_ID LANG PATH QUEUE TMPDIR {values}"));
+    assert_eq!(
+        lines[0],
+        format!("ATTEMPT DEADLINE FENCE_TOKEN HOME JOB_ID LANG PATH QUEUE STEPS_FILE TMPDIR {values}")
+    );
     assert_eq!(lines[1..3], ["0", "the payload"], "{text}");
     assert!(lines[3].contains(&format!("/work/job-{}-", job.id)), "{text}");
     // Removed before the job was settled.
@@ -113,22 +116,41 @@ async fn a_program_gets_its_payload_and_a_clean_environment() {
 #[tokio::test]
 async fn a_payload_larger_than_a_pipe_arrives_and_long_output_keeps_its_end() {
     let payload: Vec<u8> = (0..100_000).flat_map(|n| format!("{n:09}\n").into_bytes()).collect();
-    let text = result(run_one(command(&["cat"]), &payload).await);
-    assert_eq!(text.len(), ExecutorSettings::default().output_bytes_max);
-    assert!(text.ends_with("000099998\n000099999\n"), "{text}");
-    let (first, rest) = text.split_once('\n').unwrap();
-    assert_eq!(first, format!("[{} bytes dropped]", payload.len() - rest.len()));
+    let Request::Ack(ack) = run_one(command(&["cat"]), &payload).await else { panic!("not an ack") };
+    assert!(ack.lacks_result && ack.result.starts_with(b"no result: it is 1000000 bytes, the limit is 65536\n"));
+    assert!(ack.result.ends_with(b"000099998\n000099999"), "{ack:?}");
 }
 
 #[tokio::test]
-async fn a_long_echo_keeps_its_end_like_the_output_of_a_program() {
-    let payload: Vec<u8> = (0..10_000).flat_map(|n| format!("{n:09}\n").into_bytes()).collect();
-    let mut cluster = Fixture::start([("it", command(&["cat"]))], settings(1, 10_000)).await;
-    cluster.give("echo", &payload, |_| {});
-    let echoed = result(cluster.settled().await);
-    cluster.give("it", &payload, |_| {});
-    assert_eq!(echoed.len(), ExecutorSettings::default().output_bytes_max);
-    assert_eq!(echoed, result(cluster.settled().await));
+async fn an_output_of_the_largest_size_is_whole() {
+    let payload = "x".repeat(raftdeck_types::limits::RESULT_BYTES_MAX);
+    assert_eq!(result(run_one(command(&["cat"]), payload.as_bytes()).await), payload);
+}
+
+#[tokio::test]
+async fn a_program_that_would_miss_a_result_starts_only_after_a_retry() {
+    let mut cluster = Fixture::start([("it", command(&["echo", "ran"]))], settings(1, 10_000)).await;
+    let parent = wire::ParentJob { id: 7, missing_result: "job 7 has no result".into(), ..Default::default() };
+    let refusal = vec![wire::Step { name: "raftdeck-not-started".into(), value: "1".into() }];
+    let second_attempt = |job: &mut wire::ClaimedJob, steps: &[wire::Step], lost_attempts| {
+        (job.attempt, job.parents, job.steps, job.lost_attempts) =
+            (2, vec![parent.clone()], steps.into(), lost_attempts);
+    };
+    // The first attempt has failed for another reason, or its refusal was lost.
+    for (steps, lost_attempts) in [(&[][..], 0), (&refusal, 1)] {
+        cluster.give("it", b"", |job| second_attempt(job, steps, lost_attempts));
+        let refused = failure(cluster.settled().await);
+        assert!(refused.non_retryable && refused.error.starts_with("not started: job 7 has no result"), "{refused:?}");
+    }
+    cluster.give("it", b"", |job| second_attempt(job, &refusal, 0));
+    assert_eq!(result(cluster.settled().await), "ran\n");
+}
+
+#[tokio::test]
+async fn a_panic_of_a_rust_program_is_retried() {
+    for (code, is_final) in [(100, true), (101, false), (102, true)] {
+        assert_eq!(failure(run_one(shell(&format!("exit {code}")), b"").await).non_retryable, is_final, "{code}");
+    }
 }
 
 #[tokio::test]

@@ -31,6 +31,11 @@ impl Recent {
     pub fn of(job: &Job) -> Option<Self> {
         Some(Self { finish_seq: job.end.finish_seq?, job: job.id, state: job.state, settled: job.end.settled })
     }
+
+    /// See [`Settlement::state_for_dependents`].
+    pub(crate) fn state_for_dependents(&self) -> JobState {
+        Settlement::state_for_dependents(self.settled, self.state)
+    }
 }
 
 /// Some of the last finished jobs are not in the state database.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct End {
     pub result: Bytes,
-    /// The error of the last attempt; `None` once the job is completed.
+    /// The error of the last attempt. A completed job has one only if it has no result, and it then says why.
     pub error: Option<String>,
     /// The last accepted ack or fail, kept in order to answer repeats.
     pub settled: Option<Settlement>,
@@ -35,6 +35,17 @@ pub struct Settlement {
 pub enum Outcome {
     Ack,
     Fail,
+    /// An ack that arrived after someone had cancelled the job.
+    AckAfterCancel,
+}
+
+impl Settlement {
+    /// Returns the state that a finished job has for the jobs that were waiting for it. They follow an accepted
+    /// cancellation, even if the job has completed all the same.
+    pub(crate) fn state_for_dependents(settled: Option<Settlement>, state: JobState) -> JobState {
+        let was_cancelled = settled.is_some_and(|settled| settled.outcome == Outcome::AckAfterCancel);
+        if was_cancelled { JobState::Cancelled } else { state }
+    }
 }
 
 /// An [`End`] that is allocated on first write. Inline, it would be a third of a job's size, and millions of waiting

@@ -16,13 +16,14 @@ pub(crate) mod unique;
 
 use std::fmt;
 
+use bytes::Bytes;
 use raftdeck_state_machine::{DecodeError, decode, digest, encode};
 use raftdeck_types::{JobId, JobState, LeaseToken, Name};
 use serde::{Deserialize, Serialize};
 
 use self::{
     backoff::Backoff,
-    end::LazyEnd,
+    end::{LazyEnd, Settlement},
     options::{Condition, JobOption, JobOptions},
     payload::Payload,
 };
@@ -194,6 +195,16 @@ impl DiscardReason {
 }
 
 impl Job {
+    /// Returns the result, if the job has completed and has one.
+    pub fn result(&self) -> Option<&Bytes> {
+        (self.state == JobState::Completed && self.end.error.is_none()).then_some(&self.end.result)
+    }
+
+    /// See [`Settlement::state_for_dependents`].
+    pub(crate) fn state_for_dependents(&self) -> JobState {
+        Settlement::state_for_dependents(self.end.settled, self.state)
+    }
+
     /// Returns the token of the ack or fail that finished the job. Returns `None` if the job is live, or was finished
     /// by a tick or a cancel.
     pub fn completed_token(&self) -> Option<LeaseToken> {

@@ -3,7 +3,6 @@
 //! These functions know nothing about other jobs, indexes or replies. The caller must already have checked the job's
 //! state and the lease token.
 
-use bytes::Bytes;
 use raftdeck_state_machine::{At, Feature, LogFormat};
 use raftdeck_types::{JobId, JobState, LeaseToken};
 
@@ -14,7 +13,10 @@ use super::{
     new_job::NewJob,
     options::{Condition, JobOption, JobOptions},
 };
-use crate::limits::{HISTORY_MAX, NOTE_BYTES_MAX};
+use crate::{
+    limits::{HISTORY_MAX, NOTE_BYTES_MAX},
+    ops::Ack,
+};
 
 impl Job {
     /// submit -> scheduled | available | blocked | suspended
@@ -190,14 +192,20 @@ impl Job {
     }
 
     /// running -> completed
-    pub(crate) fn ack(&mut self, token: LeaseToken, result: &Bytes, at: At) {
+    pub(crate) fn ack(&mut self, ack: &Ack, format: LogFormat, at: At) {
+        let was_cancelled = self.cancel_requested && format.has(Feature::CancelsReachDependents);
+        let outcome = if was_cancelled { Outcome::AckAfterCancel } else { Outcome::Ack };
         self.state = JobState::Completed;
         self.lease = None;
         self.cancel_requested = false;
-        self.end.result = result.clone();
-        self.set_error(None);
+        if ack.lacks_result {
+            self.set_error(Some(String::from_utf8_lossy(&ack.result).into_owned()));
+        } else {
+            self.end.result = ack.result.clone();
+            self.set_error(None);
+        }
         self.end.settled =
-            Some(Settlement { token, outcome: Outcome::Ack, digest: ack_digest(result), state: self.state });
+            Some(Settlement { token: ack.token, outcome, digest: ack_digest(&ack.result), state: self.state });
         self.note(at, HistoryKind::Completed, "");
     }
 
@@ -274,7 +282,7 @@ impl Job {
     /// cancelled | discarded -> available | blocked
     ///
     /// `options` replaces the job's options. The job is blocked if they contain any conditions.
-    pub(crate) fn requeue(&mut self, options: Vec<JobOption>, at: At) {
+    pub(crate) fn requeue(&mut self, options: Vec<JobOption>, format: LogFormat, at: At) {
         self.options = JobOptions::new(options);
         self.options.remove(|option| matches!(option, JobOption::Expires { .. } | JobOption::CancelledBy(_)));
         if self.conditions().next().is_some() {
@@ -285,8 +293,10 @@ impl Job {
         }
         self.end.finished_at_ms = None;
         self.end.finish_seq = None;
-        // Grant one more attempt if none are left.
-        self.max_attempts = self.max_attempts.max(self.attempt.saturating_add(1));
+        // The job gets one attempt even if none are left. Workers protect a job whose maximum is 1, so that must stay.
+        if !format.has(Feature::FixedMaxAttempts) {
+            self.max_attempts = self.max_attempts.max(self.attempt.saturating_add(1));
+        }
         self.note(at, HistoryKind::Retried, "");
     }
 

@@ -11,6 +11,7 @@ use raftdeck_types::{JobId, JobState};
 
 use crate::{
     Retry,
+    index::recent::Recent,
     job::{FinishedJobs, Job, options::Parent},
     ops::{ReadAt, Requeue},
     state::{
@@ -32,6 +33,8 @@ pub struct Lookup {
     deleted: Vec<FinishedJobs>,
     /// The job's final state, if it is among the recently finished jobs.
     recent_state: Option<JobState>,
+    /// The final state for the jobs that were waiting for this one. See `Settlement::state_for_dependents`.
+    state_for_dependents: Option<JobState>,
     /// The job's result, if we keep a copy of it for the jobs that depend on it.
     result: Option<Bytes>,
     /// Set in place of `result` if that copy is only in the state database.
@@ -62,6 +65,7 @@ impl Jobs {
             is_parent: false,
             deleted: self.deleted.clone(),
             recent_state: self.recents.get(id).map(|recent| recent.state),
+            state_for_dependents: self.recents.get(id).map(Recent::state_for_dependents),
             result: self.results.get(id).and_then(KeptResult::in_memory),
             absent_result: self.results.get(id).and_then(KeptResult::absent),
             was_submitted,
@@ -103,7 +107,8 @@ impl Lookup {
             match read_job(self.id)? {
                 Some(job) if self.is_parent => {
                     self.recent_state = Some(job.state);
-                    self.result = Some(job.end.result.clone());
+                    self.state_for_dependents = Some(job.state_for_dependents());
+                    self.result = job.result().cloned();
                 }
                 Some(job) => {
                     self.record = Some(Arc::new(
@@ -156,12 +161,23 @@ impl Lookup {
         }
     }
 
-    /// Returns the result, if the job has completed and was not deleted.
+    /// Returns the result, if the job has completed with one and was not deleted.
     pub(super) fn result(&self) -> Option<&Bytes> {
         if self.parent() != Parent::Finished(JobState::Completed) {
             return None;
         }
-        self.record.as_ref().map(|job| &job.end.result).or(self.result.as_ref())
+        self.record.as_deref().map_or(self.result.as_ref(), Job::result)
+    }
+
+    /// Like [`Lookup::parent`], for a job that was already waiting when this one finished.
+    pub fn awaited_parent(&self) -> Parent {
+        match self.parent() {
+            Parent::Finished(state) => {
+                let known = self.job().map(Job::state_for_dependents).or(self.state_for_dependents);
+                Parent::Finished(known.unwrap_or(state))
+            }
+            other => other,
+        }
     }
 
     /// Returns the job's status as a parent, i.e. as a job that other jobs wait for.

@@ -237,7 +237,7 @@ impl Arrival {
                     repeats.push(message);
                     continue;
                 }
-                match lookup.parent() {
+                match lookup.awaited_parent() {
                     Parent::Finished(state) => message.state = Some(state),
                     Parent::Live if sends_results => repeats.push(message),
                     _ => {}

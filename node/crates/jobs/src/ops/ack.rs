@@ -32,6 +32,15 @@ pub struct Ack {
     /// The token of the claim that leased the job.
     pub token: LeaseToken,
     pub result: Bytes,
+    /// The job has no result, and `result` is a text that says why. The codec encodes this as an added field.
+    #[serde(skip)]
+    pub lacks_result: bool,
+}
+
+impl Ack {
+    pub fn new(job: JobId, token: LeaseToken, result: Bytes) -> Ack {
+        Ack { job, token, result, lacks_result: false }
+    }
 }
 
 impl JobOp for Acks {
@@ -66,7 +75,8 @@ impl Jobs {
         let lease = Lease { job: ack.job, token: ack.token };
         match self.check(lease)? {
             Check::Live => {
-                let state = self.change(ack.job, at, |job| job.ack(ack.token, &ack.result, at)).state;
+                let format = self.format;
+                let state = self.change(ack.job, at, |job| job.ack(ack, format, at)).state;
                 Ok(Settled { state, repeated: false })
             }
             Check::Settled(first) => first.repeat(lease, Outcome::Ack, ack_digest(&ack.result)),
@@ -107,7 +117,7 @@ mod tests {
     fn the_acks_of_a_batch_are_applied_in_order() {
         let mut log = TestLog::new();
         let Lease { job, token } = log.running(job());
-        let ack = Ack { job, token, result: Bytes::new() };
+        let ack = Ack::new(job, token, Bytes::new());
         let reply = log.apply(Op::Ack(Acks { acks: vec![ack.clone(), ack] }));
         assert_eq!(
             reply,

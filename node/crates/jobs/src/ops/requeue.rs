@@ -76,7 +76,7 @@ impl Jobs {
         counters.requeued += 1;
         self.withdrawals.set_counters(counters);
         let mut job = record.clone();
-        job.requeue(options, at);
+        job.requeue(options, self.format, at);
         job.forget_ended_wait();
         // A blocked job keeps its run-at time, which no sweep has adjusted while the job was finished.
         if job.state == JobState::Blocked {
@@ -134,7 +134,7 @@ mod tests {
         assert_eq!(log.jobs().total_counts().get(JobState::Available), 1);
         assert_eq!(log.jobs().withdrawn().len(), 1, "the state database still has the old record");
         let again = log.claim();
-        assert_eq!((again.job, log.job(again.job).attempt, log.job(again.job).max_attempts), (first.job, 2, 2));
+        assert_eq!((again.job, log.job(again.job).attempt, log.job(again.job).max_attempts), (first.job, 2, 1));
         assert_eq!(log.fail(first), settled(JobState::Discarded, REPEATED), "the old lease holds nothing");
         log.ack(again, "").unwrap();
         let expected = ["submitted", "claimed", "failed", "discarded", "retried", "claimed", "completed"];

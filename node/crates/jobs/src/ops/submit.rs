@@ -41,6 +41,7 @@ pub enum SubmitRefusal {
     NotReplaceable { key: Name, job: JobId },
     #[error("there is no job {job} to wait for")]
     UnknownParent { job: JobId },
+    /// Only before [`Feature::CancelsReachDependents`].
     #[error("job {job} is {state}: a job that needs it would never run")]
     ParentFailed { job: JobId, state: JobState },
     #[error("job {job} finished long ago: whether it completed is not known any more")]
@@ -110,8 +111,10 @@ impl Jobs {
             return Err(refusal);
         }
         let submitted: Vec<_> = jobs.map(|(new, options)| self.submit_one(new, options, read, at)).collect();
-        let created = submitted.iter().filter(|job| !job.duplicate).map(|job| job.id);
-        events.extend(JobSpan::of(created).map(|jobs| JobEvent::Submitted { jobs }));
+        let created = submitted.iter().filter(|job| !job.duplicate);
+        events.extend(JobSpan::of(created.clone().map(|job| job.id)).map(|jobs| JobEvent::Submitted { jobs }));
+        let cancelled = created.filter(|job| job.state == JobState::Cancelled).map(|job| job.id);
+        events.extend(JobSpan::of(cancelled).map(|jobs| JobEvent::ParentFailed { jobs }));
         Ok(submitted)
     }
 

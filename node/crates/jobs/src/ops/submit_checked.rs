@@ -98,8 +98,8 @@ mod tests {
             |read| submit(&mut log, JobOption::After { job, if_failed: IfFailed::Cancel }, &[(job, read)], None);
         let Reply::Submitted(Ok(made)) = after(Parent::Finished(JobState::Completed)) else { panic!("refused") };
         assert_eq!(made[0].state, JobState::Available);
-        let failed = SubmitRefusal::ParentFailed { job, state: JobState::Discarded };
-        assert_eq!(after(Parent::Finished(JobState::Discarded)), Reply::Submitted(Err(failed)));
+        let Reply::Submitted(Ok(made)) = after(Parent::Finished(JobState::Discarded)) else { panic!("refused") };
+        assert_eq!(made[0].state, JobState::Cancelled);
         assert_eq!(after(Parent::Deleted), Reply::Submitted(Err(SubmitRefusal::ParentForgotten { job })));
         assert!(after(Parent::Live).is_outdated());
     }

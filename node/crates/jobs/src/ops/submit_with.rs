@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_state_machine::{At, Feature};
-use raftdeck_types::{JobId, Name, scoped};
+use raftdeck_types::{JobId, JobState, Name, scoped};
 
 use super::{Submit, SubmitRefusal};
 use crate::{
     job::{
+        Job,
         new_job::{NewJob, Submitted},
         options::{Condition, IfFailed, JobOption, JobOptions, Parent},
         unique::IfExists,
@@ -97,7 +98,9 @@ impl Jobs {
             }
             &JobOption::After { job, if_failed } => match self.parent(job, read) {
                 Some(Parent::Unknown) => Err(SubmitRefusal::UnknownParent { job }),
-                Some(Parent::Finished(state)) if !if_failed.allows(state) => {
+                Some(Parent::Finished(state))
+                    if !if_failed.allows(state) && !self.format.has(Feature::CancelsReachDependents) =>
+                {
                     Err(SubmitRefusal::ParentFailed { job, state })
                 }
                 Some(Parent::Deleted) if if_failed != IfFailed::Run => Err(SubmitRefusal::ParentForgotten { job }),
@@ -166,17 +169,34 @@ impl Jobs {
         let kept = options.iter().filter_map(|option| match option {
             JobOption::After { job, .. } => match self.parent(*job, read) {
                 Some(Parent::Live) => Some(option.clone()),
+                _ if self.forbidding_parent(option, read).is_some() => Some(option.clone()),
                 parent if self.format.has(Feature::ParentResults) => option.met(parent.and_then(Parent::state)),
                 _ => None,
             },
             _ => Some(option.clone()),
         });
-        let submitted = self.add(new, JobOptions::new(kept.collect()), at);
-        self.start_waiting(submitted.id);
+        let forbidding = options.iter().find_map(|option| self.forbidding_parent(option, read));
+        let mut submitted = self.add(new, JobOptions::new(kept.collect()), at);
+        match forbidding {
+            // The job ends as if it had been waiting when the parent finished, so `retry` can revive it in the same way.
+            Some((parent, state)) => {
+                let format = self.format;
+                let meet = |job: &mut Job| job.meet(&Condition::Finished(parent), Some(state), format, at);
+                submitted.state = self.change(submitted.id, at, meet).state;
+            }
+            None => self.start_waiting(submitted.id),
+        }
         if let Some(unique) = unique {
             self.uniques.start_period(&new.queue, unique, submitted, forward_ms, &mut self.ledger);
         }
         submitted
+    }
+
+    /// Returns the parent that an option waits for, and its final state, if that state keeps the job from running.
+    fn forbidding_parent(&self, option: &JobOption, read: ParentsRead<'_>) -> Option<(JobId, JobState)> {
+        let &JobOption::After { job, if_failed } = option else { return None };
+        let state = self.parent(job, read)?.state()?;
+        (!if_failed.allows(state)).then_some((job, state))
     }
 
     /// Starts a blocked job's wait. Asks other groups to report when the job's parents there finish, and signals any of
@@ -296,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_after_one_that_has_finished_runs_or_is_refused() {
+    fn a_job_after_one_that_has_finished_runs_or_is_cancelled_or_refused() {
         let mut log = TestLog::with_bounds(|bounds| bounds.recent_max = 2);
         let [done, failed] = [0, 1].map(|_| log.running(job()));
         log.ack(done, "").unwrap();
@@ -308,13 +328,12 @@ mod tests {
         };
         assert_eq!(submit(&mut log, done.job, IfFailed::Cancel), Ok(JobState::Available));
         assert_eq!(submit(&mut log, failed.job, IfFailed::Run), Ok(JobState::Available));
-        let refused = "job 2 is discarded: a job that needs it would never run";
-        assert_eq!(submit(&mut log, failed.job, IfFailed::Cancel), Err(refused.into()));
         assert_eq!(submit(&mut log, JobId(99), IfFailed::Run), Err("there is no job 99 to wait for".into()));
         let lease = log.claim();
         log.ack(lease, "").unwrap();
         let forgotten = "job 1 finished long ago: whether it completed is not known any more";
         assert_eq!(submit(&mut log, done.job, IfFailed::Cancel), Err(forgotten.into()));
+        assert_eq!(submit(&mut log, failed.job, IfFailed::Cancel), Ok(JobState::Cancelled));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! A batch starts with its first job, and counts as finished whenever none of its jobs is live. There is no call to
 //! close a batch, so it cannot get stuck open. A client simply submits the batch's jobs, and then the job that waits
 //! for them. A running job may add more jobs to its batch. A batch has failed if one of its jobs was cancelled or
-//! discarded and has not been retried since.
+//! discarded and has not been retried since, or has completed after its cancellation.
 
 use std::collections::BTreeMap;
 
@@ -116,7 +116,7 @@ impl Jobs {
         let Some(batch) = table.get_mut(&name) else { return };
         batch.live -= 1;
         batch.finish_seq = self.finish_seq;
-        if job.state == JobState::Completed {
+        if job.state_for_dependents() == JobState::Completed {
             batch.completed += 1;
         } else {
             batch.failed += 1;

@@ -78,7 +78,7 @@ impl Blocked {
             self.cancelled.extend(job.conditions().map(|condition| (condition, job.id)));
         }
         if !self.waiting.is_empty() {
-            self.signal(&Condition::Finished(job.id), Some(job.state), next_id);
+            self.signal(&Condition::Finished(job.id), Some(job.state_for_dependents()), next_id);
         }
     }
 

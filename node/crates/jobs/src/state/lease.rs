@@ -114,7 +114,8 @@ impl Jobs {
 impl Settlement {
     /// Answers another ack or fail for a settled lease. An exact repeat gets the original reply. Others are refused.
     pub(crate) fn repeat(self, lease: Lease, outcome: Outcome, digest: u64) -> Result<Settled, LeaseRefusal> {
-        if (self.outcome, self.digest) == (outcome, digest) {
+        let first = if self.outcome == Outcome::AckAfterCancel { Outcome::Ack } else { self.outcome };
+        if (first, self.digest) == (outcome, digest) {
             return Ok(Settled { state: self.state, repeated: true });
         }
         let Lease { job, token } = lease;

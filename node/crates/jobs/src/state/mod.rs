@@ -253,9 +253,13 @@ impl Jobs {
             }
             self.finished.insert(job.id, job.clone());
             self.blocked.finished(&job, self.next_id);
-            let is_watched = self.outbox.finished(job.id, job.state);
-            if job.state == JobState::Completed && (is_watched || self.children(job.id).next().is_some()) {
-                self.keep_result(job.id, &job.end.result);
+            let state = job.state_for_dependents();
+            let is_watched = self.outbox.finished(job.id, state);
+            if let Some(result) = job.result()
+                && state == JobState::Completed
+                && (is_watched || self.children(job.id).next().is_some())
+            {
+                self.keep_result(job.id, result);
             }
             self.leave_batch(&job);
             self.counts.job_finished(&job.queue, at.now_ms, &self.bounds);

@@ -16,7 +16,7 @@ use raftdeck_types::{JobId, JobState, Name};
 use serde::{Deserialize, Serialize};
 
 use super::Jobs;
-use crate::job::options::Condition;
+use crate::{index::recent::Recent, job::options::Condition};
 
 /// A message for another group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -211,11 +211,13 @@ impl Jobs {
         let Message { kind, parent, child, state } = message;
         match kind {
             MessageKind::Watch if self.live.contains_key(&parent) => self.outbox.add_watcher(parent, child),
-            // The parent completed after the lookup. The leader will read its result and propose the watch again.
-            MessageKind::Watch if state != Some(JobState::Completed) && self.is_result_missing(parent) => {}
             MessageKind::Watch => {
-                let state = self.recents.get(parent).map(|recent| recent.state).or(state);
-                self.outbox.send(Message { kind: MessageKind::Finished, state, ..message });
+                let outcome = self.recents.get(parent).map(Recent::state_for_dependents).or(state);
+                // If the parent completed after the lookup, the leader reads its result and proposes the watch again.
+                let is_outdated = outcome != state && outcome == Some(JobState::Completed);
+                if !(is_outdated && self.is_result_missing(parent)) {
+                    self.outbox.send(Message { kind: MessageKind::Finished, state: outcome, ..message });
+                }
             }
             MessageKind::Finished => {
                 self.blocked.signal(&Condition::Finished(parent), state, JobId(child.0.saturating_add(1)));

@@ -131,8 +131,12 @@ pub struct FinishedParent {
     pub id: JobId,
     /// `None` if the parent was deleted before its state could be read.
     pub state: Option<JobState>,
-    /// `None` if the parent did not complete, or the result is withheld or beyond [`PARENT_RESULTS_BYTES_MAX`].
+    /// `None` if the parent did not complete, or the result is withheld or missing.
     pub result: Option<Bytes>,
+    /// The child should get a result, but the parent has none, was deleted with it, or the results of all parents
+    /// exceed [`PARENT_RESULTS_BYTES_MAX`].
+    #[serde(skip)]
+    pub is_result_missing: bool,
     /// Set in place of `result` if that is only in the state database. The node then
     /// [loads it](crate::ClaimedJob::take_results).
     #[serde(skip)]
@@ -222,7 +226,8 @@ impl Results {
             let kept = self.get(id).filter(|kept| kept.len() <= bytes_left && !is_withheld);
             bytes_left -= kept.map_or(0, KeptResult::len);
             let result = kept.and_then(KeptResult::in_memory);
-            FinishedParent { id, state, result, absent: kept.and_then(KeptResult::absent) }
+            let is_result_missing = state == Some(JobState::Completed) && kept.is_none() && !is_hidden;
+            FinishedParent { id, state, result, is_result_missing, absent: kept.and_then(KeptResult::absent) }
         };
         child.options.finished_parents().map(parent).collect()
     }

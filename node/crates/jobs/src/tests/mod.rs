@@ -147,7 +147,7 @@ impl TestLog {
 
     pub(crate) fn ack(&mut self, Lease { job, token }: Lease, result: &'static str) -> Result<Settled, LeaseRefusal> {
         let result = Bytes::from_static(result.as_bytes());
-        let reply = self.apply(Op::Ack(Acks { acks: vec![Ack { job, token, result }] }));
+        let reply = self.apply(Op::Ack(Acks { acks: vec![Ack::new(job, token, result)] }));
         let Reply::Acked(replies) = reply else { panic!("not the reply to an ack") };
         replies[0]
     }

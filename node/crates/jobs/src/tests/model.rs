@@ -67,6 +67,8 @@ pub(crate) struct ModelJob {
     pub(crate) submit_index: u64,
     pub(super) submitted_at_ms: u64,
     pub(super) was_snoozed: bool,
+    /// The job has completed although it was cancelled, and its dependents follow the cancellation.
+    pub(super) has_outrun_cancel: bool,
     settled: Option<(LeaseToken, Ending, JobState)>,
 }
 
@@ -365,7 +367,7 @@ impl Model {
     }
 
     fn requeue(&mut self, Requeue { job: record, read }: &Requeue) -> Result<RetryOutcome, RetryRefusal> {
-        let (now_ms, job) = (self.now_ms, record.id);
+        let (now_ms, format, job) = (self.now_ms, self.format, record.id);
         let is_old = self.finished - read.finished > self.bounds.recent_max as u64 || self.deleted_at > read.index;
         let Some(row) = self.row(job).filter(|row| row.state.is_final()) else { return self.retry(job) };
         if is_old || row.finish_seq != record.end.finish_seq {
@@ -375,7 +377,9 @@ impl Model {
             return Err(RetryRefusal::Finished { job, state: Some(row.state) });
         }
         (row.state, row.run_at_ms, row.finish_seq) = (JobState::Available, now_ms, None);
-        row.new.max_attempts = row.new.max_attempts.max(row.attempt + 1);
+        if !format.has(Feature::FixedMaxAttempts) {
+            row.new.max_attempts = row.new.max_attempts.max(row.attempt + 1);
+        }
         row.options.retain(|option| !option.is_condition());
         row.options.retain(|option| !matches!(option, JobOption::Expires { .. } | JobOption::CancelledBy(_)));
         self.state_changed(job);
@@ -423,9 +427,10 @@ impl Model {
                 let options = self.open_options(&new.queue, options)?;
                 self.check_waiting_limit(&new.queue)?;
                 let (id, state) = self.add(new, options);
+                let state = self.meet_finished_parent(id).unwrap_or(state);
                 let answer = Submitted { id, state, index, duplicate: false };
                 self.keep_unique(&new.queue, &request.1, answer);
-                for option in &request.1 {
+                for option in request.1.iter().filter(|_| !state.is_final()) {
                     if let JobOption::AfterBatch { batch, .. } = option {
                         self.signal_batch(&new.queue, batch);
                     }
@@ -461,6 +466,7 @@ impl Model {
             submit_index: self.index,
             submitted_at_ms: self.now_ms,
             was_snoozed: false,
+            has_outrun_cancel: false,
             settled: None,
         });
         (id, self.state_changed(id))
@@ -576,15 +582,18 @@ impl Model {
     }
 
     fn settle(&mut self, job: JobId, token: LeaseToken, report: Ending) -> Result<Settled, LeaseRefusal> {
-        let forgotten = self.forgotten(job);
+        let (forgotten, format) = (self.forgotten(job), self.format);
         let Some(row) = self.row(job) else { return Err(LeaseRefusal::UnknownJob { job }) };
         if row.lease.as_ref().is_some_and(|live| live.token == token) {
             let state = match &report {
                 Ending::Ack(result) => {
                     row.state = JobState::Completed;
                     row.lease = None;
+                    row.has_outrun_cancel = row.cancel_requested && format.has(Feature::CancelsReachDependents);
                     row.cancel_requested = false;
-                    self.keep_result(job, result);
+                    if !row.has_outrun_cancel {
+                        self.keep_result(job, result);
+                    }
                     self.state_changed(job)
                 }
                 Ending::Fail(_, retry_after_ms, non_retryable) => {
@@ -717,7 +726,7 @@ impl Model {
         if state.is_final() {
             row.finish_seq = Some(next);
             self.finished = next;
-            self.job_finished(job, state);
+            self.job_finished(job);
         }
         state
     }

@@ -35,7 +35,8 @@ impl Options {
             let has_failed = matches!(state, Some(JobState::Cancelled | JobState::Discarded));
             let is_given = !has_failed || !format.has(Feature::NoResultOfFailedParent);
             let result = self.results.get(job).filter(|_| is_given).cloned();
-            Some(FinishedParent { id: *job, state: *state, result, absent: None })
+            let is_result_missing = *state == Some(JobState::Completed) && result.is_none();
+            Some(FinishedParent { id: *job, state: *state, result, is_result_missing, absent: None })
         };
         child.options.iter().filter_map(parent).collect()
     }
@@ -86,6 +87,11 @@ impl ModelJob {
             JobOption::After { job, .. } | JobOption::Parent { job, .. } => Some(*job),
             _ => None,
         })
+    }
+
+    /// Returns the state that the jobs which wait for this one see.
+    fn outcome(&self) -> JobState {
+        if self.has_outrun_cancel { JobState::Cancelled } else { self.state }
     }
 
     fn waits_for_start(&self) -> bool {
@@ -174,11 +180,11 @@ impl Model {
                     if self.forgotten(job) {
                         return Err(SubmitRefusal::ParentForgotten { job });
                     }
-                    if forbids(option, state) {
+                    if forbids(option, state) && !self.format.has(Feature::CancelsReachDependents) {
                         return Err(SubmitRefusal::ParentFailed { job, state });
                     }
                 }
-                if state.is_final() {
+                if state.is_final() && !forbids(option, state) {
                     if self.format.has(Feature::ParentResults) {
                         open.extend(record_of_met(option, Some(state).filter(|_| !self.forgotten(job))));
                     }
@@ -193,6 +199,15 @@ impl Model {
             open.push(option.clone());
         }
         Ok(open)
+    }
+
+    /// Cancels a new job that still waits for a finished parent, and then returns its state.
+    pub(super) fn meet_finished_parent(&mut self, job: JobId) -> Option<JobState> {
+        let options = self.row(job)?.options.clone();
+        let mut parents = options.iter().filter_map(JobOption::awaited_parent);
+        let parent = parents.find_map(|id| self.jobs.iter().find(|row| row.id == id && row.state.is_final()))?;
+        self.meet(job, &format!("job {}", parent.id), Some(parent.state));
+        Some(JobState::Cancelled)
     }
 
     pub(super) fn keep_unique(&mut self, queue: &Name, options: &[JobOption], first: Submitted) {
@@ -236,9 +251,9 @@ impl Model {
         waiting
     }
 
-    pub(super) fn job_finished(&mut self, job: JobId, state: JobState) {
-        self.signal(format!("job {job}"), Some(state));
+    pub(super) fn job_finished(&mut self, job: JobId) {
         let row = self.row(job).expect("it has finished").clone();
+        self.signal(format!("job {job}"), Some(row.outcome()));
         for option in &row.options {
             if let JobOption::Batch(batch) = option {
                 self.signal_batch(&row.new.queue, batch);
@@ -249,7 +264,7 @@ impl Model {
     fn states_of(&self, queue: &Name, batch: &Name) -> Vec<JobState> {
         let belongs =
             |row: &&ModelJob| row.new.queue == queue && row.options.contains(&JobOption::Batch(batch.clone()));
-        self.jobs.iter().filter(belongs).map(|row| row.state).collect()
+        self.jobs.iter().filter(belongs).map(ModelJob::outcome).collect()
     }
 
     pub(super) fn signal_batch(&mut self, queue: &Name, batch: &Name) {

@@ -15,7 +15,13 @@ fn after(job: JobId) -> JobOption {
 }
 
 fn completed(id: JobId, result: &'static str) -> FinishedParent {
-    FinishedParent { id, state: Some(JobState::Completed), result: Some(result.into()), absent: None }
+    FinishedParent {
+        id,
+        state: Some(JobState::Completed),
+        result: Some(result.into()),
+        is_result_missing: false,
+        absent: None,
+    }
 }
 
 impl TestLog {
@@ -62,7 +68,7 @@ impl TestLog {
     /// Completes a running job with a long result, which it returns.
     fn complete_with_long_result(&mut self, Lease { job, token }: Lease) -> Bytes {
         let result = Bytes::from(vec![job.0 as u8; LONG_BYTES]);
-        self.apply(Op::Ack(Acks { acks: vec![Ack { job, token, result: result.clone() }] }));
+        self.apply(Op::Ack(Acks { acks: vec![Ack::new(job, token, result.clone())] }));
         result
     }
 
@@ -88,6 +94,62 @@ fn a_retried_child_waits_for_its_parent_again_and_gets_its_result() {
     );
     log.complete_next("rows");
     assert_eq!(log.claim_from(&[], &["h"], 9)[0].parents, [completed(parent, "rows")]);
+}
+
+#[test]
+fn a_child_of_a_parent_that_has_already_failed_ends_as_if_it_had_waited() {
+    let mut log = TestLog::new();
+    let (parent, early) = log.failed_pipeline(&[]);
+    let late = log.submit_with(job(), vec![after(parent)]).unwrap().id;
+    let grandchild = log.submit_with(job(), vec![after(late)]).unwrap();
+    assert_eq!(grandchild.state, JobState::Cancelled);
+    assert_eq!((&log.job(late).options, log.history_of(late)), (&log.job(early).options, log.history_of(early)));
+
+    log.resume(parent, false).unwrap();
+    assert_eq!(log.resume(late, false), Ok(RetryOutcome::Blocked));
+    log.complete_next("rows");
+    assert_eq!(log.claim_from(&[], &["h"], 9)[0].parents, [completed(parent, "rows")]);
+}
+
+#[test]
+fn dependents_follow_a_cancellation_that_the_job_has_outrun() {
+    for (format, expected) in [(LogFormat(8), JobState::Available), (LogFormat::NEWEST, JobState::Cancelled)] {
+        let mut log = TestLog::of_format(format);
+        log.submit_with(job(), vec![JobOption::Batch("b".into())]).unwrap();
+        let parent = log.claim();
+        let after_batch = JobOption::AfterBatch { batch: "b".into(), if_failed: IfFailed::Cancel };
+        let children = [after(parent.job), after_batch].map(|option| log.submit_with(job(), vec![option]).unwrap().id);
+        log.cancel(parent.job).unwrap();
+        assert_eq!(log.ack(parent, "rows"), settled(JobState::Completed, false));
+        assert_eq!(log.ack(parent, "rows"), settled(JobState::Completed, REPEATED));
+        assert_eq!(children.map(|child| log.state(child)), [expected; 2]);
+    }
+}
+
+#[test]
+fn a_retry_lets_a_child_run_on_the_result_of_a_parent_that_has_outrun_its_cancellation() {
+    let mut log = TestLog::new();
+    let parent = log.running(job());
+    let child = log.submit_with(job(), vec![after(parent.job)]).unwrap().id;
+    log.cancel(parent.job).unwrap();
+    log.ack(parent, "rows").unwrap();
+    assert_eq!(log.resume(child, false), Ok(RetryOutcome::Available));
+    assert_eq!(log.claim_from(&[], &["h"], 9)[0].parents, [completed(parent.job, "rows")]);
+}
+
+#[test]
+fn children_learn_that_their_parent_has_no_result() {
+    let mut log = TestLog::new();
+    let Lease { job: parent, token } = log.running(job());
+    log.submit_with(job(), vec![after(parent)]).unwrap();
+    log.apply(Op::Ack(Acks { acks: vec![Ack { lacks_result: true, ..Ack::new(parent, token, "too large".into()) }] }));
+    assert_eq!((log.state(parent), log.job(parent).result()), (JobState::Completed, None));
+    assert_eq!(log.job(parent).end.error.as_deref(), Some("too large"));
+
+    log.submit_checked(parent, log.read([parent])).unwrap();
+    let missing = FinishedParent { result: None, is_result_missing: true, ..completed(parent, "") };
+    let children = log.claim_from(&[], &["h"], 9);
+    assert_eq!(Vec::from_iter(children.iter().flat_map(|child| &child.parents)), [&missing, &missing]);
 }
 
 #[test]
@@ -268,7 +330,13 @@ fn a_job_that_saw_its_parent_fail_gets_no_result_of_the_retry() {
         log.resume(parent.job, false).unwrap();
         log.submit_with(job(), vec![after(parent.job)]).unwrap();
         log.complete_next("rows");
-        let failed = FinishedParent { id: parent.job, state: Some(JobState::Discarded), result, absent: None };
+        let failed = FinishedParent {
+            id: parent.job,
+            state: Some(JobState::Discarded),
+            result,
+            is_result_missing: false,
+            absent: None,
+        };
         assert_eq!(log.claim_from(&[], &["cleanup"], 1)[0].parents, [failed], "{format:?}");
         assert_eq!(log.claim_from(&[], &["h"], 1)[0].parents, [completed(parent.job, "rows")]);
     }

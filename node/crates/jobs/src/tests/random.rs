@@ -413,7 +413,7 @@ impl Bench {
             Action::Ack(acks) => {
                 let ack = |(pick, other)| {
                     let Lease { job, token } = self.pick(pick);
-                    Ack { job, token, result: Bytes::from_static(if other { b"other" } else { b"out" }) }
+                    Ack::new(job, token, Bytes::from_static(if other { b"other" } else { b"out" }))
                 };
                 Op::Ack(Acks { acks: acks.into_iter().map(ack).collect() })
             }

@@ -40,7 +40,7 @@ fn draw(jobs: &Jobs, below: &mut impl FnMut(u64) -> u64) -> Op {
             Op::Report(Report { lease, progress: Box::new(Progress { log, ..Progress::default() }) })
         }
         (14, Some(lease)) => Op::Release(Release { leases: vec![lease], delay_ms: 0 }),
-        (15, Some(Lease { job, token })) => Op::Ack(Acks { acks: vec![Ack { job, token, result: text.into() }] }),
+        (15, Some(Lease { job, token })) => Op::Ack(Acks { acks: vec![Ack::new(job, token, text.into())] }),
         _ => Op::Claim(Claim { round_robin: below(2) == 0, ..claim_of(&[], &["h".into()]) }),
     }
 }

@@ -15,7 +15,7 @@ fn operations_on_leases_have_limits() {
     assert_eq!(message(claim(&["h"], 0, 30_000)), "number of jobs to claim is 0, the limits are 1 to 1000");
     assert_eq!(message(claim(&["h"], 1, 999)), "lease is 999 ms, the limits are 1000 to 86400000");
     let (job, token) = (JobId(1), LeaseToken(1));
-    let ack = Ack { job, token, result: vec![0; RESULT_BYTES_MAX + 1].into() };
+    let ack = Ack::new(job, token, vec![0; RESULT_BYTES_MAX + 1].into());
     assert_eq!(message(Op::Ack(Acks { acks: vec![ack] }).validate()), "result is 65537 bytes, the limit is 65536");
     let failure = Failure { job, token, error: "e".repeat(4097), retry_after_ms: None, non_retryable: false };
     assert_eq!(
@@ -44,7 +44,7 @@ fn a_decoded_command_equals_the_encoded_one() {
             round_robin: false,
         }),
         Op::Heartbeat(Heartbeat { leases: vec![Lease { job: job_id, token }], lease_ms: 5 }),
-        Op::Ack(Acks { acks: vec![Ack { job: job_id, token, result: Bytes::from_static(b"out") }] }),
+        Op::Ack(Acks { acks: vec![Ack::new(job_id, token, Bytes::from_static(b"out"))] }),
         Op::Fail(Failures {
             failures: vec![Failure {
                 job: job_id,
@@ -83,7 +83,7 @@ fn the_log_format_has_not_changed() {
         Command { stamp_ms: 300, elapsed_ms: None, calls }.encode().as_ref(),
         [3, 0xac, 2, 2, 5, 7, 1, 4, 3, 5, 7, 0]
     );
-    let ack = Ack { job: JobId(7), token: LeaseToken(9), result: Bytes::from_static(b"ok") };
+    let ack = Ack::new(JobId(7), LeaseToken(9), Bytes::from_static(b"ok"));
     let ack = Command::of(1, Op::Ack(Acks { acks: vec![ack] }), None);
     assert_eq!(ack.encode().as_ref(), [1, 1, 3, 1, 7, 9, 2, b'o', b'k']);
     let retry = Command::of(1, Op::Retry(Retry::of(JobId(7))), None);

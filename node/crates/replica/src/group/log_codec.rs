@@ -41,6 +41,9 @@ pub(super) fn format(call: &Call<GroupOp>) -> LogFormat {
         {
             Feature::FailedRetention.since()
         }
+        GroupOp::Jobs(raftdeck_jobs::Op::Ack(all)) if all.acks.iter().any(|ack| ack.lacks_result) => {
+            Feature::MissingResults.since()
+        }
         GroupOp::Rewind(_) => Feature::Rewinds.since(),
         GroupOp::Jobs(_) | GroupOp::Keys(_) | GroupOp::Users(_) | GroupOp::Placement(_) | GroupOp::Record(_) => {
             LogFormat::FLOOR

@@ -91,7 +91,7 @@ impl Log {
     }
 
     pub(crate) fn finish(&mut self, count: usize) {
-        let ack = |job: &ClaimedJob| Ack { job: job.id, token: job.token, result: vec![7; 200].into() };
+        let ack = |job: &ClaimedJob| Ack::new(job.id, job.token, vec![7; 200].into());
         let acks = self.claim(claim(count)).iter().map(ack).collect();
         self.apply(Op::Ack(Acks { acks }));
     }

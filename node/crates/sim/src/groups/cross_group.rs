@@ -458,8 +458,7 @@ impl CrossGroupWorkload {
                         self.reached.push("result-of-parent");
                     }
                 }
-                let acks =
-                    jobs.iter().map(|job| Ack { job: job.id, token: job.token, result: result_of(job.id) }).collect();
+                let acks = jobs.iter().map(|job| Ack::new(job.id, job.token, result_of(job.id))).collect();
                 self.delay(groups, DelayedAction::Request(group_index, Op::Ack(Acks { acks }), None, Purpose::Other));
             }
             _ => {}
@@ -479,19 +478,21 @@ impl CrossGroupWorkload {
                 let history = jobs.job(*id).into_iter().flat_map(|job| job.history.clone()).filter_map(|event| {
                     match event.what {
                         HistoryKind::Completed => Some(Some(JobState::Completed)),
-                        HistoryKind::Cancelled => Some(Some(JobState::Cancelled)),
+                        HistoryKind::Cancelled | HistoryKind::CancelRequested => Some(Some(JobState::Cancelled)),
                         HistoryKind::Discarded => Some(Some(JobState::Discarded)),
                         _ => None,
                     }
                 });
                 let remembered = match jobs.job(*id) {
                     Some(_) => None,
-                    None => match jobs.look_up(*id, 0).parent() {
-                        Parent::Finished(state) => Some(Some(state)),
-                        Parent::Deleted => Some(None),
-                        Parent::Live | Parent::Unknown => None,
-                    },
+                    None => Some(jobs.look_up(*id, 0)),
                 };
+                let remembered = remembered.into_iter().flat_map(|lookup| [lookup.parent(), lookup.awaited_parent()]);
+                let remembered = remembered.filter_map(|parent| match parent {
+                    Parent::Finished(state) => Some(Some(state)),
+                    Parent::Deleted => Some(None),
+                    Parent::Live | Parent::Unknown => None,
+                });
                 for outcome in history.chain(remembered) {
                     if !outcomes.contains(&outcome) {
                         outcomes.push(outcome);

@@ -170,7 +170,7 @@ impl<'a> PipelineRun<'a> {
     }
 
     fn ack(&mut self, job: &ClaimedJob, result: Bytes) -> Result<(), Violation> {
-        self.ask(&Op::Ack(Acks { acks: vec![Ack { job: job.id, token: job.token, result }] })).map(drop)
+        self.ask(&Op::Ack(Acks { acks: vec![Ack::new(job.id, job.token, result)] })).map(drop)
     }
 
     /// Sends an operation to the leader until it gets a reply.

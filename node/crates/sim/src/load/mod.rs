@@ -188,9 +188,7 @@ impl Workload {
                 lease_ms: rng.random_range(1_000..LEASE_MS_MAX),
                 round_robin: false,
             }),
-            (6..9, Some((job, token))) => {
-                Op::Ack(Acks { acks: vec![Ack { job, token, result: job.to_string().into() }] })
-            }
+            (6..9, Some((job, token))) => Op::Ack(Acks { acks: vec![Ack::new(job, token, job.to_string().into())] }),
             (9, Some((job, token))) => {
                 Op::Heartbeat(Heartbeat { leases: vec![Lease { job, token }], lease_ms: LEASE_MS_MAX })
             }

@@ -151,7 +151,7 @@ impl Simulated {
                 let Some((job, token)) = self.workers.get(client).and_then(|w| w.lease) else {
                     return unexpected(format!("{client} has no job"));
                 };
-                let ack = Ack { job, token, result: Bytes::new() };
+                let ack = Ack::new(job, token, Bytes::new());
                 self.cluster.request(node, Op::Ack(Acks { acks: vec![ack] }))?;
                 return Ok(());
             }

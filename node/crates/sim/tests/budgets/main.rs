@@ -85,7 +85,7 @@ fn run_jobs(host: &mut Host, payloads: &[Bytes]) {
         };
         apply(host, Op::Claim(claim));
         let token = LeaseToken(host.last_entry());
-        let acks = ids.by_ref().take(batch.len()).map(|job| Ack { job, token, result: Bytes::new() });
+        let acks = ids.by_ref().take(batch.len()).map(|job| Ack::new(job, token, Bytes::new()));
         apply(host, Op::Ack(Acks { acks: acks.collect() }));
         pass_time(host, 10);
     }

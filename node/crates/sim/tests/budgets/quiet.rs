@@ -45,7 +45,7 @@ fn run_job(cluster: &mut Cluster, leader: NodeId, job: JobId) {
     let jobs = vec![NewJob { handler: "echo".into(), ..NewJob::default() }];
     cluster.request(leader, Op::Submit(Submit::of(jobs))).unwrap();
     cluster.run_for(25_000).unwrap();
-    let ack = Ack { job, token: LeaseToken(cluster.committed().0), result: Bytes::new() };
+    let ack = Ack::new(job, LeaseToken(cluster.committed().0), Bytes::new());
     cluster.request(leader, Op::Ack(Acks { acks: vec![ack] })).unwrap();
     cluster.run_for(25_000).unwrap();
 }

@@ -9,7 +9,6 @@ pub mod errors;
 pub mod event;
 pub mod filter;
 pub mod list;
-pub(crate) mod moment;
 pub(crate) mod named;
 pub mod names;
 pub(crate) mod options;

@@ -124,9 +124,10 @@ impl JobArgs {
     }
 }
 
-/// Refuses a job that expires before it is due.
+/// Refuses a job that expires before it is due. The node would too, but a dry run does not reach it.
 fn check_runnable(job: NewJob) -> Result<NewJob, Failure> {
-    if job.expires_before_due(values::now_ms()) {
+    let wait_ms = job.run_at_ms.map_or(job.delay_ms, |run_at_ms| run_at_ms.saturating_sub(values::now_ms()));
+    if job.expires_ms.is_some_and(|expires_ms| expires_ms <= wait_ms) {
         let expires = values::format_duration(Duration::from_millis(job.expires_ms.unwrap_or_default()));
         return Err(Failure::Usage(format!(
             "the job could never run: --expires {expires} counts from now, and it is due later"

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::{
     list::Listed,
-    text::{job_details, job_due_ms, job_error, job_output, job_state},
+    text::{job_details, job_due_ms, job_error, job_state},
 };
 use crate::{
     command::{Context, Execute, Impact, Outcome, Roles, roles},
@@ -45,7 +45,7 @@ impl Execute for ShowArgs {
         let bytes = if self.payload {
             &job.payload
         } else if self.output {
-            job_output(&job).ok_or_else(|| format!("job {id} is {}: it has no output", job_state(job.state)))?
+            job.result().map_err(|missing| missing.to_string())?
         } else {
             return Ok(Outcome::new(&Report::of(&job, reply.applied), describe(&job)));
         };
@@ -105,7 +105,7 @@ impl Report<'_> {
         });
         Report {
             listed: Listed::of(job),
-            result: BytesField::new("result", job_output(job)),
+            result: BytesField::new("result", job.result().ok()),
             payload: BytesField::new("payload", Some(&job.payload)),
             completed_token: job.completed_token,
             unique_key: &job.unique_key,
@@ -148,7 +148,7 @@ fn describe(job: &wire::Job) -> String {
         add("runs at", Zone::Utc.full(at_ms, now_ms()));
     }
     add("payload", shorten(&job.payload, "payload"));
-    if let Some(bytes) = job_output(job) {
+    if let Ok(bytes) = job.result() {
         add("output", shorten(bytes, "output"));
     }
     if let Some(token) = job.completed_token {
@@ -195,7 +195,7 @@ pub fn with_details(mut row: Row, job: &Job) -> Row {
         .toned("cut", is_truncated.then_some("the history keeps only the beginning of payload and output"), Tone::Warn)
         .field("payload", Value::block(&job.payload))
         .toned("output", Value::block(&job.result), Tone::Good)
-        .argument("content", Some(String::from_utf8_lossy(job_output(job).unwrap_or(&job.payload))))
+        .argument("content", Some(String::from_utf8_lossy(job.result().unwrap_or(&job.payload))))
 }
 
 #[cfg(test)]

@@ -26,20 +26,15 @@ use raftdeck_shared::{
     client::{Client, ClientError},
     groups::GroupSet,
     ids::JobId,
+    moment,
     plain::plain,
     query::error_line,
-    wire::{Fence, Job, NewJob, Submitted},
+    wire::{self, Fence, Job, NewJob, Submitted},
 };
 use raftdeck_text::{BytesField, excerpt, values};
 use serde::Serialize;
 
-use super::{
-    by_id::JobReport,
-    moment::Moment,
-    options::JobArgs,
-    submission,
-    text::{job_output, job_state},
-};
+use super::{by_id::JobReport, options::JobArgs, submission, text::job_state};
 use crate::{
     caller::Caller,
     command::{ActionKind, Change, Context, Impact, Outcome, Preview, Risk, Roles, Statuses, roles},
@@ -73,8 +68,8 @@ pub struct Submit {
     #[command(flatten)]
     job: JobArgs,
     /// Start no sooner than this time: RFC 3339 or unix milliseconds
-    #[arg(long, value_name = "TIME", conflicts_with = "delay")]
-    at: Option<Moment>,
+    #[arg(long, value_name = "TIME", conflicts_with = "delay", value_parser = moment::parse)]
+    at: Option<u64>,
     /// Submit at most once per key (remembered for 24h)
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     idempotency_key: Option<String>,
@@ -133,14 +128,10 @@ impl Change for Submit {
     }
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        // Print warnings about the input right away, because --wait may take a long time.
-        if let Some(warning) = self.at.and_then(|at| at.warning("--at")) {
-            context.out.warn(&warning);
-        }
         let mut template = NewJob {
             idempotency_key: self.idempotency_key.clone().unwrap_or_default(),
             fence: self.fence.clone().map(Box::new),
-            ..self.job.job(&self.handler, self.at.map(|at| at.unix_ms))?
+            ..self.job.job(&self.handler, self.at)?
         };
         let files = collect_files(self, &context.out)?;
         for (option, key) in [("--idempotency-key", &self.idempotency_key), ("--unique", &self.job.unique)] {
@@ -376,14 +367,16 @@ async fn print_results(
         let ended = wait_final(client, job, deadline).await?;
         let id = job.id;
         let state = job_state(ended.state);
-        out.print(&report(job, Some(&ended), file), || match job_output(&ended) {
-            Some(bytes) => {
-                let shown = excerpt(bytes, 0, &format!("raftdeck job {id} --output"));
-                format!("{label} completed in attempt {}: {shown}", ended.attempt)
-            }
-            None => format!("{label} {state}"),
+        let has_completed = ended.state() == wire::JobState::Completed;
+        out.print(&report(job, Some(&ended), file), || {
+            let shown = match ended.result() {
+                Ok(bytes) => excerpt(bytes, 0, &format!("raftdeck job {id} --output")),
+                Err(_) if has_completed => plain(error_line(&ended.error)),
+                Err(_) => return format!("{label} {state}"),
+            };
+            format!("{label} completed in attempt {}: {shown}", ended.attempt)
         })?;
-        if job_output(&ended).is_none() {
+        if !has_completed {
             let cause = if ended.error.is_empty() { String::new() } else { format!(": {}", error_line(&ended.error)) };
             first_failure.get_or_insert(format!("job {id} ended {state}{cause}"));
         }
@@ -416,7 +409,7 @@ struct JobProgress<'a> {
 fn report<'a>(job: &Submitted, ended: Option<&'a Job>, file: Option<String>) -> SubmitReport<'a> {
     let state = job_state(ended.map_or(job.state, |ended| ended.state));
     let progress = ended.map(|ended| {
-        let result = BytesField::new("result", job_output(ended));
+        let result = BytesField::new("result", ended.result().ok());
         JobProgress { result, error: (!ended.error.is_empty()).then_some(ended.error.as_str()), attempt: ended.attempt }
     });
     SubmitReport { job: JobReport { id: job.id, state, index: job.index }, progress, duplicate: job.duplicate, file }

@@ -1,6 +1,5 @@
 //! Formats job counts, states, progress, outputs and errors as text.
 
-use bytes::Bytes;
 use raftdeck_jobs::JobState;
 use raftdeck_shared::{client::ClientError, plain::plain, states, wire};
 use raftdeck_text::values::{count, date_time};
@@ -13,11 +12,6 @@ pub fn count_jobs(number: u64) -> String {
 /// Returns the name of a job state, by its number on the wire.
 pub fn job_state(number: i32) -> &'static str {
     states::from_number(number).map_or("unknown", JobState::as_str)
-}
-
-/// Returns a job's output, or `None` if the job has not completed.
-pub fn job_output(job: &wire::Job) -> Option<&Bytes> {
-    (states::from_number(job.state) == Some(JobState::Completed)).then_some(&job.result)
 }
 
 /// Returns the time at which a scheduled or retryable job becomes due.
@@ -47,7 +41,7 @@ pub fn job_details(job: &wire::Job) -> Vec<(&'static str, String)> {
     let dependents = job.dependents.iter().map(|id| format!("job {id}"));
     let dropped = (job.history_dropped > 0).then(|| format!("older events not kept: {}", job.history_dropped));
     // When a program fails, its error ends with its log. Avoid printing the log twice.
-    let is_running_or_completed = job.token.is_some() || job_output(job).is_some();
+    let is_running_or_completed = job.token.is_some() || job.state() == wire::JobState::Completed;
     let is_log_in_error = !is_running_or_completed
         && job
             .error

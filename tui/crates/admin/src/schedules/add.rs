@@ -22,7 +22,6 @@ use crate::{
     connect::CALL_TIMEOUT,
     failure::Failure,
     jobs::{
-        moment::Moment,
         named::GivenArgs,
         options::{JobArgs, merge_job},
         submit::{payload, refuse_stdin},
@@ -68,11 +67,11 @@ pub struct Add {
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     jitter: Option<Duration>,
     /// Begin at this time: RFC 3339 or unix milliseconds
-    #[arg(long, value_name = "TIME")]
-    start: Option<Moment>,
+    #[arg(long, value_name = "TIME", value_parser = raftdeck_shared::moment::parse)]
+    start: Option<u64>,
     /// End at this time
-    #[arg(long, value_name = "TIME")]
-    end: Option<Moment>,
+    #[arg(long, value_name = "TIME", value_parser = raftdeck_shared::moment::parse)]
+    end: Option<u64>,
     /// Replace the schedule of that name, if there is one
     #[arg(long)]
     replace: bool,
@@ -139,8 +138,8 @@ impl Add {
             catch_up_ms: Some(ms(self.catch_up_within)),
             jitter_ms: self.jitter.map_or(0, ms),
             clock_change: self.clock_change.as_str().into(),
-            start_ms: self.start.map(|start| start.unix_ms),
-            end_ms: self.end.map(|end| end.unix_ms),
+            start_ms: self.start,
+            end_ms: self.end,
         }
     }
 }
@@ -216,12 +215,10 @@ impl Change for Add {
         let is_merged = self.merge.is_set && old.is_some();
         let schedule = self.applied_to(old, facts.payload.clone())?;
         Timing::parse(&schedule.cron)?;
-        let mut preview = match &facts.stored {
+        let preview = match &facts.stored {
             Some(stored) => self.preview(stored, &schedule)?,
             None => Preview::default(),
         };
-        preview.hints.extend(self.start.and_then(|start| start.warning("--start")));
-        preview.hints.extend(self.end.and_then(|end| end.warning("--end")));
         Ok((AddPlan { schedule, is_merged, previewed }, preview))
     }
 

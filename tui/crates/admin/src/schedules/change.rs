@@ -21,7 +21,7 @@ use crate::{
     },
     connect::CALL_TIMEOUT,
     failure::Failure,
-    jobs::{moment::Moment, text::count_jobs},
+    jobs::text::count_jobs,
 };
 
 #[derive(Clone, Debug, Args)]
@@ -215,11 +215,11 @@ pub struct Backfill {
     /// Name of the schedule
     name: String,
     /// Start of the time range: RFC 3339 or unix milliseconds
-    #[arg(long, value_name = "TIME")]
-    from: Moment,
+    #[arg(long, value_name = "TIME", value_parser = raftdeck_shared::moment::parse)]
+    from: u64,
     /// End of the time range [default: now]
-    #[arg(long, value_name = "TIME")]
-    to: Option<Moment>,
+    #[arg(long, value_name = "TIME", value_parser = raftdeck_shared::moment::parse)]
+    to: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -250,7 +250,7 @@ impl Change for Backfill {
     }
 
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
-        let range = TimeRange { from_ms: self.from.unix_ms, until_ms: self.to.map_or(u64::MAX, |to| to.unix_ms) };
+        let range = TimeRange { from_ms: self.from, until_ms: self.to.unwrap_or(u64::MAX) };
         if range.from_ms > range.until_ms {
             return Err("the start of the backfill is after its end".into());
         }
@@ -261,8 +261,6 @@ impl Change for Backfill {
             let after = format!("each of its times from {from} to {until} UTC has a job");
             preview = Preview::new(format!("Backfill schedule {}?", self.name), describe(status), after);
         }
-        preview.hints.extend(self.from.warning("--from"));
-        preview.hints.extend(self.to.and_then(|to| to.warning("--to")));
         let previewed = facts.status.as_ref().map(|status| status.schedule.clone());
         Ok((BackfillPlan { range, previewed, previewed_until_ms }, preview))
     }

@@ -53,7 +53,7 @@ fn operations() -> Vec<GroupOp> {
         JobOp::Claim(claim),
         JobOp::Submit(Submit::with_options(vec![(job("c"), vec![after]); children])),
         JobOp::Deliver(Deliver(vec![watch])),
-        JobOp::Ack(Acks { acks: vec![Ack { job: JobId(1), token: LeaseToken(3), result: "r".into() }] }),
+        JobOp::Ack(Acks { acks: vec![Ack::new(JobId(1), LeaseToken(3), "r".into())] }),
         JobOp::SetSchedule(SetSchedule { name: "s".into(), schedule: Box::new(schedule), replace: false }),
         JobOp::Tick,
         JobOp::Submit(Submit::of(vec![job("d")])),

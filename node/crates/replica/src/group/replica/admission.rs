@@ -1,7 +1,8 @@
 //! Decides whether a request enters the log. Requests from every protocol go through this check, as do predictions.
 
+use raftdeck_jobs::Acks;
 use raftdeck_raft::{Entry, Index, NodeId, RoleKind};
-use raftdeck_state_machine::{At, Operation as _, SESSION_TTL_MS, SessionCall};
+use raftdeck_state_machine::{At, Feature, Operation as _, SESSION_TTL_MS, SessionCall};
 use serde::{Deserialize, Serialize};
 
 use super::{Replica, proposals::ProposedEntry, sharing::can_share};
@@ -37,12 +38,22 @@ impl Replica {
     pub(super) fn request(
         &mut self,
         ticket: Ticket,
-        call: Call,
+        mut call: Call,
         wait_ticks: u64,
         proposals: &mut Vec<ProposedEntry>,
         now_ms: u64,
         effects: &mut Effects,
     ) {
+        // Refusing an ack during an upgrade would make finished work run again. So the reason for a missing result is
+        // stored as the result, until all nodes can tell the two apart.
+        if let GroupOp::Jobs(raftdeck_jobs::Op::Ack(Acks { acks })) = &mut call.op
+            && acks.iter().any(|ack| ack.lacks_result)
+            && !self.support(Feature::MissingResults).is_all()
+        {
+            for ack in acks {
+                ack.lacks_result = false;
+            }
+        }
         if self.handle_retry(ticket, &call, proposals, now_ms, effects) {
             return;
         }

@@ -4,6 +4,7 @@
 mod bulk;
 mod certificates;
 mod claims;
+mod outcomes;
 mod pipeline;
 mod retention;
 mod rights;
@@ -21,6 +22,7 @@ pub(super) async fn run_all(client: Client) -> Result<(), Violation> {
     rights::run(&client).await?;
     bulk::run(&client).await?;
     pipeline::run(&client).await?;
+    outcomes::run(&client).await?;
     retention::run(&client).await?;
     certificates::run(&client).await?;
     size_bound::run(&client).await?;

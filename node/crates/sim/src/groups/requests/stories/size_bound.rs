@@ -61,7 +61,7 @@ async fn set_hold(client: &Client, is_held: bool) {
 async fn complete(client: &Client, queues: &[String]) -> Vec<JobId> {
     let jobs = client.submit_to_each(queues).await;
     for (queue, &job) in queues.iter().zip(&jobs) {
-        let ack = Ack { job, token: start(client, queue, job).await, result: "".into() };
+        let ack = Ack::new(job, start(client, queue, job).await, "".into());
         client.commit(client.group_of(queue), Op::Ack(Acks { acks: vec![ack] })).await;
     }
     jobs

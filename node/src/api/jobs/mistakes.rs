@@ -1,0 +1,140 @@
+//! Refuses requests that are within all limits, but cannot do what their sender meant.
+
+use std::ops::Range;
+
+use raftdeck_jobs::{IfExists, Invalid, JobOption, NewJob, Op, Purge, Register, Submit, Unique};
+use raftdeck_shared::{cluster::BUILT_IN_HANDLERS, moment::rfc3339};
+use raftdeck_types::Subject;
+
+/// Numbers such as 20270301, and unix seconds. As milliseconds they are in the 1970s, so the job would run at once.
+const NOT_MILLISECONDS: Range<u64> = 10_000_000..300_000_000_000;
+
+pub(super) fn check(op: &Op, now_ms: u64) -> Result<(), Invalid> {
+    match op {
+        Op::Submit(submit) => {
+            submit.jobs.iter().try_for_each(|(job, options)| check_times(job, options, 0, now_ms))?;
+            check_unique_keys(submit)
+        }
+        Op::SetSchedule(set) => {
+            check_times(&set.schedule.job, &set.schedule.extras.options, set.schedule.jitter_ms, now_ms)
+        }
+        Op::Register(register) => check_handlers(register),
+        Op::Purge(Purge { queue: None, state: None, older_than_ms: 0 }) => Err(Invalid {
+            what: Subject::FilterOfPurge,
+            value: "empty".into(),
+            limit: "expected a queue, a state or an age".into(),
+        }),
+        _ => Ok(()),
+    }
+}
+
+fn check_times(job: &NewJob, options: &[JobOption], jitter_ms: u64, now_ms: u64) -> Result<(), Invalid> {
+    if let Some(run_at_ms) = job.run_at_ms.filter(|ms| NOT_MILLISECONDS.contains(ms)) {
+        let value = format!("{run_at_ms} ms, or {}", rfc3339(run_at_ms));
+        let limit = "expected unix milliseconds, not seconds or a date".into();
+        return Err(Invalid { what: Subject::RunAtTime, value, limit });
+    }
+    let wait_ms =
+        job.run_at_ms.map_or(job.delay_ms.saturating_add(jitter_ms), |run_at_ms| run_at_ms.saturating_sub(now_ms));
+    options.iter().try_for_each(|option| match option {
+        JobOption::Expires { after_ms } if *after_ms <= wait_ms => Err(Invalid {
+            what: Subject::Expiry,
+            value: format!("{after_ms} ms from the submit"),
+            limit: format!("but the job may only be due in {wait_ms} ms, and could never run then"),
+        }),
+        _ => Ok(()),
+    })
+}
+
+/// Refuses a bulk of which only the first payload would be kept. Repeating a key within a bulk is fine otherwise.
+fn check_unique_keys(submit: &Submit) -> Result<(), Invalid> {
+    let [(first, options), others @ ..] = &submit.jobs[..] else { return Ok(()) };
+    let Some(unique) = unique_of(options).filter(|unique| unique.if_exists == IfExists::Return) else { return Ok(()) };
+    let share_key = others.iter().all(|(job, options)| job.queue == first.queue && unique_of(options) == Some(unique));
+    if !share_key || others.iter().all(|(job, _)| job.payload == first.payload) {
+        return Ok(());
+    }
+    Err(Invalid {
+        what: Subject::UniqueKey,
+        value: format!("{:?} for all {} jobs of the bulk", unique.key, submit.jobs.len()),
+        limit: "so only the first would be stored; give each job its own".into(),
+    })
+}
+
+fn unique_of(options: &[JobOption]) -> Option<&Unique> {
+    options.iter().find_map(|option| if let JobOption::Unique(unique) = option { Some(unique) } else { None })
+}
+
+/// The nodes would take the jobs of a worker's own `sleep`. An executor differs in that it offers all built-in handlers.
+fn check_handlers(register: &Register) -> Result<(), Invalid> {
+    let is_offered = |name: &&str| register.handlers.iter().any(|handler| handler == name);
+    match BUILT_IN_HANDLERS.into_iter().find(is_offered) {
+        Some(name) if !BUILT_IN_HANDLERS.iter().all(is_offered) => Err(Invalid {
+            what: Subject::HandlerName,
+            value: format!("{name:?}"),
+            limit: "which is built in, so the nodes would take its jobs; choose another name".into(),
+        }),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_jobs::{JobState, Until};
+
+    use super::*;
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+
+    fn refused(op: &Op) -> Option<Subject> {
+        check(op, NOW_MS).err().map(|invalid| invalid.what)
+    }
+
+    #[test]
+    fn a_job_must_be_able_to_run_at_its_time() {
+        for (run_at_ms, delay_ms, expires_ms, expected) in [
+            (Some(20_270_301), 0, 1, Some(Subject::RunAtTime)),
+            (Some(NOW_MS / 1000), 0, 1, Some(Subject::RunAtTime)),
+            (Some(0), 0, 1, None),
+            (Some(NOW_MS + 500), 0, 500, Some(Subject::Expiry)),
+            (Some(NOW_MS + 500), 0, 501, None),
+            (None, 500, 500, Some(Subject::Expiry)),
+            (None, 500, 501, None),
+        ] {
+            let job = NewJob { run_at_ms, delay_ms, ..NewJob::default() };
+            let op = Op::Submit(Submit::with_options(vec![(job, vec![JobOption::Expires { after_ms: expires_ms }])]));
+            assert_eq!(refused(&op), expected, "{op:?}");
+        }
+    }
+
+    #[test]
+    fn a_bulk_may_repeat_a_unique_key_unless_that_drops_all_its_other_payloads() {
+        let bulk = |jobs: &[(&str, &'static str)], if_exists| {
+            let job = |(key, payload): &(&str, &'static str)| {
+                let unique = JobOption::Unique(Unique { key: (*key).into(), until: Until::Finished, if_exists });
+                (NewJob { payload: (*payload).into(), ..NewJob::default() }, vec![unique])
+            };
+            refused(&Op::Submit(Submit::with_options(jobs.iter().map(job).collect())))
+        };
+        assert_eq!(bulk(&[("k", "a"), ("k", "b")], IfExists::Return), Some(Subject::UniqueKey));
+        assert_eq!(bulk(&[("k", "a"), ("k", "b")], IfExists::Debounce), None);
+        assert_eq!(bulk(&[("k", "a"), ("k", "a")], IfExists::Return), None);
+        assert_eq!(bulk(&[("k", "a"), ("k", "b"), ("l", "c")], IfExists::Return), None);
+    }
+
+    #[test]
+    fn only_an_executor_registers_built_in_handlers() {
+        let register = |handlers: &[&str]| {
+            let handlers = handlers.iter().map(|name| (*name).into()).collect();
+            refused(&Op::Register(Register { handlers, ..Register::default() }))
+        };
+        assert_eq!(register(&["mail", "sleep"]), Some(Subject::HandlerName));
+        assert_eq!([register(&["mail"]), register(&["echo", "fail", "mail", "sleep"])], [None, None]);
+    }
+
+    #[test]
+    fn a_purge_needs_a_filter() {
+        let purge = |state| refused(&Op::Purge(Purge { queue: None, state, older_than_ms: 0 }));
+        assert_eq!([purge(None), purge(Some(JobState::Completed))], [Some(Subject::FilterOfPurge), None]);
+    }
+}
