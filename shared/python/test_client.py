@@ -2,6 +2,7 @@
 
 import asyncio
 import codecs
+import json
 import os
 import shutil
 import signal
@@ -10,9 +11,12 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
+from decimal import Decimal
 from pathlib import Path
 from unittest import mock
+from uuid import UUID
 
 import pytest
 from local_cluster import TIMEOUT, until
@@ -160,11 +164,46 @@ def test_a_retry_reports_a_dependent_that_stays_cancelled(client):
     assert f"depends on job {second}" in client.retry(first, dependents=True).refused
 
 
-def test_a_job_that_expires_before_it_is_due_is_taken_with_a_warning(client, caplog):
+def test_a_job_that_expires_before_it_is_due_is_refused(client):
     client.submit("echo", delay_ms=60_000, expires_ms=120_000)
-    assert "will never run" not in caplog.text
-    job = client.submit("echo", delay_ms=60_000, expires_ms=1_000)
-    assert f"job {job.id} will never run" in caplog.text
+    with pytest.raises(Refused, match="could never run"):
+        client.submit("echo", delay_ms=60_000, expires_ms=1_000)
+
+
+def test_a_purge_needs_a_filter(client):
+    with pytest.raises(Refused, match="expected a queue, a state or an age"):
+        client.purge()
+    with pytest.raises(ValueError, match="queue"):
+        client.purge(queue="", state="completed")
+
+
+def test_a_worker_cannot_have_a_built_in_handler(client):
+    with pytest.raises(ValueError, match="built in"):
+        Worker(client).handler("sleep")
+
+
+def test_common_values_are_encoded_as_json(client):
+    @dataclass
+    class Receipt:
+        id: UUID
+        paid: list
+
+    class Model:
+        def model_dump(self, *, mode):
+            return {"mode": mode}
+
+    at = datetime(2027, 3, 1, 12, tzinfo=timezone.utc)
+    job = client.submit("echo", Receipt(UUID(int=7), [at, {at.date(): Decimal("9.90")}, Model()]))
+    paid = ["2027-03-01T12:00:00+00:00", {"2027-03-01": "9.90"}, {"mode": "json"}]
+    assert json.loads(client.wait(job.id, TIMEOUT).result) == {"id": str(UUID(int=7)), "paid": paid}
+
+
+def test_a_handler_that_reads_a_missing_result_is_discarded(client, name, start):
+    start(lambda job: job.parents[0].result)
+    parent = client.wait(client.submit("echo", bytes(70_000)).id, TIMEOUT)
+    child = client.wait(client.submit(name, after=parent, allow_unknown_handler=True).id, TIMEOUT)
+    assert (child.state, child.attempt) == (wire.JOB_STATE_DISCARDED, 1)
+    assert child.error.startswith(f"job {parent.id} completed with no result")
 
 
 def test_every_field_of_a_new_job_is_an_option():
@@ -195,10 +234,10 @@ def test_a_handler_learns_the_time_of_its_schedule(client, name, start):
         client.schedule("absent")
 
 
-def test_a_bulk_submit_warns_that_its_jobs_share_a_unique_key(client, name, caplog):
-    submitted = client.submit_bulk("echo", ["a", "b"], queue=name, unique=name)
-    assert len({job.id for job in submitted}) == 1
-    assert "2 jobs share one unique key" in caplog.text
+def test_a_bulk_submit_refuses_one_unique_key_for_its_jobs(client, name):
+    with pytest.raises(ValueError, match="2 payloads"):
+        client.submit_bulk("echo", ["a", "b"], queue=name, unique=name)
+    assert client.count(queue=name) == 0
 
 
 def test_jobs_are_submitted_in_bulk_changed_and_deleted(client, name):

@@ -184,7 +184,7 @@ class WorkerTest(unittest.TestCase):
         job = self.wait(self.submit())
         self.assertEqual((job.state, job.attempt, job.error), (wire.JOB_STATE_DISCARDED, 1, "no such user"))
 
-    def test_a_result_or_steps_beyond_the_limit_fail_the_attempt(self) -> None:
+    def test_a_result_or_steps_beyond_the_limit_are_reported(self) -> None:
         self.start(lambda job: b"".join(job.step(name, lambda: bytes(40_000)) for name in job.payload.decode()))
         self.assertRegex(self.wait(self.submit("aa", max_attempts=1)).error, "result.*65536")
         self.assertRegex(self.wait(self.submit("ab", max_attempts=1)).error, "steps.*65536")

@@ -6,13 +6,13 @@ The names in `__all__` and in `raftdeck.testing` are public. All other modules a
 from . import jobs_pb2 as wire
 from .async_client import AsyncClient
 from .client import Client, quote
-from .errors import Error, NotDone, Refused, Unknown
+from .errors import Error, NoResult, NotDone, Refused, Unknown
 from .job import Discard, Interrupted, Job, Parent, Snooze
 from .lock import Lock, LockLost
 from .options import JobOptions
 from .worker import Worker
 
 __all__ = [
-    "AsyncClient", "Client", "Discard", "Error", "Interrupted", "Job", "JobOptions", "Lock", "LockLost", "NotDone",
-    "Parent", "Refused", "Snooze", "Unknown", "Worker", "quote", "wire",
+    "AsyncClient", "Client", "Discard", "Error", "Interrupted", "Job", "JobOptions", "Lock", "LockLost", "NoResult",
+    "NotDone", "Parent", "Refused", "Snooze", "Unknown", "Worker", "quote", "wire",
 ]  # fmt: skip

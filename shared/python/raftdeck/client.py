@@ -1,6 +1,5 @@
 """The client: a method for each thing that can be done to jobs, queues, workers, schedules and locks."""
 
-import logging
 import math
 import threading
 import time
@@ -17,10 +16,9 @@ from .errors import NotDone, Refused, Unknown
 from .forks import PerProcess
 from .lock import Lock
 from .options import JobOptions, new_job
+from .results import guarded
 from .steps import Steps, blocking, sleep, time_left
 from .values import Value, duration_ms, job_state, time_ms
-
-_logger = logging.getLogger("raftdeck")
 
 PAGE_MAX = 1000  # jobs
 
@@ -39,11 +37,6 @@ STATE_WORDS = {"waiting", "failed", "unfinished", "finished"}
 FINISHED = {wire.JOB_STATE_COMPLETED, wire.JOB_STATE_CANCELLED, wire.JOB_STATE_DISCARDED}
 
 
-def _warn_of_expiry(jobs: Iterable[wire.Submitted]) -> None:
-    if doomed := [job.id for job in jobs if job.expires_before_due]:
-        _logger.warning("job %d will never run: its expiry counts from the submit, and it is due later", doomed[0])
-
-
 class Client(Caller):
     """Submits and manages jobs. Threads may share a client, and so may the children of `fork()`.
 
@@ -59,7 +52,6 @@ class Client(Caller):
         Without its ending `_ms`, a field takes a `timedelta` or a `datetime`. A payload such as a dict is JSON.
         """
         reply: wire.SubmitReply = yield self._ask(wire.SubmitRequest(job=new_job(handler, payload, fields)))
-        _warn_of_expiry([reply.job])
         return reply.job
 
     @blocking
@@ -73,16 +65,16 @@ class Client(Caller):
         if not jobs:
             return []
         if len(jobs) > 1 and (jobs[0].unique.key or jobs[0].idempotency_key):
-            _logger.warning("%d jobs share one unique key or idempotency key, so at most one is created", len(jobs))
+            option = "unique" if jobs[0].unique.key else "idempotency_key"
+            raise ValueError(f"{option} names one job, and {len(jobs)} payloads are {len(jobs)} jobs")
         reply = yield self._ask(wire.SubmitBulkRequest(jobs=jobs))
-        _warn_of_expiry(reply.jobs)
         return list(reply.jobs)
 
     @blocking
     def get(self, job_id: int, timeout: float | None = None) -> Steps[wire.Job]:
-        """Reads a job with its result and its history."""
+        """Reads a job with its result and its history. If it has completed without one, `result` raises `NoResult`."""
         reply: wire.GetReply = yield self._ask(wire.GetRequest(id=job_id), timeout)
-        return reply.job
+        return guarded(reply.job)
 
     @blocking
     def wait(self, job_id: int, timeout: float | None = None) -> Steps[wire.Job]:
@@ -109,7 +101,7 @@ class Client(Caller):
             reply: wire.GetReply = yield self._ask(
                 wire.GetRequest(id=job_id, wait_ms=wait_ms), timeout + WAIT_REPLY_MAX
             )
-            return reply.job
+            return guarded(reply.job)
         finally:
             if may_wait:
                 places.release()
@@ -267,8 +259,12 @@ class Client(Caller):
             request.as_of = page.summary.as_of
 
     @blocking
-    def purge(self, *, queue: str = "", state: str = "", older_than: timedelta = timedelta(0)) -> Steps[None]:
-        """Deletes the finished jobs of a queue, or of all queues."""
+    def purge(
+        self, *, queue: str | None = None, state: str | None = None, older_than: timedelta = timedelta(0)
+    ) -> Steps[None]:
+        """Deletes the finished jobs that match all given filters. At least one is needed."""
+        if queue == "" or state == "":
+            raise ValueError(f"expected a name or None for {'queue' if queue == '' else 'state'}, got an empty text")
         age = duration_ms("older_than", older_than)
         yield self._ask(wire.PurgeRequest(queue=queue, state=job_state(state) if state else None, older_than_ms=age))
 

@@ -16,13 +16,14 @@ from grpc import StatusCode as Code
 
 from . import jobs_pb2 as wire
 from .client import Client
-from .errors import NotDone, Refused, Unknown
-from .leases import RELEASED, End, Outcome, error_text, logged, logger
+from .errors import NoResult, NotDone, Refused, Unknown
+from .leases import ERROR_BYTES_MAX, RELEASED, End, Outcome, error_text, logged, logger
 from .values import Value, cut, to_bytes
 
 # Limits of the cluster.
 LOG_LINES_MAX = 20
 LOG_LINE_BYTES_MAX = 256
+RESULT_BYTES_MAX = 64 << 10
 
 # In seconds.
 REPORT_AGAIN_AFTER = 0.2
@@ -55,7 +56,10 @@ class Parent:
 
     @property
     def result(self) -> bytes | None:
-        """The result, or `None` unless the parent completed. Fetched from the cluster if it did not fit the claim."""
+        """The result, or `None` unless the parent completed. Fetched from the cluster if it did not fit the claim.
+
+        Raises `NoResult` if the parent has none. Unless the handler catches that, its job is discarded.
+        """
         if self._result is None and self.state == wire.JOB_STATE_COMPLETED:
             self._result = self._client.get(self.id).result
         return self._result
@@ -129,9 +133,9 @@ class Job:
                 self._count_steps(-1)
         return self._steps[name]
 
-    def progress(self, done: int, total: int) -> None:
+    def progress(self, done: float, total: float) -> None:
         """Reports how many units of work are done. Does not wait for the cluster."""
-        checked = wire.Progress(done=min(done, total), total=total)  # A wrong value raises here, in the handler.
+        checked = wire.Progress(done=int(min(done, total)), total=int(total))  # A wrong value raises in the handler.
         self._progress = (checked.done, checked.total)
 
     def log(self, line: str) -> None:
@@ -236,12 +240,12 @@ class Job:
 
     def _run(self, handler: Callable[["Job"], Value]) -> Outcome:
         try:
-            return Outcome(End.ACK, _result(handler(self)))
+            return self._completion(handler(self))
         except Interrupted:
             return RELEASED
         except Snooze as snooze:
             return Outcome(End.RELEASE, delay_ms=snooze.delay_ms)
-        except Discard as discard:
+        except (Discard, NoResult) as discard:
             return Outcome(End.DISCARD, error=str(discard))
         except BaseException as error:
             logger.exception("attempt %d at job %d failed", self.attempt, self.id)
@@ -252,17 +256,22 @@ class Job:
         finally:
             self._flush()
 
+    def _completion(self, value: Value) -> Outcome:
+        """The handler has done its work, so the job completes even if its result cannot be stored."""
+        try:
+            result = to_bytes(value)
+        except Exception as error:
+            why = f"it cannot be encoded: {error}"
+        else:
+            if len(result) <= RESULT_BYTES_MAX:
+                return Outcome(End.ACK, result)
+            why = f"it is {len(result)} bytes, the limit is {RESULT_BYTES_MAX}"
+        logger.error("job %d completes with no result: %s", self.id, why)
+        return Outcome(End.ACK, cut(why, ERROR_BYTES_MAX).encode(), lacks_result=True)
+
 
 def _json(text: bytes, what: str) -> Any:
     try:
         return json.loads(text)
     except ValueError as error:
         raise Discard(f"{what} is no JSON: {error}") from error
-
-
-def _result(value: Value) -> bytes:
-    """Encodes a handler's result. Discards the job on failure, since a retry would return the same kind of value."""
-    try:
-        return to_bytes(value)
-    except (TypeError, ValueError) as error:
-        raise Discard(f"the result cannot be stored: {error}") from error

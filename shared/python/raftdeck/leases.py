@@ -71,6 +71,7 @@ class Outcome:
     error: str = ""
     delay_ms: int | None = None
     note: Note | None = None
+    lacks_result: bool = False  # `result` then says why
 
 
 DONE = Outcome(End.ACK)
@@ -227,10 +228,8 @@ def _settle_alike(client: Caller, outcomes: dict[Lease, Outcome], timeout: float
         for lease, outcome in outcomes.items():
             if len(outcomes) > 1:  # Retry one by one, so that a bad outcome does not spoil the others.
                 _settle_alike(client, {lease: outcome}, timeout)
-            elif outcome.end in (End.ACK, End.RELEASE) and refusal.code == Code.INVALID_ARGUMENT:
-                # An oversized result would be just as large next time, so discard the job.
-                end = End.DISCARD if outcome.end == End.ACK else End.FAIL
-                _settle_alike(client, {lease: Outcome(end, error=str(refusal))}, timeout)
+            elif outcome.end == End.RELEASE and refusal.code == Code.INVALID_ARGUMENT:  # The snooze is too long.
+                _settle_alike(client, {lease: Outcome(End.FAIL, error=str(refusal))}, timeout)
             else:
                 logger.warning("cannot settle job %d: %s", lease.job.id, refusal)
         return
@@ -244,7 +243,12 @@ def _settle_alike(client: Caller, outcomes: dict[Lease, Outcome], timeout: float
 def _request(outcomes: dict[Lease, Outcome]) -> Message:
     first = next(iter(outcomes.values()))
     if first.end == End.ACK:
-        return wire.AckRequest(acks=[wire.Ack(lease=lease.ref, result=own.result) for lease, own in outcomes.items()])
+        return wire.AckRequest(
+            acks=[
+                wire.Ack(lease=lease.ref, result=own.result, lacks_result=own.lacks_result)
+                for lease, own in outcomes.items()
+            ]
+        )
     if first.end == End.RELEASE:  # A release also completes a cancellation that a client has requested.
         return wire.ReleaseRequest(leases=[lease.ref for lease in outcomes], delay_ms=first.delay_ms)
     request = wire.FailRequest()

@@ -1,15 +1,33 @@
 """Converts Python values to the bytes, names and fields used in requests."""
 
+import dataclasses
 import json
 import re
 import socket
-from datetime import datetime, timedelta
-from typing import Any
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from typing import Any, ClassVar, Protocol
+from uuid import UUID
 
 from . import jobs_pb2 as wire
 
+BUILT_IN_HANDLERS = {"echo", "fail", "sleep"}
+
+
+class Dataclass(Protocol):
+    __dataclass_fields__: ClassVar[dict[str, Any]]
+
+
+class Model(Protocol):
+    """A model of pydantic, which this package does not import."""
+
+    def model_dump(self, *, mode: str) -> Any: ...
+
+
 # Anything but bytes, text and None is stored as JSON.
-Value = bytes | str | None | dict[str, Any] | list[Any] | tuple[Any, ...] | int | float
+Json = dict[Any, Any] | list[Any] | tuple[Any, ...] | int | float
+Value = bytes | str | None | Json | UUID | date | time | Decimal | Enum | Dataclass | Model
 
 
 def to_bytes(value: Value) -> bytes:
@@ -17,7 +35,29 @@ def to_bytes(value: Value) -> bytes:
         return value or b""
     if isinstance(value, str):
         return value.encode()
-    return json.dumps(value, separators=(",", ":"), allow_nan=False).encode()
+    try:
+        text = json.dumps(value, separators=(",", ":"), allow_nan=False)
+    except TypeError:  # The hook `default` would not reach the keys of a dict.
+        text = json.dumps(_as_json(value), separators=(",", ":"), allow_nan=False)
+    return text.encode()
+
+
+def _as_json(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {_as_json(key): _as_json(item) for key, item in value.items()}
+    if isinstance(value, list | tuple):
+        return tuple(_as_json(item) for item in value)
+    if isinstance(value, Enum):
+        return _as_json(value.value)
+    if isinstance(value, UUID | Decimal):
+        return str(value)
+    if isinstance(value, date | time):
+        return value.isoformat()
+    if dataclasses.is_dataclass(type(value)):
+        return {field.name: _as_json(getattr(value, field.name)) for field in dataclasses.fields(value)}
+    if hasattr(type(value), "model_dump"):
+        return value.model_dump(mode="json")
+    return value
 
 
 def process_name(pid: int) -> str:

@@ -25,7 +25,7 @@ from .forks import on_signals
 from .job import Interrupted, Job
 from .keeper import IfStuck
 from .leases import LEASES_MAX, RELEASED, End, Lease, Outcome
-from .values import Value, process_name
+from .values import BUILT_IN_HANDLERS, Value, process_name
 
 # All times are in seconds.
 REPORT_EVERY = 1.0
@@ -96,6 +96,8 @@ class Worker:
 
     def handler(self, name: str) -> Callable[[H], H]:
         """Makes the decorated function the handler of this name. Its return value is the result of the job."""
+        if name in BUILT_IN_HANDLERS:
+            raise ValueError(f"the handler {name!r} is built in, so the nodes would take its jobs; choose another name")
 
         def add(function: H) -> H:
             self._handlers[name] = function
@@ -218,8 +220,8 @@ class Worker:
                     job.check()
                 django_db.check_pools()
                 held.callback(django_db.close_connections)
-                if self._stopped.is_set():  # The interruption of another job may have freed its label.
-                    raise Interrupted("the worker stopped")
+                if self._stopping.is_set():  # It could be cut short, which would cost a job its only attempt.
+                    raise Interrupted("the worker is stopping")
                 self._engine.start(lease)
                 if lease.stop_reason:  # The engine may have released the job just before its start.
                     raise Interrupted(lease.stop_reason)

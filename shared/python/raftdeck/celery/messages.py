@@ -13,6 +13,7 @@ from typing import Any
 from kombu.utils import json
 
 from .. import jobs_pb2 as wire
+from ..values import BUILT_IN_HANDLERS
 from . import context
 from .settings import NOT_IN_NAMES, Settings, plain_name
 
@@ -47,7 +48,6 @@ RETRY_DELAY_MS = 100
 QUEUE = re.compile(r"(?:[\w.-]+|[\w.-]*\{[\w.-]+\}[\w.-]*)(?:@[1-9][0-9]?)?", re.ASCII)
 
 # The nodes would run jobs with these handler names themselves.
-BUILT_IN = {"echo", "sleep", "fail"}
 
 
 def encode(message: Message) -> bytes:
@@ -149,7 +149,7 @@ def handler_name(task: str) -> str:
 
     Characters outside `a-z A-Z 0-9 . _ -` become `_`, and the names of built-in handlers get the prefix `celery.`.
     """
-    return f"celery.{task}" if task in BUILT_IN else NOT_IN_NAMES.sub("_", task)[:NAME_BYTES_MAX]
+    return f"celery.{task}" if task in BUILT_IN_HANDLERS else NOT_IN_NAMES.sub("_", task)[:NAME_BYTES_MAX]
 
 
 @lru_cache(4096)
