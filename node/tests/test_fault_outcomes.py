@@ -22,7 +22,7 @@ DONE = "done"
 SILENT = "no answer"
 REDIRECT = "names the leader"
 KEY = {"key": "eA=="}
-CLAIM = {"worker": "w", "handlers": ["later"], "max_jobs": 1}
+CLAIM = {"worker": "w", "queues": ["default"], "handlers": ["later"], "max_jobs": 1}
 
 
 class Node:
@@ -133,6 +133,9 @@ def test_only_the_majority_serves(cluster, fault):
         node = nodes(cluster)[victim]
         # This also opens the connections between the nodes, which the fault must not spare.
         until(lambda: serve(nodes(cluster).values(), job))
+        # A leader that has no job for a claim says so without asking anyone, until it notices the cut.
+        for _ in range(3):
+            cluster.run("submit", "later")
         cluster.run(fault, victim, "--for", "10m")
         minority = outcomes({**node.calls(job), "local read": lambda node=node: node.get(serializable=True)})
         if fault == "freeze":
