@@ -141,15 +141,18 @@ fn input_is_taken_as_typed_or_refused_with_its_cause() {
 }
 
 #[test]
-fn a_small_number_is_a_time_long_ago() {
+fn a_number_that_is_no_time_is_refused() {
     let cluster = Cluster::start(1, "");
-    let submitted = cluster.call(&["submit", "echo", "--at", "1", "--wait", "--json"]);
-    assert_warns(&submitted, "--at 1 is read as unix milliseconds: 1970-01-01T00:00:00Z");
-    assert_eq!(submitted.json()["state"], "completed");
-    assert_warns(&cluster.call(&["schedule", "add", "s", "echo", "--cron", "@yearly", "--start", "1"]), "--start 1");
-    let filled = cluster.call(&["schedule", "backfill", "s", "--from", "1", "--to", "1972-06-01T00:00:00Z"]);
-    assert_warns(&filled, "--from 1");
-    assert!(filled.out.contains("submitted 2 jobs") && !filled.err.contains("--to"), "{filled:?}");
+    for command in [
+        "submit echo --at 20270301",
+        "schedule add s echo --cron @yearly --start 1200",
+        "schedule add s echo --cron @yearly --end 1800000000",
+        "schedule backfill s --from 1",
+    ] {
+        let refused = cluster.call(&Vec::from_iter(command.split(' ')));
+        assert!(refused.code == 2 && refused.err.contains("as unix milliseconds this is 1970"), "{refused:?}");
+    }
+    assert_eq!(cluster.call(&["submit", "echo", "--at", "0", "--wait", "--json"]).json()["state"], "completed");
 }
 
 #[test]
@@ -183,9 +186,10 @@ fn a_cluster_file_passes_its_check_on_a_machine_without_certificates() {
 }
 
 #[test]
-fn the_url_of_a_handler_may_have_an_empty_port_or_a_short_address() {
-    for (url, warning) in [("http://localhost:/a", "its port is empty"), ("http://127.1:81/", "its host \"127.1\"")] {
-        assert_warns(&check(&file_with(&format!("[handlers.hook]\nurl = '{url}'\n")), &["--machine"]), warning);
+fn a_handler_whose_url_has_an_empty_port_or_a_short_address_does_not_run() {
+    for (url, why) in [("http://localhost:/a", "its port is empty"), ("http://127.1:81/", "its host is \"127.1\"")] {
+        let checked = check(&file_with(&format!("[handlers.hook]\nurl = '{url}'\n")), &["--machine"]);
+        assert!(checked.code == 1 && checked.err.contains(why), "{checked:?}");
     }
 }
 

@@ -21,7 +21,7 @@ fn with_script(script: &str) -> Cluster {
 }
 
 #[test]
-fn steps_and_progress_on_stderr_survive_a_retry() {
+fn steps_and_progress_survive_a_retry() {
     let cluster = with_script(
         r#"[ "$STEP_load" ] && exec printf "$STEP_load"; printf "::progress 1/2\nboom\n" >&2; echo load a b >"$STEPS_FILE"; sleep 0.1; echo a/b >>"$STEPS_FILE"; exit 1"#,
     );
@@ -137,15 +137,15 @@ async fn a_retry_waits_for_the_longer_of_retry_after_and_the_backoff() {
 }
 
 #[tokio::test]
-async fn the_status_decides_if_the_body_breaks_off_or_hangs_and_the_log_says_so() {
+async fn a_body_that_breaks_off_or_hangs_fails_the_attempt() {
     let (server, cluster) = with_hook("url = 'http://ADDRESS/'\ntimeout_ms = 1500");
-    for id in [1, 2] {
-        cluster.run("submit hook ping");
+    for (id, error) in [(1, "the reply broke off"), (2, "timed out after 1500 ms")] {
+        cluster.run("submit hook ping --retry-delay 1h");
         let mut stream = accept(&server).1;
         write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\npartial").unwrap();
         let _open = Some(stream).filter(|_| id == 2);
-        let job = cluster.until(&format!("job {id}"), "output   partial").await;
-        assert!(job.contains("it has not ended after 7 bytes"), "{job}");
+        let job = cluster.until(&format!("job {id}"), error).await;
+        assert!(job.starts_with(&format!("job {id} retryable")), "{job}");
     }
 }
 

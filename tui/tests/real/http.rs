@@ -73,15 +73,15 @@ fn every_node_takes_a_job_and_answers_with_its_result() {
 }
 
 #[test]
-fn a_job_that_expires_before_it_is_due_is_taken_with_a_warning() {
+fn a_job_that_expires_before_it_is_due_is_refused() {
     if lacks(&["curl"]) {
         return;
     }
     let cluster = Cluster::with_http("--nodes 1");
-    for (expires_ms, has_warning) in [(1_000, true), (120_000, false)] {
+    for (expires_ms, expected) in [(1_000, 400), (120_000, 201)] {
         let body = json!({ "handler": "echo", "delay_ms": 60_000, "expires_ms": expires_ms });
         let (status, job) = send(&cluster, 0, "POST /v1/jobs", &[JSON], &body.to_string());
-        assert_eq!((status, job["warning"].is_string()), (201, has_warning), "{job}");
+        assert_eq!(status, expected, "{job}");
     }
 }
 
