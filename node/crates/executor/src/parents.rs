@@ -32,7 +32,8 @@ pub(super) fn check(job: &Job, handler: &Handler) -> Result<(), JobError> {
     Err(JobError::Discard(format!("not started: {why}; `raftdeck retry {}` runs it anyway", job.id)))
 }
 
-/// Only a person revives a discarded job. But if the attempt that refused it lost its lease, it was never discarded.
+/// Returns whether a person has retried the job after [`check`] discarded it. An attempt that lost its lease does not
+/// count, because the cluster never heard of that discard.
 fn was_retried_anyway(job: &Job) -> bool {
     let step = job.steps.iter().find(|step| step.name == NOT_STARTED_STEP);
     let refused_in = step.and_then(|step| str::from_utf8(&step.value).ok()?.parse::<u32>().ok());

@@ -165,7 +165,8 @@ impl Job {
         let remaining_ms = |moved_ms: u64| {
             if is_reversed(moved_ms, forwards_ms) { moved_ms.saturating_sub(forwards_ms) } else { moved_ms }
         };
-        let (wait_ms, expiry_ms) = (remaining_ms(before.wait_ms), remaining_ms(before.expiry_ms));
+        let wait_ms = remaining_ms(before.wait_ms);
+        let expiry_ms = remaining_ms(before.expiry_ms);
         let moved = Moved { wait_ms, expiry_ms, skipped, ..before };
         if (moved.wait_ms, moved.expiry_ms) == (before.wait_ms, before.expiry_ms) {
             return;

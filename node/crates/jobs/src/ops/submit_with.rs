@@ -178,7 +178,7 @@ impl Jobs {
         let forbidding = options.iter().find_map(|option| self.forbidding_parent(option, read));
         let mut submitted = self.add(new, JobOptions::new(kept.collect()), at);
         match forbidding {
-            // The job ends as if it had been waiting when the parent finished, so `retry` can revive it in the same way.
+            // The job ends as if it had been waiting for the parent, so `retry --dependents` finds it too.
             Some((parent, state)) => {
                 let format = self.format;
                 let meet = |job: &mut Job| job.meet(&Condition::Finished(parent), Some(state), format, at);

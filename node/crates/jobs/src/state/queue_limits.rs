@@ -372,13 +372,15 @@ impl Jobs {
             return;
         }
         let mut starts = self.limited.starts.get(scope).cloned().unwrap_or_default();
-        match before.zip(now).filter(|_| self.format.has(Feature::RatesKeepStarts)) {
-            Some((old, new)) if old.period_ms == new.period_ms => return,
-            Some((old, new)) => starts.change_period(old, new, now_ms),
-            None => {
-                starts = Starts::default();
-                self.ledger.refund(ResourceKind::Rates, scope);
+        if let (Some(old), Some(new)) = (before, now)
+            && self.format.has(Feature::RatesKeepStarts)
+        {
+            if old.period_ms != new.period_ms {
+                starts.change_period(old, new, now_ms);
             }
+        } else {
+            starts = Starts::default();
+            self.ledger.refund(ResourceKind::Rates, scope);
         }
         self.limited.set_starts(scope.clone(), starts);
     }

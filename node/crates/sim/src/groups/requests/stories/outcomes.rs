@@ -1,12 +1,12 @@
 //! Children in every group learn how their parent ended: without a result, or after its cancellation.
 
 use raftdeck_cross_group::{Host as _, LocalGroup as _};
-use raftdeck_jobs::{Ack, Acks, Claim, JobId, JobState, Op, Reply};
+use raftdeck_jobs::{Ack, Acks, JobId, JobState, Op, Reply};
 
-use super::retention::start;
+use super::retention::{claim_of, start};
 use crate::{
     groups::requests::{
-        client::{Client, HANDLER, check},
+        client::{Client, check},
         process::Process,
     },
     violation::Violation,
@@ -61,14 +61,7 @@ async fn wait_until_unblocked(client: &Client, jobs: &[JobId]) {
 
 /// Claims and completes the child in a queue.
 async fn check_parent_lacks_result(client: &Client, queue: &str) -> Result<(), Violation> {
-    let claim = Claim {
-        worker: "outcomes".into(),
-        queues: vec![queue.into()],
-        handlers: vec![HANDLER.into()],
-        max_jobs: 1,
-        lease_ms: 60_000,
-        round_robin: false,
-    };
+    let claim = claim_of(queue);
     let group = client.group_of(queue);
     let work = move |host: Process| async move { host.group(group)?.propose_own(Op::Claim(claim)).await };
     let Reply::Claimed(jobs) = client.at_leader(group, work).await.reply else { unreachable!("a claim gets jobs") };

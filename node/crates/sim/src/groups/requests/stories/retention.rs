@@ -112,17 +112,21 @@ pub(super) async fn fail(client: &Client, queues: &[String]) -> Result<Vec<JobId
     Ok([parents, children].concat())
 }
 
-/// Claims the next job of a queue, if there is one.
-pub(super) async fn claim(client: &Client, queue: &str) {
-    let claim = Claim {
+/// Returns a claim for the next job of a queue.
+pub(super) fn claim_of(queue: &str) -> Claim {
+    Claim {
         worker: "w".into(),
         queues: vec![queue.into()],
         handlers: vec![HANDLER.into()],
         max_jobs: 1,
         lease_ms: 60_000,
         round_robin: false,
-    };
-    client.commit(client.group_of(queue), Op::Claim(claim)).await;
+    }
+}
+
+/// Claims the next job of a queue, if there is one.
+pub(super) async fn claim(client: &Client, queue: &str) {
+    client.commit(client.group_of(queue), Op::Claim(claim_of(queue))).await;
 }
 
 /// Claims a job, which must be the next of its queue, and returns its token.
