@@ -17,7 +17,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
 use raftdeck_jobs::{
     ANY_HANDLER, Ack, Acks, Cancel, Claim, Condition, Expiry, HistoryKind, IfFailed, JobEvent, JobId, JobOption,
     JobState, Jobs, LockReading, Lookup, NewJob, Op, OutboxBatch, OutboxSender, Parent, Parents, Queues, Readings,
@@ -29,13 +28,14 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _
 
 use crate::{
     cluster::{Cluster, Control, event::ClusterEvent},
+    load::result_of,
     violation::Violation,
 };
 
 /// Mixed into the seed to give this workload its own random numbers.
 const SALT: u64 = 0x6163_726f_7373;
 
-/// The queue for all jobs of this workload, and the handler of the parents. No other client touches these jobs.
+/// The queue for all jobs of this workload, and the handler of the parents. No other client claims these jobs.
 const PARENT: &str = "parent";
 
 /// The handler of the waiting jobs. No worker asks for it by name, so their history usually stays in memory.
@@ -614,10 +614,4 @@ fn read_parent(groups: &[Cluster], parent: JobId) -> Option<Lookup> {
     let read = complete_lookup(from, node, machine.service().jobs.look_up_parent(parent, machine.applied()));
     // Ignore a leader that does not know the parent yet. On a real server, its read barrier would not have passed.
     read.filter(|lookup| lookup.parent() != Parent::Unknown)
-}
-
-/// Returns the result that a parent completes with. Three in four are long enough to be evicted from memory.
-fn result_of(parent: JobId) -> Bytes {
-    let copies = if parent.0.is_multiple_of(4) { 1 } else { 8 };
-    parent.to_string().repeat(copies).into()
 }

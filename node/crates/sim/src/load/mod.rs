@@ -82,6 +82,13 @@ pub(crate) struct Workload {
     expiry: ExpiryChecker,
 }
 
+/// Returns the result that a job completes with. This workload also settles the leases of other workloads, so all must
+/// agree on it. With several groups, three in four results are long enough to be evicted from memory.
+pub(crate) fn result_of(job: JobId) -> bytes::Bytes {
+    let copies = if job.group() == 1 || job.0.is_multiple_of(4) { 1 } else { 8 };
+    job.to_string().repeat(copies).into()
+}
+
 impl Workload {
     pub(crate) fn new(seed: u64, has_keys: bool) -> Workload {
         let has_leaving_callers = seed.is_multiple_of(LEAVING_EVERY);
@@ -188,7 +195,7 @@ impl Workload {
                 lease_ms: rng.random_range(1_000..LEASE_MS_MAX),
                 round_robin: false,
             }),
-            (6..9, Some((job, token))) => Op::Ack(Acks { acks: vec![Ack::new(job, token, job.to_string().into())] }),
+            (6..9, Some((job, token))) => Op::Ack(Acks { acks: vec![Ack::new(job, token, result_of(job))] }),
             (9, Some((job, token))) => {
                 Op::Heartbeat(Heartbeat { leases: vec![Lease { job, token }], lease_ms: LEASE_MS_MAX })
             }
