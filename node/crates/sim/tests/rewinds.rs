@@ -237,6 +237,20 @@ fn clocks_that_go_back_and_return_end_no_period_and_no_wait() {
 }
 
 #[test]
+fn clocks_that_run_ahead_twice_prolong_no_wait() {
+    let mut log = Log::new();
+    log.step_forwards(HOUR_MS);
+    log.step_back(HOUR_MS);
+    // Only the first comes due by the wrong clocks.
+    let delays_ms = [MINUTE_MS, DAY_MS];
+    let jobs = delays_ms.map(|delay_ms| log.submit(delayed(delay_ms)));
+    log.step_forwards(HOUR_MS);
+    log.step_back(HOUR_MS);
+    log.wait(1);
+    assert_eq!(jobs.map(|job| log.left_ms(job) + 1), delays_ms);
+}
+
+#[test]
 fn a_correction_that_overshoots_does_not_bring_the_false_future_back() {
     let mut log = Log::new();
     log.step_forwards(HOUR_MS);

@@ -23,8 +23,17 @@ pub struct Moved {
     pub(super) expiry_ms: u64,
     /// The skipped time as of the last move.
     skipped: Skipped,
-    /// The index of the last reversal that has moved the job forwards.
-    reversal_index: u64,
+    forwards: Forwards,
+}
+
+/// How far reversals have moved a job's times forwards. A later step back must know this, because the reversal may have
+/// been the error after all.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Forwards {
+    wait_ms: u64,
+    expiry_ms: u64,
+    /// The index of the last of these reversals.
+    index: u64,
 }
 
 /// Returns whether a jump forwards makes up for a step back, by nine tenths or more.
@@ -48,7 +57,7 @@ impl Job {
     }
 
     fn set_moved(&mut self, moved: Moved) {
-        if moved.wait_ms == 0 && moved.expiry_ms == 0 && moved.reversal_index == 0 {
+        if moved.wait_ms == 0 && moved.expiry_ms == 0 && moved.forwards == Forwards::default() {
             self.options.remove(|option| matches!(option, JobOption::Moved(_)));
         } else {
             self.options.set(JobOption::Moved(moved));
@@ -75,6 +84,7 @@ impl Job {
         let mut moved = self.moved();
         // An expiry counts from the submit, which may lie in a time that was taken back.
         moved.expiry_ms = self.submitted_at_ms.saturating_sub(at.now_ms);
+        moved.forwards.expiry_ms = 0;
         self.set_moved(Moved { skipped, ..moved });
     }
 
@@ -100,7 +110,8 @@ impl Job {
             }
         }
         // These events may set the run-at time to their own time.
-        let run_at_ms = self.run_at_ms.saturating_add(self.moved().wait_ms);
+        let moved = self.moved();
+        let run_at_ms = self.run_at_ms.saturating_add(moved.wait_ms).saturating_sub(moved.forwards.wait_ms);
         let releases = [Unblocked, Unsuspended, Retried].into_iter().filter_map(|what| self.last_event(what));
         starts.extend(releases.filter(|release| release.now_ms == run_at_ms));
         // A job that was due when it was suspended must be due when it is unsuspended.
@@ -124,9 +135,10 @@ impl Job {
         let moved = self.moved();
         let wait = self.start_of_wait().filter(|_| self.awaits_run_at());
         let expiry = self.start_of_expiry();
+        let later = |start: At, by_ms: u64| At { now_ms: start.now_ms.saturating_add(by_ms), ..start };
         (
-            wait.map_or(0, |start| distance_ms(start, moved.wait_ms, rewind)),
-            expiry.map_or(0, |start| distance_ms(start, moved.expiry_ms, rewind)),
+            wait.map_or(0, |start| distance_ms(later(start, moved.forwards.wait_ms), moved.wait_ms, rewind)),
+            expiry.map_or(0, |start| distance_ms(later(start, moved.forwards.expiry_ms), moved.expiry_ms, rewind)),
         )
     }
 
@@ -177,34 +189,54 @@ impl Job {
         self.set_moved(moved);
     }
 
-    /// Moves the durations that began while the clocks were behind, so that their return does not end them.
-    pub(crate) fn follow_reversals(&mut self, reversals: impl Iterator<Item = Reversal>) {
-        let followed = self.moved().reversal_index;
+    /// Returns how far the reversals that the job has not followed yet move the durations that began before them, while
+    /// the clocks were behind.
+    fn unfollowed(&self, reversals: impl Iterator<Item = Reversal>) -> Forwards {
+        let followed = self.moved().forwards.index;
+        let mut forwards = Forwards::default();
         for reversal in reversals.filter(|reversal| reversal.index > followed) {
-            let was_behind = |start: &At| (reversal.since_index..reversal.index).contains(&start.index);
+            let was_behind = |start: At| (reversal.since_index..reversal.index).contains(&start.index);
             // A claim ends the wait, and forgets which reversals the job has followed.
             let claim_index = self.last_event(HistoryKind::Claimed).map_or(0, |claim| claim.index);
             let wait = self.start_of_wait().filter(|start| self.awaits_run_at() && start.index >= claim_index);
-            let moves_wait = wait.as_ref().is_some_and(was_behind);
-            let moves_expiry = self.start_of_expiry().as_ref().is_some_and(was_behind);
-            if moves_wait {
-                self.run_at_ms = self.run_at_ms.saturating_add(reversal.by_ms);
+            if wait.is_some_and(was_behind) {
+                forwards.wait_ms = forwards.wait_ms.saturating_add(reversal.by_ms);
+                forwards.index = forwards.index.max(reversal.index);
             }
-            if moves_expiry {
-                self.options.extend_expiry(reversal.by_ms);
-            }
-            if moves_wait || moves_expiry {
-                let moved = self.moved();
-                self.set_moved(Moved { reversal_index: moved.reversal_index.max(reversal.index), ..moved });
+            if self.start_of_expiry().is_some_and(was_behind) {
+                forwards.expiry_ms = forwards.expiry_ms.saturating_add(reversal.by_ms);
+                forwards.index = forwards.index.max(reversal.index);
             }
         }
+        forwards
+    }
+
+    pub(crate) fn must_follow(&self, reversals: impl Iterator<Item = Reversal>) -> bool {
+        self.unfollowed(reversals) != Forwards::default()
+    }
+
+    /// Moves the durations that began while the clocks were behind, so that their return does not end them.
+    pub(crate) fn follow_reversals(&mut self, reversals: impl Iterator<Item = Reversal>) {
+        let new = self.unfollowed(reversals);
+        if new == Forwards::default() {
+            return;
+        }
+        self.run_at_ms = self.run_at_ms.saturating_add(new.wait_ms);
+        self.options.extend_expiry(new.expiry_ms);
+        let moved = self.moved();
+        let forwards = Forwards {
+            wait_ms: moved.forwards.wait_ms.saturating_add(new.wait_ms),
+            expiry_ms: moved.forwards.expiry_ms.saturating_add(new.expiry_ms),
+            index: new.index,
+        };
+        self.set_moved(Moved { forwards, ..moved });
     }
 
     /// Forgets the move of a wait that is over, so that a later run-at time is not taken for a moved one.
     pub(crate) fn forget_ended_wait(&mut self) {
         let moved = self.moved();
-        if moved.wait_ms > 0 && !self.awaits_run_at() {
-            self.set_moved(Moved { wait_ms: 0, ..moved });
+        if (moved.wait_ms > 0 || moved.forwards.wait_ms > 0) && !self.awaits_run_at() {
+            self.set_moved(Moved { wait_ms: 0, forwards: Forwards { wait_ms: 0, ..moved.forwards }, ..moved });
         }
     }
 }

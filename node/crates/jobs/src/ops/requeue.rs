@@ -80,6 +80,7 @@ impl Jobs {
         job.forget_ended_wait();
         // A blocked job keeps its run-at time, which no sweep has adjusted while the job was finished.
         if job.state == JobState::Blocked {
+            job.follow_reversals(self.rewinds.reversals());
             self.rewinds().for_each(|rewind| job.rewind(&rewind));
         }
         self.put(job.into(), at).state

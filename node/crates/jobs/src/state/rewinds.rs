@@ -16,7 +16,10 @@ use raftdeck_types::{JobId, Name};
 use serde::{Deserialize, Serialize};
 
 use super::Jobs;
-use crate::{job::rewind::is_reversed, limits::REWINDS_KEPT};
+use crate::{
+    job::{Job, rewind::is_reversed},
+    limits::REWINDS_KEPT,
+};
 
 /// A longer step discards the statistics, like a restart. They cover the last minutes, which now lie in the future.
 const STATISTICS_SURVIVE_MS: u64 = 60_000;
@@ -200,7 +203,8 @@ impl Jobs {
     /// Adjusts the next jobs. Returns where to continue, if more may follow.
     fn rewind_jobs(&mut self, rewind: &Rewind, before: JobId, at: At) -> Option<JobId> {
         let maximum = self.moves_max() as usize;
-        let jobs = Vec::from_iter(self.live.before(before).take(maximum).map(|job| (job.id, job.needs_rewind(rewind))));
+        let needs_rewind = |job: &Job| job.needs_rewind(rewind) || job.must_follow(self.rewinds.reversals());
+        let jobs = Vec::from_iter(self.live.before(before).take(maximum).map(|job| (job.id, needs_rewind(&job))));
         for &(id, needs_rewind) in &jobs {
             if !self.tick_has_budget() {
                 return Some(JobId(id.0 + 1));
