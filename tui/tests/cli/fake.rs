@@ -113,13 +113,7 @@ impl Scripted {
         if known.is_none() {
             script.submitted.push(job);
         }
-        wire::Submitted {
-            id,
-            state: wire::JobState::Available.into(),
-            index: 42,
-            duplicate: known.is_some(),
-            ..Default::default()
-        }
+        wire::Submitted { id, state: wire::JobState::Available.into(), index: 42, duplicate: known.is_some() }
     }
 }
 
