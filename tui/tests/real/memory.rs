@@ -128,7 +128,8 @@ async fn a_stalled_pipeline_keeps_more_results_than_fit_into_memory() {
         // With several groups, the two queues are in different ones.
         let child_of = |parent| NewJob { after: vec![After { job: parent, ..After::default() }], ..job("a") };
         client.submit_bulk(parents.iter().map(|parent| child_of(parent.id)).collect(), TIMEOUT).await.unwrap();
-        let ack = |job: &ClaimedJob| Ack::of(LeaseRef { job: job.id, token: job.token }, result_of(job.id));
+        let ack =
+            |job: &ClaimedJob| Ack::of(Some(LeaseRef { job: job.id, token: job.token }), result_of(job.id).into());
         for jobs in claim(&client, "full", PAIRS).await.chunks(50) {
             client.ack_all(jobs.iter().map(ack).collect(), TIMEOUT).await.unwrap();
         }
