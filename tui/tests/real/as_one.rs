@@ -327,13 +327,13 @@ async fn parents_schedules_and_locks_of_other_groups_count() {
     let tree = Vec::from_iter(read(last).await.dependencies.iter().map(|line| (line.depth, line.state())));
     assert_eq!(tree, [(0, JobState::Blocked), (1, JobState::Blocked), (2, JobState::Unspecified)]);
     client.cancel(JobId(parent), TIMEOUT).await.unwrap();
-    for (job, code) in [
-        (after(parent, "", job("own", 3)), Code::OutOfRange),
-        (after(parent + 9, "run", job("own", 3)), Code::NotFound),
-    ] {
-        let refused = submit(job).await;
-        assert!(matches!(refused, Err(ClientError::Refused { code: found, .. }) if found == code), "{refused:?}");
-    }
+    let late_child = submit(after(parent, "", job("own", 3))).await.unwrap().id;
+    wait_for("the cancellation of the late child", TIMEOUT, async || {
+        wanted(read(late_child).await.state(), |state| *state == JobState::Cancelled)
+    })
+    .await;
+    let refused = submit(after(parent + 9, "run", job("own", 3))).await;
+    assert!(matches!(refused, Err(ClientError::Refused { code: Code::NotFound, .. })), "{refused:?}");
 
     for name in ["a", "b", "c"] {
         let set = async |group| {

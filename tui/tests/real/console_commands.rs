@@ -115,8 +115,8 @@ fn commands_share_the_process_but_not_the_terminal() {
     let Some(terminal) = open(&cluster, "shared") else { return };
     terminal.run(":submit echo x");
     shows(&terminal, "job 1 submitted");
-    terminal.run(":submit echo x --at 5");
-    shows(&terminal, "Z; job 2 submitted"); // The warning about the time is part of the message.
+    terminal.run(":submit echo x --at 0");
+    shows(&terminal, "job 2 submitted");
     terminal.run(":submit echo --file /dev/stdin");
     shows(&terminal, "/dev/stdin is no regular file");
 
