@@ -36,9 +36,14 @@ impl Footprint for Job {
 /// The memory that an option uses in addition to its own size.
 impl Footprint for JobOption {
     fn heap_bytes(&self) -> u64 {
-        let Self::Progress(progress) = self else { return self.name().map_or(0, Name::heap_bytes) };
-        let lines = progress.log.len() * size_of::<String>();
-        (size_of_val(&**progress) + lines + progress.bytes()) as u64 + tree_bytes::<(Name, Bytes)>(progress.steps.len())
+        match self {
+            Self::Progress(progress) => {
+                let lines = progress.log.len() * size_of::<String>();
+                (size_of_val(&**progress) + lines + progress.bytes()) as u64 + tree_bytes::<(Name, Bytes)>(progress.steps.len())
+            }
+            Self::Moved(moved) => size_of_val(&**moved) as u64,
+            _ => self.name().map_or(0, Name::heap_bytes),
+        }
     }
 }
 

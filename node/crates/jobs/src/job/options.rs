@@ -87,7 +87,7 @@ pub enum JobOption {
     /// Only in a record, until the job starts: the client gave a run-at time and not a delay, see `job/rewind.rs`.
     FixedTime,
     /// Only in a record, until the job starts: its times were moved because log time went back, see `job/rewind.rs`.
-    Moved(Moved),
+    Moved(Box<Moved>),
 }
 
 choice! {

@@ -50,7 +50,7 @@ fn distance_ms(start: At, moved_ms: u64, rewind: &Rewind) -> u64 {
 impl Job {
     pub(super) fn moved(&self) -> Moved {
         let moved = self.options.iter().find_map(|option| match option {
-            JobOption::Moved(moved) => Some(*moved),
+            JobOption::Moved(moved) => Some(**moved),
             _ => None,
         });
         moved.unwrap_or_default()
@@ -60,7 +60,7 @@ impl Job {
         if moved.wait_ms == 0 && moved.expiry_ms == 0 && moved.forwards == Forwards::default() {
             self.options.remove(|option| matches!(option, JobOption::Moved(_)));
         } else {
-            self.options.set(JobOption::Moved(moved));
+            self.options.set(JobOption::Moved(Box::new(moved)));
         }
     }
 
