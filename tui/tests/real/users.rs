@@ -99,7 +99,8 @@ async fn a_user_with_limited_queues_neither_sees_nor_changes_others() {
         assert!(output.out.contains("mail") && !output.out.contains("payroll"), "{line}: {output:?}");
     }
     let mut client = jobs(connect(&cluster, &token));
-    assert_eq!(client.purge(wire::PurgeRequest::default()).await.unwrap_err().code(), Code::PermissionDenied);
+    let of_all_queues = wire::PurgeRequest { state: wire::JobState::Completed.into(), ..Default::default() };
+    assert_eq!(client.purge(of_all_queues).await.unwrap_err().code(), Code::PermissionDenied);
     assert_eq!(Vec::from_iter(client.claim(claim()).await.unwrap().into_inner().jobs.iter().map(|job| job.id)), [2]);
     assert_eq!(alice("cancel 2").code, 0);
 }
