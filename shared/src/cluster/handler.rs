@@ -88,6 +88,15 @@ impl<'de> Deserialize<'de> for Handler {
     }
 }
 
+/// Returns only the scheme, host and port of a URL, since its path or `user:password@` may be a secret.
+#[doc(hidden)]
+#[must_use]
+pub fn origin_of(url: &str) -> String {
+    let Some((scheme, rest)) = url.split_once("://") else { return String::new() };
+    let host = rest.split(['/', '?', '#']).next().and_then(|host| host.rsplit('@').next()).unwrap_or_default();
+    format!("{scheme}://{host}")
+}
+
 impl Handler {
     /// Checks that the handler is of exactly one kind, and only has settings that suit that kind.
     fn check(&self) -> Result<(), String> {

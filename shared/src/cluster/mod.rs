@@ -95,7 +95,7 @@ pub use self::{
     address::check_address,
     cluster_settings::{ClusterSettings, SettingDifference},
     given::{Given, SETTINGS, SWITCH},
-    handler::JOB_VARIABLES,
+    handler::{JOB_VARIABLES, origin_of},
     location::line_of_setting,
 };
 
@@ -127,7 +127,7 @@ pub struct ClusterFile {
     /// Allows non-loopback addresses without TLS. Requires `allow_plaintext` as well.
     #[serde(default)]
     pub allow_remote: bool,
-    /// Confirms that the network is trusted. Without TLS, any process that can reach a port has full access.
+    /// Without TLS, gives full access to any process that can reach a port, not just to the node's user and root.
     #[serde(default, skip_serializing_if = "is_default")]
     pub allow_plaintext: bool,
     /// Additional names accepted in the `Host` header without TLS, such as a proxy's name.
@@ -394,6 +394,22 @@ impl ClusterFile {
             Some(mistake) => Err(mistake),
             None => Ok(file),
         }
+    }
+
+    /// Checks that this file, which was read from `path`, suits a cluster that has `groups` groups.
+    ///
+    /// # Errors
+    /// The file has another number of groups, so no node would start with it.
+    #[doc(hidden)]
+    pub fn check_group_count(&self, path: &Path, groups: usize) -> Result<(), ClusterFileError> {
+        if self.groups.count == groups {
+            return Ok(());
+        }
+        let message = format!(
+            "groups.count is {}, but this cluster was created with {groups}, and that cannot change",
+            self.groups.count
+        );
+        Err(ClusterFileError::at_setting(path, &["groups", "count"], message))
     }
 
     /// Reads a file that contains only `[handlers.NAME]` tables.

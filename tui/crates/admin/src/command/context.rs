@@ -54,8 +54,6 @@ pub struct Context {
     /// Whether the command line is about to change the cluster.
     is_change: bool,
     needs: Needs,
-    /// The error from reading a fact for a warning, if that failed.
-    warning_read_error: Arc<OnceLock<String>>,
     is_confirmed: bool,
 }
 
@@ -67,7 +65,6 @@ impl Context {
             resolved_target: Arc::default(),
             is_change,
             needs: Needs::SCRIPT,
-            warning_read_error: Arc::default(),
             is_confirmed: false,
         }
     }
@@ -80,7 +77,6 @@ impl Context {
             resolved_target: Arc::new(target.clone().into()),
             is_change: false,
             needs: Needs::SCRIPT,
-            warning_read_error: Arc::default(),
             is_confirmed: false,
         }
     }
@@ -99,16 +95,14 @@ impl Context {
         self.is_confirmed
     }
 
-    /// Reads a fact that may lead to a warning. If the read fails in a script, the command goes ahead and says so.
+    /// Reads a fact that may lead to a warning. If the read fails in a script, the command goes ahead. A fact that could
+    /// reveal an [unnamed effect](super::Preview::warn_of_unnamed) is therefore never optional.
     pub async fn for_warning<T>(
         &self,
         read: impl Future<Output = Result<T, impl Into<Failure>>>,
     ) -> Result<Option<T>, Failure> {
         match read_fact(self.needs.warning, read).await {
-            Err(why) if self.needs.warning != Need::Required => {
-                self.warning_read_error.get_or_init(|| why.message().to_owned());
-                Ok(None)
-            }
+            Err(_) if self.needs.warning != Need::Required => Ok(None),
             read => read,
         }
     }
@@ -129,21 +123,11 @@ impl Context {
         read_fact(Need::Optional(HINT_TIMEOUT), read).await.unwrap_or_default()
     }
 
-    pub(crate) fn warning_read_error(&self) -> Option<&String> {
-        self.warning_read_error.get()
-    }
-
     pub fn target(&self) -> Result<Target, Failure> {
         let target = match self.resolved_target.get() {
             Some(target) => target,
             None => {
                 let target = self.find()?;
-                let has_tls = target.file.as_ref().is_some_and(|file| file.tls.is_some());
-                if has_tls && self.out.caller.is_command_line() && self.cluster_args.has_only_empty_token() {
-                    self.out
-                        .caller
-                        .notify("warning: RAFTDECK_TOKEN is empty, so this uses the cluster's own client certificate");
-                }
                 self.resolved_target.get_or_init(|| target)
             }
         };
@@ -208,9 +192,7 @@ mod tests {
         let script = Context::of_command_line(ClusterArgs::default(), false, true);
         assert_eq!(script.for_preview(hanging()).await, Ok(None));
         assert_eq!(script.for_hint(denied()).await, None);
-        assert_eq!(script.warning_read_error(), None);
         assert_eq!(script.for_warning(denied()).await, Ok(None));
-        assert_eq!(script.warning_read_error().unwrap(), "denied");
 
         let impatient = script.with_needs(Needs { warning: Need::Optional(Duration::ZERO), ..Needs::SCRIPT });
         assert_eq!(impatient.for_warning(hanging()).await, Ok(None));

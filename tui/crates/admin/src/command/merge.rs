@@ -12,12 +12,12 @@ pub struct Merge {
 }
 
 impl Merge {
-    /// Returns a warning for each limit that is removed because its option was omitted.
-    pub fn removed_limit_warnings(changes: &[Difference]) -> Vec<String> {
+    /// Describes each limit that is removed because its option was omitted.
+    pub fn removed_limits(changes: &[Difference]) -> Vec<String> {
         let removed = changes.iter().filter(|change| change.new.is_none());
         removed
             .filter_map(|Difference { name, old, .. }| {
-                Some(format!("the limit --{name} {} is removed; --merge keeps it", old.as_ref()?))
+                Some(format!("leaving out --{name} removes the limit {}, which --merge keeps", old.as_ref()?))
             })
             .collect()
     }

@@ -26,13 +26,20 @@ struct DryRun<'a, S> {
 }
 
 impl ErasedPlan<'_> {
+    /// Fails if the plan does more than its command names. Call this if nobody has confirmed the plan.
+    pub(crate) fn refuse_unnamed(&self) -> Result<(), Failure> {
+        if self.preview.unnamed.is_empty() {
+            return Ok(());
+        }
+        Err(format!("{}. Nothing was changed; --yes confirms this", self.preview.unnamed.join(". Also, ")).into())
+    }
+
     /// Applies the plan. Prints the old and new values, the outcome, and any warnings that haven't been confirmed.
     pub(crate) async fn apply_and_reply(self, context: &Context) -> Result<(), Failure> {
         let ErasedPlan { preview, apply } = self;
         let mut warnings = Vec::new();
         if !context.is_confirmed() {
             warnings.extend(preview.all_warnings().cloned());
-            warnings.extend(context.warning_read_error().map(|why| format!("this change had no preview: {why}")));
         }
         // We normally warn after the change, so that a failure prints only one line. An outage is announced up front.
         if preview.loses_quorum {

@@ -22,8 +22,11 @@ pub struct Preview {
     pub changes: Vec<Difference>,
     /// Side effects of the change, for example on jobs.
     pub note: String,
-    /// Anything that would be lost or exposed without an argument asking for it. A person must confirm these.
+    /// Consequences that a person may not expect, and must confirm. A script goes ahead, unless one is in `unnamed`.
     pub warnings: Vec<String>,
+    /// The warnings about effects that no argument names. Set by [`Preview::warn_of_unnamed`].
+    #[serde(skip)]
+    pub unnamed: Vec<String>,
     /// Warnings that need no confirmation, for example about a name that matches nothing.
     pub hints: Vec<String>,
     /// The command that restores the previous state, if there is one. Set by [`Preview::with_undo`].
@@ -56,6 +59,15 @@ impl Preview {
     pub fn with_undo(self, words: &[impl AsRef<str>]) -> Preview {
         let words = Vec::from_iter(words.iter().map(|word| word.as_ref().to_owned()));
         Preview { undo: shell_line(&words), ..self }
+    }
+
+    /// Adds effects that widen rights, lift a limit or delete data only because something was left out or empty. The
+    /// plan is then applied only if a person confirms it, or with `--yes`.
+    pub fn warn_of_unnamed(&mut self, effects: impl IntoIterator<Item = String>) {
+        for effect in effects {
+            self.warnings.push(effect.clone());
+            self.unnamed.push(effect);
+        }
     }
 
     /// Returns true if the preview describes the change, rather than just carrying warnings.

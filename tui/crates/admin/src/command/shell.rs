@@ -1,7 +1,8 @@
 //! Runs a command that was started from a shell, with a confirmation prompt or preview where appropriate.
 //!
 //! If a person typed the command, we ask for confirmation when the plan has warnings, and otherwise print the preview
-//! below the reply. Scripts are never prompted, and skip the facts that only a preview needs.
+//! below the reply. A script cannot be asked, so it needs `--yes` for a plan that does more than the command names. It
+//! skips the facts that only a preview needs.
 
 use std::{
     convert::Infallible,
@@ -74,6 +75,9 @@ async fn confirm_and_run(mut command: Command, context: &Context) -> Result<(), 
     if may_prompt && has_warnings {
         confirm(&command, &preview, context)?;
         return planned.apply_and_reply(&context.confirmed()).await;
+    }
+    if !command.has_yes() {
+        planned.refuse_unnamed()?;
     }
     planned.apply_and_reply(context).await?;
     if shows_preview || has_warnings {

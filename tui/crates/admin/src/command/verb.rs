@@ -111,5 +111,5 @@ fn with_change_options(mut parser: clap::Command) -> clap::Command {
     if parser.get_arguments().all(|option| option.get_long() != Some("dry-run")) {
         parser = parser.arg(flag(DRY_RUN, "dry-run", "Show what would change, without changing it"));
     }
-    parser.arg(flag(YES, "yes", "Skip the confirmation prompt"))
+    parser.arg(flag(YES, "yes", "Confirm the change without being asked"))
 }

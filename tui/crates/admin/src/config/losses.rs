@@ -1,4 +1,4 @@
-//! Warns about data that new settings would delete, and about settings that would be reset.
+//! Warns about data that new settings would delete.
 
 use std::{ops::ControlFlow, time::Duration};
 
@@ -58,10 +58,6 @@ pub(super) async fn warnings(
     if may_shrink {
         warnings.push("the history of keys may become shorter".to_owned());
     }
-    let defaults = ClusterSettings::of(&ClusterFile::default(), old.retention_scope()).values();
-    // Warn about each setting that changes to its default value, since the file may have omitted it by accident.
-    let reset = old.differences(new).into_iter().filter(|change| defaults.get(&change.setting) == Some(&change.file));
-    warnings.extend(reset.map(|change| format!("{} returns to its default", change.setting)));
     warnings
 }
 

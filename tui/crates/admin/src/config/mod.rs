@@ -1,6 +1,7 @@
 //! `config`: shows, compares and changes the settings of the cluster and the addresses of its members.
 
 mod losses;
+mod omitted;
 mod size_bound;
 
 use std::{
@@ -141,7 +142,7 @@ async fn compare_nodes(context: &Context) -> Result<Outcome, Failure> {
 
 #[derive(Clone, Debug, Args)]
 pub struct Apply {
-    /// Cluster file with the new settings; omitted settings return to their defaults, except `keep_finished_per`
+    /// Cluster file with the new settings; leaving out a setting that the cluster has needs a confirmation
     file: PathBuf,
 }
 
@@ -180,11 +181,9 @@ impl Change for Apply {
         let changes = Vec::from_iter(facts.comparison.changes().iter().map(difference));
         let now = format!("the cluster differs from the file in {}", count(changes.len(), "cluster-wide setting"));
         let after = "all nodes have the cluster-wide settings of this file, whatever their own files say";
-        let preview = Preview {
-            changes,
-            warnings: facts.losses.clone(),
-            ..Preview::new(format!("Apply the settings of {file}?"), now, after)
-        };
+        let mut preview = Preview { changes, ..Preview::new(format!("Apply the settings of {file}?"), now, after) };
+        preview.warn_of_unnamed(facts.comparison.omitted.iter().map(omitted::describe));
+        preview.warnings.extend(facts.losses.clone());
         Ok((facts.comparison.clone(), preview))
     }
 
@@ -281,6 +280,8 @@ pub struct Comparison {
     groups: usize,
     current: ClusterSettings,
     wanted: ClusterSettings,
+    /// The settings that would change only because the file leaves them out.
+    omitted: Vec<SettingDifference>,
 }
 
 impl Comparison {
@@ -288,7 +289,10 @@ impl Comparison {
         let file = ClusterFile::load(path)?;
         let (_, current) = read_config(context).await?;
         let wanted = ClusterSettings::of(&file, current.retention_scope());
-        Ok(Comparison { cluster_id: file.cluster_id, groups: file.groups.count, current, wanted })
+        let groups = context.target()?.snapshot().await?.group_count();
+        file.check_group_count(path, groups)?;
+        let omitted = omitted::changes(path, &current, &wanted)?;
+        Ok(Comparison { cluster_id: file.cluster_id, groups, current, wanted, omitted })
     }
 
     fn changes(&self) -> Vec<SettingDifference> {

@@ -52,28 +52,12 @@ impl Change for Delete {
     }
 
     fn plan(&self, _: &Snapshot, found: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
-        let deletes_all = self.deletes_all();
-        let warnings = Vec::from_iter(deletes_all.then(|| "the prefix is empty, so all keys are deleted".to_owned()));
-        let Some(found) = found else { return Ok((None, Preview { warnings, ..Preview::default() })) };
-        let Range { key, prefix } = &self.range;
-        let (prompt, now) = if *prefix {
-            let prompt =
-                if deletes_all { "Delete ALL keys?".into() } else { format!("Delete the keys that begin with {key}?") };
-            let first = found.kvs.first().map(|first| format!("; the first is {}", one_line(&first.key)));
-            (prompt, count(usize::try_from(found.count)?, "key") + &first.unwrap_or_default())
-        } else {
-            (
-                format!("Delete key {key}?"),
-                found.kvs.first().map_or_else(|| "there is no such key".into(), |only| one_line(&only.value)),
-            )
+        let (counted_at, mut preview) = match found {
+            Some(found) => (Some(found.header.unwrap_or_default().revision), self.preview(found)?),
+            None => (None, Preview::default()),
         };
-        let preview = Preview {
-            note: "A client that holds a lock with a deleted key loses it.".into(),
-            warnings,
-            deletes_all,
-            ..Preview::new(prompt, now, "gone")
-        };
-        Ok((Some(found.header.unwrap_or_default().revision), preview))
+        preview.warn_of_unnamed(self.deletes_all().then(|| "an empty prefix deletes all keys".to_owned()));
+        Ok((counted_at, preview))
     }
 
     async fn apply(&self, counted_at: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
@@ -108,6 +92,27 @@ impl ForRows for Delete {
 impl Delete {
     fn deletes_all(&self) -> bool {
         self.range.prefix && self.range.key.is_empty()
+    }
+
+    fn preview(&self, found: &pb::RangeResponse) -> Result<Preview, Failure> {
+        let deletes_all = self.deletes_all();
+        let Range { key, prefix } = &self.range;
+        let (prompt, now) = if *prefix {
+            let prompt =
+                if deletes_all { "Delete ALL keys?".into() } else { format!("Delete the keys that begin with {key}?") };
+            let first = found.kvs.first().map(|first| format!("; the first is {}", one_line(&first.key)));
+            (prompt, count(usize::try_from(found.count)?, "key") + &first.unwrap_or_default())
+        } else {
+            (
+                format!("Delete key {key}?"),
+                found.kvs.first().map_or_else(|| "there is no such key".into(), |only| one_line(&only.value)),
+            )
+        };
+        Ok(Preview {
+            note: "A client that holds a lock with a deleted key loses it.".into(),
+            deletes_all,
+            ..Preview::new(prompt, now, "gone")
+        })
     }
 
     /// Counts the keys, and reads the first.

@@ -11,7 +11,7 @@ use raftdeck_cluster::{
     snapshot::Snapshot,
 };
 use raftdeck_shared::{
-    cluster::{ClusterFile, Text},
+    cluster::{ClusterFile, Text, origin_of},
     plain::plain,
     system, version,
 };
@@ -176,12 +176,8 @@ fn without_secrets(mut file: ClusterFile) -> ClusterFile {
         handler.command.iter_mut().skip(1).for_each(|argument| REMOVED.clone_into(argument));
         let values = handler.env.values_mut().chain(handler.headers.values_mut());
         values.filter(|value| matches!(value, Text::Given(_))).for_each(|value| *value = Text::Given(REMOVED.into()));
-        // A webhook's path often contains its secret. Keep only the scheme, host and port, which also drops any
-        // `user:password@` before the host.
-        for url in handler.url.iter_mut().chain(&mut handler.proxy) {
-            let Some((scheme, rest)) = url.split_once("://") else { continue };
-            let host = rest.split(['/', '?', '#']).next().and_then(|host| host.rsplit('@').next()).unwrap_or_default();
-            *url = format!("{scheme}://{host}/{REMOVED}");
+        for url in handler.url.iter_mut().chain(&mut handler.proxy).filter(|url| !url.is_empty()) {
+            *url = format!("{}/{REMOVED}", origin_of(url));
         }
     }
     file

@@ -1,5 +1,7 @@
 //! `limit`: limits how many jobs of a queue may run, start or wait.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
@@ -150,13 +152,13 @@ fn max_discarded_ppm(text: &str) -> Result<u32, String> {
 #[derive(Debug)]
 pub struct Facts {
     /// The limits of each partition.
-    old: Option<Vec<QueueLimits>>,
+    old: Vec<QueueLimits>,
     unknown_queue: Option<String>,
 }
 
 #[derive(Debug)]
 pub struct Plan {
-    old: Option<Vec<QueueLimits>>,
+    old: Vec<QueueLimits>,
     new: QueueLimits,
 }
 
@@ -179,18 +181,13 @@ impl Change for Limit {
         // Validate the arguments first, so that they are rejected even if the cluster is down.
         self.given_limits()?;
         let reader = Reader::of(&context.target()?)?;
-        let read =
-            async { partition_limits(&reader.client, &self.queue, reader.snapshot().await?.group_count()).await };
-        // `--merge` cannot work without the old limits. Otherwise we only need them to warn about limits being lifted.
-        let old = async { if self.merge.is_set { read.await.map(Some) } else { context.for_warning(read).await } };
+        let old = async { partition_limits(&reader.client, &self.queue, reader.snapshot().await?.group_count()).await };
         let (old, unknown_queue) = tokio::join!(old, names::unknown_queue(context, &self.queue));
         Ok(Facts { old: old?, unknown_queue })
     }
 
     fn plan(&self, _: &Snapshot, facts: &Facts) -> Result<(Plan, Preview), Failure> {
-        let Some([old, other_partitions @ ..]) = facts.old.as_deref() else {
-            return Ok((Plan { old: None, new: self.given_limits()? }, Preview::default()));
-        };
+        let (old, other_partitions) = facts.old.split_first().expect("a queue has a partition");
         let new = self.applied_to(old)?;
         let prompt = format!("{} the limits of queue {}?", if self.none { "Remove" } else { "Set" }, self.queue);
         let mut preview = Preview::new(prompt, describe_limits(old), describe_limits(&new));
@@ -200,7 +197,9 @@ impl Change for Limit {
             preview.changes = Difference::between(limit_values(old), limit_values(&new));
         }
         if !self.none {
-            preview.warnings = Merge::removed_limit_warnings(&preview.changes);
+            // After a partial failure, another partition may have a limit that the first one lacks.
+            let changes = facts.old.iter().map(|old| Difference::between(limit_values(old), limit_values(&new)));
+            preview.warn_of_unnamed(BTreeSet::from_iter(changes.flat_map(|changes| Merge::removed_limits(&changes))));
         }
         // An undo sets the same limits on all partitions, so only offer one if they all have the same limits now.
         if new != *old && other_partitions.iter().all(|other| other == old) {
@@ -212,7 +211,7 @@ impl Change for Limit {
     async fn apply(&self, Plan { old, new }: Plan, context: &Context) -> Result<Outcome, Failure> {
         let queue = &self.queue;
         let client = context.target()?.interactive_client()?;
-        Condition::if_confirmed(old, context)
+        Condition::if_confirmed(Some(old), context)
             .check(&format!("the limits of queue {queue}"), self.stored(&client))
             .await?;
         let reply = client.call(SetLimitsRequest { limits: Some(new.clone()), session: None }, CALL_TIMEOUT).await?;

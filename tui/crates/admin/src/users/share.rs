@@ -74,7 +74,7 @@ async fn unknown_user(context: &Context, name: &str) -> Option<String> {
 /// The data that we read about a user, and a warning if the name is unknown.
 #[derive(Debug)]
 pub struct UserFacts<T> {
-    read: Option<T>,
+    read: T,
     unknown_name_warning: Option<String>,
 }
 
@@ -105,25 +105,23 @@ impl Change for Set {
 
     type Facts = UserFacts<Share>;
     /// The new share, and the old one that the preview shows.
-    type Plan = (Share, Option<Share>);
+    type Plan = (Share, Share);
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        let old = read_share(context, &self.user);
-        let read = if self.merge.is_set { Some(old.await?) } else { context.for_warning(old).await? };
+        let read = read_share(context, &self.user).await?;
         Ok(UserFacts { read, unknown_name_warning: unknown_user(context, &self.user).await })
     }
 
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
-        let new = self.applied_to(&facts.read.clone().unwrap_or_default());
-        let prompt = format!("Set the share of user {}?", self.user);
-        let mut preview = facts.read.as_ref().map(|old| preview(prompt, old, &new)).unwrap_or_default();
-        preview.warnings = Merge::removed_limit_warnings(&preview.changes);
+        let new = self.applied_to(&facts.read);
+        let mut preview = preview(format!("Set the share of user {}?", self.user), &facts.read, &new);
+        preview.warn_of_unnamed(Merge::removed_limits(&preview.changes));
         preview.warnings.extend(facts.unknown_name_warning.clone());
         Ok(((new, facts.read.clone()), preview))
     }
 
     async fn apply(&self, (new, shown): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        let condition = Condition::if_confirmed(shown, context);
+        let condition = Condition::if_confirmed(Some(shown), context);
         condition.check(&format!("the share of user {}", self.user), read_share(context, &self.user)).await?;
         set(context, new).await
     }
@@ -140,7 +138,7 @@ impl Change for Remove {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const STATUSES: Statuses = Statuses::Unused;
 
-    type Facts = UserFacts<Share>;
+    type Facts = UserFacts<Option<Share>>;
     type Plan = Share;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
@@ -197,7 +195,7 @@ impl Change for Free {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const STATUSES: Statuses = Statuses::Unused;
 
-    type Facts = UserFacts<Vec<ShareUsage>>;
+    type Facts = UserFacts<Option<Vec<ShareUsage>>>;
     type Plan = FreeShareRequest;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
