@@ -15,6 +15,23 @@ pub use raftdeck_types::Role;
 
 const FORMS: &str = "spiffe://CLUSTER_ID/node/NUMBER or spiffe://CLUSTER_ID/client/NAME/role/ROLE";
 
+/// The error for an empty token in the environment. Falling back to a certificate could give the caller more rights.
+#[doc(hidden)]
+pub const EMPTY_TOKEN: &str = "RAFTDECK_TOKEN is empty; expected a token, or unset it";
+
+/// The organizational unit (OU) that limits a client's certificate to Celery's keys. It is not part of the URI, because
+/// nodes of release 0.7.0 would refuse that.
+#[doc(hidden)]
+pub const CELERY_KEYS_UNIT: &str = "celery-keys-only";
+
+/// Returns false if the subject of a client's certificate contains [`CELERY_KEYS_UNIT`], or cannot be read.
+#[doc(hidden)]
+#[must_use]
+pub fn has_all_keys(certificate: &CertificateDer<'_>) -> bool {
+    let Ok(certificate) = EndEntityCert::try_from(certificate) else { return false };
+    !certificate.subject().windows(CELERY_KEYS_UNIT.len()).any(|part| part == CELERY_KEYS_UNIT.as_bytes())
+}
+
 /// The owner of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {

@@ -165,7 +165,7 @@ fn run(args: &Init, source: Option<&SourceBackup>, out: &Out) -> Result<Outcome,
     let path = dir.join(CLUSTER_FILE);
     let was_there = dir.exists();
     fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
-    if let Err(why) = write(&path, &file, &args.also, &clients) {
+    if let Err(why) = write(&path, &file, args, &clients) {
         // The directory was empty or missing before. Restore that state, so that the user can try again.
         let _ = fs::remove_dir_all(dir).and_then(|()| if was_there { fs::create_dir(dir) } else { Ok(()) });
         return Err(why.into());
@@ -182,14 +182,16 @@ fn run(args: &Init, source: Option<&SourceBackup>, out: &Out) -> Result<Outcome,
     Ok(Outcome::PRINTED)
 }
 
-fn write(path: &Path, file: &ClusterFile, also: &[String], clients: &[(String, Role)]) -> Result<(), String> {
-    fs::write(path, file.to_toml()).map_err(|error| format!("{}: {error}", path.display()))?;
+fn write(path: &Path, file: &ClusterFile, args: &Init, clients: &[(String, Role)]) -> Result<(), String> {
+    certificates::write_private(path, &file.to_toml())?;
     let file = ClusterFile::load(path).map_err(|error| error.message)?;
     let directory = path.with_file_name(DIRECTORY);
     let ca = CertificateAuthority::create(&directory, CA_LIFETIME)?;
-    file.nodes.iter().try_for_each(|node| ca.sign_node(&file, node, also, CERTIFICATE_LIFETIME))?;
-    for (name, role) in clients {
-        ca.sign_client(&file.cluster_id, name, *role, CERTIFICATE_LIFETIME)?;
+    file.nodes.iter().try_for_each(|node| ca.sign_node(&file, node, &args.also, CERTIFICATE_LIFETIME))?;
+    if let Some(old_directory) = &args.clients {
+        for (name, role) in clients {
+            ca.sign_successor(old_directory, &file.cluster_id, name, *role, CERTIFICATE_LIFETIME)?;
+        }
     }
     certificates::complete(&directory, &file)?;
     machines::fill(path, &file)

@@ -13,11 +13,12 @@ use std::{
 };
 
 use raftdeck_platform::{address_book::AddressBook, clock::wall_ms, telemetry::refusals::RecentRefusals};
-use raftdeck_users::{Denial, Proof};
+use raftdeck_users::{Certified, Denial, Proof};
 use tokio::sync::watch;
 use tonic::{Request, Status, codegen::http};
 
 use super::{
+    own_user::OtherUser,
     permissions,
     principal::Principal,
     quota::{Permit, Quota, Quotas, Resource},
@@ -68,6 +69,7 @@ pub(crate) struct Caller {
     pub(crate) login_token: Option<Arc<str>>,
     /// Whether the caller connected to the etcd client port.
     pub(crate) is_at_etcd_port: bool,
+    pub(super) other_user: Option<Arc<OtherUser>>,
     /// `None` without TLS.
     checks: Option<Arc<Checks>>,
     /// How the caller authenticated. `None` unless the caller is a client.
@@ -108,6 +110,7 @@ impl Caller {
             address,
             login_token: None,
             is_at_etcd_port: false,
+            other_user: None,
             checks,
             proof: None,
             users_index: 0,
@@ -189,6 +192,9 @@ impl Caller {
 
     /// Checks that the caller may call `path`.
     pub(crate) fn check(&self, path: &str) -> Result<(), Status> {
+        if let Some(other_user) = &self.other_user {
+            return other_user.check(path, self.address);
+        }
         if self.defers_to_etcd_auth(path) {
             return Ok(());
         }
@@ -320,7 +326,9 @@ impl Caller {
         // A certificate takes precedence over a token. On the etcd port, the header may hold an etcd login token
         // instead, which the key-value store checks later.
         let (name, proof) = match (&self.principal, headers.get(http::header::AUTHORIZATION)) {
-            (Principal::Client { name, grant }, _) => (&**name, Proof::Certificate(grant.main_role())),
+            (Principal::Client { name, grant }, _) => {
+                (&**name, Proof::Certificate(Certified { role: grant.main_role(), has_all_keys: !grant.is_limited() }))
+            }
             (Principal::Unknown, Some(header)) if !(self.is_at_etcd_port && caller.login_token.is_some()) => {
                 let token = header.to_str().ok().and_then(token::parse);
                 let (name, hash) =
@@ -369,7 +377,7 @@ fn adapt_refusal(path: &str, refusal: Status) -> Status {
 
 fn denied(user: &str, denial: Denial) -> Status {
     match denial {
-        Denial::Disabled => Status::unauthenticated(format!("user {user} is disabled")),
+        Denial::Disabled => Status::unauthenticated(format!("user {user} is disabled or removed")),
         Denial::InvalidToken => Status::unauthenticated("the token is unknown, revoked or expired"),
         Denial::Behind => Status::failed_precondition(format!("the leader lacks the last change of user {user}")),
     }

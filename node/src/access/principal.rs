@@ -137,7 +137,7 @@ impl Principal {
             return self.queue_denial(&format!("{what} without a key prefix (`user set --merge --key-prefix`)"));
         }
         Status::permission_denied(format!(
-            "{self} may not {what}: the user is limited to the keys under {}",
+            "{self} may not {what}: the user is limited to the keys under {}; `user set --key-prefix` changes that",
             prefixes.join(", ")
         ))
     }

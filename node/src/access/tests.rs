@@ -143,7 +143,7 @@ fn a_disabled_name_is_refused_also_in_a_certificate_of_another_ca() {
     let open = put().unwrap();
     let disable = raftdeck_users::Op { user: "app".into(), change: raftdeck_users::Change::Disable };
     inbox.users.send_modify(|users| users.apply(&disable, raftdeck_state_machine::At { index: 1, now_ms: 1 }).unwrap());
-    assert_eq!(put().unwrap_err().message(), "user app is disabled");
+    assert_eq!(put().unwrap_err().message(), "user app is disabled or removed");
     assert!(open.caller.check_unchanged().is_err());
 }
 

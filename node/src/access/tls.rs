@@ -16,10 +16,10 @@ use raftdeck_shared::{
     certificate::{Certificate, Files, provider},
     client::{ALPN, Credentials},
     cluster::TlsSettings,
-    identity::{Identity, Owner},
+    identity::{Identity, Owner, has_all_keys},
     issuer, task,
 };
-use raftdeck_users::{CertificateKind, Grant};
+use raftdeck_users::{CertificateKind, Certified};
 use rustls::{
     RootCertStore, ServerConfig,
     pki_types::CertificateDer,
@@ -132,13 +132,13 @@ impl Tls {
         let principal = match stream.get_ref().1.peer_certificates() {
             Some(chain @ [leaf, ..]) if is_for_etcd => match Identity::of(leaf) {
                 // Only certificates from the cluster's own CAs can grant a role.
-                Ok(identity) if etcd_clients.is_from_cluster_ca(chain) => self.principal(identity),
+                Ok(identity) if etcd_clients.is_from_cluster_ca(chain) => self.principal(identity, leaf),
                 _ => Ok(Principal::EtcdClient {
                     name: common_name(leaf).into(),
                     is_trusted: etcd_clients.is_from_extra_ca(chain),
                 }),
             },
-            Some([leaf, ..]) => Identity::of(leaf).and_then(|identity| self.principal(identity)),
+            Some([leaf, ..]) => Identity::of(leaf).and_then(|identity| self.principal(identity, leaf)),
             _ => Ok(Principal::Unknown),
         };
         // Queue the client's certificate to be recorded in the Raft log.
@@ -166,7 +166,7 @@ impl Tls {
                     [only] => issuer::id(&self.cluster, only),
                     _ => issuer::find(&self.cluster, chain, trusted)?,
                 };
-                CertificateKind::Client { role: grant.main_role(), issuer }
+                CertificateKind::client(grant.main_role(), issuer, !grant.is_limited())
             }
             Principal::EtcdClient { .. } => CertificateKind::Etcd,
             Principal::Anybody | Principal::Unknown | Principal::Node(_) => return None,
@@ -180,13 +180,16 @@ impl Tls {
         servers.trusted.roots.iter().map(|ca| issuer::id(&self.cluster, ca)).collect()
     }
 
-    fn principal(&self, identity: Identity) -> Result<Principal, String> {
+    fn principal(&self, identity: Identity, certificate: &CertificateDer<'_>) -> Result<Principal, String> {
         if identity.cluster != self.cluster {
             return Err(format!("its certificate is for {identity}, and this is cluster {}", self.cluster));
         }
         Ok(match identity.owner {
             Owner::Node(node) => Principal::Node(node),
-            Owner::Client { name, role } => Principal::Client { name: name.into(), grant: Grant::of(role).into() },
+            Owner::Client { name, role } => {
+                let certified = Certified { role, has_all_keys: has_all_keys(certificate) };
+                Principal::Client { name: name.into(), grant: certified.grant().into() }
+            }
         })
     }
 

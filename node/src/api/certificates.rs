@@ -132,7 +132,9 @@ pub(super) fn recording(context: &GroupContext) -> wire::CertificateRecording {
 fn to_wire(name: &str, certificate: Certificate) -> wire::ClientCertificate {
     let mut message =
         wire::ClientCertificate { name: name.to_owned(), expires_ms: certificate.expires_ms, ..Default::default() };
-    if let CertificateKind::Client { role, issuer } = certificate.kind {
+    if let CertificateKind::Client { role, issuer } | CertificateKind::CeleryClient { role, issuer } = certificate.kind
+    {
+        message.celery_keys_only = matches!(certificate.kind, CertificateKind::CeleryClient { .. });
         message.role = role.to_string();
         message.issuer = issuer;
     }
@@ -152,7 +154,7 @@ fn from_wire(message: &wire::ClientCertificate) -> Result<Certificate, Status> {
     } else {
         check_name("client", &message.name).map_err(Status::invalid_argument)?;
         let invalid = |expected| Status::invalid_argument(format!("role is \"{:.64}\", {expected}", message.role));
-        CertificateKind::Client { role: message.role.parse().map_err(invalid)?, issuer: message.issuer }
+        CertificateKind::client(message.role.parse().map_err(invalid)?, message.issuer, !message.celery_keys_only)
     };
     Ok(Certificate { kind, expires_ms: message.expires_ms })
 }

@@ -12,12 +12,12 @@ use raftdeck_shared::{
     wire::{self, access_server::Access, change_user_request::Change as RequestedChange, operator_request},
 };
 use raftdeck_state_machine::At;
-use raftdeck_users::{Change, Grant, Op, Refusal, Role, Token, User};
+use raftdeck_users::{ALL_KEYS, Change, Grant, Op, Refusal, Role, Token, User};
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 
 use super::{
-    call::{self, refusal::non_retryable},
+    call::{self, AuditRecord, refusal::non_retryable},
     certificates,
 };
 use crate::{
@@ -56,6 +56,7 @@ impl Access for AccessService {
         }
         reply.set_recording(certificates::recording(&self.context));
         let all = self.context.handle.users();
+        reply.removed = all.removed().map(ToString::to_string).collect();
         reply.users = all.iter().map(|(name, user)| user_to_wire(name, user, all.grant(name))).collect();
         Ok(Response::new(reply))
     }
@@ -78,10 +79,12 @@ impl Access for AccessService {
         let caller = Caller::from_request(&request);
         let request = request.into_inner();
         let mut reply = wire::ChangeUserReply::default();
-        let op = group::GroupOp::Users(Box::new(operation(&caller, &request, &mut reply)?));
-        let index =
-            call::propose(&self.context, &caller, (op, operator_request::Request::ChangeUser(request)), index_of)
-                .await?;
+        let op = with_default_keys(&self.context, operation(&caller, &request, &mut reply)?).await?;
+        let op = group::GroupOp::Users(Box::new(op));
+        let arguments = Vec::from_iter(reply.created.iter().map(|token| format!("id={}", token.id)));
+        let request = operator_request::Request::ChangeUser(request);
+        let record = AuditRecord::for_request(&self.context, &caller, request, arguments);
+        let index = index_of(call::propose_recorded(&self.context, &caller, op, record).await?)?;
         let unconfirmed_nodes = wait_for_members(&self.context, index).await;
         Ok(Response::new(wire::ChangeUserReply { index, unconfirmed_nodes, ..reply }))
     }
@@ -93,6 +96,7 @@ impl Access for AccessService {
         let caller = Caller::from_request(&request);
         let request = request.into_inner().request.unwrap_or_default();
         let op = operation(&caller, &request, &mut wire::ChangeUserReply::default()).map_err(non_retryable)?;
+        let op = with_default_keys(&self.context, op).await?;
         call::read_barrier(&self.context, 0).await?;
         // Try the change on a copy of the users, as if it were the next log entry.
         let at = At { index: self.context.handle.replica_state().borrow().applied + 1, now_ms: wall_ms() };
@@ -114,6 +118,15 @@ fn operation(
         return Err(Status::aborted(format!("{own_name} would lock itself out; another admin must make this change")));
     }
     Ok(Op { user: request.name.as_str().into(), change })
+}
+
+/// Decides which keys a grant covers. That depends on the user's current grant, so this reads it.
+async fn with_default_keys(context: &GroupContext, op: Op) -> Result<Op, Status> {
+    let Change::Grant(requested) = op.change else { return Ok(op) };
+    call::read_barrier(context, 0).await?;
+    let users = context.handle.users();
+    let current = if users.is_disabled(&op.user) { None } else { users.grant(&op.user) };
+    Ok(Op { change: Change::set(requested.with_default_keys(current.as_ref())), ..op })
 }
 
 /// Waits for the other members to apply `index`, since any of them may lead a group and check users. Returns the names
@@ -155,9 +168,9 @@ fn change(request: &wire::ChangeUserRequest, reply: &mut wire::ChangeUserReply) 
     // Errors must not echo an invalid name or ID, which might be a token pasted in the wrong place.
     check_name("user", &request.name).map_err(|_| "expected a user name of 1 to 64 characters: a-z A-Z 0-9 . _ -")?;
     Ok(match request.change.as_ref().ok_or("the request has no change")? {
-        RequestedChange::Set(requested) => Change::set(grant(requested)?),
+        RequestedChange::Set(requested) => Change::Grant(grant(requested)?),
         RequestedChange::Disable(_) => Change::Disable,
-        RequestedChange::Remove(_) => Change::Remove,
+        RequestedChange::Remove(_) => Change::Retire,
         RequestedChange::CreateTokenMs(ms @ 1..=TOKEN_MS_MAX) => {
             reply.token = token::generate(&request.name);
             let token = Token { hash: token::hash(&reply.token), expires_ms: wall_ms() + ms };
@@ -187,8 +200,9 @@ fn grant(requested: &wire::Grant) -> Result<Grant, String> {
         }
     }
     queues.iter().try_for_each(|queue| check_queue_name(queue)).map_err(|invalid| invalid.to_string())?;
+    let asks_for_all_keys = *key_prefixes == [ALL_KEYS] && queues.is_empty();
     for prefix in key_prefixes {
-        if !(1..=KEY_PREFIX_BYTES_MAX).contains(&prefix.len()) {
+        if !asks_for_all_keys && !(1..=KEY_PREFIX_BYTES_MAX).contains(&prefix.len()) {
             return Err(format!("key prefix is {} bytes, the limits are 1 to {KEY_PREFIX_BYTES_MAX}", prefix.len()));
         }
         if prefix.contains(char::is_control) {
@@ -220,7 +234,7 @@ fn removes_admin(change: &Change) -> bool {
     match change {
         Change::Set { role, queues } => *role != Role::Admin || !queues.is_empty(),
         Change::Grant(grant) => !grant.roles.contains(&Role::Admin) || grant.is_limited(),
-        Change::Disable | Change::Remove => true,
+        Change::Disable | Change::Remove | Change::Retire => true,
         Change::AddToken(_) | Change::RevokeToken { .. } | Change::RecordCertificate(_) => false,
     }
 }

@@ -15,6 +15,7 @@ use raftdeck_shared::{
     certificate::{AUTHORITIES, Certificate, Files},
     client::Credentials,
     cluster::{ClusterFile, ExecutorSettings, check_name},
+    identity::EMPTY_TOKEN,
     system, task,
 };
 use tokio::{sync::watch, time::timeout};
@@ -96,9 +97,10 @@ impl Worker {
         file: &ClusterFile,
         reloads: watch::Receiver<Arc<ClusterFile>>,
     ) -> Result<Credentials, String> {
-        let token = env::var("RAFTDECK_TOKEN").ok().filter(|token| !token.is_empty());
+        let token = env::var("RAFTDECK_TOKEN").ok();
         let files = match (&self.cert, &file.tls, token) {
             (Some(certificate), _, _) => Files::beside(certificate),
+            (None, _, Some(token)) if token.is_empty() => return Err(EMPTY_TOKEN.into()),
             (None, Some(tls), Some(token)) => {
                 let authorities = tls.certificates.join(AUTHORITIES);
                 return keep_renewed(move || Credentials::with_token(&authorities, token.trim()), reloads);

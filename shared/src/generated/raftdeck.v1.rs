@@ -12,7 +12,8 @@ pub struct Grant {
     /// Replaces `role`. In a reply, `role` holds the last of these. In a request, `role` must be empty or the highest.
     #[prost(string, repeated, tag = "70")]
     pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// empty: all keys, or none if there are `queues`
+    /// Empty: Celery's keys of the `queues` if there are any, and otherwise all keys. But in a request, a new worker or
+    /// submitter then gets `celery/`, and needs one empty prefix to get all keys.
     #[prost(string, repeated, tag = "71")]
     pub key_prefixes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -32,6 +33,9 @@ pub struct UsersReply {
     pub trusted_issuers: ::prost::alloc::vec::Vec<u32>,
     #[prost(enumeration = "CertificateRecording", tag = "4")]
     pub recording: i32,
+    /// the names of removed users, whose certificates are refused
+    #[prost(string, repeated, tag = "5")]
+    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Represents all certificates with this name, role and issuer.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -47,6 +51,9 @@ pub struct ClientCertificate {
     /// if there is a role: the id of the CA, as in `trusted_issuers`
     #[prost(fixed32, tag = "4")]
     pub issuer: u32,
+    /// the role does not extend to keys outside `celery/`
+    #[prost(bool, tag = "5")]
+    pub celery_keys_only: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecordCertificatesRequest {
@@ -95,7 +102,7 @@ pub mod change_user_request {
         /// always true; revokes the user's tokens and refuses certificates with this name
         #[prost(bool, tag = "3")]
         Disable(bool),
-        /// always true; certificates with this name revert to their own role
+        /// always true; certificates with this name are refused until the user is set again
         #[prost(bool, tag = "4")]
         Remove(bool),
         /// creates a token that is valid for this long

@@ -85,6 +85,8 @@ pub enum Feature {
     FixedMaxAttempts,
     /// The starts that a rate has counted also count against the rate that replaces it.
     RatesKeepStarts,
+    /// The certificates of a removed user stay refused, and the record of a certificate says which keys it opens.
+    ClosedAccess,
 }
 
 impl Feature {
@@ -113,7 +115,8 @@ impl Feature {
             | Feature::MissingResults
             | Feature::CancelsReachDependents
             | Feature::FixedMaxAttempts
-            | Feature::RatesKeepStarts => LogFormat(9),
+            | Feature::RatesKeepStarts
+            | Feature::ClosedAccess => LogFormat(9),
         }
     }
 }

@@ -26,12 +26,22 @@ pub enum CertificateKind {
     Client { role: Role, issuer: u32 },
     /// The certificate has no role, and works only at the etcd port.
     Etcd,
+    /// Like `Client`, but limited to Celery's keys.
+    CeleryClient { role: Role, issuer: u32 },
 }
 
 impl CertificateKind {
+    pub fn client(role: Role, issuer: u32, has_all_keys: bool) -> CertificateKind {
+        if has_all_keys {
+            CertificateKind::Client { role, issuer }
+        } else {
+            CertificateKind::CeleryClient { role, issuer }
+        }
+    }
+
     fn role(self) -> Option<Role> {
         match self {
-            CertificateKind::Client { role, .. } => Some(role),
+            CertificateKind::Client { role, .. } | CertificateKind::CeleryClient { role, .. } => Some(role),
             CertificateKind::Etcd => None,
         }
     }

@@ -2,15 +2,30 @@
 
 use raftdeck_types::Role;
 
-use crate::{Grant, Users};
+use crate::{CELERY_KEYS, Grant, Users};
 
 /// How a caller has proved its identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proof {
-    /// A certificate with this role. The role only applies if there is no user with the certificate's name.
-    Certificate(Role),
+    /// A certificate. Its own rights only apply if there is no user with its name.
+    Certificate(Certified),
     /// The hash of a token.
     Token([u8; 32]),
+}
+
+/// The rights that a certificate states.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Certified {
+    pub role: Role,
+    /// If false, the holder may use only Celery's keys.
+    pub has_all_keys: bool,
+}
+
+impl Certified {
+    pub fn grant(self) -> Grant {
+        let key_prefixes = if self.has_all_keys { [].into() } else { [CELERY_KEYS.to_owned()].into() };
+        Grant { key_prefixes, ..Grant::of(self.role) }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +54,7 @@ impl Users {
         self.verify(name, proof, now_ms)?;
         match (self.grant(name), proof) {
             (Some(grant), _) => Ok(grant),
-            (None, Proof::Certificate(role)) => Ok(Grant::of(role)),
+            (None, Proof::Certificate(certified)) => Ok(certified.grant()),
             (None, Proof::Token(_)) => Err(Denial::InvalidToken),
         }
     }
@@ -47,7 +62,9 @@ impl Users {
     /// Returns whether [`Users::authenticate`] would still return this grant.
     pub fn confirms(&self, name: &str, proof: Proof, grant: &Grant, now_ms: u64) -> bool {
         let is_same = match (self.get(name), proof) {
-            (None, Proof::Certificate(role)) => !grant.is_limited() && grant.roles.iter().eq([&role]),
+            (None, Proof::Certificate(Certified { role, has_all_keys })) => {
+                grant.is_limited() != has_all_keys && grant.roles.iter().eq([&role])
+            }
             _ => self.has_grant(name, grant),
         };
         is_same && self.verify(name, proof, now_ms).is_ok()
@@ -60,12 +77,8 @@ impl Users {
         if found.as_ref() != Ok(&caller.grant) && own_index < caller.users_index { Err(Denial::Behind) } else { found }
     }
 
-    pub fn is_disabled(&self, name: &str) -> bool {
-        self.get(name).is_some_and(|user| user.is_disabled)
-    }
-
-    /// Checks that a token is known and unexpired, or that a certificate's user is not disabled. Disabling a user
-    /// revokes its tokens, so tokens need no such check.
+    /// Checks that a token is known and unexpired, or that a certificate's user is not disabled or removed.
+    /// Either revokes its tokens, so tokens need no such check.
     fn verify(&self, name: &str, proof: Proof, now_ms: u64) -> Result<(), Denial> {
         let mut tokens = self.get(name).into_iter().flat_map(|user| &user.tokens);
         match proof {

@@ -11,7 +11,7 @@ mod identity;
 mod users;
 
 pub use self::certificates::{CERTIFICATE_NAMES_MAX, Certificate, CertificateKind, Certificates, TooManyNames};
-pub use self::grant::{Grant, celery_prefix};
-pub use self::identity::{Denial, Forwarded, Proof};
+pub use self::grant::{ALL_KEYS, CELERY_KEYS, Grant, celery_prefix};
+pub use self::identity::{Certified, Denial, Forwarded, Proof};
 pub use self::users::{Change, Op, Refusal, Reply, Token, User, Users};
 pub use raftdeck_types::Role;

@@ -7,9 +7,12 @@ use raftdeck_state_machine::{At, Footprint as _, Persisted, Table, Tracked, tree
 use raftdeck_types::Role;
 use serde::{Deserialize, Serialize};
 
-use crate::{Certificate, Certificates, Grant, TooManyNames};
+use crate::{Certificate, CertificateKind, Certificates, Grant, TooManyNames};
 
 const USERS_MAX: usize = 1_000;
+
+/// Maximum number of removed users whose names are remembered.
+const REMOVED_MAX: usize = 10_000;
 
 /// Maximum number of unexpired tokens per user.
 const TOKENS_MAX: usize = 16;
@@ -55,6 +58,7 @@ pub enum Change {
     },
     /// Locks the user out and revokes its tokens. Also works for a certificate name that is not yet a user.
     Disable,
+    /// Deletes the user, so that its certificates get their own role again. Logs before format 9 have this.
     Remove,
     AddToken(Token),
     RevokeToken {
@@ -64,6 +68,8 @@ pub enum Change {
     Grant(Grant),
     /// Records that a certificate with this name exists. Does not add a user or change any permission.
     RecordCertificate(Certificate),
+    /// Deletes the user, and refuses the certificates with its name until it is added again.
+    Retire,
 }
 
 impl Change {
@@ -73,6 +79,21 @@ impl Change {
             Change::Set { role: grant.main_role(), queues: grant.queues }
         } else {
             Change::Grant(grant)
+        }
+    }
+
+    /// If a log before format 9 cannot hold this change, returns one to use instead, which gives no further rights.
+    pub fn older_form(&self) -> Option<Change> {
+        match *self {
+            Change::Retire => Some(Change::Disable),
+            Change::RecordCertificate(Certificate {
+                kind: CertificateKind::CeleryClient { role, issuer },
+                expires_ms,
+            }) => Some(Change::RecordCertificate(Certificate {
+                kind: CertificateKind::Client { role, issuer },
+                expires_ms,
+            })),
+            _ => None,
         }
     }
 }
@@ -89,6 +110,8 @@ pub enum Refusal {
     Disabled(CompactString),
     #[error("the cluster has {USERS_MAX} users, the limit")]
     TooManyUsers,
+    #[error("the cluster refuses the certificates of {REMOVED_MAX} removed users, the limit")]
+    TooManyRemoved,
     #[error("user {0} has {TOKENS_MAX} tokens, the limit")]
     TooManyTokens(CompactString),
     #[error(transparent)]
@@ -137,11 +160,22 @@ impl Table for GrantTable {
     }
 }
 
+/// The names of removed users, each with the index of its removal.
+#[derive(Clone, Debug)]
+struct RemovedTable;
+
+impl Table for RemovedTable {
+    const NAME: &'static str = "removed_users";
+    type Key = CompactString;
+    type Value = u64;
+}
+
 /// All users, by name.
 #[derive(Clone, Debug, Default)]
 pub struct Users {
     users: Tracked<UserTable>,
     grants: Tracked<GrantTable>,
+    removed: Tracked<RemovedTable>,
     certificates: Certificates,
 }
 
@@ -173,6 +207,13 @@ impl Users {
                 self.users.remove(name).ok_or_else(no_user)?;
                 self.grants.remove(name);
             }
+            Change::Retire => {
+                self.users.get(name).ok_or_else(no_user)?;
+                self.make_room_for_removal(at.now_ms)?;
+                self.users.remove(name);
+                self.grants.remove(name);
+                self.removed.insert(name.clone(), at.index);
+            }
             Change::AddToken(token) => {
                 let user = self.users.get_mut(name).ok_or_else(no_user)?;
                 if user.is_disabled {
@@ -198,8 +239,31 @@ impl Users {
         if self.users.get(name).is_none() && self.users.len() < USERS_MAX {
             let user = User { role: Role::Viewer, queues: BTreeSet::new(), is_disabled: true, tokens: Vec::new() };
             self.users.insert(name.clone(), user);
+            self.removed.remove(name);
         }
         self.users.get_mut(name).ok_or(Refusal::TooManyUsers)
+    }
+
+    /// At the limit, forgets the earliest removal of a name that has no known, unexpired certificate.
+    fn make_room_for_removal(&mut self, now_ms: u64) -> Reply {
+        if self.removed.len() < REMOVED_MAX {
+            return Ok(());
+        }
+        let certified = BTreeSet::from_iter(self.certificates.unexpired(now_ms).map(|(name, _)| name));
+        let forgettable = self.removed.iter().filter(|(name, _)| !certified.contains(name));
+        let (earliest, _) = forgettable.min_by_key(|(_, index)| **index).ok_or(Refusal::TooManyRemoved)?;
+        let earliest = earliest.clone();
+        self.removed.remove(&earliest);
+        Ok(())
+    }
+
+    /// Returns whether the certificates with this name are refused, because its user is disabled or was removed.
+    pub fn is_disabled(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|user| user.is_disabled) || self.removed.get(name).is_some()
+    }
+
+    pub fn removed(&self) -> impl Iterator<Item = &CompactString> {
+        self.removed.iter().map(|(name, _)| name)
     }
 
     pub fn get(&self, name: &str) -> Option<&User> {
@@ -233,16 +297,19 @@ impl Users {
 
     /// Returns the users' contribution to the state hash, which is 0 if there are none.
     pub fn digest(&self) -> u64 {
-        self.users.digest().wrapping_add(self.grants.digest()).wrapping_add(self.certificates.table.digest())
+        let Users { users, grants, removed, certificates } = self;
+        [users.digest(), grants.digest(), removed.digest(), certificates.table.digest()]
+            .into_iter()
+            .fold(0, u64::wrapping_add)
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        let Users { users, grants, certificates } = self;
-        users.heap_bytes() + grants.heap_bytes() + certificates.table.heap_bytes()
+        let Users { users, grants, removed, certificates } = self;
+        users.heap_bytes() + grants.heap_bytes() + removed.heap_bytes() + certificates.table.heap_bytes()
     }
 
-    pub fn tables(&mut self) -> [&mut dyn Persisted; 3] {
-        [&mut self.users, &mut self.grants, &mut self.certificates.table]
+    pub fn tables(&mut self) -> [&mut dyn Persisted; 4] {
+        [&mut self.users, &mut self.grants, &mut self.removed, &mut self.certificates.table]
     }
 }
 
@@ -294,6 +361,21 @@ mod tests {
         assert_eq!(apply(users, "a", token(1), 0), Err(Refusal::Disabled("a".into())));
         apply(users, "a", Change::Remove, 0).unwrap();
         assert_eq!(users.digest(), 0);
+    }
+
+    #[test]
+    fn a_retired_name_is_refused_until_it_is_set_and_is_forgotten_only_without_a_certificate() {
+        let users = &mut Users::default();
+        let certificate = Certificate { kind: CertificateKind::Etcd, expires_ms: 100 };
+        apply(users, "0", Change::RecordCertificate(certificate), 0).unwrap();
+        for number in 0..=REMOVED_MAX {
+            apply(users, &number.to_string(), set(), 0).unwrap();
+            apply(users, &number.to_string(), Change::Retire, 0).unwrap();
+        }
+        assert_eq!(users.iter().count(), 0);
+        assert_eq!(["0", "1", "2"].map(|name| users.is_disabled(name)), [true, false, true]);
+        apply(users, "0", set(), 0).unwrap();
+        assert!(!users.is_disabled("0"));
     }
 
     #[test]

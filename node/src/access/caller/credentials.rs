@@ -47,7 +47,7 @@ impl Checks {
         let recorded = users.certificates().unexpired(expires_ms.saturating_sub(1));
         let owners = Vec::from_iter(recorded.filter(|(_, certificate)| certificate.expires_ms == expires_ms));
         // Do not report it if no recorded certificate has this expiry time, or if all its possible owners are disabled.
-        if owners.iter().all(|(name, _)| users.get(name).is_some_and(|user| user.is_disabled)) {
+        if owners.iter().all(|(name, _)| users.is_disabled(name)) {
             return;
         }
         let (name, why) = match owners[..] {

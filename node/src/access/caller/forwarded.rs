@@ -4,7 +4,7 @@
 use raftdeck_platform::{address_book::AddressBook, clock::wall_ms};
 use raftdeck_raft::NodeId;
 use raftdeck_shared::wire::Origin;
-use raftdeck_users::{Denial, Forwarded, Grant, Proof};
+use raftdeck_users::{Certified, Denial, Forwarded, Grant, Proof};
 use tonic::Status;
 
 use super::{Caller, denied};
@@ -17,7 +17,7 @@ impl Caller {
         let mut origin = Origin { address, node: node.0, users_index: self.users_index, ..Origin::default() };
         match self.proof {
             Some(Proof::Token(hash)) => origin.token_hash = hash.to_vec().into(),
-            Some(Proof::Certificate(role)) => origin.certified_role = role.to_string(),
+            Some(Proof::Certificate(certified)) => origin.certified_role = certified.role.to_string(),
             None => {}
         }
         match &self.principal {
@@ -94,7 +94,9 @@ fn parse_origin(origin: &Origin) -> Result<Forwarded, Status> {
         key_prefixes: origin.key_prefixes.iter().cloned().collect(),
     };
     let token = origin.token_hash[..].try_into().ok().map(Proof::Token);
-    let proof = token.or_else(|| origin.certified_role.parse().ok().map(Proof::Certificate));
+    // A certificate's own rights only apply if it has no user, and then they are what the forwarding node has found.
+    let certified = |role| Proof::Certificate(Certified { role, has_all_keys: !grant.is_limited() });
+    let proof = token.or_else(|| origin.certified_role.parse().ok().map(certified));
     let proof = proof.ok_or_else(|| Status::unauthenticated("expected a token or a role with the forwarded user"))?;
     Ok(Forwarded { user: origin.user.clone(), proof, grant, users_index: origin.users_index })
 }

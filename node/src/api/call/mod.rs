@@ -94,7 +94,7 @@ impl PendingWrite {
     }
 }
 
-/// Runs a user or placement operation through the pipeline. `answer` converts the reply, which may be a refusal.
+/// Runs a placement operation through the pipeline. `answer` converts the reply, which may be a refusal.
 pub(super) async fn propose<T>(
     context: &GroupContext,
     caller: &Caller,

@@ -3,11 +3,17 @@
 use std::ops::Range;
 
 use raftdeck_jobs::{IfExists, Invalid, JobOption, NewJob, Op, Purge, Register, Submit, Unique};
-use raftdeck_shared::{cluster::BUILT_IN_HANDLERS, moment::rfc3339};
+use raftdeck_shared::{
+    cluster::{BUILT_IN_HANDLERS, ClusterFile},
+    moment::rfc3339,
+};
 use raftdeck_types::Subject;
 
 /// Numbers such as 20270301, and unix seconds. As milliseconds they are in the 1970s, so the job would run at once.
 const NOT_MILLISECONDS: Range<u64> = 10_000_000..300_000_000_000;
+
+/// The property that our Celery transport adds to each message.
+const CELERY_PROPERTY: &[u8] = br#""raftdeck_sent":{"#;
 
 pub(super) fn check(op: &Op, now_ms: u64) -> Result<(), Invalid> {
     match op {
@@ -78,6 +84,22 @@ fn check_handlers(register: &Register) -> Result<(), Invalid> {
     }
 }
 
+/// Refuses a Celery task that is named after a handler of the nodes, which would run it instead of a Celery worker.
+pub(super) fn check_celery_tasks(op: &Op, file: &ClusterFile) -> Result<(), Invalid> {
+    let Op::Submit(submit) = op else { return Ok(()) };
+    let is_task_for_nodes = |(job, options): &&(NewJob, Vec<JobOption>)| {
+        options.contains(&JobOption::UnknownHandler)
+            && file.handlers.get(job.handler.as_str()).is_some_and(|handler| !handler.external)
+            && job.payload.windows(CELERY_PROPERTY.len()).any(|part| part == CELERY_PROPERTY)
+    };
+    let Some((job, _)) = submit.jobs.iter().find(is_task_for_nodes) else { return Ok(()) };
+    Err(Invalid {
+        what: Subject::HandlerName,
+        value: format!("{:?} for a Celery task", job.handler),
+        limit: "but the nodes run a handler of that name; rename one of the two".into(),
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use raftdeck_jobs::{JobState, Until};
@@ -130,6 +152,20 @@ mod tests {
         };
         assert_eq!(register(&["mail", "sleep"]), Some(Subject::HandlerName));
         assert_eq!([register(&["mail"]), register(&["echo", "fail", "mail", "sleep"])], [None, None]);
+    }
+
+    #[test]
+    fn a_celery_task_may_not_have_the_name_of_a_handler_that_the_nodes_run() {
+        let handlers = "[handlers.mail]\ncommand = ['cat']\n[handlers.theirs]\nexternal = true";
+        let file = ClusterFile::from_toml_unchecked(&format!("cluster_id = 'c'\nnodes = []\n{handlers}")).unwrap();
+        let is_refused = |handler: &str, payload: &'static str| {
+            let job = NewJob { handler: handler.into(), payload: payload.into(), ..NewJob::default() };
+            let op = Op::Submit(Submit::with_options(vec![(job, vec![JobOption::UnknownHandler])]));
+            check_celery_tasks(&op, &file).is_err()
+        };
+        let task = r#"{"properties":{"raftdeck_sent":{"nonce":"1"}}}"#;
+        assert!(is_refused("mail", task));
+        assert!(!is_refused("mail", "{}") && !is_refused("theirs", task) && !is_refused("shop.add", task));
     }
 
     #[test]

@@ -101,6 +101,7 @@ pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) 
     let op = request.into_op()?;
     op.validate().map_err(invalid)?;
     mistakes::check(&op, cluster_time::unix_ms()).map_err(invalid)?;
+    mistakes::check_celery_tasks(&op, &group.context.current_file.borrow()).map_err(invalid)?;
     options::check_parents(&op, group.group_count())?;
     let note = audit.as_mut().map(|record| record.replicate(&group.context));
     let mut proposal = Proposal { op, session, wait: details.wait, user: None, audit: note };

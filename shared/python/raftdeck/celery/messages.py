@@ -35,6 +35,7 @@ CLIENT_REPEATS_WITHIN = 600
 CLOCKS_DIFFER = 2
 
 # Message properties. On delivery RECEIVED replaces SENT, so that republishing the message creates a new job.
+# The nodes recognize a task by SENT.
 SENT = "raftdeck_sent"
 RECEIVED = "raftdeck"
 MAY_HAVE_RUN = "may_have_run"  # in RECEIVED
@@ -46,8 +47,6 @@ STORED_BY = "raftdeck_job"
 RETRY_DELAY_MS = 100
 
 QUEUE = re.compile(r"(?:[\w.-]+|[\w.-]*\{[\w.-]+\}[\w.-]*)(?:@[1-9][0-9]?)?", re.ASCII)
-
-# The nodes would run jobs with these handler names themselves.
 
 
 def encode(message: Message) -> bytes:

@@ -44,6 +44,7 @@ pub(super) fn format(call: &Call<GroupOp>) -> LogFormat {
         GroupOp::Jobs(raftdeck_jobs::Op::Ack(all)) if all.acks.iter().any(|ack| ack.lacks_result) => {
             Feature::MissingResults.since()
         }
+        GroupOp::Users(op) if op.change.older_form().is_some() => Feature::ClosedAccess.since(),
         GroupOp::Rewind(_) => Feature::Rewinds.since(),
         GroupOp::Jobs(_) | GroupOp::Keys(_) | GroupOp::Users(_) | GroupOp::Placement(_) | GroupOp::Record(_) => {
             LogFormat::FLOOR

@@ -11,7 +11,7 @@ use raftdeck_placement::{ConfigChange, Group, Lineage, Op, PER_GENERATION, Recov
 use raftdeck_raft::{Damage, GroupId, Index, Learner, LogStart, Membership, Origin, Raft, StorageId, Term, Write};
 use raftdeck_shared::{cluster::ClusterSettings, identity::Role};
 use raftdeck_state_machine::Call;
-use raftdeck_users::Users;
+use raftdeck_users::{Grant, Users};
 
 use super::{Command, Machine, Refused, Replica};
 use crate::storage::Tail;
@@ -93,8 +93,8 @@ impl RecoveryRequest {
     fn check_user(&self, users: &Users) -> Result<(), Refused> {
         let Some(name) = &self.unchecked_user else { return Ok(()) };
         // Without a user of this name, the role in the certificate counts.
-        let Some((user, grant)) = users.get(name).zip(users.grant(name)) else { return Ok(()) };
-        if user.is_disabled || grant.is_limited() || !grant.roles.contains(&Role::Admin) {
+        let is_no_admin = |grant: Grant| grant.is_limited() || !grant.roles.contains(&Role::Admin);
+        if users.is_disabled(name) || users.grant(name).is_some_and(is_no_admin) {
             return Err(Refused::NotNow(format!("in the data to recover, user {name} is disabled or is no admin")));
         }
         Ok(())

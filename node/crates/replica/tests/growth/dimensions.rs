@@ -97,6 +97,7 @@ pub(crate) const DIMENSIONS: &[Dimension] = &[
             "audit_routine",
             "audit_access",
             "audit_teams",
+            "removed_users",
             "user_certificates",
             "user_grants",
             "users",
@@ -307,6 +308,10 @@ fn users(log: &mut Log, size: usize) {
         let kind = CertificateKind::Client { role: Role::Worker, issuer: 1 };
         let change = raftdeck_users::Change::RecordCertificate(Certificate { kind, expires_ms: u64::MAX });
         log.call(group::Call::of(group::GroupOp::Users(Box::new(raftdeck_users::Op { user: user.clone(), change }))));
+        for change in [raftdeck_users::Change::Disable, raftdeck_users::Change::Retire] {
+            let op = raftdeck_users::Op { user: format!("{user}.removed").into(), change };
+            log.call(group::Call::of(group::GroupOp::Users(Box::new(op))));
+        }
         let grant =
             Grant { queues: [user.clone()].into(), key_prefixes: [user.to_string()].into(), ..Grant::of(Role::Worker) };
         let op =

@@ -29,7 +29,7 @@ const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Client {
     /// Name of the person or the program
     name: String,
-    /// Role of the client: viewer, submitter, worker, operator or admin
+    /// Role of the client: viewer, submitter, worker, operator or admin. A new submitter or worker gets only Celery's keys
     #[arg(long)]
     role: Role,
     /// Days until it expires
@@ -91,10 +91,10 @@ impl Client {
     /// does.
     fn conflicting_rights_warning(&self, account: &Account) -> Option<String> {
         let Client { name, role, .. } = self;
+        if account.is_locked_out() {
+            return Some(format!("user {name} is disabled or removed, so the cluster refuses this certificate"));
+        }
         if let Some(user) = &account.user {
-            if user.disabled {
-                return Some(format!("user {name} is disabled, so the cluster refuses this certificate"));
-            }
             let grant = user.grant.clone().unwrap_or_default();
             if grant.all_roles() == [role.as_str()] {
                 return None;

@@ -8,7 +8,7 @@ use std::{
 
 use raftdeck_shared::{
     certificate::{AUTHORITIES, chain_expires, expires, read_authorities, read_certificates},
-    identity::{Identity, Owner},
+    identity::{Identity, Owner, has_all_keys},
     issuer,
     wire::ClientCertificate,
 };
@@ -108,7 +108,8 @@ pub(crate) fn valid_client(directory: &Path, path: &Path) -> Option<ValidClient>
     let trusted = read_authorities(&directory.join(AUTHORITIES)).ok()?;
     let issuer = issuer::find(&identity.cluster, &chain, &trusted)?;
     let expires_ms = ms(expires(&chain[0]).ok()?.duration_since(UNIX_EPOCH).ok()?);
-    let record = ClientCertificate { name, role: role.to_string(), expires_ms, issuer };
+    let celery_keys_only = !has_all_keys(&chain[0]);
+    let record = ClientCertificate { name, role: role.to_string(), expires_ms, issuer, celery_keys_only };
     Some(ValidClient { cluster_id: identity.cluster, record })
 }
 

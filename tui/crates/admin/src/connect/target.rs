@@ -13,6 +13,7 @@ use raftdeck_shared::{
     certificate::{AUTHORITIES, Files},
     client::{Client, ClusterCredentials, Credentials, Keys, SessionPool},
     cluster::{ClusterFile, NodeEntry, check_address},
+    identity::EMPTY_TOKEN,
     ids::GroupId,
     plain::plain,
     wire::MemberAddress,
@@ -127,9 +128,9 @@ impl ClusterArgs {
         self.cluster.is_some() || !self.connect.is_empty()
     }
 
-    /// Returns true if the only credential is an empty `RAFTDECK_TOKEN`, as happens when `$(cat FILE)` fails.
-    pub(crate) fn has_only_empty_token(&self) -> bool {
-        std::env::var_os("RAFTDECK_TOKEN").is_some() && !self.ignores_environment && !self.names_credentials()
+    /// Returns true if a variable is set but empty, as happens when `$(cat FILE)` fails.
+    fn is_empty_var(&self, name: &str) -> bool {
+        !self.ignores_environment && std::env::var_os(name).is_some_and(|value| value.is_empty())
     }
 
     /// Returns true if the options or the environment provide a certificate or a token.
@@ -233,6 +234,7 @@ impl Target {
                 Some(token.map_err(|error| format!("{}: {error}", path.display()))?)
             }
             None if cluster_args.cert.is_some() => None,
+            None if cluster_args.is_empty_var("RAFTDECK_TOKEN") => return Err(Failure::Usage(EMPTY_TOKEN.into())),
             None => cluster_args.credential_var("RAFTDECK_TOKEN"),
         };
         let mut credentials = target.credentials.unbound().clone();
@@ -247,6 +249,8 @@ impl Target {
         {
             credentials = Credentials::load(&Files::beside(&path));
             target.flags.extend(["--cert".to_owned(), absolute_text(&path)]);
+        } else if target.has_tls() && cluster_args.is_empty_var("RAFTDECK_CERT") {
+            return Err(Failure::Usage("RAFTDECK_CERT is empty; expected a certificate file, or unset it".into()));
         }
         // Nodes in containers use host names that may not resolve here, and are reached through forwarded ports.
         if let (None, Some((host, _))) = (&target.file, target.members.first().and_then(|m| m.api.rsplit_once(':'))) {

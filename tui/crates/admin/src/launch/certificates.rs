@@ -19,9 +19,10 @@ use raftdeck_shared::{
         read_key, verify,
     },
     cluster::{ClusterFile, NodeEntry},
-    identity::{Identity, Owner, Role},
+    identity::{CELERY_KEYS_UNIT, Identity, Owner, Role, has_all_keys},
 };
 use raftdeck_text::{ms, now_ms};
+use raftdeck_users::{Certified, Grant};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SanType,
@@ -152,7 +153,8 @@ impl CertificateAuthority {
         write_public(&directory.join(AUTHORITIES), newest)
     }
 
-    /// Issues a node's certificate. If no extra `hosts` are given, keeps those of the previous certificate.
+    /// Issues a node's certificate, with the names that all nodes share. If no extra `hosts` are given, also keeps the
+    /// others of the previous certificate.
     pub fn sign_node(
         &self,
         cluster: &ClusterFile,
@@ -162,16 +164,14 @@ impl CertificateAuthority {
     ) -> Result<(), String> {
         let files = Files::of_node(&self.directory, &node.name);
         let mut all = hosts_of_node(node);
-        if !hosts.is_empty() {
-            all.extend(hosts.iter().cloned());
-        } else if files.certificate.exists() {
+        all.extend(self.shared_hosts(cluster));
+        all.extend(hosts.iter().cloned());
+        if hosts.is_empty() {
             all.extend(hosts_in(&files.certificate));
-        } else {
-            all.extend(self.shared_hosts(cluster));
         }
         all.extend(LOCAL_HOSTS.map(str::to_owned));
         let identity = Identity { cluster: cluster.cluster_id.clone(), owner: Owner::Node(node.id) };
-        self.sign(&files, &node.name, &identity, &Vec::from_iter(all), lifetime)
+        self.sign(&files, params(&node.name, lifetime.min(self.time_left()?))?, &identity, &Vec::from_iter(all))
     }
 
     /// Returns the extra host names that all existing node certificates share, such as that of a load balancer.
@@ -183,18 +183,37 @@ impl CertificateAuthority {
                 additional.push(&hosts_in(&certificate) - &hosts_of_node(node));
             }
         }
-        // With only one certificate, we can't tell shared names from names specific to its machine.
-        if additional.len() < 2 {
+        // With the certificate of only one of several nodes, we can't tell shared names from those of its machine.
+        if additional.len() < cluster.nodes.len().min(2) {
             return BTreeSet::new();
         }
         additional.into_iter().reduce(|shared, hosts| &shared & &hosts).unwrap_or_default()
     }
 
+    /// Issues a client's certificate, as the successor of the one with that name in this directory, if there is one.
     pub fn sign_client(&self, cluster: &str, name: &str, role: Role, lifetime: Duration) -> Result<(), String> {
+        self.sign_successor(&self.directory, cluster, name, role, lifetime)
+    }
+
+    /// Issues a client's certificate. A submitter or worker gets only Celery's keys, unless its certificate in
+    /// `old_directory` was already that of an application with all keys.
+    pub fn sign_successor(
+        &self,
+        old_directory: &Path,
+        cluster: &str,
+        name: &str,
+        role: Role,
+        lifetime: Duration,
+    ) -> Result<(), String> {
+        let old_grant = grant_in(&Files::of_client(old_directory, name).certificate);
+        let mut certificate = params(name, lifetime.min(self.time_left()?))?;
+        if Grant::of(role).with_default_keys(old_grant.as_ref()).is_limited() {
+            certificate.distinguished_name.push(DnType::OrganizationalUnitName, CELERY_KEYS_UNIT);
+        }
         let identity = Identity { cluster: cluster.to_owned(), owner: Owner::Client { name: name.to_owned(), role } };
         let files = Files::of_client(&self.directory, name);
         self.archive_replaced(&files.certificate, name, role, lifetime.min(self.time_left()?))?;
-        self.sign(&files, name, &identity, &[], lifetime)
+        self.sign(&files, certificate, &identity, &[])
     }
 
     /// Archives a client certificate that is about to be replaced, without its key, because copies of it remain valid.
@@ -226,10 +245,9 @@ impl CertificateAuthority {
     fn sign(
         &self,
         files: &Files,
-        name: &str,
+        mut certificate: CertificateParams,
         identity: &Identity,
         hosts: &[String],
-        lifetime: Duration,
     ) -> Result<(), String> {
         let text = |text: &str| text.try_into().map_err(|_| format!("{text:?} cannot be in a certificate"));
         let mut names = vec![SanType::URI(text(&identity.to_string())?)];
@@ -241,7 +259,6 @@ impl CertificateAuthority {
         if matches!(identity.owner, Owner::Node(_)) {
             usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
-        let mut certificate = params(name, lifetime.min(self.time_left()?))?;
         certificate.subject_alt_names = names;
         certificate.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         certificate.extended_key_usages = usages;
@@ -344,6 +361,13 @@ fn is_needed(directory: &Path, files: &Files, wanted: &Identity, hosts: &BTreeSe
     Ok(true)
 }
 
+/// Returns the rights that a client's certificate states, if the file has one.
+fn grant_in(certificate: &Path) -> Option<Grant> {
+    let chain = read_certificates(certificate).ok()?;
+    let Owner::Client { role, .. } = Identity::of(&chain[0]).ok()?.owner else { return None };
+    Some(Certified { role, has_all_keys: has_all_keys(&chain[0]) }.grant())
+}
+
 /// Returns a node's host names. For a Kubernetes pod, this includes its service's name and the short forms of both.
 pub fn hosts_of_node(node: &NodeEntry) -> BTreeSet<String> {
     let mut hosts = BTreeSet::new();
@@ -424,7 +448,8 @@ fn read_pem(path: &Path) -> Result<String, String> {
     raftdeck_shared::text_file::read_lossy(path).map_err(|error| path_error(path, &error))
 }
 
-fn write_private(path: &Path, text: &str) -> Result<(), String> {
+/// Replaces a file atomically, so that only its owner can read it.
+pub fn write_private(path: &Path, text: &str) -> Result<(), String> {
     write(path, text, 0o600)
 }
 
@@ -447,6 +472,26 @@ pub(super) fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_successor_of_an_application_with_all_keys_has_all_keys() {
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = temporary.path();
+        let ca = CertificateAuthority::create(directory, CA_LIFETIME).unwrap();
+        let issue = |name, role| {
+            ca.sign_client("c", name, role, DAY).unwrap();
+            !grant_in(&Files::of_client(directory, name).certificate).unwrap().is_limited()
+        };
+        assert_eq!(
+            [Role::Worker, Role::Worker, Role::Admin, Role::Submitter].map(|role| issue("new", role)),
+            [false, false, true, false]
+        );
+
+        let identity =
+            Identity { cluster: "c".into(), owner: Owner::Client { name: "old".into(), role: Role::Worker } };
+        ca.sign(&Files::of_client(directory, "old"), params("old", DAY).unwrap(), &identity, &[]).unwrap();
+        assert!(issue("old", Role::Worker));
+    }
 
     #[test]
     fn a_rotation_keeps_an_authority_that_was_saved_as_utf_16() {

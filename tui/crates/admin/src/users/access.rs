@@ -11,6 +11,7 @@ use raftdeck_shared::{
     wire::{CertificateRecording, ClientCertificate, Grant, User, UsersReply},
 };
 use raftdeck_text::{count, day};
+use raftdeck_users::CELERY_KEYS;
 use serde::{Serialize, Serializer};
 
 use super::rows::{describe_grant, user_row};
@@ -32,6 +33,8 @@ pub struct AccessList {
 pub struct Account {
     pub name: String,
     pub user: Option<User>,
+    /// The user was removed, so its certificates are refused.
+    pub is_removed: bool,
     /// The certificates, keyed by their role. A certificate for the etcd port has no role.
     certificates: BTreeMap<Option<Role>, Validity>,
 }
@@ -39,10 +42,11 @@ pub struct Account {
 /// Whether a certificate is trusted, and when it expires.
 ///
 /// If a name has several certificates with the same role, we list the best one according to the derived ordering. The
-/// field order therefore matters: a trusted certificate wins, and then the one that expires last.
+/// field order therefore matters: a trusted certificate wins, then one with all keys, and then the last to expire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Validity {
     is_trusted: bool,
+    has_all_keys: bool,
     expires_ms: u64,
 }
 
@@ -64,9 +68,19 @@ impl AccessList {
             // If we know nothing about the CA, assume that it is trusted rather than hide possible access.
             let is_unknown = role.is_none() || reply.trusted_issuers.is_empty();
             let is_trusted = is_unknown || reply.trusted_issuers.contains(&certificate.issuer);
-            let validity = Validity { is_trusted, expires_ms: certificate.expires_ms };
+            let validity = Validity {
+                is_trusted,
+                has_all_keys: !certificate.celery_keys_only,
+                expires_ms: certificate.expires_ms,
+            };
             let listed = list.get_or_add(&certificate.name).certificates.entry(role).or_insert(validity);
             *listed = validity.max(*listed);
+        }
+        // A removed user is listed only for its certificates.
+        for name in reply.removed {
+            if let Some(account) = list.accounts.get_mut(&name) {
+                account.is_removed = true;
+            }
         }
         list
     }
@@ -167,6 +181,11 @@ fn listed_user(user: &User) -> ListedUser<'_> {
 }
 
 impl Account {
+    /// Returns whether the cluster refuses the certificates with this name.
+    pub fn is_locked_out(&self) -> bool {
+        self.is_removed || self.user.as_ref().is_some_and(|user| user.disabled)
+    }
+
     /// Returns the roles in the trusted certificates. They apply unless a user of the same name overrides them.
     pub fn certified_roles(&self) -> BTreeSet<Role> {
         let mut roles = BTreeSet::new();
@@ -203,11 +222,16 @@ impl Account {
 
     /// Returns the row for a name that has only certificates. We show it as if it were a user with their roles.
     fn row_without_user(&self) -> Row {
-        let roles = self.certified_roles();
-        let grant = Grant { roles: roles.iter().map(Role::to_string).collect(), ..Grant::default() };
+        let roles = if self.is_removed { BTreeSet::new() } else { self.certified_roles() };
+        let mut grant = Grant { roles: roles.iter().map(Role::to_string).collect(), ..Grant::default() };
+        let mut trusted = self.certificates.values().filter(|validity| validity.is_trusted);
+        if !trusted.any(|validity| validity.has_all_keys) {
+            grant.key_prefixes.push(CELERY_KEYS.to_owned());
+        }
         let mut row = user_row(&User { name: self.name.clone(), grant: Some(grant), ..User::default() });
         if roles.is_empty() {
-            let keys = if self.certificates.contains_key(&None) { "as etcd permits" } else { "none" };
+            let keys =
+                if self.certificates.contains_key(&None) && !self.is_removed { "as etcd permits" } else { "none" };
             row.set("role", "none".into());
             row.set("queues", "none".into());
             row.set("keys", keys.into());
@@ -218,11 +242,10 @@ impl Account {
     /// Returns the roles that a certificate really grants. If a user has the same name, the user's roles apply instead.
     fn roles_in_force(&self, certified: Option<Role>, validity: Validity) -> Vec<String> {
         let Some(role) = certified else { return Vec::new() };
-        if !validity.is_trusted {
+        if !validity.is_trusted || self.is_locked_out() {
             return Vec::new();
         }
         match &self.user {
-            Some(user) if user.disabled => Vec::new(),
             Some(user) => user.grant.clone().unwrap_or_default().all_roles().to_vec(),
             None => vec![role.to_string()],
         }
@@ -237,7 +260,7 @@ impl Account {
         for (role, validity) in self.certificates.iter().rev() {
             let remark = match &self.user {
                 _ if !validity.is_trusted => " (untrusted CA)",
-                Some(user) if user.disabled => " (refused)",
+                _ if self.is_locked_out() => " (refused)",
                 Some(_) if role.is_some() => " (overridden)",
                 Some(_) | None => "",
             };
@@ -270,6 +293,7 @@ mod tests {
             role: role.into(),
             expires_ms,
             issuer,
+            celery_keys_only: false,
         };
         let certificates = vec![certificate("admin", 1, 0), certificate("viewer", 2, 0), certificate("viewer", 1, 9)];
         let list = AccessList::of(UsersReply { certificates, trusted_issuers: vec![2], ..UsersReply::default() });

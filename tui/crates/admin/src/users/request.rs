@@ -50,6 +50,7 @@ pub(super) fn check_user_name(name: &str) -> Result<(), Failure> {
 /// Builds the error for a user that does not exist, with advice on what to do.
 pub(super) fn no_user(list: &AccessList, name: &str) -> Failure {
     let advice = match nearest(name, list.names()) {
+        _ if list.get(name).is_some_and(|account| account.is_removed) => "; it was removed".to_owned(),
         Some(known) if known == name => {
             ", only a certificate with that name; `user set` adds the user, and `user disable` locks it out".to_owned()
         }
@@ -168,6 +169,7 @@ fn describe_stored(account: Option<&Account>, typed: &wire::Grant) -> String {
             let grant = in_typed_order(user.grant.clone().unwrap_or_default(), typed);
             format!("has the {}", describe_grant(&grant))
         }
+        None if account.is_removed => "is removed, and its certificates are refused".to_owned(),
         None => format!("is removed, but still has {}; `user disable` refuses them", account.summary()),
     }
 }

@@ -54,6 +54,12 @@ impl Replica {
                 ack.lacks_result = false;
             }
         }
+        if let GroupOp::Users(op) = &mut call.op
+            && let Some(older) = op.change.older_form()
+            && !self.support(Feature::ClosedAccess).is_all()
+        {
+            op.change = older;
+        }
         if self.handle_retry(ticket, &call, proposals, now_ms, effects) {
             return;
         }

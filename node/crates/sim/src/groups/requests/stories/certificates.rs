@@ -2,7 +2,7 @@
 
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group;
-use raftdeck_users::{Certificate, CertificateKind, Change, Denial, Grant, Op, Proof, Role, Users};
+use raftdeck_users::{Certificate, CertificateKind, Certified, Change, Denial, Grant, Op, Proof, Role, Users};
 
 use crate::{
     groups::requests::{
@@ -21,17 +21,20 @@ pub(super) async fn run(client: &Client) -> Result<(), Violation> {
         let kind = match client.random_below(4).await {
             0 => CertificateKind::Etcd,
             1 => CertificateKind::Client { role, issuer: 1 },
-            _ => CertificateKind::Client { role, issuer: 2 },
+            2 => CertificateKind::Client { role, issuer: 2 },
+            _ => CertificateKind::CeleryClient { role, issuer: 2 },
         };
         recorded.push(Certificate { kind, expires_ms: u64::MAX - client.random_below(3).await as u64 });
     }
-    let (change, expected) = match client.random_below(3).await {
-        0 => (Change::Disable, Err(Denial::Disabled)),
-        1 => (Change::set(Grant::of(Role::Viewer)), Ok(Grant::of(Role::Viewer))),
-        _ => (Change::Remove, Ok(Grant::of(Role::Admin))),
+    let as_viewer = Change::set(Grant::of(Role::Viewer));
+    let (of_user, expected) = match client.random_below(3).await {
+        0 => (vec![Change::Disable], Err(Denial::Disabled)),
+        1 => (vec![as_viewer], Ok(Grant::of(Role::Viewer))),
+        _ => (vec![as_viewer, Change::Retire], Err(Denial::Disabled)),
     };
     let mut changes = Vec::from_iter(recorded.iter().copied().map(Change::RecordCertificate));
-    changes.insert(client.random_below(recorded.len() + 1).await, change);
+    let at = client.random_below(recorded.len() + 1).await;
+    changes.splice(at..at, of_user);
 
     let commit_all = async {
         let mut index = 0;
@@ -51,7 +54,8 @@ pub(super) async fn run(client: &Client) -> Result<(), Violation> {
             });
             check(is_listed, "a recorded certificate stays listed", certificate)?;
         }
-        let found = users.authenticate(HOLDER, Proof::Certificate(Role::Admin), 0);
+        let found =
+            users.authenticate(HOLDER, Proof::Certificate(Certified { role: Role::Admin, has_all_keys: true }), 0);
         check(found == expected, "recording a certificate changes no right", (&found, &expected))?;
     }
     client.reached("certificates-recorded").await;
