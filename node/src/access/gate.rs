@@ -9,7 +9,9 @@ use tonic::{Status, codegen::http::HeaderMap};
 
 use super::{
     caller::{Caller, Checks},
+    own_user::{self, OtherUser},
     principal::Principal,
+    refusals::Refusals,
     stream::Stream,
     tls::{self, Tls},
 };
@@ -21,6 +23,8 @@ pub(crate) struct Gate {
     tls: Option<(Arc<Tls>, Arc<Checks>)>,
     /// `None` for the peer listener, which checks the cluster ID in `Hello` instead.
     cluster_id: Option<Arc<str>>,
+    /// Set if only the node's own user and root are served. Logs the others.
+    other_users: Option<Arc<Refusals>>,
     /// Only nodes may connect.
     is_for_nodes: bool,
     /// etcd users may connect too.
@@ -57,6 +61,11 @@ impl Gate {
     /// Returns a gate that refuses calls meant for any other cluster.
     pub(crate) fn for_cluster(self, cluster_id: &str) -> Gate {
         Gate { cluster_id: Some(cluster_id.into()), ..self }
+    }
+
+    /// Returns a gate that refuses the calls of other users of the machine, if `is_checked`.
+    pub(crate) fn for_own_user(self, is_checked: bool) -> Gate {
+        Gate { other_users: is_checked.then(Arc::default), ..self }
     }
 
     /// Returns a gate whose connections are subject to this node's faults.
@@ -96,6 +105,11 @@ impl Gate {
         let Some((tls, checks)) = &self.tls else {
             let mut caller = Caller::new(Principal::Anybody, address, None);
             caller.is_at_etcd_port = self.is_for_etcd;
+            if let Some(log) = &self.other_users
+                && let Some(why) = own_user::refusal(stream.local_addr().ok()?, address?)
+            {
+                caller.other_user = Some(Arc::new(OtherUser { why, log: Arc::clone(log) }));
+            }
             return Some((Stream::Plain(stream), caller));
         };
         let admitted = async {

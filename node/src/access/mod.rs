@@ -3,18 +3,20 @@
 //! Invariants:
 //! - Every call goes through `Caller::enter`.
 //! - Calls missing from the table in `permissions` are refused, so a new call is denied until it is listed there.
-//! - Without TLS, any caller can do anything. A node without TLS therefore only listens on loopback addresses, unless
-//!   its cluster file sets both `allow_remote` and `allow_plaintext`.
+//! - Without TLS, a caller that is admitted can do anything. Such a node therefore admits only its own user and root,
+//!   unless its cluster file sets `allow_plaintext`. It listens beyond loopback only if `allow_remote` is set too.
 
 pub mod audit_log;
 mod caller;
 mod etcd_certificates;
 mod gate;
+pub(crate) mod own_user;
 mod permissions;
 mod presented;
 mod principal;
 mod quota;
 mod refusals;
+mod socket_owner;
 mod stream;
 #[cfg(test)]
 mod tests;

@@ -6,6 +6,8 @@ use raftdeck_shared::cluster::{ALLOWS_REMOTE, Address, ClusterFile, NodeEntry};
 use thiserror::Error;
 use tokio::net::{TcpListener, lookup_host};
 
+use crate::access::own_user;
+
 /// A listener could not be bound, usually because its address is in use.
 #[derive(Debug, Error)]
 #[error("{port_name} address {address}: {source}{}", remedy(port_name, source))]
@@ -51,7 +53,12 @@ impl Ports {
             bind_if("etcd", node.etcd.clone(), node.listen_etcd),
             bind_if("http", node.http.clone(), node.listen_http),
         );
-        Ok(Ports { api: api?, peer: peer?, metrics: metrics?, etcd: etcd?, http: http? })
+        let api = api?;
+        if own_user::is_checked(cluster) {
+            let checked = api.local_addr().and_then(own_user::check_kernel);
+            checked.map_err(|source| BindError { port_name: "api", address: node.api.to_string(), source })?;
+        }
+        Ok(Ports { api, peer: peer?, metrics: metrics?, etcd: etcd?, http: http? })
     }
 
     /// If the peer or API port has a non-local name but was bound to loopback, returns that name and the bound address.

@@ -28,13 +28,13 @@ use raftdeck_shared::{client::Credentials, wire};
 
 use crate::handle::SharedConfig;
 
-pub(crate) use self::door::Timeouts;
 pub use self::{
     door::Door,
     links::Links,
     peer_queues::Outbox,
-    receiver::{Receiver, UnknownStreams, serve},
+    receiver::{Receiver, UnknownStreams},
 };
+pub(crate) use self::{door::Timeouts, receiver::serve};
 
 /// Version of the protocol between nodes.
 const PROTOCOL: u32 = 1;

@@ -40,7 +40,7 @@ use tracing::{debug, warn};
 
 use super::{FRAME_BYTES_MAX, Me, PROTOCOL, links::Links};
 use crate::{
-    access::{Caller, Gate, Principal, Tls},
+    access::{Caller, Gate, Principal},
     handle::{Handle, SharedConfig},
     net::listener::{self, Services},
 };
@@ -85,8 +85,7 @@ impl UnknownStreams {
 const HTTP2_FRAME_BYTES_MAX: u32 = 256 << 10;
 
 /// Serves the peer listener until the process ends.
-pub async fn serve(listener: TcpListener, tls: Option<Arc<Tls>>, receiver: Receiver) {
-    let gate = Gate::for_nodes(tls, &receiver.handles, Arc::clone(&receiver.book));
+pub(crate) async fn serve(listener: TcpListener, gate: Gate, receiver: Receiver) {
     let keepalive = receiver.me.answer_timeout;
     let service =
         PeerServer::new(receiver).max_decoding_message_size(FRAME_BYTES_MAX).max_encoding_message_size(FRAME_BYTES_MAX);

@@ -13,7 +13,7 @@ use tracing::{info, warn};
 
 use super::{parts::Node, storage, unwrap_joined};
 use crate::{
-    access::Gate,
+    access::{Gate, own_user},
     api::{self, GroupParts, etcd},
     context::{GroupContext, NodeContext},
     handle::Handle,
@@ -117,7 +117,9 @@ fn serve_peers(node: &Node, listener: TcpListener) -> JoinHandle<()> {
         handles: Arc::clone(&node.context.handles),
         unknown: UnknownStreams::default(),
     };
-    task::spawn(transport::serve(listener, node.tls.clone(), receiver))
+    let gate = Gate::for_nodes(node.tls.clone(), &receiver.handles, Arc::clone(&receiver.book))
+        .for_own_user(own_user::is_checked(&node.context.cluster));
+    task::spawn(transport::serve(listener, gate, receiver))
 }
 
 fn gate_for_clients(node: &Node) -> Gate {
@@ -125,6 +127,7 @@ fn gate_for_clients(node: &Node) -> Gate {
     let refusals = Arc::clone(&observer.counts.refusals);
     Gate::for_clients(node.tls.clone(), handles, Arc::clone(book), is_removed.clone(), refusals)
         .for_cluster(&cluster.cluster_id)
+        .for_own_user(own_user::is_checked(cluster))
         .with_faults(faults)
 }
 

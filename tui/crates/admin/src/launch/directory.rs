@@ -451,7 +451,8 @@ pub fn credentials(file: &ClusterFile, path: &Path) -> Credentials {
 /// Validates a cluster file, issues any certificates that it needs, and atomically writes it.
 fn write(dir: &Path, file: &ClusterFile) -> Result<(), String> {
     let temp_path = dir.join(format!("{CLUSTER_FILE}.new"));
-    fs::write(&temp_path, file.to_toml()).map_err(|e| cannot_write(dir, &e))?;
+    // The handlers in it may have secrets.
+    certificates::write_private(&temp_path, &file.to_toml()).map_err(|why| format!("cannot write {why}"))?;
     if let Err(error) = ClusterFile::load(&temp_path) {
         let _ = fs::remove_file(&temp_path);
         return Err(error.message);

@@ -34,7 +34,7 @@ pub fn fill(path: &Path, file: &ClusterFile) -> Result<(), String> {
         let to = Files::of_node(&tls.folder(&copy), &node.name);
         create_directory(&tls.folder(&copy))?;
         let files = [
-            (path, &copy, 0o644),
+            (path, &copy, 0o600),
             (&from.authorities, &to.authorities, 0o644),
             (&from.key, &to.key, 0o600),
             (&from.certificate, &to.certificate, 0o644),
