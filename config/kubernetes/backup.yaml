@@ -34,7 +34,7 @@ spec:
           containers:
             - name: backup
               image: raftdeck
-              command: [raftdeck, backup, /backups, --keep, "14", --require-complete]
+              command: [raftdeck, backup, /backups, --keep, "14"]
               env:
                 - { name: RAFTDECK_CLUSTER, value: "" }
                 - { name: RAFTDECK_CONNECT, value: "raftdeck.default.svc:7101" }

@@ -183,10 +183,7 @@ static LATER: &[Verb] = &[
         "Forget the idempotency keys and --unique-for keys of a user; a repeated submit then makes a second job",
     ),
     Verb::change::<share::Remove>("share remove", "Remove a user's limits on memory and unfinished jobs"),
-    Verb::change::<release::Release>(
-        "release",
-        "Let a cluster that was restored with --hold run its jobs and schedules",
-    ),
+    Verb::change::<release::Release>("release", "Let a restored cluster run its jobs and schedules"),
     Verb::change::<recover::Recover>(
         "recover",
         "Recover a group or a cluster from a surviving node after the majority is permanently lost",

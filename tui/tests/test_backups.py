@@ -35,10 +35,10 @@ def test_rotation_keeps_the_newest_complete_backups(own_cluster: Cluster, tmp_pa
 
     cluster.run("kill", "n2", "--hard")
     until(lambda: cluster.status().get("leader") is None)
-    for place, option in [(folder, "--keep=1"), (folder / "new", "--require-complete"), ("-", "--require-complete")]:
-        refused = cluster.call("backup", str(place), option)
+    for place, *options in [(folder, "--keep=1"), (folder / "new",), ("-", "--require-complete")]:
+        refused = cluster.call("backup", str(place), *options)
         assert (refused.returncode, refused.stdout) == (1, "")
-        assert "a complete backup is required" in refused.stderr
+        assert "--accept-data-loss" in refused.stderr
     assert sorted(folder.iterdir()) == written[1:]
 
 
@@ -118,3 +118,24 @@ def test_restored_files_belong_to_the_user_of_the_node(own_cluster: Cluster, tmp
     new.target = ["--cluster", tmp_path / "new/cluster.toml"]
     new.run("restore", backup, "--node", "n1", "--data", state / "n1")
     assert {path.stat().st_uid for path in state.rglob("*")} == {NOBODY}
+
+
+@pytest.mark.parametrize(
+    "work", [["submit", "echo", "--delay", "1h"], ["schedule", "add", "s", "echo", "--cron=@daily"], []]
+)
+def test_a_restore_with_work_in_any_group_is_held_on_every_node(
+    own_cluster: Cluster, tmp_path: Path, work: list[str]
+) -> None:
+    # Each group is on one node only, so most nodes do not restore the group that has the work.
+    old = own_cluster.up("--nodes", "3", "--groups", "3", "--replicas", "1")
+    old.run("submit", "echo", "--wait")
+    if work:
+        old.run(*work)
+    old.run("backup", tmp_path / "backup")
+    with Cluster(tmp_path / "new") as new:
+        release = f"raftdeck release --dir {new.folder}"
+        assert (release in new.run("restore", tmp_path / "backup")) == bool(work)
+        assert (" release " in new.run("up", "--bg")) == bool(work)
+        assert f"{3 if work else 0} groups held" in new.run("release", "--dry-run")
+        new.run("release")
+        new.run("submit", "echo", "--wait")

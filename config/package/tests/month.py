@@ -259,17 +259,18 @@ class Month(Administrator):
         backup = self.let_the_timer_fire()
         for machine in self.nodes.values():
             machine.destroy()
-        with self.task("restore onto new machines", INSTALL_STEPS + 1):
+        with self.task("restore onto new machines", INSTALL_STEPS + 2):
             self.count(self.desk, f"scp queue-1:/var/lib/raftdeck-backup/{backup.name} .")
             self.desk.receive(backup, "")
             options = f"--from {backup.name} --clients {self.folder}/certs --output restored"
             self.deploy(["queue-5", "queue-6", "queue-7"], "new.deb", options)
             self.folder = "restored"
+            self.raftdeck("release")
             self.load.start(self.program)
         self.raftdeck("resume load")
         self.expected_problems = set()
         assert "keep_finished_days = 30" in self.desk.path(self.file).read_text()
-        self.raftdeck("--cert restored/certs/client.backup.crt backup after.backup --require-complete")
+        self.raftdeck("--cert restored/certs/client.backup.crt backup after.backup")
 
     def let_the_timer_fire(self) -> Path:
         """Brings the night forward, and returns the backup that the timer takes."""

@@ -201,7 +201,7 @@ fn no_node_starts_after_an_interrupted_restore_and_the_next_one_succeeds() {
 }
 
 #[test]
-fn a_restore_tells_what_will_run_and_expire_and_a_hold_prevents_it() {
+fn a_restore_tells_what_will_run_and_expire_and_is_held_for_that() {
     let (home, mut old) = with_entries(0);
     finish_jobs(&mut old, 3);
     persist(&mut old, 6, 3);
@@ -221,9 +221,9 @@ fn a_restore_tells_what_will_run_and_expire_and_a_hold_prevents_it() {
             &start,
         );
         assert_eq!(
-            Vec::from_iter(forecasts.unwrap().into_values()),
+            Vec::from_iter(forecasts.unwrap().forecasts.into_values()),
             [RestoreForecast { due_jobs: 5, deleted_jobs, ..RestoreForecast::default() }]
         );
-        assert_eq!(open(&new, "new", 1).unwrap().machine.service().placement.is_held(), is_held);
+        assert!(open(&new, "new", 1).unwrap().machine.service().placement.is_held());
     }
 }

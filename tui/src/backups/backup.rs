@@ -5,7 +5,8 @@
 //!
 //! If there are several groups, they are copied in turn, each as of its own index.
 //!
-//! A degraded cluster is backed up as far as possible. A group without a quorum is copied from the replica with the
+//! A backup is complete, or it fails. With `--accept-data-loss`, a degraded cluster is backed up as far as possible. A
+//! group without a quorum is copied from the replica with the
 //! newest log, and a group without any replica is left out. If no replica is intact, corrupt jobs are left out, with or
 //! without a quorum. The file records these gaps, so that `restore` reports them too. An incomplete copy never replaces
 //! an existing file, since that may be the last complete backup.
@@ -68,17 +69,22 @@ const PART_TIMEOUT: Duration = Duration::from_secs(60);
 /// The name prefix of a *draft*: the temporary file that we write a backup to before renaming it.
 const DRAFT_PREFIX: &str = ".raftdeck-backup-";
 
+const NOT_COMPLETE: &str = "nothing was written, and --accept-data-loss saves what the nodes have";
+
 #[derive(Debug, Args)]
 pub struct Backup {
     /// File to write, or `-` for stdout; with --keep, a directory
     file: PathBuf,
-    /// Replace the file if it exists, unless the copy is incomplete or was made without a quorum
+    /// Replace the file if it exists, unless the copy is incomplete
     #[arg(long)]
     force: bool,
-    /// Fail and write nothing if the copy is incomplete or was made without a quorum
-    #[arg(long)]
+    /// Without a quorum or an intact replica, save what the nodes have, although acknowledged jobs may be missing
+    #[arg(long, conflicts_with_all = ["keep", "require_complete"])]
+    accept_data_loss: bool,
+    /// This is the default
+    #[arg(long, hide = true)]
     require_complete: bool,
-    /// Add a dated file to the directory, and keep this cluster's newest N backups; implies --require-complete
+    /// Add a dated file to the directory, and keep this cluster's newest N backups
     #[arg(long, value_name = "N", conflicts_with = "force", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
 }
@@ -169,8 +175,8 @@ async fn to_file(target: &Target, args: &Backup) -> Result<Stored, Failure> {
     // The draft is deleted on drop, so neither an error nor a signal leaves an incomplete file behind.
     let draft = if args.keep.is_some() { rotation::new_draft(&args.file) } else { new_draft(&args.file) };
     let mut draft = draft.with_context(|| name.clone())?;
-    let snapshot = signals.or("backup", copy_all(target, draft.as_file_mut(), &name)).await?;
-    let headers = verify(draft.as_file_mut(), args).with_context(|| name.clone())?;
+    let snapshot = signals.or("backup", copy_all(target, args, draft.as_file_mut(), &name)).await?;
+    let headers = verify(draft.as_file_mut(), args.accept_data_loss).with_context(|| name.clone())?;
     let series = args.keep.map(|keep| rotation::Series::new(&args.file, &headers[0].cluster_id, keep as usize));
     let path = series.as_ref().map_or_else(|| args.file.clone(), |series| series.path_at(now_ms()));
     persist_draft(draft, &path, &headers, args.force).with_context(|| name.clone())?;
@@ -190,8 +196,8 @@ async fn to_stdout(target: &Target, args: &Backup) -> Result<Stored, Failure> {
         return Err(Failure::Usage("a backup is binary: redirect stdout, or name a file".into()));
     }
     let mut file = tempfile::tempfile().with_context(no_temporary_file)?;
-    let snapshot = copy_all(target, &mut file, &no_temporary_file()).await?;
-    let headers = verify(&mut file, args)?;
+    let snapshot = copy_all(target, args, &mut file, &no_temporary_file()).await?;
+    let headers = verify(&mut file, args.accept_data_loss)?;
     file.rewind()?;
     // Other commands ignore a closed pipe. Here, that would report a truncated backup as a success.
     let mut stdout = io::stdout().lock();
@@ -286,20 +292,23 @@ pub(super) fn new_draft(file: &Path) -> anyhow::Result<NamedTempFile> {
     Ok(tempfile::Builder::new().prefix(DRAFT_PREFIX).tempfile_in(directory)?)
 }
 
-/// Verifies the copy by reading it as a restore would. Rejects an incomplete copy if `args` require a complete one.
-fn verify(file: &mut File, args: &Backup) -> anyhow::Result<Vec<BackupHeader>> {
+/// Verifies the copy by reading it as a restore would.
+pub(super) fn verify(file: &mut File, may_be_incomplete: bool) -> anyhow::Result<Vec<BackupHeader>> {
     file.rewind()?;
     let headers = backup::read(file, |_, _, _| Ok(()))?;
-    if let Some(defect) = first_defect(&headers)
-        && (args.require_complete || args.keep.is_some())
-    {
-        anyhow::bail!("{defect}; a complete backup is required, so nothing was written");
+    if !may_be_incomplete && let Some(defect) = first_defect(&headers) {
+        anyhow::bail!("{defect}; {NOT_COMPLETE}");
     }
     Ok(headers)
 }
 
 /// Syncs the draft and renames it to `path`. Only a complete copy may replace an existing file, and only with `force`.
-fn persist_draft(draft: NamedTempFile, path: &Path, headers: &[BackupHeader], force: bool) -> anyhow::Result<()> {
+pub(super) fn persist_draft(
+    draft: NamedTempFile,
+    path: &Path,
+    headers: &[BackupHeader],
+    force: bool,
+) -> anyhow::Result<()> {
     draft.as_file().sync_all()?;
     let defect = first_defect(headers);
     if let Some(defect) = &defect {
@@ -331,18 +340,21 @@ fn defect(header: &BackupHeader, group: u64) -> Option<String> {
 }
 
 /// Copies all groups into `file`, and returns the cluster's status at the start.
-async fn copy_all(target: &Target, file: &mut File, error_prefix: &str) -> Result<Snapshot, Failure> {
+async fn copy_all(target: &Target, args: &Backup, file: &mut File, error_prefix: &str) -> Result<Snapshot, Failure> {
     let snapshot = target.ask_with_timeout(STATUS_TIMEOUT).await.require_snapshot()?;
     let health = &snapshot.health;
     let space = SpaceCheck::new(file, &snapshot)?;
     let mut has_copy = false;
     for group in health.groups() {
         let target = Target { group: health.has_several_groups().then_some(group.id), ..target.clone() };
-        let timeout = if group.state >= State::NoQuorum { NO_QUORUM_TIMEOUT } else { CALL_TIMEOUT };
-        let is_copied = copy(&target, timeout, file, error_prefix, &space).await.map_err(|why| match target.group {
-            Some(group) => format!("group {}: {}", group.0, why.message()).into(),
-            None => why,
-        })?;
+        // A complete backup is worth waiting for an election.
+        let is_hurried = args.accept_data_loss && group.state >= State::NoQuorum;
+        let timeout = if is_hurried { NO_QUORUM_TIMEOUT } else { CALL_TIMEOUT };
+        let is_copied =
+            copy(&target, args, timeout, file, error_prefix, &space).await.map_err(|why| match target.group {
+                Some(group) => format!("group {}: {}", group.0, why.message()).into(),
+                None => why,
+            })?;
         if !is_copied {
             append_empty_group(&target, &snapshot, group.id, file)?;
         }
@@ -367,6 +379,7 @@ struct Source {
 /// Appends the copy of one group to `file`. Returns false if no node has a readable replica.
 async fn copy(
     target: &Target,
+    args: &Backup,
     quorum_timeout: Duration,
     file: &mut File,
     error_prefix: &str,
@@ -388,6 +401,9 @@ async fn copy(
             let Some(corrupt) = failures.iter().find(|failure| is_all_corrupt && failure.is_corrupt()) else {
                 return Err(all_sources_failed(&failures));
             };
+            if !args.accept_data_loss {
+                return Err(format!("no replica is intact ({}); {NOT_COMPLETE}", corrupt.text).into());
+            }
             target
                 .caller
                 .notify(&format!("no replica is intact, so this copy does without a quorum; {}", corrupt.text));
@@ -396,7 +412,8 @@ async fn copy(
         Err(ClientError::Refused { code: Code::PermissionDenied | Code::Unauthenticated, message }) => {
             return Err(message.into());
         }
-        Err(_) => {}
+        Err(_) if args.accept_data_loss => {}
+        Err(_) => return Err(format!("without a quorum, a backup may lack acknowledged jobs; {NOT_COMPLETE}").into()),
     }
     // There is no quorum or no intact replica, so fall back to the replica with the newest log.
     let sources = sources_without_quorum(&target.ask_with_timeout(STATUS_TIMEOUT).await.require_snapshot()?);

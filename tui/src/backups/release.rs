@@ -1,5 +1,5 @@
-//! `release`: ends the hold on a cluster that was restored with `--hold`. While held, a cluster runs no jobs or
-//! schedules and deletes nothing, so that an operator can inspect it.
+//! `release`: ends the hold on a restored cluster. While held, a cluster runs no jobs or schedules and deletes nothing,
+//! so that it does not repeat the work of the old one, and an operator can inspect it.
 
 use clap::Args;
 use raftdeck_admin::{

@@ -11,7 +11,6 @@ mod origin;
 mod settings;
 
 use std::{
-    collections::BTreeMap,
     fs::File,
     io::{self, IsTerminal as _},
     path::{Path, PathBuf},
@@ -32,7 +31,7 @@ use raftdeck_admin::{
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_replica::storage::{
     BACKUP, Directory, Files as _, Identity, RestoreForecast, StorageError,
-    rescue::restore,
+    rescue::restore::{self, Restored},
     snapshot::backup::{self, BackupError},
 };
 use raftdeck_shared::{
@@ -68,7 +67,7 @@ pub struct Restore {
     /// Restore without the TLS, retention and handlers of the cluster that was backed up
     #[arg(long)]
     drop_settings: bool,
-    /// Put the cluster on hold for inspection: nothing is claimed, scheduled or deleted until `raftdeck release`
+    /// Delete no finished job until `raftdeck release`. A backup with unfinished jobs or schedules is always held
     #[arg(long)]
     hold: bool,
 }
@@ -181,7 +180,7 @@ struct RestoreReport<'a> {
     deleted_jobs: u64,
 }
 
-async fn write(checked: &Checked, is_held: bool) -> Result<Outcome, Failure> {
+async fn write(checked: &Checked, hold: bool) -> Result<Outcome, Failure> {
     let Checked { headers, notes, from_etcd, start, .. } = checked;
     let plan = checked.plan.clone();
     let backup = checked.backup.clone();
@@ -189,14 +188,17 @@ async fn write(checked: &Checked, is_held: bool) -> Result<Outcome, Failure> {
     let names: Vec<String> = plan.nodes.iter().map(|(node, _)| node.name.clone()).collect();
     let cluster = plan.file.cluster_id.clone();
     let cluster_dir = plan.cluster_dir.clone();
-    let forecasts = blocking("the state is written for each node", move || plan.execute(&backup, is_held)).await?;
+    let Restored { is_held, forecasts } =
+        blocking("the state is written for each node", move || plan.execute(&backup, hold)).await?;
     let forecast = forecasts.values().copied().fold(RestoreForecast::default(), RestoreForecast::plus);
     let index = super::backup::source_index(header);
     let jobs = headers.iter().map(|header| header.jobs).sum::<u64>();
     let (gaps, mut lines) = gaps(headers);
     lines.extend(notes.iter().map(|note| format!("\n{note}")));
     if is_held {
-        lines += "\nheld: nothing is claimed, scheduled or deleted until you run `raftdeck release`";
+        let dir_option = cluster_dir.as_ref().map(|dir| format!(" --dir {}", shell_path(dir))).unwrap_or_default();
+        lines +=
+            &format!("\nheld: nothing is claimed, scheduled or deleted until you run `raftdeck release{dir_option}`");
     }
     if forecast != RestoreForecast::default() {
         lines += &forecast_line(forecast, is_held, forecasts.len() == headers.len());
@@ -395,8 +397,8 @@ impl Plan {
     }
 
     /// Prepares all data directories or none. Writes the cluster file last, since `up` starts nothing without it.
-    fn execute(&self, backup: &Path, is_held: bool) -> Result<BTreeMap<GroupId, RestoreForecast>, String> {
-        let mut forecasts = BTreeMap::new();
+    fn execute(&self, backup: &Path, is_held: bool) -> Result<Restored, String> {
+        let mut all = Restored::default();
         let failed = |data: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", data.display());
         let founders = self.nodes.iter().map(|(node, _)| restore::founders(&self.file, node.id));
         let founders = founders.collect::<Result<Vec<_>, _>>().map_err(|refusal| refusal.to_string())?;
@@ -409,7 +411,10 @@ impl Plan {
                 .map_err(Into::into)
                 .and_then(|file| restore::restore(&directories[index], &identity, &founders[index], file, &start));
             match restored {
-                Ok(node_forecasts) => forecasts.extend(node_forecasts),
+                Ok(Restored { is_held, forecasts }) => {
+                    all.is_held = is_held;
+                    all.forecasts.extend(forecasts);
+                }
                 Err(error) => {
                     directories[..index].iter().for_each(Directory::clear);
                     return Err(failed(data, &error));
@@ -421,11 +426,9 @@ impl Plan {
         }
         match &self.cluster_dir {
             Some(dir) if ClusterDirectory::open(dir).map_or(true, |cluster_dir| cluster_dir.file != self.file) => {
-                ClusterDirectory::create(dir, &self.file)
-                    .map(|_| forecasts)
-                    .map_err(|e| failed(&dir.join(CLUSTER_FILE), &e))
+                ClusterDirectory::create(dir, &self.file).map(|_| all).map_err(|e| failed(&dir.join(CLUSTER_FILE), &e))
             }
-            Some(_) | None => Ok(forecasts),
+            Some(_) | None => Ok(all),
         }
     }
 }

@@ -392,7 +392,7 @@ const DESCRIPTIONS: &[Description] = &[
         kind: Kind::Held,
         name: "held",
         severity: Severity::Warning,
-        hint: "release it",
+        hint: "raftdeck release",
         advice: "when this cluster is to take over the work, run `raftdeck release`",
     },
     Description {

@@ -110,6 +110,11 @@ pub struct LiveSummary {
 }
 
 impl LiveSummary {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.counts.is_empty()
+    }
+
     /// Adds a job, and returns its digest.
     pub fn add(&mut self, job: &Job) -> u64 {
         let digest = job.digest();

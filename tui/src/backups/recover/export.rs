@@ -24,7 +24,7 @@ use raftdeck_text::{count, now_ms};
 use serde::Serialize;
 
 use crate::backups::{
-    backup::{gaps, new_draft},
+    backup::{gaps, new_draft, persist_draft, verify},
     salvage::{GroupReport, IDS_SHOWN, LossReport, loss_lines},
 };
 
@@ -130,9 +130,9 @@ pub(super) fn run(export: &Export, to: Option<&Path>) -> Result<Outcome, Failure
     }
     let has_data = headers.iter().any(|header| header.source() == BackupSource::Replica);
     let written = if has_data { to } else { None };
-    if let Some((draft, to)) = draft.zip(written) {
-        draft.as_file().sync_all()?;
-        draft.persist_noclobber(to).with_context(|| to.display().to_string())?;
+    if let Some((mut draft, to)) = draft.zip(written) {
+        let stored = verify(draft.as_file_mut(), true).and_then(|headers| persist_draft(draft, to, &headers, false));
+        stored.with_context(|| to.display().to_string())?;
     }
     let (set_aside, mut text): (Vec<_>, Vec<_>) = rows.into_iter().map(|row| (row.report, row.text)).unzip();
     text.push(match written {

@@ -6,7 +6,7 @@ use raftdeck_admin::{certificates, launch::ports};
 use raftdeck_platform::resources::{free_space, memory};
 use raftdeck_replica::config::ConfigSources;
 use raftdeck_shared::{
-    cluster::{ClusterFile, Handler, JobSettings, NodeEntry, RetentionScope, Text, Timing, TlsSettings},
+    cluster::{ClusterFile, Handler, JobSettings, NodeEntry, RetentionScope, Text, Timing, TlsSettings, origin_of},
     plain::plain,
     wire::{BackupHeader, MB},
 };
@@ -207,6 +207,7 @@ pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile, has_users: 
 fn machine_settings(file: &ClusterFile) -> BTreeSet<&'static str> {
     let tls = file.tls.as_ref();
     let settings = [
+        ("allow_plaintext", file.allow_plaintext && tls.is_none()),
         ("cpu.threads", file.cpu.threads.is_some()),
         ("http_hosts", !file.http_hosts.is_empty()),
         ("tls.etcd_allow_1_2", tls.is_some_and(|tls| tls.etcd_allow_1_2)),
@@ -219,25 +220,21 @@ fn labels(file: &ClusterFile) -> BTreeSet<&String> {
     file.nodes.iter().flat_map(|node| node.labels.keys()).collect()
 }
 
-/// Describes what a handler does. Leaves out the credentials in a proxy URL.
+/// Describes what a handler does. Leaves out the values and the parts of URLs that may be secrets.
 fn action(handler: &Handler) -> String {
     let Handler { command, url, secret_file, proxy, user, working_directory, env, headers, .. } = handler;
     let mut text = match url {
-        Some(url) => format!("posts to {url}"),
+        Some(url) => format!("posts to {}", origin_of(url)),
         None if handler.external => "external".to_owned(),
         None => format!("runs {}", shell_line(command)),
     };
     text.extend(user.iter().map(|user| format!(" as {user}")));
     text.extend(working_directory.iter().map(|directory| format!(" in {}", directory.display())));
-    text.extend(
-        proxy
-            .iter()
-            .filter_map(|proxy| Some(format!(", through {}", proxy.rsplit('@').next().filter(|at| !at.is_empty())?))),
-    );
+    text.extend(proxy.iter().filter(|proxy| !proxy.is_empty()).map(|proxy| format!(", through {}", origin_of(proxy))));
     text.extend(secret_file.iter().map(|file| format!(", signed with {}", file.display())));
     text.extend(env.iter().chain(headers).map(|(name, value)| match value {
         Text::InFile { file } => format!(", with {name} from {}", file.display()),
-        Text::Given(value) => format!(", with {name}={value}"),
+        Text::Given(_) => format!(", with {name}"),
     }));
     text
 }

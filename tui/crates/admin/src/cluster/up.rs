@@ -6,6 +6,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use clap::Args;
@@ -15,6 +16,7 @@ use raftdeck_shared::{
     cluster::{Address, ClusterFile, GroupSettings, Handler, NODES_MAX, NodeEntry, Timing, TlsSettings},
     groups::GROUPS_MAX,
     ids::NodeId,
+    wire::EndHoldRequest,
 };
 use raftdeck_text::{count, duration, shell_line, shell_path};
 use serde::Serialize;
@@ -35,6 +37,9 @@ use crate::{
 
 /// Five nodes tolerate two failures.
 const NODES_DEFAULT: u8 = 5;
+
+/// How long to wait for the leader to say whether the cluster is held.
+const HOLD_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, Args)]
 pub struct Up {
@@ -184,11 +189,18 @@ async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<Outcome,
     for node in removed_but_running(&directory, &snapshot) {
         text += &format!("{node} runs but is not a member of the cluster: `raftdeck remove {node}` stops it\n");
     }
-    text += &format!("\n{}", next_steps(&directory, &dir, stopped_nodes.len()));
+    text += &format!("\n{}", next_steps(&directory, &dir, stopped_nodes.len(), is_held(&directory).await));
     let names = |nodes: &[&NodeEntry]| nodes.iter().map(|node| node.name.clone()).collect();
     let leader = snapshot.leader().map(|leader| snapshot.name(leader.id()));
     let dir = directory.dir.display().to_string();
     Ok(Outcome::new(&UpReport { dir, started: names(&stopped_nodes), running: names(&running), leader }, text))
+}
+
+/// Returns whether the cluster was restored, and waits to be released.
+async fn is_held(directory: &ClusterDirectory) -> bool {
+    let Ok(client) = Target::of_directory(directory).client() else { return false };
+    let trial = client.end_hold(EndHoldRequest { trial: true }, HOLD_TIMEOUT).await;
+    trial.is_ok_and(|reply| reply.was_held)
 }
 
 /// Returns the nodes that still run although the cluster has removed them. This happens if nobody waited for a removal
@@ -403,14 +415,18 @@ fn dry_run(
 }
 
 /// Formats the closing message of `up`: how many nodes were started, and some commands to try next.
-fn next_steps(directory: &ClusterDirectory, dir: &Path, started: usize) -> String {
+fn next_steps(directory: &ClusterDirectory, dir: &Path, started: usize, is_held: bool) -> String {
     let summary =
         if started == 0 { "already running".to_owned() } else { format!("{} started", count(started, "node")) };
     let tab = directory.file.nodes.iter().find_map(|node| directory.tab(node));
     let attach = tab.and_then(|tab| tab.terminal.attach()).map(|attach| format!("  {attach}    show the nodes"));
     let dir_option = if dir == Path::new(DEFAULT_DIR) { String::new() } else { format!(" --dir {}", shell_path(dir)) };
     let lines = std::iter::once(format!("{summary} in {}", directory.dir.display())).chain(attach).chain([
-        format!("  raftdeck{dir_option} submit echo hello --wait    run a job"),
+        if is_held {
+            format!("  raftdeck{dir_option} release    end the hold since the restore, and run the jobs")
+        } else {
+            format!("  raftdeck{dir_option} submit echo hello --wait    run a job")
+        },
         format!("  raftdeck{dir_option}    open the console"),
         format!("  raftdeck{dir_option} down    stop the nodes"),
     ]);

@@ -17,7 +17,7 @@ use raftdeck_placement::Refusal;
 use raftdeck_raft::{Damage, GroupId, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
 use raftdeck_shared::{
     cluster::{ClusterFile, ClusterSettings, JobSettings, RetentionScope},
-    wire::BackupSource,
+    wire::{BackupHeader, BackupSource},
 };
 
 use super::{
@@ -41,6 +41,7 @@ use crate::{
             self,
             backup::{self, BackupError},
         },
+        sqlite::close,
         startup::{
             open_for_restore, open_groups,
             opened::{OpenedGroup, OpenedNode},
@@ -56,13 +57,22 @@ pub const SKIPPED: u64 = 1_000_000_000;
 /// How a restored cluster is to start.
 #[derive(Clone, Debug, Default)]
 pub struct Start {
-    /// Whether the cluster starts *on hold*: no job runs or expires until an operator releases the hold.
+    /// Whether the cluster starts *on hold*: no job runs or expires until an operator releases the hold. It always does
+    /// if the backup has unfinished jobs or schedules, since the old cluster may have run those, or may still do so.
     pub is_held: bool,
     /// The retention settings and the time for the [`RestoreForecast`].
     pub keep: JobSettings,
     pub now_ms: u64,
     /// The size limit for one group's finished jobs, from `keep_finished_mb` or else from the disk size.
     pub finished_bytes_max: Option<u64>,
+}
+
+/// How a restored node will start.
+#[derive(Clone, Debug, Default)]
+pub struct Restored {
+    pub is_held: bool,
+    /// The forecast for each of its groups.
+    pub forecasts: BTreeMap<GroupId, RestoreForecast>,
 }
 
 /// A summary of the data directory of a cluster's only surviving node.
@@ -94,9 +104,8 @@ pub fn founders(cluster: &ClusterFile, node: NodeId) -> Result<Vec<Membership>, 
     Ok(table.groups().keys().map(|group| bootstrap::founders(&table, *group, node)).collect())
 }
 
-/// Prepares a new directory for one of the [`founders`] of a new cluster, and returns the forecast for each of its
-/// groups. All founders must restore the same backup. The backup must have as many groups as the new cluster, unless it
-/// was made from an etcd snapshot.
+/// Prepares a new directory for one of the [`founders`] of a new cluster. All founders must restore the same backup.
+/// The backup must have as many groups as the new cluster, unless it was made from an etcd snapshot.
 ///
 /// # Errors
 /// The directory has data, the backup is damaged, or the disk fails. What was written is removed.
@@ -106,7 +115,7 @@ pub fn restore(
     founders: &[Membership],
     file: impl Read,
     start: &Start,
-) -> Result<BTreeMap<GroupId, RestoreForecast>, BackupError> {
+) -> Result<Restored, BackupError> {
     if !directory.is_new()? {
         return Err(BackupError::NotNew);
     }
@@ -116,9 +125,9 @@ pub fn restore(
     directory.remove_data();
     drop(lock);
     let opened = open_for_restore(directory, founders.len(), identity, usize::MAX)?;
-    let forecasts = restore_groups(directory, opened, founders, file, start).inspect_err(|_| directory.clear())?;
+    let restored = restore_groups(directory, opened, founders, file, start).inspect_err(|_| directory.clear())?;
     directory.remove(RESTORING).map_err(io)?;
-    Ok(forecasts)
+    Ok(restored)
 }
 
 /// Unpacks the backup, and starts each group of which this node is a founder.
@@ -128,34 +137,63 @@ fn restore_groups(
     founders: &[Membership],
     file: impl Read,
     start: &Start,
-) -> Result<BTreeMap<GroupId, RestoreForecast>, BackupError> {
-    let io = StorageError::io(STATE);
+) -> Result<Restored, BackupError> {
     let members = |group: GroupId| founders.get(group.position()).filter(|members| !members.voters.is_empty());
-    let headers = backup::read(file, |group, at, chunk| match members(group) {
-        Some(_) => GroupFiles { files, group }.write_at(INSTALLING, at, chunk).map_err(&io),
-        None => Ok(()),
-    })?;
-    RestoredFrom::new(&headers, start.is_held).write(files)?;
+    let (headers, is_held) = unpack(files, file, start.is_held, |group| members(group).is_some())?;
+    RestoredFrom::new(&headers, is_held).write(files)?;
     if headers[0].source() == BackupSource::Etcd {
         // Skip no ids: clients rely on etcd's revisions, and know none of our ids. Other groups bootstrap as usual.
         let term = install_backup_state(&GroupFiles { files, group: GroupId::FIRST }, &mut opened.groups[0])?;
-        recovery::set_hold(&mut opened.groups[0].machine, start.is_held);
+        recovery::set_hold(&mut opened.groups[0].machine, is_held);
         begin_at_state(&mut opened, GroupId::FIRST, term, founders[0].clone())?;
-        return Ok(BTreeMap::new());
+        return Ok(Restored { is_held, forecasts: BTreeMap::new() });
     }
     let indexes: Vec<u64> = headers.iter().map(|header| header.index).collect();
     let mut forecasts = BTreeMap::new();
     // Group 1 comes last, because the cluster cannot start without it.
     for group in (1..=founders.len() as u64).rev().map(GroupId) {
         let Some(members) = members(group) else { continue };
-        restore_group(&GroupFiles { files, group }, &mut opened, (group, &indexes), members.clone(), start.is_held)?;
+        restore_group(&GroupFiles { files, group }, &mut opened, (group, &indexes), members.clone(), is_held)?;
         let own = &opened.groups[group.position()];
         forecasts.insert(
             group,
             RestoreForecast::of(&own.state, &own.machine, &start.keep, start.finished_bytes_max, start.now_ms)?,
         );
     }
-    Ok(forecasts)
+    Ok(Restored { is_held, forecasts })
+}
+
+/// Writes the database of each of our own groups to its file [`INSTALLING`]. Returns the headers, and whether the
+/// cluster is held. All founders must agree on that, so we also look into the other groups until we have found work.
+fn unpack(
+    files: &dyn Files,
+    file: impl Read,
+    mut is_held: bool,
+    is_own: impl Fn(GroupId) -> bool,
+) -> Result<(Vec<BackupHeader>, bool), BackupError> {
+    let io = StorageError::io(STATE);
+    let inspect = |group: GroupId, is_held: &mut bool| {
+        let files = GroupFiles { files, group };
+        if !*is_held {
+            let conn = files.connect(INSTALLING)?;
+            *is_held = state::store::check(&conn)?.has_work;
+            close(conn)?;
+        }
+        if is_own(group) { Ok(()) } else { remove(&files, INSTALLING) }
+    };
+    let mut current = GroupId::FIRST;
+    let headers = backup::read(file, |group, at, chunk| {
+        if group != current {
+            inspect(current, &mut is_held)?;
+            current = group;
+        }
+        if is_held && !is_own(group) {
+            return Ok(());
+        }
+        GroupFiles { files, group }.write_at(INSTALLING, at, chunk).map_err(&io)
+    })?;
+    inspect(current, &mut is_held)?;
+    Ok((headers, is_held))
 }
 
 /// Starts a group from the backup database in the file [`INSTALLING`]. `indexes` holds each group's last index in the

@@ -188,6 +188,8 @@ pub(crate) struct Checked {
     pub(crate) applied: Index,
     pub(crate) voters: usize,
     pub(crate) users: usize,
+    /// Whether there are unfinished jobs or schedules.
+    pub(crate) has_work: bool,
     pub(crate) log_format: LogFormat,
 }
 
@@ -204,7 +206,8 @@ pub(crate) fn check(conn: &Connection) -> Result<Checked, StorageError> {
     checked.map_err(|e| StorageError::Corrupt(format!("{STATE}: {e}")))?;
     let voters = position.map_or(0, |position| position.start.membership.voters.len());
     let users = machine.service().users.iter().count();
-    Ok(Checked { applied: Index(applied), voters, users, log_format: machine.format() })
+    let has_work = !live.is_empty() || machine.service().jobs.schedules_after("").next().is_some();
+    Ok(Checked { applied: Index(applied), voters, users, has_work, log_format: machine.format() })
 }
 
 /// The *head* of a database: the contents of its rows `meta` and `position`.
