@@ -146,6 +146,9 @@ impl Reloader {
             let message = format!("cluster_id is {:?}, expected {:?}", file.cluster_id, self.started_with.cluster_id);
             return Err(ClusterFileError::at_setting(&self.source.path, &["cluster_id"], message));
         }
+        if self.source.node.is_some() {
+            file.check_group_count(&self.source.path, self.started_with.groups.count)?;
+        }
         if let Some(name) = raftdeck_executor::unenforceable(&file.handlers, HAS_PRLIMIT) {
             let message = format!("handler {name}: limits need prlimit, which only Linux has");
             return Err(ClusterFileError::at_setting(&self.source.path, &["handlers", name], message));

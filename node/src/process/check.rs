@@ -1,12 +1,19 @@
-//! `raftdeck-node check`: validates a cluster file, and checks that this machine has everything the file needs.
+//! `raftdeck-node check`: validates a cluster file, and checks that this machine has everything the file needs, and
+//! that the file suits its cluster if that is running.
 
-use std::path::Path;
+use std::{future::ready, path::Path, time::Duration};
 
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use raftdeck_executor;
 use raftdeck_shared::{
     certificate::{AUTHORITIES, Certificate, Files, read_authorities},
+    client::{self, Credentials},
     cluster::{ClusterFile, ClusterFileError, Handler, NodeEntry},
+    wire::StatusRequest,
 };
+use tokio::time::timeout;
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What to do if a program, file or certificate is missing on this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +25,7 @@ pub(crate) enum Missing {
 }
 
 /// Prints any errors and returns the exit status: 0 if there are none, 2 if the file is unreadable, otherwise 1.
-pub(crate) fn run(path: &Path, node: Option<&str>, missing: Missing) -> i32 {
+pub(crate) async fn run(path: &Path, node: Option<&str>, missing: Missing) -> i32 {
     let errors = match ClusterFile::check_all(path) {
         Ok(mut file) => {
             file.handlers.values_mut().for_each(|handler| handler.resolve_command(path));
@@ -32,14 +39,21 @@ pub(crate) fn run(path: &Path, node: Option<&str>, missing: Missing) -> i32 {
                 ]
                 .concat()
             };
-            match missing {
+            let mut errors = match missing {
                 Missing::Ignore => Vec::new(),
                 Missing::Warn => {
                     warn(&check_machine());
                     Vec::new()
                 }
                 Missing::Fail => check_machine(),
+            };
+            if missing != Missing::Ignore
+                && let Some(groups) = running_groups(path, &file).await
+                && let Err(error) = file.check_group_count(path, groups)
+            {
+                errors.push(error.to_string());
             }
+            errors
         }
         Err(errors) => errors.iter().map(ToString::to_string).collect(),
     };
@@ -49,6 +63,26 @@ pub(crate) fn run(path: &Path, node: Option<&str>, missing: Missing) -> i32 {
     }
     errors.iter().for_each(|error| eprintln!("{error}"));
     if path.is_file() && std::fs::File::open(path).is_ok() { 1 } else { 2 }
+}
+
+/// Returns how many groups the cluster of this file has, if one of its nodes is running and answers us.
+async fn running_groups(path: &Path, file: &ClusterFile) -> Option<usize> {
+    let credentials = match &file.tls {
+        // Any node's certificate may ask for a status.
+        Some(tls) => {
+            let mut all = file.nodes.iter().map(|node| Files::of_running_node(&tls.folder(path), &node.name));
+            Credentials::new(&all.find_map(|files| Certificate::load(&files).ok())?)
+        }
+        None => Credentials::None,
+    };
+    let credentials = credentials.for_cluster(&file.cluster_id);
+    let ask = async |node: &NodeEntry| {
+        let channel = credentials.channel(&node.api.to_string()).ok()?;
+        let status = client::admin(channel).status(StatusRequest::default()).await.ok()?.into_inner();
+        Some(status.groups.len().max(1))
+    };
+    let mut answers = FuturesUnordered::from_iter(file.nodes.iter().map(ask)).filter_map(ready);
+    timeout(ANSWER_TIMEOUT, answers.next()).await.ok().flatten()
 }
 
 fn warn(warnings: &[String]) {

@@ -48,7 +48,7 @@ enum Tool {
         /// Require this node's certificate; implies --machine
         #[arg(long)]
         node: Option<String>,
-        /// Validate only the file; skip the checks of this machine
+        /// Validate only the file; skip the checks of this machine and of the running cluster
         #[arg(long, conflicts_with_all = ["node", "machine"])]
         file_only: bool,
     },
@@ -142,7 +142,7 @@ pub async fn main() {
             } else {
                 Missing::Warn
             };
-            check::run(&file, node.as_deref(), missing)
+            check::run(&file, node.as_deref(), missing).await
         }
         Some(Tool::Health(which)) => health(&which, &given).await,
         Some(Tool::Reload(reload)) => reload.run().await,
