@@ -2,13 +2,17 @@
 
 use std::{env, path::Path};
 
-use raftdeck_admin::{failure::Failure, launch::keeper, signals::Signals};
+use raftdeck_admin::{failure::Failure, keys::watcher, launch::keeper, signals::Signals};
 
 /// Runs the internal command given on the command line. Returns `None` if there isn't one.
 pub(crate) fn run() -> Option<Result<(), Failure>> {
     let arguments = Vec::from_iter(env::args_os().skip(1));
     match &arguments[..] {
         [command, home] if command == keeper::COMMAND => Some(block_on(keeper::keep(Path::new(home)))),
+        [command] if command == watcher::COMMAND => {
+            watcher::run();
+            Some(Ok(()))
+        }
         [command] if command == "idle" => Some(block_on(idle())),
         _ => None,
     }

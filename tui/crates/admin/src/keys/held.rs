@@ -2,6 +2,7 @@
 //!
 //! The key is attached to a lease, which we renew while the command runs. If renewal fails for a whole TTL, someone
 //! else may have taken over, so we kill the command and all its descendants. We do the same if the key is deleted.
+//! If this process is killed, its [watcher](super::watcher) does it.
 
 use std::{ffi::OsString, time::Duration};
 
@@ -14,10 +15,11 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+use super::watcher::Watcher;
 use crate::{
     connect::Target,
     failure::{Failure, print_to_stderr},
-    launch::process::Process,
+    launch::process::{Process, kill_with_descendants, with_descendants},
     signals::Signals,
 };
 
@@ -101,26 +103,36 @@ fn holders(keys: &[KeyValue]) -> String {
 /// process group, because it could then not read from the terminal.
 struct RunningCommand {
     child: Child,
-    /// The processes that we sent SIGTERM. We remember them because descendants cannot be found once the command has
-    /// exited.
-    terminated: Vec<Process>,
+    /// The command, and the processes that we sent SIGTERM. We remember those because descendants cannot be found once
+    /// the command has exited.
+    processes: Vec<Process>,
+    watcher: Watcher,
 }
 
 impl RunningCommand {
     fn start(command: &[OsString], token: i64) -> Result<RunningCommand, Failure> {
+        let watcher = Watcher::start().map_err(|error| format!("cannot start the watcher of the command: {error}"))?;
         let child = Command::new(&command[0]).args(&command[1..]).env("FENCE_TOKEN", token.to_string()).spawn();
         let child = child.map_err(|error| format!("{}: {error}", command[0].display()))?;
-        Ok(RunningCommand { child, terminated: Vec::new() })
+        let own = Vec::from_iter(child.id().and_then(Process::of));
+        let mut running = RunningCommand { child, processes: Vec::new(), watcher };
+        running.remember(own);
+        Ok(running)
+    }
+
+    fn remember(&mut self, processes: Vec<Process>) {
+        processes.iter().for_each(|process| self.watcher.watch(process));
+        self.processes = processes;
     }
 
     /// Sends SIGTERM to the command and its descendants, and waits up to [`GRACE`] for them to exit.
     async fn stop(&mut self) {
-        self.terminated = with_descendants(self.child.id());
-        self.terminated.iter().for_each(Process::terminate);
+        self.remember(with_descendants(&self.processes));
+        self.processes.iter().for_each(Process::terminate);
         let all_ended = async {
             let _ = self.child.wait().await;
             // A shell exits immediately, while the program that it started may still be cleaning up.
-            while self.terminated.iter().any(Process::is_alive) {
+            while self.processes.iter().any(Process::is_alive) {
                 sleep(POLL_EVERY).await;
             }
         };
@@ -130,11 +142,6 @@ impl RunningCommand {
 
 impl Drop for RunningCommand {
     fn drop(&mut self) {
-        let survivors = self.terminated.iter().filter(|process| process.is_alive()).map(|process| process.pid);
-        with_descendants(survivors.chain(self.child.id())).iter().for_each(Process::kill);
+        kill_with_descendants(&self.processes);
     }
-}
-
-fn with_descendants(pids: impl IntoIterator<Item = u32>) -> Vec<Process> {
-    raftdeck_shared::system::with_descendants(pids).into_iter().filter_map(Process::of).collect()
 }

@@ -12,6 +12,7 @@ pub mod register;
 pub mod revoke;
 pub mod rows;
 pub mod services;
+pub mod watcher;
 pub mod watches;
 
 use clap::Args;

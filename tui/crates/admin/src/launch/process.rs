@@ -23,6 +23,8 @@ pub use raftdeck_shared::system::program;
 /// How often to check whether a process has exited. We must poll, since it need not be our child.
 const POLL_EVERY: Duration = Duration::from_millis(10);
 
+const STOP_ROUNDS_MAX: usize = 10;
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Process {
     pub pid: u32,
@@ -87,6 +89,28 @@ impl FromStr for Process {
         let (pid, started) = text.trim().split_once(' ').ok_or(())?;
         Ok(Process { pid: pid.parse().map_err(|_| ())?, started: started.to_owned() })
     }
+}
+
+/// Returns those of the processes that still run, and all their descendants.
+pub fn with_descendants(processes: &[Process]) -> Vec<Process> {
+    let pids = processes.iter().filter(|process| process.is_alive()).map(|process| process.pid);
+    system::with_descendants(pids).into_iter().filter_map(Process::of).collect()
+}
+
+/// Kills processes and all their descendants. Stops them first, or a child that is started meanwhile would escape.
+pub fn kill_with_descendants(processes: &[Process]) {
+    let mut stopped: Vec<Process> = Vec::new();
+    // Processes of another user cannot be stopped, and may start new ones for ever.
+    for _ in 0..STOP_ROUNDS_MAX {
+        let mut found = with_descendants(processes);
+        found.retain(|process| !stopped.contains(process));
+        if found.is_empty() {
+            break;
+        }
+        found.iter().for_each(|process| process.signal(Signal::STOP));
+        stopped.extend(found);
+    }
+    stopped.iter().for_each(Process::kill);
 }
 
 /// Starts a program that outlives this one, without stdin and with its output appended to `log`. It gets its own
