@@ -90,7 +90,7 @@ pub(super) fn check_celery_tasks(op: &Op, file: &ClusterFile) -> Result<(), Inva
     let is_task_for_nodes = |(job, options): &&(NewJob, Vec<JobOption>)| {
         options.contains(&JobOption::UnknownHandler)
             && file.handlers.get(job.handler.as_str()).is_some_and(|handler| !handler.external)
-            && job.payload.windows(CELERY_PROPERTY.len()).any(|part| part == CELERY_PROPERTY)
+            && job.payload.to_bytes().windows(CELERY_PROPERTY.len()).any(|part| part == CELERY_PROPERTY)
     };
     let Some((job, _)) = submit.jobs.iter().find(is_task_for_nodes) else { return Ok(()) };
     Err(Invalid {
