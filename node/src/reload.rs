@@ -4,8 +4,10 @@
 
 use std::{
     collections::BTreeSet,
+    fs,
     path::PathBuf,
     sync::{Arc, Mutex},
+    time::{Duration, UNIX_EPOCH},
 };
 
 use raftdeck_replica::config::{ConfigSources, Reference};
@@ -15,11 +17,18 @@ use raftdeck_shared::{
     task,
     wire::ReloadReply,
 };
+use raftdeck_types::duration::millis;
 use serde_json::Value;
-use tokio::sync::{Notify, watch};
+use tokio::{
+    sync::{Notify, watch},
+    time::timeout,
+};
 use tracing::{error, info, warn};
 
 use crate::access::Tls;
+
+/// How often we look for changes to the file that need a restart.
+const FILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Where a process reads its settings from.
 #[derive(Clone, Debug, Default)]
@@ -62,6 +71,7 @@ pub struct Reloader {
     /// Serialises reloads, so that an older file never replaces a newer one.
     turn: Arc<tokio::sync::Mutex<()>>,
     error: Mutex<Option<String>>,
+    needs_restart: Mutex<Vec<String>>,
 }
 
 impl Reloader {
@@ -72,7 +82,16 @@ impl Reloader {
         config: Option<watch::Sender<ConfigSources>>,
     ) -> Arc<Reloader> {
         let started_with = Arc::clone(&current.borrow());
-        Arc::new(Reloader { source, started_with, current, tls, config, turn: Arc::default(), error: Mutex::default() })
+        Arc::new(Reloader {
+            source,
+            started_with,
+            current,
+            tls,
+            config,
+            turn: Arc::default(),
+            error: Mutex::default(),
+            needs_restart: Mutex::default(),
+        })
     }
 
     /// Returns the error from the last reload of the cluster file or certificates, if it failed.
@@ -81,11 +100,35 @@ impl Reloader {
         error.or_else(|| self.tls.as_ref()?.error())
     }
 
-    /// Reloads on every SIGHUP. Never returns.
+    /// Returns the settings that have changed in the file, and that only a restart applies.
+    pub(crate) fn needs_restart(&self) -> Vec<String> {
+        self.needs_restart.lock().expect("no holder panics").clone()
+    }
+
+    /// Returns the end of the certificate in use, or 0 without TLS.
+    pub(crate) fn certificate_expires_ms(&self) -> u64 {
+        self.tls.as_ref().map_or(0, |tls| millis(tls.expires().duration_since(UNIX_EPOCH).unwrap_or_default()))
+    }
+
+    /// Reloads on every SIGHUP. In between, keeps [`Reloader::needs_restart`] up to date. Never returns.
     pub(crate) async fn follow_signals(self: Arc<Self>) {
+        let mut modified = None;
         loop {
-            self.source.reload.notified().await;
-            let _ = Arc::clone(&self).reload().await; // The outcome has already been logged.
+            if timeout(FILE_POLL_INTERVAL, self.source.reload.notified()).await.is_ok() {
+                let _ = Arc::clone(&self).reload().await; // The outcome has already been logged.
+            }
+            let reloader = Arc::clone(&self);
+            let compare = move || {
+                let now = fs::metadata(&reloader.source.path).and_then(|file| file.modified()).ok();
+                if now != modified
+                    && let Ok(file) = reloader.read()
+                {
+                    *reloader.needs_restart.lock().expect("no holder panics") =
+                        needs_restart(&reloader.started_with, &file);
+                }
+                now
+            };
+            modified = task::spawn_blocking(compare).await.unwrap_or_default();
         }
     }
 
@@ -119,6 +162,7 @@ impl Reloader {
         // Report what changed, and which changes have not taken effect yet.
         let mut reply =
             ReloadReply { needs_restart: needs_restart(&self.started_with, &file), ..ReloadReply::default() };
+        self.needs_restart.lock().expect("no holder panics").clone_from(&reply.needs_restart);
         for (name, handler) in &file.handlers {
             match before.handlers.get(name) {
                 None => reply.added.push(name.clone()),

@@ -25,6 +25,7 @@ fn main() -> ExitCode {
     let builder = tonic_prost_build::configure()
         .bytes(".")
         .btree_map(".raftdeck.v1.BulkReply")
+        .btree_map(".raftdeck.v1.NodeStatus")
         .emit_rerun_if_changed(false)
         .out_dir(&out);
     recorded(builder.codec_path("crate::codec::Codec"), &set).compile_fds(set.clone()).expect("code generation");
@@ -62,6 +63,9 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
         ("RecoverRequest.log_node", "Option::is_none"),
         ("NodeStatus.clock", "Option::is_none"),
         ("NodeStatus.x", "Option::is_none"),
+        ("NodeStatus.token_uses_ms", "std::collections::BTreeMap::is_empty"),
+        ("NodeStatus.needs_restart", "Vec::is_empty"),
+        ("Problem.fix_host", "String::is_empty"),
         ("EntrySummary.x", "Option::is_none"),
         ("Problem.resource", "String::is_empty"),
         ("ChangeScheduleRequest.run", "std::ops::Not::not"),

@@ -11,8 +11,9 @@ use crate::{
     states::from_number,
     wire::{
         Cause, ChangeScheduleRequest, ChangeUserRequest, DiskDamaged, DiskRepaired, Fault, FaultEnd, Membership,
-        MessageError, MessageRefused, Observation, Reason, Replication, Role, StoredRecord, Topic, VoteRefusal,
-        change_schedule_request::Change, observation::What, operator_request::Request, place_request::Change as Place,
+        MessageError, MessageRefused, Observation, Reason, Replication, Role, Standing, StoredRecord, Topic,
+        VoteRefusal, change_schedule_request::Change, observation::What, operator_request::Request,
+        place_request::Change as Place,
     },
 };
 
@@ -407,6 +408,19 @@ pub fn role(role: Role) -> &'static str {
         Role::Candidate => "candidate",
         Role::Leader => "leader",
         Role::Unspecified => "unknown",
+    }
+}
+
+#[must_use]
+pub fn standing(standing: Standing) -> &'static str {
+    match standing {
+        Standing::Voter => "voter",
+        Standing::Learner => "learner",
+        Standing::Resyncing => "resyncing",
+        Standing::Empty => "empty",
+        Standing::Halted => "halted",
+        Standing::Outside => "outside",
+        Standing::Unspecified => "unknown",
     }
 }
 

@@ -65,6 +65,8 @@ impl GroupContext {
         status.ended_faults = self.faults.ended();
         status.executing = self.executing.load(Ordering::Relaxed);
         status.finishing_jobs = self.is_draining_jobs.load(Ordering::Relaxed);
+        status.certificate_expires_ms = self.reloader.certificate_expires_ms();
+        status.needs_restart = self.reloader.needs_restart();
         status.known = self.book.known();
         // With several groups, add a summary of each group's replica, and the placement table.
         if self.handles.len() > 1 {
@@ -95,8 +97,9 @@ impl GroupContext {
                 }
             }
         }
-        status.problems =
-            self.problems.all(status.peers.iter().filter_map(|peer| self.links.problem(NodeId(peer.node))).collect());
+        let link_problems = status.peers.iter().filter_map(|peer| self.links.problem(NodeId(peer.node)));
+        let link_problems = link_problems.filter(|problem| !problems::is_expected(self, problem)).collect();
+        status.problems = self.problems.all(link_problems);
         for peer in &mut status.peers {
             peer.link = self.links.state(NodeId(peer.node)).into();
             peer.heard_ms = self.links.since_last_contact(NodeId(peer.node)).map(millis);

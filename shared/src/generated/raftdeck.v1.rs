@@ -3758,6 +3758,8 @@ pub struct GroupStatus {
     /// with `damaged`: the replica has its log and votes, but is waiting for a snapshot
     #[prost(bool, tag = "18")]
     pub lacks_state: bool,
+    #[prost(enumeration = "Standing", tag = "19")]
+    pub standing: i32,
     /// The node's copy of the placement table; empty until group 1 has had a leader.
     #[prost(uint64, tag = "20")]
     pub epoch: u64,
@@ -3807,6 +3809,53 @@ impl RecoverySource {
             "RECOVERY_SOURCE_REPLICA" => Some(Self::Replica),
             "RECOVERY_SOURCE_SET_ASIDE" => Some(Self::SetAside),
             "RECOVERY_SOURCE_EMPTY" => Some(Self::Empty),
+            _ => None,
+        }
+    }
+}
+/// What a replica is to its group, according to its own log. Only a voter counts toward the quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Standing {
+    Unspecified = 0,
+    Voter = 1,
+    /// a member that is not meant to vote
+    Learner = 2,
+    /// a member that has lost data, or that gets its vote once it has caught up
+    Resyncing = 3,
+    /// it has no log, and no leader that sends it one
+    Empty = 4,
+    /// its group was bootstrapped twice, or was recovered without it
+    Halted = 5,
+    /// it is not a member
+    Outside = 6,
+}
+impl Standing {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STANDING_UNSPECIFIED",
+            Self::Voter => "STANDING_VOTER",
+            Self::Learner => "STANDING_LEARNER",
+            Self::Resyncing => "STANDING_RESYNCING",
+            Self::Empty => "STANDING_EMPTY",
+            Self::Halted => "STANDING_HALTED",
+            Self::Outside => "STANDING_OUTSIDE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STANDING_UNSPECIFIED" => Some(Self::Unspecified),
+            "STANDING_VOTER" => Some(Self::Voter),
+            "STANDING_LEARNER" => Some(Self::Learner),
+            "STANDING_RESYNCING" => Some(Self::Resyncing),
+            "STANDING_EMPTY" => Some(Self::Empty),
+            "STANDING_HALTED" => Some(Self::Halted),
+            "STANDING_OUTSIDE" => Some(Self::Outside),
             _ => None,
         }
     }
@@ -6225,6 +6274,20 @@ pub struct NodeStatus {
     /// only from `Status`: the version of SQLite and its compile options, separated by spaces
     #[prost(string, tag = "13")]
     pub sqlite: ::prost::alloc::string::String,
+    /// Only from `Status`, and only for an admin: when this process last accepted each token, by the token's id.
+    #[prost(btree_map = "string, uint64", tag = "14")]
+    #[serde(skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub token_uses_ms: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+    /// the end of the certificate that the node serves; 0 without TLS
+    #[prost(uint64, tag = "15")]
+    pub certificate_expires_ms: u64,
+    /// the settings whose value in the node's file is not the one that it runs with
+    #[prost(string, repeated, tag = "16")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub needs_restart: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// the node ends with the command that started it, such as a demo or a lesson
     #[prost(bool, tag = "125")]
     pub throwaway: bool,
@@ -6317,6 +6380,8 @@ pub struct NodeStatus {
     /// the disk lost acknowledged entries and is being resynced
     #[prost(bool, tag = "56")]
     pub damaged: bool,
+    #[prost(enumeration = "Standing", tag = "127")]
+    pub standing: i32,
     /// how often the group was recovered
     #[prost(uint32, tag = "90")]
     pub generation: u32,
@@ -6452,6 +6517,10 @@ pub struct Problem {
     #[prost(string, tag = "18")]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub resource: ::prost::alloc::string::String,
+    /// the host name that `fix` adds
+    #[prost(string, tag = "19")]
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub fix_host: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Problem`.
 pub mod problem {
@@ -6476,6 +6545,8 @@ pub mod problem {
         RaiseRunning = 3,
         RaiseRate = 4,
         RaiseWaiting = 5,
+        AddHost = 6,
+        SpeedUpSnapshot = 7,
     }
     impl Fix {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -6490,6 +6561,8 @@ pub mod problem {
                 Self::RaiseRunning => "FIX_RAISE_RUNNING",
                 Self::RaiseRate => "FIX_RAISE_RATE",
                 Self::RaiseWaiting => "FIX_RAISE_WAITING",
+                Self::AddHost => "FIX_ADD_HOST",
+                Self::SpeedUpSnapshot => "FIX_SPEED_UP_SNAPSHOT",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6501,6 +6574,8 @@ pub mod problem {
                 "FIX_RAISE_RUNNING" => Some(Self::RaiseRunning),
                 "FIX_RAISE_RATE" => Some(Self::RaiseRate),
                 "FIX_RAISE_WAITING" => Some(Self::RaiseWaiting),
+                "FIX_ADD_HOST" => Some(Self::AddHost),
+                "FIX_SPEED_UP_SNAPSHOT" => Some(Self::SpeedUpSnapshot),
                 _ => None,
             }
         }
@@ -8313,23 +8388,27 @@ pub struct ProblemChange {
     #[prost(bool, tag = "2")]
     pub ended: bool,
 }
-/// A period in which this node's replica had no leader. It is recorded when it starts, and again when it ends.
+/// A period in which a group had no leader. The new leader records it, and so do the replicas that voted in its election,
+/// so that the record outlasts any one machine.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaderGap {
     #[prost(uint64, tag = "1")]
     pub group: u64,
-    /// The last contact with the leader, or with a majority if this node led. Otherwise the time when the node started.
+    /// this node's last contact with a leader, or with a majority if it led
     #[prost(uint64, tag = "2")]
     pub since_ms: u64,
     #[prost(uint64, optional, tag = "3")]
     pub until_ms: ::core::option::Option<u64>,
-    /// this node was the leader before
-    #[prost(bool, tag = "4")]
-    pub led: bool,
     #[prost(uint64, tag = "5")]
     pub term_before: u64,
     #[prost(uint64, tag = "6")]
     pub term_after: u64,
+    /// the old leader handed over; absent in journals of 0.7.0 and earlier
+    #[prost(bool, optional, tag = "7")]
+    pub transfer: ::core::option::Option<bool>,
+    /// meanwhile, this node was down, or reached no majority of the voters
+    #[prost(bool, tag = "8")]
+    pub no_quorum: bool,
 }
 /// A period in which this node was not running.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

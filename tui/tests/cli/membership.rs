@@ -58,7 +58,7 @@ async fn members_are_read_from_the_leader_that_a_follower_names() {
     let expected = [
         "NODE  ID  ROLE     API  PEER  STORAGE   MATCH  LAG  NOTE",
         "n1     1  voter    h:2  h:1   ab234567     91    9  leader",
-        "n2     2  voter    h:2  h:1   -            92    8  no contact with the leader, damaged, being repaired",
+        "n2     2  voter    h:2  h:1   -            92    8  no contact with the leader, resyncing",
         "n3     3  voter    h:2  h:1   -            93    7  no contact with the leader",
         "n4     4  learner  h:2  h:1   -            94    6  no contact with the leader",
         "leader n1 (term 3)",

@@ -4,8 +4,8 @@ use std::{cmp::Reverse, collections::BTreeSet};
 
 use raftdeck_jobs::{HandlerStatistics, JobState, Jobs, Name, QueueCounts};
 use raftdeck_placement::{State, Table, report};
-use raftdeck_raft::{Index, PeerView, Raft, RoleKind, Sending};
-use raftdeck_shared::wire;
+use raftdeck_raft::{Index, NodeId, PeerView, Raft, RoleKind, Sending};
+use raftdeck_shared::wire::{self, Standing};
 
 use crate::{
     codec::{membership, observation::role_to_wire},
@@ -70,6 +70,7 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
         leaving: membership.outgoing.difference(&membership.voters).map(|node| node.0).collect(),
         learners: membership.learners.keys().map(|node| node.0).collect(),
         damaged: !raft.is_intact() || is_halted(raft),
+        standing: standing(raft).into(),
         last_term: raft.log().last().1.0,
         generation: raft.origin().generation,
         second_copy: raft.is_second_copy(),
@@ -165,6 +166,7 @@ pub fn replica_status(
         voters: raft.membership().voters.union(&raft.membership().outgoing).map(|n| n.0).collect(),
         membership: Some(membership::to_wire(raft.membership())),
         damaged: !raft.is_intact() || is_halted(raft),
+        standing: standing(raft).into(),
         generation: raft.origin().generation,
         second_copy: raft.is_second_copy(),
         stalled_nodes: replica.progress().stalled_nodes().map(|node| node.0).collect(),
@@ -235,14 +237,31 @@ pub fn named_queues<'a>(jobs: &Jobs, names: impl Iterator<Item = &'a Name>) -> V
     names.map(|name| queue(jobs, name, &jobs.queue_counts(name))).collect()
 }
 
-/// Returns whether a replica is empty, damaged, or waiting to become a voter. If so, a rolling update must not stop the
-/// next node.
-pub fn is_resyncing(raft: &Raft) -> bool {
+/// Returns what a replica is to its group. Readiness, the metrics, the diagnosis and all lists of nodes go by this.
+#[must_use]
+pub fn standing(raft: &Raft) -> Standing {
     let membership = raft.membership();
-    !raft.is_intact()
-        || raft.log().last().0 == Index(0)
-        || !membership.admits(raft.id(), raft.storage())
-        || membership.learners.get(&raft.id()).is_some_and(|learner| learner.promote)
+    let node = raft.id();
+    if is_halted(raft) {
+        Standing::Halted
+    } else if !raft.is_intact() {
+        Standing::Resyncing
+    } else if raft.log().last().0 == Index(0) {
+        if raft.leader().is_some() { Standing::Resyncing } else { Standing::Empty }
+    } else if !membership.contains(node) {
+        Standing::Outside
+    } else if !membership.admits(node, raft.storage()) || awaited_voters(raft).any(|awaited| awaited == node) {
+        Standing::Resyncing
+    } else if membership.is_voter(node) {
+        Standing::Voter
+    } else {
+        Standing::Learner
+    }
+}
+
+/// Returns the learners that get a vote once they have caught up, such as a voter whose disk was replaced.
+pub fn awaited_voters(raft: &Raft) -> impl Iterator<Item = NodeId> {
+    raft.membership().learners.iter().filter(|(_, learner)| learner.promote).map(|(node, _)| *node)
 }
 
 #[cfg(test)]

@@ -3,9 +3,8 @@
 use raftdeck_look::banner::{Banner, Mood, Outage};
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{
-    describe,
     plain::plain,
-    wire::{self, FaultSpec, NodeStatus, Role, fault_spec::Fault},
+    wire::{self, FaultSpec, NodeStatus, Role, Standing, fault_spec::Fault},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +23,10 @@ impl State {
         }
         let (role, star) = match status.role() {
             Role::Leader => ("LEADER", "★ "),
+            _ if status.standing() == Standing::Halted => ("HALTED", ""),
+            _ if status.standing() == Standing::Learner => ("LEARNER", ""),
+            // Every node of a new cluster is empty until its first entry arrives.
+            _ if status.standing() == Standing::Resyncing && (status.last > 0 || status.term > 1) => ("RESYNCING", ""),
             Role::Candidate => ("CANDIDATE", ""),
             Role::PreCandidate => ("PRE-CANDIDATE", ""),
             Role::Follower | Role::Unspecified => ("FOLLOWER", ""),
@@ -33,7 +36,7 @@ impl State {
             _ if status.leader == 0 => Mood::Unsettled,
             _ => Mood::Follows,
         };
-        let mut parts = vec![format!("{name} {star}{}", describe::role(status.role())), format!("term {term}")];
+        let mut parts = vec![format!("{name} {star}{}", role.to_lowercase()), format!("term {term}")];
         if status.leader == 0 {
             parts.push("no leader".into());
         } else if status.leader != status.node {

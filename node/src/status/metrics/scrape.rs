@@ -19,7 +19,7 @@ use raftdeck_jobs::{JobState, Name};
 use raftdeck_platform::{cluster_time, telemetry::latency::Histogram};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::status::HANDLERS_MAX;
-use raftdeck_shared::wire::{GroupStatus, LinkState, Memory, NodeStatus, Role};
+use raftdeck_shared::wire::{GroupStatus, LinkState, Memory, NodeStatus, Role, Standing};
 
 use super::{
     Source,
@@ -154,6 +154,10 @@ fn flag(is_set: bool) -> f64 {
     f64::from(u8::from(is_set))
 }
 
+fn lacks_data(standing: Standing) -> bool {
+    matches!(standing, Standing::Resyncing | Standing::Empty | Standing::Halted)
+}
+
 impl Scrape {
     fn server(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
         let status = &self.status;
@@ -173,7 +177,7 @@ impl Scrape {
         out.gauge(
             "raftdeck_server_damaged",
             "Whether the disk lost data, and is being resynced",
-            flag(status.damaged),
+            flag(lacks_data(status.standing())),
         )?;
         let ahead = status.clock_ahead_ms as f64 / 1000.0;
         out.gauge("raftdeck_server_clock_ahead_seconds", "How far the clock is ahead of those of a majority", ahead)?;
@@ -196,8 +200,13 @@ impl Scrape {
                     (vec![("to", &**name)], status.last.saturating_sub(peer.match_index) as f64)
                 });
             out.gauges("raftdeck_server_follower_lag_entries", "Entries that a follower does not have yet", lags)?;
-            let reachable = self.reachable(&status.voters, &status.stalled_nodes);
-            out.gauge("raftdeck_server_voters", "Members with a vote", status.voters.len() as f64)?;
+            let damaged = status.peers.iter().filter(|peer| peer.damaged).map(|peer| peer.node);
+            let missing = Vec::from_iter(damaged.chain(status.stalled_nodes.iter().copied()));
+            let reachable = self.reachable(&status.voters, &missing);
+            let learners = status.membership.iter().flat_map(|membership| &membership.learners);
+            let awaited = learners.filter(|learner| learner.promote && !status.voters.contains(&learner.node)).count();
+            let help = "Members that have a vote, or get one once they have caught up";
+            out.gauge("raftdeck_server_voters", help, (status.voters.len() + awaited) as f64)?;
             out.gauge(
                 "raftdeck_server_voters_reached",
                 "Members with a vote that the leader reaches, and that store entries",
@@ -259,11 +268,12 @@ impl Scrape {
         gauge("raftdeck_group_is_leader", "Whether the replica leads", &|g| flag(g.leader == node))?;
         gauge("raftdeck_group_term", "The term", &|g| g.term as f64)?;
         gauge("raftdeck_group_commit_index", "The last committed entry of the log", &|g| g.commit as f64)?;
-        gauge("raftdeck_group_damaged", "Whether the replica is being resynced", &|g| flag(g.damaged))?;
+        gauge("raftdeck_group_damaged", "Whether the replica is being resynced", &|g| flag(lacks_data(g.standing())))?;
         gauge("raftdeck_group_moving", "Whether a replica of the group is moving", &|g| flag(g.moving.is_some()))?;
         gauge("raftdeck_group_replicas", "Replicas of the group", &|g| g.replicas.len() as f64)?;
-        gauge("raftdeck_group_replicas_reached", "Replicas that the node reaches", &|g| {
-            self.reachable(&g.replicas, &g.stalled_nodes) as f64
+        gauge("raftdeck_group_replicas_reached", "Replicas with a vote that the node reaches", &|g| {
+            let voting = Vec::from_iter(g.replicas.iter().copied().filter(|node| g.voters.contains(node)));
+            self.reachable(&voting, &g.stalled_nodes) as f64
         })
     }
 

@@ -136,19 +136,17 @@ fn report(snapshot: &Snapshot) -> Report {
     // With a single group, we report on the cluster and do not mention groups.
     let all = if health.has_several_groups() { health.groups() } else { &[] };
     let not_ok = all.iter().filter(|group| group.state != State::Ok);
-    let first_group = snapshot.newest().and_then(|status| status.groups.first());
     let name = |id: NodeId| snapshot.name(id);
     // We leave a removed node out of the table once it stops answering. This requires a leader, because without one the
     // nodes that answer may not know the latest members.
     let has_left = |node: &&Node| snapshot.is_removed(node.id) && !node.answers() && health.first().leader.is_some();
     let (removed, nodes): (Vec<_>, Vec<_>) = snapshot.nodes.iter().partition(has_left);
-    let is_learner = |node: &Node| first_group.zip(node.id).is_some_and(|(group, id)| group.learners.contains(&id.0));
     let listed: Vec<_> = nodes.iter().map(|node| nodes::list::Listed::of(snapshot, node)).collect();
     Report {
         can_commit: health.can_commit(),
         outages: states.filter(|state| !state.can_commit()).collect(),
         removed: removed.into_iter().map(|node| node.name.clone()).collect(),
-        node_rows: listed.iter().zip(nodes).map(|(listed, node)| listed.raft_row(is_learner(node))).collect(),
+        node_rows: listed.iter().map(nodes::list::Listed::raft_row).collect(),
         missing_queues: Vec::new(),
         node_lines: node_lines(snapshot),
         is_time_stopped: snapshot
@@ -161,7 +159,12 @@ fn report(snapshot: &Snapshot) -> Report {
         nodes: listed,
         leader: health.first().leader.map(name),
         term: health.first().term,
-        quorum: Quorum { needed: votes.needed(), up: votes.have, ok: votes.is_majority(), voters: votes.of },
+        quorum: Quorum {
+            needed: votes.needed(),
+            up: votes.have,
+            ok: votes.is_majority(),
+            voters: health.first().network.seats(votes),
+        },
         commit_p50_ms: leader.and_then(|status| Some(micros_to_ms(status.commit_latency?.p50_us))),
         commit_p99_ms: leader.and_then(|status| Some(micros_to_ms(status.commit_latency?.p99_us))),
         problems: Vec::new(),
@@ -173,7 +176,10 @@ fn report(snapshot: &Snapshot) -> Report {
 
 fn node_lines(snapshot: &Snapshot) -> Vec<String> {
     let Some(status) = snapshot.most_applied() else { return Vec::new() };
-    let draining = status.draining.iter().map(|id| format!("\n{} is draining", snapshot.name(NodeId(*id))));
+    let draining = status.draining.iter().map(|id| {
+        let state = if snapshot.is_drained(Some(NodeId(*id))) { "drained" } else { "draining" };
+        format!("\n{} is {state}", snapshot.name(NodeId(*id)))
+    });
     let dead = status.dead.iter().map(|id| format!("\n{} is marked as dead", snapshot.name(NodeId(*id))));
     draining.chain(dead).collect()
 }

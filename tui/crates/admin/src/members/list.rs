@@ -6,12 +6,16 @@
 use std::time::Duration;
 
 use clap::Args;
-use raftdeck_cluster::snapshot::{Snapshot, Status};
+use raftdeck_cluster::{
+    health::groups::Group,
+    snapshot::{Snapshot, Status},
+};
 use raftdeck_shared::{
     client::ClientError,
+    describe,
     ids::NodeId,
     plain::plain,
-    wire::{self, MemberRole, MembersReply},
+    wire::{self, MemberRole, MembersReply, Standing},
 };
 use serde::Serialize;
 
@@ -61,7 +65,8 @@ impl Resource for Members {
             (Err(ClientError::NotDone(_) | ClientError::Unknown(_)), Some(status)) => last_known(snapshot, status),
             (reply, _) => reply?,
         };
-        let members: Vec<Member> = reply.members.iter().map(|member| Member::of(member, &reply)).collect();
+        let members: Vec<Member> =
+            reply.members.iter().map(|member| Member::of(member, &reply, snapshot.selected_group())).collect();
         let leader = members.iter().find(|member| member.leader).map(|member| member.name.clone());
         Ok(Partial::complete(Report { leader, term: reply.term, settled: reply.settled, members }))
     }
@@ -99,7 +104,7 @@ struct Member {
 }
 
 impl Member {
-    fn of(member: &wire::Member, reply: &MembersReply) -> Member {
+    fn of(member: &wire::Member, reply: &MembersReply, group: &Group) -> Member {
         Member {
             id: member.node,
             name: name(member),
@@ -114,7 +119,7 @@ impl Member {
             heard_ms: member.heard_ms,
             damaged: member.damaged,
             snapshot: member.snapshot,
-            notes: notes(member, reply.leader),
+            notes: notes(member, reply.leader, group),
         }
     }
 
@@ -164,7 +169,7 @@ fn last_known(snapshot: &Snapshot, status: &Status) -> MembersReply {
 const SILENCE_MAX_MS: u64 = 1_500;
 
 /// Returns the remarks for a member's `note` column. `leader` is the leader's id, or 0 if there is none.
-fn notes(member: &wire::Member, leader: u64) -> String {
+fn notes(member: &wire::Member, leader: u64, group: &Group) -> String {
     let is_silent = member.heard_ms.is_none_or(|ago| ago > SILENCE_MAX_MS);
     let mut notes = Vec::new();
     if member.node == leader {
@@ -173,9 +178,10 @@ fn notes(member: &wire::Member, leader: u64) -> String {
     if is_silent && leader != 0 {
         notes.push("no contact with the leader".to_owned());
     }
-    if member.damaged {
-        notes.push("damaged, being repaired".to_owned());
-    }
+    // If we do not reach the member, go by what the leader knows.
+    let known_to_leader = (member.damaged || member.promote).then_some(Standing::Resyncing);
+    let lacking = group.lacking_standing(NodeId(member.node)).or(known_to_leader);
+    notes.extend(lacking.map(|standing| describe::standing(standing).to_owned()));
     if let Some(snapshot) = member.snapshot {
         notes.push(format!("receiving a snapshot: {} of {} bytes", snapshot.stored, snapshot.bytes));
     }

@@ -321,14 +321,6 @@ fn readiness(snapshot: &Snapshot, group: &Group, commits: &mut BTreeMap<GroupId,
         wanted.remove(&from);
         wanted.insert(to);
     }
-    // A voter that lost its disk is temporarily a learner. A single-group cluster has no placement table to say so, so
-    // add the learners that await promotion.
-    if group.id == GroupId::FIRST
-        && let Some(membership) = snapshot.newest().and_then(|status| status.membership.as_ref())
-    {
-        let promoted = membership.learners.iter().filter(|learner| learner.promote);
-        wanted.extend(promoted.map(|learner| NodeId(learner.node)));
-    }
     Readiness {
         group: group.id,
         has_leader: group.leader.is_some(),

@@ -10,6 +10,7 @@ use raftdeck_cluster::{
 use raftdeck_shared::{
     describe,
     ids::{GroupId, NodeId},
+    plain::plain,
     wire::{DiskSpace, MB, Memory},
 };
 use raftdeck_text::tone::Tone;
@@ -39,6 +40,8 @@ impl Resource for Nodes {
         column("api", 1),
         column("peer", 7),
         column("version", 2),
+        column("certificate", 2),
+        column("restart", 1),
         column("pid", 6),
         column("up for", 5),
         column("zone", 4),
@@ -72,8 +75,9 @@ pub(crate) struct Listed {
     pid: Option<u32>,
     up: bool,
     #[serde(skip)]
-    is_frozen: bool,
+    shown_role: &'static str,
     role: Option<&'static str>,
+    standing: Option<&'static str>,
     term: Option<u64>,
     leader: Option<String>,
     last: Option<u64>,
@@ -81,6 +85,8 @@ pub(crate) struct Listed {
     applied: Option<u64>,
     state_hash: Option<String>,
     version: Option<String>,
+    certificate_expires_ms: Option<u64>,
+    needs_restart: Option<Vec<String>>,
     clock_ahead_ms: Option<i64>,
     memory: Option<Memory>,
     disk_space: Option<DiskSpace>,
@@ -91,6 +97,7 @@ pub(crate) struct Listed {
 impl Listed {
     pub(crate) fn of(snapshot: &Snapshot, node: &Node) -> Listed {
         let status = node.status();
+        let group = snapshot.selected_group();
         Listed {
             id: node.name.clone(),
             name: node.name.clone(),
@@ -98,8 +105,9 @@ impl Listed {
             peer: node.peer.clone(),
             pid: status.map(|s| s.pid),
             up: status.is_some(),
-            is_frozen: status.is_some_and(|s| is_frozen(s)),
+            shown_role: status.map_or("down", |s| group.role_of(s)),
             role: status.map(|s| describe::role(s.role())),
+            standing: status.and_then(|s| group.standings.get(&s.id()).copied()).map(describe::standing),
             term: status.map(|s| s.term),
             leader: status.filter(|s| s.leader != 0).map(|s| snapshot.name(NodeId(s.leader))),
             last: status.map(|s| s.last),
@@ -107,6 +115,8 @@ impl Listed {
             applied: status.map(|s| s.applied),
             state_hash: status.map(|s| format!("{:016x}", s.state_hash)),
             version: status.map(|s| s.version.clone()),
+            certificate_expires_ms: status.map(|s| s.certificate_expires_ms).filter(|ms| *ms > 0),
+            needs_restart: status.map(|s| s.needs_restart.clone()),
             clock_ahead_ms: status.map(|s| s.clock_ahead_ms),
             memory: status.and_then(|s| s.memory),
             disk_space: status.and_then(|s| s.disk_space),
@@ -116,20 +126,13 @@ impl Listed {
     }
 
     /// Returns the node's row in the table of `status`.
-    pub(crate) fn raft_row(&self, is_learner: bool) -> Row {
-        // A frozen node may still believe that it leads.
-        let role = match self.role {
-            None => "down",
-            Some(_) if self.is_frozen => "frozen",
-            Some(_) if is_learner => "learner",
-            Some(role) => role,
-        };
+    pub(crate) fn raft_row(&self) -> Row {
         Row::default()
             .field("node", &*self.name)
             .field("api", &*self.api)
             .field("peer", self.peer.as_deref())
             .field("pid", self.pid)
-            .field("role", role)
+            .field("role", self.shown_role)
             .field("term", self.term)
             .field("leader", self.leader.as_deref())
             .field("last", self.last)
@@ -147,18 +150,28 @@ pub fn row(snapshot: &Snapshot, node: &Node, findings: &[Finding]) -> Row {
         .name("node", &node.name)
         .argument("copy", Some(&*node.api));
     let Some(status) = node.status() else {
-        let state = if snapshot.is_removed(node.id) { "gone" } else { "no answer" };
-        return row.toned("state", state, Tone::Bad).field("api", &*node.api).field("peer", node.peer.as_deref());
+        let (state, tone) = match node.id {
+            id if snapshot.is_removed(id) => ("gone", Tone::Bad),
+            id if snapshot.is_drained(id) => ("drained", Tone::Dim),
+            _ => ("no answer", Tone::Bad),
+        };
+        return row.toned("state", state, tone).field("api", &*node.api).field("peer", node.peer.as_deref());
     };
     let is_draining = status.draining.contains(&status.node);
+    let groups = snapshot.health.groups().iter().filter(|group| status.groups.is_empty() || group.uses(status.id()));
+    let lacking = groups.filter_map(|group| group.lacking_standing(status.id())).max();
     // `status.groups` is empty in a single-group cluster. Only then does a node have a single Raft role to show.
-    let (state, tone) = match status.groups.len() {
+    let (state, tone) = match lacking {
         _ if is_frozen(status) => ("frozen", Tone::Warn),
-        _ if is_draining => ("draining", Tone::Warn),
-        _ if !status.faults.is_empty() => ("has faults", Tone::Warn),
-        0 => (describe::role(status.role()), Tone::Good),
-        _ => ("up", Tone::Good),
+        Some(standing) => (describe::standing(standing), Tone::Warn),
+        None if snapshot.is_drained(node.id) => ("drained", Tone::Dim),
+        None if is_draining => ("draining", Tone::Warn),
+        None if !status.faults.is_empty() => ("has faults", Tone::Warn),
+        None if status.groups.is_empty() => (snapshot.selected_group().role_of(status), Tone::Good),
+        None => ("up", Tone::Good),
     };
+    let certificate = (status.certificate_expires_ms > 0).then_some(Value::Age(status.certificate_expires_ms));
+    let restart = (!status.needs_restart.is_empty()).then_some("needed");
     let leads = status.groups.iter().filter(|group| group.leader == status.node).count() as u64;
     let group = if status.groups.is_empty() { String::new() } else { format!(" in {}", GroupId(status.group)) };
     let memory = status.memory.map(|of| format!("{} of {} MB{group}", of.used_bytes.div_ceil(MB), of.limit_bytes / MB));
@@ -170,6 +183,9 @@ pub fn row(snapshot: &Snapshot, node: &Node, findings: &[Finding]) -> Row {
         .field("api", &*node.api)
         .field("peer", node.peer.as_deref())
         .field("version", &*status.version)
+        .field("certificate", certificate)
+        .toned("restart", restart, Tone::Warn)
+        .field("restart for", plain(&status.needs_restart.join(", ")))
         .field("pid", status.pid)
         .field("up for", Value::Span(status.uptime_ms))
         .field("zone", &*status.zone)

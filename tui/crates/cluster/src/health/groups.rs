@@ -3,17 +3,18 @@
 //! The placement table says which nodes should hold the group, and the Raft log says which nodes vote. The nodes may
 //! disagree about both, so we use the newest copy of each.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use raftdeck_diagnosis::commits;
 use raftdeck_shared::{
+    describe,
     ids::{GroupId, NodeId},
-    wire::GroupStatus,
+    wire::{GroupStatus, NodeStatus, Role, Standing},
 };
 
 use super::{
     leader,
-    quorum::{Network, Nodes, VoteCount, Voters, stalled},
+    quorum::{Network, Nodes, VoteCount, Voters, is_frozen, stalled},
     reports::{Replica, Reports},
 };
 
@@ -74,6 +75,8 @@ pub struct Group {
     pub replicas: Nodes,
     /// The replicas that are down, empty, damaged, or cut off from the leader.
     pub missing: Nodes,
+    /// What each node that answers is to this group. It may not know that itself yet.
+    pub standings: BTreeMap<NodeId, Standing>,
     /// The source and destination of the replica move in progress.
     pub moving: Option<(NodeId, NodeId)>,
     pub state: State,
@@ -99,6 +102,23 @@ impl Group {
         best.map(|node| self.network.reachable_votes(node)).unwrap_or_default()
     }
 
+    /// Returns a node's standing if the node answers, but lacks the data to count as a member.
+    pub fn lacking_standing(&self, node: NodeId) -> Option<Standing> {
+        let standing = *self.standings.get(&node)?;
+        matches!(standing, Standing::Resyncing | Standing::Empty | Standing::Halted).then_some(standing)
+    }
+
+    /// Returns the word for a node that answers: its role in Raft, unless it takes no full part in this group.
+    pub fn role_of(&self, status: &NodeStatus) -> &'static str {
+        match self.standings.get(&NodeId(status.node)) {
+            // A frozen node may still believe that it leads.
+            _ if is_frozen(status) => "frozen",
+            None | Some(Standing::Voter | Standing::Outside) => describe::role(status.role()),
+            Some(Standing::Learner) if status.role() == Role::Leader => describe::role(Role::Leader),
+            Some(standing) => describe::standing(*standing),
+        }
+    }
+
     /// Derives a group's health from the reports. `network` describes the nodes and links, which all groups share.
     pub(crate) fn of(id: GroupId, reports: &Reports<'_>, mut network: Network) -> Group {
         // Find the newest log and the newest placement table. Use an outdated log only if no current report has one.
@@ -110,7 +130,8 @@ impl Group {
         let tables = all.iter().map(|replica| &*replica.summary);
         let table = tables.max_by_key(|summary| (summary.epoch, summary.replicas.len())).unwrap_or(log);
 
-        let replicas = nodes(if table.replicas.is_empty() { &log.voters } else { &table.replicas });
+        let mut replicas = nodes(if table.replicas.is_empty() { &log.voters } else { &table.replicas });
+        replicas.extend(newest.iter().flat_map(|replica| replica.awaited_voters()));
         let knows_members = newest.is_some_and(Replica::lists_learners);
         let members = knows_members.then(|| nodes(&[&log.voters[..], &log.learners, &table.replicas].concat()));
         let moving = table.moving.map(|moving| (NodeId(moving.from), NodeId(moving.to)));
@@ -119,6 +140,10 @@ impl Group {
         let expected = if has_moved { nodes(&log.voters) } else { replicas.clone() };
 
         network.voters = voters(log, if expected.is_empty() { &reports.listed } else { &expected });
+        // A voter that has lost its disk is a learner for a while. Other voters that leave are not missed.
+        let leaves = |node: &NodeId| log.leaving.contains(&node.0) && (has_moved || !log.learners.contains(&node.0));
+        network.awaited = &expected - &network.voters.current;
+        network.awaited.retain(|node| !leaves(node));
         network.resyncing = resyncing(&all, log, &network);
         for replica in &all {
             network.stalled.extend(stalled(replica.report.status, &replica.summary.stalled_nodes));
@@ -127,7 +152,8 @@ impl Group {
         // Ignore former members, whose last term says nothing about the group. Learners and a leader that is removing
         // itself still count, because they are in touch with the group.
         let takes_part = |replica: &&Replica<'_>| expected.contains(&replica.node) || replica.summary.in_touch;
-        let running = Vec::from_iter(all.iter().filter(|replica| !replica.is_frozen).filter(takes_part));
+        let running = all.iter().filter(|replica| !replica.is_frozen && !replica.is_halted(log));
+        let running = Vec::from_iter(running.filter(takes_part));
         let leader = leader::find(reports, &running, &network);
         let highest_term = running.iter().map(|replica| replica.summary.term).max().unwrap_or(log.term);
 
@@ -143,6 +169,7 @@ impl Group {
             }
         }
 
+        let standing = |replica| standing(replica, log, &network, leader.is_some());
         let mut group = Group {
             id,
             leader: leader.map(|leader| leader.node),
@@ -156,6 +183,7 @@ impl Group {
             members,
             replicas,
             missing,
+            standings: all.iter().map(|replica| (replica.node, standing(replica))).collect(),
             moving,
             stalled_ms: commits::stalled_ms(&answering),
             network,
@@ -215,15 +243,37 @@ fn resyncing(all: &[Replica<'_>], log: &GroupStatus, network: &Network) -> Nodes
         !reaches_log && !reaches_all
     };
     let mut resyncing = Nodes::new();
-    for Replica { node, summary, .. } in all {
+    for replica @ Replica { node, summary, .. } in all {
         // A new data directory stays empty until the group has removed its vote and readmitted it as a learner.
         let knows_no_members = summary.voters.is_empty() && summary.replicas.is_empty();
         let has_lost_log = summary.last == 0 && (log.commit > 0 || knows_no_members);
-        if (summary.last == 0 && awaits_bootstrap(*node)) || summary.damaged || has_lost_log {
+        let lacks_data = summary.damaged || (summary.last > 0 && summary.standing() == Standing::Resyncing);
+        if (summary.last == 0 && awaits_bootstrap(*node)) || lacks_data || has_lost_log || replica.is_halted(log) {
             resyncing.insert(*node);
         }
     }
     resyncing
+}
+
+/// Corrects what a replica says of itself by the newest log, which it may not have received yet.
+fn standing(replica: &Replica<'_>, log: &GroupStatus, network: &Network, has_leader: bool) -> Standing {
+    let node = replica.node;
+    let is_learner = log.learners.contains(&node.0);
+    // Before the first commit, there is no data to lack.
+    let lacks_data = log.commit > 0 && (network.resyncing.contains(&node) || network.awaited.contains(&node));
+    if replica.is_halted(log) {
+        Standing::Halted
+    } else if !is_learner && !network.voters.contains(node) && !network.awaited.contains(&node) {
+        Standing::Outside
+    } else if lacks_data && replica.summary.last == 0 && !has_leader {
+        Standing::Empty
+    } else if lacks_data {
+        Standing::Resyncing
+    } else if network.voters.contains(node) {
+        Standing::Voter
+    } else {
+        Standing::Learner
+    }
 }
 
 /// Returns true if every replica reports that it is empty. A replica that does not answer may still have its data.

@@ -135,6 +135,8 @@ pub struct Network {
     pub up: Nodes,
     /// Nodes that run, but whose replica has no vote until a leader has resynced it.
     pub resyncing: Nodes,
+    /// Members that should vote, but are learners until they have caught up.
+    pub awaited: Nodes,
     /// Nodes that are connected but do not store entries. A stalled leader can still commit with the other nodes.
     pub stalled: Nodes,
     /// The broken links, each with the smaller node id first.
@@ -183,6 +185,11 @@ impl Network {
     /// Counts the voters that a node can reach.
     pub fn reachable_votes(&self, node: NodeId) -> VoteCount {
         self.voters.count(|voter| self.reaches(node, voter))
+    }
+
+    /// Returns the total to show beside a count of votes. It includes the voters that the group is waiting for.
+    pub fn seats(&self, votes: VoteCount) -> usize {
+        votes.of.max(self.voters.current.union(&self.awaited).count())
     }
 
     /// Whether a node reaches enough voters to lead.
@@ -254,6 +261,7 @@ impl Network {
         let mut after = self.without(node);
         after.voters.current.remove(&node);
         after.voters.outgoing.remove(&node);
+        after.awaited.remove(&node);
         after
     }
 }

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use raftdeck_shared::{
     ids::{GroupId, NodeId},
-    wire::{GroupStatus, NodeStatus, Role},
+    wire::{GroupStatus, NodeStatus, Role, Standing},
 };
 
 use super::{
@@ -78,6 +78,24 @@ impl<'a> Replica<'a> {
         self.report.status.membership.is_some() || !self.report.status.groups.is_empty()
     }
 
+    /// Returns the learners that get a vote once they have caught up. With several groups, the table has them.
+    pub(crate) fn awaited_voters(&self) -> Nodes {
+        let status = self.report.status;
+        let membership = status.membership.iter().filter(|_| status.groups.is_empty());
+        membership
+            .flat_map(|all| &all.learners)
+            .filter(|learner| learner.promote)
+            .map(|learner| NodeId(learner.node))
+            .collect()
+    }
+
+    /// Whether the replica has halted, or will as soon as it hears of the newest log.
+    pub(crate) fn is_halted(&self, newest: &GroupStatus) -> bool {
+        self.summary.standing() == Standing::Halted
+            || self.summary.second_copy
+            || (self.summary.last > 0 && self.summary.generation < newest.generation)
+    }
+
     pub(crate) fn claims_to_lead(&self) -> bool {
         self.summary.leader == self.node.0 && self.summary.in_touch
     }
@@ -119,6 +137,7 @@ pub fn selected_replica(status: &NodeStatus) -> GroupStatus {
         joining: ids(joining),
         leaving: ids(&voters.outgoing - &voters.current),
         damaged: status.damaged,
+        standing: status.standing,
         lacks_state: status.damaged && status.applied == 0 && status.commit > 0,
         live_jobs: status.live_jobs,
         generation: status.generation,

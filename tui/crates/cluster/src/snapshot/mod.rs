@@ -156,6 +156,12 @@ impl Snapshot {
         self.statuses().max_by_key(|status| status.applied).map_or(&[], |status| &status.draining)
     }
 
+    /// Returns whether a node was drained, and has no replica left. It can be stopped without harm.
+    pub fn is_drained(&self, node: Option<NodeId>) -> bool {
+        let has_replica = |node| self.health.groups().iter().any(|group| group.uses(node));
+        node.is_some_and(|node| self.draining().contains(&node.0) && !has_replica(node))
+    }
+
     /// Returns the number of groups to read from. If no node answers, returns 1 so that the read fails as a whole.
     pub fn group_count(&self) -> usize {
         if self.statuses().next().is_some() { self.health.groups().len() } else { 1 }

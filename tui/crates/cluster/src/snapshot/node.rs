@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_shared::{ids::NodeId, plain::plain, wire::Problem};
+use raftdeck_shared::{cluster::Address, ids::NodeId, plain::plain, wire::Problem};
 
 use super::Status;
 
@@ -42,6 +42,10 @@ pub enum Reach {
 impl Node {
     pub fn answers(&self) -> bool {
         self.reach == Reach::Up
+    }
+
+    pub(crate) fn is_on_loopback(&self) -> bool {
+        Address::try_from(self.api.clone()).is_ok_and(|address| address.is_local())
     }
 
     pub fn status(&self) -> Option<&Status> {

@@ -47,11 +47,11 @@ impl Snapshot {
         let verdict = if network.has_quorum() { "quorum" } else { "NO QUORUM" };
         let connected =
             if connected_voters.is_empty() { "none".to_owned() } else { self.names(&connected_voters, " ") };
-        let mut line = format!("{connected} connected: {} of {} voters, {verdict}", votes.have, votes.of);
+        let mut line = format!("{connected} connected: {} of {} voters, {verdict}", votes.have, network.seats(votes));
         // List each missing voter under one reason only: down, else resyncing, else stalled, else cut off.
         let down = network.down();
         let others: Nodes = &(&network.voters.all() - &connected_voters) - &down;
-        let resyncing = &others & &network.resyncing;
+        let resyncing = &(&others & &network.resyncing) | &(&network.awaited - &network.voters.all());
         let stalled = &(&others - &resyncing) & &network.stalled;
         let cut_off = &(&others - &resyncing) - &stalled;
         for (nodes, what) in [(cut_off, "cut off"), (resyncing, "resyncing"), (stalled, "not storing"), (down, "down")]

@@ -94,11 +94,21 @@ impl Status {
 
     /// Returns this node's status for another group, filled in as far as that group's summary allows.
     pub fn in_group(&self, group: GroupId) -> Status {
-        let GroupStatus { term, leader, commit, last, voters, damaged, .. } =
+        let GroupStatus { term, leader, commit, last, voters, damaged, standing, .. } =
             self.groups.get(group.position()).cloned().unwrap_or_default();
         let role = if leader == self.node { Role::Leader } else { Role::Follower }.into();
-        let mut message =
-            NodeStatus { group: group.0, role, term, leader, commit, last, voters, damaged, ..self.message.clone() };
+        let mut message = NodeStatus {
+            group: group.0,
+            role,
+            term,
+            leader,
+            commit,
+            last,
+            voters,
+            damaged,
+            standing,
+            ..self.message.clone()
+        };
         // Clear the fields that describe the previously selected group and that the summary cannot replace.
         (message.voted_for, message.durable, message.applied, message.heard_ms, message.election_timeout_ms) =
             Default::default();

@@ -81,6 +81,8 @@ pub struct World {
     /// Empty until the first status arrives.
     pub cluster_id: String,
     pub nodes: Vec<Node>,
+    /// Whether nodes can be started on this machine.
+    pub is_local: bool,
     /// The selected Raft group. `None` until the operator selects one.
     pub selected: Option<GroupId>,
     pub events: Events,

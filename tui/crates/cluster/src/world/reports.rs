@@ -23,7 +23,7 @@ impl World {
     pub fn snapshot(&self) -> &Arc<Snapshot> {
         self.snapshot.get_or_init(|| {
             let reports = self.nodes.iter().map(|node| node.report(self.now));
-            Arc::new(Snapshot::new(reports.collect(), self.group()))
+            Arc::new(Snapshot { is_local: self.is_local, ..Snapshot::new(reports.collect(), self.group()) })
         })
     }
 

@@ -333,8 +333,6 @@ pub(crate) struct Model {
 
     pub(crate) handlers: Vec<String>,
     pub(crate) read_only: bool,
-    /// True if the nodes run in a cluster directory on this machine.
-    pub(crate) is_local: bool,
     /// This console's writes and reads of the key `x`.
     pub(crate) register: Register,
     /// The outcomes of the demo's jobs so far. `None` until the demo has checked them.

@@ -49,7 +49,7 @@ const MESSAGE_BYTES_MAX: usize = 200;
 const FORM_RETURN_TIMEOUT_MS: u64 = 2_000;
 
 pub(crate) fn snapshot(model: &Model) -> Snapshot {
-    Snapshot { is_local: model.is_local, ..Snapshot::clone(model.live.snapshot()) }
+    Snapshot::clone(model.live.snapshot())
 }
 
 /// Returns what a command would do now, or why it would now be refused.
@@ -381,7 +381,7 @@ pub(crate) fn apply(model: &mut Model, operation: Operation) -> Result<Vec<Effec
 pub(crate) fn terminal_tab(model: &mut Model, close: bool) -> Result<Vec<Effect>, String> {
     let node = *only("a tab", &targets::nodes(model))?;
     let name = node.name.clone();
-    if !model.is_local {
+    if !model.live.is_local {
         return Err("this cluster was not started by `up`: its nodes have no tabs here".into());
     }
     if close && node.live() {

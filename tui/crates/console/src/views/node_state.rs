@@ -27,7 +27,7 @@ pub(super) fn mark(model: &Model, overview: &Overview, node: &Node) -> Option<(&
     let glyphs = &model.skin.glyphs;
     if overview.leader.and_then(|slot| world.node(slot)).is_some_and(|leader| leader.id == node.id) {
         Some((glyphs.leader, Tone::Good))
-    } else if node.failed && !world.has_left(node) {
+    } else if node.failed && !world.has_left(node) && !world.snapshot().is_drained(node.id) {
         Some((glyphs.down, Tone::Bad))
     } else if let Some(tone) = side(overview, node) {
         (tone == Tone::Bad).then_some((glyphs.cut, tone))
@@ -42,26 +42,28 @@ pub(super) fn mark(model: &Model, overview: &Overview, node: &Node) -> Option<(&
 pub(super) fn role(model: &Model, overview: &Overview, slot: Slot) -> (String, Tone) {
     let node = &model.shown().nodes[slot.0];
     let glyphs = &model.skin.glyphs;
+    let group = model.shown().snapshot().selected_group();
     let is_connected_to_others = node.id.is_some_and(|id| overview.up(id));
     let (text, tone) = match (&node.conn, node.last_status()) {
         _ if model.shown().has_left(node) => ("gone", Tone::Dim),
         (Conn::Live, Some(_)) if model.shown().removed(node) => ("removed", Tone::Dim),
         (Conn::Live, Some(status)) if is_frozen(status) => ("FROZEN", Tone::Bad),
         (Conn::Live, Some(_)) if !model.shown().has_replica(node) => ("no replica", Tone::Dim),
+        (Conn::Live, Some(status)) if group.lacking_standing(status.id()).is_some() => {
+            (group.role_of(status), Tone::Warn)
+        }
         (Conn::Live, Some(status)) => match status.role() {
             Role::Leader if overview.stale.contains(&slot) => ("stale leader", Tone::Warn),
             Role::Leader => return (format!("LEADER {}", glyphs.leader), Tone::Good),
             Role::Candidate => ("CANDIDATE", Tone::Warn),
             Role::PreCandidate => ("pre-candidate", Tone::Warn),
-            _ if !status.groups.is_empty() && !overview.network.voters.contains(status.id()) => {
-                ("learner", Tone::Plain)
-            }
-            Role::Follower | Role::Unspecified => ("follower", Tone::Plain),
+            Role::Follower | Role::Unspecified => (group.role_of(status), Tone::Plain),
         },
         (Conn::Foreign(_) | Conn::Retrying { cause: Some(Disconnect::OtherCluster), .. }, _) => ("foreign", Tone::Bad),
         (Conn::Retrying { cause: Some(Disconnect::AccessRefused | Disconnect::CertificateExpired), .. }, _) => {
             ("unknown", Tone::Warn)
         }
+        _ if model.shown().snapshot().is_drained(node.id) => ("drained", Tone::Dim),
         (Conn::Silent { .. }, _) => ("no answer", Tone::Warn),
         (Conn::Connecting | Conn::Live, None) if !node.failed => ("waiting", Tone::Warn),
         (Conn::Connecting | Conn::Live | Conn::Retrying { .. }, _) if is_connected_to_others => {

@@ -6,7 +6,6 @@
 use raftdeck_admin::users::rows::role_list;
 use raftdeck_cluster::{
     diagnosis::Finding,
-    health::quorum::VoteCount,
     world::{node::Node, overview::Overview, work::queues::waiting},
 };
 use raftdeck_shared::wire::{ClusterClock, Role};
@@ -165,7 +164,8 @@ fn leadership(model: &Model, overview: &Overview) -> Line<'static> {
 /// Describes how many nodes are working together, and how many more failures the cluster can survive.
 fn quorum(model: &Model, overview: &Overview) -> Vec<Item> {
     let skin = &model.skin;
-    let VoteCount { have, of } = overview.votes;
+    let have = overview.votes.have;
+    let of = overview.network.seats(overview.votes);
     let needed = overview.votes.needed();
     // If no node answers, we know nothing about the quorum.
     if model.shown().live() == 0 {
