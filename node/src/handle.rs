@@ -100,6 +100,8 @@ pub(crate) enum PeerEvent {
     /// The peer or its host closed the connection.
     Gone(NodeId),
     ForwardFailed(NodeId),
+    /// Whether this node's own certificate has expired.
+    CertificateExpired(bool),
 }
 
 /// The replica state that other tasks can wait on.
@@ -113,8 +115,10 @@ pub struct ReplicaState {
     pub term: u64,
     /// We are hearing from the leader (or, as leader, from a majority), so our applied state is fairly recent.
     pub in_touch: bool,
-    /// The replica is empty, damaged or waiting for its voting rights, so it does not count towards a quorum yet.
+    /// The replica is neither a voter nor a learner with all its data, or is loading a snapshot.
     pub is_resyncing: bool,
+    /// The last term that began with a transfer of leadership.
+    pub transferred_term: u64,
     /// The group was recovered without this replica, so the replica has halted.
     pub is_superseded: bool,
     /// Log writes to the local disk are stalled.
@@ -340,6 +344,10 @@ impl Handle {
     /// Reports that the leader's API port is not responding.
     pub(crate) async fn forward_failed(&self, leader: NodeId) {
         let _ = self.peers.send(PeerEvent::ForwardFailed(leader)).await; // As above.
+    }
+
+    pub(crate) async fn set_certificate_expired(&self, is_expired: bool) {
+        let _ = self.peers.send(PeerEvent::CertificateExpired(is_expired)).await; // As above.
     }
 
     /// Returns a counter that increases whenever the replica runs with no log write outstanding. It stops if the

@@ -1,4 +1,4 @@
-//! Moves leadership away from nodes with a failing disk, a corrupt state or slow links. We mark such nodes as unfit,
+//! Moves leadership away from nodes that cannot serve clients well, as with a failing disk. We mark such nodes as unfit,
 //! and the core acts on that: see [`Raft::may_lead`](raftdeck_raft::Raft::may_lead).
 
 use std::collections::BTreeMap;
@@ -20,6 +20,7 @@ const HANGING_MS: u64 = 10_000;
 pub(super) struct Handover {
     pub(super) distance: Distance,
     pub(super) api_reach: ApiReach,
+    pub(super) has_expired_certificate: bool,
     /// The earliest time for the next transfer.
     not_before_ms: u64,
     /// The target of the last transfer.
