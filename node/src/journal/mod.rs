@@ -4,16 +4,17 @@
 //! corrupt disk can at worst lose the history from before a restart.
 
 mod file;
-pub(crate) mod gaps;
 pub(crate) mod listener;
+pub(crate) mod outages;
 mod records;
 #[cfg(test)]
 mod tests;
 
 use std::{
+    collections::BTreeMap,
     path::PathBuf,
     sync::{
-        Arc, Mutex, MutexGuard, Weak,
+        Arc, Mutex, MutexGuard, OnceLock, Weak,
         mpsc::{Receiver, SyncSender, sync_channel},
     },
     thread,
@@ -21,6 +22,7 @@ use std::{
 };
 
 use prost::Message as _;
+use raftdeck_diagnosis::Kind;
 use raftdeck_shared::wire::{
     Downtime, JournalPage, JournalRecord, JournalRequest, fault_spec::Fault, observation::What,
 };
@@ -44,6 +46,8 @@ pub struct Journal {
     records: Mutex<Records>,
     wake_writer: SyncSender<()>,
     is_loaded: watch::Sender<bool>,
+    /// When the last run ended, and since when each group that had no leader then had been without one.
+    last_run: OnceLock<(u64, BTreeMap<u64, u64>)>,
 }
 
 impl Journal {
@@ -55,6 +59,7 @@ impl Journal {
             records: Mutex::default(),
             wake_writer,
             is_loaded: watch::Sender::default(),
+            last_run: OnceLock::new(),
         });
         let weak = Arc::downgrade(&journal);
         let writer = move || persist(&weak, JournalFile::new(directory), &woken);
@@ -84,6 +89,7 @@ impl Journal {
     fn restore(&self, stored: impl Iterator<Item = JournalRecord>) {
         let mut earlier = Records::default();
         let mut last_ms = None;
+        let mut cut_off_ms = BTreeMap::new();
         // A run counts as crashed unless its records show that it was asked to stop.
         let mut crashed = true;
         // Skip records dated in the future. They come from a wrong clock, and would outlive all the others.
@@ -94,14 +100,26 @@ impl Journal {
                 Some(what) if is_requested_end(what) => crashed = false,
                 _ => {}
             }
+            if let Some(change) = &record.problem
+                && let Some(problem) = change.problem.as_ref().filter(|problem| Kind::of(problem) == Kind::CutOff)
+            {
+                cut_off_ms.insert(problem.group.max(1), if change.ended { u64::MAX } else { problem.since_ms });
+            }
             earlier.add(&record);
         }
         self.records().prepend(earlier);
         if let Some(since_ms) = last_ms {
+            self.last_run.get_or_init(|| (since_ms, cut_off_ms));
             let downtime = Downtime { since_ms, until_ms: self.started_ms, crashed };
             self.add(&JournalRecord { at_ms: self.started_ms, downtime: Some(downtime), ..Default::default() });
         }
         self.is_loaded.send_replace(true);
+    }
+
+    /// Returns since when a replica that has not had a leader in this run has been without one.
+    fn leaderless_since_ms(&self, group: u64) -> u64 {
+        let Some((end_ms, cut_off_ms)) = self.last_run.get() else { return self.started_ms };
+        *cut_off_ms.get(&group).unwrap_or(end_ms).min(end_ms)
     }
 
     /// Waits until the earlier runs' records are loaded, then returns all records except statistics samples. Never

@@ -11,15 +11,15 @@ use raftdeck_raft::{GroupId, Index, RoleKind, Term, Witnessed};
 use raftdeck_replica::{
     group::{Event, Replica, bootstrap::BootstrapState},
     scheduler::{Response, Scheduler},
-    status::is_resyncing,
+    status::standing,
 };
-use raftdeck_shared::wire::{ClockCompared, observation::What};
+use raftdeck_shared::wire::{ClockCompared, Standing, observation::What};
 use tracing::{error, info, warn};
 
 use super::setup::Setup;
 use crate::{
     handle::{Inbox, Leadership, ReplicaState},
-    journal::gaps::Gaps,
+    journal::outages::{Outages, record_lost_directory},
     net::transport::Outbox,
 };
 
@@ -34,8 +34,7 @@ pub(crate) struct Publisher {
     latencies: Arc<Latencies>,
     /// Measures the commit latency.
     commits: Commits,
-    /// Records periods without a leader in the journal.
-    gaps: Gaps,
+    outages: Outages,
     published: Published,
 }
 
@@ -57,8 +56,15 @@ struct Published {
 }
 
 impl Publisher {
-    pub(crate) fn new(setup: Arc<Setup>, observer: Arc<Observer>, latencies: Arc<Latencies>, gaps: Gaps) -> Publisher {
-        Publisher { setup, observer, latencies, commits: Commits::default(), gaps, published: Published::default() }
+    pub(crate) fn new(setup: Arc<Setup>, observer: Arc<Observer>, latencies: Arc<Latencies>) -> Publisher {
+        Publisher {
+            setup,
+            observer,
+            latencies,
+            commits: Commits::default(),
+            outages: Outages::default(),
+            published: Published::default(),
+        }
     }
 
     /// Publishes whatever has changed in the replica. Call this after each run of the scheduler.
@@ -73,6 +79,7 @@ impl Publisher {
                 self.publish_cluster(replica, inbox, outbox);
             }
         }
+        record_lost_directory(&self.setup.context, replica.raft(), &events);
         self.observer.record_events(
             replica.group(),
             Duration::from_millis(self.setup.context.cluster.timing.tick_ms),
@@ -85,7 +92,7 @@ impl Publisher {
             self.published.witnessed.clone_from(raft.witnessed());
             self.setup.witnessed.send_modify(|all| all[replica.group().position()].clone_from(raft.witnessed()));
         }
-        self.gaps.update(replica.group(), raft);
+        self.outages.update(&self.setup.context, replica.group(), raft);
         let leads = raft.role() == RoleKind::Leader;
         self.published.leads = leads;
         self.commits.follow(leads, raft.log().last().0, raft.commit(), &self.latencies.commit);
@@ -96,7 +103,9 @@ impl Publisher {
             leader: raft.leader(),
             term: raft.term().0,
             in_touch: raft.has_recent_contact(),
-            is_resyncing: is_resyncing(raft) || scheduler.health().is_held_up,
+            is_resyncing: !matches!(standing(raft), Standing::Voter | Standing::Learner)
+                || scheduler.health().is_held_up,
+            transferred_term: self.outages.transferred_term,
             is_superseded: raft.is_superseded(),
             is_disk_stalled: replica.progress().stalled_nodes().any(|node| node == raft.id()),
             is_commit_stalled: replica.progress().commit_stalled_ms().is_some(),

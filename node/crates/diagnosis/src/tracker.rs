@@ -87,19 +87,24 @@ impl Tracked {
             State::Reported if self.problem.last_ms > 0 => self.problem.last_ms,
             _ => now_ms,
         };
-        record(self.problem, true, at_ms)
+        Tracker::record(self.problem, true, at_ms)
     }
-}
-
-fn record(mut problem: Problem, ended: bool, at_ms: u64) -> JournalRecord {
-    problem.critical = Some(Severity::of(&problem) == Severity::Critical);
-    JournalRecord { at_ms, problem: Some(ProblemChange { problem: Some(problem), ended }), ..JournalRecord::default() }
 }
 
 #[derive(Debug, Default)]
 pub struct Tracker(BTreeMap<Identity, Tracked>);
 
 impl Tracker {
+    /// Returns the journal record for the start or the end of a problem.
+    pub fn record(mut problem: Problem, ended: bool, at_ms: u64) -> JournalRecord {
+        problem.critical = Some(Severity::of(&problem) == Severity::Critical);
+        JournalRecord {
+            at_ms,
+            problem: Some(ProblemChange { problem: Some(problem), ended }),
+            ..JournalRecord::default()
+        }
+    }
+
     /// Returns whether a problem concerns replicated data, and is thus the same whichever node leads.
     pub fn is_queue_problem(problem: &Problem) -> bool {
         !problem.queue.is_empty()
@@ -148,7 +153,7 @@ impl Tracker {
             let rank = Some(Rank::of(&new.problem));
             if new.is_in_journal() && rank > new.journaled_rank {
                 new.journaled_rank = rank;
-                records.push(record(new.problem.clone(), false, now_ms));
+                records.push(Tracker::record(new.problem.clone(), false, now_ms));
             }
             self.0.insert(identity, new);
         }

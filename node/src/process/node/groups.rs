@@ -24,7 +24,6 @@ use crate::{
     api::{GroupParts, StateDb, etcd},
     context::{GroupContext, NodeContext},
     handle::Inbox,
-    journal::gaps::Gaps,
     net::transport::Outbox,
     runtime::{disk::Disk, driver::Driver, log_writer::LogWriter, publisher::Publisher, setup::Setup},
     state_thread::StateThread,
@@ -50,7 +49,7 @@ pub(super) fn start(
     inboxes: Vec<Inbox>,
     client: &Client,
 ) -> Result<(Drivers, Vec<GroupParts>), NodeError> {
-    let NodeContext { cluster, book, links, handles, faults, latencies, journal, observer, .. } = &*node.context;
+    let NodeContext { cluster, book, links, handles, faults, latencies, observer, .. } = &*node.context;
     let OpenedNode { log, log_store, groups } = storage.opened;
     let count = groups.len();
     let log = Arc::new(LogWriter::new(log.into(), log_store, count, Arc::clone(faults), Arc::clone(latencies)));
@@ -77,8 +76,7 @@ pub(super) fn start(
         };
         let (scheduler, disk) = load(&setup, group, opened, bootstrap, &log, &files);
         parts.push(start_group_parts(&node.context, &disk, client));
-        let gaps = Gaps::new(Arc::clone(journal), cluster.timing);
-        let publisher = Publisher::new(Arc::clone(&setup), Arc::clone(observer), Arc::clone(latencies), gaps);
+        let publisher = Publisher::new(Arc::clone(&setup), Arc::clone(observer), Arc::clone(latencies));
         let driver =
             Driver::new(scheduler, inbox, disk, outbox.clone(), publisher, Arc::clone(faults), Arc::clone(&setup));
         drivers.push(driver);

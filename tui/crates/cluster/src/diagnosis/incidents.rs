@@ -1,18 +1,13 @@
 //! Builds incidents from the journals of whichever nodes answer. An incident is a problem with a start and an end.
 //!
-//! Two problems cannot be recorded directly by anyone: a node being down, and a group having no leader. We derive these
-//! from each node's records of its own downtimes and of the periods when it had no leader. All times come from the
-//! nodes' clocks.
+//! All times come from the nodes' clocks. What has ended does not depend on who the members are today.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use raftdeck_diagnosis::{Identity, Kind, Rank, Severity};
 use raftdeck_shared::{
     ids::NodeId,
-    wire::{Downtime, JournalRecord, Problem, ProblemCause},
+    wire::{Downtime, JournalRecord, LeaderGap, Problem, ProblemCause},
 };
 use serde::{Serialize, Serializer};
 
@@ -20,14 +15,13 @@ use super::{
     effects,
     finding::{Finding, FindingJson},
 };
-use crate::{health::Health, snapshot::Snapshot};
+use crate::snapshot::Snapshot;
 
-/// Maximum number of problems that we keep. The same limit applies to downtimes, and to *gaps*: the periods in which a
-/// node had no leader.
+/// Maximum number of problems that we keep. The same limit applies to downtimes, and to periods without a leader.
 const RECORDS_MAX: usize = 5_000;
 
-/// A gap shorter than this is just a leadership transfer, not an incident.
-const TRANSFER_MS_MAX: u64 = 250;
+/// Journals of 0.7.0 and earlier do not mark transfers. There, a shorter period without a leader counts as one.
+const UNMARKED_TRANSFER_MS_MAX: u64 = 250;
 /// A planned stop shorter than this is just a restart, not an incident.
 const RESTART_MS_MAX: u64 = 3_000;
 
@@ -149,21 +143,6 @@ impl MergedProblem {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct GapId {
-    since_ms: u64,
-    node: u64,
-    group: u64,
-}
-
-/// A period during which a node could not count towards a majority.
-#[derive(Clone, Copy)]
-struct Absence {
-    node: u64,
-    since_ms: u64,
-    until_ms: u64,
-}
-
 #[derive(Clone, Copy, Debug)]
 struct Current<'a> {
     snapshot: &'a Snapshot,
@@ -177,7 +156,8 @@ pub struct History {
     problems: BTreeMap<(u64, Identity), MergedProblem>,
     /// Keyed by end time and node.
     downtimes: BTreeMap<(u64, u64), Downtime>,
-    gaps: BTreeMap<GapId, Option<u64>>,
+    /// Keyed by the term of the next leader, the group and the reporter.
+    gaps: BTreeMap<(u64, u64, u64), LeaderGap>,
 }
 
 impl History {
@@ -210,9 +190,8 @@ impl History {
         if let Some(downtime) = record.downtime {
             self.downtimes.insert((downtime.until_ms, node), downtime);
         }
-        if let Some(gap) = record.gap {
-            let until_ms = self.gaps.entry(GapId { since_ms: gap.since_ms, node, group: gap.group }).or_default();
-            *until_ms = gap.until_ms.or(*until_ms);
+        if let Some(gap) = record.gap.filter(|gap| gap.term_after > gap.term_before) {
+            self.gaps.insert((gap.term_after, gap.group, node), gap);
         }
         evict_oldest(&mut self.problems);
         evict_oldest(&mut self.downtimes);
@@ -233,7 +212,16 @@ impl History {
                 all.push(Incident { is_downtime: true, ..new_incident(&problem, downtime.until_ms, current) });
             }
         }
-        all.extend(self.leaderless(current));
+        let gaps = Vec::from_iter(self.gaps.iter().map(|((_, _, node), gap)| (*node, gap)));
+        let elections = gaps.chunk_by(|(_, a), (_, b)| (a.term_after, a.group) == (b.term_after, b.group));
+        all.extend(elections.filter_map(|records| outage(records, current)));
+        // Nobody has recorded an outage that still lasts.
+        for finding in findings.iter().flat_map(Finding::with_effects) {
+            if matches!(finding.kind, Kind::NoQuorum | Kind::NoLeader) && finding.since_ms.is_some() {
+                let finding = Finding { effects: Vec::new(), ..finding.clone() };
+                all.push(Incident { finding, until_ms: ONGOING, is_downtime: false });
+            }
+        }
         all.sort_by_key(Incident::since_ms);
         let mut all = nest_effects(merge_overlapping(all));
         all.sort_by_key(|incident| Reverse(incident.since_ms()));
@@ -282,85 +270,28 @@ impl History {
         let mut later = self.downtimes.range((after_ms.saturating_add(1), 0)..);
         later.find(|((_, down_node), _)| *down_node == node).map(|(_, downtime)| downtime.since_ms)
     }
+}
 
-    /// Returns the periods in which a group had no leader, meaning that no majority of its voters had one.
-    fn leaderless(&self, current: Current<'_>) -> Vec<Incident> {
-        let mut down = Vec::from_iter(self.downtimes.iter().map(|((_, node), downtime)| Absence {
-            node: *node,
-            since_ms: downtime.since_ms,
-            until_ms: downtime.until_ms,
-        }));
-        // A node that is still down has not recorded its downtime yet, so use its peers' reports.
-        let answers = |node: u64| current.snapshot.statuses().any(|status| status.node == node);
-        let reported = current.snapshot.statuses().flat_map(|status| &status.problems);
-        for problem in reported.filter(|problem| Kind::of(problem).is_connection_failure() && !answers(problem.node)) {
-            down.push(Absence { node: problem.node, since_ms: problem.since_ms, until_ms: ONGOING });
-        }
-
-        let mut incidents = Vec::new();
-        for (group, voters) in voters_by_group(&current.snapshot.health) {
-            let gaps = self.gaps.iter().filter(|(gap, _)| gap.group == group.max(1)).map(|(gap, until_ms)| Absence {
-                node: gap.node,
-                since_ms: gap.since_ms,
-                until_ms: until_ms.or_else(|| self.next_stop_ms(gap.node, gap.since_ms)).unwrap_or(ONGOING),
-            });
-            let without_quorum = without_majority(&voters, down.iter().copied());
-            for span in without_majority(&voters, gaps.chain(down.iter().copied())) {
-                let lacks_quorum = without_quorum.iter().any(|part| span.contains(&part.start));
-                let (kind, detail) =
-                    if lacks_quorum { (Kind::NoQuorum, "no quorum") } else { (Kind::NoLeader, "no leader") };
-                let problem = Problem {
-                    since_ms: span.start,
-                    group,
-                    ..kind.problem(voters.first().copied().unwrap_or(0), detail)
-                };
-                incidents.push(new_incident(&problem, span.end, current));
-            }
-        }
-        incidents
+/// Combines the nodes' records of one election. A node may have lost the old leader before the others did, or found the
+/// new one after them, so the outage is the period that they have in common.
+fn outage(records: &[(u64, &LeaderGap)], current: Current<'_>) -> Option<Incident> {
+    let gaps = || records.iter().map(|(_, gap)| gap);
+    let until_ms = gaps().filter_map(|gap| gap.until_ms).min()?;
+    let since_ms = gaps().map(|gap| gap.since_ms).filter(|since_ms| *since_ms < until_ms).max()?;
+    if gaps().any(|gap| gap.transfer.unwrap_or(until_ms - since_ms < UNMARKED_TRANSFER_MS_MAX)) {
+        return None;
     }
+    let (kind, detail) =
+        if gaps().all(|gap| gap.no_quorum) { (Kind::NoQuorum, "no quorum") } else { (Kind::NoLeader, "no leader") };
+    let (node, gap) = records[0];
+    let group = if current.snapshot.health.has_several_groups() { gap.group } else { 0 };
+    Some(new_incident(&Problem { since_ms, group, ..kind.problem(node, detail) }, until_ms, current))
 }
 
 /// Creates an incident with no reporter other than the affected node.
 fn new_incident(problem: &Problem, until_ms: u64, current: Current<'_>) -> Incident {
     let node = current.snapshot.name(NodeId(problem.node));
     Incident { finding: Finding::of(problem, node.clone(), &node), until_ms, is_downtime: false }
-}
-
-/// Returns each group's voters. If there is only one group, it gets the number 0, as it does in problems.
-fn voters_by_group(health: &Health) -> BTreeMap<u64, BTreeSet<u64>> {
-    let mut voters = BTreeMap::new();
-    for group in health.groups() {
-        let number = if health.has_several_groups() { group.id.0 } else { 0 };
-        voters.insert(number, group.replicas.iter().map(|node| node.0).collect());
-    }
-    voters
-}
-
-/// Returns the periods in which at least half of the voters were absent, leaving out very short periods.
-fn without_majority(voters: &BTreeSet<u64>, absences: impl Iterator<Item = Absence>) -> Vec<std::ops::Range<u64>> {
-    // Sweep over the start (+1) and the end (-1) of each absence. We count per node, since absences can overlap.
-    let mut changes: BTreeMap<u64, Vec<(u64, i64)>> = BTreeMap::new();
-    for absence in absences.filter(|absence| voters.contains(&absence.node) && absence.since_ms < absence.until_ms) {
-        changes.entry(absence.since_ms).or_default().push((absence.node, 1));
-        changes.entry(absence.until_ms).or_default().push((absence.node, -1));
-    }
-    let mut open: BTreeMap<u64, i64> = BTreeMap::new();
-    let mut spans = Vec::new();
-    let mut since_ms = None;
-    for (at_ms, changes) in changes {
-        for (node, change) in changes {
-            *open.entry(node).or_default() += change;
-        }
-        if 2 * open.values().filter(|count| **count > 0).count() >= voters.len() {
-            since_ms.get_or_insert(at_ms);
-        } else if let Some(since_ms) = since_ms.take()
-            && at_ms - since_ms >= TRANSFER_MS_MAX
-        {
-            spans.push(since_ms..at_ms);
-        }
-    }
-    spans
 }
 
 /// Merges overlapping reports of the same problem. The input and the output are sorted by start time.

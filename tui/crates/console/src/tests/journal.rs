@@ -40,9 +40,18 @@ fn gap(ms: std::ops::Range<u64>) -> JournalRecord {
         group: 1,
         since_ms: START_MS + ms.start,
         until_ms: Some(START_MS + ms.end),
+        term_before: 6,
+        term_after: 7,
+        transfer: Some(false),
         ..Default::default()
     };
     JournalRecord { gap: Some(gap), ..Default::default() }
+}
+
+fn gap_with(ms: std::ops::Range<u64>, change: impl FnOnce(&mut wire::LeaderGap)) -> JournalRecord {
+    let mut record = gap(ms);
+    change(record.gap.as_mut().unwrap());
+    record
 }
 
 fn down(ms: std::ops::Range<u64>) -> JournalRecord {
@@ -63,7 +72,7 @@ fn incidents(console: &TestConsole) -> Vec<String> {
 fn a_crash_of_the_leader_is_listed_once_however_often_it_is_loaded() {
     let mut console = TestConsole::healthy();
     for _ in 0..2 {
-        load(&mut console, 1, vec![down(0..20_000), gap(20_000..20_200)]);
+        load(&mut console, 1, vec![down(0..20_000)]);
         load(&mut console, 2, vec![elected(4_300)]);
         for node in 2..=5 {
             load(
@@ -81,32 +90,34 @@ fn a_crash_of_the_leader_is_listed_once_however_often_it_is_loaded() {
 fn a_partition_of_a_follower_begins_with_its_silence_and_costs_no_leader() {
     let mut console = TestConsole::healthy();
     let cause = wire::ProblemCause::NoAnswer;
-    load(
-        &mut console,
-        3,
-        vec![gap(1_000..30_000), problem(2_000..30_000, Kind::CutOff.problem(3, "")), lost(16_000..30_500, cause, 2)],
-    );
+    load(&mut console, 3, vec![problem(2_000..30_000, Kind::CutOff.problem(3, "")), lost(16_000..30_500, cause, 2)]);
     load(&mut console, 2, vec![problem(1_000..30_000, Kind::Silent.problem(3, "")), lost(9_000..30_000, cause, 3)]);
     assert_eq!(incidents(&console), ["n3 no_answer 1000..30000"]);
 }
 
 #[test]
-fn a_leader_is_lost_when_a_majority_has_lost_it() {
+fn an_outage_is_what_the_records_of_one_election_have_in_common() {
     let mut console = TestConsole::healthy();
-    load(&mut console, 3, vec![gap(0..62_010)]);
-    load(&mut console, 4, vec![gap(100..62_010)]);
-    assert!(incidents(&console).is_empty());
+    load(&mut console, 3, vec![gap_with(0..62_010, |gap| gap.no_quorum = true)]);
+    assert_eq!(incidents(&console), ["cluster no_quorum 0..62010"]);
     load(&mut console, 2, vec![gap(50_000..62_000)]);
     assert_eq!(incidents(&console), ["cluster no_leader 50000..62000"]);
 }
 
 #[test]
-fn the_downtime_of_a_majority_is_a_time_without_a_quorum() {
+fn a_slow_transfer_is_no_outage() {
     let mut console = TestConsole::healthy();
-    for node in 1..=3 {
-        load(&mut console, node, vec![down(0..60_000), gap(60_000..61_000)]);
-    }
-    assert!(incidents(&console).contains(&"cluster no_quorum 0..61000".to_owned()));
+    load(&mut console, 2, vec![gap_with(1_000..3_000, |gap| gap.transfer = Some(true))]);
+    assert!(incidents(&console).is_empty());
+}
+
+#[test]
+fn the_journal_of_the_last_release_shows_its_outages_but_not_its_transfers() {
+    let mut console = TestConsole::healthy();
+    let unmarked = |ms, term| gap_with(ms, |gap| (gap.transfer, gap.term_after) = (None, term));
+    let opening = gap_with(9_000..9_000, |gap| (gap.until_ms, gap.term_after) = (None, 0));
+    load(&mut console, 2, vec![unmarked(1_000..1_020, 7), opening, unmarked(9_000..20_000, 8)]);
+    assert_eq!(incidents(&console), ["cluster no_leader 9000..20000"]);
 }
 
 #[test]
