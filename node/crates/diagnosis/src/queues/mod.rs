@@ -95,7 +95,7 @@ impl Scan {
         // Evaluate the flows that were late or were just found. Merge a late flow's losses into its problem.
         let mut loss_problems = self.losses.examine(inspection, known);
         let mut report = Report::default();
-        for id in was_late.iter().chain(&found).filter(|id| !is_meant_to_fail(inspection.jobs, id)) {
+        for id in was_late.iter().chain(&found) {
             let work = DueWork::measure(inspection, id, &runs);
             let problem = match self.flows.get_mut(id) {
                 Some(flow) => flow.evaluate(work, was_late.contains(id), known),
@@ -108,7 +108,6 @@ impl Scan {
             }
         }
         let losses = loss_problems.by_flow.into_values().chain(loss_problems.extra_schedules);
-        let losses = losses.filter(|problem| !is_meant_to_fail(inspection.jobs, &flow_of(problem)));
         // Jobs also pile up behind their keys when the jobs ahead are late. Only report that separately if it is worse.
         let mut held = self.held.examine(inspection, known);
         held.retain(|held| !report.found.iter().any(|late| late.queue == held.queue && late.critical >= held.critical));
@@ -232,11 +231,6 @@ fn with_loss(late: Problem, loss: Option<Problem>) -> Problem {
         (Kind::Backlog | Kind::Throttled, _) | (Kind::NoWorker | Kind::WorkerLost, Kind::WorkerLost | Kind::PoisonJob)
     );
     Problem { critical, since_ms, ..if explains_better { loss } else { late } }
-}
-
-/// Returns whether this is the flow in which `raftdeck load` deliberately runs the built-in `fail` handler.
-fn is_meant_to_fail(jobs: &Jobs, flow: &FlowId) -> bool {
-    flow.handler == "fail" && flow.queue == "reports" && jobs.queue_counts(&flow.queue).get(JobState::Completed) > 0
 }
 
 fn full_queues(jobs: &Jobs, known: &[Problem]) -> impl Iterator<Item = Problem> {

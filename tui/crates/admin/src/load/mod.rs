@@ -15,11 +15,12 @@ use std::{
 use raftdeck_jobs::JobState;
 use raftdeck_shared::{
     client::{Client, ClientError},
+    faults::WHOLE_PPM,
     groups::group_of_job,
     ids::{GroupId, JobId},
     query::error_line,
     states, task,
-    wire::{After, Job, NewJob, Submitted},
+    wire::{After, Job, NewJob, QueueLimits, SetLimitsRequest, Submitted},
 };
 use raftdeck_text::count;
 use serde::Serialize;
@@ -49,6 +50,9 @@ const PARENT_DELAY_MS: u64 = 2_000;
 const UNFINISHED_SECONDS_MAX: usize = 4;
 /// The lower bound on that limit, for low rates.
 const UNFINISHED_LIMIT_MIN: usize = 16;
+
+/// The queue of the jobs that fail on purpose. It is used for nothing else, because it tolerates any failure.
+const FAILING_QUEUE: &str = "failing";
 
 /// The current client, which is replaced whenever the cluster's membership changes.
 pub type Clients = watch::Receiver<Arc<Client>>;
@@ -198,6 +202,17 @@ impl Load {
     }
 }
 
+/// Tells the cluster that the failing jobs are no problem. Returns false if it could not, as a mere submitter cannot.
+async fn declare_failures(client: &Client) -> bool {
+    let limits = QueueLimits {
+        queue: FAILING_QUEUE.into(),
+        max_wait_ms: Some(0),
+        max_discarded_ppm: Some(WHOLE_PPM),
+        ..QueueLimits::default()
+    };
+    client.call(SetLimitsRequest { limits: Some(limits), session: None }, CALL_TIMEOUT).await.is_ok()
+}
+
 /// Submits jobs at a steady rate. Each gets its own task, so that one waiting for a leader doesn't delay the next.
 async fn submit_steadily(
     clients: Clients,
@@ -205,6 +220,8 @@ async fn submit_steadily(
     queues: Option<Vec<String>>,
     events: mpsc::UnboundedSender<LoadEvent>,
 ) {
+    let client = Arc::clone(&clients.borrow());
+    let may_fail = declare_failures(&client).await;
     let mut interval = interval(Duration::from_secs(1) / rate.max(1));
     // Each job, or parent and child pair, holds a semaphore permit (a slot) until it finishes. The number of slots is
     // only limited if we submit pairs.
@@ -223,7 +240,7 @@ async fn submit_steadily(
             }
         };
         let submitter = Arc::clone(&submitter);
-        let (job, expected) = job(number);
+        let (job, expected) = job(number, may_fail);
         // With `queues`, every fifth job becomes a parent and a child. The parent's queue rotates with each pair,
         // and the distance to the child's queue grows by one after each full rotation. This covers all combinations.
         let pair_number = number as usize / 5;
@@ -344,16 +361,17 @@ fn check_order(child: u64, parent: Option<&Job>) -> LoadEvent {
 }
 
 /// Returns the job with the given number, and its expected final state.
-fn job(number: u64) -> (NewJob, JobState) {
+fn job(number: u64, may_fail: bool) -> (NewJob, JobState) {
     // Of every 20 jobs, one fails on purpose, three sleep for a while, and the others just echo their payload.
     let (handler, payload, expected) = match number % 20 {
-        19 => ("fail", format!("job {number} fails on purpose"), JobState::Discarded),
+        19 if may_fail => ("fail", format!("job {number} fails on purpose"), JobState::Discarded),
         4 | 9 | 14 => ("sleep", "300".to_owned(), JobState::Completed),
         _ => ("echo", format!("job {number}"), JobState::Completed),
     };
+    let queue = ["default", "mail", "default", "reports"][number as usize % 4];
     let job = NewJob {
         handler: handler.to_owned(),
-        queue: ["default", "mail", "default", "reports"][number as usize % 4].to_owned(),
+        queue: if expected == JobState::Discarded { FAILING_QUEUE } else { queue }.to_owned(),
         payload: payload.into(),
         priority: Some([5, 5, 2, 8, 5][number as usize % 5]),
         delay_ms: if number % 10 == 7 { 2_000 } else { 0 },
