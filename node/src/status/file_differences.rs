@@ -2,7 +2,7 @@
 
 use raftdeck_diagnosis::Kind;
 use raftdeck_replica::config::Reference;
-use raftdeck_shared::wire::{MemberAddress, Problem};
+use raftdeck_shared::wire::{MemberAddress, Problem, problem::Fix};
 
 use crate::{access::Tls, context::NodeContext};
 
@@ -38,7 +38,8 @@ pub(super) fn problems(context: &NodeContext, tls: Option<&Tls>) -> Vec<Problem>
             let detail = format!("it runs with {}; the cluster has {}", own.describe_ports(), moved.describe_ports());
             problems.push(Kind::AddressesDiffer.problem(node.0, detail));
         } else if let Some(Err(why)) = tls.map(|tls| tls.check_host(entry.api.host())) {
-            problems.push(Kind::AddressesDiffer.problem(node.0, format!("its certificate needs renewing: {why}")));
+            let problem = Kind::AddressesDiffer.problem(node.0, format!("its certificate needs renewing: {why}"));
+            problems.push(Problem { fix: Fix::AddHost.into(), fix_host: entry.api.host().to_owned(), ..problem });
         }
     }
     problems

@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use raftdeck_diagnosis::{
     Kind,
     capacity::{Capacity, Forecast},
-    credentials::name_disabled_users,
+    credentials::explain_missing_workers,
     node::NodeSample,
     pauses::Pauses,
     queues::Scan,
@@ -26,11 +26,11 @@ use raftdeck_platform::{clock::wall_ms, cluster_time};
 use raftdeck_raft::{Index, NodeId, RoleKind};
 use raftdeck_replica::{
     group::Replica,
-    status::{add_statistics, named_queues},
+    status::{add_statistics, awaited_voters, named_queues, standing},
 };
 use raftdeck_shared::{
     cluster::{Address, BUILT_IN_HANDLERS},
-    wire::{Downtime, Latency, LinkState, Problem, ProblemCause, QueueStatus},
+    wire::{Downtime, Latency, LinkState, Problem, ProblemCause, QueueStatus, Standing},
 };
 use raftdeck_types::duration::millis;
 use raftdeck_users::Users;
@@ -43,7 +43,10 @@ use super::{
     capacities::{self, DataDirectory},
     metrics::Source,
 };
-use crate::context::{GroupContext, NodeContext};
+use crate::{
+    context::{GroupContext, NodeContext},
+    handle::ReplicaState,
+};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const JOURNAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -74,10 +77,15 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
     let mut directory = DataDirectory::new(data);
     let mut forecast = Forecast::default();
     let mut pauses = Pauses::default();
+    let mut was_expired = false;
     let crashes = restore(context).await;
     loop {
         let files = directory.sizes().await;
         let Some(sample) = node_sample(&source, files.set_aside_bytes, &crashes).await else { return };
+        let is_expired = sample.certificate_left_ms == Some(0);
+        if std::mem::replace(&mut was_expired, is_expired) || is_expired {
+            join_all(context.handles.iter().map(|handle| handle.set_certificate_expired(is_expired))).await;
+        }
         let mut copied = Vec::new();
         let mut found = sample.problems();
         let mut table = vec![capacities::disk_capacity(files, sample.disk_space)];
@@ -109,6 +117,7 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
         found.extend(forecast.problems(&table, millis(context.started.elapsed())));
         *context.problems.capacities() = table;
         found.extend(context.book.members().iter().filter_map(|member| context.links.problem(NodeId(member.node))));
+        found.retain(|problem| !is_expected(context, problem));
         found.extend(super::file_differences::problems(context, source.tls.as_deref()));
         found.extend(context.observer.counts.refusals.problems());
         add_access_problems(context, &mut found);
@@ -126,6 +135,14 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
         *context.led_queues.lock().expect("no holder panics") = queues;
         cluster_time::sleep(SAMPLE_INTERVAL).await;
     }
+}
+
+/// Returns whether a problem only says that a drained node is down. It was drained so that it can be stopped.
+pub(super) fn is_expected(context: &NodeContext, problem: &Problem) -> bool {
+    let kind = Kind::of(problem);
+    let table = context.table.borrow();
+    let is_drained = table.as_ref().is_some_and(|table| table.is_drained(NodeId(problem.node)));
+    is_drained && (kind.is_connection_failure() || matches!(kind, Kind::Silent | Kind::FollowerBehind))
 }
 
 /// Restores the problems that were still open when the node last stopped, and returns its past crashes.
@@ -257,11 +274,15 @@ impl GroupMonitor {
 /// Adds problems with clients' tokens and certificates, except for disabled users.
 fn add_access_problems(context: &GroupContext, found: &mut Vec<Problem>) {
     let users = context.handle.users();
-    let is_disabled = |name: &str| users.get(name).is_some_and(|user| user.is_disabled);
-    name_disabled_users(found, is_disabled);
     let mut credentials = context.observer.counts.refusals.credentials();
-    credentials.forget_disabled_users(is_disabled);
+    credentials.forget_disabled_users(|name| users.is_disabled(name));
+    explain_missing_workers(found, |name| {
+        let revoked = || credentials.is_revoked(name).then_some("has a revoked token");
+        users.is_disabled(name).then_some("is disabled").or_else(revoked)
+    });
     found.extend(credentials.problems(&locked_out(&users), wall_ms()));
+    let tokens = BTreeSet::from_iter(users.iter().flat_map(|(_, user)| &user.tokens).map(|token| token.hash));
+    context.observer.counts.refusals.token_uses().retain(|hash, _| tokens.contains(hash));
 }
 
 /// Returns the names whose certificates have all expired and that have no valid token either.
@@ -286,16 +307,17 @@ pub(crate) fn has_replica(context: &GroupContext) -> bool {
 /// Collects a replica's measurements for the diagnosis. A leader adds those of its followers.
 fn replica_sample(context: &GroupContext, replica: &Replica, woke_at: Option<Instant>) -> ReplicaSample {
     let raft = replica.raft();
-    let health = context.handle.replica_state().borrow().health;
+    let ReplicaState { health, transferred_term, .. } = *context.handle.replica_state().borrow();
     let connected =
         raft.membership().members().into_iter().filter(|peer| context.links.state(*peer) != LinkState::Down);
     let mut sample = ReplicaSample {
         node: context.node.0,
         now_ms: cluster_time::unix_ms(),
         term: raft.term().0,
+        is_transferred: transferred_term == raft.term().0,
         commit: raft.commit().0,
         is_out_of_touch: !raft.has_recent_contact() && raft.membership().contains(context.node),
-        is_resyncing: !raft.is_intact(),
+        is_resyncing: standing(raft) == Standing::Resyncing,
         is_rolled_back: raft.is_rolled_back(),
         is_superseded: raft.is_superseded(),
         is_second_copy: raft.is_second_copy(),
@@ -323,12 +345,16 @@ fn replica_sample(context: &GroupContext, replica: &Replica, woke_at: Option<Ins
             matched: view.matched.0,
             silent_ms: millis(silence),
             is_loading_snapshot: view.snapshot_offset.is_some() && health.stuck_follower != Some(node),
+            needs_snapshot: view.needs_snapshot,
             differs_at: replica.differing().get(&node).map(|index| index.0),
         });
     }
     sample.commit_stalled_ms = replica.progress().commit_stalled_ms();
     sample.voters = raft.membership().voters.iter().map(|node| node.0).collect();
-    sample.stalled = replica.progress().stalled_nodes().map(|node| node.0).collect();
+    let damaged = raft.followers().filter(|(_, view)| view.damaged).map(|(node, _)| node);
+    let failing = damaged.chain(replica.progress().stalled_nodes());
+    let failing = failing.filter(|node| *node != raft.id() && raft.membership().voters.contains(node));
+    sample.missing_voters = failing.chain(awaited_voters(raft)).map(|node| node.0).collect();
     let memory = replica.memory_use();
     sample.refuses_for_memory_of = memory.reaches_percent(100).then_some(memory.node.0);
     sample.full_store = replica.machine().service().keys.full(context.effective_file().keys.store_bytes());

@@ -11,9 +11,8 @@ const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 const WARNS_BEFORE_MS: u64 = 7 * 24 * HOUR_MS;
 
-/// A token that lasts a day or less, such as a guest's, is meant to expire. We only warn in its last hours.
+/// A token that lasts a day or less, such as a guest's, is meant to expire.
 const DAY_MS: u64 = 24 * HOUR_MS;
-const DAY_TOKEN_WARNS_BEFORE_MS: u64 = 6 * HOUR_MS;
 
 /// A client counts as active after this many calls, each at least `CALL_GAP_MS_MIN` after the previous one.
 const CALLS_MIN: u32 = 3;
@@ -28,11 +27,11 @@ const USERS_MAX: usize = 2_000;
 const CREDENTIALS_PER_USER_MAX: usize = 8;
 const REPORTED_MAX: usize = 25;
 
-/// Adds an explanation to `NoWorker` problems whose worker is missing because its user is disabled.
-pub fn name_disabled_users(problems: &mut [Problem], is_disabled: impl Fn(&str) -> bool) {
+/// Adds the reason to `NoWorker` problems whose worker has lost its access. `lost_access` says how a user did, if so.
+pub fn explain_missing_workers(problems: &mut [Problem], lost_access: impl Fn(&str) -> Option<&'static str>) {
     for problem in problems.iter_mut().filter(|problem| Kind::of(problem) == Kind::NoWorker) {
-        let Some(user) = user_of_worker(&problem.worker).filter(|user| is_disabled(user)) else { continue };
-        let reason = format!("; user {user} is disabled");
+        let Some(user) = user_of_worker(&problem.worker) else { continue };
+        let reason = lost_access(user).map(|how| format!("; user {user} {how}")).unwrap_or_default();
         // The problem may have been carried over from the previous round, so don't add the reason twice.
         if !problem.detail.ends_with(&reason) {
             problem.detail += &reason;
@@ -102,6 +101,8 @@ struct User {
     refusals: Option<(CallPattern, &'static str)>,
     /// A problem from before this node restarted.
     inherited: Option<Problem>,
+    /// Whether a token was about to expire before this node restarted. It then only seems to be short-lived.
+    was_warned: bool,
 }
 
 /// The recent uses and refusals of credentials, by user name.
@@ -129,6 +130,10 @@ impl Credentials {
         for (_, usage) in user.uses.iter_mut().filter(|(credential, _)| token.is_some() && credential.token == token) {
             usage.refused_ms.get_or_insert(now_ms);
         }
+        // Someone has revoked the token on purpose. If that holds up work, the queue has a problem.
+        if user.revoked().any(|credential| credential.token == token) {
+            return;
+        }
         let mut calls = user.refusals.map_or(CallPattern::new(now_ms), |(calls, _)| calls);
         calls.add(now_ms);
         user.refusals = Some((calls, why));
@@ -136,11 +141,18 @@ impl Credentials {
 
     /// Restores a journal record from before a restart. Records must be passed in order.
     pub fn restore(&mut self, change: &ProblemChange) {
-        if let Some(problem) = change.problem.as_ref().filter(|problem| Kind::of(problem) == Kind::CredentialRefused)
-            && let Some(user) = self.user(&problem.user)
-        {
-            user.inherited = (!change.ended).then(|| problem.clone());
+        let Some(problem) = change.problem.as_ref().filter(|problem| !problem.user.is_empty()) else { return };
+        let Some(user) = self.user(&problem.user) else { return };
+        match Kind::of(problem) {
+            Kind::CredentialRefused => user.inherited = (!change.ended).then(|| problem.clone()),
+            Kind::TokenExpires => user.was_warned = !change.ended,
+            _ => {}
         }
+    }
+
+    /// Returns whether a user has presented a revoked token, and no other credential since.
+    pub fn is_revoked(&self, user: &str) -> bool {
+        self.0.get(user).is_some_and(|user| user.revoked().any(|credential| !user.is_replaced(&user.uses[credential])))
     }
 
     /// Forgets disabled users. They are refused on purpose, so their credentials raise no problem.
@@ -153,12 +165,15 @@ impl Credentials {
     pub fn problems(&mut self, locked_out: &BTreeSet<String>, now_ms: u64) -> Vec<Problem> {
         self.0.retain(|_, user| {
             user.inherited.take_if(|problem| now_ms.abs_diff(problem.since_ms) >= USE_RETENTION_MS);
-            user.uses.retain(|_, usage| now_ms.abs_diff(usage.calls.last_ms) < USE_RETENTION_MS);
+            user.uses.retain(|credential, usage| {
+                let is_revoked = usage.refused_ms.is_some() && now_ms < credential.expires_ms;
+                is_revoked || now_ms.abs_diff(usage.calls.last_ms) < USE_RETENTION_MS
+            });
             user.refusals.take_if(|(calls, _)| {
                 now_ms.abs_diff(calls.last_ms) >= REFUSAL_RETENTION_MS
                     || (calls.count >= CALLS_MIN && !calls.is_active_at(now_ms))
             });
-            !user.uses.is_empty() || user.refusals.is_some() || user.inherited.is_some()
+            !user.uses.is_empty() || user.refusals.is_some() || user.inherited.is_some() || user.was_warned
         });
         let mut refused = Vec::new();
         let mut expiring = Vec::new();
@@ -182,6 +197,12 @@ impl Credentials {
 }
 
 impl User {
+    /// Returns the tokens that we accepted, and then refused before they expired.
+    fn revoked(&self) -> impl Iterator<Item = &Credential> {
+        let uses = self.uses.iter();
+        uses.filter_map(|(credential, usage)| (usage.refused_ms? < credential.expires_ms).then_some(credential))
+    }
+
     /// Reports a client that keeps calling and being refused.
     fn refused(&self, now_ms: u64) -> Option<Problem> {
         let (calls, why) = self.refusals.filter(|(calls, _)| calls.is_active_at(now_ms))?;
@@ -189,27 +210,26 @@ impl User {
         Some(Problem { since_ms: calls.first_ms, last_ms: calls.last_ms, ..problem })
     }
 
-    /// Reports a credential that expired or was revoked while in use. We cannot rely on repeated refusals here: a
+    /// Reports a credential that expired while in use. We cannot rely on repeated refusals here: a
     /// program may exit at the first one, and a library does not even present an expired certificate.
     fn ended_while_in_use(&self, is_locked_out: bool, now_ms: u64) -> Option<Problem> {
         if is_locked_out && self.inherited.is_some() {
             return self.inherited.clone();
         }
         self.uses.iter().find_map(|(credential, usage)| {
+            let end_ms = credential.expires_ms;
             // Ignore a token that we never refused. Its client may have switched to a new token on another node.
-            let end_ms = if credential.token.is_some() {
-                usage.refused_ms?.min(credential.expires_ms)
-            } else {
-                credential.expires_ms
-            };
+            if credential.token.is_some() && usage.refused_ms? < end_ms {
+                return None;
+            }
             let is_recent = now_ms.saturating_sub(end_ms.max(usage.calls.last_ms)) < REFUSAL_RETENTION_MS;
             let ended_in_use = end_ms <= now_ms && usage.calls.is_active_at(end_ms);
             let still_matters = is_recent || is_locked_out;
             if !ended_in_use || !still_matters || self.is_replaced(usage) {
                 return None;
             }
-            let how = if end_ms == credential.expires_ms { "has expired" } else { "was revoked" };
-            let problem = Kind::CredentialRefused.problem(0, format!("its {} {how} while in use", credential.name()));
+            let problem =
+                Kind::CredentialRefused.problem(0, format!("its {} has expired while in use", credential.name()));
             Some(Problem { since_ms: end_ms, critical: Some(is_locked_out), ..problem })
         })
     }
@@ -238,9 +258,8 @@ impl User {
                 && usage.calls.first_ms <= earlier.expires_ms
         });
         let left_ms = credential.expires_ms - now_ms;
-        let is_day_token = credential.token.is_some() && lifetime_ms <= DAY_MS;
-        let warns_before_ms = if is_day_token { DAY_TOKEN_WARNS_BEFORE_MS } else { WARNS_BEFORE_MS };
-        if left_ms > warns_before_ms || (is_short_lived && was_renewed_in_time) {
+        let is_day_token = credential.token.is_some() && lifetime_ms <= DAY_MS && !self.was_warned;
+        if left_ms > WARNS_BEFORE_MS || is_day_token || (is_short_lived && was_renewed_in_time) {
             return None;
         }
         let kind = if credential.token.is_some() { Kind::TokenExpires } else { Kind::CertificateExpires };

@@ -217,7 +217,7 @@ const DESCRIPTIONS: &[Description] = &[
         kind: Kind::FollowerBehind,
         name: "follower_behind",
         severity: Severity::Warning,
-        hint: "check its disk",
+        hint: "check its disk and link",
         advice: "check whether its disk hangs, or is full or too slow",
     },
     Description {
@@ -239,7 +239,7 @@ const DESCRIPTIONS: &[Description] = &[
         name: "resyncing",
         severity: Severity::Warning,
         hint: "stop no other node",
-        advice: "stop no other node until it has caught up, then check its disk; if all replicas say this, see --merge in `raftdeck recover --help`",
+        advice: "stop no other node until it has caught up; unless it or its disk is new, check that disk; if all replicas say this, see --merge in `raftdeck recover --help`",
     },
     Description {
         kind: Kind::SecondCopy,
@@ -612,6 +612,8 @@ impl Kind {
             Kind::FollowerBehind => 5_000,
             // A node that has just started needs time to ask its peers about a more recent backup.
             Kind::BackupOverdue => 3_000,
+            // A new member with little to copy has its vote by then.
+            Kind::Resyncing => 3_000,
             // Long enough for an election, and for the workers to find the new leader.
             Kind::CutOff | Kind::NoWorker | Kind::Throttled => 3_000,
             // Long enough for a restart or a burst to pass.

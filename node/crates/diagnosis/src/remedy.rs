@@ -24,6 +24,8 @@ pub enum Command {
     SetRate { queue: String, jobs: u32, period_ms: u64 },
     CreateToken { user: String },
     Reload { node: String },
+    Restart { node: String },
+    AddHost { node: String, host: String },
     RenewCertificates,
     Heal,
 }
@@ -37,6 +39,7 @@ impl Command {
             (Fix::RaiseRunning, _) => Command::SetRunning { queue, jobs },
             (Fix::RaiseWaiting, _) => Command::SetWaiting { queue, jobs },
             (Fix::RaiseRate, _) => Command::SetRate { queue, jobs, period_ms },
+            (Fix::AddHost, _) => Command::AddHost { node: node.to_owned(), host: problem.fix_host.clone() },
             (_, Kind::Paused) => Command::Resume { queue },
             // In a journal of release 0.5.0, `last_ms` marks a job that has finished or may not be the culprit.
             (_, Kind::PoisonJob) if job > 0 && problem.last_ms == 0 => Command::Terminate { job },
@@ -68,6 +71,8 @@ impl Command {
             }
             Command::CreateToken { user } => with_name(&["token", "create"], user),
             Command::Reload { node } => with_name(&["reload"], node),
+            Command::Restart { node } => with_name(&["restart"], node),
+            Command::AddHost { node, host } => words(&["cert", "node", node, host]),
             Command::RenewCertificates => words(&["cert", "renew"]),
             Command::Heal => words(&["heal"]),
         }
@@ -81,7 +86,8 @@ impl Command {
             Command::Quiet { .. } => "keeps jobs away from it",
             Command::Unquiet { .. } => "gives the quiet one jobs again",
             Command::SetRunning { .. } | Command::SetWaiting { .. } | Command::SetRate { .. } => "doubles the limit",
-            Command::CreateToken { .. } => "makes one",
+            Command::CreateToken { .. } | Command::AddHost { .. } => "makes one",
+            Command::Restart { .. } => "starts it",
             Command::Reload { .. } => "then makes the node read its files",
             Command::RenewCertificates => "makes them",
             Command::Heal => "ends them",
@@ -135,6 +141,15 @@ impl Remedy {
             Kind::NearLimit if problem.resource == FINISHED_BYTES => {
                 "raise jobs.keep_finished_mb, or remove it so that queues with their own retention are spared"
             }
+            Kind::LimitReached | Kind::NearLimit if problem.resource == Resource::KeyStore.name() => {
+                "delete keys with `raftdeck keys delete --prefix`, or raise keys.store_mb with `raftdeck config apply`"
+            }
+            _ if problem.fix() == Fix::AddHost => {
+                "copy a certificate with that name to the node, which needs no restart"
+            }
+            _ if problem.fix() == Fix::SpeedUpSnapshot => {
+                "its snapshot takes too long: check the bandwidth of its link to the leader, or write less meanwhile"
+            }
             kind => kind.advice(),
         };
         let placeholders = [
@@ -147,12 +162,22 @@ impl Remedy {
         Remedy { advice, command: Command::of(problem, node) }
     }
 
-    /// Builds the remedy for groups whose voters all run, but have no quorum because too many were rolled back.
-    pub fn after_rollback(groups: &BTreeSet<u64>) -> Remedy {
+    /// Builds the remedy for a node that is down, and that runs on this machine.
+    pub fn restart(node: &str) -> Remedy {
+        Remedy { advice: "its process has ended".to_owned(), command: Some(Command::Restart { node: node.to_owned() }) }
+    }
+
+    /// Builds the remedy for an empty voter of a group that has no quorum, and thus no leader to resync it.
+    pub fn when_empty() -> Remedy {
+        Remedy { advice: "if its volume is not mounted, stop the node and mount it".to_owned(), command: None }
+    }
+
+    /// Builds the remedy for groups whose voters all run, but have no quorum because too many have lost data.
+    pub fn after_data_loss(groups: &BTreeSet<u64>) -> Remedy {
         let groups = Vec::from_iter(groups.iter().map(u64::to_string)).join(",");
         let advice = format!(
             "run `raftdeck recover --group {groups} --accept-data-loss` to continue from the newest data that any node \
-             has; too many nodes have gone back in time to elect a leader"
+             has, unless you can give the nodes their data back; too many are empty, or have gone back in time"
         );
         Remedy { advice, command: None }
     }

@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
-use raftdeck_shared::wire::{MB, Problem};
+use raftdeck_shared::wire::{MB, Problem, problem::Fix};
 
-use crate::Kind;
+use crate::{Kind, capacity::Resource};
 
 /// A follower counts as silent if it has not answered for this long.
 const SILENT_MS: u64 = 3_000;
@@ -31,6 +31,8 @@ pub struct ReplicaSample {
     pub node: u64,
     pub now_ms: u64,
     pub term: u64,
+    /// Whether the term began with a transfer of leadership.
+    pub is_transferred: bool,
     pub commit: u64,
     /// Whether the replica has lost contact with the leader or, if it is the leader, with a majority.
     pub is_out_of_touch: bool,
@@ -52,8 +54,8 @@ pub struct ReplicaSample {
     pub followers: Vec<FollowerSample>,
     pub commit_stalled_ms: Option<u64>,
     pub voters: Vec<u64>,
-    /// The followers that respond but do not store any entries.
-    pub stalled: Vec<u64>,
+    /// The members that should vote, but are being resynced or do not store any entries.
+    pub missing_voters: Vec<u64>,
     /// The member with the least memory, if that memory is full.
     pub refuses_for_memory_of: Option<u64>,
     /// A node that is low on disk space, if no majority has room.
@@ -70,6 +72,7 @@ pub struct FollowerSample {
     pub silent_ms: u64,
     /// Whether the follower is receiving a snapshot and making progress.
     pub is_loading_snapshot: bool,
+    pub needs_snapshot: bool,
     /// The log index at which the follower's state was found to differ from the leader's.
     pub differs_at: Option<u64>,
 }
@@ -125,7 +128,7 @@ impl ReplicaHistory {
         }
         // Count a new term as an election once we are in contact with its leader. The first term we see does not count.
         if !sample.is_out_of_touch && sample.term != self.term {
-            if self.term > 0 {
+            if self.term > 0 && !sample.is_transferred {
                 self.elections_ms.push_back(now_ms);
             }
             self.term = sample.term;
@@ -161,7 +164,8 @@ impl ReplicaHistory {
         }
         let lag = sample.commit.saturating_sub(follower.matched);
         let problem = Kind::FollowerBehind.problem(follower.node, format!("does not catch up: {lag} entries behind"));
-        Some(Problem { since_ms: sample.now_ms.saturating_sub(LAG_MS), ..problem })
+        let fix = if follower.needs_snapshot { Fix::SpeedUpSnapshot } else { Fix::Unspecified };
+        Some(Problem { since_ms: sample.now_ms.saturating_sub(LAG_MS), fix: fix.into(), ..problem })
     }
 }
 
@@ -186,7 +190,9 @@ fn lost_data(sample: &ReplicaSample) -> Option<Problem> {
         let detail = "has gone back in time, as after a restore of its machine, and does not vote until it is resynced";
         return Some(Kind::RolledBack.problem(sample.node, detail));
     }
-    sample.is_resyncing.then(|| Kind::Resyncing.problem(sample.node, "has lost data, and is being resynced"))
+    sample
+        .is_resyncing
+        .then(|| Kind::Resyncing.problem(sample.node, "lacks data, and has no vote until it has caught up"))
 }
 
 fn corrupt(sample: &ReplicaSample) -> Option<Problem> {
@@ -204,14 +210,12 @@ fn no_room_for_snapshot(sample: &ReplicaSample) -> Option<Problem> {
 
 /// Reports that some voters are missing, and that the rest are only just a majority.
 fn quorum_at_risk(sample: &ReplicaSample) -> Option<Problem> {
-    let is_missing = |follower: &&FollowerSample| {
-        sample.voters.contains(&follower.node)
-            && (follower.silent_ms >= SILENT_MS || sample.stalled.contains(&follower.node))
-    };
-    let missing = Vec::from_iter(sample.followers.iter().filter(is_missing));
-    let first = missing.first()?;
-    let is_bare_majority = sample.voters.len() - missing.len() == sample.voters.len() / 2 + 1;
-    is_bare_majority.then(|| Kind::QuorumAtRisk.problem(first.node, "one more failure loses the quorum"))
+    let silent = sample.followers.iter().filter(|follower| follower.silent_ms >= SILENT_MS);
+    let silent = silent.map(|follower| follower.node).filter(|node| sample.voters.contains(node));
+    let missing = Vec::from_iter(silent.chain(sample.missing_voters.iter().copied()));
+    let present = sample.voters.iter().filter(|voter| !missing.contains(voter)).count();
+    let problem = Kind::QuorumAtRisk.problem(*missing.first()?, "one more failure loses the quorum");
+    (present == sample.voters.len() / 2 + 1).then_some(problem)
 }
 
 fn writes_refused(sample: &ReplicaSample) -> Option<Problem> {
@@ -223,7 +227,8 @@ fn writes_refused(sample: &ReplicaSample) -> Option<Problem> {
 
 fn full_store(sample: &ReplicaSample) -> Option<Problem> {
     let why = sample.full_store.as_ref()?;
-    Some(Kind::LimitReached.problem(sample.node, format!("puts are refused: {why}")))
+    let problem = Kind::LimitReached.problem(sample.node, format!("puts are refused: {why}"));
+    Some(Problem { resource: Resource::KeyStore.name().to_owned(), ..problem })
 }
 
 fn deletes_early(sample: &ReplicaSample) -> Option<Problem> {

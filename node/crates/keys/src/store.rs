@@ -247,7 +247,7 @@ impl Keys {
         let used = self.bytes() / 1_000_000;
         let limit = bytes_max / 1_000_000;
         Some(format!(
-            "keys and their history take {used} MB, the limit is {limit} MB (store_mb); delete keys, then compact"
+            "keys and their history take {used} MB, the limit is {limit} MB (store_mb); delete keys, or raise it"
         ))
     }
 

@@ -139,6 +139,12 @@ impl Table {
         &self.nodes
     }
 
+    /// Returns whether an operator has drained a node, and all its replicas have left it.
+    pub fn is_drained(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|node| matches!(node.state, State::Draining | State::Leaving))
+            && !self.groups.values().any(|group| group.uses(node))
+    }
+
     pub fn groups(&self) -> &BTreeMap<GroupId, Group> {
         &self.groups
     }

@@ -1,6 +1,6 @@
 use raftdeck_diagnosis::{
     Kind, Severity,
-    credentials::{Credential, Credentials, name_disabled_users},
+    credentials::{Credential, Credentials, explain_missing_workers},
 };
 use raftdeck_shared::wire::{Problem, ProblemChange};
 
@@ -30,7 +30,7 @@ fn a_credential_in_use_warns_in_its_last_week() {
     assert_eq!(problems(token(8 * DAY_MS)), []);
     assert_eq!(problems(token(7 * DAY_MS)), [Kind::TokenExpires]);
     assert_eq!(problems(token(DAY_MS)), [], "it is that of a guest");
-    assert_eq!(problems(token(DAY_MS / 4)), [Kind::TokenExpires]);
+    assert_eq!(problems(token(60 * MINUTE_MS)), [], "it is that of a build");
     assert_eq!(problems(certificate(DAY_MS)), [Kind::CertificateExpires]);
 }
 
@@ -65,13 +65,25 @@ fn an_expiry_turns_the_warning_into_an_outage() {
 }
 
 #[test]
-fn a_worker_that_ends_at_its_first_refusal_is_reported_until_it_has_a_new_credential() {
+fn a_warning_of_the_last_day_outlasts_a_restart() {
+    let mut restarted = Credentials::default();
+    let problem = in_use(token(2 * DAY_MS)).problems(&[].into(), 3 * MINUTE_MS).pop();
+    restarted.restore(&ProblemChange { problem, ended: false });
+    (0..3).for_each(|minute| restarted.accepted("shop", token(2 * DAY_MS), DAY_MS + (minute + 1) * MINUTE_MS));
+    assert_eq!(kinds(&restarted.problems(&[].into(), DAY_MS + 4 * MINUTE_MS)), [Kind::TokenExpires]);
+}
+
+#[test]
+fn a_revoked_token_raises_nothing_however_long_it_is_presented() {
     let old = token(365 * DAY_MS);
     let mut credentials = in_use(old);
-    credentials.refused("shop", old.token, "", 3 * MINUTE_MS);
-    assert_eq!(credentials.problems(&[].into(), 9 * MINUTE_MS)[0].detail, "its token was revoked while in use");
-    credentials.accepted("shop", certificate(365 * DAY_MS), 10 * MINUTE_MS);
-    assert_eq!(credentials.problems(&[].into(), 10 * MINUTE_MS), []);
+    for minute in 3..3_000 {
+        credentials.refused("shop", old.token, "", minute * MINUTE_MS);
+        assert_eq!(credentials.problems(&[].into(), minute * MINUTE_MS), []);
+    }
+    assert!(credentials.is_revoked("shop"));
+    credentials.accepted("shop", certificate(365 * DAY_MS), 3_000 * MINUTE_MS);
+    assert!(!credentials.is_revoked("shop"));
 }
 
 #[test]
@@ -101,7 +113,7 @@ fn the_end_of_the_last_certificate_outlasts_a_restart_until_there_is_a_new_one()
 
 #[test]
 fn a_disabled_user_raises_nothing() {
-    let old = token(365 * DAY_MS);
+    let old = token(3 * MINUTE_MS);
     let mut credentials = in_use(old);
     for minute in 3..9 {
         credentials.refused("shop", old.token, "", minute * MINUTE_MS);
@@ -117,7 +129,7 @@ fn a_queue_without_a_worker_says_that_its_user_is_disabled() {
     let missing = |worker: &str| Problem { worker: worker.into(), ..Kind::NoWorker.problem(1, "no worker") };
     let mut problems = [missing("shop/w1"), missing("mail/w1")];
     for _ in 0..2 {
-        name_disabled_users(&mut problems, |user| user == "shop");
+        explain_missing_workers(&mut problems, |user| (user == "shop").then_some("is disabled"));
     }
     assert_eq!(problems.map(|problem| problem.detail), ["no worker; user shop is disabled", "no worker"]);
 }

@@ -235,12 +235,17 @@ fn a_leader_reports_that_its_quorum_has_no_vote_to_spare() {
         of_replica(&ReplicaSample {
             voters: (1..=count).collect(),
             followers,
-            stalled: vec![2],
+            missing_voters: vec![2],
             ..ReplicaSample::default()
         })
     };
     assert_eq!(with_voters(3), [Kind::QuorumAtRisk]);
     assert_eq!(with_voters(5), []);
+
+    let awaits =
+        |voters, node| of_replica(&ReplicaSample { voters, missing_voters: vec![node], ..ReplicaSample::default() });
+    assert_eq!(awaits(vec![1, 2], 3), [Kind::QuorumAtRisk], "a disk was replaced");
+    assert_eq!(awaits(vec![1, 2, 3], 4), [], "a fourth node is added");
 }
 
 #[test]
@@ -291,6 +296,15 @@ fn a_follower_is_behind_by_time_and_not_by_entries() {
     assert_eq!(at(10_000, 90_000, 50_000), []);
     assert_eq!(at(20_000, 90_000, 89_999), [Kind::FollowerBehind]);
     assert_eq!(at(21_000, 90_000, 90_000), []);
+}
+
+#[test]
+fn transfers_are_no_elections() {
+    let mut history = ReplicaHistory::default();
+    for term in 1..20 {
+        let sample = ReplicaSample { term, now_ms: 1_000 * term, is_transferred: true, ..ReplicaSample::default() };
+        assert_eq!(history.problems(&sample), []);
+    }
 }
 
 #[test]

@@ -10,10 +10,10 @@ pub mod incidents;
 pub mod injected;
 mod quorum;
 
-use raftdeck_diagnosis::node::NodeSample;
 pub use raftdeck_diagnosis::node::expired_certificate;
 pub use raftdeck_diagnosis::{Kind, Severity};
-use raftdeck_shared::{ids::NodeId, plain::plain};
+use raftdeck_diagnosis::{Remedy, node::NodeSample};
+use raftdeck_shared::{ids::NodeId, plain::plain, wire::ProblemCause};
 
 use crate::snapshot::{Node, Reach, Snapshot};
 
@@ -40,6 +40,7 @@ pub fn diagnose(snapshot: &Snapshot) -> Vec<Finding> {
     for node in &nodes {
         match (&node.problem, &node.last_status) {
             (None, None) => {}
+            (Some(_), _) if snapshot.is_drained(node.id) => {}
             (Some(problem), _) => {
                 // If the node has never answered, we only know its address. Look up its name in the member list.
                 let member = members().find(|member| member.api == node.name);
@@ -59,6 +60,12 @@ pub fn diagnose(snapshot: &Snapshot) -> Vec<Finding> {
         }
     }
     quorum::add(&mut findings, &statuses, snapshot.group, &name_of);
+    let is_local = |name: &str| snapshot.is_local && snapshot.node(name).is_ok_and(Node::is_on_loopback);
+    for finding in findings.iter_mut().filter(|finding| finding.kind == Kind::Cause(ProblemCause::ClosedPort)) {
+        if is_local(&finding.node) {
+            finding.remedy = Remedy::restart(&finding.node);
+        }
+    }
     // The `FaultInjected` problem lags behind a node's list of active faults, so we describe faults from the list.
     let faults = injected::describe(&statuses, &name_of);
     findings.retain(|finding| finding.kind != Kind::FaultInjected || !faults.is_empty());

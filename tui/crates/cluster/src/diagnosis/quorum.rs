@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use raftdeck_diagnosis::{Kind, Remedy};
 use raftdeck_shared::{
     ids::GroupId,
-    wire::{LinkState, ProblemCause},
+    wire::{LinkState, ProblemCause, Standing},
 };
 
 use super::{Finding, merge};
@@ -83,16 +83,25 @@ pub(super) fn add(
         let since_ms = remove_cut_offs(findings, &ids).or(stalled_ms.map(|ms| newest.at_ms.saturating_sub(ms)));
         let detail = format!("{words}{}: requests are refused", in_groups(&ids));
         let mut outage = Finding { since_ms, groups: ids, ..finding(kind, newest.node, &detail) };
-        let stranded = affected.iter().filter(|group| is_stranded_by_rollback(group, findings, statuses));
+        for group in affected.iter().filter(|group| group.state == State::NoQuorum) {
+            for node in empty_voters(group) {
+                let empty = finding(Kind::Resyncing, node, "has an empty data directory, and cannot vote");
+                let empty =
+                    Finding { groups: shown_id(group).into_iter().collect(), remedy: Remedy::when_empty(), ..empty };
+                merge(findings, empty);
+            }
+        }
+        let stranded = affected.iter().filter(|group| is_stranded(group, findings, statuses));
         let stranded: BTreeSet<u64> = stranded.map(|group| group.id.0).collect();
         if !stranded.is_empty() {
-            outage.remedy = Remedy::after_rollback(&stranded);
+            outage.remedy = Remedy::after_data_loss(&stranded);
         }
         merge(findings, outage);
     }
     // Warn about groups that still commit, but would lose their quorum with one more failure.
     for group in groups.iter().filter(|group| group.state.can_commit() && !group.network.has_spare_vote()) {
-        let missing: Nodes = &group.network.voters.all() - &group.network.best_connected_voters();
+        let missing: Nodes =
+            &(&group.network.voters.all() | &group.network.awaited) - &group.network.best_connected_voters();
         if let Some(node) = missing.first() {
             let at_risk = finding(Kind::QuorumAtRisk, node.0, "one more failure loses the quorum");
             merge(findings, Finding { groups: shown_id(group).into_iter().collect(), ..at_risk });
@@ -100,13 +109,19 @@ pub(super) fn add(
     }
 }
 
-/// Returns true if a group cannot regain its quorum, because all voters answer and too many of them were rolled back.
-fn is_stranded_by_rollback(group: &Group, findings: &[Finding], statuses: &[&Status]) -> bool {
+fn empty_voters(group: &Group) -> impl Iterator<Item = u64> {
+    let empty = group.standings.iter().filter(|(_, standing)| **standing == Standing::Empty);
+    empty.filter(|(node, _)| group.network.voters.contains(**node)).map(|(node, _)| node.0)
+}
+
+/// Returns true if a group cannot regain its quorum, because all voters answer and too many of them have lost data.
+fn is_stranded(group: &Group, findings: &[Finding], statuses: &[&Status]) -> bool {
     let is_in_group = |finding: &&Finding| finding.groups.is_empty() || finding.groups.contains(&group.id.0);
     let rolled_back = findings.iter().filter(|finding| finding.kind == Kind::RolledBack).filter(is_in_group).count();
     let voters = group.network.voters.all();
     let all_voters_answer = voters.iter().all(|voter| statuses.iter().any(|status| status.id() == *voter));
-    group.state == State::NoQuorum && all_voters_answer && rolled_back > 0 && 2 * rolled_back >= voters.len()
+    let lost = rolled_back + empty_voters(group).count();
+    group.state == State::NoQuorum && all_voters_answer && lost > 0 && 2 * lost >= voters.len()
 }
 
 /// Returns true if we have a status from every known member.
