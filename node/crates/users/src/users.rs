@@ -37,7 +37,11 @@ pub struct Token {
 impl Token {
     /// Returns the id used to list and revoke the token. The id is not secret.
     pub fn id(&self) -> String {
-        self.hash[..6].iter().map(|byte| format!("{byte:02x}")).collect()
+        Token::id_of(&self.hash)
+    }
+
+    pub fn id_of(hash: &[u8; 32]) -> String {
+        hash[..6].iter().map(|byte| format!("{byte:02x}")).collect()
     }
 }
 

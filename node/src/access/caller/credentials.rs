@@ -18,12 +18,15 @@ impl Caller {
     pub(super) fn record_use(&self) {
         let (Some(checks), Some(name)) = (&self.checks, self.principal.certified_name()) else { return };
         let Some(expires_ms) = self.expires_ms.or(self.certificate_expires_ms) else { return };
+        let token = self.proof.and_then(token_of);
+        if let Some(hash) = token {
+            checks.recent.token_uses().insert(hash, wall_ms());
+        }
         // Ignore viewers, since no work stops if they lose access.
         if matches!(&self.principal, Principal::Client { grant, .. } if grant.roles.iter().eq([&Role::Viewer])) {
             return;
         }
-        let credential = Credential { expires_ms, token: self.proof.and_then(token_of) };
-        checks.recent.credentials().accepted(name, credential, wall_ms());
+        checks.recent.credentials().accepted(name, Credential { expires_ms, token }, wall_ms());
     }
 }
 

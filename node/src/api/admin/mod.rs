@@ -20,7 +20,7 @@ use raftdeck_replica::{
     status::{add_statistics, named_queues, page_of_queues},
 };
 use raftdeck_shared::wire::{self, admin_server::Admin, operator_request::Request as AuditedRequest};
-use raftdeck_users::audit::Outcome;
+use raftdeck_users::{Role, Token, audit::Outcome};
 use tonic::{Request, Response, Status};
 
 use self::{
@@ -91,6 +91,10 @@ impl Admin for AdminService {
             status.queues = query.await.map_err(|e| stopping(&e))?;
         }
         status.sqlite.clone_from(&raftdeck_replica::storage::SQLITE_BUILD);
+        if principal.has_role(&[Role::Admin]) && !principal.is_limited() {
+            let uses = self.context.observer.counts.refusals.token_uses().clone();
+            status.token_uses_ms = uses.into_iter().map(|(hash, at_ms)| (Token::id_of(&hash), at_ms)).collect();
+        }
         scope::confine_status(&mut status, &principal);
         Ok(Response::new(status))
     }

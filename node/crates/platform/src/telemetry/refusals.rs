@@ -1,6 +1,9 @@
 //! Records requests that were refused for a reason that an operator can fix, and tracks the credentials in use.
 
-use std::sync::{Mutex, MutexGuard};
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard},
+};
 
 use raftdeck_diagnosis::{Kind, credentials::Credentials, refusals::Refusals, replica::out_of_memory};
 use raftdeck_replica::group::Refused;
@@ -12,6 +15,7 @@ use crate::clock::wall_ms;
 pub struct RecentRefusals {
     refusals: Mutex<Refusals>,
     credentials: Mutex<Credentials>,
+    token_uses: Mutex<BTreeMap<[u8; 32], u64>>,
 }
 
 impl RecentRefusals {
@@ -21,6 +25,11 @@ impl RecentRefusals {
 
     pub fn credentials(&self) -> MutexGuard<'_, Credentials> {
         self.credentials.lock().expect("no holder panics")
+    }
+
+    /// Returns when each token was last accepted, by its hash.
+    pub fn token_uses(&self) -> MutexGuard<'_, BTreeMap<[u8; 32], u64>> {
+        self.token_uses.lock().expect("no holder panics")
     }
 
     /// Records that we could not forward a request to the leader, even though we receive its heartbeats.
