@@ -79,7 +79,7 @@ static FIRST: &[Verb] = &[
     Verb::of::<groups::list::Groups>("groups", "List Raft groups with their leaders and replicas"),
     Verb::of::<PerGroup<members::list::Members>>("members", "List cluster members and how far each has caught up"),
     Verb::of::<watch::Watch>("watch", "Stream cluster events, one per line (UTC)"),
-    Verb::of::<logs::Logs>("logs", "Show the logs of local nodes, merged by time"),
+    Verb::of::<logs::Logs>("logs", "Show the logs of the nodes, merged by time"),
     Verb::of::<doctor::Doctor>(
         "doctor",
         "Diagnose problems, suggest remedies, and collect files for a bug report, without secrets",

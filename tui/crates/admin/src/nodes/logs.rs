@@ -1,21 +1,26 @@
 //! `raftdeck logs`: the logs of the nodes, merged by time.
 //!
 //! Each log line starts with a timestamp (RFC 3339, UTC), so we merge by comparing the first word. A line without a
-//! timestamp, such as part of a backtrace, stays with the line before it. Local nodes share a clock, so the merged
-//! order is the true order of events, up to the clock's precision.
+//! timestamp, such as part of a backtrace, stays with the line before it. The merged order is as
+//! exact as the nodes' clocks agree.
+//!
+//! We read the files of local nodes, which cover earlier runs and nodes that are down. We ask other nodes for the lines
+//! that they have in memory.
 
-use std::{io, path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
-use raftdeck_shared::plain::plain;
+use futures_util::future::join_all;
+use raftdeck_shared::{plain::plain, wire::ProcessLogRequest};
 use serde::Serialize;
 
 use crate::{
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Shown},
-    connect::ClusterArgs,
+    connect::Target,
     failure::Failure,
-    launch::{ClusterDirectory, Log},
+    launch::Log,
+    list::Reader,
     out::Out,
 };
 
@@ -37,14 +42,15 @@ impl Execute for Logs {
     const SHOWN: Shown = Shown::Followed;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&context.cluster_args, self, &context.out).await
+        run(&context.target()?, self, &context.out).await
     }
 }
 
 /// Maximum number of bytes to read from the end of each log.
 const TAIL_BYTES: u64 = 4 << 20;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const FILE_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const NODE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// ANSI colours, assigned to the nodes in turn. They are readable on dark and light backgrounds.
 const COLORS: [&str; 6] = ["36", "33", "35", "32", "34", "31"];
@@ -52,9 +58,34 @@ const COLORS: [&str; 6] = ["36", "33", "35", "32", "34", "31"];
 /// Reads the log of one node as it grows.
 struct Tail {
     node: String,
-    log: Log,
+    source: Source,
     /// The most recent timestamp in the log.
     time: String,
+    /// Why the last read failed, if it did.
+    error: Option<String>,
+}
+
+enum Source {
+    File(Log),
+    Node { reader: Reader, api: String, last_line: Option<String> },
+}
+
+impl Source {
+    /// Returns the complete lines that have been appended since the last call.
+    async fn more(&mut self) -> anyhow::Result<Vec<String>> {
+        match self {
+            Source::File(log) => log.more().with_context(|| format!("cannot read {}", log.path.display())),
+            Source::Node { reader, api, last_line } => {
+                let ask = reader.admin((api, None), ProcessLogRequest {}, |mut admin, request| async move {
+                    admin.process_log(request).await
+                });
+                let mut lines = ask.await.map_err(anyhow::Error::msg)?.lines;
+                let known = lines.iter().rposition(|line| Some(line) == last_line.as_ref());
+                *last_line = lines.last().cloned();
+                Ok(lines.split_off(known.map_or(0, |position| position + 1)))
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -66,13 +97,20 @@ struct Line {
 }
 
 impl Tail {
-    fn new(node: &str, path: PathBuf) -> Tail {
-        Tail { node: node.to_owned(), log: Log::new(path, 0, TAIL_BYTES), time: String::new() }
+    fn new(node: &str, source: Source) -> Tail {
+        Tail { node: node.to_owned(), source, time: String::new(), error: None }
     }
 
-    /// Returns the complete lines that have been appended since the last call.
-    fn more(&mut self) -> io::Result<Vec<Line>> {
-        Ok(self.log.more()?.iter().map(|line| self.line(line)).collect())
+    /// Returns the new lines. If there is a new error, returns that instead.
+    async fn more(&mut self) -> Result<Vec<Line>, String> {
+        match self.source.more().await {
+            Ok(lines) => {
+                self.error = None;
+                Ok(lines.iter().map(|line| self.line(line)).collect())
+            }
+            Err(_) if self.error.is_some() => Ok(Vec::new()),
+            Err(error) => Err(self.error.insert(format!("no log of {}: {error:#}", self.node)).clone()),
+        }
     }
 
     /// Tags a line with its node and time. A line without a timestamp inherits the time of the previous line.
@@ -95,25 +133,35 @@ fn is_timestamp(word: &str) -> bool {
     word.len() >= 19 && word.bytes().take(19).enumerate().all(fits_format)
 }
 
-/// Sorts lines from several logs by time. The sort is stable, so lines with equal times keep their order.
-fn merge(mut lines: Vec<Line>) -> Vec<Line> {
-    lines.sort_by(|a, b| a.time.cmp(&b.time));
-    lines
+/// Returns the tails of the node with this name, or of all nodes.
+async fn tails(target: &Target, name: Option<&str>) -> Result<Vec<Tail>, Failure> {
+    if let Some(directory) = &target.directory {
+        let nodes = match name {
+            Some(name) => vec![directory.node(name)?],
+            None => directory.file.nodes.iter().collect(),
+        };
+        let file = |node| Source::File(Log::new(directory.log(node), 0, TAIL_BYTES));
+        return Ok(nodes.into_iter().map(|node| Tail::new(&node.name, file(node))).collect());
+    }
+    let reader = Reader::of(target)?;
+    let snapshot = reader.snapshot().await?;
+    let nodes = match name {
+        Some(name) => vec![snapshot.node(name)?],
+        None => snapshot.present().collect(),
+    };
+    let source = |api: &str| Source::Node { reader: reader.clone(), api: api.to_owned(), last_line: None };
+    Ok(nodes.into_iter().map(|node| Tail::new(&node.name, source(&node.api))).collect())
 }
 
-async fn run(cluster_args: &ClusterArgs, args: &Logs, out: &Out) -> Result<Outcome, Failure> {
-    let directory = ClusterDirectory::open(&cluster_args.local_dir("logs")?)?;
-    let nodes = match &args.node {
-        Some(name) => vec![directory.node(name)?],
-        None => directory.file.nodes.iter().collect(),
-    };
-    let mut tails: Vec<Tail> = nodes.iter().map(|node| Tail::new(&node.name, directory.log(node))).collect();
+async fn run(target: &Target, args: &Logs, out: &Out) -> Result<Outcome, Failure> {
+    let mut tails = tails(target, args.node.as_deref()).await?;
+    let names = Vec::from_iter(tails.iter().map(|tail| tail.node.clone()));
     let width = tails.iter().map(|tail| tail.node.len()).max().unwrap_or(0);
     let report = |lines: &[Line]| {
         let format_line = |line: &Line| {
             let node = format!("{:width$}", line.node);
             let text = &line.line;
-            let index = directory.file.nodes.iter().position(|node| node.name == line.node).unwrap_or(0);
+            let index = names.iter().position(|name| *name == line.node).unwrap_or(0);
             let text = if out.color {
                 format!("\x1b[{}m{node}\x1b[0m | {text}", COLORS[index % COLORS.len()])
             } else {
@@ -123,24 +171,36 @@ async fn run(cluster_args: &ClusterArgs, args: &Logs, out: &Out) -> Result<Outco
         };
         Outcome::of_each(lines.iter().map(format_line).collect())
     };
-    let lines = merge(read_all(&mut tails)?);
+    let (lines, errors) = read_all(&mut tails).await;
+    if errors.len() == tails.len() {
+        return Err(errors.join("; ").into());
+    }
+    errors.iter().for_each(|error| out.warn(error));
     let latest = report(&lines[lines.len().saturating_sub(args.lines)..]);
     if !args.follow {
         return Ok(latest);
     }
     latest.print(out)?;
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        report(&merge(read_all(&mut tails)?)).print(out)?;
+        tokio::time::sleep(if target.directory.is_some() { FILE_POLL_INTERVAL } else { NODE_POLL_INTERVAL }).await;
+        let (lines, errors) = read_all(&mut tails).await;
+        errors.iter().for_each(|error| out.warn(error));
+        report(&lines).print(out)?;
     }
 }
 
-fn read_all(tails: &mut [Tail]) -> Result<Vec<Line>, Failure> {
-    let mut all = Vec::new();
-    for tail in tails {
-        all.extend(tail.more().with_context(|| format!("cannot read {}", tail.log.path.display()))?);
+/// Returns the new lines of all logs, sorted by time, and the new errors. Lines with equal times keep their order.
+async fn read_all(tails: &mut [Tail]) -> (Vec<Line>, Vec<String>) {
+    let mut lines = Vec::new();
+    let mut errors = Vec::new();
+    for read in join_all(tails.iter_mut().map(Tail::more)).await {
+        match read {
+            Ok(more) => lines.extend(more),
+            Err(error) => errors.push(error),
+        }
     }
-    Ok(all)
+    lines.sort_by(|a, b| a.time.cmp(&b.time));
+    (lines, errors)
 }
 
 #[cfg(test)]
@@ -152,32 +212,37 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn lines_are_merged_by_time_and_continuation_lines_stay_in_place() {
+    fn tail(node: &str, path: std::path::PathBuf) -> Tail {
+        Tail::new(node, Source::File(Log::new(path, 0, TAIL_BYTES)))
+    }
+
+    #[tokio::test]
+    async fn lines_are_merged_by_time_and_continuation_lines_stay_in_place() {
         let dir = tempfile::tempdir().unwrap();
         let (one, two) = (dir.path().join("1"), dir.path().join("2"));
         fs::write(&one, "2026-01-01T00:00:01Z a\n  more of a\n2026-01-01T00:00:03Z c\n").unwrap();
         fs::write(&two, "2026-01-01T00:00:02Z b\x1b[31m\n2026-01-01T00:00:04Z unfini").unwrap();
-        let mut tails = [Tail::new("n1", one), Tail::new("n2", two)];
-        let merged = merge(read_all(&mut tails).unwrap());
+        let mut tails = [tail("n1", one), tail("n2", two)];
+        let (merged, _) = read_all(&mut tails).await;
         let texts: Vec<&str> = merged.iter().map(|line| line.line.as_str()).collect();
         let expected = ["2026-01-01T00:00:01Z a", "  more of a", "2026-01-01T00:00:02Z b", "2026-01-01T00:00:03Z c"];
         assert_eq!(texts, expected);
     }
 
-    #[test]
-    fn a_log_is_read_incrementally_and_from_its_start_after_truncation() {
+    #[tokio::test]
+    async fn a_log_is_read_incrementally_and_from_its_start_after_truncation() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
-        let mut tail = Tail::new("n1", path.clone());
-        let texts = |tail: &mut Tail| tail.more().unwrap().into_iter().map(|line| line.line).collect::<Vec<_>>();
-        assert!(texts(&mut tail).is_empty());
+        let mut tail = tail("n1", path.clone());
+        let texts =
+            async |tail: &mut Tail| tail.more().await.unwrap().into_iter().map(|line| line.line).collect::<Vec<_>>();
+        assert!(texts(&mut tail).await.is_empty());
         let mut log = File::create(&path).unwrap();
         log.write_all(b"one\ntw").unwrap();
-        assert_eq!(texts(&mut tail), ["one"]);
+        assert_eq!(texts(&mut tail).await, ["one"]);
         log.write_all(b"o\n").unwrap();
-        assert_eq!(texts(&mut tail), ["two"]);
+        assert_eq!(texts(&mut tail).await, ["two"]);
         fs::write(&path, "x\n").unwrap();
-        assert_eq!(texts(&mut tail), ["x"]);
+        assert_eq!(texts(&mut tail).await, ["x"]);
     }
 }

@@ -6,6 +6,7 @@
 use std::{collections::BTreeMap, fmt, fs, path::PathBuf, sync::Arc};
 
 use clap::Args;
+use futures_util::{FutureExt as _, future::join_all};
 use raftdeck_cluster::{
     diagnosis::{Finding, diagnose, serialize_findings},
     snapshot::Snapshot,
@@ -81,7 +82,21 @@ async fn run(target: &Target, args: &Doctor) -> Result<Outcome, Failure> {
         fs::create_dir(&directory)
             .map_err(|error| format!("{}: {error}; `--output -` prints the report", directory.display()))?;
     }
-    let snapshot = target.query_nodes().await.snapshot();
+    // Run all at once, since each waits for the nodes that do not answer.
+    let commands = [
+        ("status.json", output_of(Status::default(), target, Format::Json).boxed()),
+        ("incidents.json", output_of(Incidents {}, target, Format::Json).boxed()),
+        ("members.json", output_of(Members {}, target, Format::Json).boxed()),
+        ("queues.json", output_of(Queues {}, target, Format::Json).boxed()),
+        ("limits.json", output_of(Limits {}, target, Format::Json).boxed()),
+        ("faults.json", output_of(Faults {}, target, Format::Json).boxed()),
+        ("audit.json", output_of(Audit::for_report(AUDIT_LINES), target, Format::Json).boxed()),
+        ("certificates.json", output_of(certificates::List {}, target, Format::Json).boxed()),
+        ("nodes.log", output_of(Logs { node: None, follow: false, lines: LOG_LINES }, target, Format::Text).boxed()),
+    ];
+    let outputs = join_all(commands.map(|(name, output)| output.map(move |text| (name, text))));
+    let (nodes, outputs) = tokio::join!(target.query_nodes(), outputs);
+    let snapshot = nodes.snapshot();
     let findings = diagnose(&snapshot);
     let problems_text: String = findings.iter().map(|finding| finding.text(now) + "\n").collect();
     let builds = sqlite_builds(&snapshot);
@@ -90,17 +105,7 @@ async fn run(target: &Target, args: &Doctor) -> Result<Outcome, Failure> {
     if let Some(file) = &target.file {
         files.push(("cluster.toml", without_secrets(file.clone()).to_toml()));
     }
-    files.extend([
-        ("status.json", output_of(Status::default(), target, Format::Json).await),
-        ("incidents.json", output_of(Incidents {}, target, Format::Json).await),
-        ("members.json", output_of(Members {}, target, Format::Json).await),
-        ("queues.json", output_of(Queues {}, target, Format::Json).await),
-        ("limits.json", output_of(Limits {}, target, Format::Json).await),
-        ("faults.json", output_of(Faults {}, target, Format::Json).await),
-        ("audit.json", output_of(Audit::for_report(AUDIT_LINES), target, Format::Json).await),
-        ("certificates.json", output_of(certificates::List {}, target, Format::Json).await),
-        ("nodes.log", output_of(Logs { node: None, follow: false, lines: LOG_LINES }, target, Format::Text).await),
-    ]);
+    files.extend(outputs);
     let report = |files| Report { files, problems: findings, sqlite: builds };
     if is_printed {
         let sections = Vec::from_iter(files.iter().map(|(name, text)| format!("==> {name} <==\n{text}")));
@@ -115,7 +120,7 @@ async fn run(target: &Target, args: &Doctor) -> Result<Outcome, Failure> {
     }
     let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
     let advice = "They have no payloads, keys and passwords. Look at them before you send them.";
-    let text = format!("{problems_text}{sqlite}{}: {}\n{advice}", directory.display(), names.join(", "));
+    let text = format!("{problems_text}{}: {}\n{advice}", directory.display(), names.join(", "));
     Ok(Outcome::new(&report(Files::Written { folder: directory, files: names }), text))
 }
 
