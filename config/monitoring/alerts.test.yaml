@@ -219,3 +219,40 @@ tests:
         exp_alerts:
           - exp_labels: { job: pods, instance: n1, cause: certificate_expires, severity: critical, member: n1 }
             exp_annotations: { summary: "The certificate of n1 has expired, and no client can connect", description: *renew }
+
+  - name: the targets of a cluster with one group have a label `group`
+    interval: 1m
+    input_series:
+      - { series: 'raftdeck_build_info{job="j",instance="n1",cluster="shop",group="production"}', values: 1x20 }
+      - { series: 'raftdeck_server_has_leader{job="j",instance="n1",group="production"}', values: 0x20 }
+      - { series: 'raftdeck_problem_active{job="j",instance="n1",cause="cut_off",group="production"}', values: 1x20 }
+      - { series: 'raftdeck_problem_active{job="j",instance="n1",cause="silent",group="production"}', values: 1x20 }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: RaftdeckGroupHasNoLeader }
+      - { eval_time: 15m, alertname: RaftdeckGroupLacksAReplica }
+      - eval_time: 15m
+        alertname: RaftdeckHasNoLeader
+        exp_alerts:
+          - exp_labels: { job: j, cluster: shop, severity: critical }
+            exp_annotations:
+              summary: No node knows a leader
+              description: Nothing is accepted until a majority of the nodes reach each other. `raftdeck status` shows which ones are missing.
+
+  - name: the targets of a cluster with several groups have different labels `group`
+    interval: 1m
+    input_series:
+      - { series: 'raftdeck_build_info{job="j",instance="n1",cluster="shop",group="canary"}', values: 1x20 }
+      - { series: 'raftdeck_build_info{job="j",instance="n2",cluster="shop",group="stable"}', values: 1x20 }
+      - { series: 'raftdeck_problem_active{job="j",instance="n1",cause="cut_off",group="canary",exported_group="2"}', values: 1x20 }
+      - { series: 'raftdeck_problem_active{job="j",instance="n1",cause="cut_off",group="canary",exported_group="3"}', values: 1x20 }
+      - { series: 'raftdeck_group_has_leader{job="j",instance="n2",group="stable",exported_group="2"}', values: 1x20 }
+      - { series: 'raftdeck_group_has_leader{job="j",instance="n2",group="stable",exported_group="3"}', values: 0x20 }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: RaftdeckHasNoLeader }
+      - eval_time: 5m
+        alertname: RaftdeckGroupHasNoLeader
+        exp_alerts:
+          - exp_labels: { job: j, cluster: shop, group: "3", severity: critical }
+            exp_annotations:
+              summary: Group 3 has no leader
+              description: Its queues accept nothing. `raftdeck groups` shows which replicas are missing.

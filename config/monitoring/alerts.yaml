@@ -35,11 +35,20 @@ groups:
           group by (job, namespace, cluster, exported_cluster, cause, severity, member, queue, handler, schedule, worker, user, resource)
           (raftdeck_problem_active * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node)
 
+      # If a target has a label `group`, Prometheus renames ours to `exported_group`. In these series, `group` is the Raft group.
+      - record: raftdeck:replica_problem
+        expr: >-
+          label_replace(
+            label_replace(raftdeck_problem_active{cause=~"cut_off|silent"}, "group", "", "group", ".*[^0-9].*"),
+            "group", "$1", "exported_group", "(.+)")
+      - record: raftdeck:group_has_leader
+        expr: label_replace(raftdeck_group_has_leader, "group", "$1", "exported_group", "(.+)")
+
       # A replica without a leader reports cut_off. Its whole group has none if no other replica has one.
       - alert: RaftdeckHasNoLeader
         expr: >-
           group by (job, namespace, cluster, exported_cluster)
-          (raftdeck_problem_active{cause="cut_off", group=~"|1"} * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node)
+          (raftdeck:replica_problem{cause="cut_off", group=~"|1"} * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node)
           unless on (job, namespace, cluster, exported_cluster)
           (raftdeck_server_has_leader * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node == 1)
         for: 30s
@@ -52,9 +61,9 @@ groups:
       - alert: RaftdeckGroupHasNoLeader
         expr: >-
           group by (job, namespace, cluster, exported_cluster, group)
-          (raftdeck_problem_active{cause="cut_off", group!=""} * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node)
+          (raftdeck:replica_problem{cause="cut_off", group!=""} * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node)
           unless on (job, namespace, cluster, exported_cluster, group)
-          (raftdeck_group_has_leader * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node == 1)
+          (raftdeck:group_has_leader * on (job, instance) group_left (cluster, exported_cluster) raftdeck:node == 1)
         for: 30s
         keep_firing_for: 2m
         labels: { severity: critical }
@@ -63,7 +72,7 @@ groups:
           description: Its queues accept nothing. `raftdeck groups` shows which replicas are missing.
 
       - alert: RaftdeckNodeIsCutOff
-        expr: group without (group) (raftdeck_problem_active{cause="cut_off"})
+        expr: group without (group, exported_group) (raftdeck_problem_active{cause="cut_off"})
         for: 1m
         keep_firing_for: 2m
         labels: { severity: warning }
@@ -80,7 +89,7 @@ groups:
           description: "Bring {{ $labels.member }} back, or replace it."
 
       - alert: RaftdeckGroupLacksAReplica
-        expr: raftdeck_problem_active{cause="silent", group!=""}
+        expr: raftdeck:replica_problem{cause="silent", group!=""}
         for: 10m
         keep_firing_for: 12m
         labels: { severity: warning }
@@ -90,7 +99,9 @@ groups:
 
       - alert: RaftdeckNodeIsDown
         expr: >-
-          label_replace(group without (cause, group) (raftdeck_problem_active{cause=~"closed_port|no_answer|silent"}), "to", "$1", "member", "(.*)")
+          label_replace(
+            group without (cause, group, exported_group) (raftdeck_problem_active{cause=~"closed_port|no_answer|silent"}),
+            "to", "$1", "member", "(.*)")
         for: 2m
         keep_firing_for: 4m
         labels: { severity: warning }
@@ -163,7 +174,7 @@ groups:
         keep_firing_for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has lost data, and has not been resynced for 10 minutes"
+          summary: "{{ $labels.instance }} has lacked data for 10 minutes, and cannot vote"
 
       - alert: RaftdeckClockIsWrong
         expr: raftdeck_problem_active{cause="clock_skew"}
