@@ -262,6 +262,14 @@ impl Cluster {
         }
     }
 
+    /// Halts a replica as a second copy of its group, by a message from `peer` that seems to be of an older log.
+    pub fn halt(&mut self, id: NodeId, peer: NodeId) -> Result<(), Violation> {
+        let forged = self.replica(id).and_then(|replica| super::forgery::forge(Forgery::Term, peer, replica.raft()));
+        let Some(mut envelope) = forged else { return Ok(()) };
+        envelope.origin.id = 1;
+        self.handle(id, vec![Input::Message(envelope)])
+    }
+
     /// Delivers an invalid message that appears to come from a peer.
     pub fn forge(&mut self, from: NodeId, to: NodeId, forgery: Forgery) -> Result<(), Violation> {
         let forged = self.replica(to).and_then(|replica| super::forgery::forge(forgery, from, replica.raft()));

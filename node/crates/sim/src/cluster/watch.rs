@@ -105,7 +105,8 @@ impl Cluster {
     }
 
     /// Returns the status of a node's replica, or `None` if the node is down.
-    pub(crate) fn status(&self, id: NodeId) -> Option<wire::NodeStatus> {
+    #[must_use]
+    pub fn status(&self, id: NodeId) -> Option<wire::NodeStatus> {
         let up = self.nodes.get(&id)?.up.as_ref()?;
         let status = replica_status(
             up.scheduler.replica(),

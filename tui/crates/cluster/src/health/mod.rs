@@ -172,4 +172,6 @@ fn assume_worst(network: &mut Network, at: NodeId, fault: &Fault, timeout_ms: u6
 }
 
 #[cfg(test)]
+mod simulated;
+#[cfg(test)]
 mod tests;
