@@ -278,10 +278,10 @@ async fn a_corrupt_job_in_the_newest_replica_costs_no_other() {
     cluster.run("restart n2");
 
     let file = cluster.path("backup").display().to_string();
-    let gaps = &cluster.call(&["backup", &file, "--json"]).json()["incomplete_groups"];
+    let gaps = &cluster.call(&["backup", &file, "--accept-data-loss", "--json"]).json()["incomplete_groups"];
     assert_eq!((&gaps[0]["corrupt_jobs"], &gaps[0]["corrupt_ids"]), (&json!(1), &json!([2])));
     assert_eq!(gaps[0]["index"], cluster.status(0).await.unwrap().last);
-    let output = cluster.call(&["backup", &file, "--force"]);
+    let output = cluster.call(&["backup", &file, "--force", "--accept-data-loss"]);
     assert!(output.code == 1 && output.err.contains("is not replaced"), "{output:?}");
     let mut restored = Cluster::empty();
     assert!(restored.run(&format!("restore {file}")).contains("corrupt and left out: job 2;"));

@@ -107,7 +107,7 @@ async fn a_backup_without_a_quorum_has_the_whole_log_of_the_best_replica() {
     submit.abort();
 
     let backup = old.path("backup").display().to_string();
-    let output = old.call(&["backup", &backup, "--json"]).json();
+    let output = old.call(&["backup", &backup, "--accept-data-loss", "--json"]).json();
     let gaps = json!([{ "group": 1, "left_out": false, "node": leader.name, "index": survivor.last }]);
     assert_eq!((&output["complete"], &output["incomplete_groups"], &output["jobs"]), (&json!(false), &gaps, &json!(2)));
     let (new, restored) = restore(&backup, &["--nodes", "1"]);
@@ -129,7 +129,7 @@ async fn a_group_without_a_replica_is_left_out_and_its_ids_are_not_used_again() 
         old.run(&format!("kill {} --hard", group.leader.unwrap()));
     }
     let backup = old.path("backup").display().to_string();
-    let text = old.run(&format!("backup {backup}"));
+    let text = old.run(&format!("backup {backup} --accept-data-loss"));
     assert!(text.contains("1 jobs of 3 groups") && text.contains("\ngroup 2 had no healthy replica to copy"), "{text}");
 
     let (new, restored) = restore(&backup, &[]);

@@ -39,7 +39,8 @@ impl Footprint for JobOption {
         match self {
             Self::Progress(progress) => {
                 let lines = progress.log.len() * size_of::<String>();
-                (size_of_val(&**progress) + lines + progress.bytes()) as u64 + tree_bytes::<(Name, Bytes)>(progress.steps.len())
+                (size_of_val(&**progress) + lines + progress.bytes()) as u64
+                    + tree_bytes::<(Name, Bytes)>(progress.steps.len())
             }
             Self::Moved(moved) => size_of_val(&**moved) as u64,
             _ => self.name().map_or(0, Name::heap_bytes),
