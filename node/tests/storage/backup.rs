@@ -113,9 +113,11 @@ fn all_founders_begin_with_the_state_of_a_backup() {
         .unwrap();
         let opened = open(&home, "new", node).unwrap();
         let begin = &opened.found.start;
-        assert_eq!((begin.index, begin.term, &begin.membership), (Index(40 + SKIPPED), Term(1), &founders));
+        // The backup has unfinished jobs, so one more entry puts the cluster on hold.
+        assert!(opened.machine.service().placement.is_held());
+        assert_eq!((begin.index, begin.term, &begin.membership), (Index(41 + SKIPPED), Term(1), &founders));
         assert_eq!((opened.found.entries.len(), opened.found.hard.damage, opened.found.joins), (0, None, false));
-        assert_eq!(opened.machine.applied(), 40 + SKIPPED);
+        assert_eq!(opened.machine.applied(), 41 + SKIPPED);
         assert!(opened.machine.service().jobs.live().eq(old.machine.service().jobs.live()));
         hashes.push(opened.machine.state_hash());
         drop(opened);

@@ -111,7 +111,9 @@ pub use self::{
     ops::*,
     persist::{JobRecords, LiveSummary, Meta, RestoreError, Stored},
     salvage::Census,
-    schedule::{CatchUp, ClockChange, Cron, Extras, Fire, Overlap, Schedule, ScheduleState, Timing, Zone},
+    schedule::{
+        CatchUp, ClockChange, Cron, Extras, Fire, Overlap, SCHEDULE_TABLE, Schedule, ScheduleState, Timing, Zone,
+    },
     state::{
         Jobs,
         activity::{Activity, LastStart, LostRuns, Outcomes, Presence, WorkerEvent},

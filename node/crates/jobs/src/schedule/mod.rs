@@ -129,11 +129,13 @@ impl Fire {
     }
 }
 
+pub const SCHEDULE_TABLE: &str = "schedules";
+
 #[derive(Clone, Debug)]
 pub(crate) struct ScheduleTable;
 
 impl Table for ScheduleTable {
-    const NAME: &'static str = "schedules";
+    const NAME: &'static str = SCHEDULE_TABLE;
     const IS_LARGE: bool = true;
     type Key = Name;
     type Value = Stored;

@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raftdeck_jobs::{Job, JobId, LiveSummary, Lookup, Meta, RESULT_TABLE, Stored};
+use raftdeck_jobs::{Job, JobId, LiveSummary, Lookup, Meta, RESULT_TABLE, SCHEDULE_TABLE, Stored};
 use raftdeck_keys::{CHANGE_TABLE, KeyValue, VALUE_TABLE};
 use raftdeck_placement::Placement;
 use raftdeck_raft::{GroupId, Index, LogStart, Membership, Origin, Term};
@@ -199,14 +199,18 @@ pub(crate) fn check(conn: &Connection) -> Result<Checked, StorageError> {
     let live = check_records(conn)?;
     let Some(Head { applied, position, meta, .. }) = read_head(conn)? else { return Ok(Checked::default()) };
     let mut machine = Machine::new();
+    let mut has_work = !live.is_empty();
     for table in machine.tables() {
-        read_table(conn, table, |table, key, record| table.check(key, record))?;
+        let is_schedules = table.schema().table == SCHEDULE_TABLE;
+        read_table(conn, table, |table, key, record| {
+            has_work |= is_schedules;
+            table.check(key, record)
+        })?;
     }
     let checked = machine.check(&meta, |state| state.jobs.check_stored(&meta, &live));
     checked.map_err(|e| StorageError::Corrupt(format!("{STATE}: {e}")))?;
     let voters = position.map_or(0, |position| position.start.membership.voters.len());
     let users = machine.service().users.iter().count();
-    let has_work = !live.is_empty() || machine.service().jobs.schedules_after("").next().is_some();
     Ok(Checked { applied: Index(applied), voters, users, has_work, log_format: machine.format() })
 }
 
@@ -279,7 +283,7 @@ pub(crate) fn read_origin(conn: &Connection) -> Result<Origin, StorageError> {
 fn read_table(
     conn: &Connection,
     into: &mut dyn Persisted,
-    take: fn(&mut dyn Persisted, Key, &[u8]) -> Result<(), DecodeError>,
+    mut take: impl FnMut(&mut dyn Persisted, Key, &[u8]) -> Result<(), DecodeError>,
 ) -> Result<(), StorageError> {
     let error = StorageError::sqlite(STATE);
     let Schema { table, key, key_kind, has_record } = into.schema();
