@@ -8399,6 +8399,9 @@ pub struct LeaderGap {
     pub since_ms: u64,
     #[prost(uint64, optional, tag = "3")]
     pub until_ms: ::core::option::Option<u64>,
+    /// only in journals of 0.7.0 and earlier: this node was the leader before
+    #[prost(bool, tag = "4")]
+    pub led: bool,
     #[prost(uint64, tag = "5")]
     pub term_before: u64,
     #[prost(uint64, tag = "6")]
