@@ -81,8 +81,8 @@ pub struct Backup {
     /// Without a quorum or an intact replica, save what the nodes have, although acknowledged jobs may be missing
     #[arg(long, conflicts_with_all = ["keep", "require_complete"])]
     accept_data_loss: bool,
-    /// This is the default
-    #[arg(long, hide = true)]
+    /// Fail if the copy would be incomplete, which is the default
+    #[arg(long)]
     require_complete: bool,
     /// Add a dated file to the directory, and keep this cluster's newest N backups
     #[arg(long, value_name = "N", conflicts_with = "force", value_parser = clap::value_parser!(u32).range(1..))]

@@ -313,8 +313,8 @@ async fn a_single_node_with_a_corrupt_payload_is_backed_up_without_that_job() {
     cluster.up();
 
     let file = cluster.path("backup").display().to_string();
-    assert_eq!(cluster.call(&["backup", &file, "--require-complete"]).code, 1);
-    let output = cluster.run(&format!("backup {file}"));
+    assert_eq!(cluster.call(&["backup", &file]).code, 1);
+    let output = cluster.run(&format!("backup {file} --accept-data-loss"));
     assert!(output.contains(": 2 jobs ") && output.contains("corrupt and left out: job 2;"), "{output}");
 }
 

@@ -41,6 +41,7 @@ const HINTS: &[(&str, &str, &str)] = &[
     ("cert client", "days", "until it expires, e.g. 365"),
     ("backup", "force", "replace the file if it exists"),
     ("backup", "accept-data-loss", "save even an incomplete copy"),
+    ("backup", "require-complete", "fail if it is incomplete; the default"),
     ("backup", "keep", "dated files to keep in a folder, e.g. 7"),
     ("", "for", "how long it lasts, e.g. 30s"),
     ("", "within", "give up after this long, e.g. 60s"),
