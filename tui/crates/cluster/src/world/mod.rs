@@ -82,7 +82,7 @@ pub struct World {
     pub cluster_id: String,
     pub nodes: Vec<Node>,
     /// Whether nodes can be started on this machine.
-    pub is_local: bool,
+    is_local: bool,
     /// The selected Raft group. `None` until the operator selects one.
     pub selected: Option<GroupId>,
     pub events: Events,

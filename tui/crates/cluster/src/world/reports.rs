@@ -27,6 +27,15 @@ impl World {
         })
     }
 
+    pub fn is_local(&self) -> bool {
+        self.is_local
+    }
+
+    pub fn set_local(&mut self, is_local: bool) {
+        self.is_local = is_local;
+        self.snapshot.take();
+    }
+
     pub fn health(&self) -> &Health {
         &self.snapshot().health
     }

@@ -97,7 +97,7 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
     let mut model = Model::new(file.map_or_else(String::new, |file| file.cluster_id.clone()), skin);
     model.now = now;
     if let Some(target) = target {
-        model.live.is_local = target.directory.is_some();
+        model.live.set_local(target.directory.is_some());
         model.flags = target.flags.clone();
         for Member { id, name, api, .. } in &target.members {
             let name = clean(name.as_ref().unwrap_or(api));

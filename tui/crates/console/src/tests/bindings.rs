@@ -102,7 +102,7 @@ fn restart_explains_why_it_is_refused() {
     assert_eq!(console.keys("H"), [run(1, "heal")]);
     assert_eq!(console.keys("r"), []);
     assert!(toast(&console).contains("not started by `up`"));
-    console.model.live.is_local = true;
+    console.model.live.set_local(true);
     console.run_ms += 1_000;
     assert_eq!(console.keys("r"), []);
     assert_eq!(toast(&console), "n1 is already running; `restart --rolling` restarts running nodes");
@@ -114,7 +114,7 @@ fn restart_explains_why_it_is_refused() {
 #[test]
 fn restart_spares_an_unreachable_node_that_the_quorum_needs() {
     let mut console = TestConsole::healthy();
-    console.model.live.is_local = true;
+    console.model.live.set_local(true);
     for id in [1, 4, 5] {
         console.lose(id);
     }

@@ -57,7 +57,7 @@ fn a_link_form_becomes_a_command() {
 #[test]
 fn a_hard_kill_of_a_stopped_node_is_refused_as_in_the_shell() {
     let mut console = TestConsole::healthy();
-    console.model.live.is_local = true;
+    console.model.live.set_local(true);
     console.lose(3);
     console.enter("kill n3 --hard");
     assert!(toast(&console).contains("n3 is not running"), "{}", toast(&console));

@@ -150,7 +150,7 @@ fn the_remedy_for_an_own_kill_is_a_restart() {
     console.keys("Ky");
     console.lose(1);
     assert!(console.draw(120, 40).contains("you killed it"));
-    console.model.live.is_local = true;
+    console.model.live.set_local(true);
     assert!(console.draw(80, 24).contains("r restarts it"));
 }
 

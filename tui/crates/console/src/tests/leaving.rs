@@ -14,7 +14,7 @@ fn ctrl_c(console: &mut TestConsole) -> Vec<Effect> {
 
 fn restarting() -> TestConsole {
     let mut console = TestConsole::healthy();
-    console.model.live.is_local = true;
+    console.model.live.set_local(true);
     console.enter("restart --rolling");
     console.keys("y");
     console.tell(Body::Progress(CommandId(1), "restarting n1, then n2".into()));

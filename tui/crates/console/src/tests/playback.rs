@@ -96,7 +96,7 @@ fn playback_follows_the_clock_until_it_is_live() {
 fn keys_do_not_change_the_cluster_during_playback() {
     for keys in ["K", "x", "H", "r", "s"] {
         let mut console = split();
-        console.model.live.is_local = true;
+        console.model.live.set_local(true);
         console.keys("p");
         assert_eq!(console.keys(keys), []);
         assert!(console.model.dialog.is_none(), "{keys}");

@@ -140,7 +140,7 @@ impl Session {
     fn open(binding: &Binding, names: &[String]) -> Session {
         let place = binding.when.name();
         let mut console = TestConsole::new(OBJECTS as u64);
-        console.model.live.is_local = true;
+        console.model.live.set_local(true);
         for (node, name) in (1..).zip(names) {
             let mut raw = wire::NodeStatus {
                 voters: (1..=OBJECTS as u64).collect(),

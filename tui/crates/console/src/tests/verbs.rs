@@ -45,7 +45,7 @@ fn every_verb_runs_or_says_why_not() {
         let verb = verbs.named(name).unwrap_or_else(|| panic!("{name} is not in the table of verbs"));
         let example = EXAMPLES.split("; ").find(|line| line.starts_with(&format!("{name} ")));
         let mut console = TestConsole::healthy();
-        console.model.live.is_local = true;
+        console.model.live.set_local(true);
         let started = acts(console.enter(&example.map_or(format!("{name} --json"), str::to_owned)));
         let is_asked = matches!(console.model.dialog, Some(Dialog::Confirm(_)));
         let takes_nothing_away =
@@ -84,7 +84,7 @@ fn an_adjusted_command_is_the_one_that_its_words_mean() {
 #[test]
 fn what_stops_nodes_asks_first() {
     let mut console = TestConsole::healthy();
-    console.model.live.is_local = true;
+    console.model.live.set_local(true);
     assert_eq!(console.enter("restart --rolling"), []);
     assert_eq!(console.keys("y"), [run(1, "restart --rolling")]);
     assert!(matches!(console.enter("down")[..], [Effect::Bind { .. }]));
@@ -235,7 +235,7 @@ fn a_confirmation_takes_no_yes_until_its_own_read_has_ended() {
 fn a_kill_promises_a_restart_only_for_local_nodes() {
     for is_local in [true, false] {
         let mut console = TestConsole::healthy();
-        console.model.live.is_local = is_local;
+        console.model.live.set_local(is_local);
         console.keys("K");
         assert_eq!(console.draw(80, 24).contains("restart n1"), is_local);
     }

@@ -381,7 +381,7 @@ pub(crate) fn apply(model: &mut Model, operation: Operation) -> Result<Vec<Effec
 pub(crate) fn terminal_tab(model: &mut Model, close: bool) -> Result<Vec<Effect>, String> {
     let node = *only("a tab", &targets::nodes(model))?;
     let name = node.name.clone();
-    if !model.live.is_local {
+    if !model.live.is_local() {
         return Err("this cluster was not started by `up`: its nodes have no tabs here".into());
     }
     if close && node.live() {

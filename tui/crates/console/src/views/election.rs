@@ -46,7 +46,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
             None => "no election on record".into(),
         };
         let mut hints = vec![hint.as_str()];
-        if model.live.is_local && !model.read_only {
+        if model.live.is_local() && !model.read_only {
             hints.push("to start one, kill the leader: press 1, then K");
         }
         canvas.lines(

@@ -235,7 +235,7 @@ pub(crate) fn restart_advice(model: &Model, slot: Slot) -> Option<String> {
     let has_ended = is_killed || matches!(node.conn, Conn::Retrying { cause: Some(Disconnect::NoProcess), .. });
     if !has_ended || !model.is_live() {
         None
-    } else if !model.live.is_local || !model.allows(Action::OnNodes(RESTART)) {
+    } else if !model.live.is_local() || !model.allows(Action::OnNodes(RESTART)) {
         is_killed.then(|| "you killed it; start it on its machine".to_owned())
     } else if slot.0 == model.cursor && model.marked.is_empty() {
         Some(format!("{} restarts it", model.keys.label("restart")))
