@@ -101,9 +101,9 @@ def test_a_worker_follows_a_new_authority(own_cluster: Cluster, has_token: bool)
     cluster = own_cluster.up("--nodes", "1", "--tls")
     cluster.run("cert", "client", "worker", "--role", "worker")
     cluster.run("user", "set", "worker", "--role", "worker")
-    token = cluster.run("token", "create", "worker") if has_token else ""
+    variables = [f"RAFTDECK_TOKEN={cluster.run('token', 'create', 'worker')}"] if has_token else []
     words = ["worker", "--cluster", cluster.folder / "cluster.toml", "--data", cluster.folder / "w", "--label", "gpu"]
-    cluster.spawn("w", words, wrapper=["env", f"RAFTDECK_TOKEN={token}"])
+    cluster.spawn("w", words, wrapper=["env", *variables])
     until(lambda: cluster.json("workers")["workers"])
     cluster.run("down")
     cluster.run("cert", "ca", "--replace")

@@ -116,8 +116,9 @@ fn no_call_or_field_of_the_wire_disappears_or_changes() {
 fn every_setting_of_a_cluster_file_is_still_read() {
     for file in files("cluster.toml") {
         let mut written: Value = toml::from_str(&fs::read_to_string(&file).unwrap()).unwrap();
-        // The file must load with this setting, but nothing keeps its value.
+        // The file must load with these settings, but nothing keeps their values.
         written["groups"].as_object_mut().unwrap().remove("sessions_need_group");
+        written["executor"].as_object_mut().unwrap().remove("output_bytes_max");
         let read = serde_json::to_value(ClusterFile::load(&file).unwrap()).unwrap();
         assert_includes(&read, &written, &file.display().to_string());
     }

@@ -137,3 +137,17 @@ fn a_leader_hands_over_if_a_majority_cannot_reach_its_api_port() {
         assert_eq!(cluster.leader().unwrap() == old, keeps_leading);
     }
 }
+
+#[test]
+fn a_node_does_not_lead_while_its_certificate_is_expired() {
+    let (mut cluster, old) = elect(3);
+    for is_expired in [true, false] {
+        cluster.set_certificate_expired(old, is_expired);
+        cluster.run_for(3_000_000).unwrap();
+        let leader = cluster.leader().unwrap();
+        assert_ne!(leader, old);
+        cluster.control(leader, Control::Transfer(old)).unwrap();
+        cluster.run_for(1_000_000).unwrap();
+        assert_eq!(cluster.leader() == Some(old), !is_expired);
+    }
+}

@@ -133,6 +133,12 @@ impl Cluster {
         }
     }
 
+    pub fn set_certificate_expired(&mut self, id: NodeId, is_expired: bool) {
+        if let Some(up) = self.up_mut(id) {
+            up.scheduler.set_certificate_expired(is_expired);
+        }
+    }
+
     /// Resets all wall clocks to virtual time, without changing their speed.
     pub fn correct_clocks(&mut self) {
         self.nodes.values_mut().for_each(|node| node.clock.ahead_ms = 0);

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use raftdeck_jobs::{NewJob, Op, Submit};
 use raftdeck_replica::group::Change;
 use raftdeck_shared::{
     ids::NodeId,
@@ -154,11 +155,18 @@ fn all_views_agree_with_the_simulator_while_nodes_are_replaced() {
         let mut trial = Trial { cluster, rng, retired: BTreeSet::new(), lost: None, seen };
         println!("seed {seed}");
         trial.settle();
+        // A log gets its origin with the first operation, and only then can a replica halt.
+        let submit = Op::Submit(Submit::of(vec![NewJob { handler: "echo".into(), ..NewJob::default() }]));
+        trial.cluster.request(trial.cluster.leader().unwrap(), submit).unwrap();
+        trial.settle();
         for _ in 0..4 {
             trial.act();
             trial.settle();
         }
         seen = trial.seen;
     }
-    assert!([Standing::Learner, Standing::Resyncing, Standing::Halted].iter().all(|standing| seen.contains(standing)));
+    assert!(
+        [Standing::Learner, Standing::Resyncing, Standing::Halted].iter().all(|standing| seen.contains(standing)),
+        "{seen:?}"
+    );
 }

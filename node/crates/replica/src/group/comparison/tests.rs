@@ -170,6 +170,8 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     }
     machine.apply(machine.applied() + 1, &Command::of(0, PlacementOp::Hold(true), None));
     machine.apply(machine.applied() + 1, &Command::of(0, GroupOp::Rewind(5_000), None));
+    let retire = raftdeck_users::Op { user: "u".into(), change: raftdeck_users::Change::Retire };
+    machine.apply(machine.applied() + 1, &Command::of(0, GroupOp::Users(Box::new(retire)), None));
     machine.await_epoch(1);
     for changes in machine.take_changes().tables {
         unused.remove(changes.schema.table);

@@ -159,12 +159,12 @@ fn status_has_exact_json_with_nulls_for_a_node_that_is_down() {
     assert_eq!(
         serde_json::to_string(&report).unwrap(),
         concat!(
-            r#"{"nodes":[{"id":"n1","name":"n1","api":"127.0.0.1:7101","peer":"127.0.0.1:7201","pid":101,"up":true,"role":"leader","#,
-            r#""term":4,"leader":"n1","last":9,"commit":8,"applied":7,"state_hash":"00000000000000ab","version":"","clock_ahead_ms":0,"memory":null,"disk_space":null,"fsync_p50_ms":null,"fsync_p99_ms":null},"#,
-            r#"{"id":"n2","name":"n2","api":"127.0.0.1:7102","peer":"127.0.0.1:7202","pid":102,"up":true,"role":"follower","#,
-            r#""term":4,"leader":"n1","last":9,"commit":8,"applied":7,"state_hash":"00000000000000ab","version":"","clock_ahead_ms":0,"memory":null,"disk_space":null,"fsync_p50_ms":null,"fsync_p99_ms":null},"#,
-            r#"{"id":"n3","name":"n3","api":"127.0.0.1:7103","peer":"127.0.0.1:7203","pid":null,"up":false,"role":null,"#,
-            r#""term":null,"leader":null,"last":null,"commit":null,"applied":null,"state_hash":null,"version":null,"clock_ahead_ms":null,"memory":null,"disk_space":null,"fsync_p50_ms":null,"fsync_p99_ms":null}],"#,
+            r#"{"nodes":[{"id":"n1","name":"n1","api":"127.0.0.1:7101","peer":"127.0.0.1:7201","pid":101,"up":true,"role":"leader","standing":"voter","#,
+            r#""term":4,"leader":"n1","last":9,"commit":8,"applied":7,"state_hash":"00000000000000ab","version":"","certificate_expires_ms":null,"needs_restart":[],"clock_ahead_ms":0,"memory":null,"disk_space":null,"fsync_p50_ms":null,"fsync_p99_ms":null},"#,
+            r#"{"id":"n2","name":"n2","api":"127.0.0.1:7102","peer":"127.0.0.1:7202","pid":102,"up":true,"role":"follower","standing":"voter","#,
+            r#""term":4,"leader":"n1","last":9,"commit":8,"applied":7,"state_hash":"00000000000000ab","version":"","certificate_expires_ms":null,"needs_restart":[],"clock_ahead_ms":0,"memory":null,"disk_space":null,"fsync_p50_ms":null,"fsync_p99_ms":null},"#,
+            r#"{"id":"n3","name":"n3","api":"127.0.0.1:7103","peer":"127.0.0.1:7203","pid":null,"up":false,"role":null,"standing":null,"#,
+            r#""term":null,"leader":null,"last":null,"commit":null,"applied":null,"state_hash":null,"version":null,"certificate_expires_ms":null,"needs_restart":null,"clock_ahead_ms":null,"memory":null,"disk_space":null,"fsync_p50_ms":null,"fsync_p99_ms":null}],"#,
             r#""leader":"n1","term":4,"quorum":{"needed":2,"up":2,"ok":true},"can_commit":true,"commit_p50_ms":null,"commit_p99_ms":null,"problems":[],"faults":0,"queues":[{"name":"default","#,
             r#""available":1,"running":2,"scheduled":6,"retryable":7,"blocked":0,"suspended":0,"completed":3,"cancelled":4,"discarded":5,"paused":true}]}"#,
         )
@@ -236,7 +236,7 @@ fn learners_and_draining_and_dead_nodes_are_named() {
     let words = super::report(&snapshot([node(1, Role::Leader), node(2, Role::Follower), None])).text(None);
     let roles: Vec<_> = words.lines().take(4).filter_map(|line| line.split_whitespace().nth(4)).collect();
     assert_eq!(roles, ["ROLE", "leader", "learner", "down"]);
-    assert!(words.ends_with("\nn2 is draining\nn3 is marked as dead"), "{words}");
+    assert!(words.ends_with("\nn2 is drained\nn3 is marked as dead"), "{words}");
 }
 
 #[test]
