@@ -53,7 +53,8 @@ def test_empty_nodes_are_named_and_their_outage_is_remembered(own_cluster: Clust
     for name in lost:
         cluster.call("restart", name)
     until(lambda: [one["object"] for one in cluster.status()["problems"] if one["cause"] == "resyncing"] == lost)
-    assert [node["name"] for node in cluster.status()["nodes"] if node["standing"] == "empty"] == lost
+    # The old leader may have begun to resync one of them before it stepped down.
+    assert [node["name"] for node in cluster.status()["nodes"] if node["standing"] in ["empty", "resyncing"]] == lost
     until(lambda: outages(cluster) == ["no_quorum"])
 
     [outage] = [one for one in cluster.status()["problems"] if one["cause"] == "no_quorum"]

@@ -120,7 +120,9 @@ fn is_stranded(group: &Group, findings: &[Finding], statuses: &[&Status]) -> boo
     let rolled_back = findings.iter().filter(|finding| finding.kind == Kind::RolledBack).filter(is_in_group).count();
     let voters = group.network.voters.all();
     let all_voters_answer = voters.iter().all(|voter| statuses.iter().any(|status| status.id() == *voter));
-    let lost = rolled_back + empty_voters(group).count();
+    let lacking = voters.iter().filter(|voter| group.lacking_standing(**voter).is_some()).count();
+    // Voters with corrupt files have a remedy of their own, so we count them only beside an empty one.
+    let lost = if empty_voters(group).next().is_some() { lacking } else { rolled_back };
     group.state == State::NoQuorum && all_voters_answer && lost > 0 && 2 * lost >= voters.len()
 }
 
