@@ -243,6 +243,8 @@ def test_a_command_ends_when_its_holder_is_killed(own_cluster: Cluster, holder: 
     script = "sleep 1000 & echo started; wait"
     with subprocess.Popen(cluster.command(*holder, "--", "sh", "-c", script), stdout=subprocess.PIPE) as process:
         assert process.stdout.readline() == b"started\n"
+        # The holder names the command to its watcher before it goes to sleep.
+        until(lambda: subprocess.check_output(["ps", "-o", "state=", "-p", str(process.pid)]).startswith(b"S"))
         process.send_signal(signal.SIGKILL)
         # The shell and its child both have this pipe open.
         assert process.communicate(timeout=TIMEOUT)[0] == b""
