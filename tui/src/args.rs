@@ -168,7 +168,7 @@ static LATER: &[Verb] = &[
     ),
     Verb::on_rows::<users::Remove>(
         "user remove",
-        "Remove a user and its tokens; certificates with its name get their own role back",
+        "Remove a user and its tokens; certificates with its name stay refused",
     ),
     Verb::change::<users::CreateToken>("token create", "Create a token and print it; it cannot be shown again"),
     Verb::on_rows::<users::RevokeToken>("token revoke", "Revoke a token"),

@@ -248,3 +248,11 @@ def test_a_command_ends_when_its_holder_is_killed(own_cluster: Cluster, holder: 
         process.send_signal(signal.SIGKILL)
         # The shell and its child both have this pipe open.
         assert process.communicate(timeout=TIMEOUT)[0] == b""
+
+
+def test_another_role_opens_no_keys_unasked(own_cluster: Cluster) -> None:
+    cluster = own_cluster.up("--nodes", "1", "--tls")
+    cluster.run("user", "set", "shop", "--role", "worker")
+    done = cluster.call("user", "set", "shop", "--role", "viewer")
+    assert (done.returncode, "use all keys" in done.stderr) == (1, True)
+    cluster.run("user", "set", "shop", "--role", "viewer", "--merge")

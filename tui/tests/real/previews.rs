@@ -21,7 +21,7 @@ pub(super) fn says(cluster: &Cluster, line: &str, parts: &[&str]) {
 }
 
 #[test]
-fn a_script_is_warned_of_what_it_omits_and_merge_keeps_that() {
+fn a_script_must_confirm_what_it_omits_and_merge_keeps_that() {
     let cluster = Cluster::with_options("--tls --nodes 1");
     for (first, next, list, kept, warning) in [
         (
@@ -29,21 +29,21 @@ fn a_script_is_warned_of_what_it_omits_and_merge_keeps_that() {
             "limit mail --waiting 9",
             "limits",
             "1/1m",
-            "the limit --rate 1/1m is removed",
+            "leaving out --rate removes the limit 1/1m",
         ),
         (
             "share set ann --memory 5MB --jobs 5",
             "share set ann --jobs 9",
             "share list",
             "5.0 MB",
-            "the limit --memory 5.0 MB is removed",
+            "leaving out --memory removes the limit 5.0 MB",
         ),
         (
             "user set ann --role worker --queue mail",
             "user set ann --role viewer",
             "users",
             "mail",
-            "user ann may use all queues",
+            "lets user ann use all queues",
         ),
     ] {
         cluster.run(first);
@@ -51,7 +51,9 @@ fn a_script_is_warned_of_what_it_omits_and_merge_keeps_that() {
         let merged = said(&cluster, &format!("{next} --merge"));
         assert!(merged.contains(" -> ") && !merged.contains("warning"), "{merged}");
         says(&cluster, list, &[kept]);
-        says(&cluster, next, &["warning: ", warning]);
+        let refused = cluster.call(&Vec::from_iter(next.split(' ')));
+        assert!(refused.code == 1 && refused.err.contains(warning), "{refused:?}");
+        says(&cluster, &format!("{next} --yes"), &["warning: ", warning]);
         assert!(!said(&cluster, list).contains(kept));
     }
     says(&cluster, "share set anne --jobs 1", &[r#"warning: no user is named "anne"; did you mean "ann"?"#]);
@@ -71,12 +73,12 @@ fn only_a_person_is_asked() {
     terminal.run("n");
     shows("nothing was changed");
     terminal.run(&limit("--waiting 7 --yes"));
-    shows("warning: the limit --running 5 is removed");
-    std::fs::write(cluster.path("script"), limit("--running 8") + "\necho script has ended").unwrap();
+    shows("warning: leaving out --running removes the limit 5");
+    std::fs::write(cluster.path("script"), limit("--running 8 --merge") + "\necho script has ended").unwrap();
     terminal.run(&format!("sh {}", cluster.path("script").display()));
     shows("script has ended");
     terminal.run(&limit("--waiting 9"));
-    shows("the limit --running 8 is removed");
+    shows("removes the limit 8");
     terminal.run("y");
     shows("has these limits now, and no others\nwaiting 9");
     // As under `ssh -t`, the command is the first process of a new terminal.
@@ -154,12 +156,16 @@ fn lists_show_the_groups_that_answer_and_name_the_other() {
 }
 
 #[test]
-fn replacing_a_schedule_warns_of_each_omission() {
+fn replacing_a_schedule_needs_a_confirmation_of_each_omission() {
     let cluster = Cluster::start(1, "");
     let bare = "schedule add a echo --cron @daily --replace";
     let full = format!("{bare} --max-attempts 1 --catch-up-within 5m --retry-delay 1s --key k --unique u");
     cluster.run(&full);
     let repeated = said(&cluster, &full);
     assert!(!repeated.contains("warning") && !repeated.contains(" -> "), "{repeated}");
-    says(&cluster, bare, &["max-attempts returns to", "catch-up-within returns to", "retry-delay is left out"]);
+    assert!(cluster.call(&Vec::from_iter(bare.split(' '))).err.contains("Nothing was changed; --yes confirms this"));
+    cluster.run(&full.replace("--max-attempts 1", "--max-attempts 25"));
+    cluster.run(&full);
+    let omissions = ["max-attempts returns to", "catch-up-within returns to", "retry-delay is left out"];
+    says(&cluster, &format!("{bare} --yes"), &omissions);
 }

@@ -122,7 +122,8 @@ impl Add {
             return Err(ScheduleRefusal::Exists { name: self.name.as_str().into() }.into());
         }
         if !self.merge.is_set {
-            preview.warnings = preview.changes.iter().filter_map(omitted_option_warning).collect();
+            let omitted = Vec::from_iter(preview.changes.iter().filter_map(|change| omission(&self.named, change)));
+            preview.warn_of_unnamed(omitted);
         }
         Ok(preview)
     }
@@ -243,17 +244,18 @@ fn certainly_differ(old: &wire::Schedule, new: &wire::Schedule) -> bool {
         || Difference::between(settings(old), settings(new)).iter().any(is_verbatim)
 }
 
-/// Returns a warning if the change looks like the result of omitting an option.
-fn omitted_option_warning(change: &Difference) -> Option<String> {
+/// Describes a change if it results from leaving out an option.
+fn omission(given: &GivenArgs, change: &Difference) -> Option<String> {
     let name = &change.name;
     let Some(new) = &change.new else {
         return Some(format!("{name} is left out, so the schedule loses it; --merge keeps it"));
     };
-    // The setting still has a value. Warn if it has changed to the default that clap declares for its option.
+    // The setting still has a value, which may be the default that clap declares for its option.
     let command = Add::augment_args(clap::Command::new("add"));
     let option = command.get_arguments().find(|option| option.get_long() == Some(name))?;
     let is_default = option.get_default_values().iter().any(|default| default == new);
-    (is_default && change.old.is_some()).then(|| format!("{name} returns to its default"))
+    (is_default && change.old.is_some() && !given.has(option.get_id().as_str()))
+        .then(|| format!("{name} returns to its default"))
 }
 
 /// Returns the settings of a schedule. A payload may be a secret, so only its presence is shown.

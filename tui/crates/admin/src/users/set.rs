@@ -126,10 +126,10 @@ impl Set {
         if !old.queues.is_empty() && new.queues.is_empty() {
             gains.push(format!("leaving out --queue lets user {name} use all queues{advice}"));
         }
-        // Without prefixes, the keys follow the roles and the queues, and the command has named those.
-        let follows_roles = old.queues.is_empty() && old.key_prefixes.iter().eq([CELERY_KEYS]);
-        let follows_queues = old.key_prefixes.is_empty() && !new.queues.is_empty();
-        if self.key_prefix.is_empty() && !has_all_keys(old) && !follows_roles && !follows_queues {
+        // Without prefixes, the keys follow the queues, and the command has named those.
+        let has_own_prefixes = old.key_prefixes.iter().any(|prefix| prefix != CELERY_KEYS || !old.queues.is_empty());
+        let follows_queues = !has_own_prefixes && !new.queues.is_empty();
+        if self.key_prefix.is_empty() && !has_all_keys(old) && !follows_queues {
             let gained = outside(&new.usable_prefixes(), &old.usable_prefixes());
             if has_all_keys(new) {
                 gains.push(format!("leaving out --key-prefix lets user {name} use all keys{advice}"));
