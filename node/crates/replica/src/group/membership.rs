@@ -199,7 +199,7 @@ fn transfer_refused(error: TransferError, target: NodeId) -> Refused {
         TransferError::AlreadyLeads => Refused::NotNow(format!("{target} leads already")),
         TransferError::NoVoter => Refused::NotNow(format!("{target} is no voter")),
         TransferError::Unfit => Refused::NotNow(format!(
-            "{target} cannot lead with its disk, its state or its links; see `raftdeck problems`"
+            "{target} cannot lead with its disk, state, certificate or links; see `raftdeck problems`"
         )),
         TransferError::Damaged => Refused::NotNow(format!("the replica of {target} is still resyncing")),
         TransferError::UnderWay { target } => Refused::AskAgain(format!("a transfer to {target} is under way")),

@@ -101,6 +101,9 @@ struct Quorum {
     ok: bool,
     #[serde(skip)]
     voters: usize,
+    /// True if the leader reaches all voters, but the others could not carry on without one of them.
+    #[serde(skip)]
+    has_weak_links: bool,
 }
 
 #[derive(Debug, Default, Args)]
@@ -164,6 +167,7 @@ fn report(snapshot: &Snapshot) -> Report {
             up: votes.have,
             ok: votes.is_majority(),
             voters: health.first().network.seats(votes),
+            has_weak_links: votes.have > votes.needed() && !health.first().network.has_spare_vote(),
         },
         commit_p50_ms: leader.and_then(|status| Some(micros_to_ms(status.commit_latency?.p50_us))),
         commit_p99_ms: leader.and_then(|status| Some(micros_to_ms(status.commit_latency?.p99_us))),
@@ -205,8 +209,12 @@ impl Report {
             Some(leader) => format!("leader {leader} in term {}", self.term),
             None => format!("no leader (term {})", self.term),
         };
-        let Quorum { needed, up, ok, voters } = self.quorum;
-        let quorum = if ok {
+        let Quorum { needed, up, ok, voters, has_weak_links } = self.quorum;
+        let quorum = if ok && has_weak_links {
+            format!(
+                "quorum: only {needed} of {voters} voters are sure to reach each other, so one more failure may stop it"
+            )
+        } else if ok {
             format!("quorum: {up} of {voters} voters")
         } else if self.problems.iter().any(|finding| finding.kind == Kind::Cause(ProblemCause::AwaitsFounder)) {
             "NO QUORUM: the first election has not been held".to_owned()

@@ -64,6 +64,19 @@ fn a_leader_without_followers_is_not_reported() {
 }
 
 #[test]
+fn not_all_voters_are_counted_if_the_followers_cannot_reach_each_other() {
+    let linked = |node: u64, role| {
+        let link = |peer| if node == 1 || peer == 1 { LinkState::Up } else { LinkState::Down };
+        let peer =
+            |peer| PeerStatus { node: peer, link: link(peer).into(), heard_ms: Some(9), ..PeerStatus::default() };
+        Some(NodeStatus { peers: (1..=3).filter(|peer| *peer != node).map(peer).collect(), ..status(node, role, 4, 1) })
+    };
+    let text =
+        report(&snapshot([linked(1, Role::Leader), linked(2, Role::Follower), linked(3, Role::Follower)])).text(None);
+    assert!(text.contains("only 2 of 3 voters") && !text.contains("3 of 3"), "{text}");
+}
+
+#[test]
 fn an_unreachable_leader_is_not_reported() {
     let dead = snapshot([None, Some(status(2, Role::Follower, 4, 1)), Some(status(3, Role::Follower, 4, 1))]);
     assert_eq!(dead.selected_group().leader, None);
