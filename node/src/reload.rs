@@ -12,7 +12,7 @@ use std::{
 
 use raftdeck_replica::config::{ConfigSources, Reference};
 use raftdeck_shared::{
-    cluster::{ClusterFile, ClusterFileError, ClusterSettings, Given, RetentionScope},
+    cluster::{ClusterFile, ClusterFileError, ClusterSettings, Given, NodeEntry, RetentionScope},
     system::HAS_PRLIMIT,
     task,
     wire::ReloadReply,
@@ -210,7 +210,9 @@ fn needs_restart(old: &ClusterFile, new: &ClusterFile) -> Vec<String> {
         settings["handlers"] = Value::Null;
         // Added and removed members need no restart either, since the node learns about them from the log.
         let in_both = file.nodes.iter().filter(|node| old.by_id(node.id).is_some() && new.by_id(node.id).is_some());
-        settings["nodes"] = in_both.map(|node| (node.name.clone(), serde_json::json!(node))).collect();
+        // `joins` only matters to a node that starts without data.
+        let entries = in_both.map(|node| NodeEntry { joins: false, ..node.clone() });
+        settings["nodes"] = entries.map(|node| (node.name.clone(), serde_json::json!(node))).collect();
         settings
     });
     differences("", &old, &new)
@@ -230,7 +232,7 @@ fn differences(path: &str, old: &Value, new: &Value) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use raftdeck_shared::cluster::{Handler, NodeEntry};
+    use raftdeck_shared::cluster::Handler;
 
     use super::*;
 

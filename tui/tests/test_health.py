@@ -40,8 +40,10 @@ def test_a_replaced_disk_is_an_incident(own_cluster: Cluster) -> None:
     assert down["command"] == ["restart", name]
     cluster.run(*down["command"])
     until(lambda: all(node["standing"] == "voter" for node in cluster.status()["nodes"]))
-    assert any(one["object"] == name and one["cause"] == "resyncing" for one in incidents(cluster))
     assert outages(cluster) == []
+    assert all(node["needs_restart"] == [] for node in cluster.json("nodes")["nodes"])
+    cluster.run("kill", "--hard", "leader")
+    assert any(one["object"] == name and "lost its data" in one["detail"] for one in incidents(cluster))
 
 
 def test_empty_nodes_are_named_and_their_outage_is_remembered(own_cluster: Cluster) -> None:

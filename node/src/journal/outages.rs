@@ -3,8 +3,11 @@
 use raftdeck_diagnosis::{Kind, Tracker};
 use raftdeck_platform::clock::wall_ms;
 use raftdeck_raft::{GroupId, Observation, Raft, RoleKind, Term};
-use raftdeck_replica::{group::Event, status::awaited_voters};
-use raftdeck_shared::wire::{JournalRecord, LeaderGap, LinkState, Problem};
+use raftdeck_replica::{
+    group::Event,
+    status::{awaited_voters, standing},
+};
+use raftdeck_shared::wire::{JournalRecord, LeaderGap, LinkState, Problem, Standing};
 
 use crate::context::NodeContext;
 
@@ -84,20 +87,22 @@ impl Outages {
     }
 }
 
-/// Records that this leader has just taken the vote from a member with a new data directory, if it has.
+/// Records that the leader has just taken the vote from a member with a new data directory, if it has. Every voter
+/// does this, so that the record outlasts the leader's machine.
 pub(crate) fn record_lost_directory(context: &NodeContext, raft: &Raft, events: &[Event]) {
     let begins_change = |event: &Event| match event {
         Event::Core(observed, _) => matches!(observed.what, Observation::MembershipChanged { joint: true, .. }),
         _ => false,
     };
-    if raft.role() != RoleKind::Leader || !events.iter().any(begins_change) {
+    if !events.iter().any(begins_change) || standing(raft) != Standing::Voter {
         return;
     }
     for node in awaited_voters(raft).filter(|node| raft.membership().outgoing.contains(node)) {
         let problem = Kind::Resyncing.problem(node.0, "has lost its data directory");
         let problem = Problem { since_ms: wall_ms(), ..problem };
-        for has_ended in [false, true] {
-            context.journal.add(&Tracker::record(problem.clone(), has_ended, problem.since_ms));
+        // The voters learn of it within an election timeout. Records that overlap are shown as one.
+        for (has_ended, after_ms) in [(false, 0), (true, context.cluster.timing.election_max_ms)] {
+            context.journal.add(&Tracker::record(problem.clone(), has_ended, problem.since_ms + after_ms));
         }
     }
 }
