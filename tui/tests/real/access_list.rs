@@ -56,8 +56,7 @@ async fn a_reissued_certificate_hides_no_other() {
     cluster.run("user set alice --role worker");
     assert_eq!(roles(&cluster, "alice"), json!([["worker"], ["worker"]]));
     assert_warns(&cluster, "cert client alice --role viewer", "user alice overrides this certificate");
-    assert_warns(&cluster, "user remove alice", "gets the role viewer, admin");
-    assert_eq!(roles(&cluster, "alice"), json!([["viewer"], ["admin"]]));
+    assert!(cluster.run("user remove alice").contains("its certificates are refused"));
     assert_warns(&cluster, "cert client admin --role viewer", "your own commands use client.admin.crt");
 }
 

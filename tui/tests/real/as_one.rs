@@ -420,7 +420,10 @@ async fn keep_finished_counts_for_the_cluster() {
     for queue in ["audit".into()].into_iter().chain([2, 2, 2, 3, 4, 3, 4, 3].map(queue)) {
         ids.push(client.submit(NewJob { queue, delay_ms: 600_000, ..job("echo", 2) }, TIMEOUT).await.unwrap().id);
         client.cancel(JobId(ids[ids.len() - 1]), TIMEOUT).await.unwrap();
-        tokio::time::sleep(Duration::from_millis(3)).await; // Jobs that finish in the same millisecond go together.
+        // On a busy machine, a group's log time may be a little ahead. The next job must finish later than this one.
+        let finished_ms = client.get(JobId(ids[ids.len() - 1]), 0, TIMEOUT).await.unwrap().job.unwrap().finished_at_ms;
+        let has_passed = async || wanted(raftdeck_text::now_ms(), |now_ms| *now_ms > finished_ms.unwrap() + 2);
+        wait_for("the clock to pass the job's end", TIMEOUT, has_passed).await;
     }
     ids.drain(1..5);
     let listed = async || {

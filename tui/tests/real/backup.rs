@@ -103,6 +103,7 @@ async fn a_backup_under_load_has_every_job_that_was_acknowledged_before() {
     assert_eq!((again.id, again.duplicate), (key, true));
     let queues = new.call(&["queues", "--json"]).json();
     assert!(queues["queues"].as_array().unwrap().iter().any(|q| q["name"] == "mail" && q["paused"] == true));
+    new.run("release");
     // The worker is gone with the old cluster: its lease ends, and another one gets the job.
     wait_for("the lease to end", TIMEOUT, async || {
         wanted(job(&new, leased.id).await, |job| job.state() != JobState::Running)
@@ -234,7 +235,7 @@ async fn a_backup_is_restored_node_by_node_and_one_of_them_recovered() {
 async fn a_copy_without_a_quorum_replaces_no_file() {
     let cluster = Cluster::start(3, "");
     let file = cluster.path("nightly").display().to_string();
-    let backup = || cluster.call(&["backup", &file, "--force", "--json"]);
+    let backup = || cluster.call(&["backup", &file, "--force", "--accept-data-loss", "--json"]);
     cluster.run("submit echo kept --delay 1h");
     cluster.wait_until_equal().await;
     fs::write(&file, "older").unwrap();

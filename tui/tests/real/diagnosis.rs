@@ -71,7 +71,10 @@ async fn a_first_election_that_waits_for_a_node_with_a_closed_port() {
     assert!(cluster.log_of(0).contains(&format!("it listens on api {}, peer {}", node.api, node.peer)));
     let doctor = cluster.run(&format!("doctor --output {}", cluster.path("report").display()));
     for text in [cluster.call(&["status"]).out, doctor] {
-        assert!(text.contains("connection refused (seen from n1, here)\n  start the node;"), "{text}");
+        assert!(
+            text.contains("connection refused (seen from n1, here)\n  its process has ended; `raftdeck restart n2`"),
+            "{text}"
+        );
         assert!(text.contains("n2: the first election waits for all first members\n  start it;"), "{text}");
     }
 }

@@ -224,7 +224,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
         "tokens --json",
         "share set a --memory 1MB --json",
         "share list --json",
-        "share set a --jobs 5 --json",
+        "share set a --jobs 5 --yes --json",
         "submit echo --delay 1h --json",
         "share list --json",
         "share free a --json",

@@ -92,7 +92,7 @@ const WALK: &[(Part, &[Step])] = &[
         &[
             Done("limit mail --running 2"),
             Prepare("limit mail --rate 7/90s --max-wait 1h"),
-            Done("limit mail --waiting 9"),
+            Done("limit mail --waiting 9 --yes"),
             Done("limit mail --none"),
             Prepare("limit mail --none"),
         ],
@@ -132,7 +132,7 @@ const WALK: &[(Part, &[Step])] = &[
         &[
             Done("user set ann --role viewer"),
             Prepare("user set ann --role worker --queue mail"),
-            Done("user set ann --role viewer"),
+            Done("user set ann --role viewer --yes"),
             Done("token create ann"),
             Refused("token create nobody"),
             Done("token revoke ann {token}"),

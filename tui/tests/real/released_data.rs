@@ -167,6 +167,8 @@ async fn assert_whole(cluster: &Cluster, archive: &Path) {
     let id_of = |payload: &str| answers.values().find(|job| job["payload"] == payload).unwrap()["id"].clone();
     let again = ask("submit later unique --queue reports --unique u");
     assert_eq!(again["id"], id_of("unique"));
+    // This changes nothing unless the cluster was restored, and is therefore on hold.
+    cluster.run("release");
     cluster.run("event opened");
     cluster.run("resume paused");
     for payload in ["released", "held"] {

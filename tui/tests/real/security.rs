@@ -91,6 +91,10 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
     let table = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/roles.md")).unwrap();
     let api = cluster.file.nodes[0].api.to_string();
     let clients = Role::ALL.map(|role| (role, client(&cluster, role).channel(&api).unwrap()));
+    // The table is about users who may use all keys.
+    for role in ["submitter", "worker"] {
+        assert_eq!(cluster.call(&["user", "set", role, "--role", role, "--key-prefix", "", "--yes"]).code, 0);
+    }
     let authorities = cluster.path("certs").join(AUTHORITIES);
     let anonymous = Credentials::anonymous(&authorities).unwrap().channel(&api).unwrap();
     let token = add_user(&cluster, "limited", "admin", &["mail"]);
