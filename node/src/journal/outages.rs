@@ -15,6 +15,8 @@ use crate::context::NodeContext;
 #[derive(Clone, Copy, Debug)]
 struct Contact {
     term: Term,
+    /// How often the group had been recovered.
+    generation: u32,
     at_ms: u64,
     /// How long it had heard nothing by then.
     silent_ms: u64,
@@ -35,7 +37,8 @@ impl Outages {
     pub(crate) fn update(&mut self, context: &NodeContext, group: GroupId, raft: &Raft) {
         let timing = &context.cluster.timing;
         let now_ms = wall_ms();
-        let last = self.contact.unwrap_or(Contact { term: raft.term(), at_ms: 0, silent_ms: 0 });
+        let generation = raft.origin().generation;
+        let last = self.contact.unwrap_or(Contact { term: raft.term(), generation, at_ms: 0, silent_ms: 0 });
         let is_in_touch = raft.has_recent_contact();
         if self.gap.is_none() && (!is_in_touch || raft.term() != last.term) {
             // Even an idle replica takes a step once per election timeout.
@@ -55,7 +58,9 @@ impl Outages {
             self.gap.iter_mut().for_each(|gap| gap.no_quorum |= !raft.membership().majority_of(is_linked));
             return;
         }
-        if let Some(gap) = self.gap.take().filter(|gap| (1..raft.term().0).contains(&gap.term_before)) {
+        if let Some(mut gap) = self.gap.take().filter(|gap| (1..raft.term().0).contains(&gap.term_before)) {
+            // Voters without their data are linked, but make no quorum. Only a recovery ends that.
+            gap.no_quorum |= generation != last.generation;
             self.end(context, gap, raft);
         }
         // A leader only notices that it has lost its majority after the longest election timeout.
@@ -64,7 +69,7 @@ impl Outages {
         } else {
             raft.leaderless_ticks() * timing.tick_ms
         };
-        self.contact = Some(Contact { term: raft.term(), at_ms: now_ms, silent_ms });
+        self.contact = Some(Contact { term: raft.term(), generation, at_ms: now_ms, silent_ms });
     }
 
     /// Ends a gap, after which the group has a leader in a new term.
