@@ -117,13 +117,17 @@ pub(crate) fn write(
     // Log time may also have stepped and returned between the two writes. Only the finish times show that.
     let before_ms = before.map_or(0, |before| before.now_ms);
     let plausible_ms = before_ms.saturating_sub(STEP_MS_MIN)..=meta.now_ms + STEP_MS_MIN;
-    let mut finish_times = records.jobs.iter().filter_map(|job| job.end.finished_at_ms);
-    let has_returned = finish_times.any(|at_ms| !plausible_ms.contains(&at_ms));
+    let finish_times = || records.jobs.iter().filter_map(|job| job.end.finished_at_ms);
+    let has_returned = finish_times().any(|at_ms| !plausible_ms.contains(&at_ms));
     let mut steps = FinishTimes::read(tx)?;
     if !has_returned && !steps.has_stepped(offset_ms) {
         return Ok(());
     }
-    steps.add(before.map_or(0, |before| before.finish_seq), meta.finish_seq, steady_ms, offset_ms);
+    let after_seq = before.map_or(0, |before| before.finish_seq);
+    // The first record only notes where log time stands. Jobs that have just finished keep their own times.
+    let is_recent = |at_ms: u64| at_ms.abs_diff(meta.now_ms) < STEP_MS_MIN;
+    let is_start = steps.0.is_empty() && finish_times().all(is_recent);
+    steps.add(after_seq, if is_start { after_seq } else { meta.finish_seq }, steady_ms, offset_ms);
     tx.execute_batch("create table if not exists time_steps (record blob not null) strict; delete from time_steps")?;
     tx.execute("insert into time_steps values (?)", [pack(&steps)])
 }
