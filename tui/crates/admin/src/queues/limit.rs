@@ -203,7 +203,13 @@ impl Change for Limit {
         }
         // An undo sets the same limits on all partitions, so only offer one if they all have the same limits now.
         if new != *old && other_partitions.iter().all(|other| other == old) {
-            preview = preview.with_undo(&undo::command_words("limit", &self.queue, &options_for(old)));
+            let mut options = options_for(old);
+            // The undo leaves out the limits that are new, which needs a confirmation.
+            let changes = Difference::between(limit_values(&new), limit_values(old));
+            if has_any(old) && !Merge::removed_limits(&changes).is_empty() {
+                options.push("--yes".into());
+            }
+            preview = preview.with_undo(&undo::command_words("limit", &self.queue, &options));
         }
         Ok((Plan { old: facts.old.clone(), new }, preview))
     }
