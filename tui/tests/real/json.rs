@@ -66,6 +66,7 @@ const NOT_SHOWN: &[&str] = &[
     "schedule schedules[].payload",
     "schedule schedules[].payload_base64",
     "sim violations[]",
+    "status nodes[].needs_restart[]",
     "status problems[]",
     "throttled throttled[]",
     "up started[]",

@@ -83,7 +83,8 @@ fn only_a_person_is_asked() {
     shows("has these limits now, and no others\nwaiting 9");
     // As under `ssh -t`, the command is the first process of a new terminal.
     let dir = cluster.path("").display().to_string();
-    terminal.tmux(&["new-window", env!("CARGO_BIN_EXE_raftdeck"), "--dir", &dir, "limit", "mail", "--running", "1234"]);
+    let words = ["limit", "mail", "--running", "1234", "--merge"];
+    terminal.tmux(&[&["new-window", env!("CARGO_BIN_EXE_raftdeck"), "--dir", &dir][..], &words].concat());
     block_for("a limit that nobody confirms", TIMEOUT, || {
         wanted(cluster.run("limits --json"), |limits| limits.contains("1234"))
     });

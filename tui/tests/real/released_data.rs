@@ -104,6 +104,7 @@ fn restored(archive: &Path, options: &str) -> Cluster {
     let (backup, handlers) = (source.path("backup"), source.path("handlers.toml"));
     cluster.run(&format!("restore {} --handlers {} {options}", backup.display(), handlers.display()));
     start(&mut cluster);
+    cluster.run("release");
     cluster
 }
 
@@ -167,8 +168,6 @@ async fn assert_whole(cluster: &Cluster, archive: &Path) {
     let id_of = |payload: &str| answers.values().find(|job| job["payload"] == payload).unwrap()["id"].clone();
     let again = ask("submit later unique --queue reports --unique u");
     assert_eq!(again["id"], id_of("unique"));
-    // This changes nothing unless the cluster was restored, and is therefore on hold.
-    cluster.run("release");
     cluster.run("event opened");
     cluster.run("resume paused");
     for payload in ["released", "held"] {
