@@ -5662,6 +5662,12 @@ pub struct SentMessage {
     /// the sender dropped the message, because of a fault or a missing connection
     #[prost(bool, tag = "14")]
     pub lost: bool,
+    /// an append: the term of the entry before its entries; a rejection: the term of entry `hint`
+    #[prost(uint64, tag = "15")]
+    pub log_term: u64,
+    /// a rejection: the last entry at which the logs may agree
+    #[prost(uint64, tag = "16")]
+    pub hint: u64,
 }
 /// What a log entry is for. Contains no user data other than `x`.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -6355,6 +6361,9 @@ pub struct NodeStatus {
     #[prost(string, optional, tag = "126")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub x: ::core::option::Option<::prost::alloc::string::String>,
+    /// Leaders only: the nodes that have confirmed the newest read that waits, including the leader. Empty if none waits.
+    #[prost(uint64, repeated, tag = "128")]
+    pub read_confirmed_by: ::prost::alloc::vec::Vec<u64>,
     /// the paused queues and the 200 with the most live jobs, sorted by name
     #[prost(message, repeated, tag = "50")]
     pub queues: ::prost::alloc::vec::Vec<QueueStatus>,

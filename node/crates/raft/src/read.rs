@@ -20,6 +20,16 @@ use crate::{
 };
 
 impl Raft {
+    /// Returns the nodes that have confirmed the newest read that waits, including this one. Empty if none waits.
+    #[must_use]
+    pub fn read_confirmed_by(&self) -> Vec<NodeId> {
+        let Role::Leader(leader) = &self.role else { return Vec::new() };
+        let Some(read) = leader.reads.waiting.back() else { return Vec::new() };
+        let has_confirmed = |progress: &Progress| read.round.is_some_and(|(round, _)| progress.read_round() >= round);
+        let followers = leader.followers.iter().filter(|(_, progress)| has_confirmed(progress));
+        followers.map(|(node, _)| *node).chain([self.id()]).collect()
+    }
+
     /// Starts a linearizable read. The result appears in [`Output::reads`](crate::Output::reads) under the returned id.
     ///
     /// # Errors

@@ -156,6 +156,7 @@ pub fn replica_status(
         term: raft.term().0,
         voted_for: raft.voted_for().map_or(0, |n| n.0),
         leader: raft.leader().map_or(0, |n| n.0),
+        read_confirmed_by: raft.read_confirmed_by().into_iter().map(|node| node.0).collect(),
         first: log.start().index.next().0,
         last: last.0,
         last_term: last_term.0,

@@ -38,11 +38,16 @@ pub fn of_message(message: &RaftMessage) -> Option<SentMessage> {
         },
         Body::AppendRequest(append) => SentMessage {
             entries: u32::try_from(append.entries.len()).unwrap_or(u32::MAX),
+            log_term: append.prev_term,
             ..summary(MessageKind::Append, append.entries.last().map_or(append.prev_index, |entry| entry.index))
         },
         Body::AppendReply(reply) => match reply.outcome.as_ref()? {
             Outcome::MatchIndex(index) => summary(MessageKind::AppendAccepted, *index),
-            Outcome::Rejected(rejection) => summary(MessageKind::AppendRejected, rejection.prev_index),
+            Outcome::Rejected(rejection) => SentMessage {
+                hint: rejection.hint_index,
+                log_term: rejection.hint_term,
+                ..summary(MessageKind::AppendRejected, rejection.prev_index)
+            },
         },
         Body::HeartbeatRequest(heartbeat) => summary(MessageKind::Heartbeat, heartbeat.commit),
         Body::HeartbeatReply(_) => summary(MessageKind::HeartbeatReply, 0),
