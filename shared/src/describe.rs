@@ -6,13 +6,13 @@ use raftdeck_types::JobState;
 
 use crate::{
     faults,
-    ids::{NodeId, Term},
+    ids::NodeId,
     job_events,
     states::from_number,
     wire::{
-        Cause, ChangeScheduleRequest, ChangeUserRequest, DiskDamaged, DiskRepaired, Fault, FaultEnd, Membership,
-        MessageError, MessageRefused, Observation, Reason, Replication, Role, Standing, StoredRecord, Topic,
-        VoteRefusal, change_schedule_request::Change, observation::What, operator_request::Request,
+        Cause, ChangeScheduleRequest, ChangeUserRequest, DiskDamaged, DiskRepaired, EntryPurpose, Fault, FaultEnd,
+        Membership, MessageError, MessageRefused, Observation, Reason, Replication, Role, Standing, StoredRecord,
+        Topic, VoteRefusal, change_schedule_request::Change, observation::What, operator_request::Request,
         place_request::Change as Place,
     },
 };
@@ -28,15 +28,15 @@ pub type Names<'a> = &'a dyn Fn(NodeId) -> String;
 pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
     let name = |node: u64| names(NodeId(node));
     let node = name(observation.node);
-    let term = Term(observation.term);
+    let term = format!("term {}", observation.term);
     Some(match observation.what.as_ref()? {
         What::RoleChanged(changed) => {
             let action = match changed.role() {
                 Role::Leader => format!("becomes leader of {term}"),
                 Role::Candidate => format!("starts an election for {term}"),
                 Role::PreCandidate => {
-                    let next = Term(observation.term.saturating_add(1));
-                    format!("checks if it could win an election (pre-vote for {next})")
+                    let next = observation.term.saturating_add(1);
+                    format!("checks if it could win an election (pre-vote for term {next})")
                 }
                 Role::Follower => format!("becomes follower in {term}"),
                 Role::Unspecified => format!("changes its role in {term}"),
@@ -47,7 +47,7 @@ pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
         What::LeaderFound(found) => format!("{node} follows {} in {term}", name(found.leader)),
         What::VoteCast(vote) => {
             let candidate = name(vote.candidate);
-            let asked_term = Term(vote.asked_term);
+            let asked_term = format!("term {}", vote.asked_term);
             match (refusal(vote.refusal(), vote.refused_for, names), vote.pre) {
                 (None, true) => format!("{node} would vote for {candidate} in {asked_term}"),
                 (None, false) => format!("{node} votes for {candidate} in {asked_term}"),
@@ -131,7 +131,7 @@ pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
         }
         What::PeerDisconnected(link) => format!("{node} lost the connection to {}: {}", name(link.peer), link.error),
         What::MessageRefused(refused) => {
-            format!("{node} ignores a message of {}: {}", name(refused.peer), message_error(refused, term, names))
+            format!("{node} ignores a message of {}: {}", name(refused.peer), message_error(refused, &term, names))
         }
         What::StateDiffers(differs) => {
             format!("{node} finds that the state of {} differs at entry {}", name(differs.peer), differs.index)
@@ -146,6 +146,26 @@ pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
         What::Job(event) => format!("{node}: {}", job_events::describe(event)?),
         What::Note(text) => format!("{node} {text}"),
     })
+}
+
+/// Returns the word for a log entry with this purpose.
+#[must_use]
+pub fn purpose(purpose: EntryPurpose) -> &'static str {
+    match purpose {
+        EntryPurpose::Submit => "job",
+        EntryPurpose::Complete => "done",
+        EntryPurpose::Fail => "fail",
+        EntryPurpose::Claim => "claim",
+        EntryPurpose::Renew => "renew",
+        EntryPurpose::Keys => "write",
+        EntryPurpose::Session => "session",
+        EntryPurpose::Worker => "worker",
+        EntryPurpose::Audit => "audit",
+        EntryPurpose::Time => "time",
+        EntryPurpose::NewLeader => "no-op",
+        EntryPurpose::Membership => "members",
+        EntryPurpose::Other | EntryPurpose::Unspecified => "other",
+    }
 }
 
 /// The names that [`kind`] can return.
@@ -343,12 +363,12 @@ pub fn request(request: &Request, names: Names<'_>) -> String {
     }
 }
 
-fn message_error(refused: &MessageRefused, term: Term, names: Names<'_>) -> String {
+fn message_error(refused: &MessageRefused, term: &str, names: Names<'_>) -> String {
     let number = refused.number;
     match refused.error() {
         MessageError::Unspecified => "it is invalid".into(),
         MessageError::Malformed => refused.text.clone(),
-        MessageError::TermTooHigh => format!("{} is too far ahead of {term}", Term(number)),
+        MessageError::TermTooHigh => format!("term {number} is too far ahead of {term}"),
         MessageError::SecondLeader => format!("{} leads {term}", names(NodeId(number))),
         MessageError::Contradiction => {
             format!("it contradicts committed entry {number}; its sender may run on an old copy of its disk")

@@ -84,34 +84,37 @@ fn operator(request: Request) -> What {
 const ONE: JobIds = JobIds { first: 12, last: 12, count: 1 };
 const MANY: JobIds = JobIds { first: 12, last: 15, count: 4 };
 
-/// Observations of n1 in T2, each with its text.
+/// Observations of n1 in term 2, each with its text.
 fn examples() -> Vec<(What, &'static str)> {
     vec![
         (
             role(Role::PreCandidate, Reason::ElectionTimeout),
-            "n1 checks if it could win an election (pre-vote for T3): no leader heard for 430 ms",
+            "n1 checks if it could win an election (pre-vote for term 3): no leader heard for 430 ms",
         ),
         (
             role(Role::PreCandidate, Reason::LeaderGone),
-            "n1 checks if it could win an election (pre-vote for T3): the process of n4 ended",
+            "n1 checks if it could win an election (pre-vote for term 3): the process of n4 ended",
         ),
-        (role(Role::Candidate, Reason::PreVoteWon), "n1 starts an election for T2: 3 pre-votes"),
-        (role(Role::Candidate, Reason::Transfer), "n1 starts an election for T2: n4 hands leadership over"),
-        (role(Role::Leader, Reason::ElectionWon), "n1 becomes leader of T2: 3 votes"),
-        (role(Role::Follower, Reason::ElectionLost), "n1 becomes follower in T2: lost the election"),
-        (role(Role::Follower, Reason::HigherTerm), "n1 becomes follower in T2: n4 is in a newer term"),
-        (role(Role::Follower, Reason::OtherLeader), "n1 becomes follower in T2: n4 leads this term"),
-        (role(Role::Follower, Reason::MajoritySilent), "n1 becomes follower in T2: lost contact with the majority"),
-        (role(Role::Follower, Reason::Removed), "n1 becomes follower in T2: no longer a member"),
-        (What::TermChanged(TermChanged { cause: cause(Reason::HigherTerm) }), "n1 enters T2: n4 is in a newer term"),
-        (What::LeaderFound(LeaderFound { leader: 3 }), "n1 follows n3 in T2"),
-        (vote(true, VoteRefusal::None), "n1 would vote for n4 in T3"),
-        (vote(false, VoteRefusal::None), "n1 votes for n4 in T3"),
-        (vote(true, VoteRefusal::LeaderAlive), "n1 declines the pre-vote of n4 for T3: leader n3 is alive"),
-        (vote(false, VoteRefusal::AlreadyVoted), "n1 declines to vote for n4 in T3: already voted for n3"),
-        (vote(false, VoteRefusal::LogBehind), "n1 declines to vote for n4 in T3: the candidate's log is behind"),
-        (vote(false, VoteRefusal::StaleTerm), "n1 declines to vote for n4 in T3: that term is over"),
-        (vote(false, VoteRefusal::Damaged), "n1 declines to vote for n4 in T3: the voter's disk is damaged"),
+        (role(Role::Candidate, Reason::PreVoteWon), "n1 starts an election for term 2: 3 pre-votes"),
+        (role(Role::Candidate, Reason::Transfer), "n1 starts an election for term 2: n4 hands leadership over"),
+        (role(Role::Leader, Reason::ElectionWon), "n1 becomes leader of term 2: 3 votes"),
+        (role(Role::Follower, Reason::ElectionLost), "n1 becomes follower in term 2: lost the election"),
+        (role(Role::Follower, Reason::HigherTerm), "n1 becomes follower in term 2: n4 is in a newer term"),
+        (role(Role::Follower, Reason::OtherLeader), "n1 becomes follower in term 2: n4 leads this term"),
+        (role(Role::Follower, Reason::MajoritySilent), "n1 becomes follower in term 2: lost contact with the majority"),
+        (role(Role::Follower, Reason::Removed), "n1 becomes follower in term 2: no longer a member"),
+        (
+            What::TermChanged(TermChanged { cause: cause(Reason::HigherTerm) }),
+            "n1 enters term 2: n4 is in a newer term",
+        ),
+        (What::LeaderFound(LeaderFound { leader: 3 }), "n1 follows n3 in term 2"),
+        (vote(true, VoteRefusal::None), "n1 would vote for n4 in term 3"),
+        (vote(false, VoteRefusal::None), "n1 votes for n4 in term 3"),
+        (vote(true, VoteRefusal::LeaderAlive), "n1 declines the pre-vote of n4 for term 3: leader n3 is alive"),
+        (vote(false, VoteRefusal::AlreadyVoted), "n1 declines to vote for n4 in term 3: already voted for n3"),
+        (vote(false, VoteRefusal::LogBehind), "n1 declines to vote for n4 in term 3: the candidate's log is behind"),
+        (vote(false, VoteRefusal::StaleTerm), "n1 declines to vote for n4 in term 3: that term is over"),
+        (vote(false, VoteRefusal::Damaged), "n1 declines to vote for n4 in term 3: the voter's disk is damaged"),
         (received(false, VoteRefusal::None), "n1 receives the vote of n2"),
         (received(true, VoteRefusal::LeaderAlive), "n1 is denied the pre-vote of n2: leader n3 is alive"),
         (What::TransferStarted(TransferStarted { target: 2, disk_stalled: false }), "n1 hands leadership over to n2"),
@@ -180,7 +183,7 @@ fn examples() -> Vec<(What, &'static str)> {
             "n1 is fully repaired, up to entry 36",
         ),
         (refused(MessageError::Malformed, "an append with a gap"), "n1 ignores a message of n2: an append with a gap"),
-        (refused(MessageError::TermTooHigh, ""), "n1 ignores a message of n2: T3 is too far ahead of T2"),
+        (refused(MessageError::TermTooHigh, ""), "n1 ignores a message of n2: term 3 is too far ahead of term 2"),
         (refused(MessageError::SecondLeader, ""), "n1 ignores a message of n2: n3 leads T2"),
         (
             refused(MessageError::Contradiction, ""),

@@ -455,7 +455,7 @@ async fn watch_ends_without_an_error_when_its_reader_closes_the_pipe() {
         (line, result_of(&output))
     });
     let (line, (code, _, stderr)) = watched.await.unwrap();
-    assert_eq!(line, "01:02:03.004 n1 follows n2 in T3\n");
+    assert_eq!(line, "01:02:03.004 n1 follows n2 in term 3\n");
     assert_eq!((code, stderr.as_str()), (0, ""));
 }
 

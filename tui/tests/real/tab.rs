@@ -21,7 +21,7 @@ async fn a_tab_shows_the_state_of_its_node_and_keeps_its_history() {
     terminal.until("the title of the leader", |_| windows().contains("n1 ★ T2"));
     terminal.tmux(&["select-window", "-t", ":1"]);
     cluster.run("submit echo x --wait");
-    let expected = ["term 2  commit", "becomes leader of T2", "runs job 1"];
+    let expected = ["term 2  commit", "becomes leader of term 2", "runs job 1"];
     terminal.until("the state and the job", |screen| expected.iter().all(|text| screen.contains(text)));
 
     // Stop the terminal's output, which must not block the node.
@@ -46,10 +46,11 @@ async fn a_tab_shows_the_state_of_its_node_and_keeps_its_history() {
     cluster.run("restart n1");
     terminal.until("the next term", |_| windows().contains("n1 ★ T3"));
     let history = || String::from_utf8(terminal.tmux(&["capture-pane", "-p", "-S", "-"]).stdout).unwrap();
-    terminal.until("both lives", |screen| screen.contains("leader of T3") && history().contains("leader of T2"));
+    terminal
+        .until("both lives", |screen| screen.contains("leader of term 3") && history().contains("leader of term 2"));
     let log = cluster.run("logs -n 500");
-    assert_eq!(log.matches("leader of T3").count(), 1, "{log}");
-    assert!(log.find("election for T3").unwrap() < log.find("leader of T3").unwrap(), "{log}");
+    assert_eq!(log.matches("leader of term 3").count(), 1, "{log}");
+    assert!(log.find("election for term 3").unwrap() < log.find("leader of term 3").unwrap(), "{log}");
     assert!(!cluster.log_of(0).contains('\x1b'), "the file is plain");
 }
 

@@ -301,20 +301,20 @@ mod tests {
     #[test]
     fn observations_of_old_recordings_have_their_present_text() {
         for (old, text) in [
-            (r#""kind":1,"role":4,"cause":"3 votes""#, "n1 becomes leader of T2: 3 votes"),
+            (r#""kind":1,"role":4,"cause":"3 votes""#, "n1 becomes leader of term 2: 3 votes"),
             (
                 r#""kind":1,"role":1,"cause":"it heard no majority""#,
-                "n1 becomes follower in T2: lost contact with the majority",
+                "n1 becomes follower in term 2: lost contact with the majority",
             ),
             (
                 r#""kind":1,"role":1,"peer":4,"cause":"n4 knows a higher term""#,
-                "n1 becomes follower in T2: n4 is in a newer term",
+                "n1 becomes follower in term 2: n4 is in a newer term",
             ),
-            (r#""kind":3,"peer":3"#, "n1 follows n3 in T2"),
-            (r#""kind":4,"peer":3,"granted":true,"pre":true,"cause":"for T3""#, "n1 would vote for n3 in T3"),
+            (r#""kind":3,"peer":3"#, "n1 follows n3 in term 2"),
+            (r#""kind":4,"peer":3,"granted":true,"pre":true,"cause":"for T3""#, "n1 would vote for n3 in term 3"),
             (
                 r#""kind":4,"peer":3,"cause":"already voted for n2 in T2""#,
-                "n1 declines to vote for n3 in T2: already voted for n2",
+                "n1 declines to vote for n3 in term 2: already voted for n2",
             ),
             (r#""kind":6,"index":4,"last":9"#, "n1 appends entries 4..9"),
             (
