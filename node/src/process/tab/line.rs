@@ -68,8 +68,8 @@ mod tests {
 
     #[test]
     fn a_line_ends_with_its_sentence() {
-        assert_eq!(without_fields("n1 votes for n2 in T1 group=1 term=1 peer=2"), "n1 votes for n2 in T1");
-        assert_eq!(without_fields("n1 votes for n2 in T1 group=3 term=1"), "n1 votes for n2 in T1 (g3)");
+        assert_eq!(without_fields("n1 votes for n2 in term 1 group=1 term=1 peer=2"), "n1 votes for n2 in term 1");
+        assert_eq!(without_fields("n1 votes for n2 in term 1 group=3 term=1"), "n1 votes for n2 in term 1 (g3)");
         assert_eq!(without_fields("started pid=7"), "started pid=7");
     }
 }

@@ -4,6 +4,7 @@
 //! clears the screen, so the node starts by showing the tail of its log file. If the node dies or hangs, its
 //! [`watcher`] says so.
 
+mod entries;
 mod line;
 mod screen;
 mod state;
@@ -27,7 +28,9 @@ use raftdeck_look::{
     terminal::{self, Colours},
     watcher::{REPORT_INTERVAL, Report},
 };
+use raftdeck_platform::cluster_time;
 use raftdeck_raft::NodeId;
+use raftdeck_replica::{codec::summary, group::Replica};
 use raftdeck_shared::{
     job_events,
     wire::{self, Observation, jobs_changed::Event, observation::What},
@@ -36,7 +39,7 @@ use rustix::{process, termios};
 use tokio::{runtime::Handle, time::timeout};
 use tracing::warn;
 
-use self::{line::Line, screen::Screen, state::State, watcher::Watcher};
+use self::{entries::Entries, line::Line, screen::Screen, state::State, watcher::Watcher};
 use crate::context::GroupContext;
 
 /// How long we wait for the node's status, and how long `close` waits for the terminal.
@@ -194,19 +197,39 @@ fn poll_status(context: &Weak<GroupContext>, runtime: &Handle) {
         Err(error) => warn!("this terminal will not show it if the node is killed: {error}"),
     }
     let mut next = 1;
+    let mut entries = Entries::default();
     while let Some(context) = context.upgrade()
         && TAB.lock().expect("no holder panics").is_some()
     {
-        if let Ok(Ok(status)) = runtime.block_on(async { timeout(STATUS_TIMEOUT, context.status()).await }) {
-            let observations = context.observer.page(next, PAGE_MAX).observations;
+        // Read these first, so that the status knows all entries that they mention.
+        let mut observations = context.observer.page(next, PAGE_MAX).observations;
+        if let Ok(Some(status)) = runtime.block_on(async { timeout(STATUS_TIMEOUT, status_of(&context)).await }) {
             next = observations.last().map_or(next, |last| last.seq + 1);
             if let Some(started) = started_jobs(&observations, &status.name) {
                 send(Update::Line(Line::now(started)));
+            }
+            // At normal speed, there are too many entries.
+            if status.message_delay_ms > 0 {
+                observations.retain(|observation| [0, status.group].contains(&observation.group));
+                for text in entries.changes(&observations, &status) {
+                    send(Update::Line(Line::now(text)));
+                }
             }
             send(Update::State(State::from_status(&status, &|node: NodeId| context.book.name_of(node))));
         }
         thread::sleep(REPORT_INTERVAL);
     }
+}
+
+/// Returns the node's status. In slow motion, it has the summaries of the last entries.
+async fn status_of(context: &GroupContext) -> Option<wire::NodeStatus> {
+    let mut status = context.status().await.ok()?;
+    if status.message_delay_ms > 0 {
+        let with_x = cluster_time::is_controlled();
+        let summarise = move |replica: &Replica, _| summary::of_last_entries(replica.raft(), with_x);
+        status.entries = context.handle.query(summarise).await.ok()?;
+    }
+    Some(status)
 }
 
 /// Describes the jobs that `worker` has claimed in these observations. Returns `None` if there are none.
