@@ -88,7 +88,7 @@ pub struct Replay {
     /// File written by `record`
     file: PathBuf,
     /// Write an SVG picture to this file instead; it must not exist
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = svg_file)]
     svg: Option<PathBuf>,
     /// Screen size of the picture
     #[arg(long, value_name = "COLUMNSxROWS", value_parser = values::size, default_value = "120x40", requires = "svg")]
@@ -137,6 +137,13 @@ fn draw(args: &Replay, picture: &Path, console_args: &ConsoleArgs) -> Result<Out
 struct SvgReport<'a> {
     file: &'a str,
     bytes: usize,
+}
+
+/// Parses the name of a picture. Any other extension would promise another format.
+pub(super) fn svg_file(name: &str) -> Result<PathBuf, String> {
+    let file = PathBuf::from(name);
+    let is_svg = file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("svg"));
+    if is_svg { Ok(file) } else { Err("the picture is an SVG, so its name must end in .svg".into()) }
 }
 
 pub(super) fn write_svg(picture: &Path, svg: &str) -> Result<Outcome, Failure> {

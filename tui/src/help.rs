@@ -13,8 +13,20 @@ pub const TOPICS: [(&str, &[&str]); 9] = [
     (
         "Cluster",
         &[
-            "demo", "console", "up", "down", "init", "config", "reload", "restart", "status", "nodes", "problems",
-            "logs", "watch", "doctor",
+            "status",
+            "problems",
+            "incidents",
+            "nodes",
+            "logs",
+            "watch",
+            "doctor",
+            "console",
+            "up",
+            "down",
+            "restart",
+            "reload",
+            "config",
+            "init",
         ],
     ),
     (
@@ -43,13 +55,13 @@ pub const TOPICS: [(&str, &[&str]); 9] = [
             "quiet",
         ],
     ),
-    ("Coordination", &["lock", "elect", "keys", "services", "locks", "leases", "watches"]),
     ("Members", &["members", "add", "remove", "transfer", "groups", "entries", "drain", "move"]),
-    ("Security", &["cert", "certificates", "user", "users", "token", "tokens", "share", "audit"]),
-    ("Faults", &["kill", "cut", "link", "disk", "freeze", "clock", "timeout", "faults", "incidents", "heal", "chaos"]),
     ("Data", &["backup", "backups", "restore", "release", "recover", "snapshot"]),
-    ("Learning, load and simulation", &["learn", "scenario", "sim", "placement", "record", "replay", "load", "bench"]),
+    ("Security", &["cert", "certificates", "user", "users", "token", "tokens", "share", "audit"]),
+    ("Coordination", &["lock", "elect", "keys", "services", "locks", "leases", "watches"]),
     ("This program", &["bindings", "completions", "man", "version"]),
+    ("Faults", &["kill", "cut", "link", "disk", "freeze", "clock", "timeout", "faults", "heal", "chaos"]),
+    ("Teaching and measuring", &["demo", "learn", "record", "replay", "scenario", "sim", "placement", "load", "bench"]),
 ];
 
 const FIRST_STEPS: &str = "  raftdeck demo                   try a throwaway cluster in the console

@@ -32,7 +32,11 @@ use raftdeck_sim::{PlayError, play};
 use raftdeck_text::{count, ms};
 use serde::Serialize;
 
-use crate::{console::write_svg, sim::simulation, with_console::WithConsole};
+use crate::{
+    console::{svg_file, write_svg},
+    sim::simulation,
+    with_console::WithConsole,
+};
 
 #[derive(Debug, Args)]
 pub struct Learn {
@@ -52,7 +56,7 @@ pub struct Learn {
     #[arg(long)]
     sim: bool,
     /// Draw the lesson as an animated SVG picture of 80 by 24 characters; the file must not exist
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["print", "check"])]
+    #[arg(long, value_name = "FILE", value_parser = svg_file, conflicts_with_all = ["print", "check"])]
     svg: Option<PathBuf>,
 }
 
@@ -246,7 +250,7 @@ mod tests {
     #[test]
     fn each_lesson_is_listed_once() {
         let sections = library::sections().unwrap();
-        assert_eq!(sections[0].lessons.len(), 8);
+        assert_eq!(sections[0].lessons.len(), 9);
         let mut numbers =
             Vec::from_iter(sections.iter().flat_map(|section| &section.lessons).map(|entry| entry.number));
         numbers.sort_unstable();
