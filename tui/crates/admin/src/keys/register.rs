@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use raftdeck_cluster::world::calls::{Outcome, Request as Call, shortened};
 use raftdeck_shared::{
     client::{Channel, ClientError, error_of_attempt},
     etcd::{
@@ -12,51 +13,47 @@ use raftdeck_shared::{
         etcdserverpb::{PutRequest, RangeRequest, kv_client::KvClient},
     },
     ids::GroupId,
-    plain::plain,
 };
+use raftdeck_text::cells::clean;
 use tonic::{Code, Request, Status};
 
 use crate::connect::{Target, one_node::for_group, time};
 
 /// Timeout for a call. A node that is frozen or cut off may take this long.
-const TIMEOUT: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The error message that a node returns when it has no leader confirmed by a majority.
 const NO_LEADER: &str = "etcdserver: no leader";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Call {
-    Write(u64),
-    /// Returns the value that the node has applied, without contacting other nodes.
-    LocalRead,
-    /// Returns a value only after a majority has confirmed that it is the newest.
-    LinearizableRead,
-}
-
-/// The value that was read or written; `None` if the key does not exist.
-pub type Answer = Result<Option<String>, ClientError>;
-
-/// Sends one call to the node at `api`, and returns the node's answer.
-pub async fn call(target: &Target, api: &str, group: Option<GroupId>, call: Call) -> Answer {
-    let channel = target.credentials.channel(api).map_err(|error| ClientError::NotDone(error.to_string()))?;
+/// Sends one call to the node at `api`, and returns how it has ended.
+pub async fn call(target: &Target, api: &str, group: Option<GroupId>, call: Call) -> Outcome {
+    let channel = match target.credentials.channel(api) {
+        Ok(channel) => channel,
+        Err(error) => return Outcome::Refused(clean(&error.to_string())),
+    };
     match time::timeout(target, TIMEOUT, send(KvClient::new(channel), group, call)).await {
-        Some(Ok(value)) => Ok(value),
+        Some(Ok(done)) => done,
         Some(Err(status)) if status.code() == Code::Unavailable && status.message() == NO_LEADER => {
-            Err(ClientError::NotDone("no leader with a majority".into()))
+            Outcome::Refused("no leader with a majority".into())
         }
-        Some(Err(status)) => Err(error_of_attempt(&status)),
-        None => Err(ClientError::Unknown(format!("no reply within {} s", TIMEOUT.as_secs()))),
+        Some(Err(status)) => match error_of_attempt(&status) {
+            ClientError::Unknown(_) => Outcome::Unknown,
+            ClientError::NotDone(why) | ClientError::Refused { message: why, .. } => Outcome::Refused(clean(&why)),
+        },
+        None => Outcome::Unknown,
     }
 }
 
-async fn send(mut node: KvClient<Channel>, group: Option<GroupId>, call: Call) -> Result<Option<String>, Status> {
+async fn send(mut node: KvClient<Channel>, group: Option<GroupId>, call: Call) -> Result<Outcome, Status> {
     if let Call::Write(value) = call {
         let put = PutRequest { key: REGISTER_KEY.into(), value: value.to_string().into(), ..PutRequest::default() };
-        node.put(for_group(Request::new(put), group)).await?;
-        return Ok(Some(value.to_string()));
+        let header = node.put(for_group(Request::new(put), group)).await?.into_inner().header;
+        return Ok(Outcome::Done { x: Some(value.to_string()), revision: header.unwrap_or_default().revision });
     }
     let serializable = call == Call::LocalRead;
     let read = RangeRequest { key: REGISTER_KEY.into(), serializable, ..RangeRequest::default() };
     let mut reply = node.range(for_group(Request::new(read), group)).await?.into_inner();
-    Ok(reply.kvs.pop().map(|found| plain(&String::from_utf8_lossy(&found.value))))
+    // Only the start of the value is shown, and recorded.
+    let x = reply.kvs.pop().map(|found| shortened(&clean(&String::from_utf8_lossy(&found.value))));
+    Ok(Outcome::Done { x, revision: reply.header.unwrap_or_default().revision })
 }

@@ -2,11 +2,12 @@
 //! when the user steps through time.
 
 use raftdeck_scenario::action::ActionKind;
-use raftdeck_shared::wire::{Role, observation::What};
+use raftdeck_shared::wire::{MessageKind, Role, observation::What};
 
 use crate::world::{
     events::event_text::{Prominence, tone_and_prominence},
     fact::{Fact, NodeMsg},
+    messages::traffic::is_slow,
 };
 
 /// How much a record matters to an operator who is stepping through time.
@@ -29,7 +30,11 @@ pub(super) fn significance_of(fact: &Fact) -> Significance {
             Significance::Event
         }
         Fact::Script { .. } | Fact::Did { .. } => Significance::TurningPoint,
-        Fact::Own(_, _) | Fact::Refused(_) | Fact::Node(_, NodeMsg::Dropped(_)) => Significance::Event,
+        Fact::Own(_, _) | Fact::Refused(_) | Fact::Call(..) | Fact::Node(_, NodeMsg::Dropped(_)) => Significance::Event,
+        // A failed check has no observation of its own.
+        Fact::Node(_, NodeMsg::Sent(message)) if message.kind() == MessageKind::AppendRejected && is_slow(message) => {
+            Significance::Event
+        }
         Fact::Node(_, NodeMsg::Observed(o)) => match &o.what {
             Some(What::DiskDamaged(_) | What::DiskRepaired(_) | What::FaultStarted(_) | What::FaultEnded(_)) => {
                 Significance::TurningPoint

@@ -99,7 +99,7 @@ impl Ranking {
                 if previous == Some(period) { Priority::Routine } else { Priority::SampledStatus }
             }
             Fact::Journal(_) => Priority::SampledStatus,
-            Fact::Submit(..) => Priority::Event,
+            Fact::Submit(..) | Fact::Call(..) => Priority::Event,
             _ if significance == Significance::Event => Priority::Event,
             _ => Priority::Routine,
         };

@@ -66,8 +66,8 @@ impl Checks {
             let (seen, reporter) = *self.committed.entry(index).or_insert((term, current.id()));
             if seen != term {
                 self.record_violation(format!(
-                    "entry {index}: {seen} committed on {reporter}, {term} on {}",
-                    current.name
+                    "entry {index}: term {} committed on {reporter}, term {} on {}",
+                    seen.0, term.0, current.name
                 ));
             } else if reporter != current.id() && index.0 > counted {
                 self.entries_agreed += 1;
@@ -95,7 +95,7 @@ impl Checks {
     pub fn leader(&mut self, term: Term, id: NodeId, name: &str) {
         let first = *self.leaders.entry(term).or_insert(id);
         if first != id {
-            self.record_violation(format!("{term}: both {first} and {name} lead"));
+            self.record_violation(format!("both {first} and {name} lead term {}", term.0));
         }
     }
 

@@ -13,7 +13,7 @@ use raftdeck_shared::{
 use raftdeck_text::tone::Tone;
 use serde::{Deserialize, Serialize};
 
-use super::submit_step::Step;
+use super::{calls::CallStep, submit_step::Step};
 use crate::snapshot::status::Status;
 
 /// A sentinel time for something that will never happen.
@@ -68,6 +68,8 @@ pub enum Fact {
     },
     /// Progress of a job that the operator is submitting. The number identifies the submit.
     Submit(u64, Step),
+    /// Progress of a write or read of the key `x`. The number identifies the call.
+    Call(u64, CallStep),
     /// An event that this console noticed itself.
     Own(Tone, String),
     /// The cluster refused a job that this console submitted.

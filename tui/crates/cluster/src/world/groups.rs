@@ -121,7 +121,7 @@ impl World {
         let broken = std::mem::take(&mut self.checks).broken;
         self.checks.broken = broken;
         self.events.forget_group();
-        (self.traffic, self.entries, self.followed) = Default::default();
+        (self.traffic, self.entries, self.followed, self.calls, self.repairs) = Default::default();
         self.add_journal_events();
         self.outages.forget_group();
         for node in &mut self.nodes {

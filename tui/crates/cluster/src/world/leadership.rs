@@ -32,6 +32,8 @@ pub struct Leadership {
     pub logs: BTreeMap<(Term, NodeId), (Term, Index)>,
     /// When the cluster lost its leader, by the console's clock. `None` while there is a leader.
     pub lost: Option<Time>,
+    /// The newest term whose leader replaced another, and how long there was none.
+    pub(super) takeover: Option<(Term, u64)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,6 +3,7 @@
 //! which are single events such as a vote. Each submodule derives one thing from the facts, such as the overview, the
 //! elections or the events.
 
+pub mod calls;
 pub mod checks;
 pub mod clock;
 pub mod events;
@@ -39,6 +40,7 @@ use raftdeck_text::{format_span_ms, tone::Tone};
 use raftdeck_types::JobState;
 
 use self::{
+    calls::Calls,
     checks::Checks,
     clock::Clock,
     events::{
@@ -53,7 +55,7 @@ use self::{
     groups::GroupLeaders,
     journal::Journal,
     leadership::{Change, Leadership},
-    log::{captions::RecentLogChanges, entries::Entries, followed::Followed},
+    log::{captions::RecentLogChanges, entries::Entries, followed::Followed, repair::Repairs},
     messages::{
         trace::Trace,
         traffic::Traffic,
@@ -98,6 +100,8 @@ pub struct World {
     pub traffic: Traffic,
     pub entries: Entries,
     pub followed: Followed,
+    pub calls: Calls,
+    repairs: Repairs,
     recent_log_changes: RecentLogChanges,
     pub outages: Outages,
     pub journal: Arc<Journal>,
@@ -316,7 +320,11 @@ impl World {
                 self.note(Tone::You, text.clone());
             }
             Fact::Script { text, action } => self.script(text, *action),
-            Fact::Submit(id, step) => self.submit_step(*id, step),
+            Fact::Submit(id, step) => {
+                self.submit_step(*id, step);
+                self.track_submit(*id, step);
+            }
+            Fact::Call(id, step) => self.call_step(*id, step),
             Fact::Own(tone, text) => self.note(*tone, text.clone()),
             Fact::Refused(text) => {
                 self.outages.refused();
@@ -362,7 +370,10 @@ impl World {
                 self.first_status(slot, &Arc::new(status.in_group(group)));
             }
             NodeMsg::Sent(message) if is_other_group(message.group) || !node.connected() => return,
-            NodeMsg::Sent(message) => return self.traffic.add(*message),
+            NodeMsg::Sent(message) => {
+                self.track_repair(message);
+                return self.traffic.add(*message);
+            }
             NodeMsg::Earlier(o) => return self.add_earlier_observation(o),
             NodeMsg::Connecting => node.conn = Conn::Connecting,
             NodeMsg::Retrying { at_run_ms, why, cause } => {
@@ -655,6 +666,7 @@ impl World {
             let leaderless_ms = self.clock.span_ms(elected_at_ms.saturating_sub(leaderless_ms), elected_at_ms);
             let gap = format_span_ms(leaderless_ms);
             self.events.announce(term);
+            self.leadership.takeover = Some((term, leaderless_ms));
             self.outages.leader_changed(term, leaderless_ms, elected_at_ms);
             let group_prefix = if self.has_groups() { format!("{}: ", self.group()) } else { String::new() };
             self.note(

@@ -1,153 +1,142 @@
-//! Writes the console's *caption*: one sentence that explains what just happened in Raft, and why. With two-letter node
-//! names, each caption fits in 76 columns.
+//! Chooses the console's *caption*, which explains what is happening in Raft, and why. An event is explained for a
+//! moment, and then the caption tells the situation again. With two-letter node names, the first sentence of each
+//! caption fits in 76 columns.
 
 use raftdeck_shared::{
     ids::{NodeId, Term},
-    wire::{Cause, Observation, Reason, Role, VoteCast, VoteRefusal, fault_spec::Fault, observation::What},
+    wire::{
+        Cause, MessageKind, Observation, Reason, Replication, Role, SentMessage, VoteCast, VoteRefusal,
+        fault_spec::Fault, observation::What,
+    },
 };
 use raftdeck_text::tone::Tone;
 
 use super::event_text;
 use crate::{
     faults,
-    world::{World, node::Node, overview::Overview},
+    world::{World, log::repair::RepairStep, node::Node, overview::Overview},
 };
 
-/// After this time, the caption describes the cluster's state rather than the last event.
-const RECENT_MS: u64 = 12_000;
-
-/// The time that we allow for reading a caption. Pre-votes do not replace it sooner, because a cut-off node requests
-/// them constantly.
+/// How long an event stays in the caption. Pre-votes do not replace it sooner.
 const READING_MS: u64 = 2_500;
+
+/// How long a refusal of a stale log explains why there is no leader. The candidate tries again within this time.
+const REFUSAL_MS: u64 = 12_000;
 
 /// Events this close together were probably caused by one message. Among them, a job's progress has the lowest
 /// priority.
 const SAME_CAUSE_MS: u64 = 50;
 
-pub type Caption = (Tone, String);
+pub type Sentence = (Tone, String);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Caption {
+    pub tone: Tone,
+    pub text: String,
+    pub subject: Subject,
+}
+
+/// The messages that a caption is about: those of these kinds, from or to this node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Subject {
+    kinds: &'static [MessageKind],
+    /// `None` stands for any node.
+    node: Option<NodeId>,
+}
+
+impl Subject {
+    pub(crate) fn of(kinds: &'static [MessageKind], node: impl Into<Option<NodeId>>) -> Subject {
+        Subject { kinds, node: node.into() }
+    }
+
+    pub fn includes(&self, message: &SentMessage) -> bool {
+        self.kinds.contains(&message.kind())
+            && self.node.is_none_or(|node| [message.from, message.to].contains(&node.0))
+    }
+
+    /// Returns the messages that an observation has caused.
+    fn of_event(o: &Observation) -> Subject {
+        let node = NodeId(o.node);
+        match &o.what {
+            _ if o.new_role() == Some(Role::PreCandidate) => Subject::of(&[MessageKind::PreVoteRequest], node),
+            _ if o.new_role() == Some(Role::Candidate) => Subject::of(&[MessageKind::VoteRequest], node),
+            Some(What::VoteCast(vote)) if vote.pre => Subject::of(&[MessageKind::PreVote], NodeId(vote.candidate)),
+            Some(What::VoteCast(vote)) => Subject::of(&[MessageKind::Vote], NodeId(vote.candidate)),
+            Some(What::TransferStarted(_)) => Subject::of(&[MessageKind::TimeoutNow], node),
+            Some(What::ReplicationChanged(_)) => Subject::of(&[MessageKind::Snapshot], node),
+            _ => Subject::default(),
+        }
+    }
+}
+
+impl Caption {
+    pub(crate) fn about(subject: Subject, (tone, text): Sentence) -> Caption {
+        Caption { tone, text, subject }
+    }
+}
+
+impl From<Sentence> for Caption {
+    fn from(sentence: Sentence) -> Caption {
+        Caption::about(Subject::default(), sentence)
+    }
+}
 
 impl World {
-    /// Chooses the caption to show now. Describes a recent event if there is one, and otherwise the cluster's state.
+    /// Chooses the caption to show now.
     pub fn caption(&self, overview: &Overview) -> Caption {
-        let missing = Vec::from_iter(self.missing_initial_members(overview).into_iter().map(|node| self.name(node)));
-        if self.live() > 0 && !missing.is_empty() {
-            return (
-                Tone::Warn,
-                format!("Only the first election needs all members. It waits for {}.", missing.join(" ")),
-            );
-        }
-        if let Some(split) = self.split_vote(overview) {
-            return split;
+        if let Some(caption) = self.undecided_election(overview).or_else(|| self.repair_caption()) {
+            return caption;
         }
         // Only describe an event if it is recent, and no node has gone down since.
-        let down = self.nodes.iter().filter(|node| self.is_down(overview, node)).max_by_key(|node| last_heard_ms(node));
-        let is_recent = |at_ms| at_ms >= down.map_or(0, last_heard_ms) && self.age_ms(at_ms) <= RECENT_MS;
-        let recent = || self.events.rare().rev().take_while(|o| is_recent(o.at_ms));
-        let has_been_read = |o: &Observation| self.age_ms(o.at_ms) > READING_MS;
+        let down = self.nodes.iter().filter(|node| self.is_down(overview, node)).map(last_heard_ms).max();
+        let is_within = |at_ms, span_ms| at_ms >= down.unwrap_or(0) && self.age_ms(at_ms) <= span_ms;
+        let within = |span_ms| self.events.rare().rev().take_while(move |o| is_within(o.at_ms, span_ms));
         let is_beyond_pre_votes =
             overview.leader.is_some() || self.live_statuses().any(|status| status.role() == Role::Candidate);
-        let unread = recent().take_while(|o| !has_been_read(o)).filter(|o| !is_pre_vote_step(o) && is_beyond_pre_votes);
+        let unread = within(READING_MS).filter(|o| !is_pre_vote_step(o) && is_beyond_pre_votes);
         // When pre-votes keep failing, show why they were refused rather than each new attempt.
         let is_pre_vote_or_uncaptioned = |o: &Observation| is_pre_vote_step(o) || self.explain(overview, o).is_none();
         let is_progress = |o: &Observation| match &o.what {
             Some(What::VoteCast(vote)) => vote.refusal() == VoteRefusal::None && self.explain(overview, o).is_some(),
             _ => false,
         };
-        let refusals =
-            recent().take_while(|o| is_pre_vote_or_uncaptioned(o) && !is_progress(o)).filter(|o| refuses_stale_log(o));
+        let refusals = within(REFUSAL_MS)
+            .take_while(|o| overview.leader.is_none() && is_pre_vote_or_uncaptioned(o) && !is_progress(o))
+            .filter(|o| refuses_stale_log(o));
         // In order of preference: an event that is still being read, a refused pre-vote, or the newest event.
-        let mut by_preference = unread.chain(refusals).chain(recent());
-        let event = by_preference.find_map(|o| Some((o.at_ms, self.explain(overview, o)?)));
-        let (event_ms, caption) = event.unwrap_or_else(|| (0, self.state_caption(overview)));
-        self.log_caption(|at_ms| is_recent(at_ms) && at_ms > event_ms.saturating_add(SAME_CAUSE_MS)).unwrap_or(caption)
+        let mut by_preference = unread.chain(refusals).chain(within(READING_MS));
+        let event = by_preference
+            .find_map(|o| Some((o.at_ms, Caption::about(Subject::of_event(o), self.explain(overview, o)?))));
+
+        let event_ms = event.as_ref().map_or(0, |(at_ms, _)| at_ms.saturating_add(SAME_CAUSE_MS));
+        let is_newer = |at_ms| is_within(at_ms, READING_MS) && at_ms > event_ms;
+        let work = [self.log_caption(is_newer), self.call_caption(overview, is_newer)];
+        let newest = work.into_iter().flatten().max_by_key(|(at_ms, _)| *at_ms).or(event);
+        newest.map_or_else(|| self.situation(overview), |(_, caption)| caption)
     }
 
-    /// Describes a term with several candidates and no winner. Returns `None` once a node tries for the next term.
-    fn split_vote(&self, overview: &Overview) -> Option<Caption> {
-        let term = self.live_statuses().map(|status| status.term).max()?;
-        let in_term = || self.live_statuses().filter(|status| status.term == term);
-        let candidates = Vec::from_iter(in_term().filter(|status| status.role() == Role::Candidate));
-        let is_over = in_term().any(|status| matches!(status.role(), Role::Leader | Role::PreCandidate));
-        if candidates.len() < 2 || is_over {
-            return None;
-        }
-        let votes_for = |node| in_term().filter(|status| status.voted_for == node).count();
-        let most_votes = candidates.iter().map(|candidate| votes_for(candidate.node)).max()?;
-        // A candidate can still win if the nodes that have not voted yet would give it a majority.
-        let undecided = self.live_statuses().filter(|status| status.term < term || status.voted_for == 0).count();
-        let needed = overview.network.voters.count(|_| true).needed();
-        if most_votes >= needed {
-            None
-        } else if most_votes + undecided >= needed {
-            let names = Vec::from_iter(candidates.iter().map(|candidate| &*candidate.name)).join(" and ");
-            Some((Tone::Warn, format!("{names} are candidates in term {term}, and each node has only one vote.")))
-        } else {
-            let tallies =
-                candidates.iter().map(|candidate| format!("{} has {}", candidate.name, votes_for(candidate.node)));
-            let tallies = Vec::from_iter(tallies).join(", ");
-            Some((Tone::Bad, format!("Split vote: {tallies}. Nobody gets {needed} votes in term {term}.")))
-        }
-    }
-
-    fn missing_initial_members(&self, overview: &Overview) -> Vec<NodeId> {
-        if self.live_statuses().any(|status| status.term > 0) {
-            return Vec::new();
-        }
-        overview.network.voters.all().into_iter().filter(|voter| !overview.up(*voter)).collect()
-    }
-
-    /// Returns true if a member is down: neither the console nor any other node is connected to it.
-    pub fn is_down(&self, overview: &Overview, node: &Node) -> bool {
-        node.failed && !self.has_left(node) && !node.id.is_some_and(|id| overview.up(id))
-    }
-
-    fn state_caption(&self, overview: &Overview) -> Caption {
-        if self.live() == 0 {
-            return (Tone::Warn, "No node reports to this console.".into());
-        }
-        let reached = overview.network.best_connected_voters().len();
-        let needed = overview.network.voters.count(|_| true).needed();
-        let names = |matches: &dyn Fn(&Node) -> bool| {
-            Vec::from_iter(self.nodes.iter().filter(|node| matches(node)).map(|node| &*node.name)).join(" ")
+    fn repair_caption(&self) -> Option<Caption> {
+        let repair = self.repair()?;
+        let kinds: &[MessageKind] = match self.repair_step(repair) {
+            RepairStep::Request => &[MessageKind::Append],
+            RepairStep::FailedCheck => &[],
+            RepairStep::Rejection => &[MessageKind::AppendRejected],
+            RepairStep::Success => &[MessageKind::AppendAccepted],
         };
-        let down = names(&|node| self.is_down(overview, node));
-        let down = if down.is_empty() { down } else { format!("Down: {down}. ") };
-        let stale = overview.stale.iter().find_map(|slot| self.node(*slot));
-        let leader = overview.leader.and_then(|slot| self.node(slot));
-        match (leader, stale) {
-            _ if !overview.network.has_quorum() => {
-                (Tone::Bad, format!("{down}No quorum: a commit needs {needed} nodes, and can get only {reached}."))
-            }
-            (Some(leader), _) if !down.is_empty() => {
-                (Tone::Warn, format!("{down}{} leads term {}, and still has a majority.", leader.name, overview.term.0))
-            }
-            (Some(leader), _) if self.members() == 1 => (
-                Tone::Plain,
-                format!("{} leads term {}. As the only node, it commits alone.", leader.name, overview.term.0),
-            ),
-            (Some(leader), _) => {
-                let term = overview.term.0;
-                (
-                    Tone::Plain,
-                    format!(
-                        "{} leads term {term}. Its heartbeats restart the election timers of the others.",
-                        leader.name
-                    ),
-                )
-            }
-            (None, Some(stale)) => {
-                (Tone::Bad, format!("{} believes that it leads, but cannot commit without a majority.", stale.name))
-            }
-            (None, None) => (Tone::Warn, format!("{down}No leader sends heartbeats, so the election timers run down.")),
-        }
+        Some(Caption::about(Subject::of(kinds, repair.follower()), self.explain_repair(repair)))
     }
 
     /// Returns the caption for an observation, or `None` if it does not deserve one.
-    fn explain(&self, overview: &Overview, o: &Observation) -> Option<Caption> {
+    fn explain(&self, overview: &Overview, o: &Observation) -> Option<Sentence> {
         let node = self.name(NodeId(o.node));
         Some(match o.what.as_ref()? {
+            _ if self.is_futile_again(overview, o) => return None,
             What::RoleChanged(new) => self.explain_role(overview, o, new.role(), new.cause.unwrap_or_default())?,
             What::VoteCast(vote) => self.explain_vote(overview, o, vote)?,
+            What::ReplicationChanged(changed) if changed.replication() == Replication::Snapshot => {
+                let follower = self.name(NodeId(changed.peer));
+                (Tone::Warn, format!("{node} no longer has the entries that {follower} lacks, so it sends a snapshot."))
+            }
             What::Discarded(old) => (
                 Tone::Bad,
                 format!("{node} overwrites its log from entry {} on: that part was never committed.", old.from),
@@ -155,14 +144,14 @@ impl World {
             What::FaultStarted(started) => match faults::kind(started)? {
                 Fault::ElectionTimeout(_) | Fault::Kill(_) => return None,
                 Fault::Pause(_) => (Tone::Bad, format!("{node} is frozen. To the others it looks dead.")),
-                Fault::Cut(_) | Fault::OneWayCut(_) if overview.leader.is_none() => self.state_caption(overview),
+                Fault::Cut(_) | Fault::OneWayCut(_) if overview.leader.is_none() => return None,
                 Fault::Cut(_) | Fault::OneWayCut(_) => {
                     (Tone::Warn, "Messages are lost at the cut, but the leader still has a majority.".into())
                 }
                 _ => (Tone::Warn, event_text::text(o, &|id| self.name(id))),
             },
             What::FaultEnded(ended) if matches!(faults::kind(ended)?, Fault::ElectionTimeout(_)) => return None,
-            What::FaultEnded(_) if overview.leader.is_none() => self.state_caption(overview),
+            What::FaultEnded(_) if overview.leader.is_none() => return None,
             What::FaultEnded(_) if self.faults() == (0, 0) => (Tone::Plain, "The last fault is healed.".into()),
             What::NodeStarted(_) if overview.term == Term(0) => return None,
             What::NodeStarted(_) => {
@@ -175,20 +164,46 @@ impl World {
                 Tone::Good,
                 format!("{node} takes the leader's snapshot in place of all entries up to {}.", snapshot.index),
             ),
-            What::TransferStarted(_) | What::DiskDamaged(_) | What::DiskRepaired(_) => {
-                (Tone::Plain, event_text::text(o, &|id| self.name(id)))
-            }
+            What::TransferStarted(transfer) => (
+                Tone::Plain,
+                format!(
+                    "{node} hands over: it tells {} to start an election at once.",
+                    self.name(NodeId(transfer.target))
+                ),
+            ),
+            What::DiskDamaged(_) | What::DiskRepaired(_) => (Tone::Plain, event_text::text(o, &|id| self.name(id))),
             _ => return None,
         })
     }
 
-    fn explain_role(&self, overview: &Overview, o: &Observation, role: Role, cause: Cause) -> Option<Caption> {
+    /// Returns true for a step of a pre-vote that changes nothing, if its node has tried before in this term. A node
+    /// that is cut off tries for ever.
+    fn is_futile_again(&self, overview: &Overview, o: &Observation) -> bool {
+        let candidate = match &o.what {
+            _ if o.new_role() == Some(Role::PreCandidate) => o.node,
+            Some(What::VoteCast(vote)) if vote.pre => vote.candidate,
+            _ => return false,
+        };
+        if overview.leader.is_none() && (overview.network.can_lead(NodeId(candidate)) || refuses_stale_log(o)) {
+            return false;
+        }
+        let own = self.events.rare().rev().filter(|earlier| earlier.node == candidate && earlier.at_ms <= o.at_ms);
+        // The streak ends where the node had a leader, or was a candidate or the leader itself.
+        let is_in_streak = |earlier: &Observation| {
+            !matches!(earlier.what, Some(What::LeaderFound(_)))
+                && !matches!(earlier.new_role(), Some(Role::Candidate | Role::Leader))
+        };
+        let streak = own.take_while(|earlier| is_in_streak(earlier));
+        streak.filter(|earlier| earlier.new_role() == Some(Role::PreCandidate)).nth(1).is_some()
+    }
+
+    fn explain_role(&self, overview: &Overview, o: &Observation, role: Role, cause: Cause) -> Option<Sentence> {
         let node = self.name(NodeId(o.node));
         let other = self.name(NodeId(cause.node));
         let term = format!("term {}", o.term);
         let needed = overview.network.voters.count(|_| true).needed();
         let text = match (role, cause.reason()) {
-            (Role::Leader, _) if overview.leader.is_none() => return Some(self.state_caption(overview)),
+            (Role::Leader, _) if overview.leader.is_none() => return None,
             (Role::Leader, _) => {
                 let voters = Vec::from_iter(self.votes(NodeId(o.node)).into_iter().map(|voter| self.name(voter)));
                 let voter_list = if voters.len() == cause.votes as usize {
@@ -240,7 +255,7 @@ impl World {
         Some((Tone::Warn, text))
     }
 
-    fn explain_vote(&self, overview: &Overview, o: &Observation, vote: &VoteCast) -> Option<Caption> {
+    fn explain_vote(&self, overview: &Overview, o: &Observation, vote: &VoteCast) -> Option<Sentence> {
         let is_decided = self.checks.leaders.contains_key(&Term(vote.asked_term));
         let node = self.name(NodeId(o.node));
         let candidate = self.name(NodeId(vote.candidate));

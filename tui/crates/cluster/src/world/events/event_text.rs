@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use raftdeck_shared::{
     describe::{Names, describe, kind, refusal},
-    ids::{NodeId, Term},
+    ids::NodeId,
     wire::{
         Observation, OperatorRequest, Reason, Role, Topic, VoteRefusal, fault_spec::Fault, jobs_changed,
         observation::What, operator_request::Request,
@@ -173,12 +173,12 @@ fn common_text(o: &Observation, names: Names<'_>) -> Option<String> {
     let list = |nodes: &[u64]| nodes.iter().map(|node| name(*node)).collect::<Vec<_>>().join(" ");
     Some(match o.what.as_ref()? {
         What::RoleChanged(new) if new.role() == Role::PreCandidate => {
-            format!("{NODE} asked for pre-votes for {}", Term(o.term.saturating_add(1)))
+            format!("{NODE} asked for pre-votes for term {}", o.term.saturating_add(1))
         }
-        What::RoleChanged(_) => format!("{NODE} lost the election in {}", Term(o.term)),
+        What::RoleChanged(_) => format!("{NODE} lost the election in term {}", o.term),
         What::VoteCast(vote) => {
             let why = refusal(vote.refusal(), vote.refused_for, names).unwrap_or_default();
-            format!("{NODE} declined the pre-vote of {} for {}: {why}", name(vote.candidate), Term(vote.asked_term))
+            format!("{NODE} declined the pre-vote of {} for term {}: {why}", name(vote.candidate), vote.asked_term)
         }
         What::MembershipChanged(changed) => {
             let members = changed.membership.as_ref()?;

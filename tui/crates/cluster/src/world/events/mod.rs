@@ -9,9 +9,11 @@
 //! leader's commits and job changes, shares one growing line until the next headline. That keeps an election on screen
 //! even after a thousand jobs.
 
+mod call_captions;
 pub mod caption;
 pub mod event_text;
 pub mod filter;
+mod situation;
 pub mod timeline;
 
 use std::{collections::VecDeque, sync::Arc};
@@ -478,7 +480,7 @@ mod tests {
             events.insert(stamp(2 + i, 2, 3), appends(3));
         }
         let work = "n2 commits 100..599; job 499 completed";
-        assert_eq!(texts(&events), ["n2 becomes leader of T7", work]);
+        assert_eq!(texts(&events), ["n2 becomes leader of term 7", work]);
         assert_eq!(lines(&events, true).len(), 1501);
     }
 
@@ -521,7 +523,7 @@ mod tests {
         events.insert(stamp(1, 0, 4), asks(512));
         assert_eq!(
             texts(&events),
-            ["n4 checks if it could win an election (pre-vote for T8): no leader heard for 512 ms"]
+            ["n4 checks if it could win an election (pre-vote for term 8): no leader heard for 512 ms"]
         );
         for at in 2..=24 {
             events.insert(stamp(10 * at, 0, 4), asks(500 + at));
@@ -530,8 +532,8 @@ mod tests {
             events.insert(stamp(10 * at, 2, 3), commits(3, 100 + at));
         }
         let expected = [
-            "n4 asked for pre-votes for T8 (24 times)",
-            "n1 n3 declined the pre-vote of n4 for T8: leader n3 is alive (23 times)",
+            "n4 asked for pre-votes for term 8 (24 times)",
+            "n1 n3 declined the pre-vote of n4 for term 8: leader n3 is alive (23 times)",
             "n3 commits 102..124",
         ];
         assert_eq!(texts(&events), expected);
@@ -564,7 +566,7 @@ mod tests {
         for at in 0..(2 * KEPT_MAX as u64) {
             events.insert(stamp(2 + at, 0, 3), appends(3));
         }
-        assert_eq!(texts(&events), ["n2 becomes leader of T7"]);
+        assert_eq!(texts(&events), ["n2 becomes leader of term 7"]);
         assert_eq!(lines(&events, true).len(), 1 + KEPT_MAX);
     }
 

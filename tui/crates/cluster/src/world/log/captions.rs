@@ -5,12 +5,15 @@ use std::{collections::VecDeque, sync::Arc};
 
 use raftdeck_shared::{
     ids::{Index, NodeId, Term},
-    wire::{Observation, observation::What},
+    wire::{MessageKind, Observation, observation::What},
 };
 use raftdeck_text::tone::Tone;
 
 use super::entries::EntryId;
-use crate::world::{World, events::caption::Caption};
+use crate::world::{
+    World,
+    events::caption::{Caption, Sentence, Subject},
+};
 
 /// How many observations we keep: enough for the appends and commits of two entries on nine nodes.
 const KEPT_MAX: usize = 36;
@@ -31,17 +34,26 @@ impl RecentLogChanges {
 }
 
 impl World {
-    /// Returns the caption for the latest log change whose wall time passes `is_recent`.
-    pub(crate) fn log_caption(&self, is_recent: impl Fn(u64) -> bool) -> Option<Caption> {
+    /// Returns the caption for the latest log change whose wall time passes `is_recent`, with that time.
+    pub(crate) fn log_caption(&self, is_recent: impl Fn(u64) -> bool) -> Option<(u64, Caption)> {
         let recent = || self.recent_log_changes.0.iter().rev().filter(|o| is_recent(o.at_ms));
-        // Only describe a follower's append or commit if the leader's is recent too. Otherwise the follower is just
-        // catching up on old entries.
+        // Only describe a follower's append or commit if the leader's is recent too. Otherwise the follower is catching
+        // up, which the captions of the repair have told.
         let is_by_leader = |o: &Observation| self.checks.leaders.get(&Term(o.term)) == Some(&NodeId(o.node));
         let has_cause = recent().any(|o| is_by_leader(o) && self.explain_log(o).is_some());
-        recent().filter(|o| has_cause || matches!(o.what, Some(What::Compacted(_)))).find_map(|o| self.explain_log(o))
+        let mut told = recent().filter(|o| has_cause || matches!(o.what, Some(What::Compacted(_))));
+        told.find_map(|o| {
+            let kinds: &[MessageKind] = match o.what {
+                Some(What::Appended(_)) if is_by_leader(o) => &[MessageKind::Append],
+                Some(What::Appended(_)) => &[MessageKind::AppendAccepted],
+                _ => &[],
+            };
+            let subject = Subject::of(kinds, self.checks.leaders.get(&Term(o.term)).copied());
+            Some((o.at_ms, Caption::about(subject, self.explain_log(o)?)))
+        })
     }
 
-    fn explain_log(&self, o: &Observation) -> Option<Caption> {
+    fn explain_log(&self, o: &Observation) -> Option<Sentence> {
         let node = self.by_id(NodeId(o.node))?;
         let noun = |index| self.entries.noun(EntryId { term: node.log.term_at(Index(index))?, index: Index(index) });
         let leader_id = *self.checks.leaders.get(&Term(o.term))?;

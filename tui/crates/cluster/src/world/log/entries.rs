@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use raftdeck_shared::{
+    describe,
     ids::{Index, Term},
     wire::{EntryPurpose, EntrySummary, JobIds, JobsChanged, jobs_changed::Event},
 };
@@ -126,19 +127,7 @@ impl Entries {
         let Content { purpose, jobs, .. } = *self.0.get(&id)?;
         let word = match purpose {
             EntryPurpose::Submit if jobs.is_some_and(|jobs| jobs.count > 1) => "jobs",
-            EntryPurpose::Submit => "job",
-            EntryPurpose::Complete => "done",
-            EntryPurpose::Fail => "fail",
-            EntryPurpose::Claim => "claim",
-            EntryPurpose::Renew => "renew",
-            EntryPurpose::Keys => "write",
-            EntryPurpose::Session => "session",
-            EntryPurpose::Worker => "worker",
-            EntryPurpose::Audit => "audit",
-            EntryPurpose::Time => "time",
-            EntryPurpose::NewLeader => "no-op",
-            EntryPurpose::Membership => "members",
-            EntryPurpose::Other | EntryPurpose::Unspecified => "other",
+            _ => describe::purpose(purpose),
         };
         let with_job = jobs.filter(|jobs| jobs.count == 1).map(|jobs| format!("{word} {}", jobs.first));
         Some(with_job.filter(|name| name.len() <= cells).unwrap_or_else(|| word.to_owned()))

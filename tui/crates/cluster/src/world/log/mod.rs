@@ -3,4 +3,6 @@
 pub(super) mod captions;
 pub mod entries;
 pub mod followed;
+pub mod repair;
 pub mod replication;
+pub mod runs;

@@ -85,6 +85,10 @@ impl Traffic {
         self.0.retain(|message| message.at_ms >= started_ms || ![message.from, message.to].contains(&node.0));
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &SentMessage> {
+        self.0.iter()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
