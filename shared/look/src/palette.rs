@@ -34,6 +34,9 @@ pub struct Palette {
     /// The term fills on a 256-colour terminal. They are listed explicitly, because the nearest matches look too
     /// similar.
     indexed_fills: [u8; TERM_COLOURS],
+    /// Backgrounds for a healthy and a broken area on a 256-colour terminal, whose nearest matches would be grey.
+    pub indexed_good: u8,
+    pub indexed_bad: u8,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -85,6 +88,8 @@ pub const DARK: Palette = Palette {
         term(0x8f8cf0, 0x4a47a3),
     ],
     indexed_fills: [25, 55, 30, 90, 60, 19],
+    indexed_good: 22,
+    indexed_bad: 52,
 };
 
 pub const LIGHT: Palette = Palette {
@@ -110,6 +115,8 @@ pub const LIGHT: Palette = Palette {
         term(0x4540b8, 0xc8c6f6),
     ],
     indexed_fills: [153, 183, 116, 219, 252, 147],
+    indexed_good: 194,
+    indexed_bad: 224,
 };
 
 /// Sky blue, yellow and vermilion replace green, amber and red, following Okabe and Ito. Consecutive terms also differ
@@ -127,5 +134,7 @@ pub const COLOUR_BLIND: Palette = Palette {
         term(0x9adcf5, 0x3580a3),
     ],
     indexed_fills: [18, 243, 23, 62, 53, 31],
+    indexed_good: 17,
+    indexed_bad: 94,
     ..DARK
 };

@@ -8,11 +8,12 @@ use raftdeck_shared::{
     wire::{self, Job},
 };
 use raftdeck_text::{clock, now_ms, tone::Tone};
+use raftdeck_types::JobState;
 use serde::Serialize;
 
 use super::{
     filter::{self, JobFilter},
-    text::{job_due_ms, job_state, progress_bar},
+    text::{job_due_ms, job_state},
 };
 use crate::{
     command::{Context, Execute, Impact, Outcome, Roles, roles},
@@ -130,29 +131,42 @@ fn table_row(job: &Job) -> Row {
         .field("error", String::from_iter(plain(error_line(&job.error)).chars().take(ERROR_CHARS)))
 }
 
+/// The name of the console's last column.
+pub const SUMMARY: &str = "progress, worker, error";
+
+pub fn state_tone(state: JobState) -> Tone {
+    match state {
+        JobState::Running => Tone::Focus,
+        JobState::Completed => Tone::Good,
+        JobState::Retryable => Tone::Warn,
+        JobState::Discarded => Tone::Bad,
+        JobState::Scheduled | JobState::Cancelled => Tone::Dim,
+        JobState::Available | JobState::Blocked | JobState::Suspended => Tone::Plain,
+    }
+}
+
 /// Returns a job's row for the console. Jumping from the row shows the jobs with the same state and handler.
 pub fn row(job: &Job, now_ms: u64) -> Row {
-    let tone = match job_state(job.state) {
-        "running" => Tone::Focus,
-        "completed" => Tone::Good,
-        "retryable" => Tone::Warn,
-        "cancelled" | "discarded" => Tone::Bad,
-        _ => Tone::Plain,
-    };
+    let state = states::from_number(job.state);
+    let tone = state.map_or(Tone::Plain, state_tone);
+    // Jobs that need no attention are dim.
+    let is_quiet = matches!(state, Some(JobState::Completed | JobState::Cancelled | JobState::Scheduled));
+    let rest = if is_quiet { Tone::Dim } else { Tone::Plain };
     let ran_ms = job.started_at_ms.map(|started_ms| job.ended_at_ms.unwrap_or(now_ms).saturating_sub(started_ms));
-    let similar = Query::default().in_states(states::from_number(job.state).as_slice()).of_handler(&job.handler);
+    let similar = Query::default().in_states(state.as_slice()).of_handler(&job.handler);
+    let summary_tone = if job.error.is_empty() || job.token.is_some() { rest } else { tone };
     Row::new(&job.id)
-        .field("id", job.id)
-        .toned("state", job_state(job.state), tone)
-        .field("queue", &*job.queue)
-        .field("handler", &*job.handler)
-        .field("prio", job.priority)
-        .field("attempt", format!("{}/{}", job.attempt, job.max_attempts))
-        .field("age", Value::Age(job.submitted_at_ms))
+        .toned("id", job.id, rest)
+        .toned("state", state.map_or_else(|| job_state(job.state).into(), Value::State), tone)
+        .toned("queue", &*job.queue, rest)
+        .toned("handler", &*job.handler, rest)
+        .toned("prio", job.priority, rest)
+        .toned("attempt", format!("{}/{}", job.attempt, job.max_attempts), rest)
+        .toned("age", Value::Age(job.submitted_at_ms), rest)
         .toned("submitted", Value::Time(job.submitted_at_ms), Tone::Dim)
-        .field("due", job_due_ms(job).map(Value::Age))
-        .toned("ran", ran_ms.map(Value::Span), tone)
-        .field("worker, error", status_summary(job))
+        .toned("due", job_due_ms(job).map(Value::Age), rest)
+        .toned("ran", ran_ms.map(Value::Span), rest)
+        .toned(SUMMARY, status_summary(job), summary_tone)
         .with_object(ObjectId::Job(job.id))
         .leading_to(similar)
         .paused(job.state() == wire::JobState::Suspended)
@@ -164,7 +178,7 @@ pub fn row(job: &Job, now_ms: u64) -> Row {
 }
 
 /// Summarises a job's progress, its worker, what it waits for, and its latest log line or error.
-fn status_summary(job: &Job) -> String {
+fn status_summary(job: &Job) -> Value {
     // Show progress only while the job is running, which we can tell from its lease token.
     let progress = if job.token.is_some() { job.progress.clone().unwrap_or_default() } else { Default::default() };
     let after = match job_state(job.state) {
@@ -174,6 +188,9 @@ fn status_summary(job: &Job) -> String {
         _ => String::new(),
     };
     let latest = progress.log.last().map_or(error_line(&job.error), String::as_str);
-    let parts: [&str; 4] = [&progress_bar(progress.done, progress.total), &job.worker, &after, latest];
-    Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join(" ")
+    let text = Vec::from_iter([&*job.worker, &after, latest].into_iter().filter(|part| !part.is_empty())).join("  ");
+    match (u128::from(progress.done.min(progress.total)) * 100).checked_div(progress.total.into()) {
+        Some(percent) => Value::Progress(percent as u8, text),
+        None => text.into(),
+    }
 }

@@ -168,7 +168,7 @@ fn describe(job: &wire::Job) -> String {
 
 /// Extends a job's row with the fields for the console's detail page.
 pub fn with_details(mut row: Row, job: &Job) -> Row {
-    row.fields.retain(|(name, ..)| !matches!(*name, "age" | "due" | "worker, error"));
+    row.fields.retain(|(name, ..)| !matches!(*name, "age" | "due" | super::list::SUMMARY));
     row = row
         .field("waiting", &*job.wait_reason)
         .field("runs at", job_due_ms(job).map(Value::Time))

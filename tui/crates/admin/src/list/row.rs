@@ -12,6 +12,7 @@ use raftdeck_text::{
     values::{date_time, format_span_ms, now_ms},
     zone::{Zone, age},
 };
+use raftdeck_types::JobState;
 
 use super::object::ObjectId;
 
@@ -124,6 +125,9 @@ pub enum Value {
     Time(u64),
     /// A Unix time in milliseconds, displayed relative to now.
     Age(u64),
+    State(JobState),
+    /// How much of a job is done, in percent, and what else there is to say about it.
+    Progress(u8, String),
     /// Multi-line text for a detail page, already sanitised.
     Lines(Arc<Vec<String>>),
 }
@@ -144,6 +148,8 @@ impl Value {
             Value::Span(ms) => format_span_ms(*ms),
             Value::Time(at_ms) => zone.brief(*at_ms, now_ms),
             Value::Age(at_ms) => age(*at_ms, now_ms),
+            Value::State(state) => state.as_str().to_owned(),
+            Value::Progress(percent, text) => format!("{percent}%  {}", clean(text)),
             Value::Lines(lines) => lines.first().cloned().unwrap_or_default(),
         }
     }
@@ -161,7 +167,8 @@ impl Value {
     /// Returns the text that filters match against.
     pub fn searched(&self) -> Option<String> {
         match self {
-            Value::Text(text) => Some(text.clone()),
+            Value::Text(text) | Value::Progress(_, text) => Some(text.clone()),
+            Value::State(state) => Some(state.as_str().to_owned()),
             Value::Number(number) => Some(number.to_string()),
             _ => None,
         }
@@ -176,6 +183,7 @@ impl Value {
         match (a, b) {
             (Some(Value::Text(a)), Some(Value::Text(b))) => natural_sort_key(a).cmp(&natural_sort_key(b)),
             (Some(Value::Number(a) | Value::Span(a)), Some(Value::Number(b) | Value::Span(b))) => b.cmp(a),
+            (Some(Value::State(a)), Some(Value::State(b))) => a.as_str().cmp(b.as_str()),
             (Some(Value::Time(a) | Value::Age(a)), Some(Value::Time(b) | Value::Age(b))) => a.cmp(b),
             // The values are of different kinds or missing. Numbers sort first, then other values, then missing ones.
             _ => (a.is_none(), !a.is_some_and(Value::is_number)).cmp(&(b.is_none(), !b.is_some_and(Value::is_number))),

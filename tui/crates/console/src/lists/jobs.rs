@@ -10,7 +10,7 @@ use raftdeck_admin::{
     failure::Failure,
     jobs::{
         filter::{describe_group, describe_search, describe_unavailable},
-        list::row,
+        list::{SUMMARY, row},
         show::with_details,
         text::job_error,
     },
@@ -39,13 +39,13 @@ pub(crate) const LIST: List = List {
         column("state", 0),
         column("queue", 1),
         column("handler", 1),
-        column("prio", 5),
+        column("prio", 6),
         column("attempt", 3),
         column("age", 2),
-        column("submitted", 6),
+        column("submitted", 7),
         column("due", 2),
         column("ran", 4),
-        column("worker, error", 0),
+        column(SUMMARY, 0),
     ],
     has_query: true,
     details: &["error", "payload", "output", "waiting", "history"],
@@ -167,8 +167,7 @@ pub(crate) fn table(page: Arc<ListReply>, now_ms: u64) -> Table {
     let next = (page.more && page.next_before > 0).then(|| format!("<{}{time}", page.next_before));
     let table = Table { next, ..page.jobs.iter().map(|job| row(job, now_ms)).collect() };
     let table = table.with_note(Tone::Bad, describe_unavailable(&page));
-    let discarded = (page.discarded > 0).then(|| format!("{} discarded (f shows only these)", page.discarded));
-    Table { fact: Some(Fact::Jobs(page)), ..table.with_note(Tone::Warn, discarded) }
+    Table { fact: Some(Fact::Jobs(page)), ..table }
 }
 
 async fn read_details(reader: Reader, request: Request) -> Answer {

@@ -52,6 +52,10 @@ pub struct Glyphs {
     pub joints: [&'static str; 2],
     /// Marks a log entry that conflicts with the leader's log.
     pub cross: &'static str,
+    pub unequal: &'static str,
+    /// A job that is not due yet, and one that will not run.
+    pub later: &'static str,
+    pub dropped: &'static str,
 }
 
 pub const UNICODE: Glyphs = Glyphs {
@@ -94,6 +98,9 @@ pub const UNICODE: Glyphs = Glyphs {
     border: border::ROUNDED,
     joints: ["├", "┤"],
     cross: "×",
+    unequal: "≠",
+    later: "◌",
+    dropped: "−",
 };
 
 pub const ASCII: Glyphs = Glyphs {
@@ -135,6 +142,9 @@ pub const ASCII: Glyphs = Glyphs {
     gauge: "=",
     joints: ["+", "+"],
     cross: "X",
+    unequal: "#",
+    later: ".",
+    dropped: "-",
     border: ASCII_BORDER,
 };
 

@@ -47,6 +47,11 @@ pub fn with_commas(n: u64) -> String {
     digits
 }
 
+/// Counts log entries: `1 entry`, `204,651 entries`.
+pub fn entries(n: u64) -> String {
+    format!("{} {}", with_commas(n), if n == 1 { "entry" } else { "entries" })
+}
+
 /// Wraps text at spaces into lines of at most `cells` cells. A word that is longer than that is not split.
 pub fn wrap(text: &str, cells: usize) -> Vec<String> {
     let mut lines = vec![String::new()];

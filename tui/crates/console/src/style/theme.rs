@@ -237,6 +237,15 @@ impl Skin {
         self.mixed(tone, percent).map_or(Style::new(), |mixed| Style::new().bg(mixed))
     }
 
+    /// Like [`Skin::tint`], for an area whose colour tells whether it is healthy. It keeps its hue with 256 colours.
+    pub fn wash(&self, tone: Tone, percent: u8) -> Style {
+        match (self.palette().filter(|_| self.colours < Colours::True), tone) {
+            (Some(palette), Tone::Good) => Style::new().bg(Color::Indexed(palette.indexed_good)),
+            (Some(palette), Tone::Bad) => Style::new().bg(Color::Indexed(palette.indexed_bad)),
+            _ => self.tint(tone, percent),
+        }
+    }
+
     /// Returns a foreground that mixes `percent` of the tone into the background. Unpainted themes do not mix.
     pub fn shade(&self, tone: Tone, percent: u8) -> Style {
         Style::new().fg(self.mixed(tone, percent).unwrap_or_else(|| self.text_colour(tone)))
@@ -328,6 +337,15 @@ mod tests {
                     assert!(is_different || theme == Theme::Mono, "{theme:?} {colours:?} {term}");
                 }
             }
+        }
+    }
+
+    #[test]
+    fn the_sides_of_a_partition_are_not_grey_with_256_colours() {
+        for theme in [Theme::Dark, Theme::Light, Theme::ColourBlind] {
+            let skin = Skin { colours: Colours::Indexed, ..Skin::new(theme, UNICODE) };
+            let [good, bad] = [Tone::Good, Tone::Bad].map(|tone| sent(&skin, skin.wash(tone, 9)).bg.unwrap());
+            assert!(good != bad && [good, bad].iter().all(|colour| matches!(colour, Color::Indexed(16..=230))));
         }
     }
 

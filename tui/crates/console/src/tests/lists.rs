@@ -222,11 +222,11 @@ fn a_click_selects_and_the_next_one_opens() {
     assert_eq!(click(&mut console, "Do it"), [run(1, "kill n3")]);
     click(&mut console, "4 Jobs");
     console.list_jobs(jobs());
-    click(&mut console, "309  retryable");
+    click(&mut console, "309  ! retryable");
     assert_eq!((console.model.view, console.cursor()), (View::Jobs, "309".into()));
     click(&mut console, "attempt  age");
     assert_eq!(console.model.listed(&lists::jobs::LIST).get(0).unwrap().id, "312");
-    click(&mut console, "309  retryable");
+    click(&mut console, "309  ! retryable");
     assert_eq!(console.model.view, View::Page);
 }
 
@@ -393,17 +393,46 @@ fn refused_credentials_are_no_outage() {
 }
 
 #[test]
-fn details_begin_with_the_error_and_do_not_repeat_their_row() {
+fn a_job_is_told_by_its_error_its_attempts_and_its_payload() {
     let mut console = TestConsole::healthy();
     console.keys("4");
     console.list_jobs(jobs());
-    let failed = wire::Job { error: "exit code 1: no such file".into(), ..job() };
+    let event = |after_ms: u64, attempt, what: &str, note: &str| wire::JobEvent {
+        at_ms: UNIX_MS - 30_000 + after_ms,
+        attempt,
+        what: what.into(),
+        note: note.into(),
+        index: 0,
+    };
+    let history = vec![
+        event(100, 1, "claimed", "shop-1"),
+        event(1_300, 1, "failed", "HTTP 503"),
+        event(9_300, 2, "claimed", "shop-2"),
+        event(14_300, 2, "timed_out", "took too long"),
+        event(14_300, 2, "discarded", ""),
+    ];
+    let state = wire::JobState::Discarded.into();
+    let failed = wire::Job { error: "no luck".into(), state, history, submitted_at_ms: UNIX_MS - 30_000, ..job() };
     console.answer(&lists::jobs::LIST, FeedKind::Details, lists::jobs::details_table(failed, UNIX_MS));
-    let screen = console.draw(120, 40);
-    let (list, details) = screen.split_once(" Details ").unwrap();
-    let labels = Vec::from_iter(details.lines().skip(1).filter_map(|line| line.strip_prefix("│ ")?.split(' ').next()));
-    assert_eq!(labels[..2], ["error", "payload"], "{screen}");
-    assert!(list.contains("handler") && !labels.contains(&"handler") && !labels.contains(&"state"), "{screen}");
+    for (width, height) in [(80, 24), (120, 40), (200, 60)] {
+        let screen = Vec::from_iter(console.draw(width, height).split_whitespace()).join(" ");
+        for words in
+            ["✗ no luck", "r retries it", "+100ms 1.2s shop-1 HTTP 503", "+9.3s 5.0s shop-2 took too long", "Payload"]
+        {
+            assert!(screen.contains(words), "{words}:\n{}", console.draw(width, height));
+        }
+        assert!(screen.contains("─ 8.0s ─"), "{screen}");
+    }
+}
+
+#[test]
+fn a_click_on_a_chip_shows_the_jobs_in_its_state() {
+    let mut console = TestConsole::healthy();
+    console.keys("4");
+    click(&mut console, "  available  ");
+    assert_eq!(console.model.filter().unwrap().query.states(), [raftdeck_types::JobState::Available]);
+    click(&mut console, " all ");
+    assert!(console.model.filter().is_none());
 }
 
 #[test]

@@ -1,14 +1,21 @@
 //! Draws the details of the selected row, beside or below its list. Fields that the row already shows in full are
 //! omitted.
 
+use std::sync::Arc;
+
+use raftdeck_cluster::world::fact::Fact;
+use raftdeck_shared::wire::Job;
 use raftdeck_text::{
     cells::{clean, width},
     tone::Tone,
 };
 
-use super::widgets::canvas::{Canvas, Line};
+use super::{
+    jobs,
+    widgets::canvas::{Canvas, Line},
+};
 use crate::{
-    lists::{declaration::List, row::Row},
+    lists::{self, declaration::List, row::Row},
     model::{Model, listing::FeedKind},
     style::text::{fit, hard_wrap},
 };
@@ -34,6 +41,8 @@ pub(super) struct Details<'a> {
     pub(super) list: &'static List,
     title: String,
     row: Row,
+    /// The job that the row is about, once its details have been read.
+    job: Option<Arc<Job>>,
 }
 
 impl<'a> Details<'a> {
@@ -50,7 +59,11 @@ impl<'a> Details<'a> {
         let title = if row.id == listed.id { "Details".to_owned() } else { format!("Details of {}", clean(&row.id)) };
         // Keep the list's declared detail fields, such as an error, because a table cell shows only one line of them.
         row.fields.retain(|(label, ..)| list.details.contains(label) || !in_row.contains(label));
-        (!row.fields.is_empty() || list.read_details.is_some()).then_some(Details { model, list, title, row })
+        let job = match read.and_then(|table| table.fact.as_ref()) {
+            Some(Fact::Job(job)) => Some(Arc::clone(job)),
+            _ => model.shown().job.clone().filter(|job| *list == lists::jobs::LIST && job.id.to_string() == row.id),
+        };
+        (!row.fields.is_empty() || list.read_details.is_some()).then_some(Details { model, list, title, row, job })
     }
 
     pub(super) fn draw(&self, mut canvas: Canvas<'_>) {
@@ -61,6 +74,10 @@ impl<'a> Details<'a> {
             Some(why) if model.is_live() => (Tone::Warn, why),
             _ => (Tone::Dim, format!("{} all fields", model.keys.label("details"))),
         };
+        if let Some(job) = &self.job {
+            let state = fit(&state, width(&state).min(canvas.width() / 2), false);
+            return jobs::details::draw(model, job, row, skin.span(tone, state).into(), canvas);
+        }
         let mut canvas = canvas.frame(&self.title, tone, &state);
         let label_cells = row.fields.iter().map(|(label, ..)| width(label) + 2).fold(LABEL_CELLS_MIN, usize::max);
         let value_width = canvas.width().saturating_sub(label_cells);
@@ -75,10 +92,6 @@ impl<'a> Details<'a> {
                 let label = if index == 0 { format!(" {}", field.label) } else { String::new() };
                 let mut text = field.lines[index].clone();
                 if index + 1 == field.shown && field.shown < field.lines.len() {
-                    // Indented JSON has little on each line, so pack as much of the rest as fits into the last row.
-                    if field.lines[0].starts_with(['{', '[']) {
-                        text.extend(field.lines[field.shown..].iter().map(|line| format!(" {}", line.trim())));
-                    }
                     text = fit(&text, value_width.saturating_sub(MORE.len()), false).trim_end().to_owned() + MORE;
                 }
                 let label = skin.span(Tone::Dim, fit(&label, label_cells, false));
@@ -97,11 +110,10 @@ fn wrap_fields(model: &Model, list: &List, row: &Row, value_width: usize, height
     let mut fields = Vec::new();
     for (label, value, tone) in &row.fields {
         let full_value = value.detail_lines(model.skin.zone, model.shown().now.unix_ms);
-        // Keep more lines than can be shown, because `draw` packs the overflow of a JSON value into its last row.
         let lines = full_value
             .iter()
             .flat_map(|line| hard_wrap(line, value_width))
-            .take(2 * height)
+            .take(height + 1)
             .map(str::to_owned)
             .collect();
         fields.push(Field { label, tone: *tone, lines, is_leading: list.details.contains(label), shown: 0 });

@@ -13,7 +13,7 @@ use ratatui::layout::Rect;
 
 use super::{
     details::Details,
-    in_group,
+    in_group, jobs,
     overview::depth,
     widgets::{
         canvas::{Canvas, Line, Span, scroll_offset},
@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     lists::{
+        self,
         declaration::{List, Scope},
         row::{Row, Value},
     },
@@ -34,9 +35,14 @@ use crate::{
     style::text::{fit, fit_name},
 };
 
-/// Maximum column widths when space is short. The last column usually holds long text, of which we can show less.
+/// Maximum column widths when space is short. The last column usually holds long text, of which we can show less. On a
+/// wide screen it may have more, at the cost of the least important columns.
 const COLUMN_MAX: usize = 28;
 const LAST_COLUMN_MAX: usize = 20;
+const OTHER_COLUMNS_MIN: usize = 75;
+
+/// From this width on, columns are always two cells apart.
+const WIDE_GAPS_FROM: usize = 110;
 
 /// How many rows around the cursor we measure to choose the column widths.
 const MEASURED_MAX: usize = 200;
@@ -78,16 +84,16 @@ fn draw_lists(model: &Model, selected: Option<Details<'_>>, mut canvas: Canvas<'
     let lists = Vec::from_iter(shown.into_iter().map(|list| (list, model.listed(list))));
     // Each list gets a row for its title. The other rows are handed out round-robin, favouring the focused list. The
     // last list gets any rows that no list wants.
-    let wanted = Vec::from_iter(
-        lists
-            .iter()
-            .map(|(list, listed)| 1 + notes(model, list, listed).len() + listed.len() + usize::from(listed.len() > 0)),
-    );
+    let wanted = Vec::from_iter(lists.iter().map(|(list, listed)| {
+        // The jobs keep their room, so that the chips and the details stay in place as jobs come and go.
+        let rows = if **list == lists::jobs::LIST { canvas.height() } else { listed.len() };
+        1 + notes(model, list, listed).len() + rows + usize::from(listed.len() > 0)
+    }));
     let total_rows = canvas.height().saturating_sub(top + 1);
     let free = total_rows.saturating_sub(wanted.iter().sum());
     let details_rows = match &selected {
-        // If the list declares extra details, reserve a third of the height for them, unless zoomed.
-        Some(details) if !details.list.details.is_empty() && !model.zoom => free.max(total_rows / 3),
+        // If the list declares extra details, reserve two fifths of the height for them, unless zoomed.
+        Some(details) if !details.list.details.is_empty() && !model.zoom => free.max(total_rows * 2 / 5),
         Some(_) => free,
         None => 0,
     };
@@ -256,26 +262,34 @@ fn draw_list(model: &Model, list: &'static List, listed: &Listed, is_focused: bo
     parts.push(clean(&listed.table.state));
     parts.retain(|part| !part.is_empty());
     let state = parts.join("  ");
-    let mut canvas = canvas.frame(&title(model, list, list.name), Tone::Dim, &state);
+    let mut inside = canvas.frame(&title(model, list, list.name), Tone::Dim, &state);
+    let chip_rows =
+        if *list == lists::jobs::LIST && inside.height() > 4 { jobs::chips::draw(model, inside.below(0)) } else { 0 };
+    let mut inside = inside.below(chip_rows);
     // Notes may take at most half of the height, unless there are no rows to show.
-    let note_rows = notes.len().min(if listed.len() > 0 { canvas.height() / 2 } else { usize::MAX });
-    let max_width = canvas.width().saturating_sub(1);
-    canvas.lines(
-        notes
-            .iter()
-            .take(note_rows)
-            .map(|(tone, text)| model.skin.span(*tone, format!(" {}", fit(text, max_width, false))).into()),
-    );
-    let mut canvas = canvas.below(note_rows);
+    let note_rows = notes.len().min(if listed.len() > 0 { inside.height() / 2 } else { usize::MAX });
+    let max_width = inside.width().saturating_sub(1);
+    let note_line =
+        |(tone, text): &(Tone, String)| model.skin.span(*tone, format!(" {}", fit(text, max_width, false))).into();
+    inside.lines(notes.iter().take(note_rows).map(note_line));
     if listed.len() == 0 {
-        return canvas.text(0, Tone::Dim, &format!(" {empty}"));
+        return inside.below(note_rows).text(0, Tone::Dim, &format!(" {empty}"));
     }
-    draw_table(model, list, listed, is_focused, canvas);
+    let rows = inside.below(note_rows).area;
+    // The titles of the columns are on a rule, if something is above them.
+    let has_rule = chip_rows + note_rows > 0 && rows.height > 1;
+    if has_rule {
+        canvas.below(1 + chip_rows + note_rows).divide();
+    }
+    draw_table(model, list, listed, is_focused, canvas.region(rows));
 }
 
 fn cell(model: &Model, list: &List, row: &Row, column: usize) -> (String, Tone) {
     let (value, tone) = row.get(list.columns[column].field).unwrap_or((&Value::None, Tone::Plain));
-    (value.brief(model.skin.zone, model.shown().now.unix_ms), tone)
+    match value {
+        Value::State(state) => (jobs::state(&model.skin, *state).content.into_owned(), tone),
+        _ => (value.brief(model.skin.zone, model.shown().now.unix_ms), tone),
+    }
 }
 
 fn draw_table(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mut canvas: Canvas<'_>) {
@@ -284,12 +298,11 @@ fn draw_table(model: &Model, list: &'static List, listed: &Listed, is_focused: b
     let table = fit_table(model, list, listed, canvas.width());
     let has_head = canvas.height() > 1;
     if has_head {
-        let title = |column: &Column<usize>| {
-            skin.span(if listing.sort == Some(column.key) { Tone::Focus } else { Tone::Dim }, column.title.clone())
-                .into()
-        };
-        canvas.line(0, table.row(table::margin(skin, false, false), title));
         for (start, column) in table.column_offsets() {
+            let tone = if listing.sort == Some(column.key) { Tone::Focus } else { Tone::Dim };
+            let title = fit(&column.title, width(&column.title).min(column.width), false);
+            let indent = if column.is_number { column.width - width(&title) } else { 0 };
+            canvas.text_at(start + indent - 1, 0, tone, &format!(" {title} "));
             canvas.hit(0, start..start + column.width, Hit::Column(list, column.key));
         }
     }
@@ -303,6 +316,9 @@ fn draw_table(model: &Model, list: &'static List, listed: &Listed, is_focused: b
         let is_selected = is_focused && start + line == listed.cursor;
         let is_marked = listing.is_all_marked || listing.marks.contains_key(&row.id);
         let own_cell = |column: &Column<usize>| {
+            if let Some((Value::Progress(percent, text), _)) = row.get(list.columns[column.key].field) {
+                return jobs::progress(skin, *percent, text, column.width);
+            }
             let (text, tone) = cell(model, list, row, column.key);
             skin.span(tone, fit_name(&text, &neighbours[&column.key], column.width, column.is_number)).into()
         };
@@ -321,13 +337,18 @@ fn fit_table(model: &Model, list: &List, listed: &Listed, max_width: usize) -> T
     let mut columns = Vec::new();
     for (key, column) in list.columns.iter().enumerate() {
         let name = column.field;
-        let widest = measured.clone().map(|row| width(&cell(model, list, row, key).0)).max().unwrap_or(0);
+        let bar = |row: &Row| if let Some((Value::Progress(..), _)) = row.get(name) { jobs::PROGRESS_CELLS } else { 0 };
+        let widest = measured.clone().map(|row| bar(row) + width(&cell(model, list, row, key).0)).max().unwrap_or(0);
         // Skip an empty column, unless it has weight 0, which means that it is always shown.
         if widest == 0 && column.weight > 0 {
             continue;
         }
         let is_number = measured.clone().filter_map(|row| row.get(name)).any(|(value, _)| value.is_number());
-        let limit = if key + 1 == list.columns.len() { LAST_COLUMN_MAX } else { COLUMN_MAX };
+        let limit = if key + 1 == list.columns.len() {
+            LAST_COLUMN_MAX.max(max_width.saturating_sub(OTHER_COLUMNS_MIN))
+        } else {
+            COLUMN_MAX
+        };
         wanted.insert(key, widest.max(name.len()));
         columns.push(Column {
             key,
@@ -338,8 +359,11 @@ fn fit_table(model: &Model, list: &List, listed: &Listed, max_width: usize) -> T
         });
     }
     // `Table` keeps a row's last cell empty. We want to use that cell, so we offer one more.
-    let mut table = Table::new(columns, 1, max_width + 1);
-    let cells = |table: &Table<usize>| MARGIN + table.columns.iter().map(|column| column.width + 1).sum::<usize>();
+    let gap = if max_width >= WIDE_GAPS_FROM { 2 } else { 1 };
+    let mut table = Table::new(columns, gap, max_width + 1);
+    let cells = |table: &Table<usize>| {
+        MARGIN + 1 + table.columns.iter().map(|column| column.width + gap).sum::<usize>().saturating_sub(gap)
+    };
     // If the table is still too wide, shrink the widest column, one cell at a time.
     for _ in max_width + 1..cells(&table) {
         if let Some(widest) = table.columns.iter_mut().max_by_key(|column| column.width) {

@@ -25,7 +25,7 @@ const ONLY_BACKGROUND: Style = Style::new().fg(Color::Reset).remove_modifier(Mod
 
 /// Returns true if we know that a character takes exactly one cell. This covers printable ASCII and our own symbols.
 fn fills_one_cell(character: char) -> bool {
-    matches!(character, ' '..='~' | '·' | '←'..='↓' | '\u{2500}'..='\u{25fc}' | '×' | '★' | '✓' | '✗' | '‖')
+    matches!(character, ' '..='~' | '·' | '←'..='↓' | '\u{2500}'..='\u{25fc}' | '×' | '≠' | '−' | '★' | '✓' | '✗' | '‖')
 }
 
 /// A rectangle of the screen to draw on. Rows and columns are relative to its upper left corner.
@@ -140,6 +140,20 @@ impl<'a> Canvas<'a> {
     pub(in crate::views) fn fill(&mut self, style: Style) {
         if style != Style::new() {
             self.buf.set_style(self.area, style);
+        }
+    }
+
+    /// Fills the canvas with a background, of which the first and the last row get only the inner half.
+    pub(in crate::views) fn fill_rounded(&mut self, style: Style) {
+        let Some(colour) = style.bg else { return };
+        self.below(1).above(1).fill(style);
+        if !self.skin.glyphs.has_blocks {
+            return;
+        }
+        for (row, half) in [(0, '▄'), (self.height().saturating_sub(1), '▀')] {
+            for position in self.row(row).area.positions() {
+                self.cell(position, Style::new().fg(colour), half);
+            }
         }
     }
 

@@ -61,6 +61,13 @@ impl Canvas<'_> {
         }
     }
 
+    /// Draws a rule across the first row, which divides a panel.
+    pub(in crate::views) fn divide(&mut self) {
+        let rule = Span::styled(self.skin.glyphs.shaft.repeat(self.width()), self.skin.frame());
+        self.overlay(0, 0, rule.into());
+        self.join_to_frame_above();
+    }
+
     /// Draws an empty panel in the centre, on top of the existing content, and returns the canvas inside it.
     pub(in crate::views) fn popup(&mut self, title: &str, width: usize, height: usize) -> Canvas<'_> {
         let width = width.min(self.width()) as u16;

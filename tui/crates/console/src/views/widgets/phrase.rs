@@ -25,15 +25,14 @@ pub(in crate::views) fn sentence(skin: &Skin, tone: Tone, text: &str) -> Line<'s
     line
 }
 
-/// Finds the first `term 7` or `T7`. Returns where it begins and ends, and its number.
+/// Finds the first `term 7`. Returns where it begins and ends, and its number.
 fn find_term(text: &str) -> Option<(usize, usize, u64)> {
-    let words = text.match_indices("term ").chain(text.match_indices(" T"));
-    let found = words.filter_map(|(start, word)| {
+    let mut found = text.match_indices("term ").filter_map(|(start, word)| {
         let number = &text[start + word.len()..];
         let digits = number.find(|character: char| !character.is_alphanumeric()).unwrap_or(number.len());
         Some((start, start + word.len() + digits, number[..digits].parse().ok()?))
     });
-    found.min()
+    found.next()
 }
 
 pub(in crate::views) fn key_hint(skin: &Skin, key: &str, action: &str) -> Line<'static> {

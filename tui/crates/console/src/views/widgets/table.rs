@@ -106,7 +106,7 @@ pub(in crate::views) fn margin(skin: &Skin, is_selected: bool, is_marked: bool) 
 /// Tints a row's background if the tone is an error or a warning.
 pub(in crate::views) fn tint_row(canvas: &mut Canvas<'_>, row: usize, tone: Tone) {
     let tint = match tone {
-        Tone::Bad => canvas.skin.tint(tone, 20),
+        Tone::Bad => canvas.skin.wash(tone, 20),
         Tone::Warn => canvas.skin.tint(tone, 11),
         _ => return,
     };
