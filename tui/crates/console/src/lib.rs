@@ -193,7 +193,7 @@ async fn open(
     let signals = Signals::listen().context("cannot listen for signals")?;
     let continued = listen_for_continue().context("cannot listen for signals")?;
     let mut screen = Screen::enter().context("cannot take the terminal")?;
-    if model.mouse {
+    if model.mouse == Some(true) {
         screen.mouse(true)?;
     }
     let (gone, input_gone) = oneshot::channel();

@@ -3,7 +3,7 @@
 //! ```toml
 //! theme = "light"        # dark, light, colour-blind, mono, terminal
 //! ascii = true           # ASCII marks only
-//! mouse = false          # clicks select, the wheel scrolls
+//! mouse = false          # clicks select, the wheel scrolls; on in a demo
 //! read_only = true       # no key changes the cluster
 //! [keys]                 # names are those of `raftdeck bindings`
 //! kill = ["f9"]
@@ -49,7 +49,7 @@ const BYTES_MAX: u64 = 64 << 10;
 struct File {
     theme: Option<Spanned<String>>,
     ascii: bool,
-    mouse: bool,
+    mouse: Option<bool>,
     read_only: bool,
     keys: BTreeMap<Spanned<String>, Vec<Spanned<String>>>,
     colors: BTreeMap<Spanned<String>, Spanned<String>>,
@@ -94,7 +94,7 @@ impl Context {
 pub(crate) struct Config {
     pub(crate) theme: Option<Theme>,
     pub(crate) ascii: bool,
-    pub(crate) mouse: bool,
+    pub(crate) mouse: Option<bool>,
     pub(crate) read_only: bool,
     pub(crate) keys: Keymap,
     pub(crate) colors: [Option<Color>; ROLES.len()],

@@ -166,11 +166,12 @@ impl Rpc {
             }),
             Effect::Register { command_id, api, group, call } => {
                 self.spawn_reply(async move {
-                    Body::Register(command_id, call, register::call(&rpc.reader.target, &api, group, call).await)
+                    Body::Register(command_id, register::call(&rpc.reader.target, &api, group, call).await)
                 });
             }
             Effect::Bind { command_id, commands } => self.spawn_reply(self.runner.bind(command_id, commands)),
             Effect::Run { command_id, command } => self.spawn_reply(self.runner.run(command_id, *command)),
+            Effect::Reconnect => self.sender.retry.notify_waiters(),
             Effect::Stop(command_id) => self.runner.stop(command_id),
             Effect::Tab { command_id, node, close } => self.spawn(command_id, async move {
                 let tab = move |directory: &ClusterDirectory, node: &NodeEntry| match close {

@@ -19,7 +19,8 @@ pub(crate) enum Mode {
     #[default]
     Running,
     Stopped,
-    /// Time runs until the caption differs from `sentence`, or until the cluster's time reaches `until_ms`.
+    /// Time runs until the caption differs from `sentence` and its messages are in mid-flight, or until the cluster's
+    /// time reaches `until_ms`.
     Stepping {
         sentence: String,
         until_ms: u64,

@@ -22,7 +22,6 @@ pub mod msg;
 pub(crate) mod picture;
 pub mod placement;
 pub(crate) mod range;
-pub(crate) mod register;
 pub(crate) mod section;
 pub(crate) mod text_field;
 pub(crate) mod view;
@@ -37,6 +36,7 @@ use raftdeck_admin::{
     command::{Command, Verb, verbs::Verbs},
     load::ledger::Tally,
 };
+use raftdeck_cluster::world::{calls::Call, log::runs::Runs};
 use raftdeck_cluster::{
     history::{
         facts::History,
@@ -73,7 +73,6 @@ use self::{
     msg::CommandId,
     placement::Placement,
     range::Range,
-    register::Register,
     text_field::Field,
     view::{Pane, View},
 };
@@ -232,6 +231,12 @@ pub(crate) struct Drawn {
     pub(crate) cards: Vec<(Rect, Slot)>,
     /// The areas of the labels on the picture's links.
     pub(crate) labels: Vec<Rect>,
+    /// The client's calls, each with the area of its box.
+    pub(crate) calls: Vec<(Rect, Call)>,
+    /// The logs as runs of entries, with the time at which they were counted.
+    pub(crate) runs: Option<(u64, Runs)>,
+    /// The upper border of the overview's graph.
+    pub(crate) graph_top: Option<u16>,
     /// The log entry boxes, each with its node and entry.
     pub(crate) entries: Vec<(Rect, Slot, EntryId)>,
     /// The problems in the live overview, each with the time it first appeared there.
@@ -333,13 +338,12 @@ pub(crate) struct Model {
 
     pub(crate) handlers: Vec<String>,
     pub(crate) read_only: bool,
-    /// This console's writes and reads of the key `x`.
-    pub(crate) register: Register,
     /// The outcomes of the demo's jobs so far. `None` until the demo has checked them.
     pub(crate) tally: Option<Tally>,
     /// The command-line options that select this cluster.
     pub(crate) flags: Vec<String>,
-    pub(crate) mouse: bool,
+    /// Whether the console has the mouse. `None` until the operator, the config file or the kind of cluster decides.
+    pub(crate) mouse: Option<bool>,
     pub(crate) keys: Keymap,
     pub(crate) skin: Skin,
 }

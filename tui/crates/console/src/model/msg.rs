@@ -8,7 +8,8 @@
 use std::sync::Arc;
 
 use crossterm::event::KeyEvent;
-use raftdeck_admin::{command::Command, keys::register, load::ledger::Tally};
+use raftdeck_admin::{command::Command, load::ledger::Tally};
+use raftdeck_cluster::world::calls;
 use raftdeck_cluster::{
     history::simulation::SimulationBatch,
     world::{
@@ -64,7 +65,7 @@ pub enum Body {
     /// The demo has a new count of its jobs' outcomes.
     Tally(Tally),
     /// A node has answered a write or a read of the key `x`.
-    Register(CommandId, register::Call, register::Answer),
+    Register(CommandId, calls::Outcome),
     /// The commands of a confirmation have been bound to the cluster's current state.
     Bound(CommandId, Result<Vec<Command>, String>),
     /// A command has finished, with its final output or its error.
@@ -126,8 +127,10 @@ pub(crate) enum Effect {
         command_id: CommandId,
         api: String,
         group: Option<GroupId>,
-        call: register::Call,
+        call: calls::Request,
     },
+    /// Try the nodes that did not answer again, now.
+    Reconnect,
     /// Stop a command, or the read that a confirmation is waiting for.
     Stop(CommandId),
     /// Send this clock setting to every node.

@@ -4,11 +4,12 @@
 //! overview has a small version of it. In the *picture layout*, it is the main pane instead.
 
 use raftdeck_cluster::world::{
+    calls,
     log::entries::EntryId,
     messages::traffic::{AnimationMode, Flight, is_eventful},
 };
 
-use super::{Model, Source, register, view::View};
+use super::{Model, Source, view::View};
 
 /// How long the cards take to slide to their new positions.
 pub(crate) const SLIDE_MS: u64 = 400;
@@ -24,6 +25,13 @@ impl Model {
         // The picture is the default layout for teaching and slow motion. The operator's toggle inverts the default.
         let is_default = self.is_teaching() || self.live.is_slow_motion();
         self.is_replay_shown || is_default != self.is_layout_switched
+    }
+
+    /// Returns true if the picture should show the client. It makes way for the repair of a log.
+    pub(crate) fn has_client(&self) -> bool {
+        let world = self.shown();
+        let is_slow = world.is_slow_motion() || self.is_teaching();
+        self.is_picture_layout() && is_slow && world.calls.newest().is_some() && world.repair().is_none()
     }
 
     /// Returns the messages to draw in the picture. The live overview leaves out routine heartbeats.
@@ -50,7 +58,7 @@ impl Model {
     /// Returns a word or two for a log entry, if its purpose is known: `job 7`, `no-op`, `x=3`.
     pub(crate) fn entry_name(&self, entry: EntryId, cells: usize) -> Option<String> {
         let entries = &self.shown().entries;
-        entries.value_of_x(entry).map(register::assignment).or_else(|| entries.name(entry, cells))
+        entries.value_of_x(entry).map(calls::assignment).or_else(|| entries.name(entry, cells))
     }
 
     /// Returns the message that the operator opened. It stays open only while time is stopped and it is in the picture.

@@ -35,7 +35,8 @@ impl Range {
         let journal_ms = world.figures.oldest_ms().map_or(0, |oldest_ms| world.now.unix_ms.saturating_sub(oldest_ms));
         match journal_ms.max(world.now.run_ms) {
             known_ms if known_ms <= FIRST_RANGE.ms => FIRST_RANGE,
-            known_ms if known_ms <= 4 * MINUTE_MS => RANGES[0],
+            // In a demo, a failover should stay wider than one column.
+            known_ms if known_ms <= 4 * MINUTE_MS || world.is_throwaway() => RANGES[0],
             _ => RANGES[1],
         }
     }

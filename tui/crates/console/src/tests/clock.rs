@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use crossterm::event::KeyCode;
-use raftdeck_admin::keys::register::Call;
+use raftdeck_cluster::world::calls::{Outcome, Request as Call};
+use raftdeck_cluster::world::fact::Slot;
 use raftdeck_cluster::world::{fact::NodeMsg, log::entries::EntryId};
 use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::LessonLine};
 use raftdeck_shared::{
@@ -231,7 +232,7 @@ fn arrows_select_the_neighbour_in_their_direction_and_reach_every_card() {
 fn a_marked_card_keeps_the_cursor() {
     let mut console = slow_motion();
     console.keys(" ");
-    assert!(console.draw(80, 24).contains("▶ ■n1 "));
+    assert!(console.draw(80, 24).contains("▶■n1 "));
 }
 
 /// Returns the calls that these effects send, each with its address.
@@ -243,6 +244,80 @@ fn register_calls(effects: Vec<Effect>) -> Vec<(String, Call)> {
     effects.into_iter().filter_map(call).collect()
 }
 
+fn done(x: &str, revision: i64) -> Outcome {
+    Outcome::Done { x: Some(x.into()), revision }
+}
+
+/// Returns the text of each call's box.
+fn drawn_calls(console: &mut TestConsole) -> Vec<String> {
+    console.draw(120, 40);
+    let screen = super::screens::buffer(&console.model, 120, 40);
+    let text = |area: &ratatui::layout::Rect| String::from_iter(area.positions().map(|cell| screen[cell].symbol()));
+    let boxes = console.model.last_frame.calls.iter();
+    boxes.map(|(area, _)| Vec::from_iter(text(area).split_whitespace()).join(" ")).collect()
+}
+
+#[test]
+fn a_read_is_stale_only_if_it_misses_a_write_that_was_done_before_it() {
+    let mut console = slow_motion();
+    console.keys("wa");
+    console.tell(Body::Register(CommandId(1), done("1", 8)));
+    console.keys("a");
+    for (id, outcome) in [(2, done("0", 7)), (3, Outcome::Refused("no".into())), (4, done("0", 7)), (5, done("1", 8))] {
+        console.tell(Body::Register(CommandId(id), outcome));
+    }
+    let calls = ["local read at n1 ✓ x=0", "read at n1 ✗ refused", "local read at n1 ! x=0, stale", "read at n1 ✓ x=1"];
+    assert_eq!(drawn_calls(&mut console)[1..], calls);
+}
+
+#[test]
+fn a_leader_counts_the_confirmations_of_a_read() {
+    let mut console = slow_motion();
+    console.keys("a");
+    console.status(NodeStatus { read_confirmed_by: vec![2, 4], ..slow_status(2) });
+    for (width, height) in [(80, 24), (120, 40)] {
+        let screen = console.draw(width, height);
+        assert!(screen.contains("●●○ 2 of 3"), "{screen}");
+    }
+}
+
+#[test]
+fn a_step_ends_when_its_messages_are_in_mid_flight() {
+    let mut console = slow_motion();
+    console.keys("p]");
+    let at_ms = console.at().unix_ms;
+    let what = Some(What::TransferStarted(raftdeck_shared::wire::TransferStarted { target: 1, ..Default::default() }));
+    console.observe(Observation { node: 2, seq: 1, at_ms, what, ..Default::default() });
+    let kind = MessageKind::TimeoutNow.into();
+    console.node(2, NodeMsg::Sent(SentMessage { at_ms, from: 2, to: 1, kind, delay_ms: 400, ..Default::default() }));
+    assert_eq!(wait(&mut console, 100), None);
+    assert_eq!(wait(&mut console, 100), Some(0));
+}
+
+#[test]
+fn the_console_reconnects_as_soon_as_a_peer_has_found_a_lost_node() {
+    let mut console = slow_motion();
+    console.lose(5);
+    for (seq, peer) in [(1, 4), (2, 5)] {
+        let what = Some(What::PeerConnected(raftdeck_shared::wire::PeerConnected { peer }));
+        let seen = Observation { node: 1, seq, what, ..Default::default() };
+        let effects = console.tell(Body::Node(Slot(0), NodeMsg::Observed(seen.into())));
+        assert_eq!(effects.contains(&Effect::Reconnect), peer == 5);
+    }
+}
+
+#[test]
+fn a_demo_has_the_mouse_and_a_second_click_marks_a_card() {
+    assert_eq!(TestConsole::healthy().model.mouse, None);
+    let mut console = slow_motion();
+    assert_eq!(console.model.mouse, Some(true));
+    let (card, slot) = console.model.last_frame.cards[3];
+    for marked in [vec![], vec![slot], vec![]] {
+        console.tell(Body::Click(card.x, card.y));
+        assert_eq!(Vec::from_iter(console.model.marked.iter().copied()), marked);
+    }
+}
+
 #[test]
 fn x_is_written_and_read_on_the_selected_node_of_any_cluster_with_a_clock() {
     assert_eq!(register_calls(with_clock(None).keys("wa")), []);
@@ -250,15 +325,12 @@ fn x_is_written_and_read_on_the_selected_node_of_any_cluster_with_a_clock() {
     console.set_throwaway(false);
     let to_n1 = |call| ("127.0.0.1:7101".to_owned(), call);
     assert_eq!(register_calls(console.keys("ww")), [Call::Write(1), Call::Write(2)].map(to_n1));
-    assert!(console.draw(80, 24).contains("Write x=2 to n1: waiting for a majority."));
-
-    console.tell(Body::Register(CommandId(1), Call::Write(1), Ok(Some("1".into()))));
-    let screen = console.draw(80, 24);
-    assert!(screen.contains("x=2 to n1: waiting") && screen.contains("x=1 to n1: committed"), "{screen}");
+    console.tell(Body::Register(CommandId(1), done("1", 1)));
+    assert_eq!(drawn_calls(&mut console), ["write x=1 at n1 ✓ done", "write x=2 at n1 ○ waiting for a majority"]);
 
     // Only the node knows whether it can reach a leader.
     console.status(NodeStatus { leader: 0, ..slow_status(1) });
-    let calls = [Call::Write(3), Call::LocalRead, Call::LinearizableRead];
+    let calls = [Call::Write(3), Call::LocalRead, Call::Read];
     assert_eq!(register_calls(console.keys("wa")), calls.map(to_n1));
 
     console.model.read_only = true;
@@ -292,8 +364,8 @@ fn a_lesson_shows_the_answer_to_a_write_and_can_be_restarted() {
     console.tell(Body::Lesson(RunnerReport::LessonLine(LessonLine::Say("Look.".into()))));
     console.tell(Body::Lesson(RunnerReport::Ready));
     assert_eq!(register_calls(console.keys("xw")).len(), 1);
-    console.tell(Body::Register(CommandId(1), Call::Write(1), Ok(Some("1".into()))));
-    assert!(console.draw(80, 24).contains("Write x=1 to n1: committed."));
+    console.tell(Body::Register(CommandId(1), done("1", 1)));
+    assert!(console.draw(80, 24).contains("write x=1 at n1: done"));
     assert!(console.model.lesson.unwrap().is_altered);
 }
 
@@ -301,7 +373,7 @@ fn a_lesson_shows_the_answer_to_a_write_and_can_be_restarted() {
 fn a_request_that_waits_for_the_stopped_clock_says_so() {
     let mut console = slow_motion();
     console.keys("pw");
-    assert!(console.draw(80, 24).contains("waiting for a majority. Time stands."));
+    assert!(console.draw(80, 24).contains("time stands; p lets it run"));
 
     console.enter("submit echo hello");
     console.keys("yv");

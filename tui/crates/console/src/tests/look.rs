@@ -4,14 +4,19 @@ use std::ops::RangeInclusive;
 
 use crossterm::event::KeyCode;
 use raftdeck_cluster::world::{
-    fact::Slot,
-    log::{entries::EntryId, replication::conflicts},
+    calls::{CallStep, Calls, Outcome, Request},
+    fact::{Fact, NodeMsg, Slot},
+    log::{entries::EntryId, repair::previous_index, replication::conflicts},
 };
 use raftdeck_shared::{
-    ids::NodeId,
-    wire::{self, MessageKind, Role, VoteRefusal, observation::What},
+    ids::{Index, NodeId},
+    wire::{self, MessageKind, Role, SentMessage, VoteRefusal, observation::What},
 };
-use ratatui::{buffer::Buffer, layout::Rect, style::Modifier};
+use ratatui::{
+    buffer::Buffer,
+    layout::{Margin, Rect},
+    style::Modifier,
+};
 
 use super::{
     fixture::{TestConsole, UNIX_MS, committed, log, seen, split, status},
@@ -75,14 +80,19 @@ fn nothing_overlaps_with_more_seeds() {
 }
 
 fn check_runs(seeds: RangeInclusive<u64>, frames: u64) {
-    let [mut partitions, mut votes, mut entries] = [0; 3];
+    let [mut partitions, mut votes, mut entries, mut repairs, mut calls] = [0; 5];
     for seed in seeds {
         let mut dice = Dice(seed);
         let nodes = seed % 9 + 1;
         let mut console = in_picture_layout(&scenario(nodes, &mut dice), seed);
-        for frame in 0..frames {
-            let step_ms = ACTS * ACT_MS / frames;
-            playback::seek(&mut console.model, frame * step_ms + dice.roll(0..=step_ms - 1));
+        let step_ms = ACTS * ACT_MS / frames;
+        let mut moments = Vec::from_iter((0..frames).map(|frame| frame * step_ms + dice.roll(0..=step_ms - 1)));
+        let sent = sent_messages(&console.model);
+        let rejections = sent.iter().filter(|message| message.kind() == MessageKind::AppendRejected);
+        moments.extend(rejections.take(2).flat_map(|message| [0, 300, 600, 1_000].map(|ms| message.at_ms - 200 + ms)));
+        for (frame, moment) in moments.into_iter().enumerate() {
+            playback::seek(&mut console.model, moment);
+            let told = add_calls(&mut console.model, nodes, &mut dice);
             console.model.toast = None;
             console.model.skin.theme = Theme::ALL[dice.roll(0..=4) as usize];
             let (width, height) = match dice.roll(0..=3) {
@@ -97,17 +107,155 @@ fn check_runs(seeds: RangeInclusive<u64>, frames: u64) {
             check_overlaps(&drawn, &context);
             votes += check_votes(&console.model, &drawn, &screen, &context);
             check_logs(&console.model, &drawn, &screen, &context);
+            repairs += check_repair(&console.model, &sent, &context);
+            calls += check_calls(&told, &drawn, &screen, &context);
             partitions += usize::from(context.contains("MINORITY"));
             entries += drawn.entries.len();
         }
     }
     assert!(partitions > 5 && votes > 5 && entries > 500, "{partitions} partitions, {votes} votes, {entries} entries");
+    assert!(repairs > 3 && calls > 30, "{repairs} repairs, {calls} calls");
+}
+
+fn sent_messages(model: &Model) -> Vec<SentMessage> {
+    let sent = model.history.since(0).into_iter().filter_map(|record| match record.fact {
+        Fact::Node(_, NodeMsg::Sent(message)) => Some(message),
+        _ => None,
+    });
+    sent.collect()
+}
+
+/// Gives the moment on screen a few calls, since a simulation has no client. Returns what the box of each must say.
+fn add_calls(model: &mut Model, nodes: u64, dice: &mut Dice) -> Vec<String> {
+    let world = &mut model.playback.as_mut().unwrap().world;
+    world.calls = Calls::default();
+    let mut told = Vec::new();
+    for id in 1..dice.roll(0..=4) {
+        let node = dice.roll(1..=nodes);
+        world.apply(world.now, &Fact::Call(id, CallStep::Sent(Request::Write(id), Slot(node as usize - 1))));
+        let (outcome, words) = match dice.roll(0..=3) {
+            0 => (Some(Outcome::Done { x: None, revision: 1 }), "✓ done"),
+            1 => (Some(Outcome::Refused(String::new())), "✗ refused"),
+            2 => (Some(Outcome::Unknown), "? outcome unknown"),
+            _ => (None, "○ waiting for a majority"),
+        };
+        if let Some(outcome) = outcome {
+            world.apply(world.now, &Fact::Call(id, CallStep::Ended(outcome)));
+        }
+        told.push(format!("write x={id} at n{node} {words}"));
+    }
+    told
+}
+
+/// Checks that the boxes are those of the newest calls. Returns how many there are.
+fn check_calls(told: &[String], drawn: &Drawn, screen: &Buffer, context: &str) -> usize {
+    let text = |area: &Rect| String::from_iter(area.positions().map(|cell| screen[cell].symbol()));
+    let boxes =
+        Vec::from_iter(drawn.calls.iter().map(|(area, _)| Vec::from_iter(text(area).split_whitespace()).join(" ")));
+    assert!(told.ends_with(&boxes), "{told:?}, {context}");
+    boxes.len()
+}
+
+/// Checks what the screen says of a repair against the messages, also the later ones. Returns 1 if there is a repair.
+fn check_repair(model: &Model, sent: &[SentMessage], context: &str) -> usize {
+    let world = model.shown();
+    let Some(repair) = world.repair() else { return 0 };
+    let request = repair.request;
+    assert!(sent.contains(&request) && repair.reply.is_none_or(|reply| sent.contains(&reply)), "{context}");
+    let leader_term = world.by_id(repair.leader()).unwrap().log.term_at(Index(repair.previous()));
+    assert_eq!(leader_term.map_or(0, |term| term.0), request.log_term, "{context}");
+    if context.contains("previous: entry") {
+        assert!(
+            context.contains(&format!("previous: entry {}, term {}", repair.previous(), request.log_term)),
+            "{context}"
+        );
+    }
+    if let Some(rejection) = repair.rejection() {
+        assert_ne!(world.follower_term(repair), leader_term, "{context}");
+        let is_retry = |later: &&SentMessage| {
+            (later.kind(), later.from, later.to, later.term)
+                == (MessageKind::Append, request.from, request.to, request.term)
+                && later.at_ms > rejection.at_ms
+                && previous_index(later) < repair.previous()
+        };
+        if let Some(retry) = sent.iter().find(is_retry) {
+            assert_eq!(world.next_index_after(repair), Some(previous_index(retry) + 1), "{context}");
+        }
+    }
+    1
+}
+
+/// Returns the captions that a run has about n1 after its last line, each once.
+fn repair_captions(scenario: &str) -> Vec<String> {
+    let mut console = in_picture_layout(&format!("cluster 5 slow-motion\n{scenario}\nrun 8s\n"), 1);
+    let end_ms = console.model.shown().now.run_ms;
+    let mut captions = Vec::new();
+    for ms in (end_ms - 8_000..end_ms).step_by(50) {
+        playback::seek(&mut console.model, ms);
+        let world = console.model.shown();
+        captions.extend(world.repair().map(|_| world.caption(&world.overview()).text));
+    }
+    captions.dedup();
+    captions
+}
+
+#[test]
+fn each_step_of_a_repair_has_its_caption() {
+    let diverged = "lead n1\nuntil equal\ncut n1\nsubmit n1 2\nrun 1s\nsubmit n1\nrun 1s\nsubmit n1\nuntil leader not n1\nsubmit {leader}\n\
+        run 3s\nlead n2\nlead n3\nrun 3s\nheal";
+    let steps = [
+        "asks n1 to check",
+        "The check fails",
+        "will step next index back",
+        "has stepped next index back",
+        "n1 overwrites",
+    ];
+    let captions = repair_captions(diverged);
+    let mut rest = captions.iter();
+    assert!(steps.iter().all(|step| rest.any(|caption| caption.contains(step))), "{captions:#?}");
+
+    let captions = repair_captions("lead n2\nuntil equal\nrun 2s\ncrash n1\nsubmit n2\nrun 3s\nstart n1");
+    assert!(
+        captions[0].contains("asks n1 to check") && captions.last().unwrap().contains("had missed"),
+        "{captions:#?}"
+    );
+    assert_eq!(repair_captions("lead n2\nuntil equal\nrun 3s\nload 5"), [""; 0]);
+}
+
+#[test]
+fn a_pre_vote_that_changes_nothing_is_captioned_once_and_has_no_label() {
+    let mut console =
+        in_picture_layout("cluster 5 slow-motion\nlead n1\nuntil equal\ncut n4 n5 / n1 n2 n3\nrun 40s\n", 1);
+    for ms in (20_000..40_000).step_by(300) {
+        playback::seek(&mut console.model, ms);
+        let screen = text(&console.model, 80, 24);
+        assert!(screen.contains("n4 n5 cannot get a majority") && !screen.to_lowercase().contains("vote "), "{screen}");
+    }
+}
+
+#[test]
+fn at_normal_speed_the_logs_are_runs_that_add_up() {
+    let mut console = split();
+    console.keys("v");
+    let screen = console.draw(120, 40);
+    for words in ["1839 entries", "n4 differs", "all agree", "from term 6"] {
+        assert!(screen.contains(words), "{words}:\n{screen}");
+    }
+    let (_, runs) = console.model.last_frame.runs.clone().unwrap();
+    for (slot, counts) in runs.logs {
+        assert_eq!(counts.last(), console.model.live.nodes[slot.0].last_status().unwrap().last);
+    }
 }
 
 fn check_overlaps(drawn: &Drawn, context: &str) {
     let cards = drawn.cards.iter().map(|(card, _)| *card);
     let entries = drawn.entries.iter().map(|(entry, ..)| *entry);
-    let all = Vec::from_iter(cards.chain(drawn.labels.iter().copied()).chain(entries));
+    for label in drawn.labels.iter().filter(|label| label.width > 1) {
+        let around = [label.outer(Margin::new(2, 0)), label.outer(Margin::new(0, 1))];
+        assert!(cards.clone().all(|card| around.iter().all(|area| !area.intersects(card))), "{label:?}, {context}");
+    }
+    let calls = drawn.calls.iter().map(|(call, _)| *call);
+    let all = Vec::from_iter(cards.chain(drawn.labels.iter().copied()).chain(entries).chain(calls));
     for (at, one) in all.iter().enumerate() {
         assert!(all[..at].iter().all(|other| !other.intersects(*one)), "{one:?}, {context}");
     }
@@ -205,8 +353,9 @@ fn a_link_that_is_cut_in_one_direction_says_which() {
     }
 }
 
-/// Returns the term and the fill with which an entry of a node is drawn on the stage.
+/// Returns the term and the fill with which an entry of a node is drawn, in logs that are not folded into runs.
 fn entry_in_picture_layout(console: &mut TestConsole, run_ms: u64, slot: usize, index: u64) -> (u64, Fill) {
+    console.model.logs_pane_end = Some(Index(1843));
     console.run_ms = run_ms;
     console.tell(Body::Tick);
     let screen = console.draw(120, 40);

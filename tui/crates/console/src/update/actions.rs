@@ -214,12 +214,13 @@ fn toggle_recording(model: &mut Model) -> Result<Vec<Effect>, String> {
 }
 
 fn toggle_mouse(model: &mut Model) -> Vec<Effect> {
-    model.mouse = !model.mouse;
-    let notice = if model.mouse {
+    let is_on = model.mouse != Some(true);
+    model.mouse = Some(is_on);
+    let notice = if is_on {
         "clicks select and the wheel scrolls; hold shift to select text"
     } else {
         "the terminal has the mouse again"
     };
     model.notify(Tone::Plain, notice);
-    vec![Effect::Mouse(model.mouse)]
+    vec![Effect::Mouse(is_on)]
 }

@@ -3,6 +3,7 @@
 //!
 //! Keys only change the [`Mode`]. [`sync_nodes`] derives the speed from the mode, and sets or renews the nodes' clocks.
 
+use raftdeck_cluster::world::{events::caption::Caption, messages::traffic::AnimationMode};
 use raftdeck_shared::{ids::NodeId, wire::ClusterClock};
 use raftdeck_text::tone::Tone;
 
@@ -32,6 +33,9 @@ const SETTLING_MS: u64 = 300;
 /// counts as new again.
 pub(super) const QUIET_PERIOD_MS: u64 = 7_000;
 
+/// The part of its way that a message travels before a step ends. It moves on until the next tick stops the clock.
+const MID_FLIGHT: f32 = 0.42;
+
 /// How often we resend a speed other than normal. The setting expires on the nodes unless it is renewed.
 const RENEW_EVERY_MS: u64 = 500;
 
@@ -40,9 +44,11 @@ pub(crate) fn toggle(model: &mut Model) {
     take_over(model, if is_stopped { Mode::Running } else { Mode::Stopped });
 }
 
-/// Runs the clock until the caption changes, but for at most `limit_ms`.
+/// Runs the clock to the next caption, but for at most `limit_ms`.
 pub(crate) fn step(model: &mut Model, limit_ms: u64) {
-    let (_, sentence) = model.live.caption(&model.live.overview());
+    let caption = model.live.caption(&model.live.overview());
+    // After a key that was pressed while time stood, the caption's messages have yet to leave.
+    let sentence = if is_in_mid_flight(model, &caption) { caption.text } else { String::new() };
     take_over(model, Mode::Stepping { sentence, until_ms: model.live.cluster_ms() + limit_ms });
 }
 
@@ -153,14 +159,21 @@ fn is_read(model: &Model, shown_caption: &ShownCaption) -> bool {
     model.now.run_ms >= shown_caption.since_run_ms + needed_ms
 }
 
+/// Returns true unless the messages that a caption is about have only just left, and would stick to their sender.
+fn is_in_mid_flight(model: &Model, caption: &Caption) -> bool {
+    let flights = model.live.flights(AnimationMode::Still, |message| caption.subject.includes(message));
+    let travelling = flights.iter().filter(|flight| flight.progress < 1.0).map(|flight| flight.progress);
+    travelling.reduce(f32::max).is_none_or(|progress| progress >= MID_FLIGHT)
+}
+
 /// Ends a step when the caption changes, and chooses which caption to show while time runs.
 fn track_caption(model: &mut Model) {
     let overview = model.live.overview();
     let caption = model.live.caption(&overview);
-    let (_, text) = &caption;
+    let text = &caption.text;
     let cluster_ms = model.live.cluster_ms();
     if let Mode::Stepping { sentence, until_ms } = &model.clock.mode
-        && (sentence != text || cluster_ms >= *until_ms)
+        && ((sentence != text && is_in_mid_flight(model, &caption)) || cluster_ms >= *until_ms)
     {
         model.clock.mode = Mode::Stopped;
     }
@@ -189,6 +202,6 @@ fn track_caption(model: &mut Model) {
         }
         _ => ShownCaption { caption, since_run_ms: model.now.run_ms, is_new, has_successor: false },
     };
-    model.clock.recent_captions.insert(shown_caption.caption.1.clone(), cluster_ms);
+    model.clock.recent_captions.insert(shown_caption.caption.text.clone(), cluster_ms);
     model.clock.shown_caption = Some(shown_caption);
 }

@@ -110,7 +110,6 @@ pub(crate) fn show_page(model: &mut Model, index: usize) {
         let first = model.live.nodes.iter().position(|node| node.id.is_some_and(|id| nodes.contains(&id)));
         model.cursor = first.unwrap_or(model.cursor);
     }
-    model.register.shown = None;
     show_moment(model, at_ms);
     set_clock_mode(model, Mode::Stopped);
     if replays {

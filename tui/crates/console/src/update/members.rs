@@ -9,13 +9,13 @@ use raftdeck_cluster::{
     snapshot::status::Status,
     world::{
         NODES_MAX,
-        fact::{Fact, Slot},
+        fact::{Fact, NodeMsg, Slot},
         node::Node,
     },
 };
 use raftdeck_shared::{
     ids::NodeId,
-    wire::{MemberAddress, Role},
+    wire::{MemberAddress, Role, observation::What},
 };
 use raftdeck_text::tone::Tone;
 
@@ -63,4 +63,12 @@ pub(crate) fn discover(
         effects.push(Effect::Connect { slot, api });
     }
     effects
+}
+
+/// Returns true if a node reports that it has connected to a peer which we have lost. Our own next attempt may be
+/// seconds away, and we would miss how that peer catches up.
+pub(super) fn finds_lost_node(model: &Model, message: &NodeMsg) -> bool {
+    let NodeMsg::Observed(o) = message else { return false };
+    let Some(What::PeerConnected(link)) = &o.what else { return false };
+    model.live.by_id(NodeId(link.peer)).is_some_and(|peer| peer.failed)
 }

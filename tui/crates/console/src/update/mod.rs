@@ -142,12 +142,9 @@ fn dispatch(model: &mut Model, msg: Msg) -> Vec<Effect> {
                 output.progress = clean(&text);
             }
         }
-        Body::Submit(command_id, step) => {
-            model.register.shown = None;
-            model.add_fact(Fact::Submit(command_id.0, step));
-        }
+        Body::Submit(command_id, step) => model.add_fact(Fact::Submit(command_id.0, step)),
         Body::Tally(tally) => model.tally = Some(tally),
-        Body::Register(command_id, call, answer) => register::handle_answer(model, command_id, call, answer),
+        Body::Register(command_id, outcome) => register::handle_outcome(model, command_id, outcome),
         Body::Bound(command_id, bound) => commands::handle_lookup(model, command_id, bound),
         Body::Done(command_id, outcome) => commands::handle_done(model, command_id, outcome),
     }
@@ -163,6 +160,7 @@ fn handle_node_msg(model: &mut Model, slot: Slot, mut node_msg: NodeMsg) -> Vec<
     if is_first {
         model.killed.remove(&slot);
     }
+    let is_peer_back = members::finds_lost_node(model, &node_msg);
     let mut caller = None;
     let status = match &mut node_msg {
         NodeMsg::Snapshot(status) | NodeMsg::Status(status) => {
@@ -181,7 +179,17 @@ fn handle_node_msg(model: &mut Model, slot: Slot, mut node_msg: NodeMsg) -> Vec<
         let roles: Option<Vec<_>> = caller.all_roles().iter().map(|role| role.parse().ok()).collect();
         model.user = roles.map(|roles| (clean(&caller.user), roles));
     }
-    status.map_or_else(Vec::new, |(status, known)| members::discover(model, (slot, is_first), &status, known))
+    let mut effects =
+        status.map_or_else(Vec::new, |(status, known)| members::discover(model, (slot, is_first), &status, known));
+    if is_peer_back {
+        effects.push(Effect::Reconnect);
+    }
+    // Nobody needs to select text in a demo or a lesson.
+    if is_first && model.mouse.is_none() && model.live.is_throwaway() {
+        model.mouse = Some(true);
+        effects.push(Effect::Mouse(true));
+    }
+    effects
 }
 
 /// Terminals report Esc followed quickly by another key as Alt plus that key. Returns that second key, unless the Alt

@@ -1,8 +1,8 @@
-//! Handles mouse clicks. A click selects an item, or opens it if it is already selected.
+//! Handles mouse clicks. A click selects an item. A second click opens it, or marks a card in the picture.
 
 use ratatui::layout::Position;
 
-use super::{actions::run_action, commands, dialog, groups, picture, rows};
+use super::{actions::run_action, commands, dialog, groups, navigation, picture, rows};
 use crate::model::{Hit, Model, bindings::Action, msg::Effect, view::Pane};
 
 pub(crate) fn click(model: &mut Model, column: u16, row: u16) -> Vec<Effect> {
@@ -16,12 +16,14 @@ pub(crate) fn click(model: &mut Model, column: u16, row: u16) -> Vec<Effect> {
     {
         model.focus = *pane;
     }
+    let is_on_card = model.last_frame.cards.iter().any(|(card, _)| card.contains(Position::new(column, row)));
     match hits.last().cloned() {
         Some(Hit::Button(button)) => return dialog::press(model, button),
         // A dialog is open but not drawn yet, so the click hit something that it covers.
         _ if model.dialog.is_some() => {}
         Some(Hit::Key(key)) => return super::key(model, &key),
         Some(Hit::Action(action)) => return run_action(model, action),
+        Some(Hit::Node(slot)) if slot.0 == model.cursor && is_on_card => navigation::toggle(&mut model.marked, slot),
         Some(Hit::Node(slot)) if slot.0 == model.cursor && was_focused && !model.is_picture_layout() => {
             return run_action(model, Action::Open);
         }

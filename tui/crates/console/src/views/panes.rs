@@ -48,9 +48,14 @@ impl Panes<'_> {
         }
     }
 
-    /// Returns true if the logs pane has a line that tracks a job. A lesson describes its jobs in its own text instead.
+    /// Returns true if the logs pane has a line that tracks a job. A lesson describes its jobs in its own text instead,
+    /// and a repair needs the row.
     pub(super) fn has_job_line(self) -> bool {
-        self.model.is_picture_layout() && self.model.lesson.is_none()
+        let world = self.model.shown();
+        self.model.is_picture_layout()
+            && self.model.lesson.is_none()
+            && !world.calls.is_about_x()
+            && world.repair().is_none()
     }
 
     /// Returns the note for the picture's title. The picture layout has no problems pane, so the note names the faults,
@@ -80,7 +85,7 @@ impl Panes<'_> {
             (Tone::Bad, faults + &advice.unwrap_or_default())
         } else if let Some(advice) = restart {
             (Tone::Plain, advice)
-        } else if let Some(problem) = problem {
+        } else if let Some(problem) = problem.filter(|_| world.repair().is_none()) {
             (verdict::tone(problem), format!("{}: {}", problem.object, problem.headline()))
         } else {
             (Tone::Dim, if world.is_slow_motion() { "slow motion".into() } else { String::new() })

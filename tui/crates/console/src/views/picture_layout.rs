@@ -1,14 +1,15 @@
 //! Lays out the cluster view for demonstrations. From top to bottom, it has a large picture of the cluster, the nodes'
 //! Raft logs, and the events if they fit.
 //!
-//! The layout depends only on the size of the screen and of the cluster, so panes never move when something happens.
+//! The layout depends only on the size of the screen and of the cluster, so faults do not move the panes. Only the client
+//! and the repair of a log need rows of their own.
 
 use ratatui::layout::Rect;
 
 use super::{
     logs,
     panes::{Panes, SpareRows},
-    picture::Picture,
+    picture::{CLIENT_ROWS, CLIENT_ROWS_TALL, Picture},
     widgets::canvas::Canvas,
 };
 use crate::model::view::Pane;
@@ -28,29 +29,34 @@ pub(super) fn draw(panes: Panes<'_>, mut canvas: Canvas<'_>) {
     let replicas = world.nodes.iter().filter(|node| world.has_replica(node) && !world.has_left(node)).count();
     // The rows that the logs pane needs besides the logs: its upper border, and perhaps a line that tracks a job.
     let around_logs = 1 + usize::from(panes.has_job_line());
+    let client_rows =
+        if model.has_client() { [CLIENT_ROWS, CLIENT_ROWS, CLIENT_ROWS_TALL, CLIENT_ROWS_TALL] } else { [0; 4] };
+    let picture_rows: [usize; 4] = std::array::from_fn(|size| PICTURE_ROWS[size] + client_rows[size]);
+    let repair_rows = if world.repair().is_some() { logs::repair::ROWS } else { 0 };
     // Hand out rows in order of priority. `grow` takes what is available, and `grow_fully` takes all or nothing.
     let [mut picture, mut logs, mut events] = [0; 3];
     let mut spare = SpareRows(canvas.height().saturating_sub(1));
     // A lesson's long question may take a row from the logs, most of which are identical anyway.
     let log_rows_min = if model.lesson.is_some() && replicas > 3 { 2 } else { 3 };
     spare.grow(&mut logs, around_logs + replicas.min(log_rows_min));
-    spare.grow(&mut picture, PICTURE_ROWS[0]);
-    if replicas > 5 {
-        spare.grow(&mut picture, PICTURE_ROWS[1]);
+    spare.grow(&mut picture, picture_rows[0]);
+    if replicas > 5 || model.has_client() {
+        spare.grow(&mut picture, picture_rows[1]);
     }
     // Space between the picture's nodes matters more than a row for every log, since identical logs can share a row.
-    spare.grow(&mut picture, PICTURE_ROWS[0] + 2);
+    spare.grow(&mut picture, picture_rows[0] + 2);
     spare.grow_fully(&mut logs, around_logs + replicas);
     spare.grow(&mut logs, around_logs + replicas.min(4));
-    spare.grow(&mut picture, PICTURE_ROWS[1]);
+    spare.grow(&mut picture, picture_rows[1]);
     spare.grow_fully(&mut logs, around_logs + replicas + 1);
+    spare.grow_fully(&mut logs, around_logs + replicas + 1 + repair_rows);
     // If the cluster is too large for the picture, the nodes table replaces it and needs no more rows.
     if Picture::new(model, overview, canvas.area).is_none() {
         spare.grow_fully(&mut events, EVENT_ROWS);
     }
-    spare.grow(&mut picture, PICTURE_ROWS[2]);
-    spare.grow_fully(&mut logs, around_logs + logs::spaced_rows(replicas));
-    spare.grow(&mut picture, PICTURE_ROWS[3]);
+    spare.grow(&mut picture, picture_rows[2]);
+    spare.grow_fully(&mut logs, around_logs + logs::spaced_rows(replicas) + repair_rows.saturating_sub(2));
+    spare.grow(&mut picture, picture_rows[3]);
     spare.grow_fully(&mut events, EVENT_ROWS);
     picture += spare.0;
 

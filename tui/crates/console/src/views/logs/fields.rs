@@ -19,7 +19,10 @@ use raftdeck_cluster::world::{
 };
 use raftdeck_shared::ids::Index;
 
-use super::columns::{Column, folded, newest, with_pinned};
+use super::{
+    columns::{Column, folded, newest, with_pinned},
+    repair,
+};
 use crate::model::Model;
 
 /// Width limits for entries with and without a name. One further cell separates entries.
@@ -67,7 +70,10 @@ pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells:
         Some(held) => newest(held.0, max_columns),
         None => columns_at_tail(world, overview, nodes.iter().copied(), max_columns),
     };
-    if model.is_picture_layout() && model.logs_pane_end.is_none() {
+    let repaired = world.repair().map(|repair| repair::pinned(model, repair)).unwrap_or_default();
+    if !repaired.is_empty() && model.logs_pane_end.is_none() {
+        columns = with_pinned(columns, &repaired.iter().copied().collect());
+    } else if model.is_picture_layout() && model.logs_pane_end.is_none() {
         let is_in_a_log = |job: &EntryId| nodes.iter().any(|node| node.log.term_at(job.index) == Some(job.term));
         let jobs = world.entries.with_jobs().rev().filter(is_in_a_log).take(PINNED_JOBS);
         columns = with_pinned(columns, &jobs.map(|job| job.index).collect());
@@ -86,6 +92,9 @@ pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells:
         named.sort_by_cached_key(|index| !entries(*index).any(|id| world.entries.noun(id).is_some()));
     }
     named.sort_by_cached_key(|index| !entries(*index).any(|id| is_in_doubt(world, overview, id)));
+    // The frame of a repair needs a wide column, whether or not we know what its entry holds.
+    named.retain(|index| !repaired.contains(index));
+    named.splice(..0, repaired.iter().rev().copied().filter(|index| columns.contains(&Column::Entry(*index))));
     // Every column starts narrow. Showing a name widens it to at least `NAMED_CELLS_MIN`, so keep only as many names
     // as the unused width allows.
     let spare = cells.saturating_sub(columns.len() * narrow);

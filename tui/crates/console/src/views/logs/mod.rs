@@ -4,10 +4,14 @@
 //! An entry's colour shows its term, and the entry is filled once its node knows that it is committed. An entry that
 //! the leader will overwrite is red and struck through. An entry that no status has shown is a question mark, and
 //! entries replaced by a snapshot form one block. If there are fewer rows than nodes, identical logs share a row.
+//!
+//! At normal speed, the large picture shows [`runs`] instead of entries.
 
 pub(super) mod bar;
 pub(super) mod columns;
 pub(super) mod fields;
+pub(super) mod repair;
+mod runs;
 
 use raftdeck_cluster::{
     snapshot::status::Status,
@@ -29,7 +33,7 @@ use raftdeck_shared::{
 use raftdeck_text::{cells::width, tone::Tone};
 use ratatui::layout::{Margin, Rect};
 
-use self::{columns::Column, fields::Field};
+use self::{columns::Column, fields::Field, runs::Folded};
 use super::{
     in_group, is_highlighted, node_state,
     overview::nodes::visible_nodes,
@@ -78,7 +82,9 @@ struct Logs<'a> {
     rows: Vec<LogLine<'a>>,
     /// The screen column at which the entries begin.
     indent: usize,
+    /// Empty if the logs are `folded`.
     fields: Vec<Field>,
+    folded: Option<Folded<'a>>,
     /// The titles of the commit index, the match index and the next index, each as wide as its column.
     number_titles: [String; 3],
 }
@@ -104,49 +110,61 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut p
         canvas.text_at(2, 1, Tone::Dim, "index");
     }
     logs.draw_indexes(usize::from(has_index_row), width(&title), &mut canvas);
-    let is_spaced = max_rows >= spaced_rows(logs.rows.len());
+    let first_row = 1 + usize::from(has_index_row);
+    let rows_left = max_rows + 1 - first_row;
+    // The two logs of a repair come first, inside its marks.
+    let repair = world.repair().filter(|repair| {
+        let first_two = logs.rows.iter().take(2).map(|row| row.node.id);
+        first_two.eq([repair.leader(), repair.follower()].map(Some)) && rows_left >= logs.rows.len() + repair::ROWS
+    });
+    let (marked_logs, marked_rows) = if repair.is_some() { (2, 2 + repair::ROWS) } else { (0, 0) };
+    let is_spaced = rows_left >= marked_rows + 2 * (logs.rows.len() - marked_logs);
+    let marks = Rect { y: canvas.area.y + first_row as u16, height: marked_rows as u16, ..canvas.area };
+    canvas.region(marks).fill(skin.surface(Surface::Bar));
     for (index, row) in logs.rows.iter().enumerate() {
-        let top = 1 + usize::from(has_index_row) + if is_spaced { 2 * index } else { index };
-        let band = Rect { y: canvas.area.y + top as u16, height: 1 + u16::from(is_spaced), ..canvas.area };
+        let top = match index.checked_sub(marked_logs) {
+            None => repair::LOG_ROWS[index],
+            // After the marks, the empty rows go above the logs.
+            Some(later) if is_spaced => marked_rows + 2 * later + usize::from(repair.is_some()),
+            Some(later) => marked_rows + later,
+        };
+        let band = Rect { y: marks.y + top as u16, height: 1 + u16::from(is_spaced), ..canvas.area };
         let mut band = canvas.region(band);
         // During a partition, tint each row by whether its side can elect a leader.
         if let Some(tone) = node_state::side(overview, row.node)
             && !world.partition_layout.sides.is_empty()
         {
-            band.fill(skin.tint(tone, 9));
+            band.fill(skin.wash(tone, 9));
         }
         logs.draw_row(row, band.row(0));
     }
+    if let Some(repair) = repair {
+        repair::draw(model, repair, &logs.fields, logs.indent, canvas.region(marks));
+    }
+    if let Some(folded) = &logs.folded {
+        let mut runs = logs.at_entries(&mut canvas);
+        folded.draw_titles(has_index_row, runs.below(0));
+        folded.draw_divide(runs.below(1).above(1 + usize::from(has_job_line)));
+    }
 
-    let job = sentence(model, overview, canvas.width());
+    let job = sentence(model, overview, has_job_line);
     if !job.is_empty() {
         let phrases = job.into_iter().map(|(tone, text)| skin.span(tone, format!(" {text}")));
         canvas.overlay(1, 1 + max_rows, Line::from_iter(phrases.chain([Span::raw(" ")])));
     }
 }
 
-/// Returns the line below the logs, which follows the last job, or the last read or write of the key `x`.
-fn sentence(model: &Model, overview: &Overview, cells: usize) -> Vec<Phrase> {
-    const TIME_STANDS: &str = "Time stands.";
+/// Returns the line below the logs, which follows the last job. `has_job_line` says whether it has a row of its own.
+fn sentence(model: &Model, overview: &Overview, has_job_line: bool) -> Vec<Phrase> {
     let world = model.shown();
     if let Some(held) = model.logs_pane_end {
         return vec![(Tone::You, format!("up to {held}, newest {} (G)", world.last_index()))];
     }
-    let (mut phrases, is_waiting) = match &model.register.shown {
-        Some((_, request)) if model.playback.is_none() => (request.sentence(), !request.is_answered()),
-        _ if model.lesson.is_some() => return Vec::new(),
-        _ => {
-            let is_submitting = model.pending.keys().any(|command_id| world.followed.has(*command_id));
-            (world.followed_job(overview, model.is_picture_layout()), is_submitting)
-        }
-    };
-    // Each phrase follows a space, and the frame and the last space take three cells.
-    let used: usize = phrases.iter().map(|(_, text)| 1 + width(text)).sum();
-    let has_room = used + 1 + TIME_STANDS.len() + 3 <= cells;
-    if is_waiting && has_room && model.playback.is_none() && model.is_time_stopped() {
-        phrases.push((Tone::Warn, TIME_STANDS.to_owned()));
+    if model.lesson.is_some() || world.calls.is_about_x() {
+        return Vec::new();
     }
-    phrases
+    // At normal speed, the jobs of other clients come and go too fast.
+    world.followed_job(overview, has_job_line && (world.is_slow_motion() || model.is_teaching()))
 }
 
 impl<'a> Logs<'a> {
@@ -164,9 +182,17 @@ impl<'a> Logs<'a> {
         };
         let number_titles = titles.map(|title| format!(" {title:>digits$}"));
         let entry_cells = cells.saturating_sub(indent + number_titles.concat().len());
-        let fields = fields::choose(model, overview, &Vec::from_iter(rows.iter().map(|row| row.node)), entry_cells);
+        let folded = Folded::new(model, overview, entry_cells);
+        let nodes = Vec::from_iter(rows.iter().map(|row| row.node));
+        let fields = if folded.is_some() { Vec::new() } else { fields::choose(model, overview, &nodes, entry_cells) };
         let leader = overview.leader.and_then(|slot| world.node(slot));
-        Logs { model, overview, leader, rows, indent, fields, number_titles }
+        Logs { model, overview, leader, rows, indent, fields, folded, number_titles }
+    }
+
+    /// Returns the part of a canvas in which the entries are.
+    fn at_entries<'c>(&self, canvas: &'c mut Canvas<'_>) -> Canvas<'c> {
+        let width = canvas.width().saturating_sub(self.indent + self.number_titles.concat().len()) as u16;
+        canvas.region(Rect { x: canvas.area.x + self.indent as u16, width, ..canvas.area })
     }
 
     /// Names each term in the upper border, above its first entry in the leader's log.
@@ -223,6 +249,11 @@ impl<'a> Logs<'a> {
         canvas.hit(0, 0..usize::MAX, Hit::Node(row.slot));
         canvas.line(0, self.label(row));
         let Some(status) = row.node.last_status() else { return };
+        if let Some(folded) = &self.folded {
+            let Some(counts) = folded.runs.logs.get(&row.slot) else { return };
+            folded.draw_log(counts, self.at_entries(&mut canvas));
+            return self.draw_numbers(row, counts.commit(), counts.progress, canvas);
+        }
         // Entries before the node's first index have been compacted into a snapshot, and are drawn as one block.
         let compacted = self.fields.partition_point(|field| field.column.index().0 < status.first);
         if let Some(last) = self.fields[..compacted].last() {
@@ -248,12 +279,30 @@ impl<'a> Logs<'a> {
         // Nodes that share a row may differ in their match and next indexes. Show those only if all agree.
         let progress =
             progress_of(&row.node).filter(|own| row.nodes_in_row.iter().all(|node| progress_of(node) == Some(*own)));
-        let numbers = [Some(status.commit), progress.map(|(matched, _)| matched), progress.map(|(_, next)| next)];
+        self.draw_numbers(row, status.commit, progress, canvas);
+    }
+
+    /// Draws the commit index, and the match index and the next index in `progress`.
+    fn draw_numbers(&self, row: &LogLine<'_>, commit: u64, progress: Option<(u64, u64)>, mut canvas: Canvas<'_>) {
+        let model = self.model;
+        let skin = &model.skin;
+        let numbers = [Some(commit), progress.map(|(matched, _)| matched), progress.map(|(_, next)| next)];
         let cell = |(number, title): (Option<u64>, &String)| {
             let text = number.map(|number| number.to_string()).unwrap_or_default();
             skin.span(if row.node.live() { Tone::Plain } else { Tone::Dim }, fit(&text, title.len(), true))
         };
         canvas.overlay_right(1, 0, Line::from_iter(numbers.into_iter().zip(&self.number_titles).map(cell)));
+
+        // The leader's status may lag behind its messages, so the next index of a repair comes from those.
+        let repair = model.shown().repair().filter(|repair| Some(repair.follower()) == row.node.id);
+        if let Some((before, after)) = repair.and_then(|repair| repair::step_back(model, repair)) {
+            let cells = self.number_titles[2].len();
+            let arrow = skin.glyphs.leads_to;
+            let texts =
+                [format!("{before} {arrow} {after}"), format!("{before}{arrow}{after}"), format!("{arrow}{after}")];
+            let text = texts.into_iter().find(|text| width(text) < cells).unwrap_or_else(|| after.to_string());
+            canvas.overlay_right(1, 0, skin.strong(Tone::Warn, fit(&text, cells, true)).into());
+        }
     }
 
     fn draw_entry(&self, row: &LogLine<'_>, status: &Status, field: Field, mut canvas: Canvas<'_>) {
@@ -338,13 +387,17 @@ impl<'a> Logs<'a> {
     }
 }
 
-/// Returns at most `max_rows` rows, merging identical logs if needed. In a partition, the order follows the picture.
+/// Returns at most `max_rows` rows, merging identical logs if needed. In a partition and during a repair, the order
+/// follows the picture.
 fn rows<'a>(model: &'a Model, overview: &Overview, max_rows: usize) -> Vec<LogLine<'a>> {
     let world = model.shown();
     let all = visible_nodes(model, overview, usize::MAX, |node| world.has_replica(node));
     let mut all = Vec::from_iter(all.map(|(slot, node)| LogLine { slot, node, nodes_in_row: vec![node] }));
     let partition_order: Vec<NodeId> = world.partition_layout.sides.concat();
     all.sort_by_key(|row| partition_order.iter().position(|id| Some(*id) == row.node.id));
+    if let Some(repair) = world.repair().filter(|_| model.is_picture_layout()) {
+        all.sort_by_key(|row| [repair.leader(), repair.follower()].map(|id| Some(id) != row.node.id));
+    }
     if all.len() <= max_rows {
         return all;
     }

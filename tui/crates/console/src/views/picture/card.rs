@@ -10,8 +10,13 @@ use raftdeck_cluster::{
     health::quorum::is_frozen,
     snapshot::status::Status,
     world::{
+        calls::{self, Request},
         fact::Slot,
-        log::entries::{EntryId, EntryState},
+        log::{
+            entries::{EntryId, EntryState},
+            replication::difference,
+            runs::Counts,
+        },
         node::Node,
         overview::Overview,
     },
@@ -29,9 +34,9 @@ use ratatui::{
 };
 
 use crate::{
-    model::{Hit, Model, register},
+    model::{Hit, Model},
     style::{
-        text::{fit, with_commas},
+        text::{entries, fit, with_commas},
         theme::{Skin, Surface},
     },
     views::{
@@ -46,6 +51,7 @@ const LARGE_HEIGHT: usize = 6;
 /// The minimum width left for text beside the large digits.
 const TEXT_CELLS_MIN: usize = 14;
 
+const NARROW_CELLS: usize = 19;
 const OTHER_NAME_CELLS: usize = 6;
 const TIMER_CELLS_MAX: usize = 14;
 
@@ -141,7 +147,14 @@ impl Card<'_> {
             row.fill(bar);
         }
         let is_selected = self.slot.0 == model.cursor;
-        let marks = if model.marked.contains(&self.slot) { skin.glyphs.marked } else { " " };
+        let cursor = if is_selected { skin.glyphs.cursor } else { " " };
+        let mark = if model.marked.contains(&self.slot) { skin.glyphs.marked } else { " " };
+        // A narrow card has no room for spaces around the cursor.
+        let marks = &match (row.width() > NARROW_CELLS, is_selected) {
+            (true, true) => format!(" {cursor}{mark}"),
+            (true, false) => format!(" {mark}"),
+            (false, _) => format!("{cursor}{}", mark.trim()),
+        };
         let role_cells = width(role) + 2;
         let has_role = width(marks) + width(&self.node.name).min(OTHER_NAME_CELLS) + role_cells <= row.width();
         let right = if has_role { role.to_owned() } else { self.short_term().content.into_owned() };
@@ -195,8 +208,11 @@ impl Card<'_> {
             canvas.overlay(2, top + row, line);
         }
 
-        // The footer shows a fault, or else what became of the newest job or write.
-        if let Some((tone, text)) = self.fault().map(|text| (Tone::Bad, text)).or_else(|| self.newest_entry(cells)) {
+        let confirmations = self.confirmations(cells);
+        if let Some(line) = confirmations.filter(|_| self.fault().is_none()) {
+            canvas.row(foot).fill(skin.tint(Tone::Warn, 32));
+            canvas.overlay_centred(foot, line);
+        } else if let Some((tone, text)) = self.footer(cells) {
             canvas.row(foot).fill(skin.tint(tone, 32));
             let text = format!(" {} ", fit(&text, width(&text).min(cells), false));
             let tone = if skin.is_painted() { Tone::Title } else { tone };
@@ -209,8 +225,10 @@ impl Card<'_> {
     /// Returns the label, the number and the tone of what a large card shows in large digits.
     fn large_value(&self) -> (String, String, Tone) {
         if self.model.shown().has_x() {
-            let number =
-                register::applied_value(self.node).unwrap_or_else(|| if self.node.live() { "-" } else { "?" }.into());
+            let number = self
+                .node
+                .live_status()
+                .map_or_else(|| "?".into(), |status| calls::shortened(status.x.as_deref().unwrap_or("-")));
             return (format!("{REGISTER_KEY} ="), number, self.value_tone());
         }
         match self.node.last_status() {
@@ -228,7 +246,7 @@ impl Card<'_> {
     /// Returns the value of `x` that the node has applied, if it reports one.
     fn value(&self) -> Option<Span<'static>> {
         let value = self.node.live_status()?.x.as_deref()?;
-        Some(self.skin().span(self.value_tone(), register::assignment(value)))
+        Some(self.skin().span(self.value_tone(), calls::assignment(value)))
     }
 
     /// Returns a line of up to `cells` cells, with the value of `x` (if any) at the right. `before` supplies the rest,
@@ -259,9 +277,11 @@ impl Card<'_> {
     }
 
     fn commit(&self) -> Line<'static> {
-        self.node
-            .last_status()
-            .map_or_else(Line::default, |status| self.labelled("commit ", with_commas(status.commit), usize::MAX))
+        let Some(status) = self.node.last_status() else { return Line::default() };
+        // Live, we show the same number as the logs, which change slowly enough to be read.
+        let runs = self.model.last_frame.runs.as_ref().filter(|_| self.model.is_live());
+        let commit = runs.and_then(|(_, runs)| runs.logs.get(&self.slot)).map_or(status.commit, Counts::commit);
+        self.labelled("commit ", with_commas(commit), usize::MAX)
     }
 
     /// Returns a value after its label, or without the label if both do not fit.
@@ -274,12 +294,12 @@ impl Card<'_> {
         Line::from(vec![self.skin().span(Tone::Dim, label), value])
     }
 
-    /// Returns the last row of a small card. A live node that is not a leader shows its election timer, and any other
-    /// node shows [`Card::relation`].
+    /// Returns the last row of a small card. A live node that is not a leader shows its election timer. A leader shows
+    /// the confirmations that it waits for, and any other node shows [`Card::relation`].
     fn activity(&self, cells: usize) -> Line<'static> {
         match self.node.live_status() {
             Some(status) if status.role() != Role::Leader => self.timer(cells),
-            _ => self.relation(cells),
+            _ => self.confirmations(cells).unwrap_or_else(|| self.relation(cells)),
         }
     }
 
@@ -325,32 +345,52 @@ impl Card<'_> {
         else {
             return skin.span(Tone::Dim, if label.is_empty() { "" } else { "timer off" }).into();
         };
-        let drained = if skin.is_painted() { skin.glyphs.gauge } else { skin.glyphs.missing };
-        let style: Style = if tone == Tone::Plain { skin.shade(tone, 85) } else { skin.style(tone) };
-        Line::from(vec![
-            skin.span(Tone::Dim, label),
-            Span::styled(skin.glyphs.gauge.repeat(filled), style),
-            Span::styled(drained.repeat(cells - filled), skin.frame()),
-        ])
+        let mut line = Line::from(skin.span(Tone::Dim, label));
+        line.extend(gauge(skin, tone, filled, cells));
+        line
     }
 
     /// Returns a candidate's votes: a filled mark for each vote received, and an empty one for each still needed.
     fn votes(&self, cells: usize) -> Option<Line<'static>> {
-        let skin = self.skin();
         let status =
             self.node.live_status().filter(|status| matches!(status.role(), Role::Candidate | Role::PreCandidate))?;
         let votes = self.model.shown().votes(status.id());
         let share = self.overview.network.voters.count(|voter| votes.contains(&voter));
         // A cluster's first election needs pre-votes from all voters.
         let needed = if status.role() == Role::PreCandidate && status.last == 0 { share.of } else { share.needed() };
-        let missing = needed.saturating_sub(share.have);
+        Some(self.marks(share.have, needed, cells))
+    }
+
+    /// Returns a filled mark for each node that has agreed, and an empty one for each that is still needed.
+    fn marks(&self, have: usize, needed: usize, cells: usize) -> Line<'static> {
+        let skin = self.skin();
         let mut line = Line::from(vec![
-            skin.span(Tone::Good, skin.glyphs.live.repeat(share.have)),
-            Span::raw(skin.glyphs.waiting.repeat(missing)),
+            skin.span(Tone::Good, skin.glyphs.live.repeat(have)),
+            Span::raw(skin.glyphs.waiting.repeat(needed.saturating_sub(have))),
         ]);
-        let count = skin.span(Tone::Title, format!(" {} of {needed}", share.have));
+        let count = skin.span(Tone::Title, format!(" {have} of {needed}"));
         if line.width() + count.width() <= cells {
             line.push_span(count);
+        }
+        line
+    }
+
+    /// Returns how far a leader in slow motion is from the majority that a read or its newest job or write waits for.
+    fn confirmations(&self, cells: usize) -> Option<Line<'static>> {
+        const LABEL: &str = "confirmed ";
+        let world = self.model.shown();
+        let status = self.node.live_status().filter(|_| world.is_slow_motion())?;
+        let of_entry = || {
+            let entry = self.newest_entry().filter(|entry| entry.term.0 == status.term)?;
+            let is_open = matches!(world.entry_state(self.overview, entry)?, EntryState::Stored(_));
+            world.entry_confirmations(self.overview, self.node, entry).filter(|_| is_open)
+        };
+        // The nodes also read for purposes of their own.
+        let is_reading = world.calls.iter().any(|call| call.request == Request::Read && call.is_waiting());
+        let share = world.read_confirmations(self.overview, self.node).filter(|_| is_reading).or_else(of_entry)?;
+        let mut line = self.marks(share.have, share.needed(), cells);
+        if line.width() + LABEL.len() <= cells {
+            line.spans.insert(0, self.skin().span(Tone::Warn, LABEL));
         }
         Some(line)
     }
@@ -384,23 +424,47 @@ impl Card<'_> {
         }
     }
 
-    /// Says whether the newest job or write in the log is committed. Only a leader's card shows this, unless the entry
-    /// can never commit.
-    fn newest_entry(&self, cells: usize) -> Option<(Tone, String)> {
+    /// Returns the newest job or write at the end of the node's log, in slow motion.
+    fn newest_entry(&self) -> Option<EntryId> {
         let world = self.model.shown();
         let status = self.node.live_status().filter(|_| world.is_slow_motion())?;
         let recent = (status.last.saturating_sub(RECENT_ENTRIES)..=status.last).rev().map(Index);
         let mut entries = recent.filter_map(|index| Some(EntryId { term: self.node.log.term_at(index)?, index }));
-        let entry = entries.find(|entry| world.entries.noun(*entry).is_some())?;
+        entries.find(|entry| world.entries.noun(*entry).is_some())
+    }
+
+    /// Returns the last row of a large card: a fault, a failed check, or what became of the node's newest entries. Only
+    /// a leader's card says that an entry is committed.
+    fn footer(&self, cells: usize) -> Option<(Tone, String)> {
+        let world = self.model.shown();
+        let glyphs = &self.skin().glyphs;
+        let status = self.node.live_status()?;
+        if let Some(fault) = self.fault() {
+            return Some((Tone::Bad, fault));
+        }
+        if let Some(repair) =
+            world.repair().filter(|repair| repair.follower() == status.id() && repair.rejection().is_some())
+        {
+            let why = if world.follower_term(repair).is_some() { "does not match" } else { "is missing" };
+            return Some((Tone::Bad, format!("{} entry {} {why}", glyphs.down, repair.previous())));
+        }
+        let Some(entry) = self.newest_entry() else {
+            let doomed = difference(world, self.overview, self.node)?.conflicting;
+            return (doomed > 0).then(|| (Tone::Bad, format!("{} cannot commit", entries(doomed))));
+        };
         let name = self.model.entry_name(entry, cells / 2)?;
         let is_own = status.role() == Role::Leader && entry.term.0 == status.term;
         match world.entry_state(self.overview, entry)? {
-            EntryState::Superseded(_) => Some((Tone::Bad, format!("{name} will never commit"))),
-            EntryState::Committed(_) if is_own => {
-                Some((Tone::Good, format!("{} {name} committed", self.skin().glyphs.good)))
-            }
-            EntryState::Stored(_) if is_own => Some((Tone::Warn, format!("{name} is not committed"))),
+            EntryState::Superseded(_) => Some((Tone::Bad, format!("{name} cannot commit"))),
+            EntryState::Committed(_) if is_own => Some((Tone::Good, format!("{} {name} committed", glyphs.good))),
             EntryState::Committed(_) | EntryState::Stored(_) | EntryState::Overwritten => None,
         }
     }
+}
+
+/// Returns a bar of `cells` cells that drains from the right.
+pub(super) fn gauge(skin: &Skin, tone: Tone, filled: usize, cells: usize) -> [Span<'static>; 2] {
+    let drained = if skin.is_painted() { skin.glyphs.gauge } else { skin.glyphs.missing };
+    let style: Style = if tone == Tone::Plain { skin.shade(tone, 85) } else { skin.style(tone) };
+    [Span::styled(skin.glyphs.gauge.repeat(filled), style), Span::styled(drained.repeat(cells - filled), skin.frame())]
 }

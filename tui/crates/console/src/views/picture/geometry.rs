@@ -27,8 +27,23 @@ const RING_POSITIONS: [&[&[(u16, u16)]]; 9] = [
 ];
 
 /// Card sizes (width, height) for a two-letter name, in order of preference.
-const CARDS: [(u16, u16); 13] =
-    [(40, 8), (34, 6), (28, 6), (24, 6), (26, 3), (22, 3), (18, 3), (16, 3), (16, 2), (12, 2), (9, 2), (16, 1), (9, 1)];
+const CARDS: [(u16, u16); 15] = [
+    (40, 8),
+    (34, 7),
+    (28, 7),
+    (24, 7),
+    (28, 6),
+    (24, 6),
+    (26, 3),
+    (22, 3),
+    (18, 3),
+    (16, 3),
+    (16, 2),
+    (12, 2),
+    (9, 2),
+    (16, 1),
+    (9, 1),
+];
 
 /// Cards at least this wide are only used if together they cover at most this share of the picture.
 const LARGE_CARD_WIDTH: u16 = 22;
@@ -39,6 +54,12 @@ const SIZE_MAX: Size = Size::new(180, 38);
 
 /// Minimum gap between two cards side by side.
 const GAP: u16 = 3;
+
+/// Minimum length of the lanes of a repair, which have long labels.
+const LANE_CELLS: u16 = 40;
+
+/// The width that we keep free for the name of a side.
+const SIDE_NAME_CELLS: u16 = 34;
 
 /// Maximum number of tiers of cards on one side of a partition.
 const TIERS_MAX: u16 = 4;
@@ -52,6 +73,10 @@ pub(super) struct Geometry {
     /// The areas of a partition's sides, from left to right. Neighbouring sides meet in the middle of a tear.
     pub(super) sides: Vec<Rect>,
     pub(super) tears: Vec<Rect>,
+    /// Other areas that no link or label may enter.
+    pub(super) reserved: Vec<Rect>,
+    /// Rules and titles. A link may cross them, but a label keeps off.
+    pub(super) avoided: Vec<Rect>,
 }
 
 impl Geometry {
@@ -81,13 +106,43 @@ impl Geometry {
         arranged(3, 3).or_else(|| arranged(TIERS_MAX, 1))
     }
 
-    pub(super) fn obstacles(&self) -> impl Iterator<Item = &Rect> {
-        self.cards.iter().chain(&self.tears)
+    /// Places two cards opposite each other, and the others in a row below. The gap between the two is reserved for the
+    /// lanes of a repair.
+    pub(super) fn facing(bounds: Rect, nodes: usize, [left, right]: [usize; 2], name_cells: u16) -> Option<Geometry> {
+        let area = padded(bounds);
+        let others = nodes.checked_sub(2)? as u16;
+        let mut below = (0..others).map(|index| (if others > 1 { 100 * index / (others - 1) } else { 50 }, 100));
+        let position = |card: usize| match card {
+            _ if card == left => Some((0, 0)),
+            _ if card == right => Some((100, 0)),
+            _ => below.next(),
+        };
+        let positions = Vec::from_iter((0..nodes).filter_map(position));
+        // Large cards need three rows between them, for the links to the others.
+        let has_room = |size: &Size| {
+            let rows = if others == 0 { size.height } else { 2 * size.height + if size.height > 3 { 3 } else { 1 } };
+            size.height >= 3 && 2 * size.width + LANE_CELLS <= area.width && rows <= area.height
+        };
+        let cards = sizes(area, 0, name_cells).filter(has_room).find_map(|size| arrange(area, &positions, size))?;
+        let lanes = Rect { x: cards[left].right(), width: cards[right].x - cards[left].right(), ..cards[left] };
+        Some(Geometry { area: bounds, cards, reserved: vec![lanes], ..Geometry::default() })
     }
 
-    /// Returns true if `rect` is inside the area and covers no card or tear.
+    pub(super) fn obstacles(&self) -> impl Iterator<Item = &Rect> {
+        self.cards.iter().chain(&self.tears).chain(&self.reserved)
+    }
+
+    /// Returns true if `rect` is inside the area and covers nothing.
     pub(super) fn is_free(&self, rect: Rect) -> bool {
-        self.area.intersection(rect) == rect && !self.obstacles().any(|obstacle| obstacle.intersects(rect))
+        let mut taken = self.obstacles().chain(&self.avoided);
+        self.area.intersection(rect) == rect && !taken.any(|other| other.intersects(rect))
+    }
+
+    /// Returns true if `rect` is less than two columns beside a card, or directly above or below it.
+    pub(super) fn touches_card(&self, rect: Rect) -> bool {
+        let wider = Rect { x: rect.x.saturating_sub(2), width: rect.width + 4, ..rect };
+        let taller = Rect { y: rect.y.saturating_sub(1), height: rect.height + 2, ..rect };
+        self.cards.iter().any(|card| card.intersects(wider) || card.intersects(taller))
     }
 }
 
@@ -179,7 +234,10 @@ impl Shape {
             }
             let tear = Rect { x: side_area.right() + 2, width: tear_width, ..bounds };
             let side_end = if index + 1 == sides.len() { bounds.right() } else { tear.x + tear_width / 2 };
-            geometry.sides.push(Rect { x: side_start, width: side_end - side_start, ..bounds });
+            let whole = Rect { x: side_start, width: side_end - side_start, ..bounds };
+            let name_cells = whole.width.min(SIDE_NAME_CELLS);
+            geometry.sides.push(whole);
+            geometry.avoided.push(Rect::new(whole.x + (whole.width - name_cells) / 2, whole.y, name_cells, 1));
             if index + 1 < sides.len() {
                 geometry.tears.push(tear);
             }

@@ -1,7 +1,7 @@
 //! Draws the links between the nodes' boxes (*cards*) in the picture, and the messages that travel on them.
 //!
 //! To avoid clutter, we only draw the links of leaders and candidates, links with a fault, and links that carry a
-//! message. A *flight* is a message in transit. A *tear* is the gap between two sides of a partition, where lost
+//! message. Only the messages that the caption is about have labels. A *flight* is a message in transit. A *tear* is the gap between two sides of a partition, where lost
 //! messages end.
 
 use std::collections::BTreeSet;
@@ -9,7 +9,10 @@ use std::collections::BTreeSet;
 use raftdeck_cluster::{
     faults,
     snapshot::status::Status,
-    world::messages::traffic::{CUT_AT, Flight, is_heartbeat},
+    world::{
+        events::caption::Subject,
+        messages::traffic::{CUT_AT, Flight, is_heartbeat},
+    },
 };
 use raftdeck_shared::{
     ids::NodeId,
@@ -19,9 +22,9 @@ use raftdeck_text::tone::Tone;
 use ratatui::layout::{Position, Rect};
 
 use super::{
-    Picture, message,
+    Picture, client, lanes, message,
     routes::{self, End, Link},
-    wires::{Stroke, Wires, direction},
+    wires::{Stroke, Wires, arrowhead},
 };
 use crate::{
     model::Hit,
@@ -34,20 +37,18 @@ const TRAIL_FADED_PERCENT: usize = 55;
 
 const NAME_CELLS: usize = 6;
 
-/// With this many messages in flight, we shorten their labels. A smaller cluster's limit is its number of nodes.
-const CROWDED_MESSAGES: usize = 5;
-
 /// A link that is drawn even when it carries no message. `from` and `to` are card indexes.
 struct PermanentLink {
     from: usize,
     to: usize,
 }
 
-pub(super) fn draw(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
+pub(super) fn draw(picture: &Picture<'_>, subject: Subject, canvas: &mut Canvas<'_>) {
     let permanent = permanent_links(picture);
-    let flights = visible_flights(picture);
+    let flights = visible_flights(picture, subject);
     // Route the standing links first. A message reuses an existing link in either direction, or else adds its own.
     let mut links = Vec::from_iter(permanent.iter().map(|link| (link.from, End::Card(link.to))));
+    links.extend(client::links(picture));
     for (_, link) in &flights {
         if !links.contains(link) && reversed(*link).is_none_or(|back| !links.contains(&back)) {
             links.push(*link);
@@ -78,23 +79,25 @@ pub(super) fn draw(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
         }
     }
 
-    if let Some(cursor) = picture.cursor() {
-        wires.write(cursor, skin.span(Tone::You, skin.glyphs.cursor));
-    }
+    lanes::add(picture, &mut wires, canvas);
+    client::add_call(picture, &Vec::from_iter(links.iter().copied().zip(routes.iter().cloned())), &mut wires);
 
     // Add texts in order of importance, because those that find no room are dropped.
     let messages = flights.iter().map(|(flight, link)| MessageOnRoute::new(*flight, route_of(*link), link.1));
     let mut messages = Vec::from_iter(messages.flatten());
     messages.iter().for_each(|message| message.add_trail(picture, &mut wires));
     canvas.drawn.flights.extend(messages.iter().map(|message| message.flight));
-    messages.sort_by_key(|message| {
-        (!message.is_granted_vote(), is_heartbeat(&message.flight.message), message.flight.is_lost)
-    });
+    // The small picture of the overview has no room for words.
+    let has_words = |message: &MessageOnRoute| {
+        let sent = message.flight.message;
+        picture.model.is_picture_layout() && (subject.includes(&sent) || picture.model.opened_message == Some(sent))
+    };
+    messages.sort_by_key(|message| (!message.is_granted_vote(), !has_words(message), message.flight.is_lost));
     for (state, route) in states.iter().zip(&routes) {
         add_mark(picture, state, route, &mut wires);
     }
-    let is_crowded = messages.len() >= picture.nodes.len().min(CROWDED_MESSAGES);
-    let labels = Vec::from_iter(messages.iter().map(|message| message.add_label(picture, is_crowded, &mut wires)));
+    let labels =
+        Vec::from_iter(messages.iter().map(|message| message.add_label(picture, has_words(message), &mut wires)));
     for (message, label) in messages.iter().zip(labels) {
         let Some(label) = label else { continue };
         canvas.drawn.hits.push((label, Hit::Message(message.flight.message)));
@@ -129,7 +132,7 @@ fn reversed((from, to): Link) -> Option<Link> {
 /// crosses a tear.
 fn permanent_links(picture: &Picture<'_>) -> Vec<PermanentLink> {
     let statuses = Vec::from_iter(picture.nodes.iter().map(|(_, node)| node.live_status()));
-    let cards = &picture.geometry.cards;
+    let cards = &picture.geometry.cards[..picture.nodes.len()];
     let is_hub =
         |index: &usize| statuses[*index].is_some_and(|status| matches!(status.role(), Role::Leader | Role::Candidate));
     let mut hubs = Vec::from_iter((0..cards.len()).filter(is_hub));
@@ -157,7 +160,7 @@ fn permanent_links(picture: &Picture<'_>) -> Vec<PermanentLink> {
     let mut links = Vec::new();
     for (from, to) in pairs {
         let is_member = !picture.model.shown().has_left(picture.nodes[to].1);
-        if from == to || !is_member || picture.tear_between(from, to).is_some() {
+        if from == to || !is_member || picture.tear_between(from, to).is_some() || picture.has_lanes(from, to) {
             continue;
         }
         let is_new = seen.insert((from.min(to), from.max(to)));
@@ -228,12 +231,12 @@ fn add_mark(picture: &Picture<'_>, state: &State, route: &[Position], wires: &mu
 }
 
 /// Returns the messages to draw, at most one per link. If a sender loses several at one tear, we show the first.
-fn visible_flights(picture: &Picture<'_>) -> Vec<(Flight, Link)> {
+fn visible_flights(picture: &Picture<'_>, subject: Subject) -> Vec<(Flight, Link)> {
     let world = picture.model.shown();
     let mut flights: Vec<(Flight, Link)> = Vec::new();
     let mut all = picture.model.flights();
-    // Other messages take priority over heartbeats on the same link.
-    all.sort_by_key(|flight| is_heartbeat(&flight.message));
+    // On each link, prefer a message that the caption is about, and then any other to a heartbeat.
+    all.sort_by_key(|flight| (!subject.includes(&flight.message), is_heartbeat(&flight.message)));
     for flight in all {
         let SentMessage { from, to, .. } = flight.message;
         let Some((from, to)) = picture.card_of(NodeId(from)).zip(picture.card_of(NodeId(to))) else { continue };
@@ -241,7 +244,11 @@ fn visible_flights(picture: &Picture<'_>) -> Vec<(Flight, Link)> {
         let is_receiver_down = world.is_down(picture.overview, picture.nodes[to].1);
         // A message that crossed just before the cut has no route to draw it on.
         let has_crossed = matches!(link.1, End::Tear(_)) && !flight.is_lost;
-        if !is_receiver_down && !has_crossed && flights.iter().all(|(_, known)| *known != link) {
+        if !is_receiver_down
+            && !has_crossed
+            && !picture.has_lanes(from, to)
+            && flights.iter().all(|(_, known)| *known != link)
+        {
             flights.push((flight, link));
         }
     }
@@ -290,15 +297,11 @@ impl MessageOnRoute {
     }
 
     /// Writes the message's label on its link, or just an arrow if there is no room or no text. Returns the area used.
-    fn add_label(&self, picture: &Picture<'_>, is_crowded: bool, wires: &mut Wires<'_>) -> Option<Rect> {
+    fn add_label(&self, picture: &Picture<'_>, has_words: bool, wires: &mut Wires<'_>) -> Option<Rect> {
         let model = picture.model;
         let skin = &picture.model.skin;
         let message = self.flight.message;
-        let arrow = |index: usize| {
-            let glyphs = &skin.glyphs;
-            [glyphs.right, glyphs.below, glyphs.left, glyphs.up][direction(self.route[index], self.route[index + 1])]
-        };
-        let (tone, words) = message::label(model, &message, is_crowded);
+        let (tone, words) = message::label(model, &message);
         let style = match tone {
             _ if model.opened_message == Some(message) => skin.solid(Tone::Focus),
             _ if self.flight.is_lost && skin.is_painted() => skin.style(Tone::Title).patch(skin.tint(Tone::Bad, 32)),
@@ -307,19 +310,16 @@ impl MessageOnRoute {
             Tone::Warn if skin.is_painted() => skin.strong(tone, "").style.patch(skin.tint(tone, 25)),
             _ => skin.solid(tone),
         };
-        let chip = |index: usize| match arrow(index) {
+        let chip = |index: usize| match arrowhead(&skin.glyphs, &self.route, index) {
             right if right == skin.glyphs.right => Span::styled(format!(" {words} {right} "), style),
             other => Span::styled(format!(" {other} {words} "), style),
         };
-        // The small picture of the overview has no room for words.
-        let has_words = model.is_picture_layout() && !words.is_empty();
         if has_words && let Some(rect) = wires.label(&self.route, self.head, chip) {
             return Some(rect);
         }
         let tone = if self.flight.is_lost { Tone::Bad } else { Tone::Term(message.term) };
-        let head = wires.label(&self.route, self.head, |index| skin.span(tone, arrow(index)));
-        let may_label_beside = has_words && (!is_crowded || self.is_granted_vote());
-        if !may_label_beside {
+        let head = wires.arrow(&self.route, self.head, skin.style(tone));
+        if !has_words {
             return head;
         }
         wires.note(&self.route, self.head, Span::styled(format!(" {words} "), style)).or(head)

@@ -1,6 +1,9 @@
 //! Describes a message in the picture: its label while in flight, and its details when opened.
 
-use raftdeck_cluster::world::{log::entries::EntryId, messages::traffic::Flight};
+use raftdeck_cluster::world::{
+    log::{entries::EntryId, repair::previous_index},
+    messages::traffic::Flight,
+};
 use raftdeck_shared::{
     describe::refusal,
     ids::{Index, NodeId},
@@ -18,16 +21,14 @@ use crate::{
 const NAME_CELLS: usize = 9;
 const DETAILS_CELLS_MAX: usize = 100;
 
-/// Returns the tone and text of a message's label. Requests are named as in the Raft paper. In a crowded picture, most
-/// refusals shrink to one word and a successful append reply has no text.
-pub(super) fn label(model: &Model, message: &SentMessage, is_crowded: bool) -> (Tone, String) {
+/// Returns the tone and text of a message's label. Requests are named as in the Raft paper.
+pub(super) fn label(model: &Model, message: &SentMessage) -> (Tone, String) {
     let (tone, words) = match (message.kind(), message.refusal()) {
         (MessageKind::PreVoteRequest, _) => (Tone::Dim, "PreVote"),
         (MessageKind::VoteRequest, _) => (Tone::Dim, "RequestVote"),
         (MessageKind::PreVote, VoteRefusal::None) => (Tone::Plain, "pre-vote yes"),
         (MessageKind::Vote, VoteRefusal::None) => (Tone::Plain, "vote granted"),
         (MessageKind::PreVote | MessageKind::Vote, VoteRefusal::LogBehind) => (Tone::Warn, "no: old log"),
-        (MessageKind::PreVote | MessageKind::Vote, _) if is_crowded => (Tone::Warn, "no"),
         (MessageKind::PreVote, _) => (Tone::Warn, "pre-vote no"),
         (MessageKind::Vote, _) => (Tone::Warn, "vote refused"),
         (MessageKind::Append, _) if message.entries > 1 => {
@@ -36,13 +37,13 @@ pub(super) fn label(model: &Model, message: &SentMessage, is_crowded: bool) -> (
         (MessageKind::Append, _) if let Some(name) = entry_name(model, message) => return (Tone::Plain, name),
         (MessageKind::Append, _) if message.entries == 1 => (Tone::Plain, "1 entry"),
         (MessageKind::Append, _) => (Tone::Plain, "no entries"),
-        (MessageKind::AppendAccepted, _) if is_crowded => (Tone::Dim, ""),
         (MessageKind::AppendAccepted, _) => (Tone::Plain, "success"),
         (MessageKind::AppendRejected, _) => (Tone::Warn, "rejected"),
         (MessageKind::Heartbeat, _) => (Tone::Dim, "heartbeat"),
         (MessageKind::TimeoutNow, _) => (Tone::Warn, "TimeoutNow"),
         (MessageKind::Snapshot, _) => (Tone::Plain, "InstallSnapshot"),
-        (MessageKind::HeartbeatReply | MessageKind::Unspecified, _) => (Tone::Dim, ""),
+        (MessageKind::HeartbeatReply, _) => (Tone::Plain, "still you"),
+        (MessageKind::Unspecified, _) => (Tone::Dim, "message"),
     };
     (tone, words.to_owned())
 }
@@ -51,7 +52,7 @@ pub(super) fn label(model: &Model, message: &SentMessage, is_crowded: bool) -> (
 pub(super) fn name_above(message: &SentMessage) -> Option<&'static str> {
     match message.kind() {
         MessageKind::Append => Some("AppendEntries"),
-        MessageKind::AppendAccepted | MessageKind::AppendRejected => Some("reply"),
+        MessageKind::AppendAccepted | MessageKind::AppendRejected | MessageKind::HeartbeatReply => Some("reply"),
         _ => None,
     }
 }
@@ -91,6 +92,10 @@ fn meaning(model: &Model, message: &SentMessage) -> String {
     let world = model.shown();
     let SentMessage { index, entries, .. } = *message;
     let term = format!("term {}", message.term);
+    let previous = match message.log_term {
+        0 => format!("my entry {}", previous_index(message)),
+        term => format!("entry {} of term {term}", previous_index(message)),
+    };
     match message.kind() {
         MessageKind::PreVoteRequest => {
             format!("PreVote: would you vote for me in {term}? My log ends at entry {index}.")
@@ -104,12 +109,11 @@ fn meaning(model: &Model, message: &SentMessage) -> String {
             }
         }
         MessageKind::Append if entries == 0 => {
-            format!("AppendEntries without entries: do our logs agree up to entry {index}?")
+            format!("AppendEntries without entries: do you have {previous}?")
         }
         MessageKind::Append => {
             let name = entry_name(model, message).map(|name| format!(" ({name})")).unwrap_or_default();
-            let before = index.saturating_sub(entries.into());
-            format!("AppendEntries: if our logs agree up to entry {before}, store mine up to {index}{name}.")
+            format!("AppendEntries: if you have {previous}, store mine up to {index}{name}.")
         }
         MessageKind::AppendAccepted => {
             format!("Success: our logs agree up to entry {index}, which is on my disk.")

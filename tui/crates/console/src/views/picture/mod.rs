@@ -1,23 +1,30 @@
 //! Draws the picture of the cluster: a box (*card*) for each node, the messages between them, and a sentence below (the
-//! *caption*) that says what just happened. During a partition, a zigzag *tear* separates the sides.
+//! *caption*) that says what is happening. During a partition, a zigzag *tear* separates the sides. During the repair of
+//! a log, the leader faces the follower across two *lanes*. The client and its calls are above the cluster.
 //!
 //! The picture depends only on the cluster state being shown and its time, so the same code draws the present, the
 //! past, recordings and lessons. Every message in it was reported by its sender.
 
 mod card;
+mod client;
 mod geometry;
+mod lanes;
 mod links;
 pub(super) mod message;
 mod routes;
 mod tear;
 mod wires;
 
-use raftdeck_cluster::world::{World, fact::Slot, node::Node, overview::Overview, partition_layout::Sides};
+use raftdeck_cluster::world::{
+    World, events::caption::Caption, fact::Slot, log::repair::Repair, node::Node, overview::Overview,
+    partition_layout::Sides,
+};
 use raftdeck_shared::ids::NodeId;
 use raftdeck_text::{cells::width, tone::Tone};
 use ratatui::layout::{Margin, Rect};
 
-use self::{card::Card, geometry::Geometry};
+pub(super) use self::client::{CLIENT_ROWS, CLIENT_ROWS_TALL};
+use self::{card::Card, client::Client, geometry::Geometry};
 use super::{
     in_group,
     widgets::{canvas::Canvas, phrase::sentence},
@@ -29,6 +36,9 @@ use crate::{
 
 /// Below this width, the caption gets a second line.
 const CAPTION_CELLS: u16 = 76;
+
+/// From this height on, there is an empty row below the caption.
+const MARGIN_FROM_ROWS: u16 = 21;
 
 const NAME_CELLS_MAX: usize = 14;
 
@@ -43,31 +53,71 @@ pub(super) struct Picture<'a> {
     /// The cards on each side of a partition. Empty while the nodes form a ring.
     sides: Vec<Vec<usize>>,
     bounds: Rect,
+    /// If there is a client, its card follows those of the nodes.
     geometry: Geometry,
-    caption: Rect,
+    /// The repair that has lanes, with the cards of its leader and its follower.
+    repair: Option<(&'a Repair, [usize; 2])>,
+    client: Option<Client>,
+    caption_area: Rect,
 }
 
 impl<'a> Picture<'a> {
     /// Lays out the picture. Returns `None` if the nodes do not fit in the pane.
     pub(super) fn new(model: &'a Model, overview: &'a Overview, pane: Rect) -> Option<Picture<'a>> {
-        let nodes = nodes(model.shown());
+        let client = model.has_client().then(|| Client::new(pane));
+        let with_client = client.and_then(|client| Picture::below(Some(client), model, overview, client.cluster));
+        with_client.or_else(|| Picture::below(None, model, overview, pane))
+    }
+
+    fn below(client: Option<Client>, model: &'a Model, overview: &'a Overview, pane: Rect) -> Option<Picture<'a>> {
+        let world = model.shown();
+        let nodes = nodes(world);
         let inside = pane.inner(Margin::new(1, 1));
         let caption_rows = if inside.width >= CAPTION_CELLS { 1 } else { 2 };
-        let bounds = Rect { height: inside.height.checked_sub(caption_rows)?, ..inside };
-        let caption = Rect { y: bounds.bottom(), height: caption_rows, ..inside };
-        let (sides, geometry) = lay_out(&nodes, &model.shown().partition_layout.sides, bounds)?;
-        Some(Picture { model, overview, nodes, sides, bounds, geometry, caption })
+        let margin = u16::from(inside.height >= MARGIN_FROM_ROWS);
+        let bounds = Rect { height: inside.height.checked_sub(caption_rows + margin)?, ..inside };
+        let caption_area = Rect { y: bounds.bottom(), height: caption_rows, ..inside };
+        let (sides, geometry) = lay_out(&nodes, &world.partition_layout.sides, bounds)?;
+        let mut picture =
+            Picture { model, overview, nodes, sides, bounds, geometry, repair: None, client, caption_area };
+        if let Some(repair) = world.repair().filter(|_| model.is_picture_layout() && picture.sides.is_empty())
+            && let [Some(leader), Some(follower)] = [repair.leader(), repair.follower()].map(|id| picture.card_of(id))
+            && let Some(facing) =
+                Geometry::facing(bounds, picture.nodes.len(), [leader, follower], name_cells(&picture.nodes))
+        {
+            picture.geometry = facing;
+            picture.repair = Some((repair, [leader, follower]));
+        }
+        if let Some(client) = &mut picture.client {
+            client.add_to(&mut picture.geometry);
+        }
+        Some(picture)
     }
 
     /// Draws the picture, with `state` as the note to the right of the title.
     pub(super) fn draw(&self, (tone, state): (Tone, String), mut canvas: Canvas<'_>) {
         let Picture { model, overview, .. } = *self;
-        let mut canvas = canvas.frame(&in_group(model, "Cluster"), tone, &state);
+        let title = in_group(model, "Cluster");
+        if let Some(client) = &self.client {
+            client.draw(model, canvas.below(0));
+            canvas.region(client.cluster).frame(&title, tone, &state);
+            canvas.region(client.cluster).join_to_frame_above();
+        } else {
+            canvas.frame(&title, tone, &state);
+        }
+        let mut canvas = canvas.region(canvas.area.inner(Margin::new(1, 1)));
+        let caption = model.caption(overview);
         let partition_layout = &model.shown().partition_layout;
-        let progress = partition_layout.changed_run_ms.map_or(1.0, |at_ms| model.animation_progress(at_ms, SLIDE_MS));
-        // When a partition starts or ends, the cards slide to their new places. `before` is the layout that they left.
-        let before = if progress < 1.0 { lay_out(&self.nodes, &partition_layout.before, self.bounds) } else { None };
-        let before = before.map(|(_, geometry)| geometry).filter(|before| *before != self.geometry);
+        // When a partition or a repair starts, or a partition ends, the cards slide to their new places. `before` is the
+        // layout that they left.
+        let (changed_run_ms, sides_before) = match self.repair {
+            Some((repair, _)) => (Some(repair.began_run_ms), &partition_layout.sides),
+            None => (partition_layout.changed_run_ms, &partition_layout.before),
+        };
+        let progress = changed_run_ms.map_or(1.0, |at_ms| model.animation_progress(at_ms, SLIDE_MS));
+        let before = if progress < 1.0 { lay_out(&self.nodes, sides_before, self.bounds) } else { None };
+        let before =
+            before.map(|(_, geometry)| geometry).filter(|before| !self.geometry.cards.starts_with(&before.cards));
 
         // Old tears close during the first half of the animation, and new tears open during the second.
         tear::draw_sides(self, &mut canvas);
@@ -84,20 +134,26 @@ impl<'a> Picture<'a> {
         }
         // Links are routed for the final layout, so hide them while the cards are moving.
         if before.is_none() {
-            links::draw(self, &mut canvas);
+            links::draw(self, caption.subject, &mut canvas);
         }
         for (index, &(slot, node)) in self.nodes.iter().enumerate() {
             let target = self.geometry.cards[index];
             let area = before.as_ref().map_or(target, |before| interpolate(before.cards[index], target, progress));
             Card { model, overview, slot, node }.draw(canvas.region(area));
         }
-        self.draw_caption(canvas.region(self.caption));
+        self.draw_caption(&caption, canvas.region(self.caption_area));
     }
 
-    fn draw_caption(&self, mut canvas: Canvas<'_>) {
-        let (tone, text) = self.model.caption(self.overview);
-        let tone = if tone == Tone::Bad { tone } else { Tone::Plain };
-        let mut lines = wrap(&text, canvas.width());
+    fn draw_caption(&self, caption: &Caption, mut canvas: Canvas<'_>) {
+        let tone = if caption.tone == Tone::Bad { Tone::Bad } else { Tone::Plain };
+        // Leave out the last sentences if there is no room for them.
+        let mut text = &*caption.text;
+        while wrap(text, canvas.width() - 2).len() > canvas.height()
+            && let Some(end) = text.rfind(". ")
+        {
+            text = &text[..=end];
+        }
+        let mut lines = wrap(text, canvas.width());
         // If the caption needs more lines than we have, join the rest into the last line and truncate that.
         let rest = lines.split_off(lines.len().min(canvas.height()) - 1).join(" ");
         lines.push(fit(&rest, width(&rest).min(canvas.width()), false));
@@ -107,14 +163,13 @@ impl<'a> Picture<'a> {
         }
     }
 
-    /// Returns where to draw the cursor, which is to the left of the selected card.
-    fn cursor(&self) -> Option<Rect> {
-        let card = self.geometry.cards[self.nodes.iter().position(|(slot, _)| slot.0 == self.model.cursor)?];
-        Some(Rect::new(card.x.saturating_sub(2).max(self.bounds.x), card.y, 1, 1))
-    }
-
     fn card_of(&self, id: NodeId) -> Option<usize> {
         self.nodes.iter().position(|(_, node)| node.id == Some(id))
+    }
+
+    /// Returns true if the lanes of a repair join these two cards, in place of a link.
+    fn has_lanes(&self, one: usize, other: usize) -> bool {
+        self.repair.is_some_and(|(_, cards)| cards.contains(&one) && cards.contains(&other))
     }
 
     /// Returns the first tear on the way from one card to another.
@@ -129,8 +184,7 @@ impl<'a> Picture<'a> {
 
 /// Arranges the nodes by their sides of a partition. Falls back to a ring if there is no partition or no room for one.
 fn lay_out(nodes: &[(Slot, &Node)], partition_layout: &Sides, bounds: Rect) -> Option<(Vec<Vec<usize>>, Geometry)> {
-    // Card sizes assume a two-letter name, so this is the extra width that the longest name needs.
-    let name_cells = (nodes.iter().map(|(_, node)| width(&node.name)).max()?.clamp(2, NAME_CELLS_MAX) - 2) as u16;
+    let name_cells = name_cells(nodes);
     let ring = Geometry::ring(bounds, nodes.len(), name_cells)?;
     let card_of = |id: &NodeId| nodes.iter().position(|(_, node)| node.id == Some(*id));
     let mut sides = Vec::from_iter(partition_layout.iter().map(|side| Vec::from_iter(side.iter().filter_map(card_of))));
@@ -138,6 +192,12 @@ fn lay_out(nodes: &[(Slot, &Node)], partition_layout: &Sides, bounds: Rect) -> O
     let is_partition = sides.len() > 1 && sides.iter().map(Vec::len).sum::<usize>() == nodes.len();
     let split = if is_partition { Geometry::split(bounds, &sides, name_cells) } else { None };
     Some(split.map_or((Vec::new(), ring), |geometry| (sides, geometry)))
+}
+
+/// Card sizes assume a two-letter name. Returns the extra width that the longest name needs.
+fn name_cells(nodes: &[(Slot, &Node)]) -> u16 {
+    let longest = nodes.iter().map(|(_, node)| width(&node.name)).max().unwrap_or_default();
+    (longest.clamp(2, NAME_CELLS_MAX) - 2) as u16
 }
 
 /// Returns the position of a card that is sliding from `from` to `to`, easing in and out.

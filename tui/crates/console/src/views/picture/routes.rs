@@ -15,6 +15,7 @@ const BEND: u32 = 12;
 const BESIDE_CARD: u32 = 5;
 const BESIDE_LINK: u32 = 2;
 const ON_LINK: u32 = 20;
+const ON_TEXT: u32 = 200;
 
 /// The four directions, in the same order as the bits that select a link's glyph.
 pub(super) const DIRECTIONS: [(i32, i32); 4] = [(1, 0), (0, 1), (-1, 0), (0, -1)];
@@ -85,6 +86,9 @@ impl Grid {
                     grid.costs[cell_index] = None;
                 }
             }
+        }
+        for cell in geometry.avoided.iter().flat_map(|text| text.positions()) {
+            grid.raise(cell, ON_TEXT);
         }
         grid
     }

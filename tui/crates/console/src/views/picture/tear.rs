@@ -32,8 +32,8 @@ pub(super) fn draw_sides(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
             (Tone::Bad, "NO QUORUM", "cannot commit")
         };
         let mut region = canvas.region(*area);
-        region.fill(skin.tint(tone, 9));
-        region.row(0).fill(skin.tint(tone, 19));
+        region.fill(skin.wash(tone, 9));
+        region.row(0).fill(skin.wash(tone, 19));
         let count = format!("{} of {}", share.have, share.of);
         // Leave room for the tear, which overlaps the edge of the side.
         let max_width = region.width().saturating_sub(name.len() + 5);

@@ -44,9 +44,14 @@ pub(super) struct Wires<'a> {
 }
 
 /// Returns the index in [`DIRECTIONS`] of the step from one cell to its neighbour.
-pub(super) fn direction(from: Position, to: Position) -> usize {
+fn direction(from: Position, to: Position) -> usize {
     let step = (i32::from(to.x) - i32::from(from.x), i32::from(to.y) - i32::from(from.y));
     DIRECTIONS.iter().position(|direction| *direction == step).unwrap_or_default()
+}
+
+/// Returns the arrowhead that points onwards from a cell of a route.
+pub(super) fn arrowhead(glyphs: &Glyphs, route: &[Position], index: usize) -> &'static str {
+    [glyphs.right, glyphs.below, glyphs.left, glyphs.up][direction(route[index], route[index + 1])]
 }
 
 impl<'a> Wires<'a> {
@@ -79,7 +84,8 @@ impl<'a> Wires<'a> {
         let with_spaces = Rect { x: rect.x.saturating_sub(1), width: rect.width + 2, ..rect };
         let is_apart =
             |other: &Rect| !other.intersects(if rect.width > 1 && other.width > 1 { with_spaces } else { rect });
-        self.geometry.is_free(rect) && self.texts.iter().all(|(other, _)| is_apart(other))
+        let touches_card = rect.width > 1 && self.geometry.touches_card(rect);
+        self.geometry.is_free(rect) && !touches_card && self.texts.iter().all(|(other, _)| is_apart(other))
     }
 
     /// Writes a text on a route, as close as possible to index `head`, and returns its area. `text` is called with the
@@ -106,6 +112,15 @@ impl<'a> Wires<'a> {
         let mut near = candidates().take_while(|(index, _)| index.abs_diff(head) <= DETOUR_MAX);
         let (index, rect) = near.find(|(_, rect)| covers_only_its_link(rect)).or_else(|| candidates().next())?;
         self.write(rect, text(index));
+        Some(rect)
+    }
+
+    /// Writes an arrowhead on a route, as close as possible to index `head`, and returns its area.
+    pub(super) fn arrow(&mut self, route: &[Position], head: usize, style: Style) -> Option<Rect> {
+        let index =
+            nearest(route, head).find(|index| self.is_free(Rect::new(route[*index].x, route[*index].y, 1, 1)))?;
+        let rect = Rect::new(route[index].x, route[index].y, 1, 1);
+        self.write(rect, Span::styled(arrowhead(self.glyphs, route, index), style));
         Some(rect)
     }
 
