@@ -55,11 +55,11 @@ fn observations_are_listed_once_and_in_causal_order() {
     assert_eq!(
         events(&console),
         [
-            "n2 starts an election for T7: 3 pre-votes",
-            "n1 votes for n2 in T7",
-            "n3 votes for n2 in T7",
-            "n4 declines to vote for n2 in T7: the candidate's log is behind",
-            "n2 becomes leader of T7: 3 votes",
+            "n2 starts an election for term 7: 3 pre-votes",
+            "n1 votes for n2 in term 7",
+            "n3 votes for n2 in term 7",
+            "n4 declines to vote for n2 in term 7: the candidate's log is behind",
+            "n2 becomes leader of term 7: 3 votes",
             "n2 commits 1840..1841; job 312 completed",
         ]
     );
@@ -74,7 +74,7 @@ fn commits_of_a_follower_are_not_listed() {
     assert_eq!(
         events(&console),
         ["n2 commits entries up to 1844"],
-        "the last status of n2 is still that of the leader of T7"
+        "the last status of n2 is still that of the leader of term 7"
     );
 }
 
@@ -227,7 +227,11 @@ fn checks_find_two_leaders_a_lower_commit_and_different_entries() {
     console.status(forked);
     assert_eq!(
         console.model.live.checks.broken,
-        ["T7: both n2 and n3 lead", "n1: commit fell from 1841 to 1700", "entry 1838: T6 committed on n1, T9 on n4",]
+        [
+            "both n2 and n3 lead term 7",
+            "n1: commit fell from 1841 to 1700",
+            "entry 1838: term 6 committed on n1, term 9 on n4",
+        ]
     );
 }
 

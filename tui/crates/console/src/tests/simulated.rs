@@ -166,7 +166,7 @@ fn a_step_adds_one_line_to_the_list() {
     console.type_keys("]]");
     assert_eq!(
         lines(&console).last().unwrap(),
-        "n1 checks if it could win an election (pre-vote for T1): no leader heard for 420 ms"
+        "n1 checks if it could win an election (pre-vote for term 1): no leader heard for 420 ms"
     );
     let before = lines(&console).len();
     console.model.focus = crate::model::view::Pane::Events;
@@ -175,7 +175,7 @@ fn a_step_adds_one_line_to_the_list() {
         console.type_keys("]");
         assert_eq!(lines(&console).len(), before + more, "{:?}", lines(&console));
     }
-    assert_eq!(lines(&console).last().unwrap(), "n4 would vote for n1 in T1");
+    assert_eq!(lines(&console).last().unwrap(), "n4 would vote for n1 in term 1");
 }
 
 #[test]
@@ -186,9 +186,9 @@ fn until_stops_at_the_next_event_of_its_kind() {
         (times(&console).0, lines(&console).last().unwrap().clone(), leader(&console))
     };
     let (at, line, leads) = to("election");
-    assert_eq!((at, line.as_str(), leads), (1, "n1 starts an election for T1: 5 pre-votes", None));
+    assert_eq!((at, line.as_str(), leads), (1, "n1 starts an election for term 1: 5 pre-votes", None));
     let (at, line, leads) = to("leader");
-    assert_eq!((at, line.as_str()), (2, "n1 becomes leader of T1: 3 votes"));
+    assert_eq!((at, line.as_str()), (2, "n1 becomes leader of term 1: 3 votes"));
     assert_eq!(leads, Some(1), "the status matches the observation");
     let (at, _, leads) = to("commit");
     assert_eq!((at, leads), (3, Some(1)));
@@ -245,7 +245,7 @@ fn a_played_simulation_follows_the_clock_to_its_end() {
 fn a_violation_is_shown_with_the_command_that_repeats_it() {
     let mut console = open(LOST);
     console.type_keys(":until violation\n");
-    assert_eq!(console.model.shown().checks.broken, ["T1: both n1 and n2 lead"], "the console detects it, too");
+    assert_eq!(console.model.shown().checks.broken, ["both n1 and n2 lead term 1"], "the console detects it, too");
     console.type_keys("L");
     assert_eq!(toast(&console), (Tone::Bad, "BROKEN: run 2s: two leaders in T1: n1 and n2"));
     let lines = lines(&console);

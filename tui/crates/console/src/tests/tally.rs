@@ -37,6 +37,29 @@ fn a_lost_job_and_a_second_completion_each_turn_the_tally_red() {
 }
 
 #[test]
+fn the_tally_adds_up_at_every_width() {
+    let mut console = TestConsole::healthy();
+    console.tell(Body::Tally(Tally { acknowledged: 268, completed: 255, ended_otherwise: 4, ..CLEAN }));
+    console.keys("v");
+    for width in 60..130 {
+        let screen = console.draw(width, 24);
+        let line = screen.lines().find(|line| line.contains("0 lost")).unwrap();
+        let numbers = Vec::from_iter(line.split(' ').filter_map(|word| word.parse::<u64>().ok()));
+        assert!(matches!(numbers[..], [0, 0] | [268, 0, 0] | [268, 255, 4, 9, 0, 0]), "{line}");
+    }
+}
+
+#[test]
+fn a_toast_leaves_the_time_axis_and_the_help_key_in_sight() {
+    let mut console = TestConsole::healthy();
+    console.model.notify(Tone::Good, "x".repeat(70));
+    for (width, height) in [(60, 24), (80, 24), (120, 40)] {
+        let screen = console.draw(width, height);
+        assert!(["xxx", " now ", "? help"].iter().all(|words| screen.contains(words)), "{screen}");
+    }
+}
+
+#[test]
 fn without_a_quorum_the_tally_cannot_tell_but_a_loss_stays_red() {
     let unknown = "so far: 431 acknowledged  cannot tell without a quorum";
     let mut console = TestConsole::healthy();

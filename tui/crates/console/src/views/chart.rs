@@ -16,14 +16,17 @@ use raftdeck_cluster::{
     },
 };
 use raftdeck_shared::{
-    ids::{NodeId, Term},
+    ids::NodeId,
     wire::{self, Role, VoteRefusal, observation::What},
 };
 use raftdeck_text::{cells::width, tone::Tone};
 
 use super::{
     node_state::mark,
-    widgets::canvas::{Canvas, Line},
+    widgets::{
+        canvas::{Canvas, Line},
+        phrase::sentence,
+    },
 };
 use crate::{model::Model, style::text::fit};
 
@@ -81,7 +84,8 @@ impl<'a> Chart<'a> {
         };
         let nodes = self.nodes.iter().map(|node| {
             let (mark, tone) = mark(model, overview, node).unwrap_or(("", Tone::Title));
-            let term = node.last_status().map_or(String::new(), |s| Term(s.term).to_string());
+            let term = node.last_status().map_or(String::new(), |status| format!("term {}", status.term));
+            let term = if term.len() + 5 <= self.lane_width { term } else { String::new() };
             skin.span(
                 tone,
                 centred(&format!(
@@ -105,31 +109,39 @@ impl<'a> Chart<'a> {
 
     /// Returns the short text and the tone that describe an observation.
     fn label(&self, o: &wire::Observation) -> (String, Tone) {
-        let term = Term(o.term);
+        let term = format!("term {}", o.term);
         let Some(what) = &o.what else { return (String::new(), Tone::Plain) };
         match what {
             What::VoteCast(vote) => {
-                let kind = if vote.pre { "pre-vote" } else { "vote" };
+                let kind = if vote.pre { "PreVote" } else { "RequestVote" };
                 match vote.refusal() {
                     VoteRefusal::None => (format!("{kind}: yes"), Tone::Good),
                     _ => (format!("{kind}: no"), Tone::Warn),
                 }
             }
-            What::Appended(new) if new.last > new.first => (format!("{}..{}", new.first, new.last), Tone::Plain),
-            What::Appended(new) => (format!("append {}", new.first), Tone::Plain),
+            What::Appended(new) => {
+                let entries = match new.last - new.first {
+                    0 => format!("entry {}", new.first),
+                    _ => format!("entries {} to {}", new.first, new.last),
+                };
+                (
+                    if o.message_id == 0 { format!("stores {entries}") } else { format!("AppendEntries: {entries}") },
+                    Tone::Plain,
+                )
+            }
             What::Committed(committed) => match acks(o) {
-                [] => (format!("commit {}", committed.index), Tone::Plain),
+                [] => (format!("commits entry {}", committed.index), Tone::Plain),
                 on_disk => {
                     let disks = self.voters.count(|voter| on_disk.contains(&voter.0));
-                    (format!("commit {}: {} of {}", committed.index, disks.have, disks.of), Tone::Good)
+                    (format!("commits entry {}: {} of {}", committed.index, disks.have, disks.of), Tone::Good)
                 }
             },
             What::RoleChanged(new) => match (new.role(), new.cause.as_ref().map_or(0, |cause| cause.votes)) {
-                (Role::Leader, 0) => (format!("LEADER {term}"), Tone::Good),
-                (Role::Leader, votes) => (format!("LEADER {term}: {votes} votes"), Tone::Good),
-                (Role::Candidate, _) => (format!("candidate {term}"), Tone::Warn),
-                (Role::PreCandidate, _) => ("pre-vote?".into(), Tone::Warn),
-                (Role::Follower | Role::Unspecified, _) => (format!("follower {term}"), Tone::Plain),
+                (Role::Leader, 0) => (format!("leads {term}"), Tone::Good),
+                (Role::Leader, votes) => (format!("leads {term}: {votes} votes"), Tone::Good),
+                (Role::Candidate, _) => (format!("candidate in {term}"), Tone::Warn),
+                (Role::PreCandidate, _) => ("asks for pre-votes".into(), Tone::Warn),
+                (Role::Follower | Role::Unspecified, _) => (format!("follower in {term}"), Tone::Plain),
             },
             // No other observation has a row in an election.
             _ => (String::new(), Tone::Plain),
@@ -160,7 +172,7 @@ impl<'a> Chart<'a> {
             canvas.text_at(to, 0, tone, glyphs.marked);
             let end = TIMESTAMP_CELLS + self.lane_width * self.nodes.len();
             if to + 2 + width(&text) <= end {
-                canvas.text_at(to + 2, 0, tone, &text);
+                canvas.overlay(to + 2, 0, sentence(&model.skin, tone, &text));
             } else {
                 let text = fit(&text, width(&text).min(to - TIMESTAMP_CELLS - 1), false);
                 canvas.text_at(to - width(&text) - 1, 0, tone, &text);
@@ -173,12 +185,9 @@ impl<'a> Chart<'a> {
         canvas.text_at(from, 0, Tone::Plain, glyphs.live);
         let head = if to > from { glyphs.right } else { glyphs.left };
         canvas.text_at(to, 0, tone, head);
-        // In a narrow lane, keep the end of `vote: yes` or `append 7`.
-        let is_too_long = width(&text) + 1 > shaft_width;
-        let text = match [": ", "append "].iter().find_map(|separator| text.split_once(separator)) {
-            Some((_, end)) if is_too_long => end,
-            _ => &text,
-        };
+        // In a narrow lane, keep the end of `RequestVote: yes` or `AppendEntries: entry 7`.
+        let shorter = text.split_once(": ").map(|(_, end)| end).into_iter().chain(text.rsplit(' ').next());
+        let text = std::iter::once(&*text).chain(shorter).find(|text| width(text) < shaft_width).unwrap_or(&text);
         let text = match width(text) {
             text_width if text_width + 2 <= shaft_width => format!(" {text} "),
             text_width if text_width <= shaft_width => text.to_owned(),
@@ -192,6 +201,7 @@ impl<'a> Chart<'a> {
         let glyphs = &model.skin.glyphs;
         let mut from: Vec<usize> =
             on_disk.iter().filter_map(|node| self.lane_of(NodeId(*node))).map(|lane| self.lane_column(lane)).collect();
+        let word = if self.lane_width > 11 { " success " } else { " yes " };
         // Draw the farthest nodes first, because their arrows cross the lanes of nearer nodes.
         from.sort_by_key(|from| std::cmp::Reverse(from.abs_diff(to)));
         for from in from {
@@ -200,10 +210,10 @@ impl<'a> Chart<'a> {
             canvas.text_at(left, 0, Tone::Dim, &glyphs.shaft.repeat(shaft_width));
             canvas.text_at(from, 0, Tone::Good, glyphs.live);
             if from < to {
-                canvas.text_at(from + self.lane_width / 2 - 2, 0, Tone::Good, " ack ");
+                canvas.text_at(from + self.lane_width / 2 - word.len() / 2, 0, Tone::Good, word);
                 canvas.text_at(to - 1, 0, Tone::Good, glyphs.right);
             } else if from > to {
-                canvas.text_at(from - self.lane_width / 2 - 2, 0, Tone::Good, " ack ");
+                canvas.text_at(from - self.lane_width / 2 - word.len() / 2, 0, Tone::Good, word);
                 canvas.text_at(to + 1, 0, Tone::Good, glyphs.left);
             }
         }

@@ -23,7 +23,7 @@ use crate::{
 const WIDTHS: (usize, usize) = (11, 6);
 
 /// The width reserved to the right of the voters' columns, for a candidate's vote count and last log entry.
-const RESULT_CELLS: usize = 28;
+const RESULT_CELLS: usize = 30;
 
 /// Minimum height of the chart, including its header.
 const CHART_MIN: usize = 4;
@@ -77,7 +77,8 @@ fn title(model: &Model, overview: &Overview, election: &Election, is_newest: boo
         false => ("Votes for", format!(" each voter has one vote per term; a candidate needs {needed}")),
     };
     let mut first = Line::from(vec![
-        skin.span(Tone::Title, format!(" {what} {}", election.term)),
+        skin.span(Tone::Title, format!(" {what} ")),
+        skin.span(Tone::Term(election.term.0), format!("term {}", election.term.0)),
         skin.span(Tone::Dim, format!("  {}", super::events::time_of(model, election.at_ms))),
     ]);
     if let Some((leader, _)) = election.won {
@@ -125,7 +126,12 @@ fn table(model: &Model, overview: &Overview, election: &Election, width: usize) 
         let tone = if share.is_majority() { Tone::Good } else { Tone::Plain };
         row.push(skin.span(tone, format!("{:>8}", format!("{} of {}", share.have, share.of))));
         let log = world.leadership.logs.get(&(election.term, *candidate));
-        row.push(Span::raw(log.map_or(String::new(), |(term, last)| format!("  entry {last} of {term}"))));
+        if let Some((term, last)) = log {
+            row.extend([
+                Span::raw(format!("  entry {last}, ")),
+                skin.span(Tone::Term(term.0), format!("term {}", term.0)),
+            ]);
+        }
         lines.push(row.into());
     }
     // A vote that was granted after the winner already had its majority is shown in brackets, which we explain.

@@ -15,6 +15,7 @@ mod details;
 mod dialogs;
 mod election;
 mod events;
+mod jobs;
 mod lesson;
 mod links;
 mod list;
@@ -49,10 +50,7 @@ use self::{
     panes::Panes,
     widgets::canvas::Canvas,
 };
-use crate::model::{
-    COLUMNS_MIN, Dialog, Drawn, Model, ROWS_MIN, is_too_small,
-    view::{Pane, View},
-};
+use crate::model::{COLUMNS_MIN, Dialog, Drawn, Model, ROWS_MIN, is_too_small, view::View};
 
 /// A commit or disk write that takes longer than this counts as slow. The heartbeat interval is shorter than this.
 const SLOW_US: u64 = 100_000;
@@ -82,13 +80,6 @@ fn draw_screen(model: &Model, mut canvas: Canvas<'_>) {
     let findings = if model.is_teaching() { None } else { Some(verdict::findings(model)) };
     header::draw(model, &overview, findings.as_deref(), canvas.region(top));
     let with_tabs = tabs.union(body);
-    // The overview's graph shows the demo's job counts (the tally) in its title, so they need no row of their own.
-    let has_graph = model.is_overview() && !model.zoom && model.focus == Pane::Nodes;
-    let tally = if has_graph { None } else { model.tally.as_ref() };
-    let [body, tally_row] = split_rows(body, [FILL, Length(tally.is_some().into())]);
-    if let Some(tally) = tally {
-        canvas.region(tally_row).overlay_right(2, 0, tally::line(model, tally, usize::from(area.width) - 4));
-    }
     let [view, lesson] = split_rows(body, [FILL, Length(lesson::height(model, body.width))]);
     // The view shares its lower border with the lesson pane.
     let panes = Rect { height: (view.height + 1).min(body.height), ..view };
@@ -100,6 +91,14 @@ fn draw_screen(model: &Model, mut canvas: Canvas<'_>) {
         view => draw_other_view(view, model, &overview, canvas.region(panes)),
     }
     lesson::draw(model, canvas.region(lesson));
+    // The overview's graph has the demo's job counts (the tally) in its title. Elsewhere they are in the lower border.
+    let graph_top = canvas.drawn.graph_top;
+    if let Some(tally) = model.tally.as_ref().filter(|_| graph_top.is_none()) {
+        let mut line = tally::line(model, tally, usize::from(area.width) - 6);
+        line.spans.insert(0, " ".into());
+        line.push_span(" ");
+        canvas.region(body).overlay_right(2, usize::from(body.height) - 1, line);
+    }
     // During playback, draw the timeline on the panes' lower border, so that pausing does not move the panes. The
     // overview needs none, because its graph has a time axis.
     if model.playback.is_some() && model.lesson.is_none() && !model.is_overview() {
@@ -118,8 +117,10 @@ fn draw_screen(model: &Model, mut canvas: Canvas<'_>) {
         Some(Dialog::Leaving(_)) => leaving::draw(model, canvas.region(body)),
         Some(Dialog::Filter(_)) | None => {}
     }
-    // The toast (a short-lived message) covers the panes' lower border, where there is nothing to read.
-    footer::toast(model, canvas.region(panes));
+    // The toast (a short-lived message) covers a lower border, where there is nothing to read. That of the graph is its
+    // time axis, so the toast goes above the graph.
+    let above_graph = graph_top.filter(|top| *top > panes.y).map(|top| Rect { height: top - panes.y, ..panes });
+    footer::toast(model, canvas.region(above_graph.unwrap_or(panes)));
 }
 
 const FILL: Constraint = Constraint::Fill(1);

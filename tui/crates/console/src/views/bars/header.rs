@@ -4,6 +4,7 @@
 //! Each [`Item`] has a weight. If the header is too narrow, the heaviest items are dropped first.
 
 use raftdeck_admin::users::rows::role_list;
+use raftdeck_cluster::world::log::replication::difference;
 use raftdeck_cluster::{
     diagnosis::Finding,
     world::{node::Node, overview::Overview, work::queues::waiting},
@@ -171,9 +172,21 @@ fn quorum(model: &Model, overview: &Overview) -> Vec<Item> {
     if model.shown().live() == 0 {
         return Vec::new();
     }
+    // The first election waits for all members, and there is no quorum to lose until then.
+    if overview.term.0 == 0 {
+        let up = overview.network.voters.count(|voter| overview.up(voter)).have.max(model.shown().live());
+        let of = of.max(model.shown().members());
+        let verb = if of == 1 { "is" } else { "are" };
+        return vec![item(Side::Left, 2, format!("{up} of {} {verb} up", values::count(of, "node")))];
+    }
+    let world = model.shown();
+    let conflicts =
+        |node: &&Node| node.live() && difference(world, overview, node).is_some_and(|own| own.conflicting > 0);
+    let to_repair = if world.repair().is_some() { world.nodes.iter().filter(conflicts).count().max(1) } else { 0 };
     let (tone, margin) = if !overview.network.has_quorum() {
-        // Before the first election, there was no quorum to lose.
-        (if overview.term.0 == 0 { Tone::Plain } else { Tone::Bad }, format!(", needs {needed}"))
+        (Tone::Bad, format!(", needs {needed}"))
+    } else if to_repair > 0 {
+        (Tone::Plain, format!(", {} to repair", values::count(to_repair, "log")))
     } else if overview.network.has_spare_vote() {
         // With partial cuts, the leader may have no vote to spare although another node could take over.
         (Tone::Plain, if have > needed { format!(", can lose {}", have - needed) } else { String::new() })

@@ -55,10 +55,15 @@ pub(crate) fn draw_bar(model: &Model, mut canvas: Canvas<'_>) {
         canvas.hit(0, start..line.width(), Hit::Action(section.tabs[0].action()));
     }
     canvas.fill(model.skin.surface(Surface::Bar));
-    // Add the help and quit keys from the right edge, as long as they do not overlap the sections.
+    // Add the help and quit keys from the right edge. If they would overlap the sections, the quit key goes first.
     let mut end = canvas.width();
-    for key in main_keys::list(model).into_iter().rev().filter(main_keys::MainKey::is_in_bar) {
-        let hint = key_hint(&model.skin, &key.label, key.word.unwrap_or_default());
+    let mut keys = Vec::from_iter(main_keys::list(model).into_iter().filter(main_keys::MainKey::is_in_bar));
+    let hint_of = |key: &main_keys::MainKey| key_hint(&model.skin, &key.label, key.word.unwrap_or_default());
+    if line.width() + keys.iter().map(|key| hint_of(key).width() + 2).sum::<usize>() > end + 1 {
+        keys.retain(|key| key.word == Some("help"));
+    }
+    for key in keys.iter().rev() {
+        let hint = hint_of(key);
         let Some(start) = end.checked_sub(hint.width() + 1).filter(|start| *start >= line.width()) else { break };
         if let Ok(key) = Key::parse(&key.label) {
             canvas.hit(0, start..end - 1, Hit::Key(key.event()));

@@ -8,8 +8,8 @@ use crate::{
     views::widgets::canvas::{Line, Span},
 };
 
-/// Returns as much of the tally as fits in `max_width` cells. The "lost" and "completed twice" counts are never
-/// dropped.
+/// Returns as much of the tally as fits in `max_width` cells. The parts of the total are shown together or not at all,
+/// so that they add up. The "lost" and "completed twice" counts are never dropped.
 pub(crate) fn line(model: &Model, tally: &Tally, max_width: usize) -> Line<'static> {
     let skin = &model.skin;
     // The cluster guarantees that these counts stay at zero, so each gets a tick or a cross.
@@ -27,25 +27,22 @@ pub(crate) fn line(model: &Model, tally: &Tally, max_width: usize) -> Line<'stat
     } else {
         skin.span(Tone::Warn, "cannot tell without a quorum").into()
     };
-    let mut counts = vec![(tally.acknowledged, "acknowledged"), (tally.completed, "completed")];
-    if tally.ended_otherwise > 0 {
-        counts.push((tally.ended_otherwise, "failed or cancelled"));
-    }
-    counts.push((tally.open(), "in progress"));
-
-    let mut line = Line::default();
-    for (count, what) in counts {
-        let opening = skin.span(Tone::Dim, if line.spans.is_empty() { "so far: " } else { "" });
-        let part = Line::from(vec![
-            opening,
-            skin.span(Tone::Title, count.to_string()),
-            skin.span(Tone::Dim, format!(" {what}  ")),
-        ]);
-        if line.width() + part.width() + guarantees.width() > max_width {
-            break;
+    let counts = [tally.acknowledged, tally.completed, tally.ended_otherwise, tally.open()];
+    let wordings: [(&str, &[&str]); 4] = [
+        ("so far: ", &["acknowledged", "completed", "failed or cancelled", "in progress"]),
+        ("so far: ", &["acknowledged", "completed", "failed", "in progress"]),
+        ("", &["jobs:", "done", "failed", "open"]),
+        ("so far: ", &["acknowledged"]),
+    ];
+    let with_counts = |(opening, words): (&'static str, &[&str])| {
+        let mut line = Line::from(skin.span(Tone::Dim, opening));
+        for (count, word) in counts.iter().zip(words).filter(|(count, word)| **count > 0 || !word.starts_with("failed"))
+        {
+            let gap = if word.ends_with(':') { " " } else { "  " };
+            line.extend([skin.span(Tone::Title, count.to_string()), skin.span(Tone::Dim, format!(" {word}{gap}"))]);
         }
-        line.extend(part.spans);
-    }
-    line.extend(guarantees.spans);
-    line
+        line.extend(guarantees.spans.clone());
+        line
+    };
+    wordings.into_iter().map(with_counts).find(|line| line.width() <= max_width).unwrap_or(guarantees)
 }

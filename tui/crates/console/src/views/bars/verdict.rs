@@ -4,7 +4,7 @@
 
 use raftdeck_cluster::{
     diagnosis::{Finding, Kind},
-    world::overview::Overview,
+    world::{log::replication::difference, overview::Overview},
 };
 use raftdeck_text::{tone::Tone, values};
 
@@ -76,14 +76,22 @@ pub(crate) fn verdict(model: &Model, overview: &Overview, findings: &[Finding]) 
     }
 }
 
-/// Names the problem that is visible in the picture, if any: a partition, a missing leader, or nodes that are down.
+/// Names the problem that is visible in the picture, if any: a partition, a missing leader, nodes that are down, or
+/// a log that is being repaired.
 fn picture_verdict(model: &Model, overview: &Overview) -> Option<(Tone, String)> {
     let world = model.shown();
     let down = Vec::from_iter(world.nodes.iter().filter(|node| world.is_down(overview, node)));
     match &down[..] {
         _ if !world.partition_layout.sides.is_empty() => Some((Tone::Bad, "Partition".into())),
         _ if overview.leader.is_none() => Some((Tone::Warn, "No leader".into())),
-        [] => None,
+        [] => {
+            let repair = world.repair()?;
+            let follower = world.by_id(repair.follower())?;
+            let has_conflict = difference(world, overview, follower).is_some_and(|own| own.conflicting > 0);
+            let name = world.short_name(&follower.name, NAME_CELLS_MAX);
+            let only_lags = repair.is_catching_up() && !has_conflict;
+            Some((Tone::Warn, if only_lags { format!("{name} catches up") } else { "Logs differ".into() }))
+        }
         [node] => Some((Tone::Bad, format!("{} is down", world.short_name(&node.name, NAME_CELLS_MAX)))),
         all => Some((Tone::Bad, format!("{} nodes down", all.len()))),
     }

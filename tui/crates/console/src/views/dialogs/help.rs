@@ -87,7 +87,7 @@ fn keys(model: &Model) -> Vec<MainKey> {
 fn legend(model: &Model) -> Vec<(String, &'static str)> {
     let glyphs = &model.skin.glyphs;
     let leader_and_down = (format!("{} {}", glyphs.leader, glyphs.down), "the leader; a node that is down");
-    let term = ("T7".to_owned(), "term 7: each election begins a new term");
+    let term = ("term".to_owned(), "each election begins a new term");
     let stale = ("stale".to_owned(), "a leader of an old term, or one without a majority");
     match model.tab() {
         Tab::View(View::Cluster) if !matches!(model.focus, Pane::Logs | Pane::Links) => vec![
