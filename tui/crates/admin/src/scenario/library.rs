@@ -12,13 +12,14 @@ mod embedded {
 }
 
 /// The introductory lessons, in order.
-const COURSE: [&str; 8] = [
+const COURSE: [&str; 9] = [
     "first-election",
     "how-an-entry-is-committed",
     "leader-dies",
     "split-vote",
     "split-brain",
     "no-quorum",
+    "log-repair",
     "log-decides",
     "catching-up",
 ];
