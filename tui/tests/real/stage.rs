@@ -241,29 +241,40 @@ fn x_differs_on_the_sides_of_a_cut_until_it_heals() {
     ));
     let stage = Stage::stopped(terminal, 3);
     let cards_with = |screen: &str, value: &str| {
-        let cards = screen.lines().take_while(|row| !row.contains("─ Logs"));
-        cards.filter(|row| !row.contains("Write")).map(|row| row.matches(&format!(" {value} ")).count()).sum::<usize>()
+        let cards =
+            screen.lines().skip_while(|row| !row.contains("─ Cluster")).take_while(|row| !row.contains("─ Logs"));
+        let cards = cards.filter(|row| row.contains("timer") || row.contains(" of "));
+        cards.map(|row| row.replace("write x=", "").matches(&format!(" {value} ")).count()).sum::<usize>()
     };
+    // The state of a call is in the row below its name.
+    let has_call = |screen: &str, name: &str, state: &str| {
+        let rows = Vec::from_iter(screen.lines().skip(2).take(2));
+        let column = rows[0].rfind(&format!("  {name}")).map(|start| rows[0][..start].chars().count() + 2);
+        column.is_some_and(|column| String::from_iter(rows[1].chars().skip(column)).starts_with(state))
+    };
+    let step_to_call = |name: String, state: &str| stage.step_until(&name, |screen| has_call(screen, &name, state));
     let (old, follower) = stage.leader_and_follower();
     stage.on(&follower, "w");
-    stage.step_until("x=1 on all cards", |screen| screen.contains(": committed.") && cards_with(screen, "x=1") == 3);
+    stage.step_until("x=1 on all cards", |screen| screen.contains("✓ done") && cards_with(screen, "x=1") == 3);
     stage.on(&follower, "a");
-    stage.step_to(&format!("{follower} has x=1 locally. Linearizable read: x=1."));
+    step_to_call(format!("read at {follower}"), "✓ x=1");
 
     stage.on(&old, "x");
     stage.shows(&format!("{old} stale leader"));
     stage.on(&old, "w");
-    stage.shows(&format!("Write x=2 to {old}: waiting for a majority."));
+    step_to_call(format!("write x=2 at {old}"), "○ waiting for a majority");
     let (new, _) = stage.leader_and_follower();
     stage.on(&new, "w");
-    stage.step_to(&format!("Write x=3 to {new}: committed."));
+    step_to_call(format!("write x=3 at {new}"), "✓ done");
     stage.on(&new, "a");
-    let screen = stage.step_to(&format!("{new} has x=3 locally. Linearizable read: x=3."));
+    let screen = step_to_call(format!("read at {new}"), "✓ x=3");
     assert!(screen.contains(&format!("{old} stale leader")), "{screen}");
     stage.on(&old, "a");
-    stage.step_to(&format!("{old} has x=1 locally. Linearizable read: refused, no leader with a majority."));
+    step_to_call(format!("local read at {old}"), "! x=1, stale");
+    step_to_call(format!("read at {old}"), "✗ refused");
 
     stage.terminal.keys(&["H"]);
+    stage.step_to(&format!("The check passes: {old} overwrites its log"));
     stage.step_until("x=3 on all cards", |screen| cards_with(screen, "x=3") == 3);
     stage.terminal.keys(&["q"]);
     assert!(stage.shows("ended 0").contains(&format!("You injected 1 fault:\n  cut {old}")));
