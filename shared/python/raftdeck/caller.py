@@ -11,7 +11,6 @@ import asyncio
 import copy
 import math
 import threading
-import time
 from collections.abc import Iterable
 from contextlib import closing
 from pathlib import Path
@@ -21,7 +20,7 @@ from google.protobuf.message import Message
 from grpc import StatusCode as Code
 from typing_extensions import Self
 
-from . import credentials, groups, keys_pb2, redirects
+from . import clock, credentials, groups, keys_pb2, redirects
 from . import jobs_pb2 as wire
 from .errors import Error, NotDone, Refused, Unknown
 from .forks import PerProcess
@@ -173,7 +172,7 @@ class Caller:
         timeout = self._timeout if timeout is None else timeout
         if isinstance(request, BULK_REQUESTS) or wait_of(request):
             return await run_async(perform(self, request, timeout))
-        deadline = time.monotonic() + timeout
+        deadline = clock.monotonic() + timeout
         caller = self._redirected()
         turns = caller._transport.get().of_loop().turns
         try:
@@ -194,7 +193,7 @@ class Caller:
         is_of_keys = _is_of_keys(request)
         # A lock renewal has a short deadline, and must still leave time to try a second node.
         first_timeout = min(ATTEMPT_MAX, time_left(deadline) / 3) if is_of_keys else ATTEMPT_MAX
-        started = time.monotonic()
+        started = clock.monotonic()
         maybe_done = False
         timeouts: dict[str, float] = {}
         unreachable: set[str] = set()
@@ -207,7 +206,7 @@ class Caller:
                 request.session.CopyFrom(session)
             guess = self._guess_for(request)
             address = guess.address
-            attempted_at = time.monotonic()
+            attempted_at = clock.monotonic()
             timeout = timeouts.get(address, first_timeout)
             try:
                 return (yield Step(self._send, self._send_async, (address, request, deadline, timeout)))
@@ -215,9 +214,9 @@ class Caller:
                 failed = error
             code, text, headers = failed.code, str(failed), failed.headers
             is_sent = not isinstance(failed, NotSent)
-            elapsed = time.monotonic() - started
+            elapsed = clock.monotonic() - started
             pause = PAUSE if elapsed < TIMEOUT / 2 else PAUSE_FULL
-            if failed.is_timeout or time.monotonic() - attempted_at >= 0.9 * timeout:
+            if failed.is_timeout or clock.monotonic() - attempted_at >= 0.9 * timeout:
                 timeouts[address] = min(2 * timeout, SLOW_ATTEMPT_MAX)
             elif not (is_sent or failed.is_of_connection):
                 unreachable.add(address)
@@ -319,7 +318,7 @@ def _turn_to_next(guess: Guess, address: str, attempted_at: float, failed: Faile
 def perform(caller: Caller, request: Any, timeout: float, give_up: GiveUp = AT_DEADLINE) -> Steps[Any]:
     """Finds the group and a session for a request, and executes it."""
     caller = caller._redirected()
-    deadline = time.monotonic() + timeout
+    deadline = clock.monotonic() + timeout
     if isinstance(request, BULK_REQUESTS):
         request = copy.deepcopy(request)
         request.progress = True  # Without progress messages, we could not tell a stalled node from a busy one.
@@ -356,7 +355,7 @@ def count_groups(caller: Caller, timeout: float, give_up: GiveUp = AT_DEADLINE) 
     caller = caller._redirected()
     if not caller._count:
         try:
-            reply = yield from caller._attempts(wire.OpenSessionRequest(), None, time.monotonic() + timeout, give_up)
+            reply = yield from caller._attempts(wire.OpenSessionRequest(), None, clock.monotonic() + timeout, give_up)
             caller._idle_sessions().append(wire.SessionCall(id=reply.session))
             caller._count = 1  # With several groups, the node would have refused this session.
         except Refused:

@@ -2,7 +2,6 @@
 
 import math
 import threading
-import time
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta, timezone
 from typing import Any
@@ -10,6 +9,7 @@ from typing import Any
 from grpc import StatusCode as Code
 from typing_extensions import Unpack
 
+from . import clock
 from . import jobs_pb2 as wire
 from .caller import Caller
 from .errors import NotDone, Refused, Unknown
@@ -79,7 +79,7 @@ class Client(Caller):
     @blocking
     def wait(self, job_id: int, timeout: float | None = None) -> Steps[wire.Job]:
         """Returns a job once it is completed, cancelled or discarded. Raises `TimeoutError` if that takes too long."""
-        deadline = time.monotonic() + (math.inf if timeout is None else timeout)
+        deadline = clock.monotonic() + (math.inf if timeout is None else timeout)
         while True:
             cause = None
             try:

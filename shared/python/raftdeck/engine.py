@@ -22,7 +22,7 @@ from functools import partial
 
 from grpc import StatusCode as Code
 
-from . import groups, leases
+from . import clock, groups, leases
 from . import jobs_pb2 as wire
 from .client import Client
 from .errors import Error, Refused
@@ -132,7 +132,7 @@ class Engine:
                 self._advance([lease], phase)
                 if only_once:
                     self._wake_recorder(lease.group)
-                    self._starts[lease.group][lease] = time.monotonic()
+                    self._starts[lease.group][lease] = clock.monotonic()
 
     def free_slot(self, lease: Lease) -> None:
         with self._lock:
@@ -159,7 +159,7 @@ class Engine:
 
     def flush(self, timeout: float = STOP_TIMEOUT) -> None:
         """Waits until the cluster has recorded the outcomes."""
-        deadline = time.monotonic() + timeout
+        deadline = clock.monotonic() + timeout
         with self._lock:
             for group, changed in list(self._has_outcomes.items()):
                 while self._outcomes[group] and time_left(deadline):
@@ -250,14 +250,14 @@ class Engine:
 
     def _claim(self, group: int, request: wire.ClaimRequest) -> tuple[list[Lease], int]:
         length = self._profile.lease
-        sent_at = time.monotonic()
+        sent_at = clock.monotonic()
         reply = self._of(group).call(request)
         claimed = [Lease(job, self._count, sent_at + length) for job in reply.jobs]
         with self._lock:
             if not claimed or self._closed.is_set():  # If we are closed, let the leases expire.
                 return [], reply.index
             self._advance(claimed, Phase.RESERVED)
-        if time.monotonic() - sent_at > length / 2:
+        if clock.monotonic() - sent_at > length / 2:
             leases.renew(self._client, claimed, length, length / 2)
         with self._lock:
             if group not in self._has_outcomes:
@@ -321,7 +321,7 @@ class Engine:
             with self._lock:
                 pending = dict(outcomes)
                 # Skip recent starts: if the job is short, its outcome makes the start record unnecessary.
-                started = [lease for lease, at in starts.items() if time.monotonic() - at >= delay]
+                started = [lease for lease, at in starts.items() if clock.monotonic() - at >= delay]
             with self._retried("settle jobs"):
                 for batch in leases.settle(self._client, pending):
                     with self._lock:
@@ -338,19 +338,19 @@ class Engine:
 
     def _renew_forever(self, group: int) -> None:
         length = self._profile.lease
-        renewed_at = time.monotonic()
+        renewed_at = clock.monotonic()
         while not self._closed.wait(time_left(renewed_at + length / 4)):
-            renewed_at = time.monotonic()
+            renewed_at = clock.monotonic()
             own = [lease for lease in self._leases() if lease.group == group and not lease.is_lost]
             leases.renew(self._client, own, length, length / 2)
 
     def _watch_deadlines(self) -> None:
         """Stops jobs whose leases could not be renewed in time, because another worker may now get them."""
         length = self._profile.lease
-        looked_at = time.monotonic()
+        looked_at = clock.monotonic()
         trusted_until = 0.0
         while not self._closed.wait(min(length / 20, 1)):
-            now = time.monotonic()
+            now = clock.monotonic()
             if self._keeper and now - looked_at > length / 4:
                 # A job held the GIL. Wait for the next renewal to show whether the keeper kept the leases alive.
                 trusted_until = now + length / 2
@@ -369,7 +369,7 @@ class Engine:
             self._keeper.tell(changed)
 
     def _start_keeper(self) -> None:
-        self._keeper_started_at = time.monotonic()
+        self._keeper_started_at = clock.monotonic()
         try:
             self._keeper = Keeper(self._client, self._profile.lease, self._profile.if_stuck)
             self._keeper.tell(self._held)
@@ -385,7 +385,7 @@ class Engine:
                 logger.warning("the process that keeps the leases has ended; it is started again")
                 self._keeper.close()
                 self._keeper = None
-            elif time.monotonic() - self._keeper_started_at > KEEPER_RESTART_AFTER and not self._stopping.is_set():
+            elif clock.monotonic() - self._keeper_started_at > KEEPER_RESTART_AFTER and not self._stopping.is_set():
                 self._start_keeper()
 
     # Registration and threads.
@@ -399,12 +399,12 @@ class Engine:
         shown: list[wire.Label] = []
         due = 0.0
         while not self._stopping.is_set():
-            if (labels := self._profile.labels()) == shown and time.monotonic() < due:
+            if (labels := self._profile.labels()) == shown and clock.monotonic() < due:
                 self._stopping.wait(LABELS_EVERY)
                 continue
             with self._retried("register"):
                 register(labels, stopping=False)
-                shown, due = labels, time.monotonic() + REGISTER_EVERY
+                shown, due = labels, clock.monotonic() + REGISTER_EVERY
                 self._is_accepted = True
         with logged("register"):
             register(self._profile.labels(), stopping=True)

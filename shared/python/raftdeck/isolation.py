@@ -3,9 +3,9 @@
 `shared/src/worker/suspects.rs` implements the same rule.
 """
 
-import time
 from typing import NamedTuple
 
+from . import clock
 from .leases import End, Lease, Note, Outcome
 
 # In seconds.
@@ -41,7 +41,7 @@ class Isolation:
 
     def admit(self, lease: Lease) -> Outcome | None:
         """Admits a job, or returns an outcome that postpones it if it must wait."""
-        now = time.monotonic()
+        now = clock.monotonic()
         job = lease.job
         own = Record(self._crashes(lease), job.attempt + self._spare_attempts >= job.max_attempts, now)
         for other in (self._held if own.crashes else self._suspects).values():

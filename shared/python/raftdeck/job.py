@@ -3,7 +3,6 @@
 import asyncio
 import json
 import threading
-import time
 import traceback
 from collections import deque
 from collections.abc import Awaitable, Callable
@@ -14,6 +13,7 @@ from typing import Any
 
 from grpc import StatusCode as Code
 
+from . import clock
 from . import jobs_pb2 as wire
 from .client import Client
 from .errors import NoResult, NotDone, Refused, Unknown
@@ -164,11 +164,11 @@ class Job:
                         raise
         finally:
             if self._reason:  # Restart the clock, since the handler could not stop while we blocked it.
-                self._interrupted_at = time.monotonic()
+                self._interrupted_at = clock.monotonic()
             self._awaits_cluster = False
 
     def _has_ignored_stop_for(self, seconds: float) -> bool:
-        return not self._awaits_cluster and time.monotonic() - self._interrupted_at >= seconds
+        return not self._awaits_cluster and clock.monotonic() - self._interrupted_at >= seconds
 
     def _count_steps(self, change: int) -> None:
         with self._steps_changed:
@@ -177,7 +177,7 @@ class Job:
 
     def _interrupt(self, reason: str) -> None:
         if not self._reason:
-            self._reason, self._interrupted_at = reason, time.monotonic()
+            self._reason, self._interrupted_at = reason, clock.monotonic()
         self._interrupted.set()
         if self._task:
             self._task.cancel()

@@ -17,7 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from . import credentials, leases, sockets
+from . import clock, credentials, leases, sockets
 from . import jobs_pb2 as wire
 from .caller import TIMEOUT
 from .client import Client
@@ -109,7 +109,7 @@ class Journal:
 
     def __init__(self, group_count: int) -> None:
         self.held: dict[tuple[int, int], Lease] = {}
-        self.heard_at = time.monotonic()
+        self.heard_at = clock.monotonic()
         self._group_count = group_count
         self._rest = b""
         os.set_blocking(0, False)
@@ -126,7 +126,7 @@ class Journal:
     def _apply(self, data: bytes) -> None:
         whole = len(data) - len(data) % RECORD.size
         self._rest = data[whole:]
-        self.heard_at = time.monotonic()
+        self.heard_at = clock.monotonic()
         latest = {(job, token): (phase, attempt) for phase, job, token, attempt in RECORD.iter_unpack(data[:whole])}
         for (job, token), (phase, attempt) in latest.items():
             if phase == Phase.GONE:
@@ -157,7 +157,7 @@ def _stand_by(client: Client, journal: Journal, worker: int, length: float, if_s
     gives_up_at = math.inf
     # Also check our parent, because a child of the worker may keep the pipe open.
     while journal.read() and os.getppid() == worker:
-        now = time.monotonic()
+        now = clock.monotonic()
         if journal.heard_at > renewed_at:
             gives_up_at = math.inf
         if now - max(journal.heard_at, renewed_at) >= SILENT_AFTER * length and not _is_suspended(worker):

@@ -2,7 +2,6 @@
 
 import logging
 import math
-import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -14,7 +13,7 @@ from typing import NamedTuple
 from google.protobuf.message import Message
 from grpc import StatusCode as Code
 
-from . import groups
+from . import clock, groups
 from . import jobs_pb2 as wire
 from .caller import TIMEOUT, Caller
 from .errors import Error, Refused
@@ -97,7 +96,7 @@ class Lease:
         self.on_refused: Callable[[], object] | None = None  # The outcome arrived after the lease had ended.
 
     def may_start(self) -> bool:
-        return self.phase < Phase.ENDED and not self.stop_reason and time.monotonic() < self.valid_until
+        return self.phase < Phase.ENDED and not self.stop_reason and clock.monotonic() < self.valid_until
 
     def would_start_twice_after(self, outcome: Outcome) -> bool:
         """Returns whether this outcome would requeue a started single-attempt job without the handler asking."""
@@ -134,7 +133,7 @@ def renew(client: Caller, leases: Iterable[Lease], length: float, timeout: float
     """Renews leases, and stops the jobs that were cancelled or have lost their lease."""
     for batch in _batches(leases):
         request = wire.HeartbeatLeasesRequest(leases=[lease.ref for lease in batch], lease_ms=round(length * 1000))
-        sent_at = time.monotonic()
+        sent_at = clock.monotonic()
         with logged("renew leases"):
             for lease, renewal in zip(batch, client.call(request, timeout).renewals, strict=True):
                 if not renewal.refused:

@@ -9,14 +9,13 @@ import os
 import re
 import secrets
 import threading
-import time
 from contextlib import suppress
 
 from grpc import StatusCode as Code
 from typing_extensions import Self
 
+from . import clock, keys
 from . import jobs_pb2 as wire
-from . import keys
 from . import keys_pb2 as pb
 from .caller import PAUSE, Caller
 from .errors import Error, Refused
@@ -60,7 +59,7 @@ class Lock:
 
     def check(self) -> None:
         """Raises `LockLost` if the holder must stop its work. Does not wait for the cluster."""
-        if time.monotonic() >= self._valid_until:
+        if clock.monotonic() >= self._valid_until:
             self._lost = self._lost or "its lease was not renewed in time"
         if self._lost:
             raise LockLost(f"the lock {self.name} was lost: {self._lost}")
@@ -103,9 +102,9 @@ class Lock:
 
     def _wait_for_turn(self) -> Steps[None]:
         """Joins the lock's queue, and waits until we hold the lock."""
-        deadline, pause = time.monotonic() + (math.inf if self._timeout is None else self._timeout), PAUSE / 4
+        deadline, pause = clock.monotonic() + (math.inf if self._timeout is None else self._timeout), PAUSE / 4
         yield from self._keys.find_leader()
-        self._valid_until = time.monotonic() + self._ttl
+        self._valid_until = clock.monotonic() + self._ttl
         yield from self._keys.grant(self._lease, self._ttl)
         value = process_name(self._pid) + (f" limit={self._limit}" if self._limit > 1 else "")
         own = [keys.put(self._key, value.encode(), self._lease), keys.get(self._key)]
@@ -115,7 +114,7 @@ class Lock:
         self.token = reply.responses[-1].response_range.kvs[0].create_revision
         threading.Thread(target=self._keep, name="raftdeck", daemon=True).start()
         while not (yield from self._holds()):
-            if time.monotonic() >= deadline:
+            if clock.monotonic() >= deadline:
                 raise TimeoutError(f"the lock {self.name} was not free within {self._timeout:g} s")
             yield sleep(pause)
             pause = min(1.5 * pause, WAITER_LOOKS_EVERY)
@@ -135,7 +134,7 @@ class Lock:
         while not self._released.wait(min(self._ttl / 4, HOLDER_LOOKS_EVERY)):
             try:
                 self.check()
-                if self._valid_until - (asked := time.monotonic()) < 0.8 * self._ttl:
+                if self._valid_until - (asked := clock.monotonic()) < 0.8 * self._ttl:
                     if self._keys.call(pb.LeaseKeepAliveRequest(ID=self._lease), self._ttl / 2).TTL <= 0:
                         self._lost = "its lease has ended"
                     self._valid_until = asked + self._ttl

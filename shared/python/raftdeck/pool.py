@@ -3,14 +3,13 @@
 import asyncio
 import ssl
 import threading
-import time
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Hashable
 from contextlib import suppress
 from typing import Any
 
-from . import sockets
+from . import clock, sockets
 from .connection import AsyncConnection, BlockingConnection, Connection, news
 from .credentials import Token
 from .plain_grpc import Channel, NotSent
@@ -99,7 +98,7 @@ class Pool(ABC):
         if of_other_caller := self.usable(address):
             return of_other_caller
         turn = self._turns[address]
-        deadline = time.monotonic() + timeout
+        deadline = clock.monotonic() + timeout
         try:
             connection = yield from self._first_route(address, deadline)
             yield from _await_greeting(connection, deadline)

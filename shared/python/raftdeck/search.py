@@ -9,11 +9,11 @@ This state belongs to the client, so it survives a cancelled call.
 """
 
 import math
-import time
 
 from google.protobuf.empty_pb2 import Empty
 from grpc import StatusCode as Code
 
+from . import clock
 from .plain_grpc import Failed, NotSent
 from .pool import Pool
 from .steps import Steps, sleep
@@ -105,7 +105,7 @@ class Guess:
 
     def search(self, pool: Pool, has_head_start: bool) -> None:
         """Starts or extends the search. A head start lets a merely busy leader end it before others are asked."""
-        now = time.monotonic()
+        now = clock.monotonic()
         if not has_head_start:
             self._asks_all_at = now
         elif not self.is_searching():
@@ -130,7 +130,7 @@ class Guess:
         while self.is_searching() and not pool.is_closed:
             try:
                 leads = yield from self.ask(pool, Attempt(address), math.inf, QUESTION_TIMEOUT)
-                self.nodes.answered_question_at[address] = time.monotonic()
+                self.nodes.answered_question_at[address] = clock.monotonic()
             except NotSent:
                 leads = False
             if not self.is_searching():
@@ -144,11 +144,11 @@ class Guess:
             pause = min(1.5 * pause, QUESTION_PAUSE_MAX)
 
     def is_searching(self) -> bool:
-        return time.monotonic() < self._search_ends_at
+        return clock.monotonic() < self._search_ends_at
 
     def confirm(self, address: str, since: float | None = None) -> None:
         self.address = self.nodes.last_confirmed = address
-        self.confirmed_at = since or time.monotonic()
+        self.confirmed_at = since or clock.monotonic()
         self._reply_due_at = math.inf
         self._search_ends_at = 0.0
 
@@ -160,12 +160,12 @@ class AttemptAtGuess(Attempt):
         super().__init__(address)
         self.guess = guess
         self._may_leave = guess.may_leave
-        self.started = time.monotonic()
+        self.started = clock.monotonic()
         self._wait = wait
 
     def check(self, pool: Pool) -> float:
         guess = self.guess
-        now = time.monotonic()
+        now = clock.monotonic()
         is_confirmed = guess.confirmed_at is not None
         if is_confirmed and guess.address != self.address:
             if self._may_leave and guess.nodes.answered_question_at.get(self.address, 0) < self.started:
@@ -181,7 +181,7 @@ class AttemptAtGuess(Attempt):
         return now + CHECK_EVERY if guess.is_searching() else slow_at
 
     def record_reply(self) -> None:
-        self.guess.record_reply(self.address, None if self._wait else time.monotonic() - self.started)
+        self.guess.record_reply(self.address, None if self._wait else clock.monotonic() - self.started)
 
 
 def split(addresses: str) -> list[str]:

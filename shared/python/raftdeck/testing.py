@@ -18,8 +18,8 @@ from typing import Any, TypeVar, cast
 
 from typing_extensions import Self
 
+from . import clock, redirects
 from . import jobs_pb2 as wire
-from . import redirects
 from .client import Client
 from .errors import NotDone
 from .job import Job
@@ -110,8 +110,8 @@ class TemporaryNode:
         self._target = redirects.Target(self.address, self._redirect)
         cleanup.enter_context(redirects.active(self._target))
         self.client = cleanup.enter_context(Client(self.address))
-        deadline = time.monotonic() + TIMEOUT
-        while node.poll() is None and time.monotonic() < deadline:
+        deadline = clock.monotonic() + TIMEOUT
+        while node.poll() is None and clock.monotonic() < deadline:
             with suppress(NotDone):
                 return bool(self.client.group_count(1.0))
         return False
@@ -175,9 +175,9 @@ def _running(worker: Worker, client: Client) -> Iterator[None]:
     worker.name += f"-{len(client.workers()) + 1}"
     threading.Thread(target=run, name="raftdeck", daemon=True).start()
     try:
-        deadline = time.monotonic() + TIMEOUT
+        deadline = clock.monotonic() + TIMEOUT
         while worker.name not in [listed.name for listed in client.workers()]:
-            if ended.done() or time.monotonic() > deadline:
+            if ended.done() or clock.monotonic() > deadline:
                 raise TimeoutError(f"the worker {worker.name} has not registered")
             time.sleep(POLL_PAUSE)
         yield

@@ -3,7 +3,6 @@
 import asyncio
 import math
 import ssl
-import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
@@ -12,8 +11,8 @@ from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 from grpc import StatusCode as Code
 
+from . import clock, keys_pb2
 from . import jobs_pb2 as wire
-from . import keys_pb2
 from .connection import Connection, news
 from .credentials import Token
 from .plain_grpc import Exchange, Failed, Headers, NotSent, Rpc
@@ -106,7 +105,7 @@ class Attempt:
             try:
                 if isinstance(request, BULK_REQUESTS):
                     return (yield from _last_of_bulk(connection, exchange, deadline))
-                return (yield from self._reply(pool, connection, exchange, request, time.monotonic() + timeout))
+                return (yield from self._reply(pool, connection, exchange, request, clock.monotonic() + timeout))
             finally:
                 connection.finish(exchange)
         except Failed as failure:
@@ -114,7 +113,7 @@ class Attempt:
             raise
 
     def _connect(self, pool: Pool, deadline: float, timeout: float) -> Steps[Connection]:
-        deadline = min(time.monotonic() + timeout, deadline)
+        deadline = min(clock.monotonic() + timeout, deadline)
         opening = pool.open(self.address, timeout)
         try:
             while not opening.ended.is_set() and time_left(deadline):
@@ -141,7 +140,7 @@ class Attempt:
         self.record_reply()
         if isinstance(request, keys_pb2.WatchRequest):
             if not (reply.events or reply.canceled):
-                yield news(connection, exchange, time.monotonic() + WATCH_WAIT)
+                yield news(connection, exchange, clock.monotonic() + WATCH_WAIT)
                 return _take(connection, exchange) if exchange.has_news() else reply
         elif not exchange.has_ended:
             yield news(connection, exchange, deadline)  # The trailers follow at once.
@@ -182,7 +181,7 @@ def _take(connection: Connection, exchange: Exchange) -> Any:
 
 def _last_of_bulk(connection: Connection, exchange: Exchange, deadline: float) -> Steps[Any]:
     while True:
-        yield news(connection, exchange, min(time.monotonic() + BULK_SILENCE_MAX, deadline))
+        yield news(connection, exchange, min(clock.monotonic() + BULK_SILENCE_MAX, deadline))
         reply = _take(connection, exchange)
         if reply.finished:
             return reply

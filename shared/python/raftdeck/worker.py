@@ -9,14 +9,13 @@ import logging
 import os
 import queue
 import threading
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from typing import TypeVar
 
 from grpc import StatusCode as Code
 
-from . import django_db, redirects
+from . import clock, django_db, redirects
 from . import jobs_pb2 as wire
 from .client import Client
 from .engine import STOP_TIMEOUT, Engine, Order, Profile
@@ -161,8 +160,8 @@ class Worker:
 
     def _on_signal(self) -> None:
         # A wrapper may pass on a signal that this process has got, too.
-        self._signalled_at = min(self._signalled_at, time.monotonic())
-        self._is_hurried = time.monotonic() - self._signalled_at >= SECOND_SIGNAL_AFTER
+        self._signalled_at = min(self._signalled_at, clock.monotonic())
+        self._is_hurried = clock.monotonic() - self._signalled_at >= SECOND_SIGNAL_AFTER
         self.stop()
 
     def _wait_for_cluster(self) -> bool:
@@ -306,14 +305,14 @@ class Worker:
 
     def _drain(self) -> None:
         """Stops the claims, and waits for the running jobs until the grace is over."""
-        deadline = time.monotonic() + self._grace
+        deadline = clock.monotonic() + self._grace
         self._stopping.set()
         self._engine.stop_claims()
         with self._changed:
             # The handler of a signal must take no lock, so it cannot notify.
             while self._running - self._stuck and not self._is_hurried:
-                deadline = time.monotonic() + self._grace + LOOK_EVERY if self._is_patient else deadline
-                if (left := deadline - time.monotonic()) <= 0:
+                deadline = clock.monotonic() + self._grace + LOOK_EVERY if self._is_patient else deadline
+                if (left := deadline - clock.monotonic()) <= 0:
                     break
                 self._changed.wait(min(left, LOOK_EVERY))
                 self._notice_stuck()

@@ -22,7 +22,7 @@ from celery.result import GroupResult
 from grpc import StatusCode as Code
 from kombu.exceptions import EncodeError
 
-from .. import keys
+from .. import clock, keys
 from .. import keys_pb2 as pb
 from ..errors import NotDone, Refused, Unknown
 from ..leases import logger
@@ -226,7 +226,7 @@ class Backend(KeyValueStoreBackend):
         on_interval: Callable[[], object] | None = None,
     ) -> Any:
         """Polls quickly at first, so that waiting for a short task does not take a whole interval."""
-        deadline = time.monotonic() + (math.inf if timeout is None else timeout)
+        deadline = clock.monotonic() + (math.inf if timeout is None else timeout)
         on_message = context.of_thread().get("on_message")
         pause = FIRST_PAUSE
         seen = None

@@ -9,14 +9,13 @@ default), the next part fails the chord. The callback may start just before the 
 """
 
 import math
-import time
 from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple
 
 from grpc import StatusCode as Code
 
-from .. import keys
+from .. import clock, keys
 from .. import keys_pb2 as pb
 from ..errors import Refused
 from ..steps import run
@@ -90,7 +89,7 @@ class Chord:
         )
 
     def renew(self) -> None:
-        _renew(self._store, self._lease, time.monotonic() // (self._ttl / RENEWALS))
+        _renew(self._store, self._lease, clock.monotonic() // (self._ttl / RENEWALS))
 
     def parts(self) -> list[bytes]:
         """Returns the parts' outcomes in the order in which the parts finished."""

@@ -2,13 +2,13 @@
 
 # mypy: disable-error-code="import-untyped"
 
-import time
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
 from celery.worker import state
 
+from .. import clock
 from ..leases import DONE, End, Lease, Outcome, Phase
 from . import context, messages
 from .messages import Message
@@ -55,7 +55,7 @@ class Delivery:
             return
         error = error or (self.outcome.error if self.outcome else "") or "the worker has rejected the message"
         if requeue and not self.is_last_attempt:
-            self.consumer.requeued_at = time.monotonic()
+            self.consumer.requeued_at = clock.monotonic()
             self._rejection = Outcome(End.FAIL, error=error, delay_ms=0)
         else:
             self._rejection = Outcome(End.DISCARD, error=error)

@@ -5,7 +5,6 @@
 
 import json
 import os
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -20,7 +19,7 @@ from kombu.exceptions import ChannelError
 from kombu.transport import virtual
 from kombu.utils.uuid import uuid
 
-from .. import keys
+from .. import clock, keys
 from .. import keys_pb2 as pb
 from ..caller import TIMEOUT, count_groups
 from ..errors import NotDone, Unknown
@@ -322,8 +321,8 @@ class Transport(virtual.Transport):
         self.inbox.deliver_one(timeout)
 
     def _on_readable(self) -> None:
-        deadline = time.monotonic() + DELIVER_FOR
-        while self._inbox and time.monotonic() < deadline and (work := self._inbox.take()):
+        deadline = clock.monotonic() + DELIVER_FOR
+        while self._inbox and clock.monotonic() < deadline and (work := self._inbox.take()):
             work()
 
 
