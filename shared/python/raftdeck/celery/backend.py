@@ -69,11 +69,15 @@ class Backend(KeyValueStoreBackend):
     group_keyprefix = "groups/"
     chord_keyprefix = "chords/"
     supports_autoexpire = True
+    supports_failure_expires = True
     supports_native_join = True
+    supports_result_compression = True
 
     def __init__(self, app: Any, url: str | None = None, **options: Any) -> None:
         super().__init__(app=app, url=url, **options)
         conf = app.conf
+        failure_expires = conf.get("result_failure_expires")
+        self._failure_expires = self.expires if failure_expires is None else self.prepare_expires(failure_expires)
         given = own = conf.result_backend_transport_options or {}
         if (url or "raftdeck://") == "raftdeck://" and str(conf.broker_url).startswith("raftdeck://"):
             url, given = conf.broker_url, {**conf.broker_transport_options, **own}
@@ -158,8 +162,9 @@ class Backend(KeyValueStoreBackend):
         def request(lease: int) -> pb.TxnRequest:
             return pb.TxnRequest(compare=[is_final], failure=[keys.put(key, mark + value, lease)])
 
+        expires = self._failure_expires if meta["status"] == states.FAILURE else self.expires
         with _within_quota():
-            self._store.write(request, self.expires)
+            self._store.write(request, expires)
 
     def _notice(self, meta: dict[str, Any]) -> dict[str, Any]:
         """Reduces a final state to what is small enough for the reserve."""
