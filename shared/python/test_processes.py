@@ -477,6 +477,6 @@ def test_times_and_names_are_not_misread(client):
     with pytest.raises(TypeError, match="time zone"):
         client.submit("echo", run_at=datetime(2099, 1, 1, tzinfo=timezone.utc).replace(tzinfo=None))
     with pytest.raises(TypeError, match="timedelta"):
-        client.submit("echo", delay=5)
+        client.submit("echo", delay="5")
     overdue = client.submit("echo", delay=timedelta(seconds=-1))
     assert overdue.state == wire.JOB_STATE_AVAILABLE

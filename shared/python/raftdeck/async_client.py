@@ -12,6 +12,7 @@ from typing_extensions import Self
 from .caller import TIMEOUT
 from .client import Client
 from .steps import run_async, steps_of
+from .values import Duration
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -42,7 +43,7 @@ class AsyncClient:
         key: str | Path | None = None,
         token: str | None = None,
         token_file: str | Path | None = None,
-        timeout: float = TIMEOUT,
+        timeout: Duration = TIMEOUT,
     ) -> None:
         self.client = Client(addresses, ca=ca, cert=cert, key=key, token=token, token_file=token_file, timeout=timeout)
         self.lock = self.client.lock  # for `async with`
@@ -58,7 +59,7 @@ class AsyncClient:
         self.client.close()
         await asyncio.sleep(0)
 
-    async def call(self, request: Message, timeout: float | None = None) -> Any:
+    async def call(self, request: Message, timeout: Duration | None = None) -> Any:
         """Executes any request of the `Jobs` service at most once, and returns its reply. Fills in the session."""
         return await self.client._call_async(request, timeout)
 

@@ -13,6 +13,7 @@ import math
 import threading
 from collections.abc import Iterable
 from contextlib import closing
+from datetime import timedelta
 from pathlib import Path
 from typing import Any, NamedTuple, cast
 
@@ -30,6 +31,7 @@ from .search import AttemptAtGuess, Guess, Nodes, split
 from .sockets import authority
 from .steps import Step, Steps, run, run_async, sleep, time_left
 from .transport import BULK_REQUESTS, OPERATIONS_MAX, Transport, wait_of
+from .values import Duration, to_seconds
 
 # All times are in seconds.
 TIMEOUT = 10.0
@@ -69,8 +71,10 @@ class Caller:
         key: str | Path | None = None,
         token: str | None = None,
         token_file: str | Path | None = None,
-        timeout: float = TIMEOUT,
+        timeout: Duration = TIMEOUT,
     ) -> None:
+        if isinstance(timeout, timedelta):
+            timeout = timeout.total_seconds()
         if not (isinstance(timeout, int | float) and timeout > 0):
             raise ValueError(f"expected a timeout of more than 0 seconds, got {timeout!r}")
         addresses = split(addresses) if isinstance(addresses, str) else list(addresses)
@@ -113,9 +117,9 @@ class Caller:
         if target and self._nodes in target.stand_ins:
             target.stand_ins[self._nodes].close()
 
-    def group_count(self, timeout: float | None = None) -> int:
+    def group_count(self, timeout: Duration | None = None) -> int:
         """Returns the number of Raft groups that this client routes to."""
-        return run(count_groups(self, self._timeout if timeout is None else timeout))
+        return run(count_groups(self, self._seconds_for(timeout)))
 
     def in_group(self, group: int) -> Self:
         """Returns a client that sends all calls to one Raft group. The two clients share their connections.
@@ -130,9 +134,12 @@ class Caller:
             self._in_group.setdefault(group, client)
         return cast(Self, self._in_group[group])
 
-    def call(self, request: Message, timeout: float | None = None) -> Any:
+    def call(self, request: Message, timeout: Duration | None = None) -> Any:
         """Executes any request of the `Jobs` service at most once, and returns its reply. Fills in the session."""
-        return run(perform(self, request, self._timeout if timeout is None else timeout))
+        return run(perform(self, request, self._seconds_for(timeout)))
+
+    def _seconds_for(self, timeout: Duration | None) -> float:
+        return self._timeout if timeout is None else to_seconds("timeout", timeout)
 
     def _redirected(self) -> Self:
         """Returns the client that should make our calls: normally `self`, but in a test a client of the test node."""
@@ -168,8 +175,8 @@ class Caller:
             sessions.clear()
         return sessions.setdefault(token, [])
 
-    async def _call_async(self, request: Message, timeout: float | None) -> Any:
-        timeout = self._timeout if timeout is None else timeout
+    async def _call_async(self, request: Message, timeout: Duration | None) -> Any:
+        timeout = self._seconds_for(timeout)
         if isinstance(request, BULK_REQUESTS) or wait_of(request):
             return await run_async(perform(self, request, timeout))
         deadline = clock.monotonic() + timeout
@@ -184,7 +191,7 @@ class Caller:
         finally:
             turns.release()
 
-    def _ask(self, request: Message, timeout: float | None = None) -> Step:
+    def _ask(self, request: Message, timeout: Duration | None = None) -> Step:
         return Step(self.call, self._call_async, (request, timeout))
 
     def _attempts(self, request: Any, session: wire.SessionCall | None, deadline: float, give_up: GiveUp) -> Steps[Any]:

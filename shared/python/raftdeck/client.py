@@ -3,7 +3,7 @@
 import math
 import threading
 from collections.abc import Iterable, Sequence
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timezone
 from typing import Any
 
 from grpc import StatusCode as Code
@@ -18,7 +18,7 @@ from .lock import Lock
 from .options import JobOptions, new_job
 from .results import guarded
 from .steps import Steps, blocking, sleep, time_left
-from .values import Value, duration_ms, job_state, time_ms
+from .values import Duration, Value, duration_ms, job_state, time_ms, to_seconds
 
 PAGE_MAX = 1000  # jobs
 
@@ -49,7 +49,7 @@ class Client(Caller):
     def submit(self, /, handler: str, payload: Value = b"", **fields: Unpack[JobOptions]) -> Steps[wire.Submitted]:
         """Submits a job. `fields` are those of `JobOptions`, such as `queue="mail"` or `delay_ms=5000`.
 
-        Without its ending `_ms`, a field takes a `timedelta` or a `datetime`. A payload such as a dict is JSON.
+        Without its ending `_ms`, a field takes seconds, a `timedelta` or a `datetime`. A payload such as a dict is JSON.
         """
         reply: wire.SubmitReply = yield self._ask(wire.SubmitRequest(job=new_job(handler, payload, fields)))
         return reply.job
@@ -71,15 +71,16 @@ class Client(Caller):
         return list(reply.jobs)
 
     @blocking
-    def get(self, job_id: int, timeout: float | None = None) -> Steps[wire.Job]:
+    def get(self, job_id: int, timeout: Duration | None = None) -> Steps[wire.Job]:
         """Reads a job with its result and its history. If it has completed without one, `result` raises `NoResult`."""
         reply: wire.GetReply = yield self._ask(wire.GetRequest(id=job_id), timeout)
         return guarded(reply.job)
 
     @blocking
-    def wait(self, job_id: int, timeout: float | None = None) -> Steps[wire.Job]:
+    def wait(self, job_id: int, timeout: Duration | None = None) -> Steps[wire.Job]:
         """Returns a job once it is completed, cancelled or discarded. Raises `TimeoutError` if that takes too long."""
-        deadline = clock.monotonic() + (math.inf if timeout is None else timeout)
+        seconds = math.inf if timeout is None else to_seconds("timeout", timeout)
+        deadline = clock.monotonic() + seconds
         while True:
             cause = None
             try:
@@ -89,7 +90,7 @@ class Client(Caller):
             except NotDone as error:
                 cause = error
             if not time_left(deadline):
-                raise TimeoutError(f"job {job_id} has not finished within {timeout:g} s") from cause
+                raise TimeoutError(f"job {job_id} has not finished within {seconds:g} s") from cause
             yield sleep(min(WAIT_PAUSE, time_left(deadline)))
 
     def _get_finished(self, job_id: int, timeout: float) -> Steps[wire.Job]:
@@ -148,7 +149,7 @@ class Client(Caller):
         return reply
 
     @blocking
-    def cancel_all(self, query: str, *, as_of: str = "", timeout: float = BULK_TIMEOUT) -> Steps[wire.BulkReply]:
+    def cancel_all(self, query: str, *, as_of: str = "", timeout: Duration = BULK_TIMEOUT) -> Steps[wire.BulkReply]:
         """Cancels the unfinished jobs that match a query, such as `"queue:mail age>1h"`. `done` of the reply counts them.
 
         With `as_of` of a `summary`, only the jobs that it has counted. After `Unknown`, the call can be repeated.
@@ -165,7 +166,7 @@ class Client(Caller):
         rate: int = 100,
         force: bool = False,
         dependents: bool = False,
-        timeout: float = BULK_TIMEOUT,
+        timeout: Duration = BULK_TIMEOUT,
     ) -> Steps[wire.BulkReply]:
         """Retries the jobs that match a query, `rate` in a second. If it names no state, the discarded ones."""
         request = wire.BulkRequest(
@@ -175,7 +176,7 @@ class Client(Caller):
         return reply
 
     @blocking
-    def purge_all(self, query: str, *, as_of: str = "", timeout: float = BULK_TIMEOUT) -> Steps[wire.BulkReply]:
+    def purge_all(self, query: str, *, as_of: str = "", timeout: Duration = BULK_TIMEOUT) -> Steps[wire.BulkReply]:
         """Deletes the finished jobs that match a query. See `cancel_all`."""
         reply: wire.BulkReply = yield self._ask(wire.BulkRequest(action="purge", query=query, as_of=as_of), timeout)
         return reply
@@ -190,8 +191,8 @@ class Client(Caller):
         batch: str = "",
         error: str = "",
         payload: str = "",
-        older_than: timedelta = timedelta(0),
-        newer_than: timedelta = timedelta(0),
+        older_than: Duration = 0,
+        newer_than: Duration = 0,
         before: int = 0,
         limit: int | None = 100,
     ) -> Steps[list[wire.Job]]:
@@ -260,7 +261,7 @@ class Client(Caller):
 
     @blocking
     def purge(
-        self, *, queue: str | None = None, state: str | None = None, older_than: timedelta = timedelta(0)
+        self, *, queue: str | None = None, state: str | None = None, older_than: Duration = 0
     ) -> Steps[None]:
         """Deletes the finished jobs that match all given filters. At least one is needed."""
         if queue == "" or state == "":
@@ -319,9 +320,9 @@ class Client(Caller):
         time_zone: str = "",
         overlap: str = "skip",
         catch_up: str = "last",
-        catch_up_within: timedelta | None = None,
+        catch_up_within: Duration | None = None,
         clock_change: str = "",
-        jitter: timedelta | None = None,
+        jitter: Duration | None = None,
         start: datetime | None = None,
         end: datetime | None = None,
         replace: bool = True,
@@ -385,11 +386,11 @@ class Client(Caller):
         queue: str,
         *,
         running: int | None = None,
-        rate: tuple[int, timedelta] | None = None,
+        rate: tuple[int, Duration] | None = None,
         running_per_key: int | None = None,
-        rate_per_key: tuple[int, timedelta] | None = None,
+        rate_per_key: tuple[int, Duration] | None = None,
         waiting: int | None = None,
-        max_wait: timedelta | None = None,
+        max_wait: Duration | None = None,
         max_discarded: float | None = None,
     ) -> Steps[None]:
         """Gives a queue these limits and no others. A rate is so many jobs in a time.
@@ -400,9 +401,9 @@ class Client(Caller):
         limits = wire.QueueLimits(queue=queue, running=running, running_per_key=running_per_key, waiting=waiting)
         for given, field in ((rate, limits.rate), (rate_per_key, limits.rate_per_key)):
             if given:
-                field.jobs, field.period_ms = given[0], round(given[1].total_seconds() * 1000)
+                field.jobs, field.period_ms = given[0], duration_ms("the period of a rate", given[1])
         if max_wait is not None:
-            limits.max_wait_ms = round(max_wait.total_seconds() * 1000)
+            limits.max_wait_ms = duration_ms("max_wait", max_wait)
         if max_discarded is not None:
             if not 0 <= max_discarded <= 1:
                 raise ValueError(f"expected max_discarded from 0 to 1, got {max_discarded}")
@@ -420,7 +421,7 @@ class Client(Caller):
         reply = yield self._ask(wire.LimitsRequest())
         return list(reply.waits)
 
-    def lock(self, name: str, *, ttl: int = 10, limit: int = 1, timeout: float | None = None) -> Lock:
+    def lock(self, name: str, *, ttl: Duration = 10, limit: int = 1, timeout: Duration | None = None) -> Lock:
         """Returns a lock for `with`, which waits for it and raises `TimeoutError` after `timeout` seconds.
 
         `limit` clients may hold it at a time. If this process fails, the lock is free after `ttl` seconds.

@@ -18,7 +18,7 @@ from . import jobs_pb2 as wire
 from .client import Client
 from .errors import NoResult, NotDone, Refused, Unknown
 from .leases import ERROR_BYTES_MAX, RELEASED, End, Outcome, error_text, logged, logger
-from .values import Value, cut, to_bytes
+from .values import Duration, Value, cut, duration_ms, to_bytes, to_seconds
 
 # Limits of the cluster.
 LOG_LINES_MAX = 20
@@ -32,9 +32,9 @@ REPORT_AGAIN_AFTER = 0.2
 class Snooze(Exception):
     """Raise this to run the job again after some time. The attempt does not count."""
 
-    def __init__(self, seconds: float) -> None:
+    def __init__(self, seconds: Duration) -> None:
         super().__init__(seconds)
-        self.delay_ms = max(round(seconds * 1000), 0)
+        self.delay_ms = max(duration_ms("Snooze", seconds), 0)
 
 
 class Discard(Exception):
@@ -111,9 +111,9 @@ class Job:
         """Raises `Interrupted` if the handler must stop."""
         self.sleep(0)
 
-    def sleep(self, seconds: float) -> None:
+    def sleep(self, seconds: Duration) -> None:
         """Sleeps, but raises `Interrupted` as soon as the handler must stop."""
-        if self._interrupted.wait(seconds):
+        if self._interrupted.wait(to_seconds("sleep", seconds)):
             raise Interrupted(self._reason)
 
     def step(self, name: str, function: Callable[[], Value]) -> bytes:

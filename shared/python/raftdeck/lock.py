@@ -20,7 +20,7 @@ from . import keys_pb2 as pb
 from .caller import PAUSE, Caller
 from .errors import Error, Refused
 from .steps import Steps, run, run_async, sleep
-from .values import process_name
+from .values import Duration, process_name, to_seconds
 
 # In seconds.
 WAITER_LOOKS_EVERY = 0.25
@@ -37,16 +37,20 @@ class Lock:
     Leaving the block raises `LockLost` if it was lost.
     """
 
-    def __init__(self, caller: Caller, name: str, ttl: int, limit: int, timeout: float | None) -> None:
+    def __init__(self, caller: Caller, name: str, ttl: Duration, limit: int, timeout: Duration | None) -> None:
         if not name:
             raise ValueError("expected the name of a lock")
+        ttl = to_seconds("ttl", ttl)
+        if isinstance(ttl, float) and ttl.is_integer():
+            ttl = int(ttl)
         for what, value in (("ttl", ttl), ("limit", limit)):
             if not isinstance(value, int) or value < 1:
                 raise ValueError(f"expected a whole number from 1 as the {what} of a lock, got {value!r}")
         self.name = name
         self.token = 0  # the fencing token, which increases with each holder
         self._caller = caller
-        self._ttl, self._limit, self._timeout = ttl, limit, timeout
+        self._ttl, self._limit = int(ttl), limit
+        self._timeout = None if timeout is None else to_seconds("timeout", timeout)
         self._lease = self._pid = 0
         self._valid_until = math.inf
         self._lost = ""

@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import math
 import re
 import socket
 from datetime import date, datetime, time, timedelta
@@ -13,6 +14,9 @@ from uuid import UUID
 from . import jobs_pb2 as wire
 
 BUILT_IN_HANDLERS = {"echo", "fail", "sleep"}
+
+# A number counts seconds.
+Duration = float | timedelta
 
 
 class Dataclass(Protocol):
@@ -72,10 +76,19 @@ def job_state(name: str) -> str:
     return state
 
 
+def to_seconds(name: str, value: object) -> float:
+    if isinstance(value, timedelta):
+        return value.total_seconds()
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        raise TypeError(f"expected seconds or a timedelta for {name}, got {value!r:.80}")
+    return value
+
+
 def duration_ms(name: str, value: object) -> int:
-    if not isinstance(value, timedelta):
-        raise TypeError(f"expected a timedelta for {name}, got {type(value).__name__}")
-    return round(value / timedelta(milliseconds=1))
+    seconds = to_seconds(name, value)
+    if not math.isfinite(seconds):
+        raise ValueError(f"expected a finite number of seconds for {name}, got {seconds}")
+    return round(seconds * 1000)
 
 
 def time_ms(name: str, value: object) -> int:

@@ -24,7 +24,7 @@ from .forks import on_signals
 from .job import Interrupted, Job
 from .keeper import IfStuck
 from .leases import LEASES_MAX, RELEASED, End, Lease, Outcome
-from .values import BUILT_IN_HANDLERS, Value, process_name
+from .values import BUILT_IN_HANDLERS, Duration, Value, process_name, to_seconds
 
 # All times are in seconds.
 REPORT_EVERY = 1.0
@@ -59,8 +59,8 @@ class Worker:
         queues: Iterable[str] = (),
         concurrency: int = 4,
         labels: Mapping[str, int] | None = None,
-        lease: float = 10.0,
-        grace: float = 25.0,
+        lease: Duration = 10.0,
+        grace: Duration = 25.0,
         round_robin: bool = False,
         isolate: bool = False,
     ) -> None:
@@ -71,8 +71,8 @@ class Worker:
         self._queues = [queues] if isinstance(queues, str) else list(queues)
         self._concurrency = concurrency
         self._labels = [wire.Label(name=label, capacity=capacity) for label, capacity in (labels or {}).items()]
-        self._lease = lease
-        self._grace = grace
+        self._lease = to_seconds("lease", lease)
+        self._grace = to_seconds("grace", grace)
         self._isolate = isolate
         self._order = Order.IN_TURN if round_robin else Order.OLDEST
         self._handlers: dict[str, Handler] = {}
