@@ -10,9 +10,10 @@ from .errors import Error, NoResult, NotDone, Refused, Unknown
 from .job import Discard, Interrupted, Job, Parent, Snooze
 from .lock import Lock, LockLost
 from .options import JobOptions
+from .results import JobState
 from .worker import Worker
 
 __all__ = [
-    "AsyncClient", "Client", "Discard", "Error", "Interrupted", "Job", "JobOptions", "Lock", "LockLost", "NoResult",
-    "NotDone", "Parent", "Refused", "Snooze", "Unknown", "Worker", "quote", "wire",
+    "AsyncClient", "Client", "Discard", "Error", "Interrupted", "Job", "JobOptions", "JobState", "Lock",
+    "LockLost", "NoResult", "NotDone", "Parent", "Refused", "Snooze", "Unknown", "Worker", "quote", "wire",
 ]  # fmt: skip

@@ -16,7 +16,7 @@ from .errors import NotDone, Refused, Unknown
 from .forks import PerProcess
 from .lock import Lock
 from .options import JobOptions, new_job
-from .results import guarded
+from .results import readable
 from .steps import Steps, blocking, sleep, time_left
 from .values import Duration, Value, duration_ms, job_state, time_ms, to_seconds
 
@@ -52,7 +52,7 @@ class Client(Caller):
         Without its ending `_ms`, a field takes seconds, a `timedelta` or a `datetime`. A payload such as a dict is JSON.
         """
         reply: wire.SubmitReply = yield self._ask(wire.SubmitRequest(job=new_job(handler, payload, fields)))
-        return reply.job
+        return readable(reply.job)
 
     @blocking
     def submit_bulk(
@@ -68,13 +68,13 @@ class Client(Caller):
             option = "unique" if jobs[0].unique.key else "idempotency_key"
             raise ValueError(f"{option} names one job, and {len(jobs)} payloads are {len(jobs)} jobs")
         reply = yield self._ask(wire.SubmitBulkRequest(jobs=jobs))
-        return list(reply.jobs)
+        return [readable(job) for job in reply.jobs]
 
     @blocking
     def get(self, job_id: int, timeout: Duration | None = None) -> Steps[wire.Job]:
         """Reads a job with its result and its history. If it has completed without one, `result` raises `NoResult`."""
         reply: wire.GetReply = yield self._ask(wire.GetRequest(id=job_id), timeout)
-        return guarded(reply.job)
+        return readable(reply.job)
 
     @blocking
     def wait(self, job_id: int, timeout: Duration | None = None) -> Steps[wire.Job]:
@@ -102,7 +102,7 @@ class Client(Caller):
             reply: wire.GetReply = yield self._ask(
                 wire.GetRequest(id=job_id, wait_ms=wait_ms), timeout + WAIT_REPLY_MAX
             )
-            return guarded(reply.job)
+            return readable(reply.job)
         finally:
             if may_wait:
                 places.release()
@@ -208,7 +208,7 @@ class Client(Caller):
         most = None if limit is None else max(limit, 0)
         request.limit = min(most or PAGE_MAX, PAGE_MAX)
         pages = yield from self._pages(request, math.inf if most is None else most)
-        return [job for page in pages for job in page.jobs][:most]
+        return [readable(job) for page in pages for job in page.jobs][:most]
 
     @blocking
     def count(

@@ -18,6 +18,7 @@ from . import jobs_pb2 as wire
 from .client import Client
 from .errors import NoResult, NotDone, Refused, Unknown
 from .leases import ERROR_BYTES_MAX, RELEASED, End, Outcome, error_text, logged, logger
+from .results import JobState
 from .values import Duration, Value, cut, duration_ms, to_bytes, to_seconds
 
 # Limits of the cluster.
@@ -46,11 +47,11 @@ class Interrupted(BaseException):
 
 
 class Parent:
-    """A job that another job depends on. `state` is how it ended, such as `wire.JOB_STATE_COMPLETED`."""
+    """A job that another job depends on. `state` is how it ended, such as `"completed"`."""
 
     def __init__(self, client: Client, parent: wire.ParentJob) -> None:
         self.id = parent.id
-        self.state = parent.state
+        self.state = JobState(parent.state)
         self._client = client
         self._result = parent.result if parent.HasField("result") else None
 

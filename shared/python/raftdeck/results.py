@@ -1,40 +1,91 @@
-"""Keeps a missing result from being read as an empty one."""
+"""The jobs that a client returns: their states have names, and a missing result cannot be read as an empty one."""
 
-from typing import Any, cast
+from enum import IntEnum
+from typing import Any, TypeVar, cast
 
 from . import jobs_pb2 as wire
 from .errors import NoResult
 
-
-def guarded(job: wire.Job) -> wire.Job:
-    """Returns the job. If it has completed without a result, reading `result` raises `NoResult`."""
-    if job.state == wire.JOB_STATE_COMPLETED and job.error:
-        return cast(wire.Job, _WithoutResult(job))
-    return job
+M = TypeVar("M", wire.Job, wire.Submitted)
 
 
-class _WithoutResult:
+class JobState(IntEnum):
+    """The state of a job. It equals both its name, such as `"completed"`, and its number in `wire`."""
+
+    UNSPECIFIED = wire.JOB_STATE_UNSPECIFIED
+    SCHEDULED = wire.JOB_STATE_SCHEDULED
+    AVAILABLE = wire.JOB_STATE_AVAILABLE
+    RUNNING = wire.JOB_STATE_RUNNING
+    RETRYABLE = wire.JOB_STATE_RETRYABLE
+    COMPLETED = wire.JOB_STATE_COMPLETED
+    CANCELLED = wire.JOB_STATE_CANCELLED
+    DISCARDED = wire.JOB_STATE_DISCARDED
+    BLOCKED = wire.JOB_STATE_BLOCKED
+    SUSPENDED = wire.JOB_STATE_SUSPENDED
+
+    def __eq__(self, other: object) -> bool:
+        return other == (str(self) if isinstance(other, str) else int(self))
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    def __hash__(self) -> int:
+        return int(self)
+
+    def __str__(self) -> str:
+        return self.name.lower()
+
+    def __format__(self, specification: str) -> str:
+        return format(str(self), specification)
+
+    def __repr__(self) -> str:
+        return str(self)
+
+
+def readable(job: M) -> M:
+    """Returns the job with a `JobState`. If it has completed without a result, reading `result` raises `NoResult`."""
+    return cast(M, _Readable(job))
+
+
+class _Readable:
     """Stands in for a message, since protobuf allows no subclasses."""
 
-    def __init__(self, job: wire.Job) -> None:
-        self._job = job
+    _job: Any
+
+    def __init__(self, job: wire.Job | wire.Submitted) -> None:
+        vars(self)["_job"] = job
+
+    @property
+    def state(self) -> JobState:
+        return JobState(self._job.state)
 
     @property
     def result(self) -> bytes:
-        raise NoResult(f"job {self._job.id} completed with {self._job.error.splitlines()[0]}")
+        result: bytes = self._job.result
+        if self._job.state == wire.JOB_STATE_COMPLETED and self._job.error:
+            raise NoResult(f"job {self._job.id} completed with {self._job.error.splitlines()[0]}")
+        return result
 
     @property  # type: ignore[misc]
-    def __class__(self) -> type[wire.Job]:  # type: ignore[override]
-        return wire.Job
+    def __class__(self) -> type[Any]:
+        return type(self._job)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._job, name)
 
+    def __setattr__(self, name: str, value: object) -> None:
+        setattr(self._job, name, value)
+
     def __eq__(self, other: object) -> bool:
-        return self._job == (other._job if type(other) is _WithoutResult else other)
+        return bool(self._job == (other._job if type(other) is _Readable else other))
 
     def __reduce_ex__(self, _: object) -> tuple[Any, ...]:
-        return guarded, (self._job,)
+        return readable, (self._job,)
 
     def __repr__(self) -> str:
-        return repr(self._job)
+        job = self._job
+        parts = [f"job {job.id} {self.state}"]
+        if isinstance(job, wire.Job):
+            parts += [f"handler {job.handler}", f"queue {job.queue}", f"attempt {job.attempt} of {job.max_attempts}"]
+            parts += job.error.splitlines()[:1]
+        return f"<{', '.join(parts)}>"
