@@ -1,10 +1,7 @@
 """Tests what a worker cleans up after each job: Django's connections, and whatever the application registers."""
 
 import asyncio
-import sys
 import threading
-from types import SimpleNamespace
-from unittest.mock import Mock
 
 import django
 import pytest
@@ -26,12 +23,9 @@ def run(node, handler):
     return node.client.wait(node.client.submit(handler, max_attempts=1).id, TIMEOUT)
 
 
-def test_each_job_gets_checked_connections_of_django_and_closes_them(node, tmp_path, monkeypatch):
+def test_django_keeps_a_connection_for_as_long_as_its_settings_say(node, tmp_path, monkeypatch):
     settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": tmp_path / "db"}})
     django.setup()
-    pool = Mock(closed=False)
-    postgresql = SimpleNamespace(DatabaseWrapper=SimpleNamespace(_connection_pools={"default": pool}))
-    monkeypatch.setitem(sys.modules, "django.db.backends.postgresql.base", postgresql)
     used = []
     both_query = threading.Barrier(2, timeout=TIMEOUT)
 
@@ -49,9 +43,17 @@ def test_each_job_gets_checked_connections_of_django_and_closes_them(node, tmp_p
     for handler in ("plain", "async", "to-thread"):
         assert run(node, handler).state == wire.JOB_STATE_COMPLETED
         assert used.pop().connection is None, handler
-    assert pool.check.call_count == 3
     for job in node.client.submit_bulk("together", ["", ""], max_attempts=1):
         assert node.client.wait(job.id, TIMEOUT).state == wire.JOB_STATE_COMPLETED
+
+    monkeypatch.setitem(connection.settings_dict, "CONN_MAX_AGE", 600)
+    single = Worker(node.client, concurrency=1)
+    single.handler("kept")(lambda job: query())
+    node.run(single)
+    run(node, "kept")
+    first = used.pop().connection
+    run(node, "kept")
+    assert first is not None and used.pop().connection is first
 
 
 def test_cleanups_run_where_the_handler_ran_and_do_not_change_its_outcome(node, caplog):

@@ -1,4 +1,4 @@
-"""Treats a job as Django treats a request: it gets working database connections, which are closed when it ends.
+"""Treats a job as Django treats a request: old database connections are closed before and after it.
 
 This module never imports Django, and does nothing unless the application has configured Django.
 """
@@ -15,13 +15,13 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-def check_pools() -> None:
-    """Replaces broken connections in the pools. After a database restart, each of them would fail a job."""
-    backend = _imported("django.db.backends.postgresql.base", "DatabaseWrapper")
-    # The public `pool` would create a missing pool, perhaps before a test runner has switched to its database.
-    for pool in list(getattr(backend, "_connection_pools", {}).values()):
-        if not pool.closed:
-            pool.check()
+def close_old_connections() -> None:
+    """Lets Django apply `CONN_MAX_AGE` and `CONN_HEALTH_CHECKS` to the connections of the calling thread."""
+    if _connections():
+        try:
+            _imported("django.db", "close_old_connections")()
+        except Exception:
+            logger.exception("cannot close the old connections to the databases")
 
 
 def close_connections() -> None:
@@ -47,14 +47,15 @@ async def own_thread() -> AsyncIterator[None]:
 
 
 class ClosingExecutor(ThreadPoolExecutor):
-    """The executor for `asyncio.to_thread`. Its threads belong to no job, so they close connections after each call."""
+    """The executor for `asyncio.to_thread`. Its threads belong to no job, so each call counts as a request."""
 
     def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         def call() -> T:
+            close_old_connections()
             try:
                 return function(*args, **kwargs)
             finally:
-                close_connections()
+                close_old_connections()
 
         return super().submit(call)
 

@@ -1,4 +1,4 @@
-"""A worker: it runs each job that its engine claims in a thread of its own.
+"""A worker: it runs each job that its engine claims in one of its threads.
 
 A job takes a slot until its handler has ended, also if its lease is lost.
 """
@@ -11,6 +11,7 @@ import queue
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
+from functools import partial
 from typing import TypeVar
 
 from grpc import StatusCode as Code
@@ -24,6 +25,7 @@ from .forks import on_signals
 from .job import Interrupted, Job
 from .keeper import IfStuck
 from .leases import LEASES_MAX, RELEASED, End, Lease, Outcome
+from .threads import HandlerThreads
 from .values import BUILT_IN_HANDLERS, Duration, Value, process_name, to_seconds
 
 # All times are in seconds.
@@ -79,7 +81,8 @@ class Worker:
         self._cleanups: list[Callable[[], object]] = []
         self._test_node: redirects.Target | None = None  # to which the calls of its handlers go
         self._running: set[Job] = set()
-        self._changed = threading.Condition()  # guards `_running`
+        self._changed = threading.Condition()  # guards `_running` and `_threads`
+        self._threads = HandlerThreads()
         self._capacities = {label.name: threading.Semaphore(label.capacity) for label in self._labels if label.capacity}
         self._count = 0  # of Raft groups
         # Requests to stop, each with its error if it has one. Unlike an event, this is safe in a signal handler.
@@ -87,7 +90,6 @@ class Worker:
         self._loop: asyncio.AbstractEventLoop | None = None  # of all async handlers
         self._stuck: set[Job] = set()
         self._stops_if_stuck = False  # because another process takes its place
-        self._is_patient = False  # It stops for that reason alone, so its other jobs may take their time.
         self._signalled_at = float("inf")
         self._is_hurried = False
         self._stopping = threading.Event()
@@ -127,7 +129,7 @@ class Worker:
             if not self._wait_for_cluster():
                 return
             self._engine = Engine(self._client, self._profile())
-            with closing(self._engine):
+            with closing(self._threads), closing(self._engine):
                 try:
                     self._engine.consume(self._queues, self._concurrency)
                     threading.Thread(target=self._report_forever, name="raftdeck", daemon=True).start()
@@ -138,7 +140,6 @@ class Worker:
 
     def stop(self) -> None:
         """Asks `run` to finish or release its jobs and to return. Does not wait for that."""
-        self._is_patient = False
         self._stops.put(None)
 
     def _copy_for(self, client: Client, grace: float) -> "Worker":
@@ -208,7 +209,8 @@ class Worker:
             job._worker_stopped = self._stopped
             with self._changed:
                 self._running.add(job)
-            threading.Thread(target=self._execute, args=(job, lease), daemon=True).start()
+                self._threads.grow_to(min(len(self._running), self._concurrency))
+            self._threads.submit(partial(self._execute, job, lease))
 
     def _execute(self, job: Job, lease: Lease) -> None:
         def handler(job: Job) -> Value:
@@ -217,8 +219,8 @@ class Worker:
                 for label in sorted(self._capacities.keys() & lease.job.needs) if self._count > 1 else []:
                     held.enter_context(self._capacities[label])
                     job.check()
-                django_db.check_pools()
-                held.callback(django_db.close_connections)
+                django_db.close_old_connections()
+                held.callback(django_db.close_old_connections)
                 if self._stopping.is_set():  # It could be cut short, which would cost a job its only attempt.
                     raise Interrupted("the worker is stopping")
                 self._engine.start(lease)
@@ -293,10 +295,12 @@ class Worker:
             text = "the handler of job %d does not stop (%s); such handlers hold %d of %d slots"
             level = logging.ERROR if len(stuck) == self._concurrency else logging.WARNING
             logger.log(level, text, job.id, job._reason, len(stuck), self._concurrency)
-            if self._stops_if_stuck and not self._stopping.is_set():
-                self._is_patient = True
-                self._stops.put(None)
         self._stuck = stuck
+        with self._changed:
+            # Only a new process frees these slots. Wait until replacing this one interrupts no other job.
+            if self._stops_if_stuck and stuck and stuck == self._running:
+                self._stopping.set()
+                self.stop()
 
     def _report_forever(self) -> None:
         while not self._stopped.wait(REPORT_EVERY):
@@ -311,7 +315,6 @@ class Worker:
         with self._changed:
             # The handler of a signal must take no lock, so it cannot notify.
             while self._running - self._stuck and not self._is_hurried:
-                deadline = clock.monotonic() + self._grace + LOOK_EVERY if self._is_patient else deadline
                 if (left := deadline - clock.monotonic()) <= 0:
                     break
                 self._changed.wait(min(left, LOOK_EVERY))

@@ -1,0 +1,37 @@
+"""The threads that run handlers.
+
+`ThreadPoolExecutor` does not fit, because it waits for its threads at exit, and a handler may never end.
+"""
+
+import contextvars
+import queue
+import threading
+from collections.abc import Callable
+
+from . import django_db
+
+
+class HandlerThreads:
+    """Keeps its threads from job to job, and with them what is local to a thread, such as a database connection."""
+
+    def __init__(self) -> None:
+        self._work: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
+        self._count = 0
+
+    def grow_to(self, count: int) -> None:
+        while self._count < count:
+            threading.Thread(target=self._serve, name="raftdeck-handler", daemon=True).start()
+            self._count += 1
+
+    def submit(self, work: Callable[[], None]) -> None:
+        self._work.put(work)
+
+    def close(self) -> None:
+        """Lets each thread end once it is idle."""
+        for _ in range(self._count):
+            self._work.put(None)
+
+    def _serve(self) -> None:
+        while work := self._work.get():
+            contextvars.Context().run(work)  # No job sees the context variables of the previous one.
+        django_db.close_connections()
