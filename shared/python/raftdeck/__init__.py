@@ -7,7 +7,7 @@ from . import jobs_pb2 as wire
 from .async_client import AsyncClient
 from .client import Client, quote
 from .errors import Error, NoResult, NotDone, Refused, Unknown
-from .job import Discard, Interrupted, Job, Parent, Snooze
+from .job import Discard, Interrupted, Job, Parent, Retry, Snooze, current_job
 from .lock import Lock, LockLost
 from .options import JobOptions
 from .results import JobState
@@ -15,5 +15,6 @@ from .worker import Worker
 
 __all__ = [
     "AsyncClient", "Client", "Discard", "Error", "Interrupted", "Job", "JobOptions", "JobState", "Lock",
-    "LockLost", "NoResult", "NotDone", "Parent", "Refused", "Snooze", "Unknown", "Worker", "quote", "wire",
+    "LockLost", "NoResult", "NotDone", "Parent", "Refused", "Retry", "Snooze", "Unknown", "Worker",
+    "current_job", "quote", "wire",
 ]  # fmt: skip

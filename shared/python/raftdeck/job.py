@@ -1,6 +1,7 @@
 """The job that a handler receives, and the exceptions that a handler raises to decide how the job ends."""
 
 import asyncio
+import builtins
 import json
 import threading
 import traceback
@@ -8,8 +9,9 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, suppress
+from contextvars import ContextVar
 from datetime import datetime, timezone
-from typing import Any
+from typing import Any, cast
 
 from grpc import StatusCode as Code
 
@@ -36,6 +38,17 @@ class Snooze(Exception):
     def __init__(self, seconds: Duration) -> None:
         super().__init__(seconds)
         self.delay_ms = max(duration_ms("Snooze", seconds), 0)
+
+
+class Retry(Exception):
+    """Raise this to fail the attempt, and to choose the delay before the next one. The attempt counts."""
+
+    def __init__(self, error: object, delay: Duration) -> None:
+        super().__init__(error, delay)
+        self.delay_ms = max(duration_ms("delay", delay), 0)
+
+    def __str__(self) -> str:
+        return str(self.args[0])
 
 
 class Discard(Exception):
@@ -79,9 +92,11 @@ class Job:
 
     def __init__(self, client: Client, claimed: wire.ClaimedJob) -> None:
         self.id = claimed.id
+        self.handler = claimed.handler
         self.queue = claimed.queue
         self.payload = claimed.payload
         self.attempt = claimed.attempt  # from 1
+        self.max_attempts = claimed.max_attempts
         self.token = claimed.token  # the fencing token, which increases with each claim
         self.schedule = claimed.schedule or None  # a name
         self.scheduled_at: datetime | None = None  # without jitter and delay
@@ -240,22 +255,27 @@ class Job:
             self.check()
 
     def _run(self, handler: Callable[["Job"], Value]) -> Outcome:
+        running_job.set(self)
         try:
             return self._completion(handler(self))
-        except Interrupted:
-            return RELEASED
-        except Snooze as snooze:
-            return Outcome(End.RELEASE, delay_ms=snooze.delay_ms)
-        except (Discard, NoResult) as discard:
-            return Outcome(End.DISCARD, error=str(discard))
         except BaseException as error:
-            logger.exception("attempt %d at job %d failed", self.attempt, self.id)
-            for name, cause in self._unstorable:
-                if cause is error:  # Every further attempt would redo the step and fail in the same way.
-                    return Outcome(End.DISCARD, error=f"the step {name!r:.140} cannot be stored: {error}")
-            return Outcome(End.FAIL, error=error_text(error, traceback.format_exc()))
+            return self._outcome_of(_deciding(error))
         finally:
             self._flush()
+
+    def _outcome_of(self, error: BaseException) -> Outcome:
+        if isinstance(error, Interrupted):
+            return RELEASED
+        if isinstance(error, Snooze):
+            return Outcome(End.RELEASE, delay_ms=error.delay_ms)
+        if isinstance(error, Discard | NoResult):
+            return Outcome(End.DISCARD, error=str(error))
+        logger.exception("attempt %d at job %d (%s) failed", self.attempt, self.id, self.handler)
+        for name, cause in self._unstorable:
+            if cause is error:  # Every further attempt would redo the step and fail in the same way.
+                return Outcome(End.DISCARD, error=f"the step {name!r:.140} cannot be stored: {error}")
+        delay_ms = error.delay_ms if isinstance(error, Retry) else None
+        return Outcome(End.FAIL, error=error_text(error, traceback.format_exc()), delay_ms=delay_ms)
 
     def _completion(self, value: Value) -> Outcome:
         """The handler has done its work, so the job completes even if its result cannot be stored."""
@@ -269,6 +289,34 @@ class Job:
             why = f"it is {len(result)} bytes, the limit is {RESULT_BYTES_MAX}"
         logger.error("job %d completes with no result: %s", self.id, why)
         return Outcome(End.ACK, cut(why, ERROR_BYTES_MAX).encode(), lacks_result=True)
+
+
+running_job: ContextVar[Job] = ContextVar("raftdeck_job")
+
+
+def current_job() -> Job:
+    """Returns the job that the calling task or handler is running."""
+    try:
+        return running_job.get()
+    except LookupError:
+        raise RuntimeError("no job is running here; in a test, use raftdeck.testing.call_handler") from None
+
+
+def _deciding(error: BaseException) -> BaseException:
+    """Returns the exception that decides how a job ends, which a `TaskGroup` may have wrapped in a group.
+
+    A `Discard` outranks all others. An ordinary error outranks a snooze, which would otherwise hide it.
+    """
+    if not isinstance(error, getattr(builtins, "BaseExceptionGroup", ())):  # Python 3.10 has no groups.
+        return error
+    members = [_deciding(member) for member in cast(Any, error).exceptions]
+    for kind in (Discard, NoResult, Retry):
+        for member in members:
+            if isinstance(member, kind):
+                return member
+    if all(isinstance(member, Snooze | Interrupted) for member in members):
+        return members[0]
+    return error
 
 
 def _json(text: bytes, what: str) -> Any:

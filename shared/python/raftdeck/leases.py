@@ -227,8 +227,9 @@ def _settle_alike(client: Caller, outcomes: dict[Lease, Outcome], timeout: float
         for lease, outcome in outcomes.items():
             if len(outcomes) > 1:  # Retry one by one, so that a bad outcome does not spoil the others.
                 _settle_alike(client, {lease: outcome}, timeout)
-            elif outcome.end == End.RELEASE and refusal.code == Code.INVALID_ARGUMENT:  # The snooze is too long.
-                _settle_alike(client, {lease: Outcome(End.FAIL, error=str(refusal))}, timeout)
+            elif outcome.delay_ms is not None and refusal.code == Code.INVALID_ARGUMENT:  # The delay is too long.
+                error = f"{refusal}\n{outcome.error}".strip()
+                _settle_alike(client, {lease: Outcome(End.FAIL, error=error)}, timeout)
             else:
                 logger.warning("cannot settle job %d: %s", lease.job.id, refusal)
         return

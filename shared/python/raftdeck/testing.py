@@ -22,7 +22,7 @@ from . import clock, redirects
 from . import jobs_pb2 as wire
 from .client import Client
 from .errors import NotDone
-from .job import Job
+from .job import Job, running_job
 from .values import Value, time_ms, to_bytes
 from .worker import Worker
 
@@ -124,18 +124,20 @@ def call_handler(
     id: int = 1,
     queue: str = "default",
     attempt: int = 1,
+    max_attempts: int = 25,
     steps: Mapping[str, Value] | None = None,
     parents: Iterable[Value] = (),
     scheduled_at: datetime | None = None,
 ) -> T:
     """Calls a handler without a node, and passes on its result or exception. For an async handler, await the result.
 
-    `id`, `queue`, `attempt` and `scheduled_at` set the job's fields. `steps` holds the results recorded by earlier
-    attempts, and `parents` holds the results of the job's parents. Steps run as usual, while progress and log lines are
+    `id`, `queue`, `attempt`, `max_attempts` and `scheduled_at` set the job's fields. `steps` holds the results of
+    earlier attempts, and `parents` those of the job's parents. Steps run as usual, while progress and log lines are
     dropped. If the handler uses a client that neither names a temporary node nor is redirected, that call raises
     `RuntimeError`.
     """
     claimed = wire.ClaimedJob(id=id, token=attempt, attempt=attempt, queue=queue, payload=to_bytes(payload))
+    claimed.max_attempts = max_attempts
     for name, value in (steps or {}).items():
         claimed.steps.add(name=name, value=to_bytes(value))
     for number, value in enumerate(parents, start=id + 1):
@@ -143,12 +145,23 @@ def call_handler(
     if scheduled_at is not None:
         claimed.scheduled_at_ms = time_ms("scheduled_at", scheduled_at)
 
+    job = Job(_NoCluster("unused:1"), claimed)
+
+    @contextmanager
+    def as_job() -> Iterator[None]:
+        token = running_job.set(job)
+        try:
+            with redirects.without_real_clusters():
+                yield
+        finally:
+            running_job.reset(token)
+
     async def finish(awaitable: Awaitable[Any]) -> Any:
-        with redirects.without_real_clusters():
+        with as_job():
             return await awaitable
 
-    with redirects.without_real_clusters():
-        result = handler(Job(_NoCluster("unused:1"), claimed))
+    with as_job():
+        result = handler(job)
     return cast(T, finish(result)) if inspect.isawaitable(result) else result
 
 

@@ -10,7 +10,8 @@ import os
 import queue
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
-from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
+from concurrent.futures import wait
+from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from functools import partial
 from typing import TypeVar
 
@@ -34,6 +35,7 @@ LOOK_EVERY = 0.2  # for a signal, and for handlers that do not stop
 SECOND_SIGNAL_AFTER = 0.5
 STUCK_AFTER = 5.0  # since a handler was asked to stop
 CLEANUP_TIMEOUT = 2.0  # for the handlers that are interrupted at the end of the grace
+SHUTDOWN_TIMEOUT = 10.0  # for all shutdown hooks
 
 LABELS_MAX = 16
 
@@ -42,6 +44,8 @@ logger = logging.getLogger("raftdeck")
 Handler = Callable[[Job], Value | Awaitable[Value]]
 H = TypeVar("H", bound=Handler)
 C = TypeVar("C", bound=Callable[[], object])
+Around = Callable[[Job], AbstractContextManager[object]]
+A = TypeVar("A", bound=Around)
 
 
 class Worker:
@@ -79,6 +83,9 @@ class Worker:
         self._order = Order.IN_TURN if round_robin else Order.OLDEST
         self._handlers: dict[str, Handler] = {}
         self._cleanups: list[Callable[[], object]] = []
+        self._arounds: list[Around] = []
+        self._startups: list[Callable[[], object]] = []
+        self._shutdowns: list[Callable[[], object]] = []
         self._test_node: redirects.Target | None = None  # to which the calls of its handlers go
         self._running: set[Job] = set()
         self._changed = threading.Condition()  # guards `_running` and `_threads`
@@ -94,6 +101,7 @@ class Worker:
         self._is_hurried = False
         self._stopping = threading.Event()
         self._stopped = threading.Event()
+        self._has_shut_down = False
 
     def handler(self, name: str) -> Callable[[H], H]:
         """Makes the decorated function the handler of this name. Its return value is the result of the job."""
@@ -116,6 +124,29 @@ class Worker:
         self._cleanups.append(cleanup)
         return cleanup
 
+    def around_job(self, hook: A) -> A:
+        """Registers a function that takes a job and returns a context manager, inside which the handler runs.
+
+        The context manager sees the handler's exception. An async handler sees the context variables that it sets.
+        """
+        if inspect.isgeneratorfunction(hook) or inspect.iscoroutinefunction(hook) or _is_async_generator(hook):
+            raise TypeError(f"expected a plain function with @contextmanager for around_job, got {hook!r}")
+        self._arounds.append(hook)
+        return hook
+
+    def on_startup(self, hook: C) -> C:
+        """Registers a function, plain or async, to call on the loop of the async handlers before the first job.
+
+        If it raises, so does `run`.
+        """
+        self._startups.append(hook)
+        return hook
+
+    def on_shutdown(self, hook: C) -> C:
+        """Registers a function, plain or async, to call on that loop after the last job. An error is only logged."""
+        self._shutdowns.append(hook)
+        return hook
+
     def run(self) -> None:
         """Runs jobs until `stop` is called or, in the main thread, until SIGTERM or SIGINT. A second signal ends the grace.
 
@@ -128,15 +159,50 @@ class Worker:
         with on_signals(self._on_signal):
             if not self._wait_for_cluster():
                 return
-            self._engine = Engine(self._client, self._profile())
-            with closing(self._threads), closing(self._engine):
-                try:
-                    self._engine.consume(self._queues, self._concurrency)
-                    threading.Thread(target=self._report_forever, name="raftdeck", daemon=True).start()
-                    self._wait_for_stop()
-                finally:
-                    self._drain()
-            self._await_cleanups()
+            try:
+                if self._start_up():
+                    try:
+                        self._work()
+                    finally:
+                        self._shut_down()
+            finally:
+                self._has_shut_down = True
+
+    def _work(self) -> None:
+        self._engine = Engine(self._client, self._profile())
+        with closing(self._threads), closing(self._engine):
+            try:
+                self._engine.consume(self._queues, self._concurrency)
+                threading.Thread(target=self._report_forever, name="raftdeck", daemon=True).start()
+                self._wait_for_stop()
+            finally:
+                self._drain()
+        self._await_cleanups()
+
+    def _start_up(self) -> bool:
+        """Returns false if the worker is stopped first."""
+        return all(self._run_hook(hook, gives_up=lambda: not self._stops.empty()) for hook in self._startups)
+
+    def _shut_down(self) -> None:
+        # A stuck handler may block the loop.
+        deadline = clock.monotonic() + SHUTDOWN_TIMEOUT
+        for hook in reversed(self._shutdowns):
+            try:
+                if not self._run_hook(hook, gives_up=lambda: self._is_hurried or clock.monotonic() > deadline):
+                    logger.error("the shutdown hook %r has not finished", hook)
+            except Exception:
+                logger.exception("the shutdown hook %r failed", hook)
+
+    def _run_hook(self, hook: Callable[[], object], gives_up: Callable[[], bool]) -> bool:
+        """Runs a hook on the loop, and returns whether it has finished."""
+        with redirects.for_handler(self._test_node):
+            running = asyncio.run_coroutine_threadsafe(_called(hook), self._event_loop())
+        while not wait([running], LOOK_EVERY).done:
+            if gives_up():
+                running.cancel()
+                return False
+        running.result()
+        return True
 
     def stop(self) -> None:
         """Asks `run` to finish or release its jobs and to return. Does not wait for that."""
@@ -157,6 +223,9 @@ class Worker:
         )
         copy._handlers = self._handlers
         copy._cleanups = self._cleanups
+        copy._arounds = self._arounds
+        copy._startups = self._startups
+        copy._shutdowns = self._shutdowns
         return copy
 
     def _on_signal(self) -> None:
@@ -226,6 +295,8 @@ class Worker:
                 self._engine.start(lease)
                 if lease.stop_reason:  # The engine may have released the job just before its start.
                     raise Interrupted(lease.stop_reason)
+                for around in self._arounds:
+                    held.enter_context(around(job))
                 return self._call(self._handlers[lease.job.handler], job)
 
         lease.on_stop = lambda: job._interrupt(lease.stop_reason)
@@ -280,7 +351,7 @@ class Worker:
 
     def _run_loop(self, loop: asyncio.AbstractEventLoop) -> None:
         """Runs until the worker has stopped and its last handler has ended."""
-        while not self._stopped.is_set() or self._jobs():
+        while not self._has_shut_down or self._jobs():
             with suppress(SystemExit, KeyboardInterrupt):  # of a task that a handler has made
                 loop.run_until_complete(asyncio.sleep(1))
         loop.close()
@@ -334,6 +405,19 @@ def _logged_cleanup(job: Job) -> Iterator[None]:
         yield
     except Exception:
         logger.exception("a clean-up after job %d failed", job.id)
+
+
+def _is_async_generator(function: Callable[..., object]) -> bool:
+    return inspect.isasyncgenfunction(inspect.unwrap(function))
+
+
+async def _called(hook: Callable[[], object]) -> None:
+    try:
+        pending = hook()
+        if inspect.isawaitable(pending):
+            await pending
+    except SystemExit as error:  # It would bypass the future that our caller waits for.
+        raise RuntimeError(f"a hook has exited: {error}") from error
 
 
 async def _awaited(pending: Awaitable[object]) -> None:
