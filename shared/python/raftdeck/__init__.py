@@ -6,15 +6,16 @@ The names in `__all__` and in `raftdeck.testing` are public. All other modules a
 from . import jobs_pb2 as wire
 from .async_client import AsyncClient
 from .client import Client, quote
-from .errors import Error, NoResult, NotDone, Refused, Unknown
+from .errors import Error, JobFailed, NoResult, NotDone, Refused, Unknown
 from .job import Discard, Interrupted, Job, Parent, Retry, Snooze, current_job
 from .lock import Lock, LockLost
 from .options import JobOptions
 from .results import JobState
+from .task import Call, Task, TaskJob
 from .worker import Worker
 
 __all__ = [
-    "AsyncClient", "Client", "Discard", "Error", "Interrupted", "Job", "JobOptions", "JobState", "Lock",
-    "LockLost", "NoResult", "NotDone", "Parent", "Refused", "Retry", "Snooze", "Unknown", "Worker",
-    "current_job", "quote", "wire",
+    "AsyncClient", "Call", "Client", "Discard", "Error", "Interrupted", "Job", "JobFailed", "JobOptions", "JobState",
+    "Lock", "LockLost", "NoResult", "NotDone", "Parent", "Refused", "Retry", "Snooze", "Task", "TaskJob", "Unknown",
+    "Worker", "current_job", "quote", "wire",
 ]  # fmt: skip

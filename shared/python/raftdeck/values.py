@@ -29,6 +29,13 @@ class Model(Protocol):
     def model_dump(self, *, mode: str) -> Any: ...
 
 
+@dataclasses.dataclass(frozen=True)
+class Unstorable:
+    """Takes the place of a result that could not be encoded."""
+
+    cause: Exception
+
+
 # Anything but bytes, text and None is stored as JSON.
 Json = dict[Any, Any] | list[Any] | tuple[Any, ...] | int | float
 Value = bytes | str | None | Json | UUID | date | time | Decimal | Enum | Dataclass | Model
@@ -39,6 +46,8 @@ def to_bytes(value: Value) -> bytes:
         return value or b""
     if isinstance(value, str):
         return value.encode()
+    if isinstance(value, Unstorable):
+        raise value.cause
     try:
         text = json.dumps(value, separators=(",", ":"), allow_nan=False)
     except TypeError:  # The hook `default` would not reach the keys of a dict.

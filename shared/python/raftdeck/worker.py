@@ -13,9 +13,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterat
 from concurrent.futures import wait
 from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar, cast
 
 from grpc import StatusCode as Code
+from typing_extensions import Unpack
 
 from . import clock, django_db, redirects
 from . import jobs_pb2 as wire
@@ -26,6 +27,8 @@ from .forks import on_signals
 from .job import Interrupted, Job
 from .keeper import IfStuck
 from .leases import LEASES_MAX, RELEASED, End, Lease, Outcome
+from .options import JobOptions
+from .task import Task, TaskDecorator
 from .threads import HandlerThreads
 from .values import BUILT_IN_HANDLERS, Duration, Value, process_name, to_seconds
 
@@ -74,6 +77,7 @@ class Worker:
             raise ValueError(f"expected a concurrency from 1 to {LEASES_MAX}, got {concurrency}")
         self.name = name or process_name(os.getpid())
         self._client = client
+        self._submitter = client  # for its tasks; `run` pins `_client` to one cluster
         self._queues = [queues] if isinstance(queues, str) else list(queues)
         self._concurrency = concurrency
         self._labels = [wire.Label(name=label, capacity=capacity) for label, capacity in (labels or {}).items()]
@@ -103,12 +107,26 @@ class Worker:
         self._stopped = threading.Event()
         self._has_shut_down = False
 
+    def task(self, name: str | None = None, **options: Unpack[JobOptions]) -> TaskDecorator:
+        """Makes the decorated function a task, whose jobs get these options. `name` defaults to that of the function."""
+        if callable(name):
+            raise TypeError("expected @worker.task() with parentheses")
+
+        def add(function: Callable[..., Any]) -> Task[..., Any, Any]:
+            task: Task[..., Any, Any] = Task(self._submitter, function, name or function.__name__, options)
+            self.handler(task.name)(task._handle)
+            return task
+
+        return cast(TaskDecorator, add)
+
     def handler(self, name: str) -> Callable[[H], H]:
         """Makes the decorated function the handler of this name. Its return value is the result of the job."""
         if name in BUILT_IN_HANDLERS:
             raise ValueError(f"the handler {name!r} is built in, so the nodes would take its jobs; choose another name")
 
         def add(function: H) -> H:
+            if name in self._handlers:
+                raise ValueError(f"the worker already has a task or handler named {name!r}; choose another name")
             self._handlers[name] = function
             return function
 

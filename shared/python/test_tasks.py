@@ -1,0 +1,166 @@
+"""Tests tasks, and what a worker gives them: hooks, delayed failures and named states."""
+
+import asyncio
+import subprocess
+import sys
+from contextlib import contextmanager
+from dataclasses import dataclass
+from datetime import date, timedelta
+
+import pytest
+from celery import Celery
+from freezegun import freeze_time
+from local_cluster import TIMEOUT
+from raftdeck import Client, Discard, JobFailed, NoResult, Retry, Snooze, Worker, current_job, keys_pb2, wire
+from raftdeck.testing import TemporaryNode
+
+
+@dataclass
+class Receipt:
+    postcode: str
+    due: date
+
+
+@pytest.fixture(scope="module")
+def node():
+    with TemporaryNode() as shared:
+        yield shared
+
+
+@pytest.fixture
+def worker(node):
+    return Worker(node.client, lease=timedelta(seconds=10))
+
+
+def test_a_task_is_called_submitted_and_scheduled(node, worker):
+    @worker.task(queue="mail", max_attempts=5, timeout=30)
+    def send(postcode: str, due: date = date.max) -> Receipt:
+        return Receipt(postcode, due)
+
+    first = send.submit("01067", due=date(2024, 3, 1))
+    bulk = send.options(after=first, priority=1).submit_bulk([send.bind("1"), send.options(priority=2).bind("1.10")])
+    node.run(worker)
+    assert first.result(TIMEOUT) == send("01067", date(2024, 3, 1))
+    assert [job.result(timedelta(seconds=TIMEOUT)).postcode for job in bulk] == ["1", "1.10"]
+    assert [node.client.get(job.id).priority for job in bulk] == [1, 2]
+    stored = node.client.get(first.id)
+    assert stored.result == b'{"postcode":"01067","due":"2024-03-01"}'
+    assert stored.state == "completed" and stored.state == wire.JOB_STATE_COMPLETED
+    assert str(stored) == f"<job {first.id} completed, handler send, queue mail, attempt 1 of 5>"
+    send.bind("1").schedule("yearly", "0 0 1 1 *", jitter=5)
+    assert node.client.schedule("yearly").schedule.job.queue == "mail"
+    with pytest.raises(JobFailed, match="argument postcode"):
+        send.job(node.client.submit("send", {"postcode": 1}).id).result(TIMEOUT)
+    with pytest.raises(ValueError, match="unique"):
+        send.options(unique="one").submit_bulk([send.bind("1"), send.bind("2")])
+    with pytest.raises(ValueError, match="'send'"):
+        worker.task("send")(lambda: None)
+
+
+def test_a_wrong_result_does_not_repeat_the_work(node, worker):
+    @worker.task()
+    def wrong() -> int:
+        return "text"
+
+    node.run(worker)
+    with pytest.raises(NoResult, match="result of wrong"):
+        wrong.submit().result(TIMEOUT)
+
+
+def test_retry_counts_the_attempt(node, worker):
+    @worker.task(max_attempts=3, retry_delay=3600)
+    def busy() -> None:
+        job = current_job()
+        raise Retry(f"{job.handler} {job.attempt}/{job.max_attempts}", delay=0.01)
+
+    node.run(worker)
+    with pytest.raises(JobFailed, match="busy 3/3"):
+        busy.submit().result(TIMEOUT)
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="needs TaskGroup")
+def test_a_task_group_can_snooze_and_discard(node, worker):
+    errors = [Discard("gone"), Snooze(timedelta(0))]
+
+    async def fail():
+        raise errors.pop()
+
+    @worker.task()
+    async def grouped() -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(fail())
+
+    node.run(worker)
+    job = node.client.wait(grouped.submit().id, TIMEOUT)
+    assert (job.state, job.attempt, job.error) == ("discarded", 1, "gone")
+
+
+def test_hooks_surround_async_tasks_on_their_loop():
+    loops, seen = [], []
+
+    async def note_loop():
+        loops.append(asyncio.get_running_loop())
+
+    with TemporaryNode() as node:
+        worker = Worker(node.client)
+        worker.on_startup(note_loop)
+        worker.on_shutdown(note_loop)
+
+        @worker.around_job
+        @contextmanager
+        def trace(job):
+            seen.append("before")
+            yield
+            seen.append("after")
+
+        @worker.task()
+        async def double(number: int) -> int:
+            seen.append(current_job().handler)
+            await note_loop()
+            return 2 * number
+
+        async def ask():
+            job = await double.submit_async(4)
+            return await job.result_async(TIMEOUT)
+
+        node.run(worker)
+        assert asyncio.run(ask()) == 8
+    assert seen == ["before", "double", "after"]
+    assert len(loops) == 3 and len(set(loops)) == 1
+
+
+def test_a_frozen_date_does_not_stop_a_submit(node):
+    with freeze_time("2024-03-01", tick=True), Client(node.address) as client:
+        assert client.submit("echo").id
+
+
+def test_celery_compresses_results_and_keeps_failures_longer(node):
+    app = Celery(broker=node.url, backend=node.url, set_as_current=False)
+    app.conf.update(result_compression="gzip", result_expires=60, result_failure_expires=0)
+    backend = app.backend
+    if not hasattr(backend, "compression"):
+        pytest.skip("needs Celery 5.7")
+    backend.store_result("good", "x" * 10_000, "SUCCESS")
+    backend.store_result("bad", KeyError(), "FAILURE")
+    keys = [backend._full(backend.get_key_for_task(name)) for name in ("good", "bad")]
+    good, bad = (backend._store.call(keys_pb2.RangeRequest(key=key)).kvs[0] for key in keys)
+    assert len(good.value) < 1000 and backend.get_result("good") == "x" * 10_000
+    assert good.lease and not bad.lease
+
+
+TYPED = """from raftdeck import Client, Worker
+worker = Worker(Client("localhost:1"))
+@worker.task(timeout=30)
+async def double(number: int) -> int: return 2 * number
+right: int = double.submit(1).result()
+double.options(delay=1).submit("1")
+wrong: str = double.submit(1).result()
+"""
+
+
+def test_mypy_checks_arguments_and_results(tmp_path, monkeypatch, request):
+    pytest.importorskip("mypy")
+    monkeypatch.setenv("MYPYPATH", str(request.path.parent))
+    command = [sys.executable, "-m", "mypy", "--strict", "--follow-imports=silent", "-c", TYPED]
+    output = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
+    assert [line.split(":")[1] for line in output.splitlines() if ": error:" in line] == ["6", "7"], output
