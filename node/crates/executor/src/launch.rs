@@ -9,7 +9,7 @@ use std::{fs, process::Stdio, sync::LazyLock, time::Duration};
 use raftdeck_shared::cluster::Handler;
 use tokio::{process::Command, time::timeout};
 
-use crate::{process::handler_environment, readiness, sandbox::Account};
+use crate::{groups, process::handler_environment, readiness, sandbox::Account};
 
 /// The process name for `prlimit`, which prefixes its error messages. It is random and hidden from the program, so a
 /// program that echoes its input cannot impersonate `prlimit`.
@@ -56,6 +56,8 @@ async fn probe(handler: &Handler, command: &mut Command) -> Option<String> {
         let Account { uid, gid } = Account::find(user).ok()?;
         command.uid(uid).gid(gid);
     }
-    let output = timeout(PROBE_TIMEOUT, command.output()).await.ok()?.ok()?;
+    command.stdout(Stdio::piped()).stderr(Stdio::null());
+    let child = groups::spawn(command, handler.user.as_deref()).ok()?;
+    let output = timeout(PROBE_TIMEOUT, child.wait_with_output()).await.ok()?.ok()?;
     output.status.code().and(String::from_utf8(output.stdout).ok())
 }

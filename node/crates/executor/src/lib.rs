@@ -23,6 +23,7 @@
 mod builtin;
 mod directory;
 mod failed_starts;
+mod groups;
 mod headline;
 mod http;
 mod http_client;

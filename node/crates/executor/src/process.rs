@@ -56,7 +56,7 @@ use tokio::{
 use tracing::warn;
 
 use crate::{
-    directory, launch,
+    directory, groups, launch,
     output::Tail,
     sandbox::{self, Account},
     stderr::Stderr,
@@ -102,7 +102,7 @@ struct Exit {
 pub(super) async fn run(handler: &Handler, host: &Host, job: &Job) -> Result<Outcome, NotStarted> {
     let (mut command, scratch, steps) = prepare(handler, host, job).map_err(NotStarted)?;
     let program = &handler.command[0];
-    let started = match command.spawn() {
+    let started = match groups::spawn(&mut command, handler.user.as_deref()) {
         Ok(child) => match supervise(child, steps, job, handler.timeout_ms, host).await {
             Ok(exit) if exit.status.success() => Ok(outcome(exit)),
             Ok(exit) => match launch::failure(handler, exit.status.code(), exit.stderr.headline()).await {

@@ -27,7 +27,7 @@ impl Account {
     /// Parses `UID:GID`, or looks up a user by name.
     pub(super) fn find(user: &str) -> Result<Account, String> {
         let found = Account::parse(user).or_else(|| Account::named(user));
-        found.ok_or_else(|| format!("user {user:?}: expected a name of /etc/passwd, or UID:GID"))
+        found.ok_or_else(|| format!("user {user:?}: expected the name of a user, or UID:GID"))
     }
 
     fn parse(fields: &str) -> Option<Account> {
@@ -36,13 +36,17 @@ impl Account {
     }
 
     fn named(name: &str) -> Option<Account> {
-        let look_up = || uzers::get_user_by_name(name);
-        // The lookup may go to a directory server, so avoid blocking this thread's other tasks.
-        let user = match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-            Ok(RuntimeFlavor::MultiThread) => block_in_place(look_up),
-            _ => look_up(),
-        };
+        // The lookup may go to a directory server.
+        let user = blocking(|| uzers::get_user_by_name(name));
         user.map(|user| Account { uid: user.uid(), gid: user.primary_group_id() })
+    }
+}
+
+/// Does blocking work without holding up this thread's other tasks.
+pub(super) fn blocking<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => block_in_place(work),
+        _ => work(),
     }
 }
 

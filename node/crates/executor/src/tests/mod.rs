@@ -507,6 +507,6 @@ async fn a_program_runs_as_its_own_user_or_not_at_all() {
     }
     assert_eq!(
         crate::missing_requirement(&of_user("nob")).unwrap(),
-        "user \"nob\": expected a name of /etc/passwd, or UID:GID"
+        "user \"nob\": expected the name of a user, or UID:GID"
     );
 }
