@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use raftdeck_shared::{states, wire};
+use raftdeck_types::limits;
 use raftdeck_types::{JobState, duration};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -84,6 +85,7 @@ async fn submit(call: HttpCall, job: NewJob) -> Result<Submitted, Error> {
 #[serde(deny_unknown_fields)]
 struct Bulk {
     /// The jobs to submit. With `Idempotency-Key`, each job's key is the header, `/`, and its position.
+    #[schemars(length(min = 1, max = limits::BULK_JOBS_MAX))]
     jobs: Vec<NewJob>,
 }
 

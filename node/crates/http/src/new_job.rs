@@ -1,11 +1,13 @@
 //! The JSON form of a new job, used for submits and schedules.
 
 use raftdeck_shared::wire;
+use raftdeck_types::limits;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::{
     error::Error,
+    openapi::{NAME, QUEUE},
     values::{Data, Moment, bytes, moment_ms},
 };
 
@@ -13,8 +15,10 @@ use crate::{
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewJob {
     #[schemars(example = &"echo")]
+    #[schemars(regex(pattern = NAME))]
     handler: String,
     /// The queue of the job. Defaults to `default`.
+    #[schemars(regex(pattern = QUEUE))]
     queue: Option<String>,
     /// The input of the handler, at most 1 MiB.
     payload: Option<Data>,
@@ -27,29 +31,41 @@ pub(crate) struct NewJob {
     #[serde(alias = "run_at_ms")]
     run_at: Option<Moment>,
     /// Delay the job by this long. Use instead of `run_at`.
+    #[schemars(range(max = limits::DELAY_MS_MAX))]
     delay_ms: Option<u64>,
     /// The maximum number of attempts. Defaults to 25.
+    #[schemars(range(min = 1, max = limits::ATTEMPTS_MAX))]
     max_attempts: Option<u32>,
     /// The timeout for each attempt.
+    #[schemars(range(min = 1, max = limits::TIMEOUT_MS_MAX))]
     timeout_ms: Option<u64>,
     /// A fixed delay between attempts, instead of a growing one.
+    #[schemars(range(max = limits::RETRY_MS_MAX))]
     retry_delay_ms: Option<u64>,
     /// Discard the job unless it starts within this time.
+    #[schemars(range(min = 1, max = limits::DELAY_MS_MAX))]
     expires_ms: Option<u64>,
     /// Makes the submit safe to repeat. An alternative to the `Idempotency-Key` header.
+    #[schemars(length(min = 1, max = limits::KEY_BYTES_MAX))]
     idempotency_key: Option<String>,
     unique: Option<Unique>,
     /// Jobs or batches that must finish first. The job receives the results of the listed jobs.
+    #[schemars(length(max = limits::OPTIONS_MAX))]
     after: Option<Vec<After>>,
     /// Events that must occur before the job starts.
+    #[schemars(length(max = limits::OPTIONS_MAX), inner(regex(pattern = NAME)))]
     events: Option<Vec<String>>,
     /// The ordering key. Jobs with the same queue and key run one at a time, in order.
+    #[schemars(length(max = limits::NAME_BYTES_MAX))]
     key: Option<String>,
     /// The weight of `key` for fair scheduling among the queue's keys.
+    #[schemars(range(min = 1, max = limits::WEIGHT_MAX))]
     weight: Option<u32>,
     /// Labels that a worker must have to run the job.
+    #[schemars(length(max = limits::LABELS_MAX), inner(regex(pattern = NAME)))]
     needs: Option<Vec<String>>,
     /// The batch to add the job to, within its queue.
+    #[schemars(regex(pattern = NAME))]
     batch: Option<String>,
     /// Hold the job until an operator unsuspends it.
     suspended: Option<bool>,
@@ -62,12 +78,16 @@ pub(crate) struct NewJob {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "an object such as {\"key\": \"order-17\"}")]
 struct Unique {
+    #[schemars(length(min = 1, max = limits::NAME_BYTES_MAX))]
     key: String,
     /// Hold the key until the job has `finished` (the default) or `started`.
+    #[schemars(extend("enum" = ["finished", "started", null]))]
     until: Option<String>,
     /// Hold the key for this long. Use instead of `until`.
+    #[schemars(range(min = 1, max = limits::KEY_TTL_MS))]
     period_ms: Option<u64>,
     /// If a job holds the key: `return` it (the default), `reject` the new job, `replace` it, or `debounce` (also reschedule it).
+    #[schemars(extend("enum" = ["return", "reject", "replace", "debounce", null]))]
     if_exists: Option<String>,
 }
 
@@ -95,6 +115,7 @@ enum After {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "an object such as {\"lock\": \"nightly\", \"token\": 17}")]
 struct Fence {
+    #[schemars(length(min = 1, max = limits::KEY_BYTES_MAX))]
     lock: String,
     token: i64,
 }

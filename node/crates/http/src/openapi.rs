@@ -1,5 +1,6 @@
 //! Generates the OpenAPI 3.1 description of the routes.
 
+use raftdeck_types::limits::KEY_BYTES_MAX;
 use schemars::{SchemaGenerator, generate::SchemaSettings};
 use serde_json::{Map, Value, json};
 
@@ -7,6 +8,12 @@ use crate::{
     error::Error,
     route::{Route, has_body},
 };
+
+/// The pattern of a name, such as that of a handler or a worker.
+pub(crate) const NAME: &str = "^[A-Za-z0-9._:-]{1,128}$";
+
+/// The pattern of a queue's name, which may have a tag in braces and a number of partitions.
+pub(crate) const QUEUE: &str = r"^[A-Za-z0-9._:\{\}@-]{1,128}$";
 
 /// The error responses, which we list for every route.
 const ERRORS: [(u16, &str); 11] = [
@@ -71,7 +78,7 @@ fn operation(route: &Route, inputs: &mut SchemaGenerator, outputs: &mut SchemaGe
     if route.rpc.starts_with("Submit") {
         let description = "Repeating a request with the same key within 24 hours creates no second job";
         parameters.push(
-            json!({ "name": "Idempotency-Key", "in": "header", "description": description, "schema": { "type": "string" } }),
+            json!({ "name": "Idempotency-Key", "in": "header", "description": description, "schema": { "type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX } }),
         );
     }
     // The route's input is either a JSON body, or one query parameter for each of its fields.
@@ -95,4 +102,29 @@ fn operation(route: &Route, inputs: &mut SchemaGenerator, outputs: &mut SchemaGe
     }
     operation["parameters"] = parameters.into();
     operation
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_types::limits::{ATTEMPTS_MAX, NAME_BYTES_MAX};
+
+    use super::*;
+    use crate::new_job::NewJob;
+
+    #[test]
+    fn the_schema_of_a_job_states_its_limits() {
+        let schema = schemars::schema_for!(NewJob).to_value();
+        let fields = &schema["properties"];
+        assert_eq!(fields["max_attempts"]["minimum"], 1);
+        assert_eq!(fields["max_attempts"]["maximum"], ATTEMPTS_MAX);
+        assert_eq!(fields["handler"]["pattern"], NAME);
+        assert_eq!(fields["needs"]["items"]["pattern"], NAME);
+    }
+
+    #[test]
+    fn the_patterns_allow_the_longest_name() {
+        for pattern in [NAME, QUEUE] {
+            assert!(pattern.ends_with(&format!("{{1,{NAME_BYTES_MAX}}}$")));
+        }
+    }
 }

@@ -1,6 +1,7 @@
 //! Routes for managing schedules.
 
 use raftdeck_shared::wire::{self, change_schedule_request::Change};
+use raftdeck_types::limits;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -119,20 +120,26 @@ async fn get(call: HttpCall, _: Nothing) -> Result<Schedule, Error> {
 struct NewSchedule {
     /// A cron expression: five fields, six with leading seconds, or a shorthand such as `@daily` or `@every 90m`.
     #[schemars(example = &"0 6 * * mon-fri")]
+    #[schemars(length(min = 1, max = limits::NAME_BYTES_MAX))]
     cron: String,
     /// The time zone, such as `Europe/Berlin`. Defaults to UTC.
     time_zone: Option<String>,
     /// The job to submit on each run. It cannot have `run_at`, an idempotency key, a fence, or job ids in `after`.
     job: NewJob,
     /// If the previous run has not finished: `skip` the new run (the default), `allow` both, or `cancel` the previous one.
+    #[schemars(extend("enum" = ["skip", "allow", "cancel", null]))]
     overlap: Option<String>,
     /// Which missed runs to make up: `last` (the default), `none` or `all`.
+    #[schemars(extend("enum" = ["last", "none", "all", null]))]
     catch_up: Option<String>,
     /// Skip missed runs that are older than this. Defaults to one hour.
+    #[schemars(range(max = limits::CATCH_UP_MS_MAX))]
     catch_up_ms: Option<u64>,
     /// Delay each job by a random time up to this long.
+    #[schemars(range(max = limits::JITTER_MS_MAX))]
     jitter_ms: Option<u64>,
     /// How to run a time that daylight saving skips or repeats: `once` (the default), `skip` or `twice`.
+    #[schemars(extend("enum" = ["once", "skip", "twice", null]))]
     clock_change: Option<String>,
     #[serde(alias = "start_ms")]
     start: Option<Moment>,

@@ -6,6 +6,7 @@ use raftdeck_shared::{
     cluster::BUILT_IN_HANDLERS,
     wire::{self, lease_renewal::Outcome},
 };
+use raftdeck_types::limits;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +14,7 @@ use crate::{
     call::{HttpCall, Idempotency},
     error::Error,
     jobs::Changed,
+    openapi::NAME,
     progress::Step,
     route::{Output, Route},
     values::{Data, Message, State, bytes, non_empty, text_or_base64},
@@ -40,8 +42,10 @@ pub(crate) fn routes() -> Vec<Route> {
 #[serde(deny_unknown_fields)]
 struct Worker {
     /// The handlers that the worker runs. Once registered, they accept jobs.
+    #[schemars(length(max = limits::NAMES_MAX))]
     handlers: Vec<String>,
     /// The worker's labels, each with a concurrency limit for the jobs that need it; 0 means no limit.
+    #[schemars(extend("maxProperties" = limits::LABELS_MAX))]
     labels: Option<BTreeMap<String, u32>>,
     /// Set this when the worker ends on purpose. It gets no more jobs, and is not reported as lost.
     stopping: Option<bool>,
@@ -76,14 +80,19 @@ async fn register(call: HttpCall, Worker { handlers, labels, stopping }: Worker)
 #[serde(deny_unknown_fields)]
 struct Claim {
     #[schemars(example = &"w1")]
+    #[schemars(regex(pattern = NAME))]
     worker: String,
     /// The handlers that the worker can run; `["*"]` means every handler in `queues`.
+    #[schemars(length(min = 1, max = limits::NAMES_MAX))]
     handlers: Vec<String>,
     /// The queues to claim from. Defaults to all.
+    #[schemars(length(max = limits::NAMES_MAX))]
     queues: Option<Vec<String>>,
     /// The maximum number of jobs to claim. Defaults to 1.
+    #[schemars(range(min = 1, max = limits::CLAIM_JOBS_MAX))]
     max_jobs: Option<u32>,
     /// The duration of the lease. Defaults to 30 s.
+    #[schemars(range(min = limits::LEASE_MS_MIN, max = limits::LEASE_MS_MAX))]
     lease_ms: Option<u64>,
     /// How long to wait for a job (long polling). Capped at 30 s.
     wait_ms: Option<u64>,
@@ -187,6 +196,7 @@ async fn claim(call: HttpCall, claim: Claim) -> Result<Claimed, Error> {
 struct Heartbeat {
     token: u64,
     /// The new duration of the lease, counted from now. Usually the same as in the claim.
+    #[schemars(range(min = limits::LEASE_MS_MIN, max = limits::LEASE_MS_MAX))]
     lease_ms: u64,
 }
 
@@ -242,6 +252,7 @@ struct Fail {
     /// The error message, truncated to 4 KiB.
     error: Message,
     /// The delay before the next attempt. Overrides the job's backoff.
+    #[schemars(range(max = limits::RETRY_MS_MAX))]
     retry_after_ms: Option<u64>,
     /// Discard the job instead of retrying it.
     non_retryable: Option<bool>,
@@ -263,6 +274,7 @@ async fn fail(
 struct Release {
     token: u64,
     /// The minimum delay before the job runs again.
+    #[schemars(range(max = limits::RETRY_MS_MAX))]
     delay_ms: Option<u64>,
 }
 
