@@ -11,9 +11,9 @@ import asyncio
 import copy
 import math
 import threading
-import time
 from collections.abc import Iterable
 from contextlib import closing
+from datetime import timedelta
 from pathlib import Path
 from typing import Any, NamedTuple, cast
 
@@ -21,7 +21,7 @@ from google.protobuf.message import Message
 from grpc import StatusCode as Code
 from typing_extensions import Self
 
-from . import credentials, groups, keys_pb2, redirects
+from . import clock, credentials, groups, keys_pb2, redirects
 from . import jobs_pb2 as wire
 from .errors import Error, NotDone, Refused, Unknown
 from .forks import PerProcess
@@ -31,6 +31,7 @@ from .search import AttemptAtGuess, Guess, Nodes, split
 from .sockets import authority
 from .steps import Step, Steps, run, run_async, sleep, time_left
 from .transport import BULK_REQUESTS, OPERATIONS_MAX, Transport, wait_of
+from .values import Duration, to_seconds
 
 # All times are in seconds.
 TIMEOUT = 10.0
@@ -70,8 +71,10 @@ class Caller:
         key: str | Path | None = None,
         token: str | None = None,
         token_file: str | Path | None = None,
-        timeout: float = TIMEOUT,
+        timeout: Duration = TIMEOUT,
     ) -> None:
+        if isinstance(timeout, timedelta):
+            timeout = timeout.total_seconds()
         if not (isinstance(timeout, int | float) and timeout > 0):
             raise ValueError(f"expected a timeout of more than 0 seconds, got {timeout!r}")
         addresses = split(addresses) if isinstance(addresses, str) else list(addresses)
@@ -114,9 +117,9 @@ class Caller:
         if target and self._nodes in target.stand_ins:
             target.stand_ins[self._nodes].close()
 
-    def group_count(self, timeout: float | None = None) -> int:
+    def group_count(self, timeout: Duration | None = None) -> int:
         """Returns the number of Raft groups that this client routes to."""
-        return run(count_groups(self, self._timeout if timeout is None else timeout))
+        return run(count_groups(self, self._seconds_for(timeout)))
 
     def in_group(self, group: int) -> Self:
         """Returns a client that sends all calls to one Raft group. The two clients share their connections.
@@ -131,9 +134,12 @@ class Caller:
             self._in_group.setdefault(group, client)
         return cast(Self, self._in_group[group])
 
-    def call(self, request: Message, timeout: float | None = None) -> Any:
+    def call(self, request: Message, timeout: Duration | None = None) -> Any:
         """Executes any request of the `Jobs` service at most once, and returns its reply. Fills in the session."""
-        return run(perform(self, request, self._timeout if timeout is None else timeout))
+        return run(perform(self, request, self._seconds_for(timeout)))
+
+    def _seconds_for(self, timeout: Duration | None) -> float:
+        return self._timeout if timeout is None else to_seconds("timeout", timeout)
 
     def _redirected(self) -> Self:
         """Returns the client that should make our calls: normally `self`, but in a test a client of the test node."""
@@ -169,11 +175,11 @@ class Caller:
             sessions.clear()
         return sessions.setdefault(token, [])
 
-    async def _call_async(self, request: Message, timeout: float | None) -> Any:
-        timeout = self._timeout if timeout is None else timeout
+    async def _call_async(self, request: Message, timeout: Duration | None) -> Any:
+        timeout = self._seconds_for(timeout)
         if isinstance(request, BULK_REQUESTS) or wait_of(request):
             return await run_async(perform(self, request, timeout))
-        deadline = time.monotonic() + timeout
+        deadline = clock.monotonic() + timeout
         caller = self._redirected()
         turns = caller._transport.get().of_loop().turns
         try:
@@ -185,7 +191,7 @@ class Caller:
         finally:
             turns.release()
 
-    def _ask(self, request: Message, timeout: float | None = None) -> Step:
+    def _ask(self, request: Message, timeout: Duration | None = None) -> Step:
         return Step(self.call, self._call_async, (request, timeout))
 
     def _attempts(self, request: Any, session: wire.SessionCall | None, deadline: float, give_up: GiveUp) -> Steps[Any]:
@@ -194,7 +200,7 @@ class Caller:
         is_of_keys = _is_of_keys(request)
         # A lock renewal has a short deadline, and must still leave time to try a second node.
         first_timeout = min(ATTEMPT_MAX, time_left(deadline) / 3) if is_of_keys else ATTEMPT_MAX
-        started = time.monotonic()
+        started = clock.monotonic()
         maybe_done = False
         timeouts: dict[str, float] = {}
         unreachable: set[str] = set()
@@ -207,7 +213,7 @@ class Caller:
                 request.session.CopyFrom(session)
             guess = self._guess_for(request)
             address = guess.address
-            attempted_at = time.monotonic()
+            attempted_at = clock.monotonic()
             timeout = timeouts.get(address, first_timeout)
             try:
                 return (yield Step(self._send, self._send_async, (address, request, deadline, timeout)))
@@ -215,9 +221,9 @@ class Caller:
                 failed = error
             code, text, headers = failed.code, str(failed), failed.headers
             is_sent = not isinstance(failed, NotSent)
-            elapsed = time.monotonic() - started
+            elapsed = clock.monotonic() - started
             pause = PAUSE if elapsed < TIMEOUT / 2 else PAUSE_FULL
-            if failed.is_timeout or time.monotonic() - attempted_at >= 0.9 * timeout:
+            if failed.is_timeout or clock.monotonic() - attempted_at >= 0.9 * timeout:
                 timeouts[address] = min(2 * timeout, SLOW_ATTEMPT_MAX)
             elif not (is_sent or failed.is_of_connection):
                 unreachable.add(address)
@@ -319,7 +325,7 @@ def _turn_to_next(guess: Guess, address: str, attempted_at: float, failed: Faile
 def perform(caller: Caller, request: Any, timeout: float, give_up: GiveUp = AT_DEADLINE) -> Steps[Any]:
     """Finds the group and a session for a request, and executes it."""
     caller = caller._redirected()
-    deadline = time.monotonic() + timeout
+    deadline = clock.monotonic() + timeout
     if isinstance(request, BULK_REQUESTS):
         request = copy.deepcopy(request)
         request.progress = True  # Without progress messages, we could not tell a stalled node from a busy one.
@@ -356,7 +362,7 @@ def count_groups(caller: Caller, timeout: float, give_up: GiveUp = AT_DEADLINE) 
     caller = caller._redirected()
     if not caller._count:
         try:
-            reply = yield from caller._attempts(wire.OpenSessionRequest(), None, time.monotonic() + timeout, give_up)
+            reply = yield from caller._attempts(wire.OpenSessionRequest(), None, clock.monotonic() + timeout, give_up)
             caller._idle_sessions().append(wire.SessionCall(id=reply.session))
             caller._count = 1  # With several groups, the node would have refused this session.
         except Refused:

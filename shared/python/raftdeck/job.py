@@ -1,24 +1,27 @@
 """The job that a handler receives, and the exceptions that a handler raises to decide how the job ends."""
 
 import asyncio
+import builtins
 import json
 import threading
-import time
 import traceback
 from collections import deque
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, suppress
+from contextvars import ContextVar
 from datetime import datetime, timezone
-from typing import Any
+from typing import Any, cast
 
 from grpc import StatusCode as Code
 
+from . import clock
 from . import jobs_pb2 as wire
 from .client import Client
 from .errors import NoResult, NotDone, Refused, Unknown
 from .leases import ERROR_BYTES_MAX, RELEASED, End, Outcome, error_text, logged, logger
-from .values import Value, cut, to_bytes
+from .results import JobState
+from .values import Duration, Value, cut, duration_ms, to_bytes, to_seconds
 
 # Limits of the cluster.
 LOG_LINES_MAX = 20
@@ -32,9 +35,20 @@ REPORT_AGAIN_AFTER = 0.2
 class Snooze(Exception):
     """Raise this to run the job again after some time. The attempt does not count."""
 
-    def __init__(self, seconds: float) -> None:
+    def __init__(self, seconds: Duration) -> None:
         super().__init__(seconds)
-        self.delay_ms = max(round(seconds * 1000), 0)
+        self.delay_ms = max(duration_ms("Snooze", seconds), 0)
+
+
+class Retry(Exception):
+    """Raise this to fail the attempt, and to choose the delay before the next one. The attempt counts."""
+
+    def __init__(self, error: object, delay: Duration) -> None:
+        super().__init__(error, delay)
+        self.delay_ms = max(duration_ms("delay", delay), 0)
+
+    def __str__(self) -> str:
+        return str(self.args[0])
 
 
 class Discard(Exception):
@@ -46,11 +60,11 @@ class Interrupted(BaseException):
 
 
 class Parent:
-    """A job that another job depends on. `state` is how it ended, such as `wire.JOB_STATE_COMPLETED`."""
+    """A job that another job depends on. `state` is how it ended, such as `"completed"`."""
 
     def __init__(self, client: Client, parent: wire.ParentJob) -> None:
         self.id = parent.id
-        self.state = parent.state
+        self.state = JobState(parent.state)
         self._client = client
         self._result = parent.result if parent.HasField("result") else None
 
@@ -78,9 +92,11 @@ class Job:
 
     def __init__(self, client: Client, claimed: wire.ClaimedJob) -> None:
         self.id = claimed.id
+        self.handler = claimed.handler
         self.queue = claimed.queue
         self.payload = claimed.payload
         self.attempt = claimed.attempt  # from 1
+        self.max_attempts = claimed.max_attempts
         self.token = claimed.token  # the fencing token, which increases with each claim
         self.schedule = claimed.schedule or None  # a name
         self.scheduled_at: datetime | None = None  # without jitter and delay
@@ -111,9 +127,9 @@ class Job:
         """Raises `Interrupted` if the handler must stop."""
         self.sleep(0)
 
-    def sleep(self, seconds: float) -> None:
+    def sleep(self, seconds: Duration) -> None:
         """Sleeps, but raises `Interrupted` as soon as the handler must stop."""
-        if self._interrupted.wait(seconds):
+        if self._interrupted.wait(to_seconds("sleep", seconds)):
             raise Interrupted(self._reason)
 
     def step(self, name: str, function: Callable[[], Value]) -> bytes:
@@ -164,11 +180,11 @@ class Job:
                         raise
         finally:
             if self._reason:  # Restart the clock, since the handler could not stop while we blocked it.
-                self._interrupted_at = time.monotonic()
+                self._interrupted_at = clock.monotonic()
             self._awaits_cluster = False
 
     def _has_ignored_stop_for(self, seconds: float) -> bool:
-        return not self._awaits_cluster and time.monotonic() - self._interrupted_at >= seconds
+        return not self._awaits_cluster and clock.monotonic() - self._interrupted_at >= seconds
 
     def _count_steps(self, change: int) -> None:
         with self._steps_changed:
@@ -177,7 +193,7 @@ class Job:
 
     def _interrupt(self, reason: str) -> None:
         if not self._reason:
-            self._reason, self._interrupted_at = reason, time.monotonic()
+            self._reason, self._interrupted_at = reason, clock.monotonic()
         self._interrupted.set()
         if self._task:
             self._task.cancel()
@@ -239,22 +255,27 @@ class Job:
             self.check()
 
     def _run(self, handler: Callable[["Job"], Value]) -> Outcome:
+        running_job.set(self)
         try:
             return self._completion(handler(self))
-        except Interrupted:
-            return RELEASED
-        except Snooze as snooze:
-            return Outcome(End.RELEASE, delay_ms=snooze.delay_ms)
-        except (Discard, NoResult) as discard:
-            return Outcome(End.DISCARD, error=str(discard))
         except BaseException as error:
-            logger.exception("attempt %d at job %d failed", self.attempt, self.id)
-            for name, cause in self._unstorable:
-                if cause is error:  # Every further attempt would redo the step and fail in the same way.
-                    return Outcome(End.DISCARD, error=f"the step {name!r:.140} cannot be stored: {error}")
-            return Outcome(End.FAIL, error=error_text(error, traceback.format_exc()))
+            return self._outcome_of(_deciding(error))
         finally:
             self._flush()
+
+    def _outcome_of(self, error: BaseException) -> Outcome:
+        if isinstance(error, Interrupted):
+            return RELEASED
+        if isinstance(error, Snooze):
+            return Outcome(End.RELEASE, delay_ms=error.delay_ms)
+        if isinstance(error, Discard | NoResult):
+            return Outcome(End.DISCARD, error=str(error))
+        logger.exception("attempt %d at job %d (%s) failed", self.attempt, self.id, self.handler)
+        for name, cause in self._unstorable:
+            if cause is error:  # Every further attempt would redo the step and fail in the same way.
+                return Outcome(End.DISCARD, error=f"the step {name!r:.140} cannot be stored: {error}")
+        delay_ms = error.delay_ms if isinstance(error, Retry) else None
+        return Outcome(End.FAIL, error=error_text(error, traceback.format_exc()), delay_ms=delay_ms)
 
     def _completion(self, value: Value) -> Outcome:
         """The handler has done its work, so the job completes even if its result cannot be stored."""
@@ -268,6 +289,34 @@ class Job:
             why = f"it is {len(result)} bytes, the limit is {RESULT_BYTES_MAX}"
         logger.error("job %d completes with no result: %s", self.id, why)
         return Outcome(End.ACK, cut(why, ERROR_BYTES_MAX).encode(), lacks_result=True)
+
+
+running_job: ContextVar[Job] = ContextVar("raftdeck_job")
+
+
+def current_job() -> Job:
+    """Returns the job that the calling task or handler is running."""
+    try:
+        return running_job.get()
+    except LookupError:
+        raise RuntimeError("no job is running here; in a test, use raftdeck.testing.call_handler") from None
+
+
+def _deciding(error: BaseException) -> BaseException:
+    """Returns the exception that decides how a job ends, which a `TaskGroup` may have wrapped in a group.
+
+    A `Discard` outranks all others. An ordinary error outranks a snooze, which would otherwise hide it.
+    """
+    if not isinstance(error, getattr(builtins, "BaseExceptionGroup", ())):  # Python 3.10 has no groups.
+        return error
+    members = [_deciding(member) for member in cast(Any, error).exceptions]
+    for kind in (Discard, NoResult, Retry):
+        for member in members:
+            if isinstance(member, kind):
+                return member
+    if all(isinstance(member, Snooze | Interrupted) for member in members):
+        return members[0]
+    return error
 
 
 def _json(text: bytes, what: str) -> Any:

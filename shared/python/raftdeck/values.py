@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import math
 import re
 import socket
 from datetime import date, datetime, time, timedelta
@@ -14,6 +15,9 @@ from . import jobs_pb2 as wire
 
 BUILT_IN_HANDLERS = {"echo", "fail", "sleep"}
 
+# A number counts seconds.
+Duration = float | timedelta
+
 
 class Dataclass(Protocol):
     __dataclass_fields__: ClassVar[dict[str, Any]]
@@ -23,6 +27,13 @@ class Model(Protocol):
     """A model of pydantic, which this package does not import."""
 
     def model_dump(self, *, mode: str) -> Any: ...
+
+
+@dataclasses.dataclass(frozen=True)
+class Unstorable:
+    """Takes the place of a result that could not be encoded."""
+
+    cause: Exception
 
 
 # Anything but bytes, text and None is stored as JSON.
@@ -35,6 +46,8 @@ def to_bytes(value: Value) -> bytes:
         return value or b""
     if isinstance(value, str):
         return value.encode()
+    if isinstance(value, Unstorable):
+        raise value.cause
     try:
         text = json.dumps(value, separators=(",", ":"), allow_nan=False)
     except TypeError:  # The hook `default` would not reach the keys of a dict.
@@ -72,10 +85,19 @@ def job_state(name: str) -> str:
     return state
 
 
+def to_seconds(name: str, value: object) -> float:
+    if isinstance(value, timedelta):
+        return value.total_seconds()
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        raise TypeError(f"expected seconds or a timedelta for {name}, got {value!r:.80}")
+    return value
+
+
 def duration_ms(name: str, value: object) -> int:
-    if not isinstance(value, timedelta):
-        raise TypeError(f"expected a timedelta for {name}, got {type(value).__name__}")
-    return round(value / timedelta(milliseconds=1))
+    seconds = to_seconds(name, value)
+    if not math.isfinite(seconds):
+        raise ValueError(f"expected a finite number of seconds for {name}, got {seconds}")
+    return round(seconds * 1000)
 
 
 def time_ms(name: str, value: object) -> int:

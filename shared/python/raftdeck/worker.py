@@ -1,4 +1,4 @@
-"""A worker: it runs each job that its engine claims in a thread of its own.
+"""A worker: it runs each job that its engine claims in one of its threads.
 
 A job takes a slot until its handler has ended, also if its lease is lost.
 """
@@ -9,14 +9,16 @@ import logging
 import os
 import queue
 import threading
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
-from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
-from typing import TypeVar
+from concurrent.futures import wait
+from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, closing, contextmanager, suppress
+from functools import partial
+from typing import Any, TypeVar, cast
 
 from grpc import StatusCode as Code
+from typing_extensions import Unpack
 
-from . import django_db, redirects
+from . import clock, django_db, redirects
 from . import jobs_pb2 as wire
 from .client import Client
 from .engine import STOP_TIMEOUT, Engine, Order, Profile
@@ -25,7 +27,10 @@ from .forks import on_signals
 from .job import Interrupted, Job
 from .keeper import IfStuck
 from .leases import LEASES_MAX, RELEASED, End, Lease, Outcome
-from .values import BUILT_IN_HANDLERS, Value, process_name
+from .options import JobOptions
+from .task import Task, TaskDecorator
+from .threads import HandlerThreads
+from .values import BUILT_IN_HANDLERS, Duration, Value, process_name, to_seconds
 
 # All times are in seconds.
 REPORT_EVERY = 1.0
@@ -33,6 +38,7 @@ LOOK_EVERY = 0.2  # for a signal, and for handlers that do not stop
 SECOND_SIGNAL_AFTER = 0.5
 STUCK_AFTER = 5.0  # since a handler was asked to stop
 CLEANUP_TIMEOUT = 2.0  # for the handlers that are interrupted at the end of the grace
+SHUTDOWN_TIMEOUT = 10.0  # for all shutdown hooks
 
 LABELS_MAX = 16
 
@@ -41,6 +47,8 @@ logger = logging.getLogger("raftdeck")
 Handler = Callable[[Job], Value | Awaitable[Value]]
 H = TypeVar("H", bound=Handler)
 C = TypeVar("C", bound=Callable[[], object])
+Around = Callable[[Job], AbstractContextManager[object]]
+A = TypeVar("A", bound=Around)
 
 
 class Worker:
@@ -60,8 +68,8 @@ class Worker:
         queues: Iterable[str] = (),
         concurrency: int = 4,
         labels: Mapping[str, int] | None = None,
-        lease: float = 10.0,
-        grace: float = 25.0,
+        lease: Duration = 10.0,
+        grace: Duration = 25.0,
         round_robin: bool = False,
         isolate: bool = False,
     ) -> None:
@@ -69,18 +77,23 @@ class Worker:
             raise ValueError(f"expected a concurrency from 1 to {LEASES_MAX}, got {concurrency}")
         self.name = name or process_name(os.getpid())
         self._client = client
+        self._submitter = client  # for its tasks; `run` pins `_client` to one cluster
         self._queues = [queues] if isinstance(queues, str) else list(queues)
         self._concurrency = concurrency
         self._labels = [wire.Label(name=label, capacity=capacity) for label, capacity in (labels or {}).items()]
-        self._lease = lease
-        self._grace = grace
+        self._lease = to_seconds("lease", lease)
+        self._grace = to_seconds("grace", grace)
         self._isolate = isolate
         self._order = Order.IN_TURN if round_robin else Order.OLDEST
         self._handlers: dict[str, Handler] = {}
         self._cleanups: list[Callable[[], object]] = []
+        self._arounds: list[Around] = []
+        self._startups: list[Callable[[], object]] = []
+        self._shutdowns: list[Callable[[], object]] = []
         self._test_node: redirects.Target | None = None  # to which the calls of its handlers go
         self._running: set[Job] = set()
-        self._changed = threading.Condition()  # guards `_running`
+        self._changed = threading.Condition()  # guards `_running` and `_threads`
+        self._threads = HandlerThreads()
         self._capacities = {label.name: threading.Semaphore(label.capacity) for label in self._labels if label.capacity}
         self._count = 0  # of Raft groups
         # Requests to stop, each with its error if it has one. Unlike an event, this is safe in a signal handler.
@@ -88,11 +101,23 @@ class Worker:
         self._loop: asyncio.AbstractEventLoop | None = None  # of all async handlers
         self._stuck: set[Job] = set()
         self._stops_if_stuck = False  # because another process takes its place
-        self._is_patient = False  # It stops for that reason alone, so its other jobs may take their time.
         self._signalled_at = float("inf")
         self._is_hurried = False
         self._stopping = threading.Event()
         self._stopped = threading.Event()
+        self._has_shut_down = False
+
+    def task(self, name: str | None = None, **options: Unpack[JobOptions]) -> TaskDecorator:
+        """Makes the decorated function a task, whose jobs get these options. `name` defaults to that of the function."""
+        if callable(name):
+            raise TypeError("expected @worker.task() with parentheses")
+
+        def add(function: Callable[..., Any]) -> Task[..., Any, Any]:
+            task: Task[..., Any, Any] = Task(self._submitter, function, name or function.__name__, options)
+            self.handler(task.name)(task._handle)
+            return task
+
+        return cast(TaskDecorator, add)
 
     def handler(self, name: str) -> Callable[[H], H]:
         """Makes the decorated function the handler of this name. Its return value is the result of the job."""
@@ -100,6 +125,8 @@ class Worker:
             raise ValueError(f"the handler {name!r} is built in, so the nodes would take its jobs; choose another name")
 
         def add(function: H) -> H:
+            if name in self._handlers:
+                raise ValueError(f"the worker already has a task or handler named {name!r}; choose another name")
             self._handlers[name] = function
             return function
 
@@ -115,6 +142,29 @@ class Worker:
         self._cleanups.append(cleanup)
         return cleanup
 
+    def around_job(self, hook: A) -> A:
+        """Registers a function that takes a job and returns a context manager, inside which the handler runs.
+
+        The context manager sees the handler's exception. An async handler sees the context variables that it sets.
+        """
+        if inspect.isgeneratorfunction(hook) or inspect.iscoroutinefunction(hook) or _is_async_generator(hook):
+            raise TypeError(f"expected a plain function with @contextmanager for around_job, got {hook!r}")
+        self._arounds.append(hook)
+        return hook
+
+    def on_startup(self, hook: C) -> C:
+        """Registers a function, plain or async, to call on the loop of the async handlers before the first job.
+
+        If it raises, so does `run`.
+        """
+        self._startups.append(hook)
+        return hook
+
+    def on_shutdown(self, hook: C) -> C:
+        """Registers a function, plain or async, to call on that loop after the last job. An error is only logged."""
+        self._shutdowns.append(hook)
+        return hook
+
     def run(self) -> None:
         """Runs jobs until `stop` is called or, in the main thread, until SIGTERM or SIGINT. A second signal ends the grace.
 
@@ -127,19 +177,53 @@ class Worker:
         with on_signals(self._on_signal):
             if not self._wait_for_cluster():
                 return
-            self._engine = Engine(self._client, self._profile())
-            with closing(self._engine):
-                try:
-                    self._engine.consume(self._queues, self._concurrency)
-                    threading.Thread(target=self._report_forever, name="raftdeck", daemon=True).start()
-                    self._wait_for_stop()
-                finally:
-                    self._drain()
-            self._await_cleanups()
+            try:
+                if self._start_up():
+                    try:
+                        self._work()
+                    finally:
+                        self._shut_down()
+            finally:
+                self._has_shut_down = True
+
+    def _work(self) -> None:
+        self._engine = Engine(self._client, self._profile())
+        with closing(self._threads), closing(self._engine):
+            try:
+                self._engine.consume(self._queues, self._concurrency)
+                threading.Thread(target=self._report_forever, name="raftdeck", daemon=True).start()
+                self._wait_for_stop()
+            finally:
+                self._drain()
+        self._await_cleanups()
+
+    def _start_up(self) -> bool:
+        """Returns false if the worker is stopped first."""
+        return all(self._run_hook(hook, gives_up=lambda: not self._stops.empty()) for hook in self._startups)
+
+    def _shut_down(self) -> None:
+        # A stuck handler may block the loop.
+        deadline = clock.monotonic() + SHUTDOWN_TIMEOUT
+        for hook in reversed(self._shutdowns):
+            try:
+                if not self._run_hook(hook, gives_up=lambda: self._is_hurried or clock.monotonic() > deadline):
+                    logger.error("the shutdown hook %r has not finished", hook)
+            except Exception:
+                logger.exception("the shutdown hook %r failed", hook)
+
+    def _run_hook(self, hook: Callable[[], object], gives_up: Callable[[], bool]) -> bool:
+        """Runs a hook on the loop, and returns whether it has finished."""
+        with redirects.for_handler(self._test_node):
+            running = asyncio.run_coroutine_threadsafe(_called(hook), self._event_loop())
+        while not wait([running], LOOK_EVERY).done:
+            if gives_up():
+                running.cancel()
+                return False
+        running.result()
+        return True
 
     def stop(self) -> None:
         """Asks `run` to finish or release its jobs and to return. Does not wait for that."""
-        self._is_patient = False
         self._stops.put(None)
 
     def _copy_for(self, client: Client, grace: float) -> "Worker":
@@ -157,12 +241,15 @@ class Worker:
         )
         copy._handlers = self._handlers
         copy._cleanups = self._cleanups
+        copy._arounds = self._arounds
+        copy._startups = self._startups
+        copy._shutdowns = self._shutdowns
         return copy
 
     def _on_signal(self) -> None:
         # A wrapper may pass on a signal that this process has got, too.
-        self._signalled_at = min(self._signalled_at, time.monotonic())
-        self._is_hurried = time.monotonic() - self._signalled_at >= SECOND_SIGNAL_AFTER
+        self._signalled_at = min(self._signalled_at, clock.monotonic())
+        self._is_hurried = clock.monotonic() - self._signalled_at >= SECOND_SIGNAL_AFTER
         self.stop()
 
     def _wait_for_cluster(self) -> bool:
@@ -209,7 +296,8 @@ class Worker:
             job._worker_stopped = self._stopped
             with self._changed:
                 self._running.add(job)
-            threading.Thread(target=self._execute, args=(job, lease), daemon=True).start()
+                self._threads.grow_to(min(len(self._running), self._concurrency))
+            self._threads.submit(partial(self._execute, job, lease))
 
     def _execute(self, job: Job, lease: Lease) -> None:
         def handler(job: Job) -> Value:
@@ -218,13 +306,15 @@ class Worker:
                 for label in sorted(self._capacities.keys() & lease.job.needs) if self._count > 1 else []:
                     held.enter_context(self._capacities[label])
                     job.check()
-                django_db.check_pools()
-                held.callback(django_db.close_connections)
+                django_db.close_old_connections()
+                held.callback(django_db.close_old_connections)
                 if self._stopping.is_set():  # It could be cut short, which would cost a job its only attempt.
                     raise Interrupted("the worker is stopping")
                 self._engine.start(lease)
                 if lease.stop_reason:  # The engine may have released the job just before its start.
                     raise Interrupted(lease.stop_reason)
+                for around in self._arounds:
+                    held.enter_context(around(job))
                 return self._call(self._handlers[lease.job.handler], job)
 
         lease.on_stop = lambda: job._interrupt(lease.stop_reason)
@@ -279,7 +369,7 @@ class Worker:
 
     def _run_loop(self, loop: asyncio.AbstractEventLoop) -> None:
         """Runs until the worker has stopped and its last handler has ended."""
-        while not self._stopped.is_set() or self._jobs():
+        while not self._has_shut_down or self._jobs():
             with suppress(SystemExit, KeyboardInterrupt):  # of a task that a handler has made
                 loop.run_until_complete(asyncio.sleep(1))
         loop.close()
@@ -294,10 +384,12 @@ class Worker:
             text = "the handler of job %d does not stop (%s); such handlers hold %d of %d slots"
             level = logging.ERROR if len(stuck) == self._concurrency else logging.WARNING
             logger.log(level, text, job.id, job._reason, len(stuck), self._concurrency)
-            if self._stops_if_stuck and not self._stopping.is_set():
-                self._is_patient = True
-                self._stops.put(None)
         self._stuck = stuck
+        with self._changed:
+            # Only a new process frees these slots. Wait until replacing this one interrupts no other job.
+            if self._stops_if_stuck and stuck and stuck == self._running:
+                self._stopping.set()
+                self.stop()
 
     def _report_forever(self) -> None:
         while not self._stopped.wait(REPORT_EVERY):
@@ -306,14 +398,13 @@ class Worker:
 
     def _drain(self) -> None:
         """Stops the claims, and waits for the running jobs until the grace is over."""
-        deadline = time.monotonic() + self._grace
+        deadline = clock.monotonic() + self._grace
         self._stopping.set()
         self._engine.stop_claims()
         with self._changed:
             # The handler of a signal must take no lock, so it cannot notify.
             while self._running - self._stuck and not self._is_hurried:
-                deadline = time.monotonic() + self._grace + LOOK_EVERY if self._is_patient else deadline
-                if (left := deadline - time.monotonic()) <= 0:
+                if (left := deadline - clock.monotonic()) <= 0:
                     break
                 self._changed.wait(min(left, LOOK_EVERY))
                 self._notice_stuck()
@@ -332,6 +423,19 @@ def _logged_cleanup(job: Job) -> Iterator[None]:
         yield
     except Exception:
         logger.exception("a clean-up after job %d failed", job.id)
+
+
+def _is_async_generator(function: Callable[..., object]) -> bool:
+    return inspect.isasyncgenfunction(inspect.unwrap(function))
+
+
+async def _called(hook: Callable[[], object]) -> None:
+    try:
+        pending = hook()
+        if inspect.isawaitable(pending):
+            await pending
+    except SystemExit as error:  # It would bypass the future that our caller waits for.
+        raise RuntimeError(f"a hook has exited: {error}") from error
 
 
 async def _awaited(pending: Awaitable[object]) -> None:
