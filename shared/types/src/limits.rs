@@ -10,6 +10,8 @@ pub const NAME_BYTES_MAX: usize = 128;
 pub const NAMES_MAX: usize = 256;
 /// Longest idempotency key.
 pub const KEY_BYTES_MAX: usize = 256;
+/// How long an idempotency key is kept, and the longest period of a unique key. Changing it requires a new log format.
+pub const KEY_TTL_MS: u64 = DAY_MS;
 /// Longest error a worker may report.
 pub const ERROR_BYTES_MAX: usize = 4096;
 /// Maximum number of jobs in one bulk submit.

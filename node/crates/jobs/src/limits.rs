@@ -20,8 +20,6 @@ pub const SHORT_QUEUE_JOBS: u64 = 1_000;
 pub const JOB_BYTES: u64 = 1000;
 /// A tick stops once the payloads of the jobs that it has changed add up to this size.
 pub const TICK_BYTES_MAX: u64 = 16 << 20;
-/// How long an idempotency key is kept.
-pub const KEY_TTL_MS: u64 = DAY_MS;
 /// Maximum number of paused queues. They are looked up for every claim and included in every status.
 pub const PAUSED_QUEUES_MAX: usize = 1000;
 /// Maximum number of registered workers.
