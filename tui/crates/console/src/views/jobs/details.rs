@@ -103,9 +103,9 @@ fn draw_notice(model: &Model, job: &Job, mut canvas: Canvas<'_>) -> usize {
     let mut band = canvas.above(canvas.height() - rows - 2 * margin);
     let background = if tone == Tone::Plain { skin.surface(Surface::Bar) } else { skin.wash(tone, 20) };
     if margin > 0 {
-        band.fill_rounded(background)
+        band.fill_rounded(background);
     } else {
-        band.fill(background)
+        band.fill(background);
     }
     let mark = match tone {
         Tone::Bad => skin.glyphs.down,
