@@ -184,7 +184,7 @@ fn examples() -> Vec<(What, &'static str)> {
         ),
         (refused(MessageError::Malformed, "an append with a gap"), "n1 ignores a message of n2: an append with a gap"),
         (refused(MessageError::TermTooHigh, ""), "n1 ignores a message of n2: term 3 is too far ahead of term 2"),
-        (refused(MessageError::SecondLeader, ""), "n1 ignores a message of n2: n3 leads T2"),
+        (refused(MessageError::SecondLeader, ""), "n1 ignores a message of n2: n3 leads term 2"),
         (
             refused(MessageError::Contradiction, ""),
             "n1 ignores a message of n2: it contradicts committed entry 3; its sender may run on an old copy of its disk",

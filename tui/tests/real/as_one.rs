@@ -1,6 +1,6 @@
 //! Tests that several groups behave as one, for callers that name no group and for features that span groups.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use futures_util::{FutureExt as _, future::join_all};
 use raftdeck_shared::{
