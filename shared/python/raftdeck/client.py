@@ -16,7 +16,7 @@ from .errors import NotDone, Refused, Unknown
 from .forks import PerProcess
 from .lock import Lock
 from .options import JobOptions, new_job
-from .results import readable
+from .results import StoredJob, Submitted, readable
 from .steps import Steps, blocking, sleep, time_left
 from .values import Duration, Value, duration_ms, job_state, time_ms, to_seconds
 
@@ -46,7 +46,7 @@ class Client(Caller):
     """
 
     @blocking
-    def submit(self, /, handler: str, payload: Value = b"", **fields: Unpack[JobOptions]) -> Steps[wire.Submitted]:
+    def submit(self, /, handler: str, payload: Value = b"", **fields: Unpack[JobOptions]) -> Steps[Submitted]:
         """Submits a job. `fields` are those of `JobOptions`, such as `queue="mail"` or `delay_ms=5000`.
 
         Without its ending `_ms`, a field takes seconds, a `timedelta` or a `datetime`. A payload such as a dict is JSON.
@@ -57,7 +57,7 @@ class Client(Caller):
     @blocking
     def submit_bulk(
         self, /, handler: str, payloads: Iterable[Value], **fields: Unpack[JobOptions]
-    ) -> Steps[list[wire.Submitted]]:
+    ) -> Steps[list[Submitted]]:
         """Submits a job for each payload, all or none: at most 1000. `fields` are those of `submit`."""
         if isinstance(payloads, str | bytes | dict):
             raise TypeError(f"expected a list of payloads, got {type(payloads).__name__}")
@@ -71,13 +71,13 @@ class Client(Caller):
         return [readable(job) for job in reply.jobs]
 
     @blocking
-    def get(self, job_id: int, timeout: Duration | None = None) -> Steps[wire.Job]:
+    def get(self, job_id: int, timeout: Duration | None = None) -> Steps[StoredJob]:
         """Reads a job with its result and its history. If it has completed without one, `result` raises `NoResult`."""
         reply: wire.GetReply = yield self._ask(wire.GetRequest(id=job_id), timeout)
         return readable(reply.job)
 
     @blocking
-    def wait(self, job_id: int, timeout: Duration | None = None) -> Steps[wire.Job]:
+    def wait(self, job_id: int, timeout: Duration | None = None) -> Steps[StoredJob]:
         """Returns a job once it is completed, cancelled or discarded. Raises `TimeoutError` if that takes too long."""
         seconds = math.inf if timeout is None else to_seconds("timeout", timeout)
         deadline = clock.monotonic() + seconds
@@ -93,7 +93,7 @@ class Client(Caller):
                 raise TimeoutError(f"job {job_id} has not finished within {seconds:g} s") from cause
             yield sleep(min(WAIT_PAUSE, time_left(deadline)))
 
-    def _get_finished(self, job_id: int, timeout: float) -> Steps[wire.Job]:
+    def _get_finished(self, job_id: int, timeout: float) -> Steps[StoredJob]:
         """Reads a job after the node has waited a while for its end."""
         places = _places_to_wait.get()
         may_wait = places.acquire(blocking=False)
@@ -195,7 +195,7 @@ class Client(Caller):
         newer_than: Duration = 0,
         before: int = 0,
         limit: int | None = 100,
-    ) -> Steps[list[wire.Job]]:
+    ) -> Steps[list[StoredJob]]:
         """Returns the newest jobs in any of these states, such as `"discarded"`, without payloads and results.
 
         `query` has further conditions, such as `"attempt>3 !queue:mail"`. `error` and `payload` are parts of theirs.
@@ -260,9 +260,7 @@ class Client(Caller):
             request.as_of = page.summary.as_of
 
     @blocking
-    def purge(
-        self, *, queue: str | None = None, state: str | None = None, older_than: Duration = 0
-    ) -> Steps[None]:
+    def purge(self, *, queue: str | None = None, state: str | None = None, older_than: Duration = 0) -> Steps[None]:
         """Deletes the finished jobs that match all given filters. At least one is needed."""
         if queue == "" or state == "":
             raise ValueError(f"expected a name or None for {'queue' if queue == '' else 'state'}, got an empty text")

@@ -1,12 +1,10 @@
 """The jobs that a client returns: their states have names, and a missing result cannot be read as an empty one."""
 
 from enum import IntEnum
-from typing import Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, overload
 
 from . import jobs_pb2 as wire
 from .errors import NoResult
-
-M = TypeVar("M", wire.Job, wire.Submitted)
 
 
 class JobState(IntEnum):
@@ -42,9 +40,29 @@ class JobState(IntEnum):
         return str(self)
 
 
-def readable(job: M) -> M:
+if TYPE_CHECKING:
+
+    class StoredJob(wire.Job):
+        state: JobState  # type: ignore[assignment]
+
+    class Submitted(wire.Submitted):
+        state: JobState  # type: ignore[assignment]
+
+else:
+    StoredJob, Submitted = wire.Job, wire.Submitted
+
+
+@overload
+def readable(job: wire.Job) -> StoredJob: ...
+
+
+@overload
+def readable(job: wire.Submitted) -> Submitted: ...
+
+
+def readable(job: wire.Job | wire.Submitted) -> Any:
     """Returns the job with a `JobState`. If it has completed without a result, reading `result` raises `NoResult`."""
-    return cast(M, _Readable(job))
+    return _Readable(job)
 
 
 class _Readable:
