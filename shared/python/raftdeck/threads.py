@@ -12,18 +12,23 @@ from . import django_db
 
 
 class HandlerThreads:
-    """Keeps its threads from job to job, and with them what is local to a thread, such as a database connection."""
+    """Keeps its threads from job to job, and with them what is local to a thread, such as a database connection.
+
+    A job that does not complete may leave a transaction half done, which the next job would commit. So its thread is
+    replaced.
+    """
 
     def __init__(self) -> None:
-        self._work: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
+        self._work: queue.SimpleQueue[Callable[[], bool] | None] = queue.SimpleQueue()
         self._count = 0
 
     def grow_to(self, count: int) -> None:
         while self._count < count:
-            threading.Thread(target=self._serve, name="raftdeck-handler", daemon=True).start()
+            self._start_thread()
             self._count += 1
 
-    def submit(self, work: Callable[[], None]) -> None:
+    def submit(self, work: Callable[[], bool]) -> None:
+        """`work` returns whether its job has completed."""
         self._work.put(work)
 
     def close(self) -> None:
@@ -31,7 +36,12 @@ class HandlerThreads:
         for _ in range(self._count):
             self._work.put(None)
 
+    def _start_thread(self) -> None:
+        threading.Thread(target=self._serve, name="raftdeck-handler", daemon=True).start()
+
     def _serve(self) -> None:
         while work := self._work.get():
-            contextvars.Context().run(work)  # No job sees the context variables of the previous one.
+            if not contextvars.Context().run(work):  # No job sees the context variables of the previous one.
+                self._start_thread()
+                break
         django_db.close_connections()

@@ -6,6 +6,7 @@ A job takes a slot until its handler has ended, also if its lease is lost.
 import asyncio
 import inspect
 import logging
+import math
 import os
 import queue
 import threading
@@ -36,6 +37,7 @@ from .values import BUILT_IN_HANDLERS, Duration, Value, process_name, to_seconds
 REPORT_EVERY = 1.0
 LOOK_EVERY = 0.2  # for a signal, and for handlers that do not stop
 SECOND_SIGNAL_AFTER = 0.5
+LOOP_TURN = 1.0  # how often the loop of the async handlers shows that it is not blocked
 STUCK_AFTER = 5.0  # since a handler was asked to stop
 CLEANUP_TIMEOUT = 2.0  # for the handlers that are interrupted at the end of the grace
 SHUTDOWN_TIMEOUT = 10.0  # for all shutdown hooks
@@ -99,6 +101,7 @@ class Worker:
         # Requests to stop, each with its error if it has one. Unlike an event, this is safe in a signal handler.
         self._stops: queue.SimpleQueue[Exception | None] = queue.SimpleQueue()
         self._loop: asyncio.AbstractEventLoop | None = None  # of all async handlers
+        self._loop_turned_at = math.inf
         self._stuck: set[Job] = set()
         self._stops_if_stuck = False  # because another process takes its place
         self._signalled_at = float("inf")
@@ -299,7 +302,9 @@ class Worker:
                 self._threads.grow_to(min(len(self._running), self._concurrency))
             self._threads.submit(partial(self._execute, job, lease))
 
-    def _execute(self, job: Job, lease: Lease) -> None:
+    def _execute(self, job: Job, lease: Lease) -> bool:
+        """Returns whether the job has completed."""
+
         def handler(job: Job) -> Value:
             with ExitStack() as held:
                 # A group counts only its own jobs against the capacity of a label.
@@ -327,6 +332,7 @@ class Worker:
             with self._changed:
                 self._running.remove(job)
                 self._changed.notify_all()
+        return outcome.end == End.ACK
 
     def _call(self, handler: Handler, job: Job) -> Value:
         """Runs a handler, and then the clean-ups."""
@@ -371,7 +377,8 @@ class Worker:
         """Runs until the worker has stopped and its last handler has ended."""
         while not self._has_shut_down or self._jobs():
             with suppress(SystemExit, KeyboardInterrupt):  # of a task that a handler has made
-                loop.run_until_complete(asyncio.sleep(1))
+                self._loop_turned_at = clock.monotonic()
+                loop.run_until_complete(asyncio.sleep(LOOP_TURN))
         loop.close()
 
     def _jobs(self) -> list[Job]:
@@ -380,10 +387,12 @@ class Worker:
 
     def _notice_stuck(self) -> None:
         stuck = {job for job in self._jobs() if job._has_ignored_stop_for(STUCK_AFTER)}
+        if any(job._task for job in stuck) and clock.monotonic() - self._loop_turned_at >= LOOP_TURN + STUCK_AFTER:
+            stuck |= {job for job in self._jobs() if job._task}  # One handler blocks the loop for all of them.
         for job in stuck - self._stuck:
             text = "the handler of job %d does not stop (%s); such handlers hold %d of %d slots"
             level = logging.ERROR if len(stuck) == self._concurrency else logging.WARNING
-            logger.log(level, text, job.id, job._reason, len(stuck), self._concurrency)
+            logger.log(level, text, job.id, job._reason or "the event loop is blocked", len(stuck), self._concurrency)
         self._stuck = stuck
         with self._changed:
             # Only a new process frees these slots. Wait until replacing this one interrupts no other job.
