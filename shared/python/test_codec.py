@@ -1,18 +1,21 @@
 """Tests that the arguments and results of tasks arrive with the values that were sent."""
 
+import functools
+import json
 import math
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
-from typing import Any
-from uuid import UUID
+from typing import Any, Literal
+from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
 import pytest
 from hypothesis import HealthCheck, given, seed, settings
 from hypothesis import strategies as st
-from pydantic import BaseModel
+from pydantic import BaseModel, Field
 from raftdeck.codec import Codec, FunctionCodec
 
 
@@ -41,6 +44,11 @@ VALUES = {kind: st.from_type(kind) for kind in PLAIN + NESTED} | {
 }
 
 
+def sent(function, /, *args, **kwargs):
+    codec = FunctionCodec(function, "function")
+    return codec.decode_arguments(json.loads(codec.encode_arguments(args, kwargs)))
+
+
 @pytest.mark.parametrize("kind", VALUES, ids=str)
 @seed(1)
 @settings(database=None, deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -50,8 +58,7 @@ def test_values_come_back_equal(kind, data):
 
     value = data.draw(VALUES[kind])
     codec = FunctionCodec(function, "function")
-    arrived = codec.decode_arguments(codec.encode_arguments((value, value), {"other": value}))
-    assert (arrived.args, arrived.kwargs) == ((value, value), {"other": value})
+    assert sent(function, value, value, other=value) == ([value, value], {"other": value})
     result = codec.result.decode(codec.result.encode(value))
     assert result == value and type(result) is type(value)
 
@@ -66,4 +73,60 @@ def test_values_that_differ_from_their_own_copy_arrive():
     repeated = datetime(2024, 10, 27, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Berlin"))
     codec = Codec(tuple[datetime, float], "the value")
     moment, number = codec.decode(codec.encode((repeated, math.nan)))
-    assert moment == repeated.astimezone(timezone.utc) and math.isnan(number)
+    assert moment.astimezone(timezone.utc) == repeated.astimezone(timezone.utc) and math.isnan(number)
+
+
+@dataclass
+class Meeting:
+    starts: list[date | datetime]
+
+
+def test_a_time_keeps_its_zone():
+    before_the_change = datetime(2030, 3, 30, 9, tzinfo=ZoneInfo("Europe/Berlin"))
+    codec = Codec(Meeting, "the value")
+    text = codec.encode(Meeting([before_the_change, date(2030, 1, 1)]))
+    assert text == b'{"starts":["2030-03-30T09:00:00+01:00[Europe/Berlin]","2030-01-01"]}'
+    assert (codec.decode(text).starts[0] + timedelta(days=1)).utcoffset() == timedelta(hours=2)
+    with pytest.raises(ValueError, match="'Mars' is unknown"):
+        Codec(datetime, "the value").decode(b'"2030-03-30T09:00:00+01:00[Mars]"')
+
+
+class Patch(BaseModel):
+    kind: Literal["patch"] = "patch"
+    id: UUID = Field(default_factory=uuid4)
+    name: str | None = None
+    email: str | None = None
+    phone: str | None = None
+    tags: list[str] = Field(default_factory=list)
+
+
+def test_fields_that_are_not_set_stay_so():
+    patch = Patch(name="Bob", phone=None)
+    codec = Codec(dict[str, list[Patch]], "the value")
+    (arrived,) = codec.decode(codec.encode({"users": [patch]}))["users"]
+    assert arrived.model_dump(exclude_unset=True) == {"kind": "patch", "id": patch.id, "name": "Bob", "phone": None}
+
+
+def test_a_decorator_gets_the_arguments_as_they_were_passed():
+    def function(order: int, tenant: str, session: "NeverImported" = None) -> None: ...  # noqa: F821
+
+    decorated = functools.wraps(function)(lambda *args, **kwargs: None)
+    assert sent(decorated, 1, tenant="a") == ([1], {"tenant": "a"})
+    assert sent(decorated, 1, "a") == ([1, "a"], {})
+    with pytest.raises(TypeError, match="the argument session of function .* 'NeverImported'"):
+        sent(decorated, 1, "a", session=2)
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"), [(Sequence[int] | None, (1, 2)), (Iterable[int], [1, 2]), (Iterable[int], {1, 2})]
+)
+def test_any_sequence_arrives_as_a_list(kind, value):
+    codec = Codec(kind, "the value")
+    assert codec.decode(codec.encode(value)) == [1, 2]
+
+
+def test_a_result_without_an_exact_type_is_kept_as_json():
+    codec = Codec(Any, "the result", is_result=True)
+    assert codec.decode(codec.encode((1, {2: date(2030, 1, 1)}))) == [1, {"2": "2030-01-01"}]
+    with pytest.raises(TypeError, match="would arrive as"):
+        codec.encode({1: "one", "1": "another"})

@@ -3,6 +3,7 @@
 import asyncio
 import subprocess
 import sys
+import threading
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import date, timedelta
@@ -10,8 +11,9 @@ from datetime import date, timedelta
 import pytest
 from celery import Celery
 from freezegun import freeze_time
-from local_cluster import TIMEOUT
+from local_cluster import TIMEOUT, until
 from raftdeck import Client, Discard, JobFailed, NoResult, Retry, Snooze, Worker, current_job, keys_pb2, wire
+from raftdeck.keeper import IfStuck
 from raftdeck.testing import TemporaryNode
 
 
@@ -50,7 +52,7 @@ def test_a_task_is_called_submitted_and_scheduled(node, worker):
     send.bind("1").schedule("yearly", "0 0 1 1 *", jitter=5)
     assert node.client.schedule("yearly").schedule.job.queue == "mail"
     with pytest.raises(JobFailed, match="argument postcode"):
-        send.job(node.client.submit("send", {"postcode": 1}).id).result(TIMEOUT)
+        send.job(node.client.submit("send", {"postcode": 1}, max_attempts=1).id).result(TIMEOUT)
     with pytest.raises(ValueError, match="unique"):
         send.options(unique="one").submit_bulk([send.bind("1"), send.bind("2")])
     with pytest.raises(ValueError, match="'send'"):
@@ -65,6 +67,59 @@ def test_a_wrong_result_does_not_repeat_the_work(node, worker):
     node.run(worker)
     with pytest.raises(NoResult, match="result of wrong"):
         wrong.submit().result(TIMEOUT)
+
+
+def test_a_job_of_newer_code_waits_for_a_worker_that_can_run_it(node, worker):
+    @worker.task()
+    def mail(order: int) -> None: ...
+
+    node.run(worker)
+    job = node.client.submit("mail", {"order": 1, "language": "de"}, retry_delay=3600, allow_unknown_handler=True)
+    until(lambda: "no argument 'language'" in node.client.get(job.id).error)
+    assert node.client.get(job.id).state == "retryable"
+
+
+def test_only_a_completed_job_hands_its_thread_on(node):
+    worker, session = Worker(node.client, concurrency=1), threading.local()
+
+    @worker.task()
+    def add(row: str) -> list[str]:
+        rows = vars(session).setdefault("rows", [])
+        rows.append(row)
+        if row == "declined":
+            raise Discard(row)
+        return rows
+
+    node.run(worker)
+    with pytest.raises(JobFailed):
+        add.submit("declined").result(TIMEOUT)
+    assert add.submit("first").result(TIMEOUT) == ["first"]
+    assert add.submit("second").result(TIMEOUT) == ["first", "second"]
+
+
+def test_a_blocked_event_loop_has_the_process_replaced(node, worker, monkeypatch):
+    monkeypatch.setattr("raftdeck.worker.STUCK_AFTER", 0.1)
+    blocks, unblocked = threading.Event(), threading.Event()
+
+    @worker.task()
+    async def block() -> None:
+        blocks.set()
+        unblocked.wait(2 * TIMEOUT)
+
+    monkeypatch.setattr("raftdeck.worker.IfStuck", lambda *_, **__: IfStuck())  # Its keeper must not kill the tests.
+    worker._stops_if_stuck = True
+    running = threading.Thread(target=worker.run)
+    running.start()
+    guilty = block.submit()
+    assert blocks.wait(TIMEOUT)
+    innocent = block.submit()
+    until(lambda: node.client.get(innocent.id).state == "running")
+    node.client.cancel(guilty.id)
+    running.join(TIMEOUT)
+    has_stopped = not running.is_alive()
+    unblocked.set()
+    worker.stop()
+    assert has_stopped and node.client.get(innocent.id).state == "available"
 
 
 def test_retry_counts_the_attempt(node, worker):
@@ -155,6 +210,7 @@ async def double(number: int) -> int: return 2 * number
 right: int = double.submit(1).result()
 double.options(delay=1).submit("1")
 wrong: str = double.submit(1).result()
+is_done = Client("localhost:1").get(1).state == "completed"
 """
 
 

@@ -1,115 +1,193 @@
 """Encodes the arguments and results of tasks as JSON, by their type annotations.
 
-Invariant: a value is encoded only if decoding gives an equal value back.
+Invariant: a value is encoded only if decoding gives an equal value back. A result may also come back as its JSON form,
+such as a list for a tuple, because refusing it would lose the work.
 """
 
 import dataclasses
 import inspect
 import json
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime, timezone
-from types import GenericAlias
-from typing import Any, get_type_hints
+from types import GenericAlias, SimpleNamespace
+from typing import Any, get_args, get_origin, get_type_hints
 
-from pydantic import BaseModel, ConfigDict, PydanticUserError, TypeAdapter, ValidationError
+from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
+from pydantic_core import SchemaSerializer, SchemaValidator, to_json
 
-CONFIG = ConfigDict(ser_json_bytes="base64", val_json_bytes="base64", ser_json_inf_nan="strings")
+from .json_forms import adjusted, unset_fields
+
+CONFIG: Any = {"ser_json_bytes": "base64", "val_json_bytes": "base64", "ser_json_inf_nan": "strings"}
+
+# The field that says how many arguments were passed by position. Only a decorator can tell the difference.
+POSITIONAL = "$positional"
 
 
 class Codec:
     """The JSON form of one type. `what` names the value in errors."""
 
-    def __init__(self, annotation: Any, what: str) -> None:
-        self._what = what
-        self._type_name = inspect.formatannotation(annotation)
+    def __init__(self, annotation: Any, what: str, *, is_result: bool = False) -> None:
+        self._expected = f"expected {inspect.formatannotation(annotation)} for {what}"
+        self._is_result = is_result
+        self._takes_any_sequence = _takes_any_sequence(annotation)
         # Pydantic takes no configuration for a dataclass or a model, but it does for a tuple of one.
         wrapped: Any = GenericAlias(tuple, (annotation,))
         try:
-            self._adapter: TypeAdapter[tuple[Any]] = TypeAdapter(wrapped, config=CONFIG)
-        except PydanticUserError:
-            raise TypeError(f"expected a type with a JSON form for {what}, got {self._type_name}") from None
+            adapter: TypeAdapter[Any] = TypeAdapter(wrapped, config=CONFIG)
+            adapter.rebuild()  # Raises if the type refers to a name that is not defined.
+        except (PydanticUserError, NameError) as error:
+            cause = str(error).split(". ")[0].splitlines()[0]
+            raise TypeError(f"expected a type with a JSON form for {what}: {cause}") from None
+        schema = adjusted(adapter.core_schema)
+        self._writer = SchemaSerializer(schema, CONFIG)
+        self._reader = SchemaValidator(schema, CONFIG)
 
     def encode(self, value: object) -> bytes:
-        expected = f"expected {self._type_name} for {self._what}"
         try:
-            text = self._adapter.dump_json((value,), by_alias=True, round_trip=True, warnings=False)
-            (arriving,) = self._adapter.validate_json(text)
-        except (TypeError, ValueError, AttributeError) as error:
-            raise TypeError(f"{expected}, got {value!r:.80}") from error
-        if arriving != value and _comparable([arriving]) != _comparable([value]):
-            raise TypeError(f"{expected}, but {value!r:.80} would arrive as {arriving!r:.80}; annotate its exact type")
+            left_out = unset_fields((value,)) or None
+            text = self._writer.to_json((value,), exclude=left_out, by_alias=True, round_trip=True, warnings=False)
+            (arriving,) = self._reader.validate_json(text)
+        except (TypeError, ValueError, AttributeError, RecursionError) as error:
+            raise TypeError(f"{self._expected}, got {value!r:.80}: {_cause(error)}") from error
+        if not self._is_same(arriving, value):
+            raise TypeError(
+                f"{self._expected}, but {value!r:.80} would arrive as {arriving!r:.80}; annotate its exact type"
+            )
         return text[1:-1]
 
     def decode(self, text: bytes) -> Any:
         try:
-            return self._adapter.validate_json(b"[" + text + b"]")[0]
+            return self._reader.validate_json(b"[" + text + b"]")[0]
         except ValidationError as error:
-            cause = error.errors()[0]["msg"]
-            shown = text.decode(errors="replace")
-            raise ValueError(f"expected {self._type_name} for {self._what}, got {shown:.80}: {cause}") from None
+            raise ValueError(f"{self._expected}, got {text.decode(errors='replace'):.80}: {_cause(error)}") from None
+
+    def _is_same(self, arriving: object, value: object) -> bool:
+        if arriving == value:
+            return True
+        if _comparable([arriving], self._takes_any_sequence) == _comparable([value], self._takes_any_sequence):
+            return True
+        return self._is_result and _plain_json(arriving) == _plain_json(value)
 
 
 class FunctionCodec:
     """The JSON forms of a function's result, and of its arguments: an object with a field for each parameter."""
 
     def __init__(self, function: Callable[..., object], name: str) -> None:
-        hints = get_type_hints(function, include_extras=True)
-        self.result = Codec(hints.get("return", Any), f"the result of {name}")
         self._name = name
         self._signature = inspect.signature(function)
-        self._codecs: dict[str, Codec] = {}
-        self._required: list[str] = []
-        for parameter in self._signature.parameters.values():
-            annotation = hints.get(parameter.name, Any)
-            if parameter.kind == parameter.VAR_POSITIONAL:
-                annotation = GenericAlias(tuple, (annotation, ...))
-            elif parameter.kind == parameter.VAR_KEYWORD:
-                annotation = GenericAlias(dict, (str, annotation))
-            elif parameter.default is parameter.empty:
-                self._required.append(parameter.name)
-            self._codecs[parameter.name] = Codec(annotation, f"the argument {parameter.name} of {name}")
+        self._globals = getattr(inspect.unwrap(function), "__globals__", {})
+        self._is_decorated = inspect.unwrap(function) is not function
+        self._codecs: dict[
+            str, Codec
+        ] = {}  # made on first use, since a parameter that is never sent needs no JSON form
+        what = f"the result of {name}"
+        self.result = Codec(self._resolve(self._signature.return_annotation, what), what, is_result=True)
 
     def encode_arguments(self, args: tuple[object, ...], kwargs: dict[str, object]) -> bytes:
         try:
             arguments = self._signature.bind(*args, **kwargs).arguments
         except TypeError as error:
             raise TypeError(f"{self._name}: {error}") from None
-        fields = [b'"%s":%s' % (name.encode(), self._codecs[name].encode(value)) for name, value in arguments.items()]
+        fields = [b'"%s":%s' % (name.encode(), self._codec(name).encode(value)) for name, value in arguments.items()]
+        if args and self._is_decorated:
+            fields.append(b'"%s":%d' % (POSITIONAL.encode(), len(args)))
         return b"{" + b",".join(fields) + b"}"
 
-    def decode_arguments(self, payload: bytes) -> inspect.BoundArguments:
-        try:
-            fields = json.loads(payload or b"{}")
-        except ValueError:
-            fields = None
-        if not isinstance(fields, dict):
-            raise ValueError(f"expected a JSON object with the arguments of {self._name}, got {payload!r:.80}")
-        for name in self._required:
-            if name not in fields:
+    def decode_arguments(self, fields: dict[str, Any]) -> tuple[list[Any], dict[str, Any]]:
+        """Returns the arguments as they were passed. Raises `ValueError` if they do not fit the function."""
+        if unknown := fields.keys() - self._signature.parameters.keys() - {POSITIONAL}:
+            raise ValueError(f"{self._name} has no argument {min(unknown)!r:.80}; it takes {self._signature}")
+        args: list[Any] = []
+        kwargs: dict[str, Any] = {}
+        by_position = self._count_by_position(fields)
+        for position, (name, parameter) in enumerate(self._signature.parameters.items()):
+            if name in fields:
+                value = self._codec(name).decode(json.dumps(fields[name]).encode())
+            elif parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
+                continue
+            elif parameter.default is parameter.empty:
                 raise ValueError(f"the argument {name} of {self._name} is missing")
-        bound = self._signature.bind_partial()
-        for name, value in fields.items():
-            if name not in self._codecs:
-                raise ValueError(f"{self._name} has no argument {name!r:.80}; it takes {self._signature}")
-            bound.arguments[name] = self._codecs[name].decode(json.dumps(value).encode())
-        bound.apply_defaults()
-        return bound
+            else:
+                value = parameter.default
+            if parameter.kind == parameter.VAR_POSITIONAL:
+                args += value
+            elif parameter.kind == parameter.VAR_KEYWORD:
+                kwargs |= value
+            elif position < by_position and parameter.kind != parameter.KEYWORD_ONLY:
+                args.append(value)
+            elif name in fields:
+                kwargs[name] = value
+        return args, kwargs
+
+    def _count_by_position(self, fields: dict[str, Any]) -> int:
+        """Returns how many parameters get their argument by position, because they must or because they did."""
+        count = int(fields.get(POSITIONAL, 0))
+        for position, (name, parameter) in enumerate(self._signature.parameters.items()):
+            if name in fields and parameter.kind in (parameter.POSITIONAL_ONLY, parameter.VAR_POSITIONAL):
+                count = max(count, position + 1)
+        return count
+
+    def _codec(self, name: str) -> Codec:
+        if name not in self._codecs:
+            parameter, what = self._signature.parameters[name], f"the argument {name} of {self._name}"
+            annotation = self._resolve(parameter.annotation, what)
+            if parameter.kind == parameter.VAR_POSITIONAL:
+                annotation = GenericAlias(tuple, (annotation, ...))
+            elif parameter.kind == parameter.VAR_KEYWORD:
+                annotation = GenericAlias(dict, (str, annotation))
+            self._codecs[name] = Codec(annotation, what)
+        return self._codecs[name]
+
+    def _resolve(self, annotation: Any, what: str) -> Any:
+        """Evaluates the names in an annotation that is written as text."""
+        if annotation is inspect.Parameter.empty:
+            return Any
+        holder = SimpleNamespace(__annotations__={what: annotation})
+        try:
+            return get_type_hints(holder, self._globals, include_extras=True)[what]
+        except NameError as error:
+            raise TypeError(
+                f"the type of {what} is needed at run time, but {error}; import it outside TYPE_CHECKING"
+            ) from None
 
 
-def _comparable(value: Any) -> object:
+def _cause(error: Exception) -> str:
+    if not isinstance(error, ValidationError):
+        return str(error)
+    first = error.errors()[0]
+    path = ".".join(map(str, first["loc"][1:]))
+    return f"{path}: {first['msg']}" if path else first["msg"]
+
+
+def _takes_any_sequence(annotation: Any) -> bool:
+    return get_origin(annotation) in (Sequence, Iterable) or any(map(_takes_any_sequence, get_args(annotation)))
+
+
+def _plain_json(value: object) -> bytes:
+    return to_json(value, bytes_mode="base64", inf_nan_mode="strings")
+
+
+def _comparable(value: Any, ignores_container: bool) -> object:
     """Replaces what Python does not find equal to its copy, such as NaN, or a time while the clocks go back."""
+
+    def inner(part: Any) -> object:
+        return _comparable(part, ignores_container)
+
     if isinstance(value, float) and math.isnan(value):
         return math.nan  # Containers compare by identity first.
     if isinstance(value, datetime) and value.utcoffset() is not None:
         return value.astimezone(timezone.utc)
     if isinstance(value, dict):
-        return {_comparable(key): _comparable(item) for key, item in value.items()}
-    if isinstance(value, list | tuple | set | frozenset):
-        items = [_comparable(item) for item in value]
-        return type(value), (set(items) if isinstance(value, set | frozenset) else tuple(items))
+        return {inner(key): inner(item) for key, item in value.items()}
+    if ignores_container and isinstance(value, list | tuple | set | frozenset):
+        return tuple(map(inner, value))
+    if isinstance(value, list | tuple):
+        return type(value), tuple(map(inner, value))
+    if isinstance(value, set | frozenset):
+        return frozenset(map(inner, value))
     if isinstance(value, BaseModel):
-        return type(value), tuple((name, _comparable(item)) for name, item in value)
+        return type(value), tuple((name, inner(item)) for name, item in value)
     if dataclasses.is_dataclass(value):
-        return type(value), tuple(_comparable(getattr(value, field.name)) for field in dataclasses.fields(value))
+        return type(value), tuple(inner(getattr(value, field.name)) for field in dataclasses.fields(value))
     return value

@@ -158,12 +158,13 @@ class Task(Generic[P, R, D]):
         return new_job(self.name, call.payload, {**self._options, **call.task._changes})
 
     def _handle(self, job: Job) -> Any:
-        codec = self._codec()
-        try:
-            arguments = codec.decode_arguments(job.payload)
-        except ValueError as error:
-            raise Discard(str(error)) from None
-        result = self._function(*arguments.args, **arguments.kwargs)
+        fields = job.json() if job.payload else {}
+        if not isinstance(fields, dict):
+            raise Discard(f"expected a JSON object with the arguments of {self.name}, got {job.payload!r:.80}")
+        # Arguments that do not fit only fail the attempt, because during a deploy they may fit the next worker.
+        args, kwargs = self._codec().decode_arguments(fields)
+        function: Callable[..., object] = self._function
+        result = function(*args, **kwargs)
         return self._encode_awaited(result) if inspect.isawaitable(result) else self._encode(result)
 
     async def _encode_awaited(self, result: Awaitable[object]) -> bytes | Unstorable:

@@ -1,0 +1,73 @@
+"""Adjusts the JSON forms of pydantic where they would lose a part of a value."""
+
+import dataclasses
+from datetime import datetime
+from typing import Any, Literal, get_origin
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from pydantic import BaseModel
+from pydantic.fields import FieldInfo
+from pydantic_core import core_schema
+
+
+def adjusted(schema: Any) -> Any:
+    """Returns a core schema in which a time keeps its zone, and an `Iterable` arrives as a list.
+
+    A model keeps the form that its class defines.
+    """
+    if isinstance(schema, list):
+        return [adjusted(part) for part in schema]
+    if not isinstance(schema, dict) or schema.get("type") == "model":
+        return schema
+    if schema.get("type") == "datetime":
+        writer = core_schema.wrap_serializer_function_ser_schema(_write_time, schema=schema, when_used="json")
+        return core_schema.no_info_wrap_validator_function(_read_time, schema, serialization=writer)
+    if schema.get("type") == "generator":
+        return core_schema.list_schema(adjusted(schema.get("items_schema")))
+    return {key: part if key in ("default", "metadata") else adjusted(part) for key, part in schema.items()}
+
+
+def _write_time(moment: object, write: core_schema.SerializerFunctionWrapHandler) -> object:
+    """Appends the zone as RFC 9557 does, since an offset alone is wrong after the next change of the clocks."""
+    text = write(moment)
+    if isinstance(moment, datetime) and isinstance(moment.tzinfo, ZoneInfo) and moment.tzinfo.key not in (None, "UTC"):
+        return f"{text}[{moment.tzinfo.key}]"
+    return text
+
+
+def _read_time(text: object, read: core_schema.ValidatorFunctionWrapHandler) -> object:
+    if not isinstance(text, str) or not text.endswith("]"):
+        return read(text)
+    stamp, _, name = text[:-1].partition("[")
+    try:
+        zone = ZoneInfo(name)
+    except (ZoneInfoNotFoundError, OSError):
+        raise ValueError(f"the time zone {name!r} is unknown") from None
+    moment: datetime = read(stamp)
+    return moment.astimezone(zone) if moment.tzinfo else moment.replace(tzinfo=zone)
+
+
+def unset_fields(value: object) -> dict[Any, Any]:
+    """Returns the fields to leave out, in the form of pydantic's `exclude`, so that models arrive with them unset."""
+    left_out: dict[Any, Any] = {}
+    parts: dict[Any, Any] = {}
+    if isinstance(value, BaseModel):
+        parts = dict(value)
+        for name, field in type(value).model_fields.items():
+            if name not in value.model_fields_set and _is_filled_in_again(field, parts.get(name)):
+                left_out[name] = True
+    elif dataclasses.is_dataclass(value):
+        parts = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    elif isinstance(value, list | tuple):
+        parts = dict(enumerate(value))
+    elif isinstance(value, dict):
+        parts = value
+    return {key: inner for key, part in parts.items() if (inner := unset_fields(part))} | left_out
+
+
+def _is_filled_in_again(field: FieldInfo, value: object) -> bool:
+    if get_origin(field.annotation) is Literal:  # It may be what tells the members of a union apart.
+        return False
+    if field.default_factory:  # Other factories give a new id or today's date.
+        return field.default_factory in (list, dict, set) and not value
+    return bool(field.default == value)
