@@ -15,7 +15,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from hypothesis import HealthCheck, given, seed, settings
 from hypothesis import strategies as st
-from pydantic import BaseModel, Field
+from pydantic import BaseModel, Field, SecretStr
 from raftdeck.codec import Codec, FunctionCodec
 
 
@@ -130,3 +130,5 @@ def test_a_result_without_an_exact_type_is_kept_as_json():
     assert codec.decode(codec.encode((1, {2: date(2030, 1, 1)}))) == [1, {"2": "2030-01-01"}]
     with pytest.raises(TypeError, match="would arrive as"):
         codec.encode({1: "one", "1": "another"})
+    with pytest.raises(TypeError, match="would arrive as"):
+        Codec(SecretStr, "the result", is_result=True).encode(SecretStr("only stars would be stored"))

@@ -50,7 +50,7 @@ class Codec:
             (arriving,) = self._reader.validate_json(text)
         except (TypeError, ValueError, AttributeError, RecursionError) as error:
             raise TypeError(f"{self._expected}, got {value!r:.80}: {_cause(error)}") from error
-        if not self._is_same(arriving, value):
+        if not self._is_same(arriving, value, text):
             raise TypeError(
                 f"{self._expected}, but {value!r:.80} would arrive as {arriving!r:.80}; annotate its exact type"
             )
@@ -62,12 +62,13 @@ class Codec:
         except ValidationError as error:
             raise ValueError(f"{self._expected}, got {text.decode(errors='replace'):.80}: {_cause(error)}") from None
 
-    def _is_same(self, arriving: object, value: object) -> bool:
+    def _is_same(self, arriving: object, value: object, text: bytes) -> bool:
         if arriving == value:
             return True
         if _comparable([arriving], self._takes_any_sequence) == _comparable([value], self._takes_any_sequence):
             return True
-        return self._is_result and _plain_json(arriving) == _plain_json(value)
+        is_plain_result = self._is_result and [arriving] == json.loads(text)
+        return is_plain_result and _plain_json(arriving) == _plain_json(value)
 
 
 class FunctionCodec:
