@@ -13,9 +13,16 @@ mod quorum;
 pub use raftdeck_diagnosis::node::expired_certificate;
 pub use raftdeck_diagnosis::{Kind, Severity};
 use raftdeck_diagnosis::{Remedy, node::NodeSample};
-use raftdeck_shared::{ids::NodeId, plain::plain, wire::ProblemCause};
+use raftdeck_shared::{
+    ids::{GroupId, NodeId},
+    plain::plain,
+    wire::{Problem, ProblemCause},
+};
 
-use crate::snapshot::{Node, Reach, Snapshot};
+use crate::{
+    health::reports::replica,
+    snapshot::{Node, Reach, Snapshot, Status},
+};
 
 pub use self::finding::{Finding, Object, serialize_findings};
 
@@ -53,6 +60,7 @@ pub fn diagnose(snapshot: &Snapshot) -> Vec<Finding> {
                 // Leaders report `QuorumAtRisk` for alerting. Ignore that: `quorum::add` detects it sooner and in more
                 // detail from the combined statuses.
                 let reported = status.problems.iter().filter(|problem| Kind::of(problem) != Kind::QuorumAtRisk);
+                let reported = reported.filter(|problem| !is_silence_of_past_term(&statuses, status, problem));
                 for problem in reported.chain(&derived) {
                     merge(&mut findings, Finding::of(problem, name_of(problem.node), &node.name));
                 }
@@ -74,6 +82,17 @@ pub fn diagnose(snapshot: &Snapshot) -> Vec<Finding> {
     }
     let all_answer = statuses.len() == nodes.len();
     effects::arrange(findings, |finding| injected::explains(&statuses, &name_of, all_answer, finding))
+}
+
+/// Returns true if a former leader reports as silent a node that follows its successor.
+fn is_silence_of_past_term(statuses: &[&Status], reporter: &Status, problem: &Problem) -> bool {
+    if Kind::of(problem) != Kind::Silent {
+        return false;
+    }
+    let group = GroupId(problem.group).max(GroupId::FIRST);
+    let own_term = replica(reporter, group).map_or(0, |own| own.term);
+    let silent = statuses.iter().find(|status| status.node == problem.node).and_then(|status| replica(status, group));
+    silent.is_some_and(|silent| silent.in_touch && silent.leader != reporter.node && silent.term >= own_term)
 }
 
 /// Adds a finding, merging it with any that has the same object and kind, even if from another node or group.

@@ -145,8 +145,12 @@ impl Group {
         network.awaited = &expected - &network.voters.current;
         network.awaited.retain(|node| !leaves(node));
         network.resyncing = resyncing(&all, log, &network);
-        for replica in &all {
-            network.stalled.extend(stalled(replica.report.status, &replica.summary.stalled_nodes));
+        // A former leader takes the followers of its successor for stalled, until it learns of the newer term.
+        let led_terms = all.iter().filter(|replica| replica.summary.leader != 0).map(|replica| replica.summary.term);
+        let led_term = led_terms.max().unwrap_or(0);
+        for Replica { node, report, summary, .. } in &all {
+            let reported = stalled(report.status, &summary.stalled_nodes);
+            network.stalled.extend(reported.filter(|stalled| stalled == node || summary.term >= led_term));
         }
 
         // Ignore former members, whose last term says nothing about the group. Learners and a leader that is removing
@@ -235,8 +239,10 @@ fn voters(log: &GroupStatus, expected: &Nodes) -> Voters {
 
 /// Returns the replicas whose votes do not count at present.
 fn resyncing(all: &[Replica<'_>], log: &GroupStatus, network: &Network) -> Nodes {
-    // An empty replica needs either a replica that can give it the log, or the votes of all voters.
-    let has_log = |replica: &&Replica<'_>| replica.summary.last > 0 || replica.summary.leader != 0;
+    // An empty replica needs either a replica that can give it the log, or the pre-votes of all voters. A candidate
+    // has had those.
+    let has_log =
+        |replica: &&Replica<'_>| replica.summary.last > 0 || replica.summary.leader != 0 || replica.is_candidate();
     let awaits_bootstrap = |node: NodeId| {
         let reaches_log = all.iter().filter(has_log).any(|replica| network.is_linked(node, replica.node));
         let reaches_all = network.voters.all().into_iter().all(|voter| network.is_linked(node, voter));

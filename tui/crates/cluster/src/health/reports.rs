@@ -96,6 +96,12 @@ impl<'a> Replica<'a> {
             || (self.summary.last > 0 && self.summary.generation < newest.generation)
     }
 
+    /// Only the status of the selected group has a role.
+    pub(crate) fn is_candidate(&self) -> bool {
+        let status = self.report.status;
+        status.role() == Role::Candidate && status.group.max(GroupId::FIRST.0) == self.summary.id
+    }
+
     pub(crate) fn claims_to_lead(&self) -> bool {
         self.summary.leader == self.node.0 && self.summary.in_touch
     }

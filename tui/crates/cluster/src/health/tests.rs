@@ -51,6 +51,29 @@ fn a_leader_needs_a_majority_that_stores_its_entries() {
 }
 
 #[test]
+fn a_former_leader_cannot_tell_who_stores_entries() {
+    let just_healed = verdict(|nodes| {
+        (nodes[2].term, nodes[2].leader, nodes[2].stalled_nodes) = (1, 3, vec![1, 2]);
+        nodes[2].set_role(wire::Role::Leader);
+    });
+    assert_eq!(just_healed, (State::Ok, Some(1)));
+}
+
+#[test]
+fn the_first_candidate_needs_only_a_majority() {
+    let state = |role| {
+        let mut statuses = healthy(3);
+        for status in &mut statuses {
+            (status.term, status.leader, status.commit, status.last) = (1, 0, 0, 0);
+        }
+        statuses[0].set_role(role);
+        stop(&mut statuses, 3);
+        Health::of_statuses(&statuses).first().state
+    };
+    assert_eq!([state(wire::Role::Candidate), state(wire::Role::PreCandidate)], [State::Electing, State::NoQuorum]);
+}
+
+#[test]
 fn a_leader_that_removes_itself_leads_until_it_steps_down() {
     assert_eq!(verdict(|nodes| nodes.iter_mut().for_each(|node| node.voters = vec![2, 3])), (State::Ok, Some(1)));
 }

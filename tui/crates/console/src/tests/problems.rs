@@ -181,3 +181,12 @@ fn empty_nodes_have_no_quorum_without_their_first_leader() {
     let screen = console.draw(80, 24);
     assert!(screen.contains("n1 has an empty log, so it needs the pre-votes of all 5 nodes."), "{screen}");
 }
+
+#[test]
+fn only_its_own_leader_can_call_a_node_silent() {
+    let silent = || vec![problem(Kind::Silent, 3, "does not answer the leader")];
+    assert_eq!(outline(&reporting(silent())).len(), 1);
+    let mut console = TestConsole::healthy();
+    console.status(wire::NodeStatus { problems: silent(), ..status(4) });
+    assert_eq!(outline(&console), [""; 0]);
+}
