@@ -450,7 +450,8 @@ impl Card<'_> {
         }
         let Some(entry) = self.newest_entry() else {
             let doomed = difference(world, self.overview, self.node)?.conflicting;
-            return (doomed > 0).then(|| (Tone::Bad, format!("{} cannot commit", entries(doomed))));
+            let texts = [format!("{} cannot commit", entries(doomed)), format!("{doomed} cannot commit")];
+            return texts.into_iter().find(|text| doomed > 0 && width(text) <= cells).map(|text| (Tone::Bad, text));
         };
         let name = self.model.entry_name(entry, cells / 2)?;
         let is_own = status.role() == Role::Leader && entry.term.0 == status.term;

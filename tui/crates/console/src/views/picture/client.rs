@@ -65,8 +65,14 @@ impl Client {
         self.card.height > 2
     }
 
-    /// Extends the cluster's geometry upwards, so that links can begin at the client.
-    pub(super) fn add_to(&mut self, geometry: &mut Geometry) {
+    /// Extends the cluster's geometry upwards, so that links can begin at the client. `callee` is the card of the node
+    /// that it has called last.
+    pub(super) fn add_to(&mut self, geometry: &mut Geometry, callee: Option<Rect>) {
+        // Beside its calls, the card takes the corner that is nearer to that node.
+        let middle = self.cluster.x + self.cluster.width / 2;
+        if !self.is_tall() && callee.is_some_and(|callee| callee.x > middle) {
+            (self.calls.x, self.card.x) = (self.card.x, self.calls.right() - self.card.width);
+        }
         // The client reaches both sides of a partition, so it sits above the tear.
         if let Some(tear) = geometry.tears.first().filter(|_| self.is_tall()) {
             let rightmost = self.calls.right().saturating_sub(self.card.width).max(self.calls.x);

@@ -89,7 +89,10 @@ impl<'a> Picture<'a> {
             picture.repair = Some((repair, [leader, follower]));
         }
         if let Some(client) = &mut picture.client {
-            client.add_to(&mut picture.geometry);
+            let called = world.calls.newest().map(|call| call.node);
+            let callee = picture.nodes.iter().position(|(slot, _)| Some(*slot) == called);
+            let callee = callee.map(|card| picture.geometry.cards[card]);
+            client.add_to(&mut picture.geometry, callee);
         }
         Some(picture)
     }

@@ -166,7 +166,10 @@ impl<'a> Wires<'a> {
                 Stroke::Plain => &self.glyphs.link,
                 Stroke::Heavy => &self.glyphs.heavy_link,
             };
-            canvas.cell(cell, piece.style, characters[piece.sides]);
+            // A link that has to cross a title passes beneath it.
+            if !canvas.has_word(cell) {
+                canvas.cell(cell, piece.style, characters[piece.sides]);
+            }
         }
         for (rect, text) in self.texts {
             canvas.drawn.labels.push(rect);

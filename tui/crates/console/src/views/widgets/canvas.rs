@@ -136,6 +136,12 @@ impl<'a> Canvas<'a> {
         }
     }
 
+    /// Returns true if a letter, a digit or a punctuation mark has been drawn in a cell.
+    pub(in crate::views) fn has_word(&self, position: Position) -> bool {
+        let is_text = |character: char| character.is_alphanumeric() || matches!(character, ':' | ';' | ',');
+        self.buf.cell(position).is_some_and(|cell| cell.symbol().chars().any(is_text))
+    }
+
     /// Applies a style, such as a background colour, to the whole canvas.
     pub(in crate::views) fn fill(&mut self, style: Style) {
         if style != Style::new() {
