@@ -206,7 +206,7 @@ fn a_node_with_a_stale_log_is_refused_votes() {
     stage.confirm();
     stage.shows("one-way cut");
     stage.restart(&stale);
-    stage.step_to(&format!("{current} refuses to vote for {stale}: the log of {stale} is behind its own"));
+    stage.step_to(&format!("{current} would not vote for {stale}: the log of {stale} is behind its own"));
     stage.terminal.keys(&["H"]);
     assert_eq!(stage.leader_and_follower(), (current, stale));
 }

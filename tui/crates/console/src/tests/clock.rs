@@ -10,8 +10,8 @@ use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::LessonLine};
 use raftdeck_shared::{
     ids::{Index, Term},
     wire::{
-        ClusterClock, EntryPurpose, EntrySummary, MessageKind, NodeStarted, NodeStatus, Observation, SentMessage,
-        observation::What,
+        ClusterClock, EntryPurpose, EntrySummary, Learner, Membership, MembershipChanged, MessageKind, NodeStarted,
+        NodeStatus, Observation, SentMessage, observation::What,
     },
 };
 use raftdeck_types::Role;
@@ -271,6 +271,40 @@ fn a_read_is_stale_only_if_it_misses_a_write_that_was_done_before_it() {
 }
 
 #[test]
+fn a_narrow_caption_tells_of_a_stale_read() {
+    let mut console = slow_motion();
+    console.keys("w");
+    console.tell(Body::Register(CommandId(1), done("1", 8)));
+    console.keys("a");
+    console.tell(Body::Register(CommandId(2), done("0", 7)));
+    let screen = console.draw(80, 24);
+    assert!(screen.contains("A local read gave the stale x=0;"), "{screen}");
+}
+
+#[test]
+fn captions_tell_each_step_of_a_change_of_members() {
+    let (four, five) = (vec![1, 2, 3, 4], vec![1, 2, 3, 4, 5]);
+    let learners = vec![Learner { node: 5, promote: true, ..Learner::default() }];
+    let steps = [
+        (Membership { voters: four.clone(), learners, ..Default::default() }, "n5 is a learner"),
+        (Membership { voters: five.clone(), outgoing: four, ..Default::default() }, "While n5 joins"),
+        (Membership { voters: five, ..Default::default() }, "complete: a commit now needs 3 of 5 voters"),
+    ];
+    let mut console = slow_motion();
+    for ((membership, words), seq) in steps.into_iter().zip(1..) {
+        let membership = Some(membership);
+        for id in 1..=5 {
+            console.status(NodeStatus { membership: membership.clone(), ..slow_status(id) });
+        }
+        let what = Some(What::MembershipChanged(Box::new(MembershipChanged { index: seq, membership })));
+        console.observe(Observation { node: 2, seq, at_ms: console.at().unix_ms, what, ..Default::default() });
+        let world = &console.model.live;
+        let caption = world.caption(&world.overview()).text;
+        assert!(caption.contains(words), "{caption}");
+    }
+}
+
+#[test]
 fn a_leader_counts_the_confirmations_of_a_read() {
     let mut console = slow_motion();
     console.keys("a");
@@ -382,4 +416,14 @@ fn a_request_that_waits_for_the_stopped_clock_says_so() {
     console.model.toast = None;
     wait(&mut console, 1_000);
     assert_eq!(console.model.toast, None);
+}
+
+#[test]
+fn a_preview_that_waits_for_the_stopped_clock_can_let_it_run() {
+    let mut console = slow_motion();
+    console.keys("p");
+    console.enter("remove n5");
+    assert!(console.draw(80, 24).contains("the preview waits while time stands; p lets it run"));
+    assert_eq!(speed(&console.keys("p")), Some(100));
+    assert!(console.model.dialog.is_some());
 }

@@ -10,7 +10,7 @@ use raftdeck_admin::command::Preview;
 use raftdeck_cluster::world::events::filter::Filter;
 use raftdeck_text::tone::Tone;
 
-use super::{commands, copy, leaving, navigation, palette};
+use super::{clock, commands, copy, leaving, navigation, palette};
 use crate::model::{
     Button, Confirm, Dialog, Model,
     form::Form,
@@ -115,7 +115,12 @@ fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<E
         Ok(preview) => preview.as_ref().is_some_and(Preview::needs_phrase),
         Err(why) => return commands::effects_or_warn(model, Err(format!("nothing was done: {why}"))),
     };
+    let is_pause = model.keys.bindings_of(key).any(|row| row.binding.name == "pause");
     match key.code {
+        // The lookup is a read, which needs time to run.
+        _ if confirm.lookup.is_some() && is_pause && model.is_time_stopped() && model.may_set_clock() => {
+            clock::toggle(model)
+        }
         KeyCode::Char('n') if !needs_phrase => return cancel(model),
         // We are still looking up what the command would affect, so the operator can only cancel.
         _ if confirm.lookup.is_some() => {}

@@ -49,8 +49,12 @@ impl World {
                 if let Some(local) = self.calls.iter().rfind(|other| other.request == Request::LocalRead)
                     && let Some((Outcome::Done { x, .. }, _)) = &local.ended
                 {
-                    let stale = if local.is_stale() { ", which is stale" } else { "" };
-                    text += &format!(" A local read gave {} at once{stale}.", found(x.as_deref()));
+                    let x = found(x.as_deref());
+                    if local.is_stale() {
+                        text = format!("A local read gave the stale {x}; a linearizable one waits for a majority.");
+                    } else {
+                        text += &format!(" A local read gave {x} at once.");
+                    }
                 }
                 let subject = Subject::of(&[MessageKind::Heartbeat, MessageKind::HeartbeatReply], leader.id);
                 Some(Caption::about(subject, (Tone::Warn, text)))

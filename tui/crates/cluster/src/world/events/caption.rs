@@ -84,7 +84,7 @@ impl From<Sentence> for Caption {
 impl World {
     /// Chooses the caption to show now.
     pub fn caption(&self, overview: &Overview) -> Caption {
-        if let Some(caption) = self.undecided_election(overview).or_else(|| self.repair_caption()) {
+        if let Some(caption) = self.undecided_election(overview).or_else(|| self.repair_caption(overview)) {
             return caption;
         }
         // Only describe an event if it is recent, and no node has gone down since.
@@ -115,8 +115,9 @@ impl World {
         newest.map_or_else(|| self.situation(overview), |(_, caption)| caption)
     }
 
-    fn repair_caption(&self) -> Option<Caption> {
-        let repair = self.repair()?;
+    fn repair_caption(&self, overview: &Overview) -> Option<Caption> {
+        // A node that joins is still catching up, but the two majorities matter more.
+        let repair = self.repair().filter(|_| overview.network.voters.outgoing.is_empty())?;
         let kinds: &[MessageKind] = match self.repair_step(repair) {
             RepairStep::Request => &[MessageKind::Append],
             RepairStep::FailedCheck => &[],
@@ -157,9 +158,7 @@ impl World {
             What::NodeStarted(_) => {
                 (Tone::Plain, format!("{node} starts as a follower, with the log that is on its disk."))
             }
-            What::MembershipChanged(_) if !overview.network.voters.outgoing.is_empty() => {
-                (Tone::Warn, "The members change: a commit needs a majority of the old and of the new.".into())
-            }
+            What::MembershipChanged(_) => self.explain_membership(overview, o)?,
             What::SnapshotInstalled(snapshot) => (
                 Tone::Good,
                 format!("{node} takes the leader's snapshot in place of all entries up to {}.", snapshot.index),
@@ -282,7 +281,8 @@ impl World {
             VoteRefusal::StaleTerm => format!("it is in term {} already", o.term),
             VoteRefusal::Damaged => "its own disk has lost data".to_owned(),
         };
-        Some((Tone::Warn, format!("{node} refuses to vote for {candidate}: {why}.")))
+        let refuses = if vote.pre { "would not vote" } else { "refuses to vote" };
+        Some((Tone::Warn, format!("{node} {refuses} for {candidate}: {why}.")))
     }
 
     fn may_win_pre_vote(&self, overview: &Overview, candidate: NodeId) -> bool {

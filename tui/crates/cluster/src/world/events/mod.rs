@@ -13,6 +13,7 @@ mod call_captions;
 pub mod caption;
 pub mod event_text;
 pub mod filter;
+mod member_captions;
 mod situation;
 pub mod timeline;
 

@@ -79,6 +79,7 @@ impl World {
                 (Tone::Bad, format!("{down}No quorum: a commit needs {needed} nodes, and can get only {reached}."))
             }
             (Some(leader), _) if let Some(sentence) = self.divided(overview, leader, stale) => sentence,
+            (Some(_), _) if let Some(sentence) = self.changing_members(overview) => sentence,
             (Some(leader), _) if !down.is_empty() => {
                 (Tone::Warn, format!("{down}{} leads term {term}, and still has a majority.", leader.name))
             }

@@ -71,7 +71,12 @@ pub(crate) fn draw(model: &Model, confirm: &Confirm, mut canvas: Canvas<'_>) {
             text.add("", Tone::Title, &confirm.command.title());
             match unready {
                 Ok(_) if text.model.is_time_stopped() => {
-                    text.add("", Tone::Warn, "reading what it would affect waits while time stands; esc cancels");
+                    let run = model.keys.label("pause");
+                    text.add(
+                        "",
+                        Tone::Warn,
+                        &format!("the preview waits while time stands; {run} lets it run, esc cancels"),
+                    );
                 }
                 Ok(_) => text.add("", Tone::Dim, "reading what it would affect ...  esc cancels"),
                 Err(why) => text.add("", Tone::Bad, &format!("no longer possible: {why}")),
