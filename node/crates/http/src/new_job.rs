@@ -84,7 +84,7 @@ struct Unique {
     #[schemars(extend("enum" = ["finished", "started", null]))]
     until: Option<String>,
     /// Hold the key for this long. Use instead of `until`.
-    #[schemars(range(min = 1, max = limits::KEY_TTL_MS))]
+    #[schemars(range(max = limits::KEY_TTL_MS))]
     period_ms: Option<u64>,
     /// If a job holds the key: `return` it (the default), `reject` the new job, `replace` it, or `debounce` (also reschedule it).
     #[schemars(extend("enum" = ["return", "reject", "replace", "debounce", null]))]
