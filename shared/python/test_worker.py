@@ -129,10 +129,13 @@ class WorkerTest(unittest.TestCase):
     def test_the_readme_example_runs_and_stops_on_sigterm(self) -> None:
         worker, client = re.findall(r"```python\n(.*?)```", (HERE / "README.md").read_text(), re.DOTALL)[:2]
         env = {**os.environ, "RAFTDECK_CONNECT": self.cluster.addresses()}
-        process = self.enterContext(subprocess.Popen([sys.executable, "-c", worker], env=env))
+        directory = self.enterContext(tempfile.TemporaryDirectory())
+        Path(directory, "app.py").write_text(worker)
+        command = [sys.executable, "-m", "raftdeck", "worker", "app:worker"]
+        process = self.enterContext(subprocess.Popen(command, cwd=directory, env=env))
         self.addCleanup(process.kill)
         until(lambda: self.workers("greet"))
-        printed = subprocess.check_output([sys.executable, "-c", client], env=env, timeout=WITHIN)
+        printed = subprocess.check_output([sys.executable, "-c", client], cwd=directory, env=env, timeout=WITHIN)
         self.assertEqual(printed, b"Hello, Ada!\n")
         process.terminate()
         self.assertEqual(process.wait(WITHIN), 0)

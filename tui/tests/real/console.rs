@@ -97,10 +97,10 @@ async fn the_console_and_a_recording_show_an_election_and_a_new_node() {
     let next = cluster.wait_for_leader().await;
     terminal.until("the next leader", |screen| screen.contains(&format!("{} leads term {}", next.name, next.term)));
     terminal.keys(&["3"]);
-    let title = format!("Votes for T{}", next.term);
+    let title = format!("Votes for term {}", next.term);
     // The times of the votes. The screen may be captured while it is drawn, with rows of the previous view below.
     let votes = |screen: &str| -> Vec<String> {
-        let votes = screen.lines().filter(|row| row.contains(" vote: yes"));
+        let votes = screen.lines().filter(|row| row.contains("RequestVote: yes"));
         votes.filter_map(|row| Some(row.trim_start_matches('│').split_whitespace().next()?.to_owned())).collect()
     };
     let is_drawn = |screen: &str| screen.contains(&title) && !votes(screen).is_empty();

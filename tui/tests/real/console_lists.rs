@@ -181,10 +181,10 @@ fn lists_follow_a_busy_cluster(name: &str, options: &str) {
             wanted(terminal.screen(), |screen| has_row(screen, &words))
         });
     }
-    assert_follows(&terminal, "nodes", "", |_| {
+    assert_follows(&terminal, "nodes", "n3", |_| {
         cluster.run("kill n3");
         cluster.up();
-        format!("n3 {}", full_status(&cluster)["nodes"][2]["pid"])
+        format!("pid {}", full_status(&cluster)["nodes"][2]["pid"])
     });
 }
 

@@ -19,7 +19,8 @@ async fn a_console_shows_a_failover_from_before_the_restart_of_all_nodes() {
     terminal.run(&format!("XDG_CONFIG_HOME=/nowhere {binary} console --connect {}", cluster.file.nodes[0].api));
     terminal.until("the console", |screen| screen.contains("LIVE"));
     terminal.keys(&["/", "becomes leader", "Enter"]);
-    terminal.until("the election", |screen| screen.contains(&format!("{} becomes leader of T{}", new.name, new.term)));
+    terminal
+        .until("the election", |screen| screen.contains(&format!("{} becomes leader of term {}", new.name, new.term)));
     terminal.keys(&["7"]);
     terminal.until("the incident", |screen| {
         screen.lines().any(|line| line.contains(&old.name) && line.contains("was down"))

@@ -93,7 +93,7 @@ pub(crate) fn check(world: &mut impl World, programs: &Programs, expect: &Expect
         },
         Expect::Term(node, count) => {
             let found = status(nodes, *node)?.term;
-            ensure(count.admits(found), || format!("it is in T{found}"))
+            ensure(count.admits(found), || format!("it is in term {found}"))
         }
         Expect::Repaired(node, count) => {
             let found = status(nodes, *node)?.repaired_records;
