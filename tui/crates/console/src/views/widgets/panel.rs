@@ -5,7 +5,7 @@ use ratatui::{
     layout::{Margin, Rect},
     style::Style,
     symbols::border,
-    widgets::{Block, Clear, Widget as _},
+    widgets::{Block, Borders, Clear, Widget as _},
 };
 
 use super::canvas::{Canvas, Line, Span};
@@ -48,7 +48,20 @@ impl Canvas<'_> {
     }
 
     pub(in crate::views) fn border(&mut self, set: border::Set<'_>, style: Style) {
-        Block::bordered().border_set(set).border_style(style).render(self.area, self.buf);
+        // A block visits every cell inside it, so draw one for each edge.
+        let area = self.area;
+        let (left, right) = (Rect { width: 1, ..area }, Rect { x: area.right().saturating_sub(1), width: 1, ..area });
+        let (top, bottom) =
+            (Rect { height: 1, ..area }, Rect { y: area.bottom().saturating_sub(1), height: 1, ..area });
+        let edges = [
+            (left, Borders::LEFT),
+            (right, Borders::RIGHT),
+            (top, Borders::ALL - Borders::BOTTOM),
+            (bottom, Borders::ALL - Borders::TOP),
+        ];
+        for (edge, borders) in edges {
+            Block::new().borders(borders).border_set(set).border_style(style).render(edge.intersection(area), self.buf);
+        }
     }
 
     /// Joins this canvas's panel to the panel above, by replacing its upper corners with T-junctions.
