@@ -66,10 +66,7 @@ use self::{
     partition_layout::PartitionLayout,
     work::{depth::Depth, queues::KnownQueues, throughput::Throughput},
 };
-use crate::{
-    faults,
-    snapshot::{Snapshot, status::Status},
-};
+use crate::{faults, snapshot::status::Status};
 
 pub const NODES_MAX: usize = 256;
 
@@ -115,7 +112,7 @@ pub struct World {
     /// When the leaders and the jobs were last tracked.
     tracked_run_ms: u64,
     /// Computed on demand, and invalidated whenever a node changes.
-    snapshot: OnceLock<Arc<Snapshot>>,
+    snapshot: OnceLock<reports::Derived>,
 }
 
 impl World {
@@ -235,7 +232,7 @@ impl World {
         })
     }
 
-    /// See [`Snapshot::is_throwaway`].
+    /// See [`crate::snapshot::Snapshot::is_throwaway`].
     pub fn is_throwaway(&self) -> bool {
         self.snapshot().is_throwaway()
     }

@@ -1,7 +1,7 @@
 //! Builds a [`Snapshot`] from the state of the console's connections, so that the console can use the same health and
 //! diagnosis code as the command line.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use raftdeck_shared::wire::{Problem, ProblemCause};
 
@@ -19,11 +19,23 @@ use crate::{
 /// How long a stream may be silent before that counts as a problem. A busy machine may delay a stream briefly.
 const SILENT_MS: u64 = 3_000;
 
+/// A snapshot with its diagnosis. A moving picture draws many frames between two statuses.
+#[derive(Clone, Debug)]
+pub(super) struct Derived {
+    snapshot: Arc<Snapshot>,
+    findings: OnceLock<Vec<Finding>>,
+}
+
 impl World {
     pub fn snapshot(&self) -> &Arc<Snapshot> {
+        &self.derived().snapshot
+    }
+
+    fn derived(&self) -> &Derived {
         self.snapshot.get_or_init(|| {
             let reports = self.nodes.iter().map(|node| node.report(self.now));
-            Arc::new(Snapshot { is_local: self.is_local, ..Snapshot::new(reports.collect(), self.group()) })
+            let snapshot = Snapshot { is_local: self.is_local, ..Snapshot::new(reports.collect(), self.group()) };
+            Derived { snapshot: Arc::new(snapshot), findings: OnceLock::new() }
         })
     }
 
@@ -42,7 +54,8 @@ impl World {
 
     /// Returns the problems, the worst first.
     pub fn problems(&self) -> Vec<Finding> {
-        let mut findings = diagnose(self.snapshot());
+        let Derived { snapshot, findings } = self.derived();
+        let mut findings = findings.get_or_init(|| diagnose(snapshot)).clone();
         // A throwaway cluster in slow motion runs no workers, because their claims would fill the logs.
         if self.is_throwaway() && self.is_slow_motion() {
             findings.retain(|finding| finding.kind != Kind::NoWorker);
