@@ -16,7 +16,8 @@ import pytest
 from hypothesis import HealthCheck, given, seed, settings
 from hypothesis import strategies as st
 from pydantic import BaseModel, Field, SecretStr
-from raftdeck.codec import Codec, FunctionCodec
+from raftdeck.codec import Codec
+from raftdeck.function_codec import FunctionCodec
 
 
 class Colour(Enum):

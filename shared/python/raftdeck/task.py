@@ -20,7 +20,7 @@ from .steps import Steps, run, run_async, steps_of
 from .values import Duration, Unstorable
 
 if TYPE_CHECKING:
-    from .codec import FunctionCodec
+    from .function_codec import FunctionCodec
 
 P = ParamSpec("P")
 R = TypeVar("R")  # the result of a job
@@ -90,7 +90,7 @@ class Task(Generic[P, R, D]):
         @cache
         def codec() -> "FunctionCodec":
             # An annotation may name a class further down in its module. Programs without tasks never load pydantic.
-            from .codec import FunctionCodec
+            from .function_codec import FunctionCodec
 
             return FunctionCodec(function, name)
 
