@@ -119,7 +119,7 @@ fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<E
     match key.code {
         // The lookup is a read, which needs time to run.
         _ if confirm.lookup.is_some() && is_pause && model.is_time_stopped() && model.may_set_clock() => {
-            clock::toggle(model)
+            clock::toggle(model);
         }
         KeyCode::Char('n') if !needs_phrase => return cancel(model),
         // We are still looking up what the command would affect, so the operator can only cancel.
