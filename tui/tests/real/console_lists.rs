@@ -184,7 +184,7 @@ fn lists_follow_a_busy_cluster(name: &str, options: &str) {
     assert_follows(&terminal, "nodes", "n3", |_| {
         cluster.run("kill n3");
         cluster.up();
-        format!("pid {}", full_status(&cluster)["nodes"][2]["pid"])
+        format!("n3 {}", full_status(&cluster)["nodes"][2]["pid"])
     });
 }
 
