@@ -177,7 +177,7 @@ impl Raft {
     }
 
     /// Returns the reason to refuse the vote, or `None` to grant it. We vote even if our own log says that we are a
-    /// learner, because our promotion may be in entries that we have not received yet (etcd 10998).
+    /// learner, because our promotion may be in entries that we have not received yet.
     fn vote_refusal(&self, request: VoteRequest) -> Option<VoteRefusal> {
         let VoteRequest { candidate, term, pre, transfer, last: (index, last_term) } = request;
         if self.node.damage().is_some() || self.node.is_installing() {
