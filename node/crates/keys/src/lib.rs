@@ -40,6 +40,7 @@ mod store;
 mod tests;
 mod txn;
 mod validation;
+mod watch_index;
 mod watches;
 
 pub use self::{

@@ -37,6 +37,18 @@ impl Span {
         self.end.is_empty().then_some(&self.key)
     }
 
+    /// Returns a prefix of all keys in this range.
+    pub(crate) fn shared_prefix(&self) -> Bytes {
+        if self.end == NO_END {
+            return Bytes::new();
+        }
+        if self.end == raftdeck_types::keys::end_of_prefix(&self.key) {
+            return self.key.clone();
+        }
+        let length = self.key.iter().zip(&self.end).take_while(|(first, end)| first == end).count();
+        self.key.slice(..length)
+    }
+
     pub fn contains(&self, key: &[u8]) -> bool {
         match &self.end[..] {
             [] => key == self.key,

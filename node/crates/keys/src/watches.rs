@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use crate::{Event, Events, Keys, Span};
+use crate::{Event, Events, Keys, Span, watch_index::WatchIndex};
 
 /// What a client wants to receive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub struct Interest {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct WatchId(u64);
+pub struct WatchId(pub(crate) u64);
 
 /// The result of [`Watches::take`].
 #[derive(Debug)]
@@ -46,8 +46,7 @@ pub struct Watches<W> {
     bytes_max: u64,
     last_id: u64,
     watches: BTreeMap<WatchId, Watch<W>>,
-    key_watches: BTreeMap<Bytes, BTreeSet<WatchId>>,
-    range_watches: BTreeSet<WatchId>,
+    index: WatchIndex,
 }
 
 #[derive(Debug)]
@@ -72,8 +71,8 @@ struct PartialRevision {
 impl<W> Watches<W> {
     /// Creates an empty set of watches, with a buffer of at most `bytes_max`.
     pub fn new(bytes_max: u64) -> Self {
-        let (buffer, watches, key_watches, range_watches) = Default::default();
-        Self { buffer, start: 0, next: 0, bytes: 0, bytes_max, last_id: 0, watches, key_watches, range_watches }
+        let (buffer, watches, index) = Default::default();
+        Self { buffer, start: 0, next: 0, bytes: 0, bytes_max, last_id: 0, watches, index }
     }
 
     /// Iterates over the watched ranges.
@@ -85,10 +84,7 @@ impl<W> Watches<W> {
     pub fn add(&mut self, interest: Interest, start: i64, waker: W) -> WatchId {
         self.last_id += 1;
         let id = WatchId(self.last_id);
-        match interest.span.single() {
-            Some(key) => self.key_watches.entry(key.clone()).or_default().insert(id),
-            None => self.range_watches.insert(id),
-        };
+        self.index.insert(&interest.span, id);
         self.watches.insert(
             id,
             Watch { interest, next: start, is_behind: start < self.next, partial: Default::default(), waker },
@@ -97,15 +93,8 @@ impl<W> Watches<W> {
     }
 
     pub fn remove(&mut self, id: WatchId) {
-        let Some(watch) = self.watches.remove(&id) else { return };
-        self.range_watches.remove(&id);
-        if let Some(key) = watch.interest.span.single()
-            && let Some(ids) = self.key_watches.get_mut(key)
-        {
-            ids.remove(&id);
-            if ids.is_empty() {
-                self.key_watches.remove(key);
-            }
+        if let Some(watch) = self.watches.remove(&id) {
+            self.index.remove(&watch.interest.span, id);
         }
     }
 
@@ -143,17 +132,17 @@ impl<W> Watches<W> {
         }
     }
 
-    /// Wakes the watches affected by new events. This costs one lookup per watch, however many events there are.
+    /// Wakes the watches affected by new events. Each is visited once, however many events there are.
     fn wake_affected(&mut self, events: &[Event], end: i64, wake: &mut impl FnMut(&W)) {
         if events.is_empty() {
             return;
         }
-        let keys: BTreeSet<&[u8]> = events.iter().map(|event| &event.change.key[..]).collect();
-        for id in keys.iter().filter_map(|key| self.key_watches.get(*key)).flatten().chain(&self.range_watches) {
-            let Some(watch) = self.watches.get_mut(id) else { continue };
+        let keys: BTreeSet<Bytes> = events.iter().map(|event| event.change.key.clone()).collect();
+        for id in self.index.candidates(&keys) {
+            let Some(watch) = self.watches.get_mut(&id) else { continue };
             let span = &watch.interest.span;
             // The watch is affected if the first changed key at or after its range's start lies within the range.
-            let is_affected = keys.range::<&[u8], _>(&span.key[..]..).next().is_some_and(|key| span.contains(key));
+            let is_affected = keys.range::<Bytes, _>(&span.key..).next().is_some_and(|key| span.contains(key));
             if is_affected && !watch.is_behind && watch.next < end {
                 // The watch was up to date, so it can skip straight to the new events.
                 (watch.is_behind, watch.next) = (true, watch.next.max(self.next));
