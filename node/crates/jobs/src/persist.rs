@@ -18,6 +18,7 @@ use crate::{
     index::{counts::QueueCounts, recent::MissingRecent},
     job::{FinishedJobs, Job},
     limits::{ERROR_BYTES_MAX, PAYLOAD_ROW_BYTES_MIN},
+    state::dependencies::Affected,
     state::{
         Jobs,
         block::Block,
@@ -333,7 +334,7 @@ impl Jobs {
                 return Err(RestoreError::BeyondNext { job: job.id, last: self.next_id.0.saturating_sub(1) });
             }
             let digest = found.add(&job);
-            self.index(&job);
+            self.index(&job, Affected::All);
             self.setbacks.insert(&job, None);
             if self.live.warm_bytes() < RESTORED_WARM_BYTES {
                 self.live.insert(Arc::new(job), digest);

@@ -137,6 +137,15 @@ impl JobOption {
         }
     }
 
+    /// Returns the policy, if this option makes a job in `queue` wait for this condition.
+    pub(crate) fn policy_for(&self, condition: &Condition, queue: &str) -> Option<IfFailed> {
+        // A job may have a hundred parents, so compare them without building their conditions.
+        if let Self::After { job, if_failed } = self {
+            return matches!(condition, Condition::Finished(other) if other == job).then_some(*if_failed);
+        }
+        self.condition(queue).filter(|(awaited, _)| awaited == condition).map(|(_, if_failed)| if_failed)
+    }
+
     /// Returns the option that replaces this condition once it is met. We keep it for retries and for parent results.
     pub(crate) fn met(&self, state: Option<JobState>) -> Option<Self> {
         match self {
@@ -159,6 +168,11 @@ impl JobOption {
 
     pub(crate) fn awaited_parent(&self) -> Option<JobId> {
         if let Self::After { job, .. } = self { Some(*job) } else { None }
+    }
+
+    /// Returns the parent that this option names, whether or not it has finished.
+    pub(crate) fn parent(&self) -> Option<JobId> {
+        if let Self::After { job, .. } | Self::Parent { job, .. } = self { Some(*job) } else { None }
     }
 
     pub(crate) fn is_condition(&self) -> bool {
@@ -303,10 +317,7 @@ impl JobOptions {
 
     /// Returns the job's parents, whether or not they have finished.
     pub fn parents(&self) -> impl Iterator<Item = JobId> {
-        self.iter().filter_map(|option| match option {
-            JobOption::After { job, .. } | JobOption::Parent { job, .. } => Some(*job),
-            _ => None,
-        })
+        self.iter().filter_map(JobOption::parent)
     }
 
     /// Returns the parents that have finished, with their final states.
@@ -326,6 +337,23 @@ impl JobOptions {
                 options.reserve_exact(1);
                 options.push(new);
             }
+        }
+    }
+
+    /// Replaces each option that waits for a condition by `met(option)`, or removes it if that is `None`.
+    pub(super) fn meet(&mut self, condition: &Condition, queue: &str, met: impl Fn(&JobOption) -> Option<JobOption>) {
+        let Some(options) = &mut self.0 else { return };
+        options.retain_mut(|option| {
+            if option.policy_for(condition, queue).is_none() {
+                return true;
+            }
+            let Some(record) = met(option) else { return false };
+            *option = record;
+            true
+        });
+        options.shrink_to_fit();
+        if options.is_empty() {
+            self.0 = None;
         }
     }
 

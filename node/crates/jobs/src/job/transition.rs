@@ -11,6 +11,7 @@ use super::{
     end::{Failure, Outcome, Settlement, ack_digest},
     ending::UNKNOWN_PARENT,
     new_job::NewJob,
+    options::IfFailed,
     options::{Condition, JobOption, JobOptions},
 };
 use crate::{
@@ -67,37 +68,39 @@ impl Job {
     ///
     /// Applies a met condition. `state` is the parent's final state, or `None` for an event or an unknown parent.
     pub(crate) fn meet(&mut self, condition: &Condition, state: Option<JobState>, format: LogFormat, at: At) {
-        // `if_failed` returns an option's policy, if the option waits for this condition.
-        let if_failed =
-            |option: &JobOption| Some(option.condition(&self.queue).filter(|(awaited, _)| awaited == condition)?.1);
-        let forbids = |state: &JobState| self.options.iter().filter_map(if_failed).any(|policy| !policy.allows(*state));
-        // Cancel the job if its policy does not allow running after this outcome.
-        if let Some(state) = state.filter(forbids) {
+        if self.is_cancelled_by(condition, state) {
             self.state = JobState::Cancelled;
+            let Some(state) = state else {
+                return self.note(at, HistoryKind::Cancelled, &format!("{UNKNOWN_PARENT} {}", condition.key()));
+            };
             self.note(at, HistoryKind::Cancelled, &format!("{} is {state}", condition.key()));
             if format.has(Feature::CancelCauses) {
                 self.options.set(JobOption::CancelledBy(condition.clone()));
             }
             return;
         }
-        // If the parent's outcome is unknown, only a job that runs regardless of the outcome may continue.
-        let is_unknown = state.is_none() && matches!(condition, Condition::Finished(_));
-        if is_unknown && self.options.iter().filter_map(if_failed).any(|policy| policy != super::options::IfFailed::Run)
-        {
-            self.state = JobState::Cancelled;
-            self.note(at, HistoryKind::Cancelled, &format!("{UNKNOWN_PARENT} {}", condition.key()));
-            return;
-        }
         // Replace the condition with a record of its outcome. Older log formats just remove it.
-        let options = self.options.iter().filter_map(|option| match if_failed(option) {
-            Some(_) if format.has(Feature::ParentResults) => option.met(state),
-            Some(_) => None,
-            None => Some(option.clone()),
-        });
-        self.options = JobOptions::new(options.collect());
+        let keeps_record = format.has(Feature::ParentResults);
+        self.options.meet(condition, &self.queue, |option| option.met(state).filter(|_| keeps_record));
         if self.conditions().next().is_none() {
             self.enqueue(self.run_at_ms, at);
             self.note(at, HistoryKind::Unblocked, &condition.key());
+        }
+    }
+
+    /// Returns whether the job is still blocked after [`Job::meet`].
+    pub(crate) fn stays_blocked(&self, condition: &Condition, state: Option<JobState>) -> bool {
+        self.conditions().any(|other| other != *condition) && !self.is_cancelled_by(condition, state)
+    }
+
+    /// Returns whether the job's policy forbids it to run after this outcome of a condition.
+    fn is_cancelled_by(&self, condition: &Condition, state: Option<JobState>) -> bool {
+        let mut policies = self.options.iter().filter_map(|option| option.policy_for(condition, &self.queue));
+        match (state, condition) {
+            (Some(state), _) => policies.any(|policy| !policy.allows(state)),
+            // If the parent's outcome is unknown, only a job that runs regardless of the outcome may continue.
+            (None, Condition::Finished(_)) => policies.any(|policy| policy != IfFailed::Run),
+            (None, _) => false,
         }
     }
 

@@ -9,7 +9,7 @@ use raftdeck_types::JobId;
 use super::job_op::JobOp;
 use crate::{
     job::event::{JobEvent, JobSpan},
-    state::Jobs,
+    state::{Jobs, dependencies::Affected},
 };
 
 pub(crate) struct Tick;
@@ -56,7 +56,7 @@ impl Jobs {
             && self.tick_has_budget()
             && let Some((_, id)) = self.due.first(self.skipped).filter(|(due_ms, _)| *due_ms <= at.now_ms)
         {
-            self.change_in_tick(id, at, |job| job.come_due(at));
+            self.change_in_tick(id, Affected::All, at, |job| job.come_due(at));
             moved += 1;
         }
         moved
@@ -75,7 +75,7 @@ impl Jobs {
                 if !self.tick_has_budget() {
                     return moved;
                 }
-                self.change_in_tick(id, at, |job| job.come_due(at));
+                self.change_in_tick(id, Affected::All, at, |job| job.come_due(at));
                 moved += 1;
             }
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::JobId;
 
-use super::Jobs;
+use super::{Jobs, dependencies::Affected};
 use crate::{
     job::Job,
     limits::{EXTRA_MOVES_MAX, JOB_BYTES, STEP_MOVES_MAX, TICK_BYTES_MAX},
@@ -69,9 +69,15 @@ impl Jobs {
     }
 
     /// Changes a job that is due or signalled, and counts the bytes that this costs.
-    pub(crate) fn change_in_tick(&mut self, id: JobId, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {
+    pub(crate) fn change_in_tick(
+        &mut self,
+        id: JobId,
+        affected: Affected<'_>,
+        at: At,
+        edit: impl FnOnce(&mut Job),
+    ) -> Arc<Job> {
         let is_cold = self.live.unpacked(id).is_none_or(|job| job.absent_bytes > 0 || job.has_evicted_notes());
-        let job = self.change(id, at, edit);
+        let job = self.change_affecting(id, affected, at, edit);
         self.backpressure.operation_bytes += job.payload_bytes() as u64;
         if is_cold {
             self.backpressure.untaken += JOB_BYTES.max(job.head_bytes() as u64) + job.payload_bytes() as u64;

@@ -19,7 +19,7 @@ use super::Jobs;
 use crate::job::{
     Job,
     event::{JobEvent, JobSpan},
-    options::Condition,
+    options::{Condition, JobOption},
 };
 
 /// Records that a condition has been met.
@@ -45,6 +45,26 @@ impl Table for SignalTable {
     }
 }
 
+/// Which dependencies of a job a change must index again. If each of a hundred signals indexed all of them, a job
+/// would cost the square of its parents.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Affected<'a> {
+    All,
+    /// The change meets this condition, and the job stays blocked by others.
+    Only(&'a Condition),
+}
+
+impl Affected<'_> {
+    pub(super) fn options(self, job: &Job) -> impl Iterator<Item = &JobOption> {
+        job.options.iter().filter(move |option| match self {
+            Affected::All => true,
+            // This includes the record of the parent's outcome, which replaces the condition.
+            Affected::Only(Condition::Finished(parent)) => option.parent() == Some(*parent),
+            Affected::Only(condition) => option.policy_for(condition, &job.queue).is_some(),
+        })
+    }
+}
+
 /// The blocked jobs, and the signals that have not been delivered to all of their jobs yet.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Blocked {
@@ -57,21 +77,6 @@ pub(crate) struct Blocked {
 footprint!(Blocked { waiting, cancelled, signals });
 
 impl Blocked {
-    pub(crate) fn insert(&mut self, job: &Job) {
-        if job.state != JobState::Blocked {
-            return;
-        }
-        self.waiting.extend(job.conditions().map(|condition| (condition, job.id)));
-    }
-
-    pub(crate) fn remove(&mut self, job: &Job) {
-        if job.state == JobState::Blocked {
-            for condition in job.conditions() {
-                self.waiting.remove(&(condition, job.id));
-            }
-        }
-    }
-
     /// Records that a job has finished, and signals any jobs that wait for it.
     pub(crate) fn finished(&mut self, job: &Job, next_id: JobId) {
         if job.cancelled_by().is_some() {
@@ -115,6 +120,43 @@ impl Blocked {
 }
 
 impl Jobs {
+    pub(super) fn index_dependencies(&mut self, job: &Job, affected: Affected<'_>) {
+        for option in affected.options(job) {
+            if let Some((condition, _)) = option.condition(&job.queue)
+                && job.state == JobState::Blocked
+            {
+                self.blocked.waiting.insert((condition, job.id));
+            }
+            match option {
+                JobOption::After { job: parent, .. } => self.ledger.count_awaited(job, *parent, 1),
+                JobOption::Parent { job: parent, .. } => drop(self.results.readers.insert((*parent, job.id))),
+                _ => {}
+            }
+        }
+    }
+
+    pub(super) fn unindex_dependencies(&mut self, job: &Job, affected: Affected<'_>) {
+        for option in affected.options(job) {
+            if let Some((condition, _)) = option.condition(&job.queue) {
+                self.blocked.waiting.remove(&(condition, job.id));
+            }
+            match option {
+                JobOption::After { job: parent, .. } => self.ledger.count_awaited(job, *parent, -1),
+                JobOption::Parent { job: parent, .. } => drop(self.results.readers.remove(&(*parent, job.id))),
+                _ => {}
+            }
+        }
+    }
+
+    /// Delivers a signal to one job, and returns the job's new state.
+    fn deliver_signal(&mut self, id: JobId, condition: &Condition, signal: Signal, at: At) -> JobState {
+        let format = self.format;
+        // Unpacking a cold job costs as much as indexing it, so only a warm job takes the short way.
+        let stays_blocked = self.live.unpacked(id).is_some_and(|job| job.stays_blocked(condition, signal.state));
+        let affected = if stays_blocked { Affected::Only(condition) } else { Affected::All };
+        self.change_in_tick(id, affected, at, |job| job.meet(condition, signal.state, format, at)).state
+    }
+
     /// Returns the blocked jobs that wait for a job or for its batch.
     pub fn dependents(&self, job: &Job) -> impl Iterator<Item = Arc<Job>> {
         let waiting =
@@ -160,8 +202,7 @@ impl Jobs {
                 self.blocked.signals.remove(&key);
                 continue;
             };
-            let format = self.format;
-            match self.change_in_tick(job, at, |job| job.meet(&condition, signal.state, format, at)).state {
+            match self.deliver_signal(job, &condition, signal, at) {
                 JobState::Blocked => {}
                 JobState::Cancelled => cancelled.push(job),
                 _ => unblocked.push(job),

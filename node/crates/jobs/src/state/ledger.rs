@@ -240,12 +240,15 @@ impl Ledger {
         if let Some(owner) = job.options.owner() {
             let options: usize = job.options.iter().map(|option| option_price(option, &job.queue)).sum();
             self.count_jobs(owner, [&route(job), &job.queue], options, job.history_len(), change);
-            // Reserve room for each awaited parent's result, once per user however many jobs wait for it.
-            for parent in job.options.iter().filter_map(JobOption::awaited_parent) {
-                if self.count_use(parent_key(owner, parent), change) {
-                    self.count(owner, ResourceKind::ResultRoom, 0, change);
-                }
-            }
+        }
+    }
+
+    /// Reserves room for an awaited parent's result, once per user however many jobs wait for it.
+    pub(super) fn count_awaited(&mut self, child: &Job, parent: JobId, change: i64) {
+        if let Some(owner) = child.options.owner()
+            && self.count_use(parent_key(owner, parent), change)
+        {
+            self.count(owner, ResourceKind::ResultRoom, 0, change);
         }
     }
 

@@ -43,7 +43,7 @@ use raftdeck_types::{JobId, JobState, LeaseToken, Name};
 use self::{
     backpressure::Backpressure,
     batches::Batches,
-    dependencies::Blocked,
+    dependencies::{Affected, Blocked},
     fairness::TurnTable,
     idempotency::IdempotencyKeys,
     ledger::Ledger,
@@ -70,7 +70,7 @@ use crate::{
         rotations::Rotations,
         setbacks::Setbacks,
     },
-    job::{FinishedJobs, Job},
+    job::{FinishedJobs, Job, options::JobOption},
     limits::Bounds,
     schedule::{self, Fire, Schedule, ScheduleState, Schedules},
 };
@@ -181,7 +181,13 @@ impl Jobs {
 
     /// Edits a live job. The job is removed from all indexes before the edit, and added back afterwards.
     pub(crate) fn change(&mut self, id: JobId, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {
+        self.change_affecting(id, Affected::All, at, edit)
+    }
+
+    /// Like [`Jobs::change`], but leaves the job's other dependencies in their indexes.
+    fn change_affecting(&mut self, id: JobId, affected: Affected<'_>, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {
         let mut job = self.take(id);
+        self.unindex_dependencies(&job, affected);
         // `setbacks` tracks since when a job has been failing or snoozing. That time only changes once an attempt ends.
         let while_running_ms = self.setbacks.find(id);
         let due_since_ms = self.setbacks.due_since_ms(&job, &self.limited, at.now_ms);
@@ -190,7 +196,7 @@ impl Jobs {
             .lease
             .as_ref()
             .map(|lease| activity::WorkerEvent { worker: lease.worker.clone(), at_ms: lease.claimed_at_ms });
-        let parents = Vec::from_iter(job.options.parents());
+        let parents = Vec::from_iter(affected.options(&job).filter_map(JobOption::parent));
         let record = Arc::make_mut(&mut job);
         record.restore_times(self.skipped);
         record.follow_reversals(self.rewinds.reversals());
@@ -201,7 +207,7 @@ impl Jobs {
         }
         self.setbacks.insert(&job, if job.lease.is_some() { while_running_ms } else { Some(due_since_ms) });
         self.statistics.changed(&job, attempt.as_ref(), &self.limited, at);
-        let job = self.put(job, at);
+        let job = self.put_affecting(job, affected, at);
         parents.into_iter().for_each(|parent| self.release_result(parent));
         job
     }
@@ -217,7 +223,7 @@ impl Jobs {
         self.setbacks.insert(job, due_since_ms);
     }
 
-    /// Takes a live job out of all indexes.
+    /// Takes a live job out of all indexes, except those of its dependencies.
     fn take(&mut self, id: JobId) -> Arc<Job> {
         let Some(job) = self.live.remove(id) else { panic!("job {id} must be live to change") };
         self.counts.remove(&job);
@@ -238,7 +244,11 @@ impl Jobs {
     }
 
     /// Adds a new or changed job to the indexes that its state belongs to.
-    pub(crate) fn put(&mut self, mut job: Arc<Job>, at: At) -> Arc<Job> {
+    pub(crate) fn put(&mut self, job: Arc<Job>, at: At) -> Arc<Job> {
+        self.put_affecting(job, Affected::All, at)
+    }
+
+    fn put_affecting(&mut self, mut job: Arc<Job>, affected: Affected<'_>, at: At) -> Arc<Job> {
         self.counts.add(&job);
         self.mark_changed(&job);
         self.update_turn(&mut job);
@@ -264,7 +274,7 @@ impl Jobs {
             self.leave_batch(&job);
             self.counts.job_finished(&job.queue, at.now_ms, &self.bounds);
         } else {
-            self.index(&job);
+            self.index(&job, affected);
             self.live.insert(job.clone(), 0);
         }
         if !job.options.is_plain() || !self.limited.table.is_empty() || !self.paused.queues.is_empty() {
@@ -274,7 +284,8 @@ impl Jobs {
     }
 
     /// Adds a live job to every index that it belongs to.
-    pub(crate) fn index(&mut self, job: &Job) {
+    pub(crate) fn index(&mut self, job: &Job, affected: Affected<'_>) {
+        self.index_dependencies(job, affected);
         self.due.insert(job);
         self.ledger.count_job(job, 1);
         if has_begun(job.state) {
@@ -290,8 +301,6 @@ impl Jobs {
 
     fn add_with_options(&mut self, job: &Job) {
         self.uniques.insert(job);
-        self.blocked.insert(job);
-        self.results.add_reader(job);
         let is_claimable = match job.line() {
             Some(line) => self.lines.insert(line, job),
             None => job.state == JobState::Available,
@@ -303,8 +312,6 @@ impl Jobs {
 
     fn remove_with_options(&mut self, job: &Job) {
         self.uniques.remove(job);
-        self.blocked.remove(job);
-        self.results.remove_reader(job);
         let was_claimable = match job.line() {
             Some(line) => self.lines.remove(&line, job),
             None => job.state == JobState::Available,

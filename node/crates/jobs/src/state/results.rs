@@ -118,7 +118,7 @@ impl Table for ResultTable {
 pub(crate) struct Results {
     pub(crate) table: Tracked<ResultTable>,
     /// Pairs of a finished parent and one of its live children.
-    readers: BTreeSet<(JobId, JobId)>,
+    pub(super) readers: BTreeSet<(JobId, JobId)>,
     /// The parents whose results were added since storage last took the changes.
     added: BTreeSet<JobId>,
 }
@@ -178,16 +178,6 @@ impl Parents {
 }
 
 impl Results {
-    pub(super) fn add_reader(&mut self, child: &Job) {
-        self.readers.extend(child.options.finished_parents().map(|(parent, _)| (parent, child.id)));
-    }
-
-    pub(super) fn remove_reader(&mut self, child: &Job) {
-        for (parent, _) in child.options.finished_parents() {
-            self.readers.remove(&(parent, child.id));
-        }
-    }
-
     /// Returns the oldest live child that has recorded this parent as finished.
     fn first_reader(&self, parent: JobId) -> Option<JobId> {
         self.readers.range((parent, JobId(0))..=(parent, JobId(u64::MAX))).next().map(|(_, child)| *child)

@@ -15,7 +15,7 @@ use raftdeck_state_machine::{At, Rewind, Table, Tracked, footprint};
 use raftdeck_types::{JobId, Name};
 use serde::{Deserialize, Serialize};
 
-use super::Jobs;
+use super::{Jobs, dependencies::Affected};
 use crate::{
     job::{Job, rewind::is_reversed},
     limits::REWINDS_KEPT,
@@ -210,7 +210,7 @@ impl Jobs {
                 return Some(JobId(id.0 + 1));
             }
             if needs_rewind {
-                self.change_in_tick(id, at, |job| job.rewind(rewind));
+                self.change_in_tick(id, Affected::All, at, |job| job.rewind(rewind));
             }
         }
         jobs.get(maximum - 1).map(|(id, _)| *id)
