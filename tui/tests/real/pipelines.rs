@@ -74,6 +74,24 @@ async fn a_retry_of_many_jobs_takes_parents_before_their_children() {
 }
 
 #[tokio::test]
+async fn a_retry_follows_a_chain_through_the_groups_past_jobs_that_stay_refused() {
+    let cluster = start(5);
+    let submit = |options: String| json(&cluster, &format!("submit echo {options}"))["id"].to_string();
+    let outside = submit("--queue outside --suspended".into());
+    let mut last = submit("--queue q --batch chain --after-event never".into());
+    for link in 0..12 {
+        submit(format!("--queue q{link} --batch chain --after {outside}"));
+        last = submit(format!("--queue q{link} --batch chain --after {last}"));
+    }
+    // This cancels the children by hand, so no index leads from their parents to them.
+    cluster.run("cancel --state unfinished --yes");
+    let retried = cluster.call(&["retry", "--state", "cancelled", "--batch", "chain", "--json"]);
+    let retried: Value = serde_json::from_str(&retried.out).unwrap();
+    assert_eq!((&retried["retried"], &retried["skipped"]), (&13.into(), &12.into()));
+    assert_eq!(json(&cluster, &format!("job {last}"))["state"], "blocked");
+}
+
+#[tokio::test]
 async fn a_retry_with_dependents_says_why_one_stays_cancelled() {
     let cluster = start(3);
     let submit = |options: &str| json(&cluster, &format!("submit sum 1 {options}"))["id"].as_u64().unwrap();

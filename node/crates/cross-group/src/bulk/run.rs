@@ -2,7 +2,7 @@
 //!
 //! Both the select and the act request are safe to retry, so an action survives a leader change.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
 use raftdeck_jobs::{BulkChange, BulkStep, JobChange, JobId, Selection, limits::BULK_JOBS_MAX};
@@ -24,6 +24,9 @@ use crate::{AsOf, Caller as _, Cause, Host, PeerError, dependents, search};
 /// The default number of job retries per second. Starting thousands of jobs at once could cause another outage.
 const RETRY_RATE: u32 = 100;
 
+/// Jobs of one group, each with a selection of its own.
+type HeldBack = BTreeMap<JobId, Selection>;
+
 /// A validated bulk action.
 pub struct BulkRun<H: Host> {
     steps: Action<H>,
@@ -40,7 +43,7 @@ pub struct BulkRun<H: Host> {
     /// The jobs that were retried. Only collected if their dependents should be retried too.
     retried: Vec<JobId>,
     /// The jobs that could not be retried because of a parent or a unique key.
-    held_back: Vec<(GroupId, Selection)>,
+    held_back: BTreeMap<GroupId, HeldBack>,
 }
 
 impl<H: Host> std::fmt::Debug for BulkRun<H> {
@@ -75,7 +78,7 @@ impl<H: Host> BulkRun<H> {
             has_sent_change: false,
             next_retry: Duration::ZERO,
             retried: Vec::new(),
-            held_back: Vec::new(),
+            held_back: BTreeMap::new(),
         })
     }
 
@@ -215,48 +218,77 @@ impl<H: Host> BulkRun<H> {
         if self.request.rate == 0 { RETRY_RATE } else { self.request.rate }
     }
 
-    /// Retries a batch of jobs once the rate limit allows it. Returns the number of jobs retried.
+    /// Retries a batch of jobs, and remembers those that are held back. Returns the number of jobs retried.
     async fn retry(&mut self, group: GroupId, selection: Selection) -> Result<u64, PeerError> {
+        let Retried { retried, refused } = self.request_retry(group, selection.clone()).await?;
+        let singles = refused.keys().map(|id| (*id, Selection { jobs: vec![*id], ..selection }));
+        self.held_back.entry(group).or_default().extend(singles);
+        Ok(retried.len() as u64)
+    }
+
+    /// Asks a group to retry jobs once the rate limit allows it, and records the outcome.
+    async fn request_retry(&mut self, group: GroupId, selection: Selection) -> Result<Retried, PeerError> {
         let host = &self.steps.host;
         host.sleep(self.next_retry.saturating_sub(host.now())).await;
         let started = host.now();
-        let request = RetrySelected { selection: selection.clone(), force: self.request.force };
-        let Retried { retried, refused } = self.steps.call_leader(group, &request).await?;
-        let done = retried.len() as u64;
-        self.next_retry = started + Duration::from_secs(done) / self.rate();
+        let outcome = self.steps.call_leader(group, &RetrySelected { selection, force: self.request.force }).await?;
+        self.next_retry = started + Duration::from_secs(outcome.retried.len() as u64) / self.rate();
         if self.request.dependents {
-            self.retried.extend(retried);
+            self.retried.extend(&outcome.retried);
         }
-        if !refused.is_empty() {
-            self.held_back.push((group, Selection { jobs: refused.keys().copied().collect(), ..selection }));
-        }
-        self.add_refusals(refused.into_iter().map(|(id, why)| (id.0, why)));
-        Ok(done)
+        self.add_refusals(outcome.refused.iter().map(|(id, why)| (id.0, why.clone())));
+        Ok(outcome)
     }
 
-    /// Retries the held-back jobs, oldest first, for as long as that makes progress. The main pass goes from newest to
-    /// oldest, so it reaches a child before the parent that is holding it back.
+    /// Retries the held-back jobs. The main pass goes from newest to oldest, so it reaches a child before its parent.
+    ///
+    /// A parent is older than its child, but ids only tell the age within a group. Each round therefore takes each
+    /// group's jobs from the oldest on, and turns to the next group once `patience` of them have been refused. Some are
+    /// refused for good, so a round without progress doubles the patience. The last round has tried every job.
     async fn retry_held_back(&mut self) -> Result<(), PeerError> {
-        let mut has_progressed = self.steps.counts.borrow().done > 0;
-        while has_progressed && !self.held_back.is_empty() {
-            // Each round tries all held-back jobs again, and records their refusals afresh.
-            has_progressed = false;
+        if self.steps.counts.borrow().done == 0 {
+            return Ok(());
+        }
+        let mut held_back = std::mem::take(&mut self.held_back);
+        let mut patience = 1;
+        loop {
+            // Each round records the refusals afresh.
             self.reply.refused = 0;
             self.reply.refusals.clear();
-            let mut held_back = std::mem::take(&mut self.held_back);
-            held_back.sort_by_key(|(_, selection)| selection.jobs[0]);
-            for (group, selection) in held_back {
-                for job in &selection.jobs {
-                    let done = self.retry(group, Selection { jobs: vec![*job], ..selection }).await?;
-                    has_progressed |= done > 0;
-                    self.steps.counts.send_modify(|counts| {
-                        counts.done += done;
-                        counts.skipped -= done;
-                    });
-                }
+            let mut has_progressed = false;
+            for (group, jobs) in &mut held_back {
+                has_progressed |= self.retry_oldest(*group, jobs, patience).await?;
+            }
+            if has_progressed {
+                continue;
+            }
+            if held_back.values().all(|jobs| jobs.len() <= patience) {
+                return Ok(());
+            }
+            patience *= 2;
+        }
+    }
+
+    /// Retries a group's jobs one by one, until `patience` have been refused. Returns whether any was retried.
+    async fn retry_oldest(&mut self, group: GroupId, jobs: &mut HeldBack, patience: usize) -> Result<bool, PeerError> {
+        let mut has_progressed = false;
+        let mut refused = Vec::new();
+        while refused.len() < patience
+            && let Some((id, selection)) = jobs.pop_first()
+        {
+            let outcome = self.request_retry(group, selection.clone()).await?;
+            if !outcome.refused.is_empty() {
+                refused.push((id, selection));
+            } else if !outcome.retried.is_empty() {
+                has_progressed = true;
+                self.steps.counts.send_modify(|counts| {
+                    counts.done += 1;
+                    counts.skipped -= 1;
+                });
             }
         }
-        Ok(())
+        jobs.extend(refused);
+        Ok(has_progressed)
     }
 
     /// Adds refusals to the reply. We count all of them, but only keep the reasons for the lowest job IDs.
