@@ -2,14 +2,14 @@
 
 use std::os::unix::fs::FileExt as _;
 
-use raftdeck_jobs::{Cancel, Claim, Failure, Failures, JobId, LeaseToken, NewJob, Op, Submit};
+use raftdeck_jobs::{Cancel, Claim, Failure, Failures, JobId, LeaseToken, NewJob, Op, Purge, Submit};
 use raftdeck_keys::{Action, Put};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::{
     group::{self, Command},
     storage::{
         Directory, Files, GroupFiles, Opened, Record, StateStore,
-        rescue::repair::{Verdict, read_copy, repair},
+        rescue::repair::{Verdict, read_copy, repair, reply_to_peer},
         state::scrub::{self, Cursor},
         tasks::{GroupDisk, StateDone, StateTask},
     },
@@ -99,6 +99,26 @@ fn each_kind_of_record_is_found_and_repaired_only_from_the_same_version() {
         node.state.execute(sql, []).unwrap();
         assert_repaired(sql);
     }
+}
+
+#[test]
+fn a_corrupt_job_that_a_purge_has_missed_is_deleted_once_a_peer_proves_that_it_is_gone() {
+    let [(_a, mut node), (_b, mut peer)] = [0, 0].map(|more| filled(LogFormat::NEWEST, more));
+    let (_c, mut behind) = with_entries(0);
+    apply(&mut behind, group::GroupOp::Upgrade(LogFormat::NEWEST));
+    node.state.execute("update finished set queue = '', record = x'' where id = 3", []).unwrap();
+    flip(&node, ("live", "record", 1), 50);
+    for replica in [&mut node, &mut peer] {
+        apply(replica, Op::Purge(Purge { queue: Some("default".into()), state: None, older_than_ms: 0 }));
+    }
+    let verdict = |job, from: &Opened, absent| {
+        let reply = reply_to_peer(&from.state, &Record::Job(JobId(absent))).unwrap();
+        repair(&node.state, &Record::Job(JobId(job)), reply.as_deref()).unwrap()
+    };
+    // Neither a peer that has not seen the job's end, nor the absence of a job that is live here, proves anything.
+    assert_eq!([verdict(3, &behind, 3), verdict(1, &peer, 3)], [Verdict::Corrupt; 2]);
+    assert_eq!([verdict(3, &peer, 3), verdict(1, &peer, 1)], [Verdict::Healthy, Verdict::Repaired]);
+    StateStore::check_all(&node.state).unwrap();
 }
 
 #[test]

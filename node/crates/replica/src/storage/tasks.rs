@@ -287,7 +287,7 @@ impl GroupDisk<'_> {
                 scrub::step(conn, from, bytes_max, moves_payloads).map(StateDone::Scrubbed)
             }
             StateTask::ReadCopy { peer, record } => {
-                let copy = repair::read_copy(conn, &record)?.map(Bytes::from);
+                let copy = repair::reply_to_peer(conn, &record)?.map(Bytes::from);
                 Ok(StateDone::CopyRead { peer, record, copy })
             }
             StateTask::Repair { record, copy } => {

@@ -10,6 +10,9 @@
 //! | the record of a finished job | its digest in the table `finish_order` |
 //! | the record of an unfinished job that was lost in a rewrite | its digest, which the rewrite took from memory |
 //! | any other record | the checksum of the row; or the stored bytes, if the checksum is what has changed |
+//!
+//! A purge or retention can miss a corrupt job, because its queue and state are lost too. No peer has a copy then. We
+//! delete such a job once a peer has stored its end and no longer has it, since the log must have deleted it there.
 
 use std::sync::LazyLock;
 
@@ -33,7 +36,7 @@ use crate::{
         sqlite::{blob, read_rows},
         state::{
             record::{Record, RowKey},
-            store::{CHECKSUM_BYTES, checked},
+            store::{CHECKSUM_BYTES, checked, read_meta},
         },
         transaction::{Database as _, Transaction},
     },
@@ -42,6 +45,9 @@ use crate::{
 /// Selects the rows that [`check_job`] takes.
 pub(crate) const JOB_TABLES: [&str; 2] =
     ["select record, crc, id from live", "select record, crc, id, state, queue, handler from finished"];
+
+/// Begins the reply of a peer that lacks a job. It is followed by the number of jobs whose end the peer has stored.
+const ABSENT: &[u8] = b"absent after ";
 
 /// The tables of the services whose rows have a checksum.
 pub(crate) static TABLES: LazyLock<Vec<Schema>> = LazyLock::new(|| {
@@ -70,6 +76,17 @@ pub fn read_copy(conn: &Connection, record: &Record) -> Result<Option<Vec<u8>>, 
         }),
     };
     copy.map_err(|error| error.in_record(record.clone()))
+}
+
+/// Like [`read_copy`], but also replies that a job is absent.
+///
+/// # Errors
+/// As [`read_copy`].
+pub fn reply_to_peer(conn: &Connection, record: &Record) -> Result<Option<Vec<u8>>, StorageError> {
+    match (read_copy(conn, record)?, record) {
+        (None, Record::Job(_)) => Ok(read_meta(conn)?.map(|meta| [ABSENT, &meta.finish_seq.to_le_bytes()].concat())),
+        (copy, _) => Ok(copy),
+    }
 }
 
 /// Checks a record again, and rewrites it if it is corrupt and the copy is the same version.
@@ -133,6 +150,9 @@ fn repair_job(conn: &Connection, id: JobId, copy: Option<&[u8]>) -> Result<Verdi
     if remains.job.as_ref().is_some_and(|job| job.id != id) {
         return Err(StorageError::Corrupt(format!("{STATE}: the record of a job is in the row of another")));
     }
+    if let Some(Ok(finished)) = copy.and_then(|copy| copy.strip_prefix(ABSENT)).map(TryInto::try_into) {
+        return delete_if_ended(conn, id, u64::from_le_bytes(finished));
+    }
     let Some(copy) = copy.and_then(|copy| Job::decode(copy).ok()).filter(|copy| copy.id == id) else {
         return Ok(Verdict::Corrupt);
     };
@@ -156,6 +176,18 @@ fn repair_job(conn: &Connection, id: JobId, copy: Option<&[u8]>) -> Result<Verdi
     replace_job(&tx, &job, &record)?;
     tx.commit().map_err(&error)?;
     Ok(Verdict::Repaired)
+}
+
+/// Deletes a corrupt job if it is among the first `finished` jobs that have ended.
+fn delete_if_ended(conn: &Connection, id: JobId, finished: u64) -> Result<Verdict, StorageError> {
+    let deleted = Transaction::run(conn, |tx| {
+        let sql = "select 1 from finish_order where job = ? and seq <= ?";
+        if tx.first_row(sql, [id.0, finished].map(u64::cast_signed), |_| Ok(()))?.is_none() {
+            return Ok(Verdict::Corrupt);
+        }
+        deletion::delete_unread(tx, &[id]).map(|()| Verdict::Healthy)
+    });
+    deleted.map_err(StorageError::sqlite(STATE))
 }
 
 /// Reads what is left of a corrupt job. Returns `None` if the job is healthy or does not exist.

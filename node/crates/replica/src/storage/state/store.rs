@@ -325,7 +325,7 @@ pub(crate) fn check_records(conn: &Connection) -> Result<LiveSummary, StorageErr
     Ok(live)
 }
 
-fn read_meta(db: &impl Database) -> Result<Option<Meta>, StorageError> {
+pub(crate) fn read_meta(db: &impl Database) -> Result<Option<Meta>, StorageError> {
     let mut meta = read_rows(db, "select record from meta", Vec::new(), |r| unpack::<Meta>(blob(r, 0)?))?;
     Ok(meta.pop())
 }
