@@ -90,16 +90,22 @@ pub(crate) struct Leases {
     pub(crate) skipped: Skipped,
     /// The keys attached to each lease.
     keys: BTreeMap<LeaseId, BTreeSet<Bytes>>,
+    /// Those of the keys that stand in the queue of a lock.
+    lock_keys: BTreeSet<(LeaseId, Bytes)>,
     /// The leases ordered by expiry, ignoring `from_ms`.
     due: BTreeSet<(u64, LeaseId)>,
 }
 
 impl Footprint for Leases {
     fn heap_bytes(&self) -> u64 {
-        let Self { table, pauses, skipped: _, keys, due } = self;
+        let Self { table, pauses, skipped: _, keys, lock_keys, due } = self;
         // Count one root node per set. The space for further keys is counted with those keys.
         let sets = tree_bytes::<(LeaseId, BTreeSet<Bytes>)>(keys.len()) + keys.len() as u64 * tree_bytes::<Bytes>(1);
-        table.heap_bytes() + pauses.heap_bytes() + due.heap_bytes() + sets
+        table.heap_bytes()
+            + pauses.heap_bytes()
+            + due.heap_bytes()
+            + sets
+            + tree_bytes::<(LeaseId, Bytes)>(lock_keys.len())
     }
 }
 
@@ -167,18 +173,27 @@ impl Leases {
     pub(crate) fn remove(&mut self, id: LeaseId) -> Option<BTreeSet<Bytes>> {
         let lease = self.table.remove(&id)?;
         self.due.remove(&(lease.ends_ms(0), id));
+        let of_lease = self.lock_keys.range((id, Bytes::new())..).take_while(|(other, _)| *other == id);
+        for entry in Vec::from_iter(of_lease.cloned()) {
+            self.lock_keys.remove(&entry);
+        }
         Some(self.keys.remove(&id).unwrap_or_default())
     }
 
     pub(crate) fn attach(&mut self, id: LeaseId, key: Bytes) {
-        if id != LeaseId::NONE {
-            self.keys.entry(id).or_default().insert(key);
+        if id == LeaseId::NONE {
+            return;
         }
+        if lock_of(&key, id).is_some() {
+            self.lock_keys.insert((id, key.clone()));
+        }
+        self.keys.entry(id).or_default().insert(key);
     }
 
-    pub(crate) fn detach(&mut self, id: LeaseId, key: &[u8]) {
+    pub(crate) fn detach(&mut self, id: LeaseId, key: &Bytes) {
         if let Some(keys) = self.keys.get_mut(&id) {
             keys.remove(key);
+            self.lock_keys.remove(&(id, key.clone()));
         }
     }
 
@@ -212,10 +227,18 @@ impl Leases {
     }
 
     pub(crate) fn all(&self, from_ms: u64) -> impl Iterator<Item = LeaseRef<'_>> {
-        self.table.iter().map(move |(id, lease)| {
-            let keys = self.keys(*id);
-            LeaseRef { id: *id, ttl_s: lease.ttl_s, ends_ms: self.clock().to_log(lease.ends_ms(from_ms)), keys }
+        self.table.iter().map(move |(id, lease)| self.lease_ref(*id, *lease, from_ms))
+    }
+
+    /// Returns the keys in the queues of all locks, each with the name of its lock and with its lease.
+    pub(crate) fn lock_keys(&self, from_ms: u64) -> impl Iterator<Item = (&[u8], &Bytes, LeaseRef<'_>)> {
+        self.lock_keys.iter().filter_map(move |(id, key)| {
+            Some((lock_of(key, *id)?, key, self.lease_ref(*id, *self.table.get(id)?, from_ms)))
         })
+    }
+
+    fn lease_ref(&self, id: LeaseId, lease: Lease, from_ms: u64) -> LeaseRef<'_> {
+        LeaseRef { id, ttl_s: lease.ttl_s, ends_ms: self.clock().to_log(lease.ends_ms(from_ms)), keys: self.keys(id) }
     }
 
     /// Returns a view of a lease, without its keys.
@@ -228,4 +251,9 @@ impl Leases {
             keys: Vec::new(),
         })
     }
+}
+
+/// Returns the lock in whose queue a key stands. Such a key is named `LOCK/LEASE`, with its own lease in hexadecimal.
+fn lock_of(key: &[u8], lease: LeaseId) -> Option<&[u8]> {
+    key.strip_suffix(format!("/{:x}", lease.0).as_bytes())
 }

@@ -600,6 +600,11 @@ impl Keys {
         self.leases.all(self.counters().leases_from_ms)
     }
 
+    /// Returns the keys in the queues of all locks, each after the name of its lock and before its lease.
+    pub fn lock_keys(&self) -> impl Iterator<Item = (&[u8], &bytes::Bytes, LeaseRef<'_>)> {
+        self.leases.lock_keys(self.counters().leases_from_ms)
+    }
+
     pub fn lease_count(&self) -> usize {
         self.leases.table.len()
     }

@@ -163,21 +163,18 @@ struct LockEntry<'a> {
     lease: LeaseRef<'a>,
 }
 
-/// Returns the entries of all lock queues, in order. Returns `None` if there are too many keys to search, or if an
+/// Returns the entries of all lock queues, in order. Returns `None` if there are too many entries, or if an
 /// operation has only changed some of its keys so far. A partial result could show the wrong holder.
 fn lock_entries(keys: &Keys) -> Option<Vec<LockEntry<'_>>> {
     if keys.in_flight().is_some() {
         return None;
     }
     let mut lock_entries = Vec::new();
-    let mut left = LOOKED_AT_MAX;
-    for lease in keys.lease_refs() {
-        left = left.checked_sub(lease.keys.len().max(1))?;
-        let suffix = format!("/{:x}", lease.id.0);
-        lock_entries.extend(lease.keys.iter().filter_map(|key| {
-            let lock = key.strip_suffix(suffix.as_bytes())?;
-            Some(LockEntry { lock, key: keys.find(Span::one(key.clone())).keys.pop()?, lease })
-        }));
+    for (lock, key, lease) in keys.lock_keys() {
+        if lock_entries.len() == LOOKED_AT_MAX {
+            return None;
+        }
+        lock_entries.extend(keys.find(Span::one(key.clone())).keys.pop().map(|key| LockEntry { lock, key, lease }));
     }
     lock_entries.sort_by_key(|entry| (entry.lock, entry.key.created));
     Some(lock_entries)
@@ -286,6 +283,24 @@ mod tests {
         assert_eq!(rows[..3], [("one", 2, true), ("one", 4, false), ("one", 6, false)]);
         assert_eq!(rows[3..], [("two", 3, true), ("two", 5, true), ("two", 7, false)]);
         assert_eq!((summary.keys.len(), summary.more_keys, summary.leases[0].left_s), (1, 0, 8));
+    }
+
+    #[test]
+    fn locks_are_found_among_any_number_of_other_leased_keys() {
+        let mut keys = Keys::default();
+        for number in 1..=6_000 {
+            put(&mut keys, &format!("shared/{number}/key"), "", 0xa);
+            put(&mut keys, &format!("own/{number}/key"), "", 0x100 + number);
+        }
+        for lease in [0xa, 0xb, 0xc] {
+            put(&mut keys, &format!("one/{lease:x}"), "", lease);
+        }
+        // A key with another lease is no longer in the queue.
+        put(&mut keys, "one/b", "", 0xa);
+        keys.apply(&Op::Revoke { lease: LeaseId(0xc) }, At { index: 1, now_ms: 0 });
+        let found = find_keys(&keys, &FindKeysRequest::default(), 0);
+        assert!(!found.locks_unknown);
+        assert_eq!(Vec::from_iter(found.locks.iter().map(|row| (row.lease, row.holds))), [(0xa, true)]);
     }
 
     #[test]

@@ -28,7 +28,8 @@ pub(crate) const LIST: List = List {
 };
 
 fn table(summary: &KeysSummary) -> Table {
-    let unknown = summary.locks_unknown.then(|| "locks are not shown: there are too many leases to search".into());
+    let unknown =
+        summary.locks_unknown.then(|| "locks are not shown: there are too many, or a large write is under way".into());
     let more = (summary.more_locks > 0).then(|| format!("and {} more (/ searches them)", summary.more_locks));
     summary
         .locks
