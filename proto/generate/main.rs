@@ -53,7 +53,10 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
     for large in ["fault_started", "fault_ended", "membership_changed", "operator"] {
         builder = builder.boxed(format!(".raftdeck.v1.Observation.what.{large}"));
     }
-    builder = builder.boxed(".raftdeck.v1.NewJob.fence").boxed(".raftdeck.v1.Job.progress");
+    builder =
+        builder.boxed(".raftdeck.v1.NewJob.fence").boxed(".raftdeck.v1.Job.progress").boxed(".raftdeck.v1.Job.options");
+    // Only an export asks for these.
+    builder = builder.field_attribute(".raftdeck.v1.Job.options", "#[serde(skip)]");
     // A frame is only moved once, so boxing would gain nothing.
     builder = builder.enum_attribute(".raftdeck.v1.PeerFrame.frame", "#[allow(clippy::large_enum_variant)]");
     for (field, is_unset) in [

@@ -1092,6 +1092,19 @@ pub struct SubmitBulkReply {
     #[prost(message, repeated, tag = "1")]
     pub jobs: ::prost::alloc::vec::Vec<Submitted>,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckJobsRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub jobs: ::prost::alloc::vec::Vec<NewJob>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckJobsReply {
+    /// of the first job that would be refused, counted from 0
+    #[prost(uint32, optional, tag = "1")]
+    pub position: ::core::option::Option<u32>,
+    #[prost(string, tag = "2")]
+    pub refusal: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Submitted {
     #[prost(uint64, tag = "1")]
@@ -1897,6 +1910,9 @@ pub struct ListRequest {
     /// the `as_of` from the previous part of a summary
     #[prost(string, tag = "17")]
     pub as_of: ::prost::alloc::string::String,
+    /// include each job's payload, result, history and `options`
+    #[prost(bool, tag = "18")]
+    pub with_details: bool,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -2097,6 +2113,10 @@ pub struct Job {
     /// why the job has not started; only from `Get`
     #[prost(string, tag = "43")]
     pub wait_reason: ::prost::alloc::string::String,
+    /// the fields from `unique` on, as submitted; only in a list `with_details`
+    #[prost(message, optional, boxed, tag = "44")]
+    #[serde(skip)]
+    pub options: ::core::option::Option<::prost::alloc::boxed::Box<NewJob>>,
 }
 /// A job, a batch or an event that a job waits for.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -2408,6 +2428,14 @@ pub mod jobs_client {
         > {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/SubmitBulk", request.into_request()).await
         }
+        /// Finds the first of up to 1000 jobs that a submit would refuse as invalid or forbidden, or for its unknown handler.
+        /// Stores nothing. A submit can still fail for what the queue holds at that time, such as a unique key.
+        pub async fn check_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckJobsRequest>,
+        ) -> std::result::Result<tonic::Response<super::CheckJobsReply>, tonic::Status> {
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/CheckJobs", request.into_request()).await
+        }
         /// Leases jobs to a worker. Waits up to wait_ms until one is available.
         pub async fn claim(
             &mut self,
@@ -2640,6 +2668,12 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::SubmitBulkRequest>,
         ) -> std::result::Result<tonic::Response<super::SubmitBulkReply>, tonic::Status>;
+        /// Finds the first of up to 1000 jobs that a submit would refuse as invalid or forbidden, or for its unknown handler.
+        /// Stores nothing. A submit can still fail for what the queue holds at that time, such as a unique key.
+        async fn check_jobs(
+            &self,
+            request: tonic::Request<super::CheckJobsRequest>,
+        ) -> std::result::Result<tonic::Response<super::CheckJobsReply>, tonic::Status>;
         /// Leases jobs to a worker. Waits up to wait_ms until one is available.
         async fn claim(
             &self,
@@ -2867,6 +2901,10 @@ pub mod jobs_server {
                 }
                 "/raftdeck.v1.Jobs/SubmitBulk" => {
                     crate::unary::Handler::new(&self.inner, |service, request| T::submit_bulk(service, request))
+                        .serve(unary, req)
+                }
+                "/raftdeck.v1.Jobs/CheckJobs" => {
+                    crate::unary::Handler::new(&self.inner, |service, request| T::check_jobs(service, request))
                         .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Claim" => {
@@ -3516,6 +3554,8 @@ pub mod forward_request {
         Schedules = 7,
         /// see node/crates/cross-group/src/host.rs
         Inquiry = 8,
+        /// uses the messages of `Jobs.CheckJobs`
+        CheckJobs = 9,
     }
     impl Method {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -3533,6 +3573,7 @@ pub mod forward_request {
                 Self::Workers => "METHOD_WORKERS",
                 Self::Schedules => "METHOD_SCHEDULES",
                 Self::Inquiry => "METHOD_INQUIRY",
+                Self::CheckJobs => "METHOD_CHECK_JOBS",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3547,6 +3588,7 @@ pub mod forward_request {
                 "METHOD_WORKERS" => Some(Self::Workers),
                 "METHOD_SCHEDULES" => Some(Self::Schedules),
                 "METHOD_INQUIRY" => Some(Self::Inquiry),
+                "METHOD_CHECK_JOBS" => Some(Self::CheckJobs),
                 _ => None,
             }
         }
@@ -4676,7 +4718,7 @@ pub struct StateHash {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TimeoutNow {}
 /// Offers a snapshot file to a follower that needs compacted entries. The follower requests the file chunk by chunk, so
-/// a broken link costs at most one chunk.
+/// a broken link only costs the chunks in flight.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SnapshotOffer {
     /// the last entry in the snapshot
@@ -4701,6 +4743,9 @@ pub struct SnapshotWanted {
     pub checksum: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "3")]
     pub offset: u64,
+    /// how many of the following chunks the leader may send without waiting for their requests
+    #[prost(uint32, tag = "4")]
+    pub chunks_ahead: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotChunk {
@@ -6086,7 +6131,7 @@ pub struct KeysSummary {
     pub locks: ::prost::alloc::vec::Vec<LockRow>,
     #[prost(uint64, tag = "5")]
     pub more_locks: u64,
-    /// there are too many leased keys to search them for locks
+    /// too many clients hold or await locks, or a large write is under way
     #[prost(bool, tag = "6")]
     pub locks_unknown: bool,
     /// excluding the keys of locks

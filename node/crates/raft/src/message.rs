@@ -85,6 +85,8 @@ pub enum Body {
         id: SnapshotId,
         /// The offset of the chunk in bytes.
         offset: u64,
+        /// How many of the following chunks the leader may send without waiting for their requests.
+        chunks_ahead: u32,
     },
     /// A part of a snapshot.
     SnapshotChunk(Chunk),

@@ -4,11 +4,11 @@
 //! vote are on disk, because a node must never restart in a lower term than its peers have seen. A message that
 //! confirms entries or a vote waits until the write that contains them is durable.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    Body, Cause, Config, Damage, Envelope, HardState, Index, Log, Membership, NodeId, Observation, Observed, Origin,
-    Output, ReadId, ReadRound, Restart, SnapshotMeta, StateHash, Term, Testimony, Witnessed, Write, WriteSeq,
+    Body, Cause, Chunk, Config, Damage, Envelope, HardState, Index, Log, Membership, NodeId, Observation, Observed,
+    Origin, Output, ReadId, ReadRound, Restart, SnapshotMeta, StateHash, Term, Testimony, Witnessed, Write, WriteSeq,
     timer::ElectionTimer,
 };
 
@@ -85,6 +85,8 @@ pub(crate) struct IncomingSnapshot {
     pub(crate) meta: SnapshotMeta,
     /// The number of bytes stored so far. `None` while the driver is storing a chunk.
     pub(crate) stored: Option<u64>,
+    /// The chunks that have arrived before their turn, by offset.
+    pub(crate) early: BTreeMap<u64, Chunk>,
     /// Whether the download is complete and the driver is installing the snapshot.
     pub(crate) installing: bool,
 }

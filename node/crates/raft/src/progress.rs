@@ -22,7 +22,7 @@ mod tests;
 
 use std::collections::VecDeque;
 
-use crate::{Index, ReadRound, StorageId};
+use crate::{Index, ReadRound, StorageId, snapshot::window::ChunkWindow};
 
 /// How a leader sends to a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -54,14 +54,15 @@ enum Mode {
         bytes: usize,
     },
     Snapshot {
-        /// When the offer or chunk in flight was sent.
+        /// When the offer was sent, or the follower last requested a chunk.
         sent_at: Option<u64>,
-        /// The number of bytes that the follower has stored, which is where the chunk in flight starts.
+        /// The number of bytes that the follower has stored, which is where the chunks in flight start.
         offset: u64,
         /// Whether the offer or chunk in flight is a retry.
         is_retry: bool,
         /// The adaptive timeout for a chunk. It only applies if it exceeds the normal response timeout.
         timeout_ticks: u64,
+        chunks: Box<ChunkWindow>,
     },
 }
 
@@ -294,7 +295,13 @@ impl Progress {
                 false
             }
             Mode::Probing { .. } | Mode::Replicating { .. } => {
-                self.mode = Mode::Snapshot { sent_at: Some(now), offset: 0, is_retry: false, timeout_ticks: 0 };
+                self.mode = Mode::Snapshot {
+                    sent_at: Some(now),
+                    offset: 0,
+                    is_retry: false,
+                    timeout_ticks: 0,
+                    chunks: Box::default(),
+                };
                 true
             }
         }
@@ -302,7 +309,7 @@ impl Progress {
 
     /// Records that we are sending the chunk at offset `at`, and updates the timeout from the previous round trip.
     pub(crate) fn sent_chunk(&mut self, at: u64, now: u64) {
-        if let Mode::Snapshot { sent_at, offset, is_retry, timeout_ticks } = &mut self.mode {
+        if let Mode::Snapshot { sent_at, offset, is_retry, timeout_ticks, .. } = &mut self.mode {
             // A request for a later offset acknowledges the previous chunk. Measure its round trip, unless it was
             // resent.
             if at > *offset
@@ -316,6 +323,11 @@ impl Progress {
             *sent_at = Some(now);
             *offset = at;
         }
+    }
+
+    /// Returns the chunks in flight, if the follower is receiving a snapshot.
+    pub(crate) fn chunk_window(&mut self) -> Option<&mut ChunkWindow> {
+        if let Mode::Snapshot { chunks, .. } = &mut self.mode { Some(chunks) } else { None }
     }
 
     /// Allows a new offer, because the snapshot that the follower was receiving no longer exists.

@@ -152,8 +152,8 @@ impl Raft {
             (Body::HeartbeatReply { read, damaged, .. }, Some(leader)) => {
                 leader.handle_heartbeat_reply(&mut self.node, from, read, damaged);
             }
-            (Body::SnapshotWanted { id, offset }, Some(leader)) => {
-                leader.handle_snapshot_wanted(&mut self.node, from, id, offset);
+            (Body::SnapshotWanted { id, offset, chunks_ahead }, Some(leader)) => {
+                leader.handle_snapshot_wanted(&mut self.node, from, id, offset, chunks_ahead);
             }
             // Ignore responses meant for an earlier term's leader, or sent from the wrong data directory.
             (

@@ -1,7 +1,7 @@
 //! Sends a snapshot to a follower that needs entries that have been compacted (paper 7, thesis 5).
 //!
 //! A snapshot is a file that contains the state machine. The driver creates and reads the file. The core only knows its
-//! size, its checksum and its position in the log. The follower downloads it one chunk at a time:
+//! size, its checksum and its position in the log. The follower downloads it in chunks:
 //!
 //! ```text
 //! leader                         follower
@@ -12,9 +12,9 @@
 //!   <──  Appended(index)                   and replication continues after it
 //! ```
 //!
-//! The follower drives the download, and the leader only tracks that it expects a response. A broken link therefore
-//! loses at most one chunk, and a restarted follower keeps the chunks that it has stored. The driver sends chunks over
-//! a separate connection, so that they do not delay heartbeats.
+//! The follower drives the download, and the leader sends a few chunks ahead of its requests (see [`window`]). A broken
+//! link loses only those, and a restarted follower keeps the chunks that it has stored. The driver sends chunks over a
+//! separate connection, so that they do not delay heartbeats.
 //!
 //! Invariants:
 //! - A snapshot below the commit index is never installed, since it would undo committed entries.
@@ -23,7 +23,11 @@
 
 #[cfg(test)]
 mod tests;
+pub(crate) mod window;
 
+use std::collections::BTreeMap;
+
+use self::window::{CHUNKS_AHEAD, ChunkWindow};
 use crate::{
     Body, Cause, Chunk, NodeId, Observation, Raft, Sending, SnapshotId, SnapshotMeta, SnapshotTask,
     node::{IncomingSnapshot, Node},
@@ -53,24 +57,36 @@ impl Raft {
         }
     }
 
-    /// Sends a chunk that the driver has read, if the follower is still receiving a snapshot.
+    /// Sends a chunk that the driver has read, if the follower still needs it, and asks the driver for the next one.
     pub fn chunk_read(&mut self, to: NodeId, chunk: Chunk) {
-        let Role::Leader(leader) = &self.role else { return };
-        if leader.followers.get(&to).is_some_and(|progress| progress.sending() == Sending::Snapshot) {
+        let Role::Leader(leader) = &mut self.role else { return };
+        let Some(window) = leader.followers.get_mut(&to).and_then(Progress::chunk_window) else { return };
+        let id = chunk.id;
+        if window.read(id, chunk.offset, chunk.bytes.len() as u64) {
             self.node.send_now(to, Body::SnapshotChunk(chunk));
+            self.node.read_next_chunk(to, id, window);
         }
     }
 }
 
 impl Leader {
-    /// Handles a follower's request for a chunk by asking the driver to read it.
-    pub(crate) fn handle_snapshot_wanted(&mut self, node: &mut Node, peer: NodeId, id: SnapshotId, offset: u64) {
+    /// Handles a follower's request for a chunk by asking the driver to read what the window allows.
+    pub(crate) fn handle_snapshot_wanted(
+        &mut self,
+        node: &mut Node,
+        peer: NodeId,
+        id: SnapshotId,
+        offset: u64,
+        chunks_ahead: u32,
+    ) {
         let progress = self.followers.get_mut(&peer).filter(|progress| progress.sending() == Sending::Snapshot);
         let Some(progress) = progress else { return };
         match &node.snapshot {
             Some(meta) if meta.id() == id && offset < meta.bytes => {
                 progress.sent_chunk(offset, node.now);
-                node.output.snapshots.push(SnapshotTask::Read { to: peer, id, offset });
+                let window = progress.chunk_window().expect("the follower is receiving a snapshot");
+                window.requested(id, offset, chunks_ahead);
+                node.read_next_chunk(peer, id, window);
             }
             // We no longer have that snapshot. The next output offers the current one, or requests a new one.
             Some(_) | None => progress.offer_again(),
@@ -79,6 +95,14 @@ impl Leader {
 }
 
 impl Node {
+    fn read_next_chunk(&mut self, to: NodeId, id: SnapshotId, window: &mut ChunkWindow) {
+        if let Some(meta) = self.snapshot.as_ref().filter(|meta| meta.id() == id)
+            && let Some(offset) = window.next_read(meta.bytes)
+        {
+            self.output.snapshots.push(SnapshotTask::Read { to, id, offset });
+        }
+    }
+
     /// Offers our newest snapshot to a follower. If it is missing or too old, asks the driver to take one instead.
     pub(crate) fn offer_snapshot(&mut self, peer: NodeId, progress: &mut Progress) {
         // The snapshot must reach the oldest entry that we can still send, and any index that the follower asked for.
@@ -121,20 +145,40 @@ impl Node {
             Some(receiving) if receiving.installing => {}
             Some(receiving) if receiving.meta == meta => self.ask_for_chunk(leader),
             Some(_) | None => {
-                self.receiving = Some(IncomingSnapshot { meta: meta.clone(), stored: None, installing: false });
+                self.receiving = Some(IncomingSnapshot {
+                    meta: meta.clone(),
+                    stored: None,
+                    early: BTreeMap::new(),
+                    installing: false,
+                });
                 self.output.snapshots.push(SnapshotTask::Begin(meta));
             }
         }
     }
 
-    /// Passes a chunk to the driver to store, if it is the one that we expect next.
+    /// Keeps a chunk until the driver can store it.
     pub(crate) fn handle_snapshot_chunk(&mut self, chunk: Chunk) {
         let Some(receiving) = self.receiving.as_mut().filter(|r| r.meta.id() == chunk.id) else { return };
         let end = chunk.offset.checked_add(chunk.bytes.len() as u64);
         let fits = !chunk.bytes.is_empty() && end.is_some_and(|end| end <= receiving.meta.bytes);
-        if fits && receiving.stored == Some(chunk.offset) {
-            receiving.stored = None;
-            self.output.snapshots.push(SnapshotTask::Store(chunk));
+        if fits {
+            receiving.early.insert(chunk.offset, chunk);
+            self.store_next_chunk();
+        }
+    }
+
+    /// Passes the next chunk to the driver, if it has arrived and the driver is ready. Drops those that we cannot use.
+    fn store_next_chunk(&mut self) {
+        let Some(receiving) = &mut self.receiving else { return };
+        if let Some(stored) = receiving.stored {
+            receiving.early = receiving.early.split_off(&stored);
+            if let Some(chunk) = receiving.early.remove(&stored) {
+                receiving.stored = None;
+                self.output.snapshots.push(SnapshotTask::Store(chunk));
+            }
+        }
+        if receiving.early.len() > CHUNKS_AHEAD as usize {
+            receiving.early.pop_last();
         }
     }
 
@@ -143,7 +187,7 @@ impl Node {
         let Some(receiving) = self.receiving.as_ref().filter(|r| !r.installing) else { return };
         let id = receiving.meta.id();
         if let Some(offset) = receiving.stored {
-            self.send_now(leader, Body::SnapshotWanted { id, offset });
+            self.send_now(leader, Body::SnapshotWanted { id, offset, chunks_ahead: CHUNKS_AHEAD });
         }
     }
 
@@ -167,6 +211,7 @@ impl Raft {
             if let Role::Follower { leader: Some(leader) } = self.role {
                 self.node.ask_for_chunk(leader);
             }
+            self.node.store_next_chunk();
         } else if is_useful {
             receiving.installing = true;
             let meta = receiving.meta.clone();

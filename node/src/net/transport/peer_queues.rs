@@ -23,8 +23,9 @@ const QUEUE_MAX: usize = 4096;
 /// Streams to nodes that are not members are closed when unused for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Maximum number of snapshot chunks queued per peer. A peer requests one chunk at a time for each group.
-const CHUNKS_MAX: usize = 8;
+/// Maximum number of snapshot chunks queued per peer. This fits the window of one large snapshot, and the small
+/// snapshots of other groups beside it.
+const CHUNKS_MAX: usize = 32;
 
 /// The queues for one peer. Dropping this stops the peer's sender tasks.
 #[derive(Debug)]

@@ -92,8 +92,9 @@ pub(crate) async fn serve(listener: TcpListener, gate: Gate, receiver: Receiver)
     let server = Server::builder()
         .http2_keepalive_interval(Some(keepalive))
         .http2_keepalive_timeout(Some(keepalive))
-        .initial_stream_window_size(4 << 20)
-        .initial_connection_window_size(8 << 20)
+        // A stream must take all the snapshot chunks that a leader may have in flight.
+        .initial_stream_window_size(16 << 20)
+        .initial_connection_window_size(32 << 20)
         .max_frame_size(HTTP2_FRAME_BYTES_MAX)
         .max_concurrent_streams(16);
     let (_never, stop) = watch::channel(false);

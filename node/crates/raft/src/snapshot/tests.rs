@@ -87,19 +87,19 @@ fn a_lost_snapshot_is_taken_again_for_all_followers_that_need_it() {
     let mut raft = offering(7);
     let id = meta(&raft, 7).id();
     for (follower, offset) in FOLLOWERS.into_iter().zip([60, 0]) {
-        receive(&mut raft, follower, Body::SnapshotWanted { id, offset });
+        receive(&mut raft, follower, Body::SnapshotWanted { id, offset, chunks_ahead: 0 });
     }
     assert_eq!(tasks(&mut raft).len(), 2, "a chunk for each follower");
     raft.snapshot_lost(id);
     assert_eq!(raft.snapshot(), None);
     assert_eq!(tasks(&mut raft), [SnapshotTask::Take { at_least: Index(3) }], "at once, and one for both followers");
     // A follower that asks in the meantime waits, and no further snapshot is taken.
-    receive(&mut raft, FOLLOWERS[0], Body::SnapshotWanted { id, offset: 60 });
+    receive(&mut raft, FOLLOWERS[0], Body::SnapshotWanted { id, offset: 60, chunks_ahead: 0 });
     assert_eq!(tasks(&mut raft), []);
     // The new snapshot may be equal to the lost one: then the chunks that the followers have are still valid.
     raft.snapshot_taken(meta(&raft, 7));
     assert_eq!(offers(&mut raft), FOLLOWERS.map(|n| (n, 7)));
-    receive(&mut raft, FOLLOWERS[0], Body::SnapshotWanted { id, offset: 60 });
+    receive(&mut raft, FOLLOWERS[0], Body::SnapshotWanted { id, offset: 60, chunks_ahead: 0 });
     assert_eq!(tasks(&mut raft), [SnapshotTask::Read { to: FOLLOWERS[0], id, offset: 60 }]);
 }
 

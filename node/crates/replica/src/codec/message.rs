@@ -84,10 +84,10 @@ pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
                 checksum: checksum_to_wire(checksum),
             })
         }
-        Body::SnapshotWanted { id, offset } => {
+        Body::SnapshotWanted { id, offset, chunks_ahead } => {
             let index = id.index.0;
             let checksum = checksum_to_wire(id.checksum);
-            raft_message::Body::SnapshotWanted(wire::SnapshotWanted { index, checksum, offset })
+            raft_message::Body::SnapshotWanted(wire::SnapshotWanted { index, checksum, offset, chunks_ahead })
         }
         Body::SnapshotChunk(Chunk { id, offset, bytes, checksum: crc }) => {
             let index = id.index.0;
@@ -241,9 +241,11 @@ fn body_from_wire(body: raft_message::Body, term: u64) -> Result<Body, &'static 
             let start = LogStart { index: id.index, term: Term(r.term), membership };
             Body::SnapshotOffer(Box::new(SnapshotMeta { start, bytes: r.bytes, checksum: id.checksum }))
         }
-        raft_message::Body::SnapshotWanted(r) => {
-            Body::SnapshotWanted { id: snapshot_id(r.index, &r.checksum)?, offset: r.offset }
-        }
+        raft_message::Body::SnapshotWanted(r) => Body::SnapshotWanted {
+            id: snapshot_id(r.index, &r.checksum)?,
+            offset: r.offset,
+            chunks_ahead: r.chunks_ahead,
+        },
         raft_message::Body::SnapshotChunk(r) => {
             let id = snapshot_id(r.index, &r.checksum)?;
             Body::SnapshotChunk(Chunk { id, offset: r.offset, bytes: r.data, checksum: r.crc })
@@ -317,7 +319,7 @@ mod tests {
             Body::TimeoutNow,
             Body::Repair(Bytes::from_static(b"x")),
             Body::SnapshotOffer(Box::new(SnapshotMeta { start, bytes: 99, checksum: 5 })),
-            Body::SnapshotWanted { id, offset: 77 },
+            Body::SnapshotWanted { id, offset: 77, chunks_ahead: 8 },
             Body::SnapshotChunk(Chunk { id, offset: 77, bytes: Bytes::from_static(b"chunk"), checksum: 9 }),
         ];
         for body in votes.into_iter().chain(others) {

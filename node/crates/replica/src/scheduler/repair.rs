@@ -68,15 +68,18 @@ struct RecordRepair {
 }
 
 impl Repairs {
-    /// Starts to repair these records. Returns whether any of them is new.
-    pub(super) fn add_all(&mut self, cx: &mut Context, records: impl IntoIterator<Item = Record>) -> bool {
-        let before = self.corrupt.len();
+    /// Starts to repair these records.
+    pub(super) fn add_all(&mut self, cx: &mut Context, records: impl IntoIterator<Item = Record>) {
         for record in records {
             if self.corrupt.len() < RECORDS_MAX {
                 self.add(cx, record);
             }
         }
-        self.corrupt.len() > before
+    }
+
+    /// Returns whether any of these records was found so recently that its repair may still come in time.
+    pub(super) fn may_repair_soon(&self, cx: &Context, records: &[Record]) -> bool {
+        records.iter().filter_map(|record| self.corrupt.get(record)).any(|corrupt| corrupt.is_worth_waiting(cx))
     }
 
     /// Starts to repair a record that the next log entry needs.
