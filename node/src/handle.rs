@@ -231,6 +231,11 @@ impl Handle {
         Ok(kept)
     }
 
+    /// Asks for a write of the state database as soon as this entry is applied.
+    pub(crate) async fn write_through(&self, index: Index) -> Result<(), RequestError> {
+        self.ask(Request::WriteThrough(index)).await.map(drop)
+    }
+
     /// Freezes and verifies the state database. It stays frozen until the result is dropped.
     pub(crate) async fn freeze(&self) -> Result<Arc<Sealed>, RequestError> {
         let Answer::Backup(sealed) = self.ask(Request::Backup).await? else {

@@ -66,7 +66,7 @@ impl Setup {
             scrub_bytes_per_s: self.context.cluster.disk.scrub_bytes_per_s() / budget.replicas,
             // Disable batching in slow motion, so that each job gets its own entry even while the clock is paused.
             batches: !timing.is_slow_motion(),
-            ..Pacing::DEFAULT
+            write_every_ms: Pacing::write_every_ms(budget.replicas),
         };
         Settings {
             group,

@@ -252,3 +252,19 @@ fn equal_claims_that_arrive_together_share_the_jobs() {
 fn claims_for_other_queues_shrink_no_share() {
     assert_eq!(shares(&[("a", 8), ("b", 1), ("c", 1), ("d", 1)], ["a", "b", "c", "d"]), [8, 1, 1, 1]);
 }
+
+#[test]
+fn a_backup_does_not_wait_for_the_next_regular_write() {
+    let mut host = Host::with_compaction(1 << 20, LogCompaction::default());
+    let written_after_tick = |host: &mut Host| {
+        host.scheduler.tick(1, false, 1, DISK);
+        host.run();
+        host.end_state_tasks();
+        host.scheduler.persisted()
+    };
+    host.submit(100);
+    let last = Index(host.last_entry());
+    assert!(written_after_tick(&mut host) < last);
+    host.ask(Request::WriteThrough(last));
+    assert!(written_after_tick(&mut host) >= last);
+}

@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use raftdeck_platform::clock::wall_ms;
-use raftdeck_raft::GroupId;
+use raftdeck_raft::{GroupId, Index};
 use raftdeck_replica::{
     group::Refused,
     storage::{
@@ -36,7 +36,7 @@ use crate::{
 
 pub(super) type Parts = ReceiverStream<Result<BackupPart, Status>>;
 
-/// How long to wait for the state database to reach the requested index. It is written every 250 ms.
+/// How long to wait for the state database to reach the requested index.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long the caller has to accept each part. A stalled caller must not keep the database frozen.
@@ -95,6 +95,8 @@ impl Backup {
         // Wait until the state database has reached `min_index`. A backup with the log gets there by applying its tail.
         let mut replica_state = self.context.handle.replica_state();
         let caught_up = async {
+            // If this fails, the next regular write will do.
+            let _ = self.context.handle.write_through(Index(min_index)).await;
             replica_state.wait_for(|replica_state| with_log || replica_state.persisted >= min_index).await.is_ok()
         };
         if timeout(self.context.scaled(CATCH_UP_TIMEOUT), caught_up).await != Ok(true) {

@@ -208,6 +208,11 @@ impl Scheduler {
             Request::Control(control) => self.admission.add_control(ticket, control),
             Request::Backup => self.sending.add_backup(&self.cx, ticket),
             Request::Repair(record) => self.repairs.add_waiter(&mut self.cx, ticket, &record),
+            Request::WriteThrough(index) => {
+                self.state_writes.write_through(index);
+                self.cx.respond(ticket, Ok(Answer::Index(index)));
+                Ok(())
+            }
             Request::Recover(_) if self.to_replace.is_some() => {
                 Err(Refused::AskAgain("the replica is being replaced".into()))
             }
@@ -466,7 +471,8 @@ impl Scheduler {
                 // Corruption that names no record is in the structure of the database, so copies of records cannot
                 // repair it.
                 let is_structural = corrupt.is_empty() && error.is_corruption();
-                let may_be_repaired = self.repairs.add_all(cx, corrupt);
+                self.repairs.add_all(cx, corrupt.iter().cloned());
+                let may_be_repaired = self.repairs.may_repair_soon(cx, &corrupt);
                 if self.sending.not_sealed(cx, &error) && !may_be_repaired {
                     self.handover.transfer_leadership(cx, "it cannot make a snapshot");
                 }

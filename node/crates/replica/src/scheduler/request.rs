@@ -23,6 +23,8 @@ pub enum Request {
     Backup,
     /// Repair a record that a read found corrupt.
     Repair(Record),
+    /// Write the state database as soon as this entry is applied. The answer, an index, does not wait for that.
+    WriteThrough(Index),
 }
 
 pub type Response = Result<Answer, Refused>;

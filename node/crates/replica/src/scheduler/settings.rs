@@ -51,4 +51,16 @@ impl Pacing {
     /// The pacing of a server with the default timing, without scrubbing.
     pub const DEFAULT: Pacing =
         Pacing { batches: true, leader_wait_ms: 200, write_every_ms: 250, scrub_bytes_per_s: 0 };
+
+    /// No pause between two writes is longer, since a restart must apply again what was not written.
+    pub const WRITE_EVERY_MS_MAX: u64 = 1_000;
+
+    /// Returns the pause between two writes of each state database, on a node with this many replicas.
+    ///
+    /// A write has a fixed cost, and the replicas share the node's requests. With many replicas, each therefore waits
+    /// longer. Large changes are still written at once.
+    #[must_use]
+    pub fn write_every_ms(replicas: u64) -> u64 {
+        (Pacing::DEFAULT.write_every_ms * replicas).min(Pacing::WRITE_EVERY_MS_MAX)
+    }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use raftdeck_raft::Index;
 
 use super::{
+    Pacing,
     context::Context,
     retention::{REPEAT_AFTER_MS, finished_bytes_max},
 };
@@ -39,6 +40,8 @@ pub(super) struct StateWrites {
     churn_jobs: usize,
     /// When to continue a deletion that has not fitted into the last write.
     continue_at_ms: Option<u64>,
+    /// A backup waits until this entry is written.
+    awaited: Index,
     /// Whether a write has been due since startup. The first write resumes deletions left over from the last process.
     has_written: bool,
     /// Whether the disk was low at the last write.
@@ -53,8 +56,12 @@ pub(super) struct StateWrites {
 impl StateWrites {
     /// The end of the pause after the last write.
     fn due_ms(&self, cx: &Context) -> u64 {
+        if cx.persisted < self.awaited && self.awaited <= Index(cx.replica.machine().applied()) {
+            return self.last_write_ms;
+        }
         let factor = if self.churn_jobs >= CHURN_JOBS_MIN { CHURN_INTERVAL_FACTOR } else { 1 };
-        (self.last_write_ms + factor * cx.settings.pacing.write_every_ms).min(self.continue_at_ms.unwrap_or(u64::MAX))
+        let pause_ms = (factor * cx.settings.pacing.write_every_ms).min(Pacing::WRITE_EVERY_MS_MAX);
+        (self.last_write_ms + pause_ms).min(self.continue_at_ms.unwrap_or(u64::MAX))
     }
 
     /// Whether the changes are so large that the next tick writes them, without waiting for the end of the pause.
@@ -125,6 +132,10 @@ impl StateWrites {
             cx.persisted = Index(changes.applied);
             cx.inputs.push(Input::StatePersisted(cx.persisted));
         }
+    }
+
+    pub(super) fn write_through(&mut self, index: Index) {
+        self.awaited = index;
     }
 
     /// Forces the next write even if nothing has changed, as after startup.

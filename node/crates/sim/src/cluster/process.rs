@@ -8,7 +8,7 @@ use std::{
 use raftdeck_raft::{Config, GroupId, Membership, NodeId, StorageId};
 use raftdeck_replica::{
     group::Guard,
-    scheduler::{Budget, Scheduler, Settings},
+    scheduler::{Budget, Pacing, Scheduler, Settings},
     storage::{StorageError, new_machine},
 };
 use raftdeck_shared::cluster::{ClusterFile, GroupSettings, KeySettings};
@@ -18,8 +18,8 @@ use tokio_rusqlite::rusqlite::ErrorCode;
 use super::{Cluster, Options, RunningNode, Scheduled, ask::UNDECLARED, event::ClusterEvent};
 use crate::{disk::Started, violation::Violation};
 
-/// With several groups, we write the state less often. This saves time, and gives restarts more entries to apply.
-const GROUP_WRITE_EVERY_MS: u64 = 1_000;
+/// With several groups, the state is written as rarely as on a server with this many replicas.
+const REPLICAS_OF_SERVER: u64 = 16;
 
 impl Cluster {
     /// Starts a node that is not yet a member, so that it can be added to the group.
@@ -95,7 +95,7 @@ impl Cluster {
         let Options { batch_entries_max, compaction, timing, mut pacing, .. } = self.options;
         let has_other_groups = self.first_table.is_some();
         if has_other_groups {
-            pacing.write_every_ms = GROUP_WRITE_EVERY_MS;
+            pacing.write_every_ms = Pacing::write_every_ms(REPLICAS_OF_SERVER);
         }
         let budget = self.budget();
         let disk = self.disk_space(id);
