@@ -79,6 +79,16 @@ impl Client {
         .await
     }
 
+    /// Finds the first job that a submit would refuse as invalid or forbidden, or for its unknown handler.
+    pub async fn check_jobs(
+        &self,
+        jobs: Vec<wire::NewJob>,
+        timeout: Duration,
+    ) -> Result<wire::CheckJobsReply, ClientError> {
+        let request = wire::CheckJobsRequest { jobs };
+        Ok(self.read(request, Deadline::after(timeout), |mut c, r| async move { c.check_jobs(r).await }).await?)
+    }
+
     /// Lists the queues that have limits.
     pub async fn limits(&self, timeout: Duration) -> Result<wire::LimitsReply, ClientError> {
         let deadline = Deadline::after(timeout);

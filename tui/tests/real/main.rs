@@ -26,6 +26,7 @@ mod etcd;
 mod etcd_defaults;
 mod etcd_moving;
 mod etcd_on_disk;
+mod export;
 mod failover;
 mod faults;
 mod grants;

@@ -19,6 +19,11 @@ pub const SLICE: Duration = Duration::from_millis(300);
 pub trait Collector: Clone + Send + 'static {
     /// Adds a job. Returns `Break` if no more jobs are wanted.
     fn add(&mut self, job: &Job) -> ControlFlow<()>;
+
+    /// Whether the jobs must have their payloads, which may have to be read from disk.
+    fn needs_payloads(&self) -> bool {
+        false
+    }
 }
 
 /// The outcome of one step.
@@ -51,8 +56,22 @@ impl<G: LocalGroup> Search<'_, G> {
         let now_ms = self.now_ms;
         let step = self.group.read_state_db(move |conn, _| {
             let mut found = empty.clone();
-            let searched = search::step(conn, &excerpt, &query, now_ms, &mut |job| found.add(job))?;
-            Ok(Step { found, searched, read })
+            let mut failure = None;
+            let mut add = |job: &Job| {
+                if !found.needs_payloads() {
+                    return found.add(job);
+                }
+                match search::with_payload(conn, job) {
+                    Ok(Some(job)) => found.add(&job),
+                    Ok(None) => ControlFlow::Continue(()),
+                    Err(error) => {
+                        failure = Some(error);
+                        ControlFlow::Break(())
+                    }
+                }
+            };
+            let searched = search::step(conn, &excerpt, &query, now_ms, &mut add)?;
+            failure.map_or(Ok(Step { found, searched, read }), Err)
         });
         step.await
     }

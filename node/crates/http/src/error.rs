@@ -18,7 +18,7 @@ pub(crate) struct Error {
     #[serde(skip)]
     pub(crate) status: StatusCode,
     /// A one-sentence description of the error.
-    error: String,
+    pub(crate) error: String,
     /// The invalid field or parameter, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     field: Option<String>,

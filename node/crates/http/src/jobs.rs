@@ -170,7 +170,7 @@ impl From<wire::Job> for Listed {
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Job {
+pub(crate) struct Job {
     #[serde(flatten)]
     listed: Listed,
     /// The payload as text, or null if it is not UTF-8.
@@ -183,6 +183,15 @@ struct Job {
     result_base64: Option<String>,
     /// The progress that a worker has reported, or null.
     progress: Option<Progress>,
+}
+
+impl From<wire::Job> for Job {
+    fn from(job: wire::Job) -> Job {
+        let (payload, payload_base64) = text_or_base64(Some(job.payload.clone()));
+        let (result, result_base64) = text_or_base64(job.result().ok().cloned());
+        let progress = job.progress.as_deref().cloned().map(Into::into);
+        Job { listed: job.into(), payload, payload_base64, result, result_base64, progress }
+    }
 }
 
 impl Output for Job {}
@@ -218,10 +227,7 @@ async fn get(call: HttpCall, Wait { wait }: Wait) -> Result<Job, Error> {
         }
         sleep(call::RETRY_DELAY).await;
     };
-    let (payload, payload_base64) = text_or_base64(Some(job.payload.clone()));
-    let (result, result_base64) = text_or_base64(job.result().ok().cloned());
-    let progress = job.progress.as_deref().cloned().map(Into::into);
-    Ok(Job { listed: job.into(), payload, payload_base64, result, result_base64, progress })
+    Ok(job.into())
 }
 
 /// A job after a change.

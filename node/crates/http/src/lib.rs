@@ -10,6 +10,7 @@ mod error;
 mod health;
 mod integers;
 mod jobs;
+pub mod lines;
 pub mod lists;
 mod new_job;
 mod openapi;

@@ -161,7 +161,7 @@ pub(crate) fn has_body(method: &Method) -> bool {
     matches!(*method, Method::POST | Method::PUT)
 }
 
-fn from_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
+pub(crate) fn from_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     // A body is often a file that someone has saved, as with `curl --data @job.json`.
     let text = text_file::decode(body).map_err(|error| Error::new(StatusCode::BAD_REQUEST, error.to_string()))?;
     let body = text.as_bytes();

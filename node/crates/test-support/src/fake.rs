@@ -250,6 +250,7 @@ macro_rules! services_with {
             reads {
                 get(GetRequest) -> GetReply;
                 list(ListRequest) -> ListReply;
+                check_jobs(CheckJobsRequest) -> CheckJobsReply;
                 limits(LimitsRequest) -> LimitsReply;
                 schedules(SchedulesRequest) -> SchedulesReply;
                 workers(WorkersRequest) -> WorkersReply;

@@ -194,6 +194,7 @@ pub(super) fn job_to_wire(job: &Job, with_details: bool) -> wire::Job {
         dependencies: Vec::new(),
         dependents: Vec::new(),
         wait_reason: String::new(),
+        options: None,
         schedule: schedule.map(ToString::to_string).unwrap_or_default(),
         scheduled_at_ms,
         cancelled_by: job.cancelled_by().map(|condition| condition.to_string()).unwrap_or_default(),

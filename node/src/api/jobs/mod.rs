@@ -17,6 +17,7 @@ mod across;
 mod audit;
 mod awaiting;
 mod bulk;
+mod check;
 mod convert;
 mod group;
 pub(super) mod http;

@@ -99,16 +99,21 @@ pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) 
     // Defer any scope error, so that validation errors are reported first.
     let in_scope = scope::check_queues(request.queues(), &caller.principal);
     let op = request.into_op()?;
-    op.validate().map_err(invalid)?;
-    mistakes::check(&op, cluster_time::unix_ms()).map_err(invalid)?;
-    mistakes::check_celery_tasks(&op, &group.context.current_file.borrow()).map_err(invalid)?;
-    options::check_parents(&op, group.group_count())?;
+    validate(group, &op)?;
     let note = audit.as_mut().map(|record| record.replicate(&group.context));
     let mut proposal = Proposal { op, session, wait: details.wait, user: None, audit: note };
     caller.log_if_refused(scope::confine(&mut proposal, &caller.principal).and(in_scope))?;
     let write = PendingWrite::begin(&group.context, caller, proposal.op.weight_bytes(), audit)?.waiting(details.wait);
     proposal.op.compress_payloads();
     Ok(Prepared { details, proposal, write })
+}
+
+/// Refuses an operation that exceeds a limit, or cannot do what its sender meant.
+pub(super) fn validate(group: &Group, op: &Op) -> Result<(), Status> {
+    op.validate().map_err(invalid)?;
+    mistakes::check(op, cluster_time::unix_ms()).map_err(invalid)?;
+    mistakes::check_celery_tasks(op, &group.context.current_file.borrow()).map_err(invalid)?;
+    options::check_parents(op, group.group_count())
 }
 
 /// Converts a call's outcome for the wire. Each operation has its own function.

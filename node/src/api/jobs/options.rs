@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use raftdeck_jobs::{IfExists, IfFailed, Invalid, JobId, JobOption, Op, Submit, SubmitRefusal, Unique, Until};
+use raftdeck_jobs::{
+    IfExists, IfFailed, Invalid, Job, JobId, JobOption, JobState, Op, Submit, SubmitRefusal, Unique, Until,
+};
 use raftdeck_shared::wire;
 use raftdeck_types::Subject;
 use tonic::Status;
@@ -100,7 +102,28 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
     Ok(options)
 }
 
-/// The inverse of [`options`], used for a schedule's job template.
+/// Returns the options with which a copy of this job would be submitted.
+pub(super) fn to_wire(job: &Job) -> wire::NewJob {
+    let mut copy = wire::NewJob::default();
+    for option in job.options.iter() {
+        match option {
+            // A schedule's job only has a parent in order to wait for the previous run.
+            JobOption::After { job: parent, if_failed } | JobOption::Parent { job: parent, if_failed, .. }
+                if job.options.scheduled().is_none() =>
+            {
+                copy.after.push(wire::After {
+                    job: parent.0,
+                    if_failed: if_failed.as_str().into(),
+                    batch: String::new(),
+                });
+            }
+            option => add_to_wire(option, &mut copy),
+        }
+    }
+    wire::NewJob { suspended: job.state == JobState::Suspended, ..copy }
+}
+
+/// The inverse of [`options`], for the options that a schedule's job can have.
 pub(super) fn add_to_wire(option: &JobOption, job: &mut wire::NewJob) {
     match option {
         JobOption::Unique(Unique { key, until, if_exists }) => {

@@ -12,6 +12,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     across::forward::Forwarder,
+    check,
     operations::{self, Serve},
     routing::Router,
     search::{self, page},
@@ -146,6 +147,11 @@ impl Jobs for JobsService {
 
     async fn submit_bulk(&self, request: Request<wire::SubmitBulkRequest>) -> Answer<wire::SubmitBulkReply> {
         self.perform(request).await
+    }
+
+    async fn check_jobs(&self, request: Request<wire::CheckJobsRequest>) -> Answer<wire::CheckJobsReply> {
+        let caller = Caller::from_request(&request);
+        check::in_all_groups(&self.forwarder, request.into_inner(), &caller).await.map(Response::new)
     }
 
     async fn claim(&self, mut request: Request<wire::ClaimRequest>) -> Answer<wire::ClaimReply> {

@@ -81,7 +81,7 @@ impl Forwarder {
     }
 
     /// Sends a read to one group's leader.
-    async fn read_in<Reply: Message + Default>(
+    pub(crate) async fn read_in<Reply: Message + Default>(
         &self,
         group: GroupId,
         method: Method,

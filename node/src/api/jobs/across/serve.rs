@@ -32,7 +32,7 @@ use crate::{
     access::Caller,
     api::{
         call::peer_error::{is_not_done, to_status},
-        jobs::{leader::Leader, search::page},
+        jobs::{check, leader::Leader, search::page},
     },
 };
 
@@ -74,6 +74,7 @@ async fn serve(leader: &Leader, request: wire::ForwardRequest, caller: &Caller) 
         Method::AwaitJobs => {
             wire::AwaitJobsReply { available: group.until_claimable(message(bytes)?, caller).await? }.encode_to_vec()
         }
+        Method::CheckJobs => check::in_group(group, message(bytes)?, caller).await?.encode_to_vec(),
         Method::Get => leader.read_job(message(bytes)?, caller).await?.encode_to_vec(),
         Method::List => Box::pin(page::list(group, &message(bytes)?, caller)).await?.encode_to_vec(),
         Method::Limits => group.read_limits(message(bytes)?, caller).await?.encode_to_vec(),
@@ -88,6 +89,7 @@ async fn serve(leader: &Leader, request: wire::ForwardRequest, caller: &Caller) 
 fn path_of_read(method: Method) -> Option<&'static str> {
     match method {
         Method::AwaitJobs => Some("/raftdeck.v1.Jobs/AwaitJobs"),
+        Method::CheckJobs => Some("/raftdeck.v1.Jobs/CheckJobs"),
         Method::Get => Some("/raftdeck.v1.Jobs/Get"),
         Method::List => Some("/raftdeck.v1.Jobs/List"),
         Method::Limits => Some("/raftdeck.v1.Jobs/Limits"),

@@ -30,6 +30,7 @@ use crate::{
         jobs::{
             convert::{ERROR_CHARS, job_to_wire},
             group::Group,
+            options,
         },
     },
 };
@@ -65,7 +66,7 @@ pub(crate) fn list<'a>(
         let mut reply = if request.summary {
             count(&search, before, as_of).await.map_err(to_status)?
         } else {
-            let step = |before, rows| search.step(before, rows);
+            let step = |before, rows| search.step(before, Rows { with_details: request.with_details, ..rows });
             page(step, before, limit, Instant::now() + SLICE, accepts_empty_page(request)).await.map_err(to_status)?
         };
         reply.next_before_ms = Some(0);
@@ -130,20 +131,28 @@ pub(crate) fn truncate(jobs: &mut Vec<wire::Job>, limit: usize) -> Option<&wire:
     if is_truncated { jobs.last() } else { None }
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct Rows {
     jobs: Vec<wire::Job>,
     wanted: usize,
     bytes: usize,
+    with_details: bool,
 }
 
 impl Collector for Rows {
     fn add(&mut self, job: &Job) -> ControlFlow<()> {
-        let row = job_to_wire(job, false);
+        let mut row = job_to_wire(job, self.with_details);
+        if self.with_details {
+            row.options = Some(Box::new(options::to_wire(job)));
+        }
         self.bytes += row.encoded_len();
         self.jobs.push(row);
         let is_full = self.jobs.len() == self.wanted || self.bytes > PAGE_BYTES;
         if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    fn needs_payloads(&self) -> bool {
+        self.with_details
     }
 }
 
@@ -159,7 +168,7 @@ async fn page<Next: Future<Output = Result<Step<Rows>, PeerError>>>(
     let mut first_index = None;
     loop {
         // Ask for one extra job, to find out whether there are more.
-        let step = step(before, Rows { jobs: Vec::new(), wanted: limit + 1 - reply.jobs.len(), bytes: 0 }).await?;
+        let step = step(before, Rows { wanted: limit + 1 - reply.jobs.len(), ..Rows::default() }).await?;
         reply.applied = *first_index.get_or_insert(step.read.index);
         reply.scanned += step.searched.jobs;
         reply.jobs.extend(step.found.jobs);

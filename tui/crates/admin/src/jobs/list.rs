@@ -12,6 +12,7 @@ use raftdeck_types::JobState;
 use serde::Serialize;
 
 use super::{
+    export::export,
     filter::{self, JobFilter},
     text::{job_due_ms, job_state},
 };
@@ -43,6 +44,9 @@ pub struct ListArgs {
     /// Count the jobs by state, handler and error instead of listing them
     #[arg(long, conflicts_with_all = ["limit", "before"])]
     summary: bool,
+    /// Print all matching jobs with their payloads and results as JSON Lines, each queue's oldest first
+    #[arg(long, conflicts_with_all = ["summary", "limit", "before"])]
+    export: bool,
     /// List at most this many jobs
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=1000))]
     limit: u32,
@@ -60,6 +64,9 @@ impl Execute for ListArgs {
         let client = target.interactive_client()?;
         if self.summary {
             return filter::summarize(&client, &self.filter, context).await;
+        }
+        if self.export {
+            return export(&client, &self.filter, context).await;
         }
         let request =
             wire::ListRequest { before_id: self.before.unwrap_or(0), limit: self.limit, ..self.filter.request() };

@@ -1,4 +1,4 @@
-//! `raftdeck submit`: submits one job, or one for each of many files.
+//! `raftdeck submit`: submits one job, one for each of many files, or an [`Import`].
 //!
 //! Invariants:
 //! - All files are checked before anything is sent. If one is too large, the error names it and no job is submitted.
@@ -34,7 +34,14 @@ use raftdeck_shared::{
 use raftdeck_text::{BytesField, excerpt, values};
 use serde::Serialize;
 
-use super::{by_id::JobReport, options::JobArgs, submission, text::job_state};
+use super::{
+    by_id::JobReport,
+    import::Import,
+    named::GivenArgs,
+    options::JobArgs,
+    submission,
+    text::{count_jobs, job_state},
+};
 use crate::{
     caller::Caller,
     command::{ActionKind, Change, Context, Impact, Outcome, Preview, Risk, Roles, Statuses, roles},
@@ -52,7 +59,8 @@ const COUNTED_BYTES_MAX: u64 = 1 << 30;
 #[derive(Clone, Debug, Args)]
 pub struct Submit {
     /// Handler that runs the job: echo, sleep, fail, or one from the cluster file or a worker
-    handler: String,
+    #[arg(required_unless_present = "import")]
+    handler: Option<String>,
     /// Input of the job; `-` reads stdin
     #[arg(conflicts_with_all = ["file", "bulk"], allow_negative_numbers = true)]
     payload: Option<OsString>,
@@ -65,6 +73,12 @@ pub struct Submit {
     /// With --bulk, also submit the hidden files of a directory
     #[arg(long, env = "RAFTDECK_BULK_HIDDEN", value_parser = FalseyValueParser::new())]
     hidden: bool,
+    /// With --file or --bulk, submit a file of JSON Lines as the payload of one job
+    #[arg(long)]
+    whole_files: bool,
+    /// Submit one job per line of JSON, with the fields of the HTTP API; `-` reads stdin
+    #[arg(long, value_name = "PATH")]
+    import: Option<PathBuf>,
     #[command(flatten)]
     job: JobArgs,
     /// Start no sooner than this time: RFC 3339 or unix milliseconds
@@ -85,9 +99,18 @@ pub struct Submit {
     /// Give up waiting after this long
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = values::duration, requires = "wait")]
     within: Duration,
+    #[command(flatten)]
+    given: GivenArgs,
 }
 
 /// The jobs to submit.
+#[derive(Clone, Debug)]
+pub enum Jobs {
+    OfArguments(Box<Submission>),
+    Imported(Import),
+}
+
+/// The jobs that the arguments describe.
 #[derive(Clone, Debug)]
 pub struct Submission {
     /// The job to submit or, with files, the template for each file's job.
@@ -109,11 +132,11 @@ impl Change for Submit {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const STATUSES: Statuses = Statuses::Unused;
 
-    type Facts = Submission;
-    type Plan = Submission;
+    type Facts = Jobs;
+    type Plan = Jobs;
 
     fn subject(&self) -> Option<&str> {
-        Some(&self.handler)
+        Some(self.handler.as_deref().unwrap_or("--import"))
     }
 
     fn risk(&self) -> Risk {
@@ -128,10 +151,19 @@ impl Change for Submit {
     }
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        if let Some(path) = &self.import {
+            let mut others = Submit::augment_args(clap::Command::new(""));
+            others.build();
+            let is_other = |id: &str| self.given.has(id) && !["import", "idempotency_key"].contains(&id);
+            if let Some(other) = others.get_arguments().find(|argument| is_other(argument.get_id().as_str())) {
+                return Err(Failure::Usage(format!("--import takes no {other}: each line has its own fields")));
+            }
+            return Ok(Jobs::Imported(Import::check(path, self.idempotency_key.as_deref(), context).await?));
+        }
         let mut template = NewJob {
             idempotency_key: self.idempotency_key.clone().unwrap_or_default(),
             fence: self.fence.clone().map(Box::new),
-            ..self.job.job(&self.handler, self.at)?
+            ..self.job.job(self.handler.as_deref().unwrap_or_default(), self.at)?
         };
         let files = collect_files(self, &context.out)?;
         for (option, key) in [("--idempotency-key", &self.idempotency_key), ("--unique", &self.job.unique)] {
@@ -145,11 +177,19 @@ impl Change for Submit {
         template.payload = payload(self.payload.as_deref(), &context.out.caller)?;
         let bulks = split_into_bulks(&files)?;
         let waiting = context.for_preview(count_waiting(&target, &template, self.node.as_deref())).await?;
-        Ok(Submission { template, bulks, waiting })
+        Ok(Jobs::OfArguments(Box::new(Submission { template, bulks, waiting })))
     }
 
-    fn plan(&self, _: &Snapshot, submission: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
-        let Some(waiting) = submission.waiting else { return Ok((submission.clone(), Preview::default())) };
+    fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let submission = match facts {
+            Jobs::OfArguments(submission) => submission,
+            Jobs::Imported(import) => {
+                let jobs = count_jobs(import.jobs);
+                let after = format!("up to {jobs} more");
+                return Ok((facts.clone(), Preview::new(format!("Import {jobs}?"), "no line is bad", after)));
+            }
+        };
+        let Some(waiting) = submission.waiting else { return Ok((facts.clone(), Preview::default())) };
         let job = &submission.template;
         let to_node = self.node.as_ref().map(|node| format!(" to {node}, once")).unwrap_or_default();
         let jobs = values::count(submission.file_count().max(1), "job");
@@ -161,12 +201,17 @@ impl Change for Submit {
         if let Some(unique) = &job.unique {
             preview.note = format!("If a job holds the unique key {}: {}.", unique.key, unique.if_exists);
         }
-        Ok((submission.clone(), preview))
+        Ok((facts.clone(), preview))
     }
 
-    async fn apply(&self, submission: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        send(&context.target()?, self, submission, &context.out).await?;
-        Ok(Outcome::PRINTED)
+    async fn apply(&self, jobs: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        match jobs {
+            Jobs::OfArguments(submission) => {
+                send(&context.target()?, self, *submission, &context.out).await?;
+                Ok(Outcome::PRINTED)
+            }
+            Jobs::Imported(import) => import.submit(context).await,
+        }
     }
 }
 
@@ -267,7 +312,7 @@ fn read_limited(mut input: impl Read) -> io::Result<Result<Bytes, String>> {
     Ok(Err(too_large(limit + 1 + rest)))
 }
 
-fn too_large(bytes: u64) -> String {
+pub(super) fn too_large(bytes: u64) -> String {
     format!("payload is {bytes} bytes, the limit is {}", limits::PAYLOAD_BYTES_MAX)
 }
 
@@ -299,6 +344,14 @@ fn collect_files(args: &Submit, out: &Out) -> Result<Vec<PathBuf>, Failure> {
         included.sort();
         files.extend(included);
     }
+    if !args.whole_files
+        && let Some(file) = files.iter().find(|file| is_json_lines(file))
+    {
+        return Err(Failure::Usage(format!(
+            "{} would be one job: `submit --import PATH` makes a job of each line, and --whole-files of the whole file",
+            plain(&file.to_string_lossy())
+        )));
+    }
     // The console only reads regular files. A device could be its own terminal, and a read from a pipe cannot be
     // interrupted.
     let is_special = |file: &&PathBuf| fs::metadata(file).is_ok_and(|found| !found.is_file() && !found.is_dir());
@@ -308,6 +361,10 @@ fn collect_files(args: &Submit, out: &Out) -> Result<Vec<PathBuf>, Failure> {
         return Err(format!("{} is no regular file, so the console does not read it", file.display()).into());
     }
     Ok(files)
+}
+
+fn is_json_lines(file: &Path) -> bool {
+    file.extension().is_some_and(|end| ["jsonl", "ndjson"].iter().any(|known| end.eq_ignore_ascii_case(known)))
 }
 
 fn is_hidden(file: &Path) -> bool {

@@ -177,12 +177,19 @@ impl Replica {
     /// so it asks the caller to retry instead.
     fn check_handlers(&self, op: &GroupOp) -> Result<(), Refused> {
         let GroupOp::Jobs(op) = op else { return Ok(()) };
-        match self.guard.check_handlers(&self.machine.service().jobs, op) {
-            Err(_) if !self.has_applied_own_term() => {
+        match self.unknown_handler(op) {
+            Some(_) if !self.has_applied_own_term() => {
                 Err(Refused::AskAgain("the new leader does not know all handlers yet".into()))
             }
-            checked => checked,
+            Some(refusal) => Err(refusal),
+            None => Ok(()),
         }
+    }
+
+    /// Returns the refusal of an operation that names a handler which neither the cluster file nor a worker has.
+    #[must_use]
+    pub fn unknown_handler(&self, op: &raftdeck_jobs::Op) -> Option<Refused> {
+        self.guard.check_handlers(&self.machine.service().jobs, op).err()
     }
 
     /// Returns the quota for Celery results.

@@ -4,6 +4,7 @@
 //! and wins if both contain a job. A job that finishes in between is therefore found exactly once.
 
 use std::{
+    borrow::Cow,
     collections::BTreeSet,
     ops::{ControlFlow, Range},
 };
@@ -78,6 +79,19 @@ pub fn step(
             row = rows.next().map_err(&error)?;
         }
     }
+}
+
+/// Returns a job that [`step`] has found, with its payload. Returns `None` if the job has been deleted since.
+///
+/// # Errors
+/// As [`step`].
+pub fn with_payload<'a>(conn: &Connection, job: &'a Job) -> Result<Option<Cow<'a, Job>>, StorageError> {
+    if job.absent_bytes == 0 {
+        return Ok(Some(Cow::Borrowed(job)));
+    }
+    // If the payload has been replaced meanwhile, the stored job is the newer one.
+    let stored = store::find_all(conn, &[job.id])?.pop();
+    Ok(stored.map(|stored| Cow::Owned(job.with_payload_of(&stored).unwrap_or(stored))))
 }
 
 /// Returns the newest finished job on disk with an id below `before`. The job may lack its payload, and may be awaiting

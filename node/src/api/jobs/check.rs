@@ -1,0 +1,86 @@
+//! Serves `CheckJobs`, with which an import finds its bad lines before it submits any job.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::try_join_all;
+use raftdeck_cross_group::{Host as _, LocalGroup as _};
+use raftdeck_jobs::Op;
+use raftdeck_raft::GroupId;
+use raftdeck_shared::{
+    groups::GroupSet,
+    operations::Queues,
+    wire::{CheckJobsReply, CheckJobsRequest, NewJob, forward_request::Method},
+};
+use tonic::Status;
+
+use super::{across::forward::Forwarder, group::Group, operations, options};
+use crate::{
+    access::Caller,
+    api::call::{peer_error::to_status, read_barrier, scope},
+};
+
+/// Lets the leader of each job's group check it, since only that group knows the handlers of its workers.
+pub(super) async fn in_all_groups(
+    forwarder: &Forwarder,
+    request: CheckJobsRequest,
+    caller: &Caller,
+) -> Result<CheckJobsReply, Status> {
+    let mut refusals = Vec::new();
+    let mut parts: BTreeMap<GroupId, (Vec<usize>, CheckJobsRequest)> = BTreeMap::new();
+    for (position, job) in request.jobs.into_iter().enumerate() {
+        match GroupSet::of_new_job(&job, forwarder.group_count()) {
+            Ok(groups) => {
+                let (positions, part) = parts.entry(groups.iter().next().expect("a job has a group")).or_default();
+                positions.push(position);
+                part.jobs.push(job);
+            }
+            Err(why) => refusals.push((position, why)),
+        }
+    }
+    let reads = parts.iter().map(|(group, (_, part))| forwarder.read_in(*group, Method::CheckJobs, part, caller));
+    let replies: Vec<CheckJobsReply> = try_join_all(Vec::from_iter(reads)).await?;
+    for ((positions, _), reply) in parts.values().zip(replies) {
+        if let Some(position) = reply.position.and_then(|in_part| positions.get(in_part as usize)) {
+            refusals.push((*position, reply.refusal));
+        }
+    }
+    Ok(reply_for(refusals.into_iter().min()))
+}
+
+/// Checks the jobs of one group, as its leader.
+pub(super) async fn in_group(
+    group: &Group,
+    request: CheckJobsRequest,
+    caller: &Caller,
+) -> Result<CheckJobsReply, Status> {
+    read_barrier(&group.context, 0).await?;
+    let mut valid = Vec::new();
+    let mut invalid = None;
+    for job in request.jobs {
+        match submit_of(group, job, caller) {
+            Ok(submit) => valid.push(submit),
+            Err(status) => {
+                invalid = Some((valid.len(), status.message().to_owned()));
+                break;
+            }
+        }
+    }
+    let unknown = group.query(move |replica| {
+        let mut submits = valid.iter().enumerate();
+        submits.find_map(|(position, submit)| Some((position, replica.unknown_handler(submit)?.to_string())))
+    });
+    Ok(reply_for(unknown.await.map_err(to_status)?.or(invalid)))
+}
+
+fn submit_of(group: &Group, job: NewJob, caller: &Caller) -> Result<Op, Status> {
+    let jobs = vec![job];
+    scope::check_queues(Queues::OfNewJobs(&jobs), &caller.principal)?;
+    let submit = options::submit(jobs)?;
+    operations::validate(group, &submit)?;
+    Ok(submit)
+}
+
+fn reply_for(refusal: Option<(usize, String)>) -> CheckJobsReply {
+    let Some((position, refusal)) = refusal else { return CheckJobsReply::default() };
+    CheckJobsReply { position: Some(position as u32), refusal }
+}

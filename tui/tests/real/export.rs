@@ -1,0 +1,80 @@
+//! Jobs leave a cluster and enter another as JSON Lines.
+
+use std::fs;
+
+use raftdeck_test_support::cluster::Cluster;
+use serde_json::{Value, json};
+
+fn write_lines(cluster: &Cluster, name: &str, lines: impl IntoIterator<Item = Value>) -> String {
+    let path = cluster.path(name);
+    fs::write(&path, String::from_iter(lines.into_iter().map(|line| format!("{line}\n")))).unwrap();
+    path.display().to_string()
+}
+
+fn export(cluster: &Cluster, filter: &str) -> Vec<Value> {
+    cluster.run(&format!("jobs --export {filter}")).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+fn import(cluster: &Cluster, path: &str) -> (u64, u64) {
+    let report = cluster.call(&["submit", "--import", path, "--json"]).json();
+    (report["submitted"].as_u64().unwrap(), report["duplicates"].as_u64().unwrap())
+}
+
+#[tokio::test]
+async fn an_export_moves_each_queue_in_its_order_and_is_imported_once() {
+    let from = Cluster::with_options("--nodes 1 --groups 4");
+    // Some payloads are so large that they end a page, and have a row of their own.
+    let payload = |number: usize| format!("{number} {}", "x".repeat(if number % 500 == 7 { 900_000 } else { 9 }));
+    let jobs = (0..2500).map(|number| {
+        let queue = format!("q{}", number % 2);
+        json!({"handler": "echo", "queue": queue, "payload": payload(number), "key": "k", "suspended": true})
+    });
+    assert_eq!(import(&from, &write_lines(&from, "new.jsonl", jobs)), (2500, 0));
+    from.run("submit echo done --queue finished --wait");
+    assert_eq!(export(&from, "--state completed")[0]["result"], "done");
+
+    let to = Cluster::start(1, "");
+    let exported = write_lines(&to, "moved.jsonl", export(&from, "--state unfinished"));
+    assert_eq!([import(&to, &exported), import(&to, &exported)], [(2500, 0), (0, 2500)]);
+    to.run("down");
+    to.up();
+    let moved = export(&to, "--queue q1");
+    assert!(moved.iter().map(|job| &job["payload"]).eq(&Vec::from_iter((1..2500).step_by(2).map(payload))));
+    assert!(moved.iter().all(|job| job["state"] == "suspended" && job["key"] == "k"));
+}
+
+#[tokio::test]
+async fn a_bad_line_is_named_before_any_job_is_submitted() {
+    let cluster = Cluster::with_options("--nodes 1 --groups 4");
+    let good = json!({"handler": "echo"});
+    for (bad, cause) in [
+        (json!({"handler": "ecoh", "queue": "other"}), "no handler"),
+        (json!({"handler": "echo", "priority": 12}), "priority"),
+        (json!({"handler": "echo", "run_at": 1_800_000_000}), "milliseconds"),
+        (json!({"handler": "echo", "paylod": 1}), "paylod"),
+    ] {
+        let path = write_lines(&cluster, "bad.jsonl", vec![good.clone(); 1200].into_iter().chain([bad, good.clone()]));
+        let refused = cluster.call(&["submit", "--import", &path]);
+        assert_eq!(refused.code, 1);
+        assert!(refused.err.contains("line 1201: ") && refused.err.contains(cause), "{}", refused.err);
+    }
+    let path = write_lines(&cluster, "good.jsonl", [good]);
+    for mistake in [["echo", "--bulk"], ["echo", "--file"], ["--suspended", "--import"]] {
+        assert_eq!(cluster.call(&["submit", mistake[0], mistake[1], &path]).code, 2, "{mistake:?}");
+    }
+    assert_eq!(export(&cluster, ""), [] as [Value; 0]);
+    cluster.run(&format!("submit echo --whole-files --file {path}"));
+    assert_eq!(export(&cluster, "")[0]["payload"], "{\"handler\":\"echo\"}\n");
+}
+
+#[tokio::test]
+async fn an_import_that_meets_a_full_queue_continues_where_it_stopped() {
+    let cluster = Cluster::start(1, "");
+    let jobs = (0..9).map(|number| json!({"handler": "echo", "payload": number, "delay_ms": 3_600_000}));
+    let path = write_lines(&cluster, "jobs.jsonl", jobs);
+    cluster.run("limit default --waiting 4");
+    let stopped = cluster.call(&["submit", "--import", &path]);
+    assert!(stopped.code == 1 && stopped.err.contains("line 5: "), "{}", stopped.err);
+    cluster.run("limit default --none --yes");
+    assert_eq!(import(&cluster, &path), (5, 4));
+}
