@@ -1,6 +1,6 @@
 //! Works out which problems cause which, and the order in which to list them.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeMap, ops::Range};
 
 use raftdeck_diagnosis::Kind;
 use raftdeck_jobs::user_of_worker;
@@ -16,7 +16,9 @@ pub(super) fn arrange(mut all: Vec<Finding>, is_injected: impl Fn(&Finding) -> b
             precise.since_ms = precise.since_ms.into_iter().chain(silent.since_ms).min();
         }
     }
-    let is_duplicate = |finding: &Finding| all.iter().any(|other| is_duplicate_of(finding, other));
+    let relatives = Relatives::of(all.iter());
+    let is_duplicate =
+        |finding| relatives.find(finding, 0..all.len(), |other| is_duplicate_of(finding, &all[other])).is_some();
     let duplicates: Vec<bool> = all.iter().map(is_duplicate).collect();
     let mut all: Vec<Finding> =
         all.into_iter().zip(duplicates).filter(|(_, is_duplicate)| !is_duplicate).map(|(finding, _)| finding).collect();
@@ -24,9 +26,10 @@ pub(super) fn arrange(mut all: Vec<Finding>, is_injected: impl Fn(&Finding) -> b
 
     // Give each finding at most one direct cause: another finding that explains it, or else the injected faults.
     let faults = all.iter().position(|finding| finding.kind == Kind::FaultInjected);
+    let relatives = Relatives::of(all.iter());
     let cause = |effect| {
         let injected = if faults.is_some() && is_injected(effect) { faults } else { None };
-        all.iter().position(|cause| explains(cause, effect)).or(injected)
+        relatives.find(effect, 0..all.len(), |cause| explains(&all[cause], effect)).or(injected)
     };
     let causes: Vec<Option<usize>> = all.iter().map(cause).collect();
     let roots: Vec<usize> = (0..all.len()).map(|index| root(&causes, index)).collect();
@@ -45,6 +48,43 @@ pub(super) fn arrange(mut all: Vec<Finding>, is_injected: impl Fn(&Finding) -> b
     }
     arranged.sort_by_cached_key(|finding| (Reverse(finding.severity()), finding.kind, finding.object.clone()));
     arranged
+}
+
+/// Finds the findings that may explain or repeat another one. A thousand queues can each have a problem with their
+/// jobs, which only explains other problems of the same queue.
+pub(super) struct Relatives<'a> {
+    /// The positions of the problems with jobs, by their queues. The empty name has all other findings.
+    by_queue: BTreeMap<&'a str, Vec<usize>>,
+}
+
+impl<'a> Relatives<'a> {
+    pub(super) fn of(findings: impl Iterator<Item = &'a Finding>) -> Relatives<'a> {
+        let mut by_queue: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+        for (position, finding) in findings.enumerate() {
+            let queue = if finding.kind.is_job_problem() { finding.queue.as_str() } else { "" };
+            by_queue.entry(queue).or_default().push(position);
+        }
+        Relatives { by_queue }
+    }
+
+    /// Returns the first position in `range` that may be related to `effect`, and for which `is_related` holds.
+    pub(super) fn find(
+        &self,
+        effect: &Finding,
+        range: Range<usize>,
+        is_related: impl Fn(usize) -> bool,
+    ) -> Option<usize> {
+        let first_in = |queue: &str| {
+            let positions = self.by_queue.get(queue)?;
+            let from_start = &positions[positions.partition_point(|position| *position < range.start)..];
+            from_start
+                .iter()
+                .copied()
+                .take_while(|position| *position < range.end)
+                .find(|position| is_related(*position))
+        };
+        first_in("").into_iter().chain(first_in(&effect.queue)).min()
+    }
 }
 
 /// Follows the chain of causes from `start` to its root. If the chain is a cycle, as with two isolated nodes that

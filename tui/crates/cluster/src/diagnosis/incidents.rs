@@ -246,16 +246,18 @@ impl History {
         }
         let is_down_now = |now: &Finding| now.kind.is_connection_failure() && now.object == finding.object;
         incident.is_downtime = finding.kind.is_connection_failure() && current.findings.iter().any(is_down_now);
+        // Without a leader nobody reports a queue's problems, so we cannot tell whether this one has ended.
+        if !finding.queue.is_empty() && merged.problem.critical.is_some() {
+            return incident;
+        }
         let mut current_findings = current.findings.iter().flat_map(Finding::with_effects);
         let is_reported = current
             .snapshot
             .statuses()
             .flat_map(|status| &status.problems)
             .any(|problem| problem.since_ms == merged.problem.since_ms && problem.kind == merged.problem.kind);
-        // Without a leader nobody reports a queue's problems, so we cannot tell whether this one has ended.
-        let is_unknown = !finding.queue.is_empty() && merged.problem.critical.is_some();
         let is_current = current_findings.any(|now| now.is_same(finding) && now.since_ms <= finding.since_ms);
-        if !is_current && !is_reported && !is_unknown {
+        if !is_current && !is_reported {
             // The reporters stopped without recording the end. Assume that it ended when the last of them stopped.
             let ends = merged.reporters.iter().map(|(node, node_record)| {
                 self.next_stop_ms(*node, node_record.started_ms).unwrap_or(node_record.started_ms)
@@ -322,11 +324,12 @@ fn merge_overlapping(all: Vec<Incident>) -> Vec<Incident> {
 /// Nests each incident under the incident that caused it, if any. The input must be sorted by start time.
 fn nest_effects(mut all: Vec<Incident>) -> Vec<Incident> {
     let starts = Vec::from_iter(all.iter().map(Incident::since_ms));
+    let relatives = effects::Relatives::of(all.iter().map(|incident| &incident.finding));
     let causes = Vec::from_iter(all.iter().map(|effect| {
         // Only an incident that began within `RELATED_MS` of the effect can be its cause.
         let first = starts.partition_point(|ms| ms.saturating_add(RELATED_MS) < effect.since_ms());
         let end = starts.partition_point(|ms| *ms <= effect.since_ms().saturating_add(RELATED_MS));
-        (first..end).find(|cause| all[*cause].subsumes(effect))
+        relatives.find(&effect.finding, first..end, |cause| all[cause].subsumes(effect))
     }));
     let roots = Vec::from_iter((0..all.len()).map(|position| effects::root(&causes, position)));
     for (position, root) in roots.iter().enumerate().filter(|(position, root)| position != *root) {

@@ -43,6 +43,7 @@ impl World {
             }
             let journal = Arc::make_mut(&mut self.journal);
             journal.history.add(node.0, record);
+            self.snapshot.take();
             if let Some(observation) = record.observation.clone().map(Arc::new) {
                 journal.observations.insert(Stamp::of(&observation), Arc::clone(&observation));
                 if journal.observations.len() > RECORDS_MAX {
@@ -55,11 +56,11 @@ impl World {
     }
 
     /// Returns the incidents, newest first. Returns `None` if no journal is loaded, as in a lesson or a recording.
-    pub fn incidents(&self) -> Option<Vec<Incident>> {
+    pub fn incidents(&self) -> Option<&[Incident]> {
         if self.journal.observations.is_empty() && self.figures.is_empty() {
             return None;
         }
-        Some(self.journal.history.incidents(self.snapshot(), &self.problems()))
+        Some(self.derived().incidents.get_or_init(|| self.journal.history.incidents(self.snapshot(), &self.problems())))
     }
 
     /// Adds the journal's observations of a newly selected group to the events.
