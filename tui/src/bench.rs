@@ -178,8 +178,8 @@ impl Cluster for BenchCluster {
         self.target.credentials.clone()
     }
 
-    fn voters(&self) -> usize {
-        self.snapshot.health.first().network.voters.current.len()
+    fn nodes(&self) -> usize {
+        self.snapshot.present().count()
     }
 
     fn pids(&self) -> BTreeMap<String, u32> {

@@ -29,7 +29,7 @@ pub trait Cluster {
 
     fn credentials(&self) -> ClusterCredentials;
 
-    fn voters(&self) -> usize;
+    fn nodes(&self) -> usize;
 
     /// Returns the process ids of the nodes on this machine, by node name.
     fn pids(&self) -> BTreeMap<String, u32>;

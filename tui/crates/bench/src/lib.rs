@@ -83,5 +83,5 @@ pub async fn measure(case: &Case, cluster: &dyn Cluster) -> Result<Measured, Err
             Load::Kill => kill::measure(case, cluster).await?,
         });
     }
-    Ok(Measured::Load(Box::new(Report::new(case, cluster.voters(), limits, outcomes))))
+    Ok(Measured::Load(Box::new(Report::new(case, cluster.nodes(), limits, outcomes))))
 }
