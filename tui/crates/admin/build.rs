@@ -14,7 +14,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         code +=
             &format!("/// The names of the files, and their texts.\npub(crate) static {list}: &[(&str, &str)] = &[\n");
         for file in files {
-            code += &format!("({:?}, include_str!({file:?})),\n", file.file_stem().unwrap_or_default());
+            // Only tests read the transcripts, which are most of a scenario's file.
+            let text = fs::read_to_string(file)?;
+            let statements = String::from_iter(text.split_inclusive('\n').filter(|line| !line.starts_with("  ")));
+            code += &format!("({:?}, {statements:?}),\n", file.file_stem().unwrap_or_default());
         }
         code += "];\n";
     }

@@ -66,7 +66,7 @@ impl Change for WithConsole<RunScenario> {
         check(&scenario).map_err(|error| format!("{name}: {error}"))?;
         let target = context.named_target()?;
         let snapshot = target.snapshot().await?;
-        let is_built_in = library::scenarios().any(|(_, built_in)| built_in == text);
+        let is_built_in = library::is_built_in(&text);
         let quorum = snapshot.quorum();
         Ok(Some(Arc::new(Loaded { name: name.clone(), scenario, is_built_in, snapshot, quorum })))
     }

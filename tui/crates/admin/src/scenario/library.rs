@@ -142,6 +142,12 @@ pub fn scenarios() -> impl Iterator<Item = (&'static str, &'static str)> {
     embedded::SCENARIOS.iter().copied()
 }
 
+/// Returns whether a text is a built-in scenario, with or without its transcript.
+pub fn is_built_in(text: &str) -> bool {
+    let statements = text.lines().filter(|line| !line.starts_with("  "));
+    scenarios().any(|(_, built_in)| built_in.lines().eq(statements.clone()))
+}
+
 /// Reads a scenario from a file, or falls back to the built-in scenario with this name.
 pub fn read(name: &str) -> Result<String, Failure> {
     let error = match raftdeck_shared::text_file::read_source(name) {
