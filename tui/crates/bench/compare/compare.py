@@ -37,6 +37,7 @@ PARTS = {
     "keys": Part(loads.keys, loads.throughput_report, uses_generator=True, seconds=3),
     "quiet": Part(quiet.measure, quiet.report),
     "groups": Part(loads.groups, loads.groups_report, uses_generator=True),
+    "scaling": Part(scripts.scaling, page.plain_report, seconds=scripts.SCALING_SECONDS),
     "failover": Part(scripts.failover, page.plain_report),
     "memory": Part(scripts.memory, page.plain_report, rounds_max=1),
     "console": Part(scripts.console, page.plain_report, rounds_max=1),

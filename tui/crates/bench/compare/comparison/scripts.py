@@ -21,6 +21,11 @@ STORE_CASES = {
     "A3": "10 servers, 6 shards, 8 replicas",
 }
 
+# The numbers of nodes and of groups. Each group has three replicas.
+SCALED_CLUSTERS = [(3, 1), (3, 16), (9, 16)]
+CLIENTS_PER_NODE = 64
+SCALING_SECONDS = 8
+
 
 def run(plan: Plan, *command: Word) -> str:
     """Runs a benchmark with its temporary files on the measured disk."""
@@ -56,6 +61,24 @@ def library(plan: Plan, results: Results) -> None:
             figures[f"{name} a second"] = report["rate"]
             figures[f"p99 of {name}, ms"] = report["p99_us"] / 1000
         results.add("Rust library, TLS and sessions", system, figures)
+
+
+def scaling(plan: Plan, results: Results) -> None:
+    """If each node had a machine of its own, the busiest one would set the rate."""
+    for system in plan.systems():
+        rows = {}
+        for nodes, groups in SCALED_CLUSTERS:
+            sizes = f"--nodes {nodes} --groups {groups} --clients {CLIENTS_PER_NODE * nodes}"
+            options = f"bench --json {sizes} --seconds {math.ceil(plan.seconds)}"
+            report = json.loads(run(plan, plan.builds[system] / "raftdeck", *options.split()))
+            if not report["rate"]:
+                raise Failure(f"scaling: expected submits of {system} within {report['seconds']:g} s, got none")
+            used_us = [cores * 1e6 / report["rate"] for name, cores in report["cores"].items() if name != "bench"]
+            rows[f"{nodes} nodes, {groups} {'group' if groups == 1 else 'groups'}"] = used_us
+        first_us = max(next(iter(rows.values())))
+        for name, used_us in rows.items():
+            figures = {"busiest node, µs each": max(used_us), "all nodes, µs each": sum(used_us)}
+            results.add(name, system, figures | {"predicted rate": first_us / max(used_us)})
 
 
 def failover(plan: Plan, results: Results) -> None:
