@@ -1,5 +1,5 @@
 # An image with Raftdeck, the libraries that it needs, the public certificate authorities, and nothing else. Build it in the root of the repository:
-#   cargo build --release -p raftdeck -p raftdeck-node
+#   config/package/build-programs
 #   docker build --tag raftdeck --file config/container/Dockerfile .
 # PROFILE is the folder of the binaries in target/. BASE must be as new as the system on which they were built.
 ARG BASE=debian:stable-slim

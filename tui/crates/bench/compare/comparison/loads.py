@@ -52,6 +52,9 @@ class Load:
     groups: int = 1
     warm_up_s: float = 0.3
 
+    def uses_keys(self) -> bool:
+        return self.workload in ("reads", "puts", "watch")
+
 
 SUBMITS = {"submits-1": Load("submits, 1 client", "submits", 1), "submits-64": Load("submits, 64 clients", "submits")}
 JOBS = Load("jobs, 64 in flight", "jobs", in_flight=64)
@@ -84,7 +87,7 @@ def has_large_payloads(plan: Plan) -> bool:
 
 def generate(plan: Plan, cluster: Cluster, load: Load, seconds: float, windows: int = 1) -> Iterator[Figures]:
     """Runs the load generator, and yields the figures of each window when it ends."""
-    protocol = "etcd" if load in KEYS.values() else next(name for name in cluster.ports if name != "etcd")
+    protocol = "etcd" if load.uses_keys() else next(name for name in cluster.ports if name != "etcd")
     options = {
         "protocol": protocol,
         "workload": load.workload,

@@ -53,7 +53,7 @@ def programs(given: Word | None, needs_store: bool) -> Path:
 def profile(given: Word | None) -> str | None:
     """Returns the profile of these programs, if their folder has the name that Cargo gave it."""
     name = Path(given).resolve().name if given else "release"
-    return name if name in ("dist", "release", "debug") else None
+    return name if name in ("release", "debug") else None
 
 
 @cache
