@@ -82,9 +82,9 @@ class Cluster:
             raise Failure(f"`raftdeck {words}` failed: {done.stderr.strip()}")
         return done.stdout
 
-    def leader(self) -> str:
-        name: str = json.loads(self.run("status --json"))["leader"]
-        return name
+    def let_lead(self, node: str) -> None:
+        if json.loads(self.run("status --json"))["leader"] != node:
+            self.run(f"transfer {node}")
 
     def cpu_seconds(self) -> float:
         """Returns the CPU time of the nodes' present threads."""

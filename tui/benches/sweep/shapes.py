@@ -38,7 +38,7 @@ def watches(programs: Path) -> Figures:
         return 1000 * median(seconds_of(lambda: cluster.http("POST /v3/kv/put", put)) for _ in range(300))
 
     with started(programs) as cluster:
-        cluster.run("transfer n1")
+        cluster.let_lead("n1")
         alone = put_ms()
         cluster.watch_prefixes(WATCHES)
         beside = put_ms()
@@ -88,13 +88,14 @@ def chain(programs: Path) -> Figures:
 def snapshot(programs: Path) -> Figures:
     """Times the growth of the incoming file, which leaves out the checks before and after the transfer."""
     with started(programs) as cluster:
-        cluster.run("transfer n1")
-        [cut, *_] = json.loads(cluster.run("cut n3 --for 10m --json"))["faults"]
+        cluster.let_lead("n1")
+        cluster.run("cut n3 --for 10m")
+        cuts = json.loads(cluster.run("faults --json"))["faults"]
         payloads = (base64.b64encode(os.urandom(1 << 18)).decode() for _ in range(4 * SNAPSHOT_MIB))
         cluster.submit(({"payload_base64": payload} for payload in payloads), bulk_jobs=8)
         cluster.run("snapshot n1")
         cluster.run("link n1 n3 --delay 100ms --for 10m")
-        cluster.run(f"heal {cut['id']}")
+        cluster.run("heal " + " ".join(str(cut["id"]) for cut in cuts))
         incoming = cluster.folder / "cluster/n3/incoming.db"
         until("a snapshot", incoming.exists)
         seconds = seconds_of(lambda: until("the end of the snapshot", lambda: not incoming.exists()))
