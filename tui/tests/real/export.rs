@@ -12,7 +12,11 @@ fn write_lines(cluster: &Cluster, name: &str, lines: impl IntoIterator<Item = Va
 }
 
 fn export(cluster: &Cluster, filter: &str) -> Vec<Value> {
-    cluster.run(&format!("jobs --export {filter}")).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    cluster
+        .run(format!("jobs --export {filter}").trim_end())
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect()
 }
 
 fn import(cluster: &Cluster, path: &str) -> (u64, u64) {
@@ -31,11 +35,17 @@ async fn an_export_moves_each_queue_in_its_order_and_is_imported_once() {
     });
     assert_eq!(import(&from, &write_lines(&from, "new.jsonl", jobs)), (2500, 0));
     from.run("submit echo done --queue finished --wait");
-    assert_eq!(export(&from, "--state completed")[0]["result"], "done");
+    let completed = export(&from, "--state completed");
+    assert_eq!(completed[0]["result"], "done");
+    let refused = from.call(&["submit", "--import", &write_lines(&from, "completed.jsonl", completed)]);
+    assert!(refused.code != 0 && refused.err.contains("--yes"), "{refused:?}");
 
     let to = Cluster::start(1, "");
     let exported = write_lines(&to, "moved.jsonl", export(&from, "--state unfinished"));
-    assert_eq!([import(&to, &exported), import(&to, &exported)], [(2500, 0), (0, 2500)]);
+    assert_eq!(import(&to, &exported), (2500, 0));
+    from.run("submit echo late --queue q0 --suspended");
+    let exported = write_lines(&to, "later.jsonl", export(&from, "--state unfinished"));
+    assert_eq!(import(&to, &exported), (1, 2500));
     to.run("down");
     to.up();
     let moved = export(&to, "--queue q1");
@@ -77,4 +87,19 @@ async fn an_import_that_meets_a_full_queue_continues_where_it_stopped() {
     assert!(stopped.code == 1 && stopped.err.contains("line 5: "), "{}", stopped.err);
     cluster.run("limit default --none --yes");
     assert_eq!(import(&cluster, &path), (5, 4));
+}
+
+#[tokio::test]
+async fn an_import_continues_without_its_refused_line_although_other_groups_went_on() {
+    let cluster = Cluster::with_options("--nodes 1 --groups 4");
+    cluster.run("submit echo --unique taken --suspended");
+    let line = |number: usize| json!({"handler": "echo", "queue": format!("q{}", number % 6), "suspended": true});
+    let refused = json!({"handler": "echo", "unique": {"key": "taken", "if_exists": "reject"}});
+    let path = write_lines(&cluster, "jobs.jsonl", (0..2).map(line).chain([refused]).chain((2..18).map(line)));
+    let stopped = cluster.call(&["submit", "--import", &path]);
+    assert!(stopped.err.contains("line 3: "), "{stopped:?}");
+    let key = stopped.err.split_whitespace().last().unwrap();
+    write_lines(&cluster, "jobs.jsonl", (0..18).map(line));
+    cluster.run(&format!("submit --import {path} --idempotency-key {key}"));
+    assert_eq!(export(&cluster, "").len(), 1 + 18);
 }

@@ -9,7 +9,7 @@ use raftdeck_shared::wire;
 use serde::Serialize;
 use serde_json::{Value, json, value::RawValue};
 
-use crate::{jobs::Job, new_job::NewJob, route::from_json};
+use crate::{error::Error, jobs::Job, new_job::NewJob, route::from_json};
 
 /// A line fits the largest payload and result, even if JSON takes six bytes for each of theirs.
 pub const IMPORTED_LINE_BYTES_MAX: u64 = 8 << 20;
@@ -76,17 +76,30 @@ fn options_of(job: &wire::Job) -> BTreeMap<&'static str, Value> {
     all.into_iter().filter(|(_, value)| !is_default(value)).collect()
 }
 
-/// Reads the job that a line submits.
+/// What an imported line says.
+#[derive(Debug, PartialEq)]
+pub struct Line {
+    pub job: wire::NewJob,
+    /// Names the job from which the line was exported, whatever became of it later.
+    pub origin: Option<String>,
+    pub has_completed: bool,
+}
+
+/// Reads a line.
 ///
 /// # Errors
 /// The line is malformed. Only a node checks the limits.
-pub fn read(line: &str) -> Result<wire::NewJob, String> {
+pub fn read(line: &str) -> Result<Line, String> {
     if !line.trim_start().starts_with('{') {
         return Err(r#"expected one JSON object on each line, such as {"handler": "echo", "payload": "hi"}"#.into());
     }
-    // `from_json` explains a syntax error.
-    let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(line).unwrap_or_default();
-    let is_exported = fields.contains_key("id");
+    // The parser counts lines within our one line.
+    let explain = |refusal: Error| refusal.error.replace(" at line 1 column ", " at column ");
+    let mut fields: BTreeMap<String, Box<RawValue>> = from_json(line.as_bytes()).map_err(explain)?;
+    let text = |name: &str| fields.get(name).map(|value| value.get());
+    let origin = text("id").zip(text("submitted_at_ms")).map(|(id, submitted_at_ms)| format!("{id} {submitted_at_ms}"));
+    let has_completed = text("state") == Some(r#""completed""#);
+    let has_id = fields.contains_key("id");
     let count = fields.len();
     fields.retain(|name, _| !OUTCOME.contains(&name.as_str()));
     let job = if fields.len() == count {
@@ -94,17 +107,15 @@ pub fn read(line: &str) -> Result<wire::NewJob, String> {
     } else {
         from_json(&serde_json::to_vec(&fields).expect("the keys are texts"))
     };
-    let job = job.and_then(|job: NewJob| job.into_wire(None));
-    // The parser counts lines within our one line.
-    let job = job.map_err(|refusal| refusal.error.replace(" at line 1 column ", " at column "))?;
-    match job.after.iter().find(|after| after.job > 0) {
-        Some(parent) if is_exported => Err(format!(
+    let job = job.and_then(|job: NewJob| job.into_wire(None)).map_err(explain)?;
+    if has_id && let Some(parent) = job.after.iter().find(|after| after.job > 0) {
+        return Err(format!(
             "after: job {} is an id from the export, and imported jobs get new ids; remove `after`, or remove `id` to \
              wait for the job that has this id here",
             parent.job
-        )),
-        _ => Ok(job),
+        ));
     }
+    Ok(Line { job, origin, has_completed })
 }
 
 #[cfg(test)]
@@ -141,7 +152,7 @@ mod tests {
             "timeout_ms": 9, "retry_delay_ms": 0, "expires_ms": 8, "unique": {"key": "u", "period_ms": 5, "if_exists": "reject"},
             "after": [{"batch": "a", "if_failed": "run"}], "events": ["e"], "key": "k", "weight": 2, "needs": ["gpu"],
             "batch": "b", "suspended": true, "allow_unknown_handler": true}"#;
-        read(line).unwrap()
+        read(line).unwrap().job
     }
 
     proptest! {
@@ -152,25 +163,26 @@ mod tests {
             let job = wire::NewJob { payload: payload.into(), ..job_with_every_option() };
             let line = exported(&job);
             prop_assert_eq!(line.matches('\n').count(), 1);
-            prop_assert_eq!(read(&line), Ok(job));
+            prop_assert_eq!(read(&line), Ok(Line { job, origin: Some("7 0".into()), has_completed: true }));
         }
     }
 
     #[test]
     fn a_payload_keeps_its_bytes_when_other_fields_are_dropped() {
-        let job = read(r#"{"id": 1, "handler": "h", "payload": {"b": 1.0,  "a": 2}, "priority": 1.0}"#).unwrap();
+        let job = read(r#"{"id": 1, "handler": "h", "payload": {"b": 1.0,  "a": 2}, "priority": 1.0}"#).unwrap().job;
         assert_eq!((&job.payload[..], job.priority), (&br#"{"b": 1.0,  "a": 2}"#[..], Some(1)));
     }
 
     #[test]
     fn a_parent_from_an_export_is_not_taken_for_a_job_of_this_cluster() {
-        let child = read(r#"{"handler": "h", "after": [17]}"#).unwrap();
+        let child = read(r#"{"handler": "h", "after": [17]}"#).unwrap().job;
         assert_eq!(child.after[0].job, 17);
         assert!(read(&exported(&child)).unwrap_err().starts_with("after: job 17 is an id from the export"));
     }
 
     #[test]
-    fn a_misspelt_field_is_named() {
+    fn a_misspelt_field_and_an_early_end_are_named() {
+        assert!(read(r#"{"id": 1, "handler": "h"#).unwrap_err().contains("EOF"));
         assert!(read(r#"{"id": 1, "handler": "h", "paylod": 1}"#).unwrap_err().starts_with("paylod: "));
     }
 }

@@ -61,8 +61,8 @@ impl Preview {
         Preview { undo: shell_line(&words), ..self }
     }
 
-    /// Adds effects that widen rights, lift a limit or delete data only because something was left out or empty. The
-    /// plan is then applied only if a person confirms it, or with `--yes`.
+    /// Adds effects that widen rights, lift a limit, delete data or repeat work only because something was left out or
+    /// empty. The plan is then applied only if a person confirms it, or with `--yes`.
     pub fn warn_of_unnamed(&mut self, effects: impl IntoIterator<Item = String>) {
         for effect in effects {
             self.warnings.push(effect.clone());

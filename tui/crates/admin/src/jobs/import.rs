@@ -26,24 +26,23 @@ use raftdeck_shared::{
 };
 use serde::Serialize;
 
-use super::{submit::too_large, text::count_jobs};
+use super::{import_keys::Keys, submit::too_large, text::count_jobs};
 use crate::{
-    command::{Context, Outcome},
+    command::{Context, Outcome, Preview},
     connect::CALL_TIMEOUT,
     failure::Failure,
     progress::ProgressLine,
 };
 
-/// The length of the key that we derive from the input, in hexadecimal digits.
-const KEY_DIGITS: usize = 20;
-
 /// An input in which the nodes have found no bad line.
 #[derive(Clone, Debug)]
 pub struct Import {
     input: Input,
-    /// The idempotency key of each job is this one, `/` and its position, as in a bulk over HTTP.
+    /// The idempotency keys of the jobs begin with this one.
     key: String,
-    pub(super) jobs: u64,
+    jobs: u64,
+    /// How many lines were exported from completed jobs.
+    completed: u64,
 }
 
 #[derive(Default, Serialize)]
@@ -55,12 +54,17 @@ struct Report {
 
 impl Import {
     /// Checks every line of a file, or of stdin if the path is `-`. By default, the key is a digest of the lines.
-    pub(super) async fn check(path: &Path, key: Option<&str>, context: &Context) -> Result<Import, Failure> {
+    pub(super) async fn check(
+        path: &Path,
+        key: Option<&str>,
+        allows_unknown_handlers: bool,
+        context: &Context,
+    ) -> Result<Import, Failure> {
         if !context.out.caller.is_command_line() {
             return Err("the console does not import: run this in a shell".into());
         }
         let client = context.target()?.interactive_client()?;
-        let input = Input::open(path)?;
+        let input = Input { allows_unknown_handlers, ..Input::open(path)? };
         let progress = ProgressLine::new(&context.out.caller);
         let mut bulks = input.bulks(key.unwrap_or("unknown"))?;
         while let Some(Bulk { lines, jobs }) = bulks.next_bulk()? {
@@ -70,9 +74,21 @@ impl Import {
             }
             progress.count("checking jobs", bulks.jobs, None);
         }
-        let key = key.map_or_else(|| bulks.digest.finalize().to_hex()[..KEY_DIGITS].to_owned(), str::to_owned);
-        let jobs = bulks.jobs;
-        Ok(Import { input, key, jobs })
+        let key = key.map_or_else(|| bulks.keys.of_import(), str::to_owned);
+        let Bulks { jobs, completed, .. } = bulks;
+        Ok(Import { input, key, jobs, completed })
+    }
+
+    pub(super) fn preview(&self) -> Preview {
+        let jobs = count_jobs(self.jobs);
+        let mut preview = Preview::new(format!("Import {jobs}?"), "no line is bad", format!("up to {jobs} more"));
+        if self.completed > 0 {
+            preview.warn_of_unnamed([format!(
+                "{} completed before the export, and would run again; `jobs --export --state unfinished` leaves them out",
+                count_jobs(self.completed)
+            )]);
+        }
+        preview
     }
 
     pub(super) async fn submit(&self, context: &Context) -> Result<Outcome, Failure> {
@@ -105,7 +121,10 @@ impl Import {
 
     fn stopped(&self, line: u64, error: &ClientError) -> String {
         let stop = self.input.at_line(line, &error.to_string());
-        format!("{stop}; the lines before it are submitted. To continue, repeat with --idempotency-key {}", self.key)
+        format!(
+            "{stop}; the lines before it are submitted. To continue, even without that line, repeat with --idempotency-key {}",
+            self.key
+        )
     }
 }
 
@@ -128,6 +147,7 @@ async fn submit_part(client: &Client, Bulk { lines, jobs }: Bulk) -> Result<Vec<
 struct Input {
     name: String,
     file: Arc<File>,
+    allows_unknown_handlers: bool,
 }
 
 impl Input {
@@ -147,7 +167,7 @@ impl Input {
             File::open(path).and_then(|mut pipe| spool(&mut pipe))
         };
         let file = file.with_context(|| format!("cannot read {name}"))?;
-        Ok(Input { name, file: Arc::new(file) })
+        Ok(Input { name, file: Arc::new(file), allows_unknown_handlers: false })
     }
 
     fn bulks<'a>(&'a self, key: &'a str) -> Result<Bulks<'a>, Failure> {
@@ -155,7 +175,7 @@ impl Input {
         file.rewind().with_context(|| format!("cannot read {}", self.name))?;
         let text = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(file);
         let text = BufReader::new(text);
-        Ok(Bulks { input: self, key, text, digest: blake3::Hasher::new(), line: 0, jobs: 0, left_over: None })
+        Ok(Bulks { input: self, key, text, keys: Keys::new(), line: 0, jobs: 0, completed: 0, left_over: None })
     }
 
     fn at_line(&self, line: u64, why: &str) -> String {
@@ -189,10 +209,10 @@ struct Bulks<'a> {
     input: &'a Input,
     key: &'a str,
     text: BufReader<DecodeReaderBytes<&'a File, Vec<u8>>>,
-    /// Covers the lines so far, whatever their encoding and their line breaks.
-    digest: blake3::Hasher,
+    keys: Keys,
     line: u64,
     jobs: u64,
+    completed: u64,
     /// The job on `line`, if it did not fit into the last bulk.
     left_over: Option<NewJob>,
 }
@@ -217,16 +237,19 @@ impl Bulks<'_> {
         if let Some(job) = self.left_over.take() {
             return Ok(Some(job));
         }
-        let Some(line) = self.next_line()? else { return Ok(None) };
-        self.digest.update(line.as_bytes());
-        let mut job = lines::read(&line)?;
+        let Some(text) = self.next_line()? else { return Ok(None) };
+        let line = lines::read(&text)?;
+        let key = self.keys.of_line(&line, &text);
+        let mut job = line.job;
         if job.payload.len() > PAYLOAD_BYTES_MAX {
             return Err(too_large(job.payload.len() as u64));
         }
         if job.idempotency_key.is_empty() {
-            job.idempotency_key = format!("{}/{}", self.key, self.jobs);
+            job.idempotency_key = format!("{}/{key}", self.key);
         }
+        job.allow_unknown_handler |= self.input.allows_unknown_handlers;
         self.jobs += 1;
+        self.completed += u64::from(line.has_completed);
         Ok(Some(job))
     }
 
@@ -257,13 +280,13 @@ mod tests {
     use super::*;
 
     /// Returns the digest of an input, and the bulks.
-    fn read(bytes: &[u8]) -> Result<(blake3::Hash, Vec<Bulk>), Failure> {
+    fn read(bytes: &[u8]) -> Result<(String, Vec<Bulk>), Failure> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, bytes).unwrap();
         let input = Input { name: "in".into(), ..Input::open(file.path())? };
         let mut bulks = input.bulks("k")?;
         let all = std::iter::from_fn(|| bulks.next_bulk().transpose()).collect::<Result<_, _>>()?;
-        Ok((bulks.digest.finalize(), all))
+        Ok((bulks.keys.of_import(), all))
     }
 
     #[test]
@@ -271,10 +294,10 @@ mod tests {
         let clean = "{\"handler\":\"a\",\"payload\":\"é\"}\n{\"handler\":\"b\",\"idempotency_key\":\"own\"}\n";
         let saved = format!("\u{feff}\r\n{}", clean.trim_end().replace('\n', " \r\n\r\n"));
         let (digest, bulks) = read(clean.as_bytes()).unwrap();
-        assert_eq!(Vec::from_iter(bulks[0].jobs.iter().map(|job| &job.idempotency_key)), ["k/0", "own"]);
+        assert!(bulks[0].jobs[0].idempotency_key.starts_with("k/") && bulks[0].jobs[1].idempotency_key == "own");
         for bytes in [saved.clone().into_bytes(), saved.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
             let (saved_digest, saved) = read(&bytes).unwrap();
-            assert_eq!((saved_digest, &saved[0].jobs, &saved[0].lines[..]), (digest, &bulks[0].jobs, &[2, 4][..]));
+            assert_eq!((&saved_digest, &saved[0].jobs, &saved[0].lines[..]), (&digest, &bulks[0].jobs, &[2, 4][..]));
         }
     }
 

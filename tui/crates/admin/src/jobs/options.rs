@@ -75,7 +75,7 @@ pub(crate) struct JobArgs {
     suspended: bool,
     /// Accept the job even if no worker has registered its handler yet
     #[arg(long)]
-    allow_unknown_handler: bool,
+    pub(super) allow_unknown_handler: bool,
 }
 
 impl JobArgs {

@@ -34,14 +34,7 @@ use raftdeck_shared::{
 use raftdeck_text::{BytesField, excerpt, values};
 use serde::Serialize;
 
-use super::{
-    by_id::JobReport,
-    import::Import,
-    named::GivenArgs,
-    options::JobArgs,
-    submission,
-    text::{count_jobs, job_state},
-};
+use super::{by_id::JobReport, import::Import, named::GivenArgs, options::JobArgs, submission, text::job_state};
 use crate::{
     caller::Caller,
     command::{ActionKind, Change, Context, Impact, Outcome, Preview, Risk, Roles, Statuses, roles},
@@ -58,6 +51,9 @@ const COUNTED_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Clone, Debug, Args)]
 pub struct Submit {
+    // This must come first, because clap removes each argument as it reads it.
+    #[command(flatten)]
+    given: GivenArgs,
     /// Handler that runs the job: echo, sleep, fail, or one from the cluster file or a worker
     #[arg(required_unless_present = "import")]
     handler: Option<String>,
@@ -99,8 +95,6 @@ pub struct Submit {
     /// Give up waiting after this long
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = values::duration, requires = "wait")]
     within: Duration,
-    #[command(flatten)]
-    given: GivenArgs,
 }
 
 /// The jobs to submit.
@@ -154,11 +148,13 @@ impl Change for Submit {
         if let Some(path) = &self.import {
             let mut others = Submit::augment_args(clap::Command::new(""));
             others.build();
-            let is_other = |id: &str| self.given.has(id) && !["import", "idempotency_key"].contains(&id);
+            let is_other =
+                |id: &str| self.given.has(id) && !["import", "idempotency_key", "allow_unknown_handler"].contains(&id);
             if let Some(other) = others.get_arguments().find(|argument| is_other(argument.get_id().as_str())) {
                 return Err(Failure::Usage(format!("--import takes no {other}: each line has its own fields")));
             }
-            return Ok(Jobs::Imported(Import::check(path, self.idempotency_key.as_deref(), context).await?));
+            let key = self.idempotency_key.as_deref();
+            return Ok(Jobs::Imported(Import::check(path, key, self.job.allow_unknown_handler, context).await?));
         }
         let mut template = NewJob {
             idempotency_key: self.idempotency_key.clone().unwrap_or_default(),
@@ -183,11 +179,7 @@ impl Change for Submit {
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let submission = match facts {
             Jobs::OfArguments(submission) => submission,
-            Jobs::Imported(import) => {
-                let jobs = count_jobs(import.jobs);
-                let after = format!("up to {jobs} more");
-                return Ok((facts.clone(), Preview::new(format!("Import {jobs}?"), "no line is bad", after)));
-            }
+            Jobs::Imported(import) => return Ok((facts.clone(), import.preview())),
         };
         let Some(waiting) = submission.waiting else { return Ok((facts.clone(), Preview::default())) };
         let job = &submission.template;
