@@ -44,6 +44,8 @@ pub(crate) struct Node {
     /// Whether we are waiting for the driver to take a snapshot.
     pub(crate) snapshot_requested: bool,
     pub(crate) receiving: Option<IncomingSnapshot>,
+    /// The index of the last snapshot that we installed, and our term at that time, until the leader knows of it.
+    pub(crate) unconfirmed_snapshot: Option<(Term, Index)>,
     /// Entries up to this index have been handed to the driver to apply.
     pub(crate) delivered: Index,
     pub(crate) output: Output,
@@ -129,6 +131,7 @@ impl Node {
             snapshot: None,
             snapshot_requested: false,
             receiving: None,
+            unconfirmed_snapshot: None,
             delivered: commit,
             output: Output::default(),
             state: None,

@@ -309,6 +309,8 @@ impl Node {
             self.check_damage();
             if self.lacks_state {
                 self.ask_for_snapshot(leader, self.commit, self.commit);
+            } else {
+                self.confirm_snapshot_again(leader, commit);
             }
         }
         self.reply_to_heartbeat(leader, read);

@@ -29,7 +29,7 @@ use std::collections::BTreeMap;
 
 use self::window::{CHUNKS_AHEAD, ChunkWindow};
 use crate::{
-    Body, Cause, Chunk, NodeId, Observation, Raft, Sending, SnapshotId, SnapshotMeta, SnapshotTask,
+    Body, Cause, Chunk, Index, NodeId, Observation, Raft, Sending, SnapshotId, SnapshotMeta, SnapshotTask,
     node::{IncomingSnapshot, Node},
     progress::Progress,
     role::{Leader, Role},
@@ -191,6 +191,17 @@ impl Node {
         }
     }
 
+    /// Repeats our reply to an installed snapshot while the commit index in the leader's heartbeats is below it. If
+    /// that reply is lost, the leader would only ask again after a long timeout, or after taking another snapshot.
+    pub(crate) fn confirm_snapshot_again(&mut self, leader: NodeId, commit: Index) {
+        let term = self.term();
+        self.unconfirmed_snapshot.take_if(|(installed_in, index)| *installed_in != term || *index <= commit);
+        if let Some((_, index)) = self.unconfirmed_snapshot {
+            let damaged = self.damage().is_some();
+            self.send_durable(leader, Body::Appended { index, damaged });
+        }
+    }
+
     /// Returns whether the driver is installing a snapshot.
     pub(crate) fn is_installing(&self) -> bool {
         self.receiving.as_ref().is_some_and(|receiving| receiving.installing)
@@ -236,6 +247,7 @@ impl Raft {
         node.lacks_state = false;
         node.commit = index;
         node.delivered = index;
+        node.unconfirmed_snapshot = Some((node.term(), index));
         // Our log now matches the leader's at least up to the snapshot, but installing it may have discarded later
         // entries.
         node.matched_index = node.matched_index.max(index).min(node.log.last().0);

@@ -3,6 +3,7 @@
 use raftdeck_jobs::{NewJob, Op, Submit};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::storage::STATE;
+use raftdeck_scenario::messages::Traffic;
 use raftdeck_sim::{Cluster, Control, Options};
 
 const FOLLOWER: NodeId = NodeId(3);
@@ -60,6 +61,20 @@ fn a_snapshot_that_becomes_corrupt_is_repaired_and_taken_again() {
     let raft = cluster.replica(leader).unwrap().raft();
     assert_eq!((raft.term(), cluster.leader()), (term, Some(leader)));
     assert!(cluster.replica(FOLLOWER).unwrap().raft().log().start().index >= meta.start.index);
+}
+
+#[test]
+fn a_leader_soon_learns_of_an_installed_snapshot_although_the_reply_was_lost() {
+    let (mut cluster, leader) = with_lagging_follower(0.0, 5);
+    while cluster.replica(FOLLOWER).unwrap().raft().log().start().index.0 == 0 {
+        cluster.step().unwrap();
+    }
+    cluster.cut_one_way(FOLLOWER, leader, Traffic::All);
+    cluster.run_for(6_000_000).unwrap();
+    assert!(stored(&cluster, leader).is_some(), "the reply was not lost");
+    cluster.heal();
+    cluster.run_for(300_000).unwrap();
+    assert_eq!(stored(&cluster, leader), None);
 }
 
 /// Corruption is only found in chunks that are still to be sent, and the follower keeps those that it has.
