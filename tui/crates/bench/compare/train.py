@@ -6,16 +6,19 @@ numbers of clients differ from those of compare.py, whose figures would otherwis
 """
 
 import argparse
+import json
 import signal
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import replace
 from functools import partial
+from http.client import HTTPConnection
 from pathlib import Path
+from typing import Any
 
 from comparison import clusters, loads, tools
 from comparison.loads import Load
@@ -30,8 +33,8 @@ GROUPS = Load("groups", "jobs", 40, in_flight=500, groups=6)
 
 
 @contextmanager
-def running(plan: Plan, groups: int = 1, has_tls: bool = False, runs_jobs: bool = False) -> Iterator[clusters.Cluster]:
-    start = partial(clusters.raftdeck, plan.builds["node"], groups, has_tls=has_tls, runs_jobs=runs_jobs)
+def running(plan: Plan, groups: int = 1, **features: bool) -> Iterator[clusters.Cluster]:
+    start = partial(clusters.raftdeck, plan.builds["node"], groups, **features)
     with clusters.started(plan.data, start) as cluster:
         yield cluster
         # A node only writes its profile if it stops in order.
@@ -50,6 +53,21 @@ def command(plan: Plan, cluster: clusters.Cluster, words: str) -> None:
     tools.run(plan.builds["node"] / "raftdeck", "--cluster", cluster.folder / clusters.CLUSTER_FILE, *words.split())
 
 
+def work_over_http(cluster: clusters.Cluster) -> None:
+    def post(path: str, body: object) -> Any:
+        connection.request("POST", f"/v1/{path}", json.dumps(body), {"content-type": "application/json"})
+        return json.load(connection.getresponse())
+
+    job = {"handler": "echo", "payload": {"rows": list(range(50))}}
+    deadline = time.monotonic() + SECONDS
+    with closing(HTTPConnection(cluster.endpoints("http")[0])) as connection:
+        while time.monotonic() < deadline:
+            post("jobs", job)
+            post("bulks", {"jobs": [job] * 3})
+            for claimed in post("claims", {"worker": "w", "handlers": ["echo"], "max_jobs": 4})["jobs"]:
+                post(f"jobs/{claimed['id']}/ack", {"token": claimed["token"], "result": "done"})
+
+
 def train(plan: Plan) -> None:
     for size, content in PAYLOADS:
         with running(plan) as cluster:
@@ -65,6 +83,8 @@ def train(plan: Plan) -> None:
         command(plan, cluster, f"bench --workload w1,w2,w3 --clients 30 --payload 700 --seconds {SECONDS}")
         for words in ["jobs --summary", "jobs --payload absent", "jobs --limit 1000"]:
             command(plan, cluster, words)
+    with running(plan, has_http=True) as cluster:
+        work_over_http(cluster)
     with running(plan, runs_jobs=True) as cluster:
         command(plan, cluster, f"load --rate 300 --for {SECONDS}s --yes")
         time.sleep(IDLE_SECONDS)

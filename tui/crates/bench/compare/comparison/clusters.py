@@ -139,9 +139,18 @@ def http(port: int, path: str, body: bytes | None = None) -> Any:
         return json.load(reply)
 
 
-def raftdeck(programs: Path, groups: int, cluster: Cluster, has_tls: bool = False, runs_jobs: bool = False) -> None:
+def raftdeck(
+    programs: Path,
+    groups: int,
+    cluster: Cluster,
+    has_tls: bool = False,
+    runs_jobs: bool = False,
+    has_http: bool = False,
+) -> None:
     cluster.ports = {"raftdeck": free_ports(), "etcd": free_ports()}
     ports = {"api": cluster.ports["raftdeck"], "etcd": cluster.ports["etcd"], "peer": free_ports()}
+    if has_http:
+        ports["http"] = cluster.ports["http"] = free_ports()
     lines = [f'cluster_id = "{CLUSTER_ID}"']
     if not runs_jobs:
         lines.append("executor.concurrency = 0")
