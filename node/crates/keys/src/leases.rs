@@ -230,7 +230,7 @@ impl Leases {
         self.table.iter().map(move |(id, lease)| self.lease_ref(*id, *lease, from_ms))
     }
 
-    /// Returns the keys in the queues of all locks, each with the name of its lock and with its lease.
+    /// Returns the lock, the key and the lease of each client that holds or awaits a lock.
     pub(crate) fn lock_keys(&self, from_ms: u64) -> impl Iterator<Item = (&[u8], &Bytes, LeaseRef<'_>)> {
         self.lock_keys.iter().filter_map(move |(id, key)| {
             Some((lock_of(key, *id)?, key, self.lease_ref(*id, *self.table.get(id)?, from_ms)))

@@ -600,7 +600,7 @@ impl Keys {
         self.leases.all(self.counters().leases_from_ms)
     }
 
-    /// Returns the keys in the queues of all locks, each after the name of its lock and before its lease.
+    /// Returns the lock, the key and the lease of each client that holds or awaits a lock.
     pub fn lock_keys(&self) -> impl Iterator<Item = (&[u8], &bytes::Bytes, LeaseRef<'_>)> {
         self.leases.lock_keys(self.counters().leases_from_ms)
     }

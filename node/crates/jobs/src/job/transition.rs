@@ -81,7 +81,7 @@ impl Job {
         }
         // Replace the condition with a record of its outcome. Older log formats just remove it.
         let keeps_record = format.has(Feature::ParentResults);
-        self.options.meet(condition, &self.queue, |option| option.met(state).filter(|_| keeps_record));
+        self.options.meet(condition, &self.queue, |option| if keeps_record { option.met(state) } else { None });
         if self.conditions().next().is_none() {
             self.enqueue(self.run_at_ms, at);
             self.note(at, HistoryKind::Unblocked, &condition.key());

@@ -26,7 +26,10 @@ use raftdeck_shared::{
 };
 use serde::Serialize;
 
-use super::{import_keys::Keys, submit::too_large, text::count_jobs};
+use super::{
+    import_keys::Keys,
+    text::{count_jobs, too_large},
+};
 use crate::{
     command::{Context, Outcome, Preview},
     connect::CALL_TIMEOUT,

@@ -34,7 +34,14 @@ use raftdeck_shared::{
 use raftdeck_text::{BytesField, excerpt, values};
 use serde::Serialize;
 
-use super::{by_id::JobReport, import::Import, named::GivenArgs, options::JobArgs, submission, text::job_state};
+use super::{
+    by_id::JobReport,
+    import::Import,
+    named::GivenArgs,
+    options::JobArgs,
+    submission,
+    text::{job_state, too_large},
+};
 use crate::{
     caller::Caller,
     command::{ActionKind, Change, Context, Impact, Outcome, Preview, Risk, Roles, Statuses, roles},
@@ -302,10 +309,6 @@ fn read_limited(mut input: impl Read) -> io::Result<Result<Bytes, String>> {
     }
     let rest = io::copy(&mut input.take(COUNTED_BYTES_MAX), &mut io::sink())?;
     Ok(Err(too_large(limit + 1 + rest)))
-}
-
-pub(super) fn too_large(bytes: u64) -> String {
-    format!("payload is {bytes} bytes, the limit is {}", limits::PAYLOAD_BYTES_MAX)
 }
 
 fn read_payload_file(path: &Path) -> Result<Bytes, Failure> {

@@ -82,3 +82,7 @@ fn dependency(wire::Dependency { depth, name, handler, state, finished, total }:
         if handler.is_empty() { progress_bar(*finished, *total) } else { format!("({handler}) {}", job_state(*state)) };
     format!("{branch}{name} {status}").trim_end().to_owned()
 }
+
+pub(super) fn too_large(bytes: u64) -> String {
+    format!("payload is {bytes} bytes, the limit is {}", raftdeck_jobs::limits::PAYLOAD_BYTES_MAX)
+}

@@ -11,8 +11,8 @@
 //! | the record of an unfinished job that was lost in a rewrite | its digest, which the rewrite took from memory |
 //! | any other record | the checksum of the row; or the stored bytes, if the checksum is what has changed |
 //!
-//! A purge or retention can miss a corrupt job, because its queue and state are lost too. No peer has a copy then. We
-//! delete such a job once a peer has stored its end and no longer has it, since the log must have deleted it there.
+//! A purge or retention can miss a corrupt job, because its queue and state are lost too. No peer has a copy then. If
+//! a peer has seen the job finish and no longer has the job, the log must have deleted it, so we delete ours too.
 
 use std::sync::LazyLock;
 
