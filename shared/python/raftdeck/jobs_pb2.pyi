@@ -371,6 +371,20 @@ class SubmitBulkReply(_message.Message):
     jobs: _containers.RepeatedCompositeFieldContainer[Submitted]
     def __init__(self, jobs: _Optional[_Iterable[_Union[Submitted, _Mapping]]] = ...) -> None: ...
 
+class CheckJobsRequest(_message.Message):
+    __slots__ = ("jobs",)
+    JOBS_FIELD_NUMBER: _ClassVar[int]
+    jobs: _containers.RepeatedCompositeFieldContainer[NewJob]
+    def __init__(self, jobs: _Optional[_Iterable[_Union[NewJob, _Mapping]]] = ...) -> None: ...
+
+class CheckJobsReply(_message.Message):
+    __slots__ = ("position", "refusal")
+    POSITION_FIELD_NUMBER: _ClassVar[int]
+    REFUSAL_FIELD_NUMBER: _ClassVar[int]
+    position: int
+    refusal: str
+    def __init__(self, position: _Optional[int] = ..., refusal: _Optional[str] = ...) -> None: ...
+
 class Submitted(_message.Message):
     __slots__ = ("id", "state", "index", "duplicate")
     ID_FIELD_NUMBER: _ClassVar[int]
@@ -1038,7 +1052,7 @@ class GetReply(_message.Message):
     def __init__(self, job: _Optional[_Union[Job, _Mapping]] = ..., applied: _Optional[int] = ...) -> None: ...
 
 class ListRequest(_message.Message):
-    __slots__ = ("states", "queue", "handler", "before_id", "limit", "min_index", "words", "error", "older_than_ms", "newer_than_ms", "summary", "allow_empty", "batch", "query", "before_ms", "skip_unavailable", "as_of")
+    __slots__ = ("states", "queue", "handler", "before_id", "limit", "min_index", "words", "error", "older_than_ms", "newer_than_ms", "summary", "allow_empty", "batch", "query", "before_ms", "skip_unavailable", "as_of", "with_details")
     STATES_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
@@ -1056,6 +1070,7 @@ class ListRequest(_message.Message):
     BEFORE_MS_FIELD_NUMBER: _ClassVar[int]
     SKIP_UNAVAILABLE_FIELD_NUMBER: _ClassVar[int]
     AS_OF_FIELD_NUMBER: _ClassVar[int]
+    WITH_DETAILS_FIELD_NUMBER: _ClassVar[int]
     states: _containers.RepeatedScalarFieldContainer[JobState]
     queue: str
     handler: str
@@ -1073,7 +1088,8 @@ class ListRequest(_message.Message):
     before_ms: int
     skip_unavailable: bool
     as_of: str
-    def __init__(self, states: _Optional[_Iterable[_Union[JobState, str]]] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., before_id: _Optional[int] = ..., limit: _Optional[int] = ..., min_index: _Optional[int] = ..., words: _Optional[_Iterable[str]] = ..., error: _Optional[str] = ..., older_than_ms: _Optional[int] = ..., newer_than_ms: _Optional[int] = ..., summary: _Optional[bool] = ..., allow_empty: _Optional[bool] = ..., batch: _Optional[str] = ..., query: _Optional[str] = ..., before_ms: _Optional[int] = ..., skip_unavailable: _Optional[bool] = ..., as_of: _Optional[str] = ...) -> None: ...
+    with_details: bool
+    def __init__(self, states: _Optional[_Iterable[_Union[JobState, str]]] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., before_id: _Optional[int] = ..., limit: _Optional[int] = ..., min_index: _Optional[int] = ..., words: _Optional[_Iterable[str]] = ..., error: _Optional[str] = ..., older_than_ms: _Optional[int] = ..., newer_than_ms: _Optional[int] = ..., summary: _Optional[bool] = ..., allow_empty: _Optional[bool] = ..., batch: _Optional[str] = ..., query: _Optional[str] = ..., before_ms: _Optional[int] = ..., skip_unavailable: _Optional[bool] = ..., as_of: _Optional[str] = ..., with_details: _Optional[bool] = ...) -> None: ...
 
 class ListReply(_message.Message):
     __slots__ = ("jobs", "applied", "more", "next_before", "discarded", "summary", "next_before_ms", "scanned", "unavailable_groups", "order_ms")
@@ -1144,7 +1160,7 @@ class JobGroup(_message.Message):
     def __init__(self, state: _Optional[_Union[JobState, str]] = ..., handler: _Optional[str] = ..., error: _Optional[str] = ..., jobs: _Optional[int] = ..., newest: _Optional[int] = ..., pattern: _Optional[str] = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ("id", "queue", "handler", "priority", "state", "attempt", "max_attempts", "submitted_at_ms", "submit_index", "run_at_ms", "finished_at_ms", "token", "deadline_ms", "worker", "completed_token", "cancel_requested", "error", "payload", "result", "payload_bytes", "history", "history_dropped", "timeout_ms", "retry_delay_ms", "started_at_ms", "ended_at_ms", "waits_for", "unique_key", "key", "weight", "expires_at_ms", "needs", "batch", "progress", "dependencies", "dependents", "schedule", "scheduled_at_ms", "cancelled_by", "wait_reason")
+    __slots__ = ("id", "queue", "handler", "priority", "state", "attempt", "max_attempts", "submitted_at_ms", "submit_index", "run_at_ms", "finished_at_ms", "token", "deadline_ms", "worker", "completed_token", "cancel_requested", "error", "payload", "result", "payload_bytes", "history", "history_dropped", "timeout_ms", "retry_delay_ms", "started_at_ms", "ended_at_ms", "waits_for", "unique_key", "key", "weight", "expires_at_ms", "needs", "batch", "progress", "dependencies", "dependents", "schedule", "scheduled_at_ms", "cancelled_by", "wait_reason", "options")
     ID_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
@@ -1185,6 +1201,7 @@ class Job(_message.Message):
     SCHEDULED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     CANCELLED_BY_FIELD_NUMBER: _ClassVar[int]
     WAIT_REASON_FIELD_NUMBER: _ClassVar[int]
+    OPTIONS_FIELD_NUMBER: _ClassVar[int]
     id: int
     queue: str
     handler: str
@@ -1225,7 +1242,8 @@ class Job(_message.Message):
     scheduled_at_ms: int
     cancelled_by: str
     wait_reason: str
-    def __init__(self, id: _Optional[int] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., priority: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., submitted_at_ms: _Optional[int] = ..., submit_index: _Optional[int] = ..., run_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., token: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., worker: _Optional[str] = ..., completed_token: _Optional[int] = ..., cancel_requested: _Optional[bool] = ..., error: _Optional[str] = ..., payload: _Optional[bytes] = ..., result: _Optional[bytes] = ..., payload_bytes: _Optional[int] = ..., history: _Optional[_Iterable[_Union[JobEvent, _Mapping]]] = ..., history_dropped: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., retry_delay_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., ended_at_ms: _Optional[int] = ..., waits_for: _Optional[_Iterable[str]] = ..., unique_key: _Optional[str] = ..., key: _Optional[str] = ..., weight: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., needs: _Optional[_Iterable[str]] = ..., batch: _Optional[str] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., dependencies: _Optional[_Iterable[_Union[Dependency, _Mapping]]] = ..., dependents: _Optional[_Iterable[int]] = ..., schedule: _Optional[str] = ..., scheduled_at_ms: _Optional[int] = ..., cancelled_by: _Optional[str] = ..., wait_reason: _Optional[str] = ...) -> None: ...
+    options: NewJob
+    def __init__(self, id: _Optional[int] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., priority: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., submitted_at_ms: _Optional[int] = ..., submit_index: _Optional[int] = ..., run_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., token: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., worker: _Optional[str] = ..., completed_token: _Optional[int] = ..., cancel_requested: _Optional[bool] = ..., error: _Optional[str] = ..., payload: _Optional[bytes] = ..., result: _Optional[bytes] = ..., payload_bytes: _Optional[int] = ..., history: _Optional[_Iterable[_Union[JobEvent, _Mapping]]] = ..., history_dropped: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., retry_delay_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., ended_at_ms: _Optional[int] = ..., waits_for: _Optional[_Iterable[str]] = ..., unique_key: _Optional[str] = ..., key: _Optional[str] = ..., weight: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., needs: _Optional[_Iterable[str]] = ..., batch: _Optional[str] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., dependencies: _Optional[_Iterable[_Union[Dependency, _Mapping]]] = ..., dependents: _Optional[_Iterable[int]] = ..., schedule: _Optional[str] = ..., scheduled_at_ms: _Optional[int] = ..., cancelled_by: _Optional[str] = ..., wait_reason: _Optional[str] = ..., options: _Optional[_Union[NewJob, _Mapping]] = ...) -> None: ...
 
 class Dependency(_message.Message):
     __slots__ = ("depth", "name", "handler", "state", "finished", "total")

@@ -15,7 +15,6 @@ import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from dataclasses import replace
-from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
@@ -34,7 +33,9 @@ GROUPS = Load("groups", "jobs", 40, in_flight=500, groups=6)
 
 @contextmanager
 def running(plan: Plan, groups: int = 1, **features: bool) -> Iterator[clusters.Cluster]:
-    start = partial(clusters.raftdeck, plan.builds["node"], groups, **features)
+    def start(cluster: clusters.Cluster) -> None:
+        clusters.raftdeck(plan.builds["node"], groups, cluster, **features)
+
     with clusters.started(plan.data, start) as cluster:
         yield cluster
         # A node only writes its profile if it stops in order.
