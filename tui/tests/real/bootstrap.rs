@@ -241,6 +241,8 @@ async fn corruption_is_reported_with_the_file_of_its_group() {
     let cluster = Cluster::with_options("--nodes 1 --groups 2 --replicas 1");
     settled(&cluster, |_| true).await;
     let job = submit(&cluster, 2, &"a".repeat(600));
+    // A backup waits until the state databases have the job.
+    cluster.run(&format!("backup {}", cluster.path("earlier").display()));
     cluster.run("down");
     let state = tokio_rusqlite::rusqlite::Connection::open(cluster.path("n1").join("g2.state.db")).unwrap();
     assert_eq!(state.execute("update payloads set bytes = zeroblob(length(bytes))", []), Ok(1));

@@ -112,6 +112,9 @@ async fn is_served(channel: Channel, method: &MethodDescriptor, job: u64) -> boo
         "Calls" => reply::<wire::AnswerFrame>(channel, method, job).await.is_some_and(|frame| {
             frame.answers.iter().any(|answer| !matches!(answer.outcome, Some(wire::answer::Outcome::Failure(_))))
         }),
+        "CheckJobs" => {
+            reply::<wire::CheckJobsReply>(channel, method, job).await.is_some_and(|reply| reply.position.is_none())
+        }
         "AwaitJobs" => reply::<wire::AwaitJobsReply>(channel, method, job).await.is_some_and(|reply| reply.available),
         _ => reply::<()>(channel, method, job).await.is_some(),
     }
