@@ -33,14 +33,19 @@ def results_of(cases, **rounds):
 
 def test_a_ratio_is_the_median_of_the_ratios_of_the_rounds():
     text = loads.throughput_report(results_of(["puts"], Raftdeck=[1000, 2000, 9000], etcd=[250, 2000, 3000])).text
-    assert "| puts | Raftdeck | 2,000 |" in text
-    assert "| puts | etcd | 2,000 |" in text
-    assert text.endswith("| 3.00 | 1.00 | 4.00 |")
+    assert "| puts | Raftdeck | 2,000 (1,000 to 9,000) |" in text
+    assert "| puts | etcd | 2,000 (250 to 3,000) |" in text
+    assert text.endswith("| 3.00 (1.00 to 4.00) |")
+
+
+def test_a_ratio_near_one_is_called_a_tie():
+    assert page.ratio_cell("÷", [0.7, 1.02, 1.3]) == {"÷": "1.02 (0.70 to 1.30), a tie"}
+    assert page.ratio_cell("÷", [0.7, 0.85, 1.0]) == {"÷": "0.85 (0.70 to 1.00)"}
 
 
 def test_the_earlier_programs_can_be_left_out():
     results = results_of(["puts"], Raftdeck=[2], before=[1])
-    assert loads.throughput_report(results).text.endswith("| puts | before |" + " 1.00 |" * 5 + " 2.00 |" * 3)
+    assert loads.throughput_report(results).text.endswith("| puts | before |" + " 1.00 |" * 5 + " 2.00 |")
     assert "before" not in loads.throughput_report(results.without("before")).text
 
 
@@ -135,7 +140,7 @@ def test_the_options_narrow_the_payloads(tmp_path: Path, monkeypatch: pytest.Mon
 def test_payloads_are_compared_with_the_peer_of_the_higher_median() -> None:
     cases = [f"{load.title}: {payloads.describe(2048, 'json')}" for load in payloads.LOADS]
     results = results_of(cases, Raftdeck=[8, 8, 8], before=[5, 5, 5], RabbitMQ=[9, 2, 2], NATS=[4, 4, 5])
-    row = "| 2 KiB, JSON | 8.00 | 5.00 | 2.00 | 4.00 | 2.00 | 1.60 | 8.00 | 4.00 | 1.60 |"
+    row = "| 8.00 | 5.00 | 2.00 (2.00 to 9.00) | 4.00 (4.00 to 5.00) | 2.00 (1.60 to 2.00) | 1.60 | 8.00 | 4.00 | 1.60 |"
     assert payloads.report(results).text.count(row) == 2
     assert "before" not in payloads.report(results.without("before")).text
     assert "÷" not in payloads.report(results_of(cases, Raftdeck=[8])).text
@@ -182,7 +187,7 @@ def test_the_quiet_part_measures_an_idle_and_a_loaded_cluster(tmp_path: Path) ->
     assert all(results.median(case, "Raftdeck", quiet.CPU) > 0 for case in (quiet.IDLE, quiet.LIGHT_LOAD))
 
     results = page.Results({quiet.IDLE: {"Raftdeck": [{quiet.CPU: 1}], "etcd": [{quiet.CPU: 4}]}})
-    assert quiet.report(results).text.endswith("| idle | etcd | 4.00 | 0.25 | 0.25 | 0.25 |")
+    assert quiet.report(results).text.endswith("| idle | etcd | 4.00 | 0.25 |")
 
 
 def test_the_cluster_for_the_library_speaks_tls(tmp_path: Path) -> None:

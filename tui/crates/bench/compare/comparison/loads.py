@@ -14,7 +14,7 @@ from statistics import mean
 
 from . import charts, machine, page, tools
 from .clusters import NODES, Cluster
-from .page import Figures, Report, Results
+from .page import Cells, Figures, Report, Results
 from .plan import DEFAULT_CONTENT, DEFAULT_PAYLOAD_BYTES, ETCD, NATS, RABBITMQ, RAFTDECK, Plan
 from .tools import Failure
 
@@ -210,9 +210,11 @@ def once(plan: Plan, load: Load) -> str:
     return page.medians(results)
 
 
-def with_ratio(results: Results, case: str, system: str, heading: str, ratios: Sequence[float]) -> Figures:
-    """Returns the figures of one row."""
-    return {column: results.median(case, system, column) for column in COLUMNS} | page.spread(heading, ratios)
+def with_ratio(results: Results, case: str, system: str, heading: str, ratios: Sequence[float]) -> Cells:
+    """Returns the cells of one row."""
+    cells = {column: page.number(results.median(case, system, column)) for column in COLUMNS}
+    cells[RATE] = page.with_range(results.rounds(case, system, RATE))
+    return cells | page.ratio_cell(heading, ratios)
 
 
 def throughput_report(results: Results) -> Report:

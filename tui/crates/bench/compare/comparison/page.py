@@ -13,6 +13,10 @@ PAGE = ROOT / "docs/performance.md"
 
 # The key is the heading of a column.
 Figures = dict[str, float]
+Cells = dict[str, str]
+
+# Rounds often differ by a fifth, so ratios in this range show no difference.
+TIE = (0.9, 1.1)
 
 
 @dataclass
@@ -30,8 +34,11 @@ class Results:
     def without(self, system: str) -> "Results":
         return Results({case: {name: by[name] for name in by if name != system} for case, by in self.cases.items()})
 
+    def rounds(self, case: str, system: str, column: str) -> list[float]:
+        return [figures.get(column, math.nan) for figures in self.cases[case][system]]
+
     def median(self, case: str, system: str, column: str) -> float:
-        return median(figures.get(column, math.nan) for figures in self.cases[case][system])
+        return median(self.rounds(case, system, column))
 
     def save(self, file: Path) -> None:
         file.parent.mkdir(parents=True, exist_ok=True)
@@ -49,11 +56,6 @@ def ratios(ours: Sequence[Figures], theirs: Sequence[Figures], column: str) -> l
     return [our[column] / their[column] for our, their in zip(ours, theirs, strict=True) if their.get(column)]
 
 
-def spread(heading: str, ratios: Sequence[float]) -> Figures:
-    """Returns the columns for the ratios of the rounds, if any. Their range shows how far the rounds disagree."""
-    return {heading: median(ratios), "lowest": min(ratios), "highest": max(ratios)} if ratios else {}
-
-
 def number(value: float) -> str:
     if math.isnan(value):
         return ""
@@ -61,22 +63,39 @@ def number(value: float) -> str:
     return f"{value:,.{decimals}f}"
 
 
-def table(labels: Sequence[str], rows: Iterable[tuple[Sequence[str], Figures]]) -> str:
+def with_range(rounds: Sequence[float]) -> str:
+    """Returns the median of the rounds, and shows how far they disagree."""
+    lowest = number(min(rounds))
+    highest = number(max(rounds))
+    if lowest == highest:
+        return lowest
+    return f"{number(median(rounds))} ({lowest} to {highest})"
+
+
+def ratio_cell(heading: str, ratios: Sequence[float]) -> Cells:
+    """Returns the cell for the ratios of the rounds, if there are any."""
+    if not ratios:
+        return {}
+    is_tie = TIE[0] <= median(ratios) <= TIE[1]
+    return {heading: with_range(ratios) + (", a tie" if is_tie else "")}
+
+
+def table(labels: Sequence[str], rows: Iterable[tuple[Sequence[str], Cells]]) -> str:
     rows = list(rows)
-    columns = list(dict.fromkeys(column for _, figures in rows for column in figures))
+    columns = list(dict.fromkeys(column for _, cells in rows for column in cells))
     lines = [[*labels, *columns], ["---"] * len(labels) + ["---:"] * len(columns)]
-    lines += [[*names, *(number(figures.get(column, math.nan)) for column in columns)] for names, figures in rows]
+    lines += [[*names, *(cells.get(column, "") for column in columns)] for names, cells in rows]
     return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
 
 
 def medians(results: Results, columns: Sequence[str] = ()) -> str:
     """Returns a table of these columns, or of all. It names the systems only if there are several."""
     width = 2 if len(results.systems()) > 1 else 1
-    rows = [
-        ([case, system][:width], {column: results.median(case, system, column) for column in columns or rounds[0]})
-        for case, systems in results.cases.items()
-        for system, rounds in systems.items()
-    ]
+    rows = []
+    for case, systems in results.cases.items():
+        for system, rounds in systems.items():
+            cells = {column: with_range(results.rounds(case, system, column)) for column in columns or rounds[0]}
+            rows.append(([case, system][:width], cells))
     return table(["", "system"][:width], rows)
 
 

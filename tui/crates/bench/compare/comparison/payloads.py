@@ -6,7 +6,7 @@ from statistics import median
 
 from . import charts, loads, page
 from .loads import P99, RATE, WRITTEN
-from .page import Figures, Report, Results
+from .page import Cells, Figures, Report, Results
 from .plan import BEFORE, CONTENTS, NATS, RABBITMQ, RAFTDECK, Plan
 
 KIB = 1024
@@ -42,29 +42,30 @@ def medians(rounds: RoundsBySystem, column: str) -> Figures:
     return {system: median(figures[column] for figures in rounds[system]) for system in rounds}
 
 
-def ratio(rounds: RoundsBySystem, other: str, column: str) -> float:
-    return median(page.ratios(rounds[RAFTDECK], rounds[other], column))
+def ratios(rounds: RoundsBySystem, other: str, column: str) -> list[float]:
+    return page.ratios(rounds[RAFTDECK], rounds[other], column)
 
 
-def speed(rounds: RoundsBySystem) -> Figures:
-    figures = medians(rounds, RATE)
+def speed(rounds: RoundsBySystem) -> Cells:
+    cells = {system: page.with_range([figures[RATE] for figures in rounds[system]]) for system in rounds}
     if peers := [peer for peer in (RABBITMQ, NATS) if peer in rounds]:
         # The medians choose the peer. A choice in each round would count noise in favour of the peers.
-        faster = max(peers, key=lambda peer: figures[peer])
-        figures["÷ faster peer"] = ratio(rounds, faster, RATE)
+        rates = medians(rounds, RATE)
+        faster = max(peers, key=lambda peer: rates[peer])
+        cells |= page.ratio_cell("÷ faster peer", ratios(rounds, faster, RATE))
     if BEFORE in rounds:
-        figures[f"÷ {BEFORE}"] = ratio(rounds, BEFORE, RATE)
-    figures[P99] = medians(rounds, P99)[RAFTDECK]
+        cells |= page.ratio_cell(f"÷ {BEFORE}", ratios(rounds, BEFORE, RATE))
+    cells[P99] = page.number(medians(rounds, P99)[RAFTDECK])
     for other in (RABBITMQ, BEFORE):
         if other in rounds:
-            figures[f"p99 ÷ {other}"] = ratio(rounds, other, P99)
-    return figures
+            cells[f"p99 ÷ {other}"] = page.number(median(ratios(rounds, other, P99)))
+    return cells
 
 
 def report(results: Results) -> Report:
     """Returns a table of speed for each load, and one of the bytes written for both."""
     tables = []
-    written: dict[str, Figures] = {}
+    written: dict[str, Cells] = {}
     for load in LOADS:
         rows = []
         for case, rounds in results.cases.items():
@@ -72,8 +73,8 @@ def report(results: Results) -> Report:
             if title == load.title:
                 rows.append(([payload], speed(rounds)))
                 for system, kib in medians(rounds, WRITTEN).items():
-                    written.setdefault(payload, {})[f"{load.workload}: {system}"] = kib
+                    written.setdefault(payload, {})[f"{load.workload}: {system}"] = page.number(kib)
         tables.append(page.table([f"{load.title}: {RATE}"], rows))
-    tables.append(page.table([WRITTEN], (([payload], figures) for payload, figures in written.items())))
+    tables.append(page.table([WRITTEN], (([payload], cells) for payload, cells in written.items())))
     rates = {case: medians(rounds, RATE) for case, rounds in results.cases.items() if case.startswith(loads.JOBS.title)}
     return Report("\n\n".join(tables), charts.bars("Jobs a second; each payload has its own scale", rates))

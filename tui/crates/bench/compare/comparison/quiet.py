@@ -46,6 +46,6 @@ def report(results: Results) -> Report:
     for case, rounds in results.cases.items():
         for system in rounds:
             ratios = [] if system == RAFTDECK else page.ratios(rounds[RAFTDECK], rounds[system], CPU)
-            figures = {CPU: results.median(case, system, CPU)} | page.spread(f"{RAFTDECK} ÷ this", ratios)
-            rows.append(([case, system], figures))
+            cells = {CPU: page.with_range(results.rounds(case, system, CPU))}
+            rows.append(([case, system], cells | page.ratio_cell(f"{RAFTDECK} ÷ this", ratios)))
     return Report(page.table(["", "system"], rows))
