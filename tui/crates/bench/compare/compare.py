@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Measures Raftdeck side by side with etcd, RabbitMQ and NATS, and writes docs/performance.md. Linux only.
 
-It installs the other systems into target/compare, and builds the programs with `--release` unless RAFTDECK_BIN
-names a directory that has them.
+It installs the other systems into target/compare. It builds the programs of the packages with
+config/package/build-programs, unless RAFTDECK_BIN names a directory that has them.
 
 Some parts are only printed, and do not go into the page. `submits` and `jobs` run one payload and report CPU time.
 `latency` submits at fixed rates, and counts from the moment a submit was due. `soak` measures 20 minutes of full load
@@ -64,7 +64,7 @@ def parse(words: list[str] | None = None) -> argparse.Namespace:
     add("--seconds", type=float, help=f"set the length of a window (default: {windows}); less implies --print")
     add("--payload", metavar="BYTES", help="set the size of a payload (default: 200); implies --print")
     add("--content", metavar="|".join(CONTENTS), help="set its content (default: random); implies --print")
-    add("--profile", metavar="NAME", help="name the build in RAFTDECK_BIN for the captions (default: by its folder)")
+    add("--profile", metavar="NAME", help="name the build in RAFTDECK_BIN for the captions, such as packaged")
     add("--soak-minutes", type=float, default=20, help="set the length of the soak (default: 20)")
     add("--print", action="store_true", help="print the tables, and leave the page as it is")
     add("--before", type=Path, metavar="FOLDER", help="also measure these programs of Raftdeck, in print only")
@@ -143,9 +143,9 @@ def main() -> None:
     given = os.environ.get("RAFTDECK_BIN")
     if options.profile and not given:
         raise Failure("expected RAFTDECK_BIN with --profile, which names its build")
-    profile = options.profile or tools.profile(given)
+    profile = options.profile if given else "packaged"
     if writes_page and not profile:
-        raise Failure(f"expected --profile or --print, because the name of {given} does not tell its build")
+        raise Failure(f"expected --profile or --print, because the captions name the build in {given}")
     needs_store = "store" in names
     builds = {RAFTDECK: tools.programs(given, needs_store)}
     if options.before:

@@ -170,10 +170,11 @@ def test_a_caption_names_only_another_machine(tmp_path: Path) -> None:
     assert page.caption("One run", ["new"], "2 cores", file) == "One run: new; 2 cores."
 
 
-def test_only_a_folder_of_cargo_tells_the_profile(tmp_path: Path) -> None:
-    assert tools.profile(None) == "release"
-    assert tools.profile(tmp_path / "release") == "release"
-    assert tools.profile(tmp_path / "bin") is None
+def test_given_programs_reach_the_page_only_with_the_name_of_their_build(tmp_path: Path) -> None:
+    variables = os.environ | {"RAFTDECK_BIN": str(tmp_path / "release")}
+    done = subprocess.run([sys.executable, tools.CRATE / "compare.py"], env=variables, capture_output=True, text=True)
+    assert done.returncode == 1
+    assert "--profile" in done.stderr
 
 
 def test_the_cpu_clock_of_a_process_is_exact() -> None:

@@ -69,7 +69,7 @@ class Plan:
             version = tools.run(self.builds[system] / "raftdeck-node", "--version").strip()
             # The manual may name no earlier release, so the commit replaces the number.
             version = re.sub(r"\S+ \((.+)\)", r"at \1", version)
-            return f"{version}, `{self.profile}` build"
+            return f"{version}, {self.profile} build"
         if system == ETCD:
             return f"{system} {tools.run(tools.etcd(), '--version').split()[2]}"
         if system == NATS:

@@ -39,21 +39,17 @@ def run(*command: Word, env: Mapping[str, str] | None = None) -> str:
 
 
 def programs(given: Word | None, needs_store: bool) -> Path:
-    """Returns a folder with Raftdeck's programs. If none is given, it builds them."""
+    """Returns a folder with Raftdeck's programs. If none is given, it builds those of the packages."""
     if not given:
-        targets = ["--bins", "--example", "sharded_store"] if needs_store else ["--bins"]
-        run("cargo", "build", "--workspace", "--locked", "--release", "--target-dir", "target", *targets)
+        target = {"CARGO_TARGET_DIR": "target"}
+        if needs_store:
+            run("cargo", "build", "--workspace", "--locked", "--release", "--example", "sharded_store", env=target)
+        run(ROOT / "config/package/build-programs", env=target)
     folder = Path(given or ROOT / "target/release").resolve()
     for name in ["raftdeck", "raftdeck-node", *(["examples/sharded_store"] if needs_store else [])]:
         if not (folder / name).is_file():
             raise Failure(f"expected the program {name} in {folder}")
     return folder
-
-
-def profile(given: Word | None) -> str | None:
-    """Returns the profile of these programs, if their folder has the name that Cargo gave it."""
-    name = Path(given).resolve().name if given else "release"
-    return name if name in ("release", "debug") else None
 
 
 @cache
