@@ -140,7 +140,8 @@ def test_the_options_narrow_the_payloads(tmp_path: Path, monkeypatch: pytest.Mon
 def test_payloads_are_compared_with_the_peer_of_the_higher_median() -> None:
     cases = [f"{load.title}: {payloads.describe(2048, 'json')}" for load in payloads.LOADS]
     results = results_of(cases, Raftdeck=[8, 8, 8], before=[5, 5, 5], RabbitMQ=[9, 2, 2], NATS=[4, 4, 5])
-    row = "| 8.00 | 5.00 | 2.00 (2.00 to 9.00) | 4.00 (4.00 to 5.00) | 2.00 (1.60 to 2.00) | 1.60 | 8.00 | 4.00 | 1.60 |"
+    rates = "8.00 | 5.00 | 2.00 (2.00 to 9.00) | 4.00 (4.00 to 5.00)"
+    row = f"| 2 KiB, JSON | {rates} | 2.00 (1.60 to 2.00) | 1.60 | 8.00 | 4.00 | 1.60 |"
     assert payloads.report(results).text.count(row) == 2
     assert "before" not in payloads.report(results.without("before")).text
     assert "÷" not in payloads.report(results_of(cases, Raftdeck=[8])).text
