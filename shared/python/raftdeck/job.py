@@ -11,6 +11,7 @@ from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, suppress
 from contextvars import ContextVar
 from datetime import datetime, timezone
+from types import AsyncGeneratorType, GeneratorType
 from typing import Any, cast
 
 from grpc import StatusCode as Code
@@ -279,6 +280,7 @@ class Job:
 
     def _completion(self, value: Value) -> Outcome:
         """The handler has done its work, so the job completes even if its result cannot be stored."""
+        refuse_generator(value)
         try:
             result = to_bytes(value)
         except Exception as error:
@@ -300,6 +302,12 @@ def current_job() -> Job:
         return running_job.get()
     except LookupError:
         raise RuntimeError("no job is running here; in a test, use raftdeck.testing.call_handler") from None
+
+
+def refuse_generator(result: object) -> None:
+    """A function that returns a generator has not done its work yet, so its job must not complete."""
+    if isinstance(result, GeneratorType | AsyncGeneratorType):
+        raise Discard("expected a result, got a generator: return a list instead of using yield")
 
 
 def _deciding(error: BaseException) -> BaseException:

@@ -13,7 +13,7 @@ from typing_extensions import Self, Unpack
 from . import jobs_pb2 as wire
 from .client import Client
 from .errors import JobFailed, NoResult
-from .job import Discard, Job
+from .job import Discard, Job, refuse_generator
 from .options import JobOptions, JobRef, new_job
 from .results import JobState
 from .steps import Steps, run, run_async, steps_of
@@ -80,6 +80,7 @@ class Call(Generic[R]):
     def schedule(self, name: str, cron: str, **options: Unpack[ScheduleOptions]) -> wire.ScheduleReply:
         """Adds a schedule that submits this call, or replaces the schedule of this name."""
         merged: ScheduleOptions = {**self.task._options, **options}
+        merged["unique"] = self.task._own_unique(merged)
         return self.task._client.set_schedule(name, cron, self.task.name, self.payload, **merged)
 
 
@@ -139,7 +140,8 @@ class Task(Generic[P, R, D]):
         return TaskJob(self, job_id)
 
     def _submit(self, call: Call[R]) -> Steps[TaskJob[R]]:
-        submitted = yield from steps_of(Client.submit)(self._client, self.name, call.payload, **self._options)
+        options: JobOptions = {**self._options, "unique": self._own_unique(self._options)}
+        submitted = yield from steps_of(Client.submit)(self._client, self.name, call.payload, **options)
         return self.job(submitted.id)
 
     def _submit_bulk(self, calls: list[Call[R]]) -> Steps[list[TaskJob[R]]]:
@@ -155,7 +157,17 @@ class Task(Generic[P, R, D]):
         if not isinstance(call, Call) or call.task.name != self.name:
             raise TypeError(f"expected {self.name}.bind(...) in a bulk, got {call!r:.80}")
         # Only what `options` has changed on the call overrides what it has changed on the bulk.
-        return new_job(self.name, call.payload, {**self._options, **call.task._changes})
+        options: JobOptions = {**self._options, **call.task._changes}
+        return new_job(self.name, call.payload, {**options, "unique": self._own_unique(options)})
+
+    def _own_unique(self, options: JobOptions) -> wire.Unique | None:
+        """Puts the task's name before the unique key, so that a job of another task cannot stand in for ours."""
+        if options.get("unique") is None:
+            return None
+        unique = new_job(self.name, b"", {"unique": options["unique"]}).unique
+        if unique.key:
+            unique.key = f"{self.name}:{unique.key}"
+        return unique
 
     def _handle(self, job: Job) -> Any:
         fields = job.json() if job.payload else {}
@@ -171,6 +183,7 @@ class Task(Generic[P, R, D]):
         return self._encode(await result)
 
     def _encode(self, result: object) -> bytes | Unstorable:
+        refuse_generator(result)
         try:
             return self._codec().result.encode(result)
         except Exception as error:  # The task has done its work, so it must not run again.
