@@ -400,13 +400,32 @@ def test_the_command_exits_if_it_cannot_load_the_application(tmp_path, program, 
     assert message in ended.stderr
 
 
-def test_the_command_outlasts_a_restart_that_cannot_load_the_application(cluster, client, name, cleanup, tmp_path):
+@pytest.mark.parametrize("error", ["OSError", "ValueError"])
+def test_the_command_exits_if_a_hook_fails_at_the_first_start(cluster, tmp_path, error):
+    Path(tmp_path, "app.py").write_text(
+        "import raftdeck\n"
+        f"worker = raftdeck.Worker(raftdeck.Client({cluster.addresses()!r}))\n"
+        "@worker.on_startup\n"
+        f"def connect(): raise {error}\n"
+    )
+    command = [sys.executable, "-m", "raftdeck", "worker", "app:worker"]
+    ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT)
+    assert ended.returncode == 2
+    assert 'app.py", line 4' in ended.stderr
+
+
+@pytest.mark.parametrize("call", ["connect()", "worker.on_startup(connect)"])
+def test_the_command_outlasts_a_restart_that_cannot_load_the_application(
+    cluster, client, name, cleanup, tmp_path, call
+):
     Path(tmp_path, "app.py").write_text(
         "import os, raftdeck\n"
-        "if os.path.exists('outage'):\n"
-        "    os.remove('outage')\n"
-        "    raise ConnectionError('the database is down')\n"
+        "def connect():\n"
+        "    if os.path.exists('outage'):\n"
+        "        os.remove('outage')\n"
+        "        raise ValueError('the database is down')\n"
         f"worker = raftdeck.Worker(raftdeck.Client({cluster.addresses()!r}))\n"
+        f"{call}\n"
         f"worker.handler({name!r})(lambda job: os._exit(1) if job.attempt == 1 else 'survived')\n"
     )
     command = [sys.executable, "-m", "raftdeck", "worker", "app:worker"]

@@ -184,6 +184,52 @@ def test_hooks_surround_async_tasks_on_their_loop():
     assert len(loops) == 3 and len(set(loops)) == 1
 
 
+def test_plain_hooks_run_outside_the_loop():
+    has_loop = []
+
+    def note_loop():
+        has_loop.append(asyncio._get_running_loop() is not None)
+
+    with TemporaryNode() as node:
+        worker = Worker(node.client)
+        worker.on_startup(note_loop)
+        worker.on_shutdown(note_loop)
+        worker.task()(note_loop)
+        node.run(worker)
+        until(lambda: has_loop)
+    assert has_loop == [False, False]
+
+
+def test_a_unique_key_belongs_to_one_task(node, worker):
+    sync = worker.task("sync_user", suspended=True, unique="user-7")(lambda: None)
+    bill = worker.task("bill_user", suspended=True, unique={"key": "user-7"})(lambda: None)
+    first = sync.submit()
+    [other] = bill.submit_bulk([bill.bind()])
+    assert other.id != first.id
+    assert (sync.submit().id, bill.submit().id) == (first.id, other.id)
+    sync.options(suspended=False).bind().schedule("sync", "0 0 1 1 *")
+    assert node.client.schedule("sync").schedule.job.unique.key == node.client.get(first.id).unique_key
+
+
+def test_a_generator_does_not_complete_its_job(node, worker):
+    def rows(*_):
+        yield 1
+
+    async def async_rows(*_):
+        yield 1
+
+    async def awaited_rows(*_):
+        return rows()
+
+    jobs = []
+    for function in (rows, async_rows, awaited_rows):
+        jobs.append(worker.task()(function).submit())
+        worker.handler(f"raw_{function.__name__}")(function)
+        jobs.append(node.client.submit(f"raw_{function.__name__}", allow_unknown_handler=True))
+    node.run(worker)
+    assert [node.client.wait(job.id, TIMEOUT).state for job in jobs] == ["discarded"] * 6
+
+
 def test_a_frozen_date_does_not_stop_a_submit(node):
     with freeze_time("2024-03-01", tick=True), Client(node.address) as client:
         assert client.submit("echo").id

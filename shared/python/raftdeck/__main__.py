@@ -2,8 +2,9 @@
 
 The supervisor restarts processes that exit. This also deals with stuck handlers, since a process can be stopped and a
 thread cannot: a worker with a stuck handler finishes its other jobs and exits. A setup error, such as refused
-credentials or a module that cannot be imported, stops all processes, and the command exits with 2. Once a process has
-loaded the application, a failed import no longer counts as a setup error, because its cause may be a brief outage.
+credentials or an application that cannot be loaded, stops all processes, and the command exits with 2. Loading means
+importing the module and running its startup hooks. Once a process has loaded the application, a failure to do so no
+longer counts as a setup error, because its cause may be a brief outage.
 """
 
 import argparse
@@ -30,8 +31,9 @@ RESTART_AFTER = 1.0
 # The exit code for a setup error, which a restart would not fix.
 MISTAKE = 2
 
-# A worker process reports a setup error with a rarer code, because native code in a handler may also exit with 2.
+# A worker process reports these errors with rarer codes, because native code in a handler may also exit with 2.
 MISTAKE_OF_PROCESS = 78  # EX_CONFIG
+NOT_LOADED = 75  # EX_TEMPFAIL
 
 # These signals come from outside, so a process that they kill is restarted even if it had not finished loading.
 KILLED = (-signal.SIGTERM, -signal.SIGKILL)
@@ -78,6 +80,11 @@ def exit_now(code: int) -> NoReturn:
     os._exit(code)
 
 
+def exit_unloaded(error: BaseException) -> NoReturn:
+    sys.excepthook(type(error), error, error.__traceback__)
+    exit_now(NOT_LOADED)
+
+
 def work(path: str, number: int) -> None:
     """Runs one worker process. Its standard input closes when the supervisor exits."""
     supervisor = os.dup(0)
@@ -86,12 +93,17 @@ def work(path: str, number: int) -> None:
         worker = load(path)
     except WrongPath as error:
         print(f"error: {error}", file=sys.stderr)
-        exit_now(MISTAKE_OF_PROCESS)
+        exit_now(NOT_LOADED)
     except BaseException as error:
-        sys.excepthook(type(error), error, error.__traceback__)
-        exit_now(MISTAKE_OF_PROCESS)
-    with suppress(OSError):  # The supervisor may have ended.
-        os.write(supervisor, b".")
+        exit_unloaded(error)
+    in_hooks = threading.Event()
+
+    def report_loaded() -> None:
+        in_hooks.clear()
+        with suppress(OSError):  # The supervisor may have ended.
+            os.write(supervisor, b".")
+
+    worker._startups = [in_hooks.set, *worker._startups, report_loaded]
     try:
         worker.name += f"-{number}"
         worker._stops_if_stuck = True
@@ -104,7 +116,11 @@ def work(path: str, number: int) -> None:
 
         threading.Thread(target=stop_with_supervisor, daemon=True).start()
         worker.run()
-    except (ValueError, Error) as error:
+    except Exception as error:
+        if in_hooks.is_set():
+            exit_unloaded(error)
+        if not isinstance(error, ValueError | Error):
+            raise
         print(f"error: {error}", file=sys.stderr)
         sys.exit(MISTAKE_OF_PROCESS)
     if worker._jobs():
@@ -137,7 +153,7 @@ def supervise(path: str, count: int) -> int:
                 if code is None or stops:
                     continue
                 has_ever_loaded = has_ever_loaded or any(each.has_loaded() for each in processes)
-                if code == MISTAKE_OF_PROCESS and (process.has_loaded() or not has_ever_loaded):
+                if code == MISTAKE_OF_PROCESS or (code == NOT_LOADED and not has_ever_loaded):
                     stops.append(MISTAKE)
                 elif code not in KILLED and not has_ever_loaded:  # For example, native code has crashed.
                     print(f"error: process {place + 1} ended with {code} while it loaded {path}", file=sys.stderr)

@@ -11,8 +11,9 @@ import os
 import queue
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
-from concurrent.futures import wait
+from concurrent.futures import Future, wait
 from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, closing, contextmanager, suppress
+from contextvars import copy_context
 from functools import partial
 from typing import Any, TypeVar, cast
 
@@ -156,15 +157,15 @@ class Worker:
         return hook
 
     def on_startup(self, hook: C) -> C:
-        """Registers a function, plain or async, to call on the loop of the async handlers before the first job.
+        """Registers a function, plain or async, to call before the first job.
 
-        If it raises, so does `run`.
+        An async function runs on the loop of the async handlers. If the function raises, so does `run`.
         """
         self._startups.append(hook)
         return hook
 
     def on_shutdown(self, hook: C) -> C:
-        """Registers a function, plain or async, to call on that loop after the last job. An error is only logged."""
+        """Registers a function, plain or async, to call in the same way after the last job. An error is only logged."""
         self._shutdowns.append(hook)
         return hook
 
@@ -215,7 +216,7 @@ class Worker:
                 logger.exception("the shutdown hook %r failed", hook)
 
     def _run_hook(self, hook: Callable[[], object], gives_up: Callable[[], bool]) -> bool:
-        """Runs a hook on the loop, and returns whether it has finished."""
+        """Runs a hook, and returns whether it has finished."""
         with redirects.for_handler(self._test_node):
             running = asyncio.run_coroutine_threadsafe(_called(hook), self._event_loop())
         while not wait([running], LOOK_EVERY).done:
@@ -439,8 +440,20 @@ def _is_async_generator(function: Callable[..., object]) -> bool:
 
 
 async def _called(hook: Callable[[], object]) -> None:
+    """Calls a hook in a thread, because Django's ORM refuses to run on a loop. Awaits what an async hook returns."""
+    called: Future[object] = Future()
+    called.set_running_or_notify_cancel()
+
+    def call() -> None:
+        try:
+            called.set_result(hook())
+        except BaseException as error:
+            called.set_exception(error)
+
+    # Unlike a thread of the loop's pool, this one lets the process exit if the hook hangs.
+    threading.Thread(target=copy_context().run, args=(call,), name="raftdeck", daemon=True).start()
     try:
-        pending = hook()
+        pending = await asyncio.wrap_future(called)
         if inspect.isawaitable(pending):
             await pending
     except SystemExit as error:  # It would bypass the future that our caller waits for.
